@@ -111,7 +111,7 @@ fn settle(table: &Table) {
     let start = Busy::now();
     let mut trio = Trio::start(&documents);
     let virtual_time =
-        trio.run_until(|trio| trio.cores.iter().map(|core| core.parts().acting().count()).sum::<usize>() == 10_000);
+        trio.run_until(|trio| trio.cores.iter().map(|core| core.view().acting().count()).sum::<usize>() == 10_000);
     table.row("until every node has an acting manager, in virtual time", time(virtual_time), "");
     table.row("  of the processor, all three members", time(start.elapsed()), "");
     trio.rest();

@@ -68,7 +68,7 @@ pub(crate) fn past(table: &Table, earlier: usize) {
     trio.rest();
     let read = read_past(member.dir.path());
     let question = |request: &Request| {
-        let mut moment = trio.cores[0].parts().moment_for(request, trio.clocks()).expect("it has quorum");
+        let mut moment = trio.cores[0].view().moment_for(request, trio.clocks()).expect("it has quorum");
         moment.remember(read.clone());
         moment
     };

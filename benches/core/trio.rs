@@ -95,7 +95,7 @@ impl Trio {
             trio.perform(index, effects);
         }
         for (here, there) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)] {
-            let hello = trio.cores[there].parts().hello();
+            let hello = trio.cores[there].view().hello();
             trio.handle(here, Event::LinkUp { peer: key(there), address: address(there), hello });
         }
         trio.deliver();

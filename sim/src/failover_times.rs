@@ -229,7 +229,7 @@ impl World {
     /// Returns whether a member sees another one in one of these states.
     fn believes(&self, at: usize, other: usize, states: &[Liveness]) -> bool {
         let core = self.sites[at].core.as_ref();
-        let state = self.id(other).and_then(|id| core?.parts().believes(id));
+        let state = self.id(other).and_then(|id| core?.view().believes(id));
         state.is_some_and(|state| states.contains(&state))
     }
 
@@ -268,7 +268,7 @@ impl World {
     fn is_whole(&self) -> bool {
         let all = self.everybody();
         let data = |at: usize| {
-            self.sites[at].core.as_ref().map(|core| (core.parts().documents().root(), core.parts().roster().version))
+            self.sites[at].core.as_ref().map(|core| (core.view().documents().root(), core.view().roster().version))
         };
         all.iter().all(|at| self.is_seated(*at) && data(*at) == data(0))
             && self.all_believe(&all, &all, &[Liveness::Alive])

@@ -141,7 +141,7 @@ impl Site {
     pub(crate) fn documents(&self) -> Option<&Documents> {
         self.core
             .as_ref()
-            .map(|core| core.parts().documents())
+            .map(|core| core.view().documents())
             .or_else(|| self.kept.as_ref().map(|kept| &kept.documents))
     }
 

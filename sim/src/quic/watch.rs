@@ -20,7 +20,7 @@ use crate::workload::Write;
 impl State {
     /// Records that a run of a member begins. Earlier requests and grants no longer count.
     pub(super) fn born(&mut self, at: usize, core: &Core) {
-        let me = core.parts().id();
+        let me = core.view().id();
         self.trace(at, b"born", &me.0);
         let site = &mut self.sites[at];
         let is_new = site.member.replace(me) != Some(me);
@@ -74,7 +74,7 @@ impl State {
         }
         if self.wanted.remove(&at) {
             let written = |write: &Write| {
-                core.parts().documents().get(&Entity::Node(write.node.clone()), &write.key).map(str::to_owned)
+                core.view().documents().get(&Entity::Node(write.node.clone()), &write.key).map(str::to_owned)
             };
             self.found.insert(at, self.writes.iter().map(written).collect());
         }
@@ -116,7 +116,7 @@ impl State {
         if Outcome::of(response) != Outcome::Done {
             return;
         }
-        let (time, roster) = (self.time(), core.parts().roster());
+        let (time, roster) = (self.time(), core.view().roster());
         let write = self.writes[number].clone();
         if write.changes.is_empty() {
             return self.violate(Rule::NothingLost, format!("{} was acknowledged without a change", write.key));
@@ -128,7 +128,7 @@ impl State {
             self.count("copies counted");
             self.checker.held_by_owner(time, roster, (&write.node, &write.key), &holders);
         }
-        let actor = Authority { member: at, me: core.parts().id(), voters: roster.voters(), timing: roster.timing };
+        let actor = Authority { member: at, me: core.view().id(), voters: roster.voters(), timing: roster.timing };
         let site = roster.sites().of_name(&write.node).map(|site| site.members.clone()).unwrap_or_default();
         self.checker.site_authority(time, actor, &site, now.as_nanos(), &format!("acknowledges {}", write.key));
     }

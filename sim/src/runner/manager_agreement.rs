@@ -47,8 +47,8 @@ impl Run {
     /// Asks a member who manages the nodes, if this is a quiet moment, and compares the answers once all have told.
     /// `now` reads the clock of each member.
     pub(super) fn ask_for_truth(&mut self, time: u64, at: usize, core: &Core, now: &dyn Fn(usize) -> Instant) {
-        let parts = core.parts();
-        let timing = parts.roster().longest_timing();
+        let view = core.view();
+        let timing = view.roster().longest_timing();
         if std::mem::take(&mut self.quiet.is_disturbed) {
             self.quiet.told.clear();
             self.quiet.doubtful.clear();
@@ -62,9 +62,9 @@ impl Run {
         }
         let has_seat = |run: &Self, at: usize| run.watched[at].is_seated() && run.watched[at].is_quorate(now(at));
         if has_seat(self, at) && self.quiet.told.iter().all(|told| told.member != at) {
-            let name = |id: Option<MemberId>| Some(parts.roster().member(id?)?.name.clone());
-            let managers = parts.managers().into_iter().map(|(node, told)| (node, told.map(name))).collect();
-            let votes = parts.roster().voters().contains(&parts.id());
+            let name = |id: Option<MemberId>| Some(view.roster().member(id?)?.name.clone());
+            let managers = view.managers().into_iter().map(|(node, told)| (node, told.map(name))).collect();
+            let votes = view.roster().voters().contains(&view.id());
             self.quiet.told.push(Told { member: at, votes, managers });
         }
         let is_told = |at: usize| self.quiet.told.iter().any(|told| told.member == at);

@@ -108,36 +108,36 @@ impl Watched {
 impl Run {
     /// Checks a member after an event. A violation can only begin at an event. `now` reads the clock of each member.
     pub(crate) fn watch(&mut self, time: u64, at: usize, core: &Core, now: &dyn Fn(usize) -> Instant) {
-        let parts = core.parts();
-        self.see_roster(time, at, parts.roster());
-        if self.held[at].id.replace(parts.id()) != Some(parts.id()) {
+        let view = core.view();
+        self.see_roster(time, at, view.roster());
+        if self.held[at].id.replace(view.id()) != Some(view.id()) {
             // A member that joins again starts with an empty database.
             self.histories.forget_member(at);
         }
         let is_cached = self.planted.has(Bug::ActingIsCached);
         // A planted bug may concern single nodes, so only thousands of them are looked at together.
-        let of_all = if self.nodes.len() > FEW_NODES { parts.acts_for_all_until() } else { None };
-        let until = |node: &NodeName| if is_cached { Some(FOREVER) } else { of_all.or_else(|| parts.acts_until(node)) };
-        let acting: Vec<_> = parts.acting().filter_map(|node| Some((node.clone(), until(node)?))).collect();
+        let of_all = if self.nodes.len() > FEW_NODES { view.acts_for_all_until() } else { None };
+        let until = |node: &NodeName| if is_cached { Some(FOREVER) } else { of_all.or_else(|| view.acts_until(node)) };
+        let acting: Vec<_> = view.acting().filter_map(|node| Some((node.clone(), until(node)?))).collect();
         let mine = now(at);
         let watched = &mut self.watched[at];
         watched.acts_alone &= watched.acts_for_the_same(&acting, mine);
-        let documents = parts.documents().root();
-        let has_changed = (watched.me, watched.documents) != (Some(parts.id()), documents);
+        let documents = view.documents().root();
+        let has_changed = (watched.me, watched.documents) != (Some(view.id()), documents);
         if has_changed {
-            watched.draining = parts.roster().ids().filter(|id| parts.is_draining(*id)).collect();
+            watched.draining = view.roster().ids().filter(|id| view.is_draining(*id)).collect();
         }
-        (watched.me, watched.documents) = (Some(parts.id()), documents);
-        let standing = watched.standing.replace(parts.standing());
-        watched.is_removed = parts.removed().is_some();
-        watched.quorum_until = parts.quorum_until();
+        (watched.me, watched.documents) = (Some(view.id()), documents);
+        let standing = watched.standing.replace(view.standing());
+        watched.is_removed = view.removed().is_some();
+        watched.quorum_until = view.quorum_until();
         watched.acting = acting;
         if (self.has_renames || self.histories.has_rounds()) && (has_changed || !watched.acts_alone) {
-            watched.identify_machines(parts.documents());
+            watched.identify_machines(view.documents());
             watched.acts_alone = false;
-            self.watch_values(time, at, parts.documents());
+            self.watch_values(time, at, view.documents());
         }
-        if standing != Some(parts.standing()) {
+        if standing != Some(view.standing()) {
             self.disturb_truth();
         }
         let Some(roster) = self.watched[at].roster.clone().filter(|roster| Some(roster.cluster) == self.cluster) else {
@@ -147,7 +147,7 @@ impl Run {
         // I5 and I2: a member must be entitled to the quorum that it has.
         if self.watched[at].is_quorate(mine) {
             self.count("quorate");
-            let actor = Authority { member: at, me: parts.id(), voters: roster.voters(), timing: roster.timing };
+            let actor = Authority { member: at, me: view.id(), voters: roster.voters(), timing: roster.timing };
             self.checker.authority(time, actor, mine.as_nanos(), "holds quorum");
             // Two majorities of the same voters always meet.
             if self.has_many_rosters {
@@ -162,7 +162,7 @@ impl Run {
         let acting = |watched: &Watched| watched.acting.iter().any(|(_, until)| *until > mine);
         if acting(&self.watched[at]) {
             self.count("act");
-            self.checker.acts_as(time, at, parts.id(), roster.timing);
+            self.checker.acts_as(time, at, view.id(), roster.timing);
         }
         // If another member has begun to act for one of the same nodes, this was seen at that member.
         if !std::mem::replace(&mut self.watched[at].acts_alone, true) {

@@ -226,10 +226,10 @@ impl World {
 
     fn on_acknowledged(&mut self, at: usize, number: usize) {
         let Some(core) = &self.sites[at].core else { return };
-        let parts = core.parts();
-        let (me, timing, voters) = (parts.id(), parts.roster().timing, parts.roster().voters().clone());
+        let view = core.view();
+        let (me, timing, voters) = (view.id(), view.roster().timing, view.roster().voters().clone());
         let write = &self.run.writes[number];
-        if parts.roster().sites().of_name(&write.node).is_some() {
+        if view.roster().sites().of_name(&write.node).is_some() {
             return self.on_acknowledged_for_site(at, number);
         }
         let (key, copies) = (write.key.clone(), self.copies(&voters, write));
@@ -255,7 +255,7 @@ impl World {
     /// R20: checks a write to a node of a site.
     fn on_acknowledged_for_site(&mut self, at: usize, number: usize) {
         let Some(core) = &self.sites[at].core else { return };
-        let (me, roster) = (core.parts().id(), core.parts().roster().clone());
+        let (me, roster) = (core.view().id(), core.view().roster().clone());
         let (voters, write) = (roster.voters(), self.run.writes[number].clone());
         let Some(site) = roster.sites().of_name(&write.node) else { return };
         let holders = self.sites.iter().flat_map(|site| site.holders(&write)).collect();
@@ -273,7 +273,7 @@ impl World {
     /// R20: when nodes change their quorum, the new one must hold their acknowledged writes, unless force was used.
     pub(super) fn check_new_owners(&mut self, at: usize) {
         let Some(core) = &self.sites[at].core else { return };
-        let (after, before) = (core.parts().roster(), self.newest_roster());
+        let (after, before) = (core.view().roster(), self.newest_roster());
         let Some(before) = before.filter(|before| after.follows(before) && before.sites() != after.sites()) else {
             return;
         };
@@ -303,7 +303,7 @@ impl World {
     /// Returns whether a majority of the voters holds a write durably, not counting the member's own disk.
     fn is_held_by_others(&self, at: usize, write: &Write) -> bool {
         let Some(core) = &self.sites[at].core else { return false };
-        let voters = core.parts().roster().voters();
+        let voters = core.view().roster().voters();
         let others = voters.iter().copied().filter(|id| Some(*id) != self.sites[at].me).collect();
         self.copies(&others, write) >= majority(voters.len())
     }
@@ -318,7 +318,7 @@ impl World {
     /// clone runs, this only applies to writes that a majority holds without the two: they share one vote, and each
     /// counts its own disk as that voter's.
     pub(super) fn check_seat(&mut self, at: usize) {
-        let Some(standing) = self.sites[at].core.as_ref().map(|core| core.parts().standing()) else { return };
+        let Some(standing) = self.sites[at].core.as_ref().map(|core| core.view().standing()) else { return };
         let (before, since) = self.seen_standing[at];
         if standing == before {
             return;

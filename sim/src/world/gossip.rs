@@ -49,7 +49,7 @@ impl World {
     /// Starts the periodic gossip of a member.
     pub(super) fn gossip_periodically(&mut self, at: usize) {
         self.gossip(at);
-        let roster = self.sites[at].core.as_ref().map(|core| core.parts().roster());
+        let roster = self.sites[at].core.as_ref().map(|core| core.view().roster());
         let usual = roster.map_or(500, |roster| u64::from(roster.timing.gossip_interval_ms)) * MS;
         let every = usual * self.run.mix.range(Purpose::Gossip, self.queued, 90, 110) / 100;
         self.then(every, move |world| world.gossip_periodically(at));

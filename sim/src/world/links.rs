@@ -70,7 +70,7 @@ impl World {
         }
         let hellos = [a, b].map(|at| {
             let site = &self.sites[at];
-            site.core.as_ref().and_then(|core| site.release.hello(core.parts().hello()))
+            site.core.as_ref().and_then(|core| site.release.hello(core.view().hello()))
         });
         if let [Some(hello_a), Some(hello_b)] = hellos {
             let delay = self.delay(a, b) + self.delay(b, a) + self.delay(a, b);
@@ -86,7 +86,7 @@ impl World {
         let sessions = [(a, &hello_a), (b, &hello_b)];
         let same = sessions.iter().all(|(at, hello)| {
             self.is_awake(*at)
-                && self.sites[*at].core.as_ref().is_some_and(|core| core.parts().hello().session == hello.session)
+                && self.sites[*at].core.as_ref().is_some_and(|core| core.view().hello().session == hello.session)
         });
         if !same || self.network.link(a, b).is_some() || !self.passes_both(a, b) {
             return;

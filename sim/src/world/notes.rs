@@ -39,9 +39,9 @@ impl World {
         let (site, t, member) = (&self.sites[at], seconds(self.time), Some(name(at)));
         let now = site.now(self.time).boot;
         let mut line = |seen| trace.lines.push(Line { t, member: member.clone(), seen });
-        let standing = site.core.as_ref().map(|core| match core.parts().standing() {
-            _ if core.parts().removed().is_some() => "removed",
-            Standing::Isolated if core.parts().is_autonomous(now) => "partitioned",
+        let standing = site.core.as_ref().map(|core| match core.view().standing() {
+            _ if core.view().removed().is_some() => "removed",
+            Standing::Isolated if core.view().is_autonomous(now) => "partitioned",
             Standing::Isolated => "isolated",
             Standing::Rejoining => "rejoining",
             Standing::Seated => "seated",
@@ -51,7 +51,7 @@ impl World {
         {
             line(Seen::Standing { to: to.to_owned() });
         }
-        let acting = site.core.iter().flat_map(|core| core.parts().acting_until()).filter(|(_, until)| *until > now);
+        let acting = site.core.iter().flat_map(|core| core.view().acting_until()).filter(|(_, until)| *until > now);
         let acting: BTreeMap<_, _> = acting.map(|(node, until)| (node.clone(), site.clock.when(until))).collect();
         let before = trace.acting.insert(at, acting.clone()).unwrap_or_default();
         for node in before.keys().filter(|node| !acting.contains_key(*node)) {
@@ -71,11 +71,11 @@ impl World {
             return;
         }
         let Some(core) = self.sites[at].core.as_ref() else { return };
-        let roster = core.parts().roster();
+        let roster = core.view().roster();
         if self.watched[at].roster.as_ref().is_some_and(|known| known.version == roster.version) {
             return;
         }
-        let site = roster.sites().of_member(core.parts().id());
+        let site = roster.sites().of_member(core.view().id());
         let seen = Seen::Roster {
             version: format!("{}.{}", roster.version.generation, roster.version.epoch),
             hash: roster.hash().to_string(),

@@ -204,7 +204,7 @@ impl View for World {
 
     fn believed_down(&self, at: usize) -> Option<Vec<usize>> {
         let core = self.sites[at].core.as_ref()?;
-        let is_down = |id| core.parts().believes(id) == Some(Liveness::Down);
+        let is_down = |id| core.view().believes(id) == Some(Liveness::Down);
         let down = self.sites.iter().enumerate().filter(|(_, site)| site.me.is_some_and(is_down));
         Some(down.map(|(number, _)| number).collect())
     }

@@ -135,7 +135,7 @@ impl World {
     }
 
     fn decide(&mut self, at: usize, event: Event) {
-        let may_share = self.sites[at].core.as_ref().is_some_and(|core| core.parts().may_share_batch(&event));
+        let may_share = self.sites[at].core.as_ref().is_some_and(|core| core.view().may_share_batch(&event));
         if !may_share && self.sites[at].is_batch_open {
             self.end_batch(at, "a shared turn", 0);
         }
@@ -195,9 +195,9 @@ impl World {
         let now = site.now(self.time);
         let Some(core) = &mut site.core else { return };
         core.others_wait(!site.inbox.is_empty());
-        let before = core.parts().elections();
+        let before = core.view().elections();
         let (decided, derived) = measure(|| catch_unwind(AssertUnwindSafe(|| core.end_batch(now))));
-        let elections = core.parts().elections() - before;
+        let elections = core.view().elections() - before;
         self.charge(at, kind, work + derived);
         match decided {
             Ok(effects) => {

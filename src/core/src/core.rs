@@ -185,7 +185,7 @@ impl Core {
         core.cx.out.changed_jobs =
             JobName::all(core.data.documents.values()).map(|job| job.as_claim().clone()).collect();
         core.leases.set_old_disk(initial.old_disk);
-        if core.parts().has_old_disk() {
+        if core.view().has_old_disk() {
             core.data.on_old_disk(&core.cx);
         }
         let ids: Vec<_> = core.cx.roster.ids().collect();
@@ -200,8 +200,14 @@ impl Core {
         self.cx.others_wait = do_wait;
     }
 
-    /// Returns the parts, to look at. Every other method changes the member.
+    /// The name of [`Self::view`] in earlier releases.
+    #[doc(hidden)]
     pub fn parts(&self) -> CoreView<'_> {
+        self.view()
+    }
+
+    /// Returns a read-only view of the state. Every other method changes the member.
+    pub fn view(&self) -> CoreView<'_> {
         let Self { cx, peers, leases, data, membership, ownership, machine, .. } = self;
         CoreView { cx, peers, leases, data, membership, ownership, machine }
     }

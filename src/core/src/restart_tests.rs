@@ -114,9 +114,9 @@ impl Running {
             wire_min: WIRE_MIN,
             wire_max: WIRE_MAX,
             software: "test".to_owned(),
-            cluster: self.core.parts().roster().cluster,
+            cluster: self.core.view().roster().cluster,
             session: SessionId([peer; 8]),
-            version: self.core.parts().roster().version,
+            version: self.core.view().roster().version,
         };
         let address = SocketAddr::from(([127, 0, 0, peer], 1_000));
         self.handle(Event::LinkUp { peer: key(peer), address, hello });
@@ -133,8 +133,8 @@ impl Running {
     fn lease_request(&mut self, peer: u8, stamp: Stamp) -> LeaseRequest {
         self.seq += 1;
         LeaseRequest {
-            version: self.core.parts().roster().version,
-            mark: self.core.parts().roster().mark(),
+            version: self.core.view().roster().version,
+            mark: self.core.view().roster().mark(),
             session: SessionId([peer; 8]),
             stamp,
             seq: self.seq,
@@ -255,7 +255,7 @@ fn nothing_more_is_said_to_a_key_that_its_member_has_dropped() {
     assert!(member.said.iter().any(|(to, _)| *to == key(2)), "its old key is as good as the new one");
 
     member.hear(3, Message::Epoch(Box::new(EpochMessage::Decided { roster: dropped.clone() })));
-    assert_eq!(member.core.parts().roster(), &dropped);
+    assert_eq!(member.core.view().roster(), &dropped);
     // The network has yet to close the link.
     member.said.clear();
     for _ in 0..5 {
@@ -338,7 +338,7 @@ fn a_member_has_its_seat_once_it_knows_what_a_majority_of_the_voters_holds() {
     let mut standing_after = |compared: &[u8]| {
         compared.iter().for_each(|peer| member.compare(*peer));
         member.wait(Duration::from_millis(1));
-        member.core.parts().standing()
+        member.core.view().standing()
     };
     assert_eq!(standing_after(&[]), Standing::Rejoining);
     assert_eq!(standing_after(&[4, 5]), Standing::Rejoining, "members without a vote may lack acknowledged writes");
@@ -354,7 +354,7 @@ fn a_command_that_depends_on_stored_data_writes_nothing_before_a_majority_has_gr
     member.be_granted(2);
     (2..=3).for_each(|peer| member.compare(peer));
     member.wait(Duration::from_millis(1));
-    assert_eq!(member.core.parts().standing(), Standing::Seated);
+    assert_eq!(member.core.view().standing(), Standing::Seated);
     member.kept.clear();
     let request = Request::DefineNodes { nodes: "n[1-2]".into(), assignments: Vec::new() };
     let (id, entropy) = (RequestId(1), Box::new([0; 40]));
@@ -367,7 +367,7 @@ fn a_command_that_depends_on_stored_data_writes_nothing_before_a_majority_has_gr
 
 /// Returns what this member reports about old disks.
 fn old_disks(core: &Core) -> Vec<String> {
-    let found = core.parts().health(&[], Vec::new()).into_iter().filter(|finding| finding.code == "old-disk");
+    let found = core.view().health(&[], Vec::new()).into_iter().filter(|finding| finding.code == "old-disk");
     found.map(|finding| format!("{}; {}", finding.message, finding.hint)).collect()
 }
 
@@ -375,7 +375,7 @@ fn old_disks(core: &Core) -> Vec<String> {
 fn a_member_with_an_old_disk_vouches_for_no_write_before_it_has_what_it_forgot() {
     // R14: whoever has equal documents counts as one that holds every write.
     let vouches = |member: &mut Running| {
-        let (said, own) = (member.said.clone(), member.core.parts().documents().root());
+        let (said, own) = (member.said.clone(), member.core.view().documents().root());
         let answers = member.hear(2, Message::Sync(SyncMessage::Compare { round: 9, root: own }));
         member.said = said;
         answers.iter().any(|answer| matches!(answer, Message::Sync(SyncMessage::Digests { root, .. }) if *root == own))
@@ -436,7 +436,7 @@ fn a_member_learns_from_a_suspicion_that_its_disk_is_old() {
         member.link(2);
         let ping = SwimFrame::Ping { seq: 1, incarnation: 1, accuses: Some(incarnation), reliable: true };
         member.hear(2, Message::Swim(ping));
-        member.core.parts().has_old_disk()
+        member.core.view().has_old_disk()
     };
     assert!(!accused(birth().stamp.incarnation), "that is a suspicion like any other");
     assert!(accused(birth().stamp.incarnation + 1), "it has never had that incarnation");
@@ -450,7 +450,7 @@ fn a_member_with_an_old_disk_is_named_by_the_others_and_can_be_invited_while_it_
     member.be_granted(2);
     member.compare(2);
     member.wait(Duration::from_millis(1));
-    assert_eq!(member.core.parts().standing(), Standing::Seated);
+    assert_eq!(member.core.view().standing(), Standing::Seated);
     let says = |has_old_disk| Facts { has_old_disk, incarnation: 5, ..Facts::default() };
     let invite = |member: &mut Running| {
         let terms = Request::Invite { name: "m3".parse().expect("a name"), role: Role::Voter, ttl_ms: 1_000, uses: 1 };

@@ -231,7 +231,7 @@ impl Driver {
         machine.session_started(&core);
         machine.after(&core, &effects, now);
 
-        *hello.write().unwrap_or_else(PoisonError::into_inner) = Some(core.parts().hello());
+        *hello.write().unwrap_or_else(PoisonError::into_inner) = Some(core.view().hello());
         let (net_in, net_events) = mpsc::channel(QUEUE_MAX);
         let resolver = network.resolver.clone();
         let net = Arc::new(Net::start(network, net_in)?);
@@ -401,7 +401,7 @@ impl Driver {
     /// Performs effects in the order given.
     fn perform(&mut self, effects: Vec<Effect>) {
         self.share_definitions();
-        self.jobs.note_roster(self.core.parts().roster());
+        self.jobs.note_roster(self.core.view().roster());
         for effect in effects {
             match effect {
                 Effect::Save { ticket, records } => self.save(ticket, records),
@@ -440,19 +440,19 @@ impl Driver {
                 Effect::Run { id, job, until } => {
                     let to_loop = self.to_loop.clone();
                     // Only a member on the roster runs actions, so it has a name.
-                    let Some(me) = self.core.parts().name() else { continue };
+                    let Some(me) = self.core.view().name() else { continue };
                     let done = move |result| drop(to_loop.send(LoopEvent::JobDone(id, result)));
                     self.jobs.run(id, job, me, until, Box::new(done));
                 }
                 Effect::Withdraw { id } => self.jobs.withdraw(id),
                 Effect::Serve { id, service, until } => {
                     let to_loop = self.to_loop.clone();
-                    let Some(me) = self.core.parts().name() else { continue };
+                    let Some(me) = self.core.view().name() else { continue };
                     let tell = move |news| drop(to_loop.send(LoopEvent::Happened(Event::Service { id, news })));
                     self.jobs.serve(id, service, me, until, Box::new(tell));
                 }
                 Effect::Extend { id: Core::EVERY_HOOK, .. } => {
-                    self.jobs.extend_hooks(&|node| self.core.parts().acts_until(node));
+                    self.jobs.extend_hooks(&|node| self.core.view().acts_until(node));
                 }
                 Effect::Extend { id, until } => self.jobs.extend(id, until),
                 Effect::Cease { node } => self.jobs.cease(&node),
@@ -462,14 +462,14 @@ impl Driver {
                     if event.kind.is_about_member() {
                         self.await_hook_duty(&event);
                     }
-                    self.jobs.happened(&event, self.core.parts().name(), until);
+                    self.jobs.happened(&event, self.core.view().name(), until);
                 }
                 Effect::SwitchIdentity { fingerprint } => self.switch_identity(fingerprint),
                 Effect::Halt => self.halted = true,
             }
         }
         self.do_hook_duty();
-        *self.hello.write().unwrap_or_else(PoisonError::into_inner) = Some(self.core.parts().hello());
+        *self.hello.write().unwrap_or_else(PoisonError::into_inner) = Some(self.core.view().hello());
     }
 
     async fn on_loop_event(&mut self, event: LoopEvent) -> anyhow::Result<Option<Ended>> {
@@ -508,7 +508,7 @@ impl Driver {
         let (home, mut store) = self.end().await?;
         let mut is_full = false;
         let kept = loop {
-            match state::read_for_next_session(store.as_mut(), Some(self.core.parts().incarnation())) {
+            match state::read_for_next_session(store.as_mut(), Some(self.core.view().incarnation())) {
                 Err(error) if matches!(error.downcast_ref(), Some(StoreError::Full { .. })) => {
                     if !std::mem::replace(&mut is_full, true) {
                         tracing::error!(%error, "the disk is full; waiting for free space");

@@ -128,12 +128,12 @@ pub(super) fn prepare(
         )
     })?;
     // R9: a member with an old disk is invited again. All that it has that others lack is set aside with its database.
-    let is_replaced = core.parts().removed().is_some() || core.parts().has_old_disk();
-    if core.parts().roster().len() > 1 && !is_replaced {
+    let is_replaced = core.view().removed().is_some() || core.view().has_old_disk();
+    if core.view().roster().len() > 1 && !is_replaced {
         let message = "this member already belongs to a collective";
         return Err(Refusal::new(ErrorCode::Exists, message, "to join another one, leave first: collective leave"));
     }
-    if !replace && !is_replaced && state::have_content(core.parts().documents()) {
+    if !replace && !is_replaced && state::have_content(core.view().documents()) {
         let message = "joining would replace the nodes and groups that this member already has";
         let hint = "add --replace; the old database is kept in the state directory";
         return Err(Refusal::new(ErrorCode::NeedsForce, message, hint));
@@ -156,7 +156,7 @@ pub(super) fn prepare(
         return Err(Refusal::new(ErrorCode::Usage, message, "specify one: collective join MEMBER -i TOKEN"));
     }
     let own = own.unwrap_or_else(|| token.name.clone());
-    Ok(JoinPlan { token, own, places, are_of_token, addresses: core.parts().addresses().to_vec() })
+    Ok(JoinPlan { token, own, places, are_of_token, addresses: core.view().addresses().to_vec() })
 }
 
 impl JoinPlan {

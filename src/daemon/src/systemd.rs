@@ -88,19 +88,19 @@ impl Service {
 
     /// Notes that the loop has handled an event, and notifies the watchdog.
     pub(super) fn after(&self, core: &Core, now: Instant) {
-        let parts = core.parts();
+        let view = core.view();
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         self.feed(&mut told, now);
         // So whoever restarts one member after the other waits for each without knowing it.
-        if told.phase == Phase::Begun && parts.has_started(now) && notify(&[NotifyState::Ready]) {
+        if told.phase == Phase::Begun && view.has_started(now) && notify(&[NotifyState::Ready]) {
             told.phase = Phase::Serving;
         }
-        let documents = parts.documents();
+        let documents = view.documents();
         if told.root != Some(documents.root()) {
             told.root = Some(documents.root());
             told.nodes = documents.nodes().count();
         }
-        told.removed = parts.removed().is_some();
+        told.removed = view.removed().is_some();
     }
 
     /// Reports that the loop waits on purpose and does not hang.

@@ -176,7 +176,7 @@ impl Core {
     ///
     /// A noderange that is more than a few names is recorded as typed. [`Self::note_reveal_of`] takes its nodes.
     pub fn note_reveal(&mut self, request: &Request, by: Option<&Requester>, now: Now) -> Vec<Effect> {
-        let named = |nodes| self.parts().named_nodes(nodes);
+        let named = |nodes| self.view().named_nodes(nodes);
         let nodes =
             if let Request::Reveal { target: Target::Nodes(nodes), .. } = request { named(nodes) } else { None };
         self.note_reveal_of(nodes.unwrap_or_default(), request, by, now)

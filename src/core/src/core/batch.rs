@@ -44,10 +44,10 @@ impl Core {
     /// batch](crate::view::CoreView::may_share_batch).
     pub fn take_in(&mut self, event: Event, now: Now) {
         self.cx.now = now;
-        let event = inject_event_bugs(self.parts(), event);
+        let event = inject_event_bugs(self.view(), event);
         // A wake-up may come slightly early; due work is checked anyway.
         self.batch.is_woken |= matches!(event, Event::Wake);
-        let reach = if self.parts().may_share_batch(&event) { Dirty::Values } else { Dirty::All };
+        let reach = if self.view().may_share_batch(&event) { Dirty::Values } else { Dirty::All };
         if self.halted || self.receive(event) {
             self.batch.dirty = self.batch.dirty.max(reach);
         }
@@ -83,14 +83,14 @@ impl Core {
             }
             match std::mem::take(&mut dirty) {
                 Dirty::All => self.update(),
-                _ if !self.derived.is_settled(self.parts()) => self.update(),
+                _ if !self.derived.is_settled(self.view()) => self.update(),
                 Dirty::Nothing if !self.data.writes.are_waiting() && self.pipeline.is_empty() => self.renew_leases(),
                 _ => self.update_values(),
             }
             self.spoil_effects();
             // While nodes wait for their review, each batch makes new claims, which go to this member's own voter, too. The
             // core wakes at once for the next batch, and nothing else waits for all of them.
-            if self.cx.out.to_self.is_empty() || (self.parts().may_manage() && self.ownership.is_behind()) {
+            if self.cx.out.to_self.is_empty() || (self.view().may_manage() && self.ownership.is_behind()) {
                 break;
             }
         }

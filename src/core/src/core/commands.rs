@@ -53,7 +53,7 @@ impl Core {
             self.deferred.push(Deferred { id, request, until: self.cx.now.boot + within, entropy });
             return true;
         }
-        if let Err(refusal) = self.parts().check_allowed(&request) {
+        if let Err(refusal) = self.view().check_allowed(&request) {
             self.cx.reply(id, refusal);
             return false;
         }
@@ -62,7 +62,7 @@ impl Core {
             // A right that was revoked must not count any more.
             _ if self.cx.limited(id).is_some() && request.needs() == Needs::Seat => None,
             // The manager passes the read barrier before an action changes anything.
-            Request::Run { nodes, .. } => self.parts().named_nodes(nodes).map(Resolved::Nodes),
+            Request::Run { nodes, .. } => self.view().named_nodes(nodes).map(Resolved::Nodes),
             Request::Changing { nodes: Some(_) }
             | Request::Log { nodes: Some(_), .. }
             | Request::Members { expression: Some(_) }
@@ -85,7 +85,7 @@ impl Core {
         let Deferred { id, request, until, entropy } = order;
         if !matches!(request.served_by(), ServedBy::Command(_)) {
             let members = if let Resolved::Members(members) = &resolved { Some(&members[..]) } else { None };
-            let response = self.parts().look_up(&request, members).unwrap_or_else(Response::from);
+            let response = self.view().look_up(&request, members).unwrap_or_else(Response::from);
             return self.cx.reply(id, response);
         }
         match self.begin_order(id, (request, resolved), until.since(self.cx.now.boot), &entropy) {
@@ -106,10 +106,10 @@ impl Core {
         match order {
             Request::Ping { member } => self.ask_ping(id, &member, within),
             Request::Invite { name, .. } if self.cx.roster.namesake(&name).is_some() => {
-                self.parts().refuse_namesake(&name).map(|()| None)
+                self.view().refuse_namesake(&name).map(|()| None)
             }
             Request::Invite { name, role, ttl_ms, uses } => {
-                self.parts().refuse_site_member(&name)?;
+                self.view().refuse_site_member(&name)?;
                 let until = self.cx.now.boot + within;
                 self.membership.invite(
                     &mut self.cx,
@@ -154,7 +154,7 @@ impl Core {
             Request::EndSite { site, is_gone, dry_run } => self.ask_end_site(id, site, (is_gone, dry_run), within),
             Request::RenameMember { member, to } => self.ask_rename(id, &member, to),
             Request::SetAddresses { member, addresses } => {
-                let id = self.parts().member_named(&member);
+                let id = self.view().member_named(&member);
                 id.and_then(|id| self.peers.set_addresses(&mut self.cx, id, &member, &addresses)).map(Some)
             }
             Request::Run { action, arguments, number, anyway, part_of, .. } => {
@@ -185,7 +185,7 @@ impl Core {
                 if let Some(person) = self.cx.limited(id)
                     && self.actions.is_run_of_other(number, self.cx.user_of(id).as_deref())
                 {
-                    self.parts().check_foreign_output(person)?;
+                    self.view().check_foreign_output(person)?;
                 }
                 self.actions.so_far(number, after).map(Some)
             }
@@ -193,7 +193,7 @@ impl Core {
                 Ok(Some(Response::JobOutput(self.jobs.output(&self.cx, &job, after)?)))
             }
             Request::BootSettings { node, ticket } => {
-                Ok(Some(Response::BootSettings(self.parts().boot_settings(&node, ticket.as_ref())?)))
+                Ok(Some(Response::BootSettings(self.view().boot_settings(&node, ticket.as_ref())?)))
             }
             Request::HandOver { nodes, to, wait } => self.ask_hand_over(id, nodes, (&to, wait), within),
             _ => Err(unserved()),
@@ -228,7 +228,7 @@ impl Core {
         (to, wait): (&MemberName, bool),
         within: Duration,
     ) -> Result<Option<Response>, Refusal> {
-        self.parts().member_named(to)?;
+        self.view().member_named(to)?;
         if nodes.len() > HAND_OVER_MAX {
             let message = format!("cannot hand over {} nodes at once: the limit is {HAND_OVER_MAX}", nodes.len());
             return Err(Refusal::new(ErrorCode::Usage, message, "collective rebalance"));
@@ -262,7 +262,7 @@ impl Core {
         (force, dry_run): (bool, bool),
         within: Duration,
     ) -> Result<Option<Response>, Refusal> {
-        let member = self.parts().member_named(name)?;
+        let member = self.view().member_named(name)?;
         if member == self.cx.me {
             let message = "a member cannot delete itself";
             return Err(Refusal::new(ErrorCode::Usage, message, "to remove this member: collective leave"));
@@ -278,17 +278,17 @@ impl Core {
             let voters = count(voters, "voter");
             let mut changes =
                 vec![format!("{name} would be permanently removed from the collective; {voters} would remain")];
-            if self.parts().is_live(member) && !force {
+            if self.view().is_live(member) && !force {
                 changes.push(format!("{name} is alive, so deleting it requires --force"));
             }
-            changes.extend(site.map(|site| match self.parts().site_without(member) {
+            changes.extend(site.map(|site| match self.view().site_without(member) {
                 Some(_) => format!("site {site} would continue without it"),
                 None => format!("site {site} would end first, and hand its nodes back"),
             }));
             let message = format!("{name} would be deleted");
             return Ok(Some(Response::Done(Done { message, changes, dry_run: true, ..Done::default() })));
         }
-        if self.parts().is_live(member) && !force {
+        if self.view().is_live(member) && !force {
             let message =
                 format!("{name} is alive; deleting it is permanent, and it would need a new invitation to rejoin");
             return Err(Refusal::new(ErrorCode::NeedsForce, message, format!("collective delete {name} --force")));
@@ -306,9 +306,9 @@ impl Core {
         role: Role,
         within: Duration,
     ) -> Result<Option<Response>, Refusal> {
-        let member = self.parts().member_named(name)?;
+        let member = self.view().member_named(name)?;
         if role == Role::Witness {
-            self.parts().refuse_last_site_manager(member)?;
+            self.view().refuse_last_site_manager(member)?;
         }
         let change = Change::SetRole { id: member, role };
         // The elastic voter set must not override an administrator's decision about a vote.
@@ -337,8 +337,8 @@ impl Core {
 
     /// Adds a second key of this member, which the daemon has generated.
     pub(crate) fn on_rotate(&mut self, id: RequestId, fingerprint: Fingerprint) {
-        if !self.parts().is_quorate(self.cx.now.boot) || self.leases.standing != Standing::Seated {
-            let refusal = self.parts().no_quorum();
+        if !self.view().is_quorate(self.cx.now.boot) || self.leases.standing != Standing::Seated {
+            let refusal = self.view().no_quorum();
             self.cx.reply(id, refusal);
             return;
         }

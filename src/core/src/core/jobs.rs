@@ -182,7 +182,7 @@ impl Core {
         if !candidacy.is_needed && candidacy.driver.is_none() {
             return self.resign(name, candidacy);
         }
-        let Some(delay) = self.parts().claim_delay(name, candidacy.origin) else { return self.resign(name, candidacy) };
+        let Some(delay) = self.view().claim_delay(name, candidacy.origin) else { return self.resign(name, candidacy) };
         let was_held = candidacy.lease.is_held();
         candidacy.lease.update(&mut self.cx, &mut self.leases, name, delay);
         if was_held && !candidacy.lease.is_held() {

@@ -14,10 +14,10 @@ use crate::event::{Effect, Event, Ticket};
 use crate::view::CoreView;
 
 /// Applies the planted bugs to an event. An event that must be ignored becomes a wake-up.
-pub(super) fn inject_event_bugs(parts: CoreView<'_>, event: Event) -> Event {
+pub(super) fn inject_event_bugs(view: CoreView<'_>, event: Event) -> Event {
     match event {
         Event::Removed { .. } if Bug::RemovedGoesOn.is_planted() => Event::Wake,
-        Event::Request { .. } if Bug::DeferredForgotten.is_planted() && parts.leases.changing_over.is_some() => {
+        Event::Request { .. } if Bug::DeferredForgotten.is_planted() && view.leases.changing_over.is_some() => {
             Event::Wake
         }
         Event::LinkUp { peer, address, hello } if hello.wire_max > WIRE_MAX && Bug::NewerIsNoPeer.is_planted() => {

@@ -85,7 +85,7 @@ fn roster_of_one() -> Roster {
 impl Lone {
     fn start() -> Self {
         let lone = Self::start_in(roster_of_one());
-        assert_eq!(lone.core.parts().standing(), Standing::Seated);
+        assert_eq!(lone.core.view().standing(), Standing::Seated);
         lone
     }
 
@@ -94,7 +94,7 @@ impl Lone {
         let mut lone = Self::start();
         lone.set("unknown", "custom.a=1");
         lone.finish_saves();
-        assert!(lone.core.parts().documents().values().is_migrated());
+        assert!(lone.core.view().documents().values().is_migrated());
         lone.replies.clear();
         lone
     }
@@ -256,7 +256,7 @@ fn a_large_write_is_made_in_turns_and_never_far_ahead_of_the_disk() {
     }
     assert!(turns >= 10, "{turns}");
     assert!(matches!(&lone.replies[..], [Response::Done(_)]), "{:?}", lone.replies);
-    assert_eq!(lone.core.parts().documents().nodes().count(), NODES);
+    assert_eq!(lone.core.view().documents().nodes().count(), NODES);
 }
 
 #[test]
@@ -271,10 +271,10 @@ fn a_plain_write_does_not_wait_for_a_large_one() {
         assert!(lone.finish_save());
     }
     let s1 = Entity::Node(NodeName::new("s1").expect("a valid name"));
-    assert_eq!(lone.core.parts().documents().get(&s1, "custom.x"), Some("1"));
-    assert!(lone.core.parts().documents().nodes().count() < NODES);
+    assert_eq!(lone.core.view().documents().get(&s1, "custom.x"), Some("1"));
+    assert!(lone.core.view().documents().nodes().count() < NODES);
     lone.finish_saves();
-    assert_eq!(lone.core.parts().documents().nodes().count(), NODES + 1);
+    assert_eq!(lone.core.view().documents().nodes().count(), NODES + 1);
 }
 
 #[test]
@@ -289,10 +289,10 @@ fn a_write_whose_time_is_up_says_how_much_of_it_is_stored() {
         refused.error.message.starts_with("only ") && refused.error.message.contains("of 10000 values"),
         "{refused:?}"
     );
-    let stored = lone.core.parts().documents().nodes().count();
+    let stored = lone.core.view().documents().nodes().count();
     lone.finish_saves();
     assert!((1..NODES).contains(&stored), "{stored}");
-    assert!(lone.core.parts().documents().nodes().count() < NODES, "what was given up is not written later");
+    assert!(lone.core.view().documents().nodes().count() < NODES, "what was given up is not written later");
 }
 
 #[test]
@@ -324,11 +324,11 @@ fn a_write_after_an_interrupted_removal_stores_the_whole_node_again() {
     // The lock expires while the announcement is being saved.
     lone.wake_after(Duration::from_secs(30));
     settle(&mut lone);
-    assert!(lone.core.parts().documents().values().is_removal_announced(&web), "{:?}", lone.replies);
+    assert!(lone.core.view().documents().values().is_removal_announced(&web), "{:?}", lone.replies);
 
     lone.set("web", "custom.a=later");
     assert!(settle(&mut lone).contains("location.room"));
-    let values = lone.core.parts().documents().values();
+    let values = lone.core.view().documents().values();
     assert_eq!(["custom.a", "location.room"].map(|name| values.get(&web, name)), [Some("later"), Some("a")]);
     assert!(!values.is_removal_announced(&web));
 }
@@ -346,7 +346,7 @@ fn a_large_write_ends_when_the_lock_is_lost_and_repeating_it_completes_it() {
             lone.finish_saves();
             lone.wake_after(Duration::from_millis(100));
         }
-        lone.core.parts().documents().nodes().count()
+        lone.core.view().documents().nodes().count()
     };
     assert!(settle(&mut lone) < NODES, "nothing more is written without the lock");
     lone.define(&format!("n[1-{NODES}]"));
@@ -373,7 +373,7 @@ fn an_inventory_is_planned_and_then_written() {
     lone.import(&inventory("n1001,racks,mgt1"));
     lone.finish_saves();
     assert!(matches!(&lone.replies[..], [Response::Done(done)] if done.message == "1001 nodes and 1 group imported"));
-    assert_eq!(lone.core.parts().documents().nodes().count(), 1_001);
+    assert_eq!(lone.core.view().documents().nodes().count(), 1_001);
 }
 
 #[test]
@@ -429,7 +429,7 @@ fn who_has_only_just_started_says_so_and_misses_nobody() {
     let Some(Response::Error(refused)) = lone.replies.last() else { panic!("{:?}", lone.replies) };
     assert!(refused.error.message.ends_with("; this member is still starting and cannot vote yet"), "{refused:?}");
     assert_eq!((refused.error.exit, &*refused.error.hint), (106, "wait for quorum: collective wait --quorum"));
-    let health = lone.core.parts().status().health;
+    let health = lone.core.view().status().health;
     assert!(health[0].code == "no-quorum" && health[0].message.contains("is still starting"), "{health:?}");
 
     // R6 is over.
@@ -481,7 +481,7 @@ fn attributes_are_read_by_patterns_and_by_what_stands_above_them() {
     ] {
         let (target, names) = (Target::Nodes("n1".into()), vec![asked.to_owned()]);
         let request = Request::Attributes { target, names, blame: false, stale: false };
-        let Ok(Response::Attributes(answer)) = lone.core.parts().look_up(&request, None) else { panic!("{asked}") };
+        let Ok(Response::Attributes(answer)) = lone.core.view().look_up(&request, None) else { panic!("{asked}") };
         let names: Vec<_> = answer.nodes[0].attributes.keys().map(|name| name.as_str()).collect();
         assert_eq!(names, found, "{asked}");
     }
@@ -503,7 +503,7 @@ fn what_is_on_its_way_to_the_disk_is_not_undone_by_what_is_asked_next() {
     lone.finish_saves();
     assert_eq!(lone.replies.len(), 4);
     let n1 = Entity::Node(NodeName::new("n1").expect("a valid name"));
-    let documents = lone.core.parts().documents();
+    let documents = lone.core.view().documents();
     assert_eq!(documents.get(&n1, "custom.list"), Some("b,a"));
     assert_eq!(documents.get(&n1, "location.room"), Some("a"), "it showed already, but not for long");
 }
@@ -545,7 +545,7 @@ fn a_manager_record_is_not_replaced_by_an_older_one() {
     record("mgt1 auto 0.8.9");
     lone.handle(Event::Wake);
     lone.finish_saves();
-    assert_eq!(lone.core.parts().documents().all(&n1, election::ManagerRecord::ATTRIBUTE), ["mgt1 auto 0.9.4 to mgt2"]);
+    assert_eq!(lone.core.view().documents().all(&n1, election::ManagerRecord::ATTRIBUTE), ["mgt1 auto 0.9.4 to mgt2"]);
 }
 
 #[test]
@@ -577,7 +577,7 @@ fn a_key_is_taken_into_use_once_the_life_that_does_so_needs_nothing_of_the_disk(
     let mut lone = Lone::start();
     let fingerprint = Fingerprint([2; 32]);
     lone.handle(Event::Rotate { id: RequestId(1), fingerprint });
-    let next_run = [Record::Incarnation(lone.core.parts().incarnation() + 1)];
+    let next_run = [Record::Incarnation(lone.core.view().incarnation() + 1)];
     while lone.saves.front().is_none_or(|(_, records)| *records != next_run) {
         assert!(lone.finish_save(), "an incarnation is kept for the next life");
     }
@@ -595,7 +595,7 @@ fn a_removal_counts_unless_it_is_from_before_a_recovery() {
     // R11.
     let expelled = |notice: &str| {
         let mut lone = Lone::start();
-        let mut recovered = lone.core.parts().roster().clone();
+        let mut recovered = lone.core.view().roster().clone();
         recovered.version.generation = 7;
         lone.core.adopt(recovered);
         lone.handle(Event::Removed { notice: notice.to_owned() });
@@ -620,7 +620,7 @@ fn an_answer_in_parts_says_what_the_whole_one_says() {
         (Request::Conflicts { nodes: None, groups: false, stale: false }, 3),
         (Request::Documents { stale: false }, SHARDS),
     ] {
-        let moment = lone.core.parts().moment_for(&request, now).expect("a question about nodes");
+        let moment = lone.core.view().moment_for(&request, now).expect("a question about nodes");
         let whole = json(&moment.clone().answer(&request));
         let Answer::Parts(parts) = moment.answer_in_parts(&request) else { panic!("in one part: {whole}") };
 

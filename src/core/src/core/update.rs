@@ -40,19 +40,19 @@ impl Core {
             self.update_site_orders();
             self.membership.update_changes(&mut self.cx, &mut self.peers, &self.leases, &mut self.data);
             self.membership.housekeep(&mut self.cx, &mut self.peers, &self.leases, &mut self.data);
-            if self.parts().may_manage() && !self.cx.is_autonomous && self.membership.leader == self.cx.name {
+            if self.view().may_manage() && !self.cx.is_autonomous && self.membership.leader == self.cx.name {
                 self.data.distribute_data_keys(&mut self.cx, &self.peers);
             } else {
                 self.data.leave_keys();
             }
-            let is_first = self.parts().is_first_in_site();
+            let is_first = self.view().is_first_in_site();
             self.data.renew_site_secrets(&mut self.cx, is_first);
             if is_first && !self.cx.is_autonomous {
                 self.data.acknowledge_revocations(&mut self.cx);
             }
             let renamed = self.ownership.follow_renames(&mut self.cx, &mut self.leases, &mut self.data);
             self.actions.follow_renames(&mut self.cx, &renamed);
-            if self.parts().may_manage() {
+            if self.view().may_manage() {
                 let mut busy = self.actions.busy_nodes();
                 if !busy.is_empty() && ends_actions(&self.data.documents, self.cx.me) {
                     busy.clear();
@@ -62,7 +62,7 @@ impl Core {
                 self.states.update(&mut self.cx, &mut self.data, &self.ownership);
                 self.record_power_ons();
             }
-            let own = self.parts().own();
+            let own = self.view().own();
             self.peers.publish(&mut self.cx, own);
         } else {
             self.update_standing();
@@ -73,9 +73,9 @@ impl Core {
         self.data.compact(&mut self.cx);
         self.ownership.update_services(&mut self.cx, &mut self.leases, &mut self.data, &mut self.states);
         self.actions.hand_over(&mut self.cx, &self.leases, &mut self.data, &mut self.ownership);
-        let parts =
+        let inputs =
             ActionInputs { peers: &self.peers, leases: &self.leases, data: &self.data, ownership: &self.ownership };
-        self.actions.update(&mut self.cx, parts);
+        self.actions.update(&mut self.cx, inputs);
         if self.actions.awaits_barrier(self.data.barrier.next_round()) {
             self.data.barrier.begin();
             self.data.update_barrier(&mut self.cx);
@@ -89,7 +89,7 @@ impl Core {
     /// Derives only what follows from values. That is enough while the member
     /// [is settled](super::wake::Derived::is_settled).
     pub(crate) fn update_values(&mut self) {
-        let own = self.parts().own();
+        let own = self.view().own();
         self.peers.publish(&mut self.cx, own);
         self.update_data();
         self.data.compact(&mut self.cx);
@@ -99,7 +99,7 @@ impl Core {
     /// Stores that the collective has started a boot of nodes.
     fn record_power_ons(&mut self) {
         let nodes = self.actions.take_powered_on();
-        let puts = self.parts().boot_data().puts_after_power_on(&nodes);
+        let puts = self.view().boot_data().puts_after_power_on(&nodes);
         if !puts.is_empty() {
             self.data.write_in_background(&mut self.cx, puts);
         }
@@ -107,7 +107,7 @@ impl Core {
 
     /// R12: a session is isolated, then rejoining, then seated.
     fn update_standing(&mut self) {
-        let quorate = self.parts().is_quorate(self.cx.now.boot);
+        let quorate = self.view().is_quorate(self.cx.now.boot);
         if quorate {
             self.leases.tenure.on_quorum(self.cx.now.boot);
         }
@@ -244,7 +244,7 @@ impl Core {
             self.update_pipeline();
         }
         if self.cx.removed.is_none() {
-            let may_manage = self.parts().may_manage();
+            let may_manage = self.view().may_manage();
             self.leases.send_requests(&mut self.cx, may_manage);
         }
         self.data.watch_roots(&mut self.cx, &self.peers);

@@ -22,15 +22,15 @@ pub(crate) struct Derived {
 impl Derived {
     /// Returns whether nothing can be due but the next lease round and what follows from values. A part that depends on
     /// documents must say so here while it has work.
-    pub(super) fn is_settled(&self, parts: CoreView<'_>) -> bool {
-        let now = parts.cx.now.boot;
+    pub(super) fn is_settled(&self, view: CoreView<'_>) -> bool {
+        let now = view.cx.now.boot;
         self.holds_until > now
-            && parts.peers.swim.next_due() > now
-            && parts.cx.changed.is_empty()
-            && !parts.ownership.is_behind()
-            && !parts.data.is_refilling()
-            && parts.is_quorate(now)
-            && parts.leases.has_site_quorum(parts.cx, now) == (parts.leases.site.standing == Standing::Seated)
+            && view.peers.swim.next_due() > now
+            && view.cx.changed.is_empty()
+            && !view.ownership.is_behind()
+            && !view.data.is_refilling()
+            && view.is_quorate(now)
+            && view.leases.has_site_quorum(view.cx, now) == (view.leases.site.standing == Standing::Seated)
     }
 }
 
@@ -47,8 +47,8 @@ impl Core {
             self.jobs.next_due(&self.cx),
             self.leases.locks_due(&self.cx),
             self.data.next_due(&self.cx),
-            self.parts().may_manage().then(|| self.ownership.next_due(&self.cx)).flatten(),
-            if self.parts().may_manage() { self.states.next_due() } else { None },
+            self.view().may_manage().then(|| self.ownership.next_due(&self.cx)).flatten(),
+            if self.view().may_manage() { self.states.next_due() } else { None },
             self.actions.next_due(self.cx.now.boot),
             self.questions.next_due(),
             self.log.next_due(),
@@ -56,7 +56,7 @@ impl Core {
             self.cx.stopping,
             self.leases.changing_over,
             self.deferred.iter().map(|deferred| deferred.until).min(),
-            if alive { self.peers.publish_due(&self.cx, self.parts().own()) } else { None },
+            if alive { self.peers.publish_due(&self.cx, self.view().own()) } else { None },
         ]
         .into_iter()
         .flatten()
@@ -66,7 +66,7 @@ impl Core {
             || self.jobs.are_driven()
             || self.ownership.is_checking_names();
         let holds_until = match due {
-            Some(due) if !is_waited_for => holds_until(self.parts(), due),
+            Some(due) if !is_waited_for => holds_until(self.view(), due),
             _ => Instant::ZERO,
         };
         self.derived = Derived { due, holds_until };
@@ -75,7 +75,7 @@ impl Core {
 
     /// Sends the lease requests that are due, without recomputing anything else.
     pub(crate) fn renew_leases(&mut self) {
-        let may_manage = self.parts().may_manage();
+        let may_manage = self.view().may_manage();
         self.leases.send_requests(&mut self.cx, may_manage);
         self.ask_to_wake();
     }
@@ -108,15 +108,14 @@ impl Core {
 ///
 /// Any other work depends on leases and documents at every step, so nothing stays valid while there is any. Periodic
 /// checks limit the time as well; they run with the first event after they are due.
-fn holds_until(parts: CoreView<'_>, due: Instant) -> Instant {
-    let has_seat = parts.leases.standing == Standing::Seated
-        && parts.leases.changing_over.is_none()
-        && parts.cx.stopping.is_none();
-    if !has_seat || parts.membership.is_changing() {
+fn holds_until(view: CoreView<'_>, due: Instant) -> Instant {
+    let has_seat =
+        view.leases.standing == Standing::Seated && view.leases.changing_over.is_none() && view.cx.stopping.is_none();
+    if !has_seat || view.membership.is_changing() {
         return Instant::ZERO;
     }
-    let looks = [parts.ownership.next_lapse_check(), parts.data.comparisons.watch_at];
+    let looks = [view.ownership.next_lapse_check(), view.data.comparisons.watch_at];
     let as_leader =
-        if parts.membership.leader == parts.cx.name { Some(parts.membership.next_voter_check()) } else { None };
+        if view.membership.leader == view.cx.name { Some(view.membership.next_voter_check()) } else { None };
     looks.into_iter().chain(as_leader).fold(due, Instant::min)
 }

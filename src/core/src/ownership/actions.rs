@@ -141,12 +141,12 @@ impl Actions {
     }
 
     /// Runs an action on nodes for an administrator.
-    pub(crate) fn run(&mut self, cx: &mut Context, parts: ActionInputs<'_>, request: RequestId, order: ActionRequest) {
+    pub(crate) fn run(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, request: RequestId, order: ActionRequest) {
         let key = self.open_batch(cx, Asker::Request(request), order);
         if let Some(batch) = self.batches.get_mut(&key) {
             batch.undispatched = Vec::from_iter(batch.open.iter().cloned()).into_iter();
         }
-        self.dispatch_next(cx, parts, key);
+        self.dispatch_next(cx, inputs, key);
     }
 
     /// Runs an action on nodes for another member, which believes that this one acts for them.
@@ -353,12 +353,12 @@ impl Actions {
     }
 
     /// Starts the actions that may start, and answers the batches that are complete or timed out.
-    pub(crate) fn update(&mut self, cx: &mut Context, parts: ActionInputs<'_>) {
+    pub(crate) fn update(&mut self, cx: &mut Context, inputs: ActionInputs<'_>) {
         self.has_more = false;
         if !self.are_under_way() {
             return;
         }
-        self.lose_silent_managers(cx, parts);
+        self.lose_silent_managers(cx, inputs);
         self.elsewhere.probe(cx);
         self.permissions.probe(cx);
         let batches = self.batches.len();
@@ -368,11 +368,11 @@ impl Actions {
             if self.batches.get(&key).is_some_and(|batch| cx.now.boot >= batch.until) {
                 self.time_out(cx, key);
             } else {
-                self.dispatch_next(cx, parts, key);
-                self.dispatch_strays(cx, parts, key);
-                self.note_attempts(cx, parts, key);
-                self.start_queued(cx, parts, key);
-                self.answer_outcomes(cx, parts, key);
+                self.dispatch_next(cx, inputs, key);
+                self.dispatch_strays(cx, inputs, key);
+                self.note_attempts(cx, inputs, key);
+                self.start_queued(cx, inputs, key);
+                self.answer_outcomes(cx, inputs, key);
             }
             self.pass_results_to_driver(cx, key);
             self.send_early(cx, key);

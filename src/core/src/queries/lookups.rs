@@ -56,7 +56,7 @@ impl CoreView<'_> {
             Request::Status => Response::Status(Box::new(self.status())),
             Request::Members { .. } => Response::Members(self.members(members)),
             Request::Init { name, .. } => self.initialised(name.as_ref()),
-            Request::View => Response::View(self.view()),
+            Request::View => Response::View(self.reachability()),
             Request::Quorum { .. } => Response::Quorum(self.quorum_report(members.unwrap_or_default())),
             Request::SecretKeys => {
                 let keys = self.data.keyring(self.cx.me).to_texts().into_iter().map(TokenText).collect();

@@ -261,7 +261,7 @@ impl CoreView<'_> {
         }
     }
 
-    pub(crate) fn view(&self) -> View {
+    pub(crate) fn reachability(&self) -> View {
         let ids: Vec<_> = self.cx.roster.ids().collect();
         let row = |id: MemberId, runs: &str, age, hash: [u8; 8]| ViewRow {
             member: self.cx.name_of(id),

@@ -52,7 +52,7 @@ impl Running {
     }
 
     fn clock_skew(&self) -> Vec<String> {
-        let health = self.core.parts().status().health.into_iter();
+        let health = self.core.view().status().health.into_iter();
         health.filter(|check| check.code == "clock-skew").map(|check| check.message).collect()
     }
 }
@@ -96,7 +96,7 @@ fn a_member_without_a_vote_takes_the_time_of_the_voters() {
     let report = Report { clock: Some(STORED.plus(MINUTE)), ..Report::default() };
     member.granted_by(1, report);
     member.granted_by(2, report);
-    assert!(member.core.parts().is_quorate(member.now.boot));
+    assert!(member.core.view().is_quorate(member.now.boot));
     assert_eq!(Some(member.logical_time()), report.clock);
 }
 

@@ -48,7 +48,7 @@ impl Batching {
 impl Driver {
     /// Passes an event to the core. Its effects follow at once, or with [`Self::complete_batch`] if it may share a batch.
     pub(super) fn handle(&mut self, event: Event) {
-        let is_alone = !self.core.parts().may_share_batch(&event);
+        let is_alone = !self.core.view().may_share_batch(&event);
         if is_alone {
             self.end_batch();
         }

@@ -50,7 +50,7 @@ pub(crate) enum DiscoveryEvent {
 impl Driver {
     pub(super) fn on_discovery_request(&mut self, asked: PendingRequest) {
         let PendingRequest { request, mut answer, .. } = asked;
-        let Some(me) = self.core.parts().name() else {
+        let Some(me) = self.core.view().name() else {
             return drop(answer.send(internal("this member has no name").into()));
         };
         let response = match request {
@@ -89,7 +89,7 @@ impl Driver {
     pub(super) fn on_discovery_event(&mut self, event: DiscoveryEvent) {
         match event {
             DiscoveryEvent::Scanned(Scanned { machines, malformed }, answer) => {
-                let Some(me) = self.core.parts().name() else { return };
+                let Some(me) = self.core.view().name() else { return };
                 self.discovery.sightings.malformed += malformed;
                 self.record(machines.clone());
                 let machines = machines.into_iter().map(|sighting| seen_by(&me, sighting, Duration::ZERO)).collect();
@@ -153,7 +153,7 @@ impl Driver {
     }
 
     pub(super) fn gatherer(&self) -> Gatherer {
-        let core = self.core.parts();
+        let core = self.core.view();
         let members = core.roster().members().map(|member| member.name.clone()).collect();
         Gatherer { to_loop: self.to_loop.clone(), members, placement: core.placement(), stored: core.stored() }
     }

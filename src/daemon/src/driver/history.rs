@@ -102,7 +102,7 @@ impl Driver {
     /// Begins to copy what this member lacks, unless that is under way.
     pub(super) fn complete_past(&mut self) {
         self.note_losses(self.machine.found().lost_history);
-        let lacking = self.core.parts().documents().without_past();
+        let lacking = self.core.view().documents().without_past();
         let (watch, now) = (&mut self.past_watch, tokio::time::Instant::now());
         watch.due = now + LOOK_EVERY;
         if lacking.is_empty() && now > watch.copies_at + PAUSE_MAX {
@@ -117,8 +117,8 @@ impl Driver {
         if watch.task.as_ref().is_none_or(JoinHandle::is_finished) {
             watch.pause = (2 * watch.pause).min(PAUSE_MAX);
             watch.copies_at = now + watch.pause;
-            let me = self.core.parts().id();
-            let others = self.core.parts().roster().members().filter(|member| member.id != me);
+            let me = self.core.view().id();
+            let others = self.core.view().roster().members().filter(|member| member.id != me);
             let others = others.map(|member| member.name.clone()).collect();
             let (lost, heard) = (watch.lost.clone(), watch.heard.clone());
             let copying = Copying { own, others, lost, heard, to_loop: self.to_loop.clone() };

@@ -19,10 +19,10 @@ pub(super) struct Undecided {
 impl Driver {
     /// Passes the shared actions and hooks on, if the settings have changed.
     pub(super) fn share_definitions(&mut self) {
-        let digest = Some(self.core.parts().documents().digest(ShardId::SETTINGS));
+        let digest = Some(self.core.view().documents().digest(ShardId::SETTINGS));
         if std::mem::replace(&mut self.shared_digest, digest) != digest {
-            let parts = self.core.parts();
-            self.jobs.share(&parts.shared_actions(), &parts.shared_hooks());
+            let view = self.core.view();
+            self.jobs.share(&view.shared_actions(), &view.shared_hooks());
         }
     }
 
@@ -35,11 +35,11 @@ impl Driver {
 
     /// Runs the hooks for those events for which it is this member's turn.
     pub(super) fn do_hook_duty(&mut self) {
-        let Some(me) = self.undecided.first().and_then(|_| self.core.parts().name()) else { return };
-        let (parts, now) = (self.core.parts(), self.machine.now().boot);
+        let Some(me) = self.undecided.first().and_then(|_| self.core.view().name()) else { return };
+        let (view, now) = (self.core.view(), self.machine.now().boot);
         self.undecided.retain(|Undecided { event, source, since }| {
             let is_here =
-                event.member.as_ref().map_or(Some(true), |it| parts.runs_hooks_about(it, *source, *since, now));
+                event.member.as_ref().map_or(Some(true), |it| view.runs_hooks_about(it, *source, *since, now));
             if is_here == Some(true) {
                 self.jobs.run_hooks(*source, event, me.clone());
             }

@@ -16,8 +16,8 @@ use crate::state::{self, PendingJoin, State};
 impl Driver {
     /// Answers `gencert` without `--rotate`, which leaves the key as it is.
     pub(super) fn keeps_its_key(&self) -> Response {
-        let Some(me) = self.core.parts().name() else { return internal("this member has no name").into() };
-        if self.core.parts().roster().len() > 1 {
+        let Some(me) = self.core.view().name() else { return internal("this member has no name").into() };
+        if self.core.view().roster().len() > 1 {
             let message = format!("{me} already has a key, which the other members know");
             return Refusal::new(ErrorCode::NeedsForce, message, "to replace it: collective gencert --rotate").into();
         }
@@ -75,19 +75,19 @@ impl Driver {
 
     /// Answers the pending join request once this member has all data and its vote, was removed, or ran out of time.
     pub(super) fn answer_pending_join(&mut self) {
-        let parts = self.core.parts();
+        let view = self.core.view();
         let Some(pending) = &self.pending_join else { return };
-        let is_seated = parts.standing() == Standing::Seated;
+        let is_seated = view.standing() == Standing::Seated;
         let is_late = Instant::now() >= pending.until;
-        let response = if let Some(notice) = parts.removed() {
+        let response = if let Some(notice) = view.removed() {
             Refusal::new(ErrorCode::NoQuorum, notice, "for the last known member list: collective show").into()
-        } else if let Some(advice) = parts.incompatible_majority() {
+        } else if let Some(advice) = view.incompatible_majority() {
             // Release 0.3 admits a member exactly as 0.4 does, so only the first link shows the difference.
             let hint = "upgrade the other members; this member then completes the join automatically";
             Refusal::new(ErrorCode::VersionMismatch, advice, hint).into()
-        } else if is_seated && (!parts.awaits_vote() || is_late) {
-            let mut notes = notes_on_name(self.own_name.as_ref(), parts.roster(), parts.id());
-            if parts.awaits_vote() {
+        } else if is_seated && (!view.awaits_vote() || is_late) {
+            let mut notes = notes_on_name(self.own_name.as_ref(), view.roster(), view.id());
+            if view.awaits_vote() {
                 notes.push("this member will get its vote automatically; for progress: collective status".into());
             }
             joined(notes)

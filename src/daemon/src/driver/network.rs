@@ -102,11 +102,11 @@ impl Driver {
                 tracing::info!(peer, address = %refusal.address, dialled = refusal.dialled, "connection refused: {}", refusal.reason);
             }
             NetEvent::Unreachable { peer, error, lasts } => {
-                if let Some(member) = self.core.parts().roster().by_fingerprint(peer) {
+                if let Some(member) = self.core.view().roster().by_fingerprint(peer) {
                     // A member that restarts is back in a moment, and one that was stopped does not answer. One that was
                     // admitted a moment ago still answers with its previous key.
-                    let was_stopped = self.core.parts().believes(member.id) == Some(Liveness::Left);
-                    if !lasts || was_stopped || self.core.parts().settles_in(member.id) {
+                    let was_stopped = self.core.view().believes(member.id) == Some(Liveness::Left);
+                    if !lasts || was_stopped || self.core.view().settles_in(member.id) {
                         tracing::debug!("{} is not reachable yet: {}", member.name, error.reason);
                     } else {
                         tracing::warn!("{} is unreachable: {}", member.name, error.reason);
@@ -159,9 +159,9 @@ impl Driver {
 
     /// Restarts gossip once it has a new incarnation.
     pub(super) async fn start_gossip_again(&mut self) {
-        let generation = self.core.parts().incarnation();
+        let generation = self.core.view().incarnation();
         // Others take the gossip of a member with an old disk for that of an earlier run, until it has a later incarnation.
-        let is_due = self.gossip_kit.is_due || self.core.parts().has_old_disk();
+        let is_due = self.gossip_kit.is_due || self.core.view().has_old_disk();
         if !is_due || generation <= self.gossip_kit.config.generation {
             return;
         }
@@ -217,6 +217,6 @@ mod tests {
         assert!(matches!(driver.run(&mut requests, stop).await, Ok(Ended::Stopped)));
 
         assert!(!driver.gossip_kit.is_due && driver.gossip_kit.config.generation > before);
-        assert_eq!(driver.gossip_kit.config.generation, driver.core.parts().incarnation());
+        assert_eq!(driver.gossip_kit.config.generation, driver.core.view().incarnation());
     }
 }

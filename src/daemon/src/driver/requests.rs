@@ -53,7 +53,7 @@ impl Driver {
         // What another member would answer for itself, this one answers for itself.
         if let Request::At { member, question } = &asked.request
             && question.is_about_member()
-            && self.core.parts().is_called(member)
+            && self.core.view().is_called(member)
         {
             asked.request = (**question).clone();
         }
@@ -62,13 +62,13 @@ impl Driver {
             self.note_routes();
         }
         if matches!(asked.request, Request::Status) {
-            asked.answer = self.address_check.attach(self.core.parts(), asked.answer);
+            asked.answer = self.address_check.attach(self.core.view(), asked.answer);
         }
         let Some(PendingRequest { request, by, within, answer }) = self.answer_beside(asked) else { return };
         match request {
             request if passwords::are_clear_in(&request) => {
                 let (to_loop, machine, stored) =
-                    (self.to_loop.clone(), Arc::clone(&self.machine), self.core.parts().stored());
+                    (self.to_loop.clone(), Arc::clone(&self.machine), self.core.view().stored());
                 // Hashing takes long, and so does comparing the hashes of many nodes.
                 tokio::task::spawn_blocking(move || match passwords::hash_in(request, &stored, machine.as_ref()) {
                     Ok(request) => drop(to_loop.send(LoopEvent::Asked(PendingRequest { request, by, within, answer }))),
@@ -83,7 +83,7 @@ impl Driver {
             Request::Gencert { .. } => self.rotate(answer),
             Request::Import(import) => {
                 let (to_loop, machine, stored) =
-                    (self.to_loop.clone(), Arc::clone(&self.machine), self.core.parts().stored());
+                    (self.to_loop.clone(), Arc::clone(&self.machine), self.core.view().stored());
                 let is_large = import.document.len() > LARGE_DOCUMENT_BYTES;
                 // Reading a large inventory takes longer than a lease may wait.
                 let work = move || {
@@ -115,7 +115,7 @@ impl Driver {
                 let _ = answer.send(Response::Done(done).into());
             }
             Request::Endpoint => {
-                let me = self.core.parts().name().ok_or_else(|| internal("this member has no name"));
+                let me = self.core.view().name().ok_or_else(|| internal("this member has no name"));
                 let endpoint = me.and_then(|me| ServerCertificate::endpoint(&self.config, me));
                 let _ = answer.send(endpoint.map_or_else(Response::from, Response::Endpoint).into());
             }
@@ -130,7 +130,7 @@ impl Driver {
                 self.list_actions(answer);
             }
             Request::Run { ref nodes, ref action, ref arguments, .. } => {
-                let copy = self.core.parts().own_copy_without_quorum();
+                let copy = self.core.view().own_copy_without_quorum();
                 match copy.and_then(|copy| Some((self.jobs.look(action, arguments)?, copy))) {
                     Some((look, copy)) => look.begin(copy, nodes.clone(), within, answer),
                     None => self.pass_on(PendingRequest { request, by, within, answer }),
@@ -280,7 +280,7 @@ impl Driver {
         let target = Target::Nodes(String::new());
         let plan = Request::PlanUndo { target, names: Vec::new(), change: Some(change.clone()) };
         // Without quorum, the core refuses it.
-        let Some(mut moment) = self.core.parts().moment_for(&plan, self.machine.now()) else {
+        let Some(mut moment) = self.core.view().moment_for(&plan, self.machine.now()) else {
             return self.pass_on(asked);
         };
         self.past.iter().for_each(|past| moment.remember(past.clone()));
@@ -302,7 +302,7 @@ impl Driver {
     /// other request.
     fn answer_beside(&self, asked: PendingRequest) -> Option<PendingRequest> {
         let now = self.machine.now();
-        if self.core.parts().must_wait_for_grants(&asked.request) {
+        if self.core.view().must_wait_for_grants(&asked.request) {
             let to_loop = self.to_loop.clone();
             tokio::spawn(async move {
                 tokio::time::sleep(ASK_AGAIN).await;
@@ -311,7 +311,7 @@ impl Driver {
             });
             return None;
         }
-        let Some(mut moment) = self.core.parts().moment_for(&asked.request, now) else { return Some(asked) };
+        let Some(mut moment) = self.core.view().moment_for(&asked.request, now) else { return Some(asked) };
         self.past.iter().for_each(|past| moment.remember(past.clone()));
         let PendingRequest { request, answer, .. } = asked;
         if moment.is_quick(&request) {
@@ -343,7 +343,7 @@ impl Driver {
 
     /// Answers with the actions of this member itself.
     fn list_actions(&mut self, answer: oneshot::Sender<Answer>) {
-        let Some(me) = self.core.parts().name() else {
+        let Some(me) = self.core.view().name() else {
             let _ = answer.send(internal("this member has no name").into());
             return;
         };

@@ -20,10 +20,10 @@ impl Driver {
     pub(super) fn on_asked(&mut self, asked: PendingRequest) {
         let request = &asked.request;
         let needs_rights = limited(&asked)
-            .is_some_and(|person| !request.is_read_only() && !self.core.parts().is_plain_write(person, request));
+            .is_some_and(|person| !request.is_read_only() && !self.core.view().is_plain_write(person, request));
         // A partitioned site passes the barrier with its own quorum.
-        let works_at_site = request.works_at_site() && self.core.parts().is_autonomous(self.machine.now().boot);
-        let is_isolated = self.core.parts().standing() == Standing::Isolated && !works_at_site;
+        let works_at_site = request.works_at_site() && self.core.view().is_autonomous(self.machine.now().boot);
+        let is_isolated = self.core.view().standing() == Standing::Isolated && !works_at_site;
         // Administrators can read the local copy from the disk anyway. Others keep their last known rights for looking.
         let may_be_stale = match (needs_rights, request.needs()) {
             (false, needs) => needs == Needs::Nothing || is_isolated,
@@ -43,7 +43,7 @@ impl Driver {
 
     /// Passes a request on if the rights that are known here allow it. Otherwise the barrier may still bring a new right.
     fn check_rights_early(&self, asked: PendingRequest) {
-        let (stored, to_loop) = (self.core.parts().stored(), self.to_loop.clone());
+        let (stored, to_loop) = (self.core.view().stored(), self.to_loop.clone());
         let gatherer = self.gatherer_for(&asked);
         let check = move || {
             let is_allowed = limited(&asked).is_none_or(|person| stored.check_rights(person, &asked.request).is_ok());
@@ -58,13 +58,13 @@ impl Driver {
 
     /// Returns what collects the discovered machines, if the review of a request needs them.
     fn gatherer_for(&self, asked: &PendingRequest) -> Option<Gatherer> {
-        let is_limited = limited(asked).is_some_and(|person| !self.core.parts().has_right(person, &Right::Edit));
+        let is_limited = limited(asked).is_some_and(|person| !self.core.view().has_right(person, &Right::Edit));
         (may_identify_machines(&asked.request) && is_limited).then(|| self.gatherer())
     }
 
     /// Checks the rights of a request outside the event loop, because its noderange may take long to resolve.
     pub(super) fn check_rights(&self, asked: PendingRequest) {
-        let (stored, to_loop) = (self.core.parts().stored(), self.to_loop.clone());
+        let (stored, to_loop) = (self.core.view().stored(), self.to_loop.clone());
         let gatherer = self.gatherer_for(&asked);
         let check = move || {
             if let Some(person) = limited(&asked)
@@ -93,7 +93,7 @@ impl Driver {
             effects.extend(self.core.note_reveal_of(nodes, &asked.request, asked.by.requester.as_ref(), now));
             self.perform(effects);
         }
-        if let Some(filter) = limited(&asked).and_then(|person| self.core.parts().read_filter(person, &asked.request)) {
+        if let Some(filter) = limited(&asked).and_then(|person| self.core.view().read_filter(person, &asked.request)) {
             asked = self.filtered(filter, asked);
         }
         match asked.request {

@@ -7,7 +7,7 @@ use super::Driver;
 impl Driver {
     /// Reconfigures the network and gossip if the roster has a new timing.
     pub(super) fn follow_timing(&mut self) {
-        let timing = self.core.parts().roster().timing;
+        let timing = self.core.view().roster().timing;
         if std::mem::replace(&mut self.timing, timing) == timing {
             return;
         }

@@ -97,7 +97,7 @@ impl Core {
         };
         let arrived = self.cx.clock.tick(self.cx.now.boot);
         let command = Command { id, needs, works_at_site, lock, arrived, until, entropy };
-        if let Some((request, write)) = self.parts().as_plain_write(id, &subject) {
+        if let Some((request, write)) = self.view().as_plain_write(id, &subject) {
             match self.try_write_at_once(&command, request, write) {
                 Ok(Some(stage)) => self.wait(command, stage),
                 Ok(None) => self.await_barrier(command, subject),
@@ -139,7 +139,7 @@ impl Core {
         time: LogicalTime,
         plan: fn(&Planner, Subject) -> Plan,
     ) {
-        let planner = self.parts().planner(command.id, time, *command.entropy, None);
+        let planner = self.view().planner(command.id, time, *command.entropy, None);
         let is_bulk = subject.is_bulk();
         let work = move |planner: Planner| PlanResult::Unlocked(plan(&planner, subject));
         self.cx.out.push(Effect::Plan { id: command.id, job: plan_job(planner, false, is_bulk, work) });
@@ -160,9 +160,9 @@ impl Core {
     fn advance(&mut self, id: RequestId) {
         let Some((command, stage)) = self.pipeline.unlocked.get(&id) else { return };
         let progress = match stage {
-            Stage::Barrier(_, round, _) => self.parts().barrier_progress(command, *round),
-            Stage::Checking(.., round) => self.parts().check_progress(command, *round),
-            Stage::Planning => self.parts().check_may_go_on(command, planning_timeout).map(|()| false),
+            Stage::Barrier(_, round, _) => self.view().barrier_progress(command, *round),
+            Stage::Checking(.., round) => self.view().check_progress(command, *round),
+            Stage::Planning => self.view().check_may_go_on(command, planning_timeout).map(|()| false),
             // The write path reports its own failures.
             Stage::Writing(..) => Ok(false),
         };
@@ -181,7 +181,7 @@ impl Core {
     fn after_barrier(&mut self, command: Command, subject: Subject, began: LogicalTime) {
         if matches!(subject, Subject::Request(Request::CatchUp)) {
             self.cx.reply(command.id, Response::done("this member has all acknowledged changes"));
-        } else if let Some((request, write)) = self.parts().as_plain_write(command.id, &subject) {
+        } else if let Some((request, write)) = self.view().as_plain_write(command.id, &subject) {
             let written =
                 self.plan_plain(command.id, request, &write).and_then(|plan| self.write_plain(&command, plan));
             let check = Check { write, began: self.cx.now.boot, barrier: None };
@@ -206,7 +206,7 @@ impl Core {
         // The command may have timed out meanwhile.
         let Some((command, stage)) = self.pipeline.unlocked.remove(&id) else { return };
         debug_assert!(matches!(stage, Stage::Planning), "a command has one planning job at a time");
-        if let Err(refusal) = self.parts().check_may_go_on(&command, planning_timeout) {
+        if let Err(refusal) = self.view().check_may_go_on(&command, planning_timeout) {
             return self.cx.reply(id, refusal);
         }
         match plan {
@@ -239,7 +239,7 @@ impl Core {
             let plan = self.plan_plain(command.id, request, &write)?;
             return Ok(Some(Stage::Writing(self.write_plain(command, plan)?, None)));
         }
-        if !self.parts().is_only_writer() {
+        if !self.view().is_only_writer() {
             return Ok(None);
         }
         match self.plan_plain(command.id, request, &write) {
@@ -255,7 +255,7 @@ impl Core {
 
     fn plan_plain(&mut self, id: RequestId, request: &Request, write: &PlainWrite) -> Result<PlainPlan, Refusal> {
         let time = self.cx.clock.tick(self.cx.now.boot);
-        let prepared = self.parts().plain_planner(write, id, time).run_plain(request.clone())?;
+        let prepared = self.view().plain_planner(write, id, time).run_plain(request.clone())?;
         let read = if prepared.batches.is_empty() { self.data.documents.tips(write.id().shard()) } else { Vec::new() };
         Ok(PlainPlan { prepared, read })
     }
@@ -264,7 +264,7 @@ impl Core {
     fn write_plain(&mut self, command: &Command, plan: PlainPlan) -> Result<Done, Refusal> {
         let PreparedWrite { batches, wait, response, audited, .. } = plan.prepared;
         if wait != Wait::Local && audited.is_some() {
-            self.parts().check_others_store()?;
+            self.view().check_others_store()?;
         }
         let write = NewWrite {
             batches: requested_by(Some(command.id), batches),
@@ -300,7 +300,7 @@ impl Core {
         let locked_until = self.cx.clock.read(self.cx.now.boot).minus(self.cx.backdating() / 2);
         // What a voter had when the barrier reached it may have been acknowledged before this write began.
         let earlier_until = check.barrier.map(|_| self.data.barrier.latest()).unwrap_or_default();
-        let judged = self.parts().judge(&check.write, locked_until.max(earlier_until), done);
+        let judged = self.view().judge(&check.write, locked_until.max(earlier_until), done);
         self.cx.reply(id, judged.map_or_else(Response::from, Response::Done));
     }
 }

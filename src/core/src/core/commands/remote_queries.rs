@@ -20,7 +20,7 @@ type Begun = Result<Option<Response>, Refusal>;
 impl Core {
     /// Times a round trip to a member.
     pub(super) fn ask_ping(&mut self, id: RequestId, name: &MemberName, within: Duration) -> Begun {
-        let member = self.parts().member_named(name)?;
+        let member = self.view().member_named(name)?;
         if member != self.cx.me && !self.cx.links.contains_key(&member) {
             let why = self.cx.trouble.get(&member).cloned().unwrap_or_else(|| "there is no connection to it".into());
             let hint = "check the members: collective members";
@@ -32,7 +32,7 @@ impl Core {
 
     /// Asks a member for the actions under way there.
     pub(super) fn ask_running(&mut self, id: RequestId, name: &MemberName, within: Duration) -> Begun {
-        let member = self.parts().member_named(name)?;
+        let member = self.view().member_named(name)?;
         if member == self.cx.me {
             return Ok(Some(Response::Ran(Ran { results: vec![self.actions.running(&self.cx)], ..Ran::default() })));
         }
@@ -55,7 +55,7 @@ impl Core {
             let message = format!("`{}` cannot be directed to a specific member", question.kind());
             return Err(Refusal::new(ErrorCode::Usage, message, format!("omit @{name}")));
         }
-        let member = self.parts().member_named(name)?;
+        let member = self.view().member_named(name)?;
         if !is_reachable(&self.cx, &self.peers, member) {
             return Err(no_link(ErrorCode::Unreachable, name));
         }

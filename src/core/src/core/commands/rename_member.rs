@@ -29,14 +29,14 @@ impl Core {
         name: &MemberName,
         to: MemberName,
     ) -> Result<Option<Response>, Refusal> {
-        let member = self.parts().member_named(name)?;
+        let member = self.view().member_named(name)?;
         let site = self.cx.roster.sites().of_member(member);
         if let Some(site) = site.and_then(|site| self.leases.unreachable(&self.cx, &self.peers, site)) {
             return Err(site.refusal(None));
         }
         let change = Change::Rename { id: member, name: to.clone() };
         if !to.as_str().eq_ignore_ascii_case(name.as_str()) {
-            self.parts().refuse_namesake(&to)?;
+            self.view().refuse_namesake(&to)?;
         }
         match self.cx.roster.next(&change, self.cx.now.wall) {
             Ok(_) => {

@@ -106,7 +106,7 @@ impl Core {
 
     /// Begins to change a site as the planner has checked it.
     pub(super) fn ask_change_site(&mut self, id: RequestId, site: Site, done: Done, within: Duration) {
-        if self.parts().has_member_before_site_locks() {
+        if self.view().has_member_before_site_locks() {
             let message = "a site can be changed in place only when all members run release 0.5 or later";
             let hint = "upgrade them, or use `collective site end` and `collective site add`";
             return self.cx.reply(id, Refusal::new(ErrorCode::VersionMismatch, message, hint));
@@ -121,7 +121,7 @@ impl Core {
         (is_gone, dry_run): (bool, bool),
         within: Duration,
     ) -> Result<Option<Response>, Refusal> {
-        let done = self.parts().plan_site_end(&name, is_gone, dry_run)?;
+        let done = self.view().plan_site_end(&name, is_gone, dry_run)?;
         if dry_run {
             return Ok(Some(Response::Done(done)));
         }
@@ -145,8 +145,8 @@ impl Core {
         let Some(name) = self.cx.roster.sites().of_member(member).map(|site| site.name.clone()) else {
             return Ok(false);
         };
-        self.parts().plan_site_end(&name, false, false)?;
-        let goal = self.parts().site_without(member).map_or(Goal::End(name), Goal::Change);
+        self.view().plan_site_end(&name, false, false)?;
+        let goal = self.view().site_without(member).map_or(Goal::End(name), Goal::Change);
         self.order_site_change(id, goal, Then::Serve(Box::new(request)), within);
         Ok(true)
     }

@@ -177,7 +177,7 @@ impl Core {
     fn queue(&mut self, entry: Entry) {
         debug_assert!(entry.subject.is_some(), "a waiting command can be planned");
         let turn = Turn {
-            locks: self.parts().locks_for(&entry),
+            locks: self.view().locks_for(&entry),
             entries: vec![entry],
             taken: 0,
             shared_since: None,
@@ -241,10 +241,10 @@ impl Core {
         while self.drop_failed(id)
             && let Some(turn) = self.pipeline.turns.all.get(&id)
         {
-            if self.parts().has_lost_locks(turn) {
+            if self.view().has_lost_locks(turn) {
                 return self.on_locks_lost(id);
             }
-            if !self.parts().is_stage_complete(turn) {
+            if !self.view().is_stage_complete(turn) {
                 return;
             }
             let Some(mut turn) = self.pipeline.turns.all.remove(&id) else { return };
@@ -274,9 +274,9 @@ impl Core {
             return true;
         }
         let mut failed = Vec::new();
-        let obstacle = self.parts().obstacle(turn);
+        let obstacle = self.view().obstacle(turn);
         for Entry { command, .. } in &turn.entries {
-            let own = self.parts().check_may_go_on(command, || self.parts().timeout_of(turn)).err();
+            let own = self.view().check_may_go_on(command, || self.view().timeout_of(turn)).err();
             failed.extend(own.or_else(|| obstacle.clone()).map(|refusal| (command.id, refusal)));
         }
         let Some(turn) = self.pipeline.turns.all.get_mut(&id) else { return false };
@@ -332,10 +332,10 @@ impl Core {
         let time = barrier_began.minus(self.cx.backdating());
         let first = &commands[0];
         let (request, is_bulk) = (first.id, first.subject.is_bulk());
-        let planner = self.parts().planner(request, time, first.entropy, locked);
+        let planner = self.view().planner(request, time, first.entropy, locked);
         let job = plan_job(planner, true, is_bulk, move |planner| PlanResult::Turn(id, planner.run_turn(commands)));
         self.cx.out.push(Effect::Plan { id: request, job });
-        self.enter(id, turn, Stage::Planning(self.parts().durable_tips()));
+        self.enter(id, turn, Stage::Planning(self.view().durable_tips()));
     }
 }
 

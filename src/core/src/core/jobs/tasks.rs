@@ -165,7 +165,7 @@ impl Core {
     }
 
     fn poll_installation(&mut self, driver: &mut Driver, task: Task, name: NodeName) {
-        let failure = match self.parts().boot_data().deployment(&name) {
+        let failure = match self.view().boot_data().deployment(&name) {
             Some(found) if found.state.is_armed() => {
                 driver.rollout.on_still_installing(task.node, self.cx.now);
                 return self.note_result(driver, task, ActionResult::new(name, None));

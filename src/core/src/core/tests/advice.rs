@@ -115,7 +115,7 @@ fn an_address_that_means_the_caller_is_refused_unless_all_are_on_one_machine() {
 fn a_member_that_hears_nobody_looks_at_its_own_network_first() {
     let mut lone = Lone::start();
     lone.lose_quorum();
-    let status = lone.core.parts().status();
+    let status = lone.core.view().status();
     assert_eq!((status.standing, status.managed), (Standing::Isolated, 0));
     let advice = "this host's network (ip -br address), then start collectived on the missing members";
     assert!(status.health[0].hint.contains(advice), "{:?}", status.health);
@@ -132,9 +132,9 @@ fn without_quorum_a_member_does_not_know_the_managers() {
     let mut lone = Lone::start();
     lone.define("n[1-4]");
     lone.finish_saves();
-    assert_eq!(lone.core.parts().status().unknown_managers, 0);
+    assert_eq!(lone.core.view().status().unknown_managers, 0);
     lone.lose_quorum();
-    let status = lone.core.parts().status();
+    let status = lone.core.view().status();
     assert_eq!((status.standing, status.managed, status.unknown_managers), (Standing::Isolated, 0, 4));
 }
 
@@ -145,7 +145,7 @@ fn events_speak_of_one_voter_and_of_no_loss_at_the_start() {
     assert_eq!(regained.expect("it has quorum").message, "quorum is held with 1 of 1 votes");
     let mut lone = Lone::start();
     let name = MemberName::new("m1").expect("a valid name");
-    let renamed = lone.core.parts().roster().next(&Change::Rename { id: MemberId([1; 16]), name }, WallTime(0));
+    let renamed = lone.core.view().roster().next(&Change::Rename { id: MemberId([1; 16]), name }, WallTime(0));
     lone.core.adopt(renamed.expect("possible"));
     let decided = lone.core.cx.out.log.iter().rfind(|event| event.kind == EventKind::EpochDecided);
     assert!(decided.expect("a new roster").message.ends_with("is in force: 1 member, 1 voter"), "{decided:?}");
@@ -159,12 +159,12 @@ fn work_on_many_nodes_lets_waiting_events_pass_but_not_for_long() {
     lone.finish_saves();
     lone.set("n[1-9]", "collective.managercandidates=mgt1");
     lone.finish_saves();
-    assert_eq!(lone.core.parts().acting().count(), 0, "events wait, and leases may be among them");
+    assert_eq!(lone.core.view().acting().count(), 0, "events wait, and leases may be among them");
     for _ in 0..5 {
         lone.wake_after(Duration::from_millis(100));
         lone.finish_saves();
     }
-    assert_eq!(lone.core.parts().acting().count(), 9);
+    assert_eq!(lone.core.view().acting().count(), 9);
 }
 
 #[test]
@@ -175,9 +175,9 @@ fn waiting_events_pass_also_after_a_turn_that_took_long() {
     lone.core.others_wait(true);
     lone.core.cx.changed.all = true;
     let mut elections_after = |milliseconds| {
-        let before = lone.core.parts().elections();
+        let before = lone.core.view().elections();
         lone.wake_after(Duration::from_millis(milliseconds));
-        lone.core.parts().elections() - before
+        lone.core.view().elections() - before
     };
     let turns = [300; 4].map(|took| elections_after(took) > 0);
     assert_eq!(turns, [false, true, false, true], "the first event after a turn only tells when that ended");

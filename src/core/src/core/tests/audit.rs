@@ -78,7 +78,7 @@ fn the_log_is_read_from_the_disk() {
         panic!("no log")
     };
     assert_eq!((log.entries.len(), log.silent.len()), (0, 0));
-    let collective = Some(lone.core.parts().roster().cluster.to_string());
+    let collective = Some(lone.core.view().roster().cluster.to_string());
     let query = AuditQuery { since_ms: 7, last: 5, collective, ..AuditQuery::default() };
     assert!(lone.duties.contains(&Work::ReadReceipts(query)));
 }
@@ -93,10 +93,10 @@ fn a_shared_action_is_a_setting_of_the_collective() {
     };
     lone.ask(share(Some("text")), 1_000);
     lone.finish_saves();
-    assert_eq!(lone.core.parts().shared_actions(), BTreeMap::from([("where", "text")]));
+    assert_eq!(lone.core.view().shared_actions(), BTreeMap::from([("where", "text")]));
     lone.ask(share(None), 1_000);
     lone.finish_saves();
-    assert!(lone.core.parts().shared_actions().is_empty());
+    assert!(lone.core.view().shared_actions().is_empty());
     let Some(Response::Error(refused)) = lone.ask(share(None), 1_000) else { panic!("there is none") };
     assert_eq!(refused.error.code, ErrorCode::NotFound);
 }

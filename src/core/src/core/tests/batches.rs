@@ -31,7 +31,7 @@ fn after_turn(assignments: &[String]) -> (Lone, Vec<Effect>) {
     let now = Now { boot: lone.now, wall: WallTime(1_000_000) };
     for (number, assignment) in (0..).zip(assignments) {
         let event = set(number, assignment);
-        assert!(lone.core.parts().may_share_batch(&event));
+        assert!(lone.core.view().may_share_batch(&event));
         lone.core.take_in(event, now);
     }
     let effects = lone.core.end_batch(now);
@@ -56,7 +56,7 @@ fn writes_of_one_turn_share_a_save_and_an_event_and_each_gets_its_answer_afterwa
     assert!(lone.replies.len() == 9 && lone.replies.iter().all(|reply| matches!(reply, Response::Done(_))));
     let n3 = Entity::Node(NodeName::new("n3").expect("a name"));
     assert_eq!(
-        lone.core.parts().documents().all(&n3, "custom.v"),
+        lone.core.view().documents().all(&n3, "custom.v"),
         ["8"],
         "each write follows those before it in the turn"
     );

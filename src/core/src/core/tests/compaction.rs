@@ -29,10 +29,10 @@ fn changes_are_forgotten_although_a_member_is_away() {
         lone.wake_after(Duration::from_secs(1));
         lone.finish_saves();
     }
-    assert_eq!(lone.core.parts().standing(), Standing::Seated);
+    assert_eq!(lone.core.view().standing(), Standing::Seated);
     lone.define("n1");
     lone.finish_saves();
     assert!(write(&mut lone, 0..40) > 1);
     let n1 = Entity::Node(NodeName::new("n1").expect("a name"));
-    assert_eq!(lone.core.parts().documents().get(&n1, "custom.a"), Some("39"));
+    assert_eq!(lone.core.view().documents().get(&n1, "custom.a"), Some("39"));
 }

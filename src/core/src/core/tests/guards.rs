@@ -59,7 +59,7 @@ impl Bench {
     /// Restarts with the same data and another roster, and waits until the member could have quorum.
     fn restart_in(&mut self, roster: Roster) {
         self.runs += 1;
-        let Lone { core, now, .. } = Lone::start_with(roster, self.core.parts().documents().clone(), self.runs);
+        let Lone { core, now, .. } = Lone::start_with(roster, self.core.view().documents().clone(), self.runs);
         (self.core, self.now.boot) = (core, now);
         for _ in 0..50 {
             self.wake_after(Duration::from_millis(100));
@@ -97,11 +97,11 @@ impl Bench {
     /// Sends a request as the daemon does: it authorizes those that the core does not plan, and filters responses.
     fn send(&mut self, user: &str, request: Request) -> Result<Response, Refusal> {
         let limited = (!user.starts_with(ADMIN)).then(|| Arc::new(person(user)));
-        let filter = limited.as_ref().and_then(|person| self.core.parts().read_filter(person, &request));
+        let filter = limited.as_ref().and_then(|person| self.core.view().read_filter(person, &request));
         if let Some(person) = &limited
             && request.needs() != Needs::Seat
         {
-            self.core.parts().check_rights(person, &request)?;
+            self.core.view().check_rights(person, &request)?;
         }
         self.requests += 1;
         let (id, command) = (RequestId(self.requests), request.kind().to_owned());
@@ -152,7 +152,7 @@ impl Bench {
 
     /// Returns the own value of a node.
     fn value(&self, name: &str, attribute: &str) -> Option<&str> {
-        self.core.parts().documents().get(&Entity::Node(node(name)), attribute)
+        self.core.view().documents().get(&Entity::Node(node(name)), attribute)
     }
 }
 

@@ -29,13 +29,13 @@ impl Lone {
 
     fn listed_jobs(&self) -> Vec<JobState> {
         let request = Request::Jobs { job: None, nodes: false, stale: true };
-        let moment = self.core.parts().moment_for(&request, Now { boot: self.now, wall: self.wall }).expect("a read");
+        let moment = self.core.view().moment_for(&request, Now { boot: self.now, wall: self.wall }).expect("a read");
         let Response::Jobs(found) = moment.answer(&request) else { panic!("no jobs") };
         found.jobs.iter().map(|job| job.state).collect()
     }
 
     fn stored_jobs(&self) -> usize {
-        JobName::all(self.core.parts().documents().values()).count()
+        JobName::all(self.core.view().documents().values()).count()
     }
 }
 

@@ -42,9 +42,9 @@ fn a_drained_member_keeps_a_node_until_the_action_on_it_ends() {
     assert_eq!(lone.running(), ["tick on n1"]);
     lone.drain(false);
     lone.wake_after(Duration::from_millis(100));
-    assert_eq!(lone.core.parts().acting().count(), 1, "the action goes on");
+    assert_eq!(lone.core.view().acting().count(), 1, "the action goes on");
     lone.end_action();
-    assert_eq!(lone.core.parts().acting().count(), 0, "nothing keeps the node any more");
+    assert_eq!(lone.core.view().acting().count(), 0, "nothing keeps the node any more");
     assert_eq!(lone.running(), [""; 0]);
 }
 
@@ -57,7 +57,7 @@ fn a_member_that_is_drained_now_gives_its_nodes_up_at_once() {
             lone.drain(false);
         }
         lone.drain(true);
-        assert_eq!(lone.core.parts().acting().count(), 0);
+        assert_eq!(lone.core.view().acting().count(), 0);
     }
 }
 
@@ -67,7 +67,7 @@ fn a_removed_node_is_given_up_although_an_action_runs_on_it() {
     lone.run_on_its_node(60_000);
     lone.ask(Request::RemoveNodes { nodes: "n1".into(), dry_run: false, yes: true }, 10_000);
     lone.finish_saves();
-    assert_eq!(lone.core.parts().acting().count(), 0);
+    assert_eq!(lone.core.view().acting().count(), 0);
 }
 
 #[test]

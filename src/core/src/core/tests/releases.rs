@@ -40,7 +40,7 @@ fn join(lone: &mut Lone, software: &str) -> Option<u8> {
     let (id, exporter, address) = (JoinId(1), [3; 32], SocketAddr::from(([127, 0, 0, 1], 2_000)));
     let hello = JoinHello { wire_min: 1, wire_max: 1, id: token.id, name: mgt2(), invited: None };
     lone.handle(Event::JoinHello { id, hello });
-    let (cluster, server) = (lone.core.parts().roster().cluster, Fingerprint([1; 32]));
+    let (cluster, server) = (lone.core.view().roster().cluster, Fingerprint([1; 32]));
     let transcript = Transcript { cluster, invite: token.id, name: mgt2(), role, exporter, server, joiner: OTHER_KEY };
     let proof = JoinProof { proof: prove(&token.seed, &transcript), addresses: Vec::new(), software: software.into() };
     lone.handle(Event::JoinProof { id, proof, peer: OTHER_KEY, exporter, address });
@@ -54,7 +54,7 @@ fn join(lone: &mut Lone, software: &str) -> Option<u8> {
 
 /// Opens a link from mgt2, which runs this version.
 fn link(lone: &mut Lone, software: &str) {
-    let hello = Hello { software: software.into(), ..lone.core.parts().hello() };
+    let hello = Hello { software: software.into(), ..lone.core.view().hello() };
     lone.handle(Event::LinkUp { peer: OTHER_KEY, address: SocketAddr::from(([127, 0, 0, 1], 2_000)), hello });
     lone.finish_saves();
 }
@@ -70,7 +70,7 @@ fn unmigrated() -> Lone {
 }
 
 fn version_skew(lone: &Lone) -> Vec<String> {
-    let health = lone.core.parts().health(&[], Vec::new());
+    let health = lone.core.view().health(&[], Vec::new());
     health.into_iter().filter(|finding| finding.code == "version-skew").map(|finding| finding.message).collect()
 }
 
@@ -80,7 +80,7 @@ fn the_timing_changes_although_a_member_is_away() {
     assert_eq!(set_timing(&mut lone, "moon"), Some(ErrorCode::Usage));
     assert_eq!(join(&mut lone, "0.4.0"), None);
     assert_eq!(set_timing(&mut lone, "wan"), None);
-    assert_eq!(lone.core.parts().roster().timing, Timing::WAN);
+    assert_eq!(lone.core.view().roster().timing, Timing::WAN);
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn a_release_before_0_4_cannot_join() {
     for software in ["0.1.0", "0.2.0", "0.3.0"] {
         let mut lone = Lone::start();
         assert_eq!(join(&mut lone, software), Some(76));
-        assert_eq!(lone.core.parts().roster().len(), 1);
+        assert_eq!(lone.core.view().roster().len(), 1);
     }
 }
 
@@ -98,7 +98,7 @@ fn a_release_before_0_4_is_not_linked_until_it_is_upgraded() {
     assert!(lone.core.cx.links.is_empty());
     let advice = "mgt2 runs release 0.3.0, which is no longer supported; upgrade it to 0.4 or later";
     assert_eq!(version_skew(&lone), [advice]);
-    assert_eq!(lone.core.parts().incompatible_majority(), None, "it has no vote");
+    assert_eq!(lone.core.view().incompatible_majority(), None, "it has no vote");
 
     link(&mut lone, "0.4.0");
     assert_eq!(lone.core.cx.links.len(), 1);
@@ -108,18 +108,18 @@ fn a_release_before_0_4_is_not_linked_until_it_is_upgraded() {
 #[test]
 fn the_messages_and_gossip_of_a_refused_member_are_ignored() {
     let mut lone = unmigrated();
-    let newer = lone.core.parts().roster().next(&Change::SetTiming { timing: Timing::WAN }, WallTime(1_000_000));
+    let newer = lone.core.view().roster().next(&Change::SetTiming { timing: Timing::WAN }, WallTime(1_000_000));
     let message = Message::Epoch(Box::new(EpochMessage::Decided { roster: newer.expect("a valid change") }));
     lone.handle(Event::Received { peer: OTHER_KEY, message: message.clone() });
     lone.handle(Event::Gossip { peer: OTHER_KEY, facts: Facts { software: "0.3.0".into(), ..Facts::default() } });
     lone.finish_saves();
-    assert_ne!(lone.core.parts().roster().timing, Timing::WAN);
+    assert_ne!(lone.core.view().roster().timing, Timing::WAN);
     assert!(lone.core.peers.facts.is_empty());
 
     link(&mut lone, "0.4.0");
     lone.handle(Event::Received { peer: OTHER_KEY, message });
     lone.finish_saves();
-    assert_eq!(lone.core.parts().roster().timing, Timing::WAN);
+    assert_eq!(lone.core.view().roster().timing, Timing::WAN);
 }
 
 #[test]
@@ -128,9 +128,9 @@ fn the_migration_waits_for_the_upgrade_of_a_refused_member() {
     let rename = Request::RenameNode { node: "n1".parse().expect("a name"), to: "web".parse().expect("a name") };
     let Response::Error(refused) = ask(&mut lone, rename.clone()) else { panic!("the node was renamed") };
     assert_eq!(refused.error.code, ErrorCode::VersionMismatch);
-    assert!(!lone.core.parts().documents().has_logical_times());
+    assert!(!lone.core.view().documents().has_logical_times());
 
     link(&mut lone, "0.4.0");
     assert!(matches!(ask(&mut lone, rename), Response::Done(_)));
-    assert!(lone.core.parts().documents().values().is_migrated());
+    assert!(lone.core.view().documents().values().is_migrated());
 }

@@ -19,9 +19,9 @@ fn the_choices_of_managers_stay_whole_while_all_nodes_are_elected_again() {
     let before = choices(&lone);
     assert_eq!(before, [Allowed::Members(vec![lone.core.cx.me]), Allowed::NotYet]);
 
-    let roster = lone.core.parts().roster().version;
+    let roster = lone.core.view().roster().version;
     lone.handle(Event::Rotate { id: RequestId(7), fingerprint: Fingerprint([2; 32]) });
-    while lone.core.parts().roster().version == roster {
+    while lone.core.view().roster().version == roster {
         assert!(lone.finish_save(), "a roster with the new key is stored");
     }
     assert!(lone.core.ownership.cover().is_none_or(|cover| cover.nodes() < 3_000), "the last node is still to come");

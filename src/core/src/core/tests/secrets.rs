@@ -26,7 +26,7 @@ impl Lone {
         let names = vec!["bmcpass".to_owned()];
         let request = Request::Reveal { target, names, blame: false, stale: false };
         let now = Now { boot: self.now, wall: WallTime(1_000_000) };
-        let Response::Attributes(found) = self.core.parts().moment_for(&request, now)?.answer(&request) else {
+        let Response::Attributes(found) = self.core.view().moment_for(&request, now)?.answer(&request) else {
             return None;
         };
         found.nodes.first()?.attributes.values().next()?.value.clone()
@@ -97,7 +97,7 @@ fn a_member_gets_the_data_keys_sealed_for_its_present_key() {
         fingerprints: vec![Fingerprint([2; 32])],
     };
     let add = Change::Add { member, invite: InviteId([1; 8]), expires: WallTime(u64::MAX), uses_max: 1 };
-    let roster = lone.core.parts().roster().next(&add, WallTime(1_000_000)).expect("it may join");
+    let roster = lone.core.view().roster().next(&add, WallTime(1_000_000)).expect("it may join");
     lone.core.adopt(roster);
     // A member whose disk was lost comes back with another key of its own.
     let mut given = |own: u8| {
@@ -107,7 +107,7 @@ fn a_member_gets_the_data_keys_sealed_for_its_present_key() {
             lone.wake_after(Duration::from_millis(100));
             lone.finish_saves();
         }
-        let settings = lone.core.parts().documents().entity(&Entity::Settings).into_iter().flatten();
+        let settings = lone.core.view().documents().entity(&Entity::Settings).into_iter().flatten();
         let mut keys =
             settings.filter(|(name, _)| name.starts_with("!secrets/") && name.ends_with(&second.to_string()));
         keys.next().map(|(_, sealed)| sealed.to_owned())

@@ -41,11 +41,11 @@ impl Lone {
     }
 
     fn id(&self, name: &str) -> NodeName {
-        self.core.parts().documents().values().node_id(&node(name)).clone()
+        self.core.view().documents().values().node_id(&node(name)).clone()
     }
 
     fn exists(&self, name: &str) -> bool {
-        self.core.parts().documents().nodes().any(|node| node.as_str() == name)
+        self.core.view().documents().nodes().any(|node| node.as_str() == name)
     }
 
     /// Defines a node, in one of the ways to do so.
@@ -70,7 +70,7 @@ impl Lone {
     pub(super) fn undo(&mut self, name: &str) {
         let request = Request::PlanUndo { target: Target::Nodes(name.to_owned()), names: Vec::new(), change: None };
         let now = Now { boot: self.now, wall: WallTime(1_000_000) };
-        let moment = self.core.parts().moment_for(&request, now).expect("a question");
+        let moment = self.core.view().moment_for(&request, now).expect("a question");
         if let Response::UndoPlan(plan) = moment.answer(&request) {
             for request in plan.requests {
                 self.does_as(&format!("attrib undo {}", plan.undoes), request);
@@ -80,14 +80,14 @@ impl Lone {
 
     /// Starts the member again with what is on its disk. Voters forget the terms that they have seen.
     fn restart(&mut self, run: u8) {
-        let documents = self.core.parts().documents().clone();
-        *self = Self::start_with(self.core.parts().roster().clone(), documents, run);
+        let documents = self.core.view().documents().clone();
+        *self = Self::start_with(self.core.view().roster().clone(), documents, run);
     }
 
     /// Waits until the member manages all nodes that it may manage, and returns their tokens.
     fn tokens(&mut self) -> Vec<(&'static str, FencingToken)> {
         let has_candidate = |name: &&str| {
-            self.core.parts().documents().get(&Entity::Node(node(name)), "collective.managercandidates").is_some()
+            self.core.view().documents().get(&Entity::Node(node(name)), "collective.managercandidates").is_some()
         };
         let there: Vec<_> = NAMES.into_iter().filter(has_candidate).collect();
         for _ in 0..1_000 {
@@ -100,7 +100,7 @@ impl Lone {
         let token = |name| {
             let token = self.core.ownership.token(&node(name));
             let stored =
-                || self.core.parts().documents().stored_attributes(&Entity::Node(node(name))).collect::<Vec<_>>();
+                || self.core.view().documents().stored_attributes(&Entity::Node(node(name))).collect::<Vec<_>>();
             (name, token.unwrap_or_else(|| panic!("nobody manages {name}: {:?}", stored())))
         };
         there.into_iter().map(token).collect()
@@ -148,7 +148,7 @@ fn a_new_node_of_an_old_name_keeps_nothing_but_the_token() {
     assert!(lone.define_somehow("a", 0));
     let before = lone.tokens();
     let record = |lone: &Lone| {
-        let stored = lone.core.parts().documents().all(&Entity::Node(node("a")), ManagerRecord::ATTRIBUTE);
+        let stored = lone.core.view().documents().all(&Entity::Node(node("a")), ManagerRecord::ATTRIBUTE);
         stored.into_iter().map(|text| text.parse::<ManagerRecord>().expect("a record")).collect::<Vec<_>>()
     };
     assert!(lone.remove("a"));

@@ -64,12 +64,12 @@ impl Attempts {
 
 impl Actions {
     /// Notes the queued nodes of a batch that is a step of a job, and drops those whose attempts are closed.
-    pub(super) fn note_attempts(&mut self, cx: &Context, parts: ActionInputs<'_>, key: u64) {
+    pub(super) fn note_attempts(&mut self, cx: &Context, inputs: ActionInputs<'_>, key: u64) {
         let Some(batch) = self.batches.get_mut(&key) else { return };
         let Some(attempt) = batch.by.attempt else { return };
         let is_closed = |node: &mut NodeName| {
-            let id = parts.data.documents.values().node_id(node).clone();
-            self.attempts.entry((attempt, id), parts.ownership.token(node)).is_closed
+            let id = inputs.data.documents.values().node_id(node).clone();
+            self.attempts.entry((attempt, id), inputs.ownership.token(node)).is_closed
         };
         let closed: Vec<_> = batch.queue.extract_if(.., is_closed).collect();
         for node in closed {
@@ -80,18 +80,20 @@ impl Actions {
     }
 
     /// Answers the question for an attempt, for the queued nodes of a batch on which it runs no longer.
-    pub(super) fn answer_outcomes(&mut self, cx: &Context, parts: ActionInputs<'_>, key: u64) {
+    pub(super) fn answer_outcomes(&mut self, cx: &Context, inputs: ActionInputs<'_>, key: u64) {
         let Some(batch) = self.batches.get_mut(&key) else { return };
         let Task::Outcome { attempt } = batch.task else { return };
         let mut later = Vec::new();
         for node in std::mem::take(&mut batch.queue) {
-            let id = (attempt, parts.data.documents.values().node_id(&node).clone());
-            if parts.ownership.is_about_to_act(&node) || self.jobs.values().any(|job| job.attempt.as_ref() == Some(&id))
+            let id = (attempt, inputs.data.documents.values().node_id(&node).clone());
+            if inputs.ownership.is_about_to_act(&node)
+                || self.jobs.values().any(|job| job.attempt.as_ref() == Some(&id))
             {
                 later.push(node);
                 continue;
             }
-            let acts = parts.ownership.claim_valid_until(cx, parts.leases, &node).is_some_and(|end| end > cx.now.boot);
+            let acts =
+                inputs.ownership.claim_valid_until(cx, inputs.leases, &node).is_some_and(|end| end > cx.now.boot);
             let known = self.attempts.entry(id, None);
             known.is_closed = true;
             let refused = |refusal| ActionResult::not_run(node.clone(), cx.name.clone(), refusal);
@@ -99,7 +101,7 @@ impl Actions {
                 Some(result) => ActionResult { node: node.clone(), ..result.clone() },
                 None if !acts => refused(not_managed(cx, &node)),
                 // With the same token, no other member has managed the node since the attempt came here.
-                None if known.unstarted_under == parts.ownership.token(&node) => {
+                None if known.unstarted_under == inputs.ownership.token(&node) => {
                     refused(Refusal::new(ErrorCode::ConditionFailed, WITHDRAWN, ""))
                 }
                 None => refused(Refusal::new(ErrorCode::Indeterminate, NO_RECORD, "")),

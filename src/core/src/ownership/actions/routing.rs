@@ -103,15 +103,15 @@ impl ActionInputs<'_> {
 
 impl Actions {
     /// Sends the next nodes of a new batch to their acting managers.
-    pub(super) fn dispatch_next(&mut self, cx: &mut Context, parts: ActionInputs<'_>, key: u64) {
+    pub(super) fn dispatch_next(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) {
         let Some(Batch { undispatched, .. }) = self.batches.get_mut(&key) else { return };
         let nodes = undispatched.take(DISPATCHED_PER_EVENT).collect();
         self.has_more |= undispatched.len() > 0;
-        self.dispatch(cx, parts, key, nodes);
+        self.dispatch(cx, inputs, key, nodes);
     }
 
     /// Sends nodes of a batch to their acting managers.
-    fn dispatch(&mut self, cx: &mut Context, parts: ActionInputs<'_>, key: u64, nodes: Vec<NodeName>) {
+    fn dispatch(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64, nodes: Vec<NodeName>) {
         let mut by_manager: BTreeMap<MemberId, Vec<NodeName>> = BTreeMap::new();
         for node in nodes {
             if self.batches.get(&key).is_some_and(|batch| batch.vacated.contains(&node)) {
@@ -119,10 +119,10 @@ impl Actions {
                 continue;
             }
             let manager =
-                if parts.ownership.is_about_to_act(&node) { Some(cx.me) } else { parts.manager_of(cx, &node) };
-            let is_reached = |member| member == cx.me || calls::relay::is_reachable(cx, parts.peers, member);
+                if inputs.ownership.is_about_to_act(&node) { Some(cx.me) } else { inputs.manager_of(cx, &node) };
+            let is_reached = |member| member == cx.me || calls::relay::is_reachable(cx, inputs.peers, member);
             if (cx.is_autonomous || !manager.is_some_and(is_reached))
-                && let Some(refusal) = parts.refuse_node(cx, &node)
+                && let Some(refusal) = inputs.refuse_node(cx, &node)
             {
                 self.close(key, ActionResult::not_run(node, None, refusal));
                 continue;
@@ -142,7 +142,7 @@ impl Actions {
                 }
                 None => {
                     let had_one = self.batches.get(&key).is_some_and(|batch| batch.strays.times.contains_key(&node));
-                    let refusal = parts.refuse_unmanaged(cx, &node);
+                    let refusal = inputs.refuse_unmanaged(cx, &node);
                     let result = ActionResult::not_run(node, None, refusal);
                     if had_one { self.await_manager(cx, key, result) } else { self.close(key, result) }
                 }
@@ -195,13 +195,13 @@ impl Actions {
     }
 
     /// Looks for the managers of the nodes that wait for one, if it is time for that.
-    pub(super) fn dispatch_strays(&mut self, cx: &mut Context, parts: ActionInputs<'_>, key: u64) {
+    pub(super) fn dispatch_strays(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) {
         let Some(Batch { strays, .. }) = self.batches.get_mut(&key) else { return };
         if cx.stopping.is_some() {
             strays.take().into_iter().for_each(|result| self.close(key, result));
         } else if strays.due.is_some_and(|due| due <= cx.now.boot) {
             let nodes = strays.take().into_iter().map(|result| result.node).collect();
-            self.dispatch(cx, parts, key, nodes);
+            self.dispatch(cx, inputs, key, nodes);
         }
     }
 
@@ -281,14 +281,14 @@ impl Actions {
     }
 
     /// Ends the calls to members that have been silent for a lease, and have lost the nodes. Their links last much longer.
-    pub(super) fn lose_silent_managers(&mut self, cx: &Context, parts: ActionInputs<'_>) {
+    pub(super) fn lose_silent_managers(&mut self, cx: &Context, inputs: ActionInputs<'_>) {
         let is_lost = |call: &Call<RemoteBatch>| {
             // A member that hears nothing still talks, but answers no requests for leases.
             let do_both_vote = [cx.me, call.member].iter().all(|id| cx.roster.voters().contains(id));
-            let acked = if do_both_vote { parts.leases.holder.last_ack(call.member) } else { None };
-            let silent = parts.peers.silent_for(cx, call.member).max(acked.map(|asked| cx.now.boot.since(asked)));
+            let acked = if do_both_vote { inputs.leases.holder.last_ack(call.member) } else { None };
+            let silent = inputs.peers.silent_for(cx, call.member).max(acked.map(|asked| cx.now.boot.since(asked)));
             silent.is_some_and(|silent| silent >= cx.roster.timing.lease())
-                && call.purpose.nodes.first().is_some_and(|node| parts.manager_of(cx, node) != Some(call.member))
+                && call.purpose.nodes.first().is_some_and(|node| inputs.manager_of(cx, node) != Some(call.member))
         };
         for call in self.elsewhere.give_up(is_lost) {
             self.lose_call(cx, call, false);

@@ -119,9 +119,9 @@ impl Batch {
 impl Actions {
     /// Starts a batch's actions while there is room. If this member is about to act for a node, the node stays in the
     /// queue, so that a request right after a takeover need not be repeated.
-    pub(super) fn start_queued(&mut self, cx: &mut Context, parts: ActionInputs<'_>, key: u64) {
+    pub(super) fn start_queued(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) {
         let Some(work) = self.batches.get(&key).and_then(Batch::work) else { return };
-        if !self.has_audit_record(cx, parts, key) {
+        if !self.has_audit_record(cx, inputs, key) {
             return;
         }
         let is_answered = |batch: &&Batch| !matches!(batch.permission, Permission::Asked(_)) || cx.stopping.is_some();
@@ -134,7 +134,7 @@ impl Actions {
         while room > 0
             && let Some(node) = self.batches.get_mut(&key).and_then(|batch| batch.queue.pop())
         {
-            match self.readiness(cx, parts, key, &node) {
+            match self.readiness(cx, inputs, key, &node) {
                 Readiness::Refused(refusal) => {
                     self.note_not_begun(cx, key, &node, &refusal);
                     self.on_result(cx, key, ActionResult::not_run(node, cx.name.clone(), refusal));
@@ -143,7 +143,7 @@ impl Actions {
                 Readiness::Ready(until) if started < STARTS_PER_EVENT => {
                     started += 1;
                     room -= 1;
-                    self.start(cx, parts, (key, node), work.clone(), until);
+                    self.start(cx, inputs, (key, node), work.clone(), until);
                     continue;
                 }
                 // The next event continues, so that leases are renewed in between.
@@ -170,21 +170,23 @@ impl Actions {
     }
 
     /// Returns whether the action of a batch can start on a node at this moment (R5).
-    fn readiness(&self, cx: &Context, parts: ActionInputs<'_>, key: u64, node: &NodeName) -> Readiness {
+    fn readiness(&self, cx: &Context, inputs: ActionInputs<'_>, key: u64, node: &NodeName) -> Readiness {
         let batch = &self.batches[&key];
         if batch.vacated.contains(node) {
             return Readiness::Refused(vacated(node));
         }
-        let ownership = parts.ownership;
-        if ownership.is_about_to_act(node) || ownership.is_leaving(node) || ownership.awaits_token(cx, parts.data, node)
+        let ownership = inputs.ownership;
+        if ownership.is_about_to_act(node)
+            || ownership.is_leaving(node)
+            || ownership.awaits_token(cx, inputs.data, node)
         {
             return Readiness::Changing;
         }
-        let until = match ownership.claim_valid_until(cx, parts.leases, node) {
+        let until = match ownership.claim_valid_until(cx, inputs.leases, node) {
             Some(until) if cx.removed.is_none() && ASK_EACH_TIME.requires(until > cx.now.boot) => until,
             _ => return Readiness::Refused(not_managed(cx, node)),
         };
-        if let Some(refusal) = self.hindrance(cx, parts.data, key, node) {
+        if let Some(refusal) = self.hindrance(cx, inputs.data, key, node) {
             return Readiness::Refused(refusal);
         }
         if !ASK_EACH_TIME.requires(Ownership::is_renewed(cx, until)) {
@@ -200,18 +202,18 @@ impl Actions {
     fn start(
         &mut self,
         cx: &mut Context,
-        parts: ActionInputs<'_>,
+        inputs: ActionInputs<'_>,
         (key, node): (u64, NodeName),
         work: Work,
         until: Instant,
     ) {
         let Some(Batch { lane, weight, by, .. }) = self.batches.get(&key) else { return };
         let id = JobId(cx.next_number());
-        let attributes = attributes_for_job(parts.data.documents.values(), &node, || parts.data.keyring(cx.me));
-        let token = parts.ownership.token(&node).map(|token| token.to_string()).unwrap_or_default();
+        let attributes = attributes_for_job(inputs.data.documents.values(), &node, || inputs.data.keyring(cx.me));
+        let token = inputs.ownership.token(&node).map(|token| token.to_string()).unwrap_or_default();
         let starts_node = starts_node(&work);
         let job = Job { token, attributes, node: node.clone(), work };
-        let attempt = by.attempt.map(|attempt| (attempt, parts.data.documents.values().node_id(&node).clone()));
+        let attempt = by.attempt.map(|attempt| (attempt, inputs.data.documents.values().node_id(&node).clone()));
         if let Some(attempt) = &attempt {
             self.attempts.on_start(attempt.clone());
         }

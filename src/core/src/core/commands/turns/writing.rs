@@ -121,14 +121,14 @@ impl Core {
             }
             Plan::Write(prepared) => entry.reply = Some(self.add_write(request, prepared, write)?),
             Plan::Prepare(batches, subject) => {
-                write.add_preparation(self.parts(), request, batches)?;
+                write.add_preparation(self.view(), request, batches)?;
                 entry.subject = Some(subject);
             }
             Plan::CreateKey(subject) => {
                 let puts = self.data.make_key(&self.cx, &self.peers)?;
                 let time = self.data.in_format(self.cx.clock.tick(self.cx.now.boot));
                 let batches = self.data.documents.cut_with(puts, WriteOptions { time, ..WriteOptions::default() });
-                write.add_preparation(self.parts(), request, batches.map_err(|error| refuse_write(&error))?)?;
+                write.add_preparation(self.view(), request, batches.map_err(|error| refuse_write(&error))?)?;
                 entry.subject = Some(subject);
             }
         }
@@ -143,7 +143,7 @@ impl Core {
         write: &mut TurnWrite,
     ) -> Result<PendingReply, Refusal> {
         if prepared.audited.is_some() {
-            self.parts().check_others_store()?;
+            self.view().check_others_store()?;
         }
         check_own_store(&self.cx)?;
         write.batches.extend(requested_by(Some(request), prepared.batches));
@@ -191,7 +191,7 @@ impl Core {
             turn.locks.names.pop();
             turn.taken -= 1;
             let write = TurnWrite { batches: VecDeque::new(), scope, wait };
-            self.begin_turn_write(id, turn, write, self.parts().durable_tips(), None);
+            self.begin_turn_write(id, turn, write, self.view().durable_tips(), None);
         } else if turn.entries.iter().all(|entry| entry.subject.is_some()) {
             self.begin_barrier(id, turn);
         } else {

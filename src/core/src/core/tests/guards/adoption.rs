@@ -45,14 +45,14 @@ impl Bench {
             ..Default::default()
         };
         let mut machines: Vec<_> = machines.iter().map(seen).collect();
-        let placement = self.core.parts().placement();
-        self.core.parts().stored().match_machines(&mut machines, &placement);
+        let placement = self.core.view().placement();
+        self.core.view().stored().match_machines(&mut machines, &placement);
         machines
     }
 
     /// Returns the nodes that these machines would become without a command.
     fn adopted_automatically(&self, machines: &[&str]) -> Vec<String> {
-        let (stored, machines) = (self.core.parts().stored(), self.matched(machines));
+        let (stored, machines) = (self.core.view().stored(), self.matched(machines));
         let adoptions = machines.iter().filter_map(|machine| stored.automatic_adoption(machine));
         adoptions.map(|adoption| adoption.node.to_string()).collect()
     }
@@ -93,7 +93,7 @@ fn the_machines_of_one_request_are_compared_with_each_other() {
         ["n1 ipmi address=10.1.0.1", "n2 ipmi address=10.1.0.1"],
     ] {
         bench.expect(ADMIN, &[(&adopt(&machines), EXISTS)]);
-        assert_eq!(bench.core.parts().documents().nodes().count(), 0, "{machines:?}");
+        assert_eq!(bench.core.view().documents().nodes().count(), 0, "{machines:?}");
     }
     // A node has several parts, placeholders and switch ports identify nothing, and ports tell BMCs apart.
     bench.prepare(&[&adopt(&[
@@ -196,7 +196,7 @@ fn what_a_machine_reports_is_validated_and_never_an_expression() {
     assert_eq!(bench.value("n1", "id.serial"), Some("bmcpass"));
     bench.expect(ADMIN, &[(&adopt(&["n2 pxe serial=ab12"]), BAD_DATA), (&adopt(&["rack1 pxe mac=2"]), EXISTS)]);
     bench.prepare(&[&adopt(&["n2 pxe mac=2"]).replace("\"replace\"", "\"dry_run\":true,\"replace\"")]);
-    assert_eq!(bench.core.parts().documents().nodes().count(), 1);
+    assert_eq!(bench.core.view().documents().nodes().count(), 1);
 }
 
 #[test]

@@ -55,7 +55,7 @@ impl Bench {
 
     /// Returns a member that begins with the same data, and whose writes are concurrent with this one's.
     fn fork(&self, run: u8) -> Self {
-        let Lone { core, now, .. } = Lone::start_with(roster_of_one(), self.core.parts().documents().clone(), run);
+        let Lone { core, now, .. } = Lone::start_with(roster_of_one(), self.core.view().documents().clone(), run);
         Self {
             core,
             now: Now { boot: now, ..self.now },
@@ -68,7 +68,7 @@ impl Bench {
     /// Receives the changes that another member has made to n1.
     fn receive_from(&mut self, other: &Self) {
         let (documents, shard) = (&mut self.core.data.documents, Entity::Node(node("n1")).shard());
-        let missing = other.core.parts().documents().missing(shard, documents.vector(shard), usize::MAX);
+        let missing = other.core.view().documents().missing(shard, documents.vector(shard), usize::MAX);
         for bytes in missing.changes().changes {
             let received = documents.receive(shard, Default::default(), &bytes, &|_| true, true);
             let Ok(Received::New(change)) = received else { panic!("{received:?}") };
@@ -114,7 +114,7 @@ fn a_recovery_ends_all_deployments_because_their_end_may_be_lost() {
     bench.prepare(&["boot-settings n1 t1"]);
     bench.restart_with_m2(Role::Voter);
     let me = MemberId([1; 16]);
-    bench.restart_in(bench.core.parts().roster().recovered(me, &[me].into(), bench.now.wall).expect("no quorum"));
+    bench.restart_in(bench.core.view().roster().recovered(me, &[me].into(), bench.now.wall).expect("no quorum"));
     bench.assert_disarmed();
     bench.expect(ADMIN, &[("report n1 t1 done", BAD_TICKET), ("deploy n1 os", OK), ("start n1 t3", OK)]);
 }
@@ -128,7 +128,7 @@ fn a_cancellation_overrules_a_deployment_that_arrives_after_it() {
         partitioned.prepare(&["deploy n1 os"]);
         bench.prepare(&["cancel n1"]);
         bench.receive_from(&partitioned);
-        assert_eq!(bench.core.parts().documents().all(&Entity::Node(node("n1")), DEPLOYMENT).len(), 2);
+        assert_eq!(bench.core.view().documents().all(&Entity::Node(node("n1")), DEPLOYMENT).len(), 2);
         bench.assert_disarmed();
         bench.prepare(&["deploy n1 os", "start n1 t3"]);
     }
@@ -297,7 +297,7 @@ fn a_ticket_opens_only_the_templates_and_password_hashes_of_its_own_installation
         assert!(!shown.contains("hush") && !shown.contains("secret."), "{line}: {shown}");
     }
     let n1 = Entity::Node(node("n1"));
-    let mut stored = bench.core.parts().documents().stored_attributes(&n1);
+    let mut stored = bench.core.view().documents().stored_attributes(&n1);
     assert!(stored.all(|(_, value)| !value.contains("\"t1\"")), "only the hash of a ticket is stored");
 }
 

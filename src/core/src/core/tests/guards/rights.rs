@@ -170,7 +170,7 @@ fn each_request_is_allowed_to_exactly_the_users_with_its_right() {
     for (user, grant) in USERS.iter().filter(|(_, grant)| !grant.is_empty()) {
         bench.prepare(&[&format!("grant user:{user} {grant}")]);
     }
-    let stored = bench.core.parts().stored();
+    let stored = bench.core.view().stored();
     let mut wrong = Vec::new();
     for (line, expected) in NEEDS {
         let request = request(line);

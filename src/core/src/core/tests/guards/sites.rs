@@ -12,7 +12,7 @@ fn a_partitioned_site_changes_only_the_values_of_its_own_nodes() {
     let north = site("north", &[1], &["n1", "n2", "n9"]);
     let changes = [Change::AddSite { site: north.clone() }, Change::CompleteSite { name: north.name }];
     let next = |roster: Roster, change| roster.next(change, WallTime(0)).expect("the site can be added");
-    bench.restart_in(changes.iter().fold(bench.core.parts().roster().clone(), next));
+    bench.restart_in(changes.iter().fold(bench.core.view().roster().clone(), next));
 
     bench.prepare(&["set n1 custom.a=1", "reserve n2"]);
     let refused = [

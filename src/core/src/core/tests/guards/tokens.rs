@@ -52,7 +52,7 @@ fn only_the_whole_text_of_a_token_logs_in() {
     let secret = token.strip_prefix("clt.ci.").expect("the token names itself");
     assert_eq!(secret.len(), 43, "256 bits");
     assert!(!other.ends_with(secret));
-    let settings = bench.core.parts().documents().entity(&Entity::Settings).into_iter().flatten();
+    let settings = bench.core.view().documents().entity(&Entity::Settings).into_iter().flatten();
     assert!(settings.into_iter().all(|(_, value)| !value.contains(secret)), "only a hash is stored");
 
     let wrong = [
@@ -232,7 +232,7 @@ fn users_see_and_revoke_only_their_own_tokens_unless_they_have_all_rights() {
 fn no_restore_brings_back_a_revoked_token() {
     let mut bench = Bench::new();
     let token = bench.create_token(ADMIN, "ci all");
-    let settings = bench.core.parts().documents().entity(&Entity::Settings).into_iter().flatten();
+    let settings = bench.core.view().documents().entity(&Entity::Settings).into_iter().flatten();
     let settings: BTreeMap<_, _> = settings.filter(|(name, _)| name.ends_with("/ci")).collect();
     assert_eq!(settings.len(), 1);
     let restore = format!("restore-settings {}", json!({ "settings": settings }));
