@@ -68,9 +68,9 @@ pub(crate) fn past(table: &Table, earlier: usize) {
     trio.rest();
     let read = read_past(member.dir.path());
     let question = |request: &Request| {
-        let mut moment = trio.cores[0].view().moment_for(request, trio.clocks()).expect("it has quorum");
-        moment.remember(read.clone());
-        moment
+        let mut snapshot = trio.cores[0].view().snapshot_for(request, trio.clocks()).expect("it has quorum");
+        snapshot.remember(read.clone());
+        snapshot
     };
 
     let target = Target::Nodes(String::new());

@@ -39,7 +39,7 @@ impl Budget {
 pub(super) fn take_in(core: &mut Core, event: Event, now: Now) -> u64 {
     // The daemon only takes the snapshot in its loop, and answers on another thread.
     let (is_read, snapshot) = measure(|| match &event {
-        Event::Request { request, .. } => core.view().moment_for(request, now).is_some(),
+        Event::Request { request, .. } => core.view().snapshot_for(request, now).is_some(),
         _ => false,
     });
     let ((), work) = measure(|| core.take_in(event, now));

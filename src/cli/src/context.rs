@@ -445,7 +445,7 @@ pub(super) fn runtime() -> io::Result<Runtime> {
 }
 
 /// Parses the value of a flag: a time such as `18:00`, or an age before now such as `2h`.
-pub(super) fn moment(text: &str, flag: &str) -> Result<SystemTime, Failure> {
+pub(super) fn parse_time(text: &str, flag: &str) -> Result<SystemTime, Failure> {
     Ok(SystemTime::UNIX_EPOCH + Duration::from_millis(clock::Clock::new().period(text, flag)?.begin_ms))
 }
 

@@ -20,7 +20,7 @@ use self::args::{AttribAction, AttribArgs, WaitArg};
 use crate::aliases::{self, answers};
 use crate::attribute_names::expand_short_names;
 use crate::changes::change_many;
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, moment, refuse, refuse_unused};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, parse_time, refuse, refuse_unused};
 use crate::prompts::confirm_node_limit;
 use crate::render::Form;
 use crate::timeouts::HISTORY_TIMEOUT;
@@ -139,7 +139,7 @@ fn read(cx: &mut Context<'_, '_>, args: &AttribArgs, target: Target, names: Vec<
     let asked = if cx.is_confluent { names.clone() } else { Vec::new() };
     let (request, usual) = match &args.at {
         Some(time) => {
-            let at_ms = moment(time, "--at")?.duration_since(UNIX_EPOCH).map_or(0, millis);
+            let at_ms = parse_time(time, "--at")?.duration_since(UNIX_EPOCH).map_or(0, millis);
             (Request::AttributesAt { target, names, at_ms, stale: args.stale }, HISTORY_TIMEOUT)
         }
         None if args.reveal => {

@@ -7,7 +7,7 @@ use clap::Args;
 use collective_api::{ErrorCode, EventKind, Events, LoggedEvent, Refusal, Response, call};
 use collective_types::name::MemberName;
 
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, moment, refuse};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, parse_time, refuse};
 use crate::membership::live_members;
 use crate::options::Format;
 use crate::polling::{is_transient, pause};
@@ -44,7 +44,7 @@ pub(crate) struct EventsArgs {
 
 /// Prints the events, and with `-f` also new ones.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: &EventsArgs) -> Result<u8, Failure> {
-    let since = args.since.as_deref().map(|text| moment(text, "--since")).transpose()?;
+    let since = args.since.as_deref().map(|text| parse_time(text, "--since")).transpose()?;
     let kinds = args.kind.iter().map(|word| kind(word)).collect::<Result<Vec<_>, _>>()?;
     let mut reader = Reader { is_of_all: args.all, kinds, limit: args.limit, since, cursors: BTreeMap::new() };
     reader.cursors.extend(args.after.map(|after| (None, after)));

@@ -620,9 +620,9 @@ fn an_answer_in_parts_says_what_the_whole_one_says() {
         (Request::Conflicts { nodes: None, groups: false, stale: false }, 3),
         (Request::Documents { stale: false }, SHARDS),
     ] {
-        let moment = lone.core.view().moment_for(&request, now).expect("a question about nodes");
-        let whole = json(&moment.clone().answer(&request));
-        let Answer::Parts(parts) = moment.answer_in_parts(&request) else { panic!("in one part: {whole}") };
+        let snapshot = lone.core.view().snapshot_for(&request, now).expect("a question about nodes");
+        let whole = json(&snapshot.clone().answer(&request));
+        let Answer::Parts(parts) = snapshot.answer_in_parts(&request) else { panic!("in one part: {whole}") };
 
         let frame = json(&parts.frame());
         let head = frame.strip_suffix("]}").expect("the list is the last field");

@@ -69,7 +69,7 @@ impl CoreView<'_> {
             Request::BootVersion => Response::BootVersion(self.boot_version()),
             Request::BootSettings { node, ticket: None } => Response::BootSettings(self.boot_settings(node, None)?),
             Request::Events { after, kinds, limit } => Response::Events(self.events(*after, kinds, *limit)),
-            request if request.served_by() == ServedBy::Snapshot => self.moment(request, self.cx.now).answer(request),
+            request if request.served_by() == ServedBy::Snapshot => self.snapshot(request, self.cx.now).answer(request),
             _ => return Err(unserved()),
         })
     }
@@ -80,11 +80,11 @@ impl CoreView<'_> {
         since.map(|since| now.boot.since(since))
     }
 
-    /// Returns the moment from which a request about nodes or groups can be answered outside the core.
+    /// Returns the snapshot from which a request about nodes or groups can be answered outside the core.
     ///
     /// Returns `None` if the core must handle the request itself: it is about something else, or it needs quorum and
     /// the check at this moment fails (R5).
-    pub fn moment_for(&self, request: &Request, now: Now) -> Option<ReadSnapshot> {
+    pub fn snapshot_for(&self, request: &Request, now: Now) -> Option<ReadSnapshot> {
         let may_answer = request.needs() == Needs::Nothing
             || (request.works_at_site() && self.serves_site(now.boot))
             || (self.is_quorate(now.boot)
@@ -92,7 +92,13 @@ impl CoreView<'_> {
                 && self.cx.stopping.is_none()
                 && !self.cx.stores_nothing());
         (request.served_by() == ServedBy::Snapshot && may_answer && self.leases.changing_over.is_none())
-            .then(|| self.moment(request, now))
+            .then(|| self.snapshot(request, now))
+    }
+
+    /// The name of [`Self::snapshot_for`] in earlier releases.
+    #[doc(hidden)]
+    pub fn moment_for(&self, request: &Request, now: Now) -> Option<ReadSnapshot> {
+        self.snapshot_for(request, now)
     }
 
     /// Returns whether a request about nodes or groups must wait because the first grants under a new roster are on
@@ -101,7 +107,7 @@ impl CoreView<'_> {
         request.served_by() == ServedBy::Snapshot && self.leases.changing_over.is_some()
     }
 
-    fn moment(&self, request: &Request, now: Now) -> ReadSnapshot {
+    fn snapshot(&self, request: &Request, now: Now) -> ReadSnapshot {
         let managers = match request {
             // Others may have taken over all nodes.
             _ if self.leases.standing == Standing::Isolated && !self.cx.is_autonomous => Default::default(),

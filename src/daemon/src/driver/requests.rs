@@ -280,16 +280,16 @@ impl Driver {
         let target = Target::Nodes(String::new());
         let plan = Request::PlanUndo { target, names: Vec::new(), change: Some(change.clone()) };
         // Without quorum, the core refuses it.
-        let Some(mut moment) = self.core.view().moment_for(&plan, self.machine.now()) else {
+        let Some(mut snapshot) = self.core.view().snapshot_for(&plan, self.machine.now()) else {
             return self.pass_on(asked);
         };
-        self.past.iter().for_each(|past| moment.remember(past.clone()));
+        self.past.iter().for_each(|past| snapshot.remember(past.clone()));
         let to_loop = self.to_loop.clone();
-        tokio::task::spawn_blocking(move || match moment.takeback(&change, nodes.as_deref()) {
+        tokio::task::spawn_blocking(move || match snapshot.takeback(&change, nodes.as_deref()) {
             Ok(inventory) => {
                 if let Some(requester) = &mut asked.by.requester {
                     requester.set_undoes(&change);
-                    requester.precondition = Some(Arc::new(moment.precondition_for(&inventory)));
+                    requester.precondition = Some(Arc::new(snapshot.precondition_for(&inventory)));
                 }
                 let request = Request::ImportParsed { inventory: Box::new(inventory), dry_run };
                 drop(to_loop.send(LoopEvent::Asked(PendingRequest { request, ..asked })));
@@ -311,17 +311,17 @@ impl Driver {
             });
             return None;
         }
-        let Some(mut moment) = self.core.view().moment_for(&asked.request, now) else { return Some(asked) };
-        self.past.iter().for_each(|past| moment.remember(past.clone()));
+        let Some(mut snapshot) = self.core.view().snapshot_for(&asked.request, now) else { return Some(asked) };
+        self.past.iter().for_each(|past| snapshot.remember(past.clone()));
         let PendingRequest { request, answer, .. } = asked;
-        if moment.is_quick(&request) {
-            let _ = answer.send(moment.answer(&request).into());
+        if snapshot.is_quick(&request) {
+            let _ = answer.send(snapshot.answer(&request).into());
             return None;
         }
         tokio::spawn(async move {
             let _permit = LARGE_QUERY.acquire().await;
             if !answer.is_closed() {
-                let answered = tokio::task::spawn_blocking(move || moment.answer_in_parts(&request)).await;
+                let answered = tokio::task::spawn_blocking(move || snapshot.answer_in_parts(&request)).await;
                 let _ = answer
                     .send(answered.unwrap_or_else(|_| internal("internal error while handling the request").into()));
             }

@@ -8,7 +8,7 @@ use collective_api::{
 use collective_types::name::NodeName;
 
 use super::is_group;
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, moment};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, parse_time};
 use crate::options::Format;
 use crate::render::Form;
 
@@ -26,7 +26,7 @@ pub(super) fn print_log(
     since: Option<&str>,
     last: usize,
 ) -> Result<u8, Failure> {
-    let since = since.map(|text| moment(text, "--since")).transpose()?;
+    let since = since.map(|text| parse_time(text, "--since")).transpose()?;
     let since = since.map(|since| humantime::format_rfc3339_millis(since).to_string()).unwrap_or_default();
     let mut log = ConsoleLog::default();
     let found = cx.call(call::Members { expression: None }, ANSWER_TIMEOUT)?;

@@ -105,7 +105,7 @@ fn forecast(
             faults.display()
         )));
     }
-    let ends = last_moment(&scenario);
+    let ends = last_event_time(&scenario);
     let workload = scenario.get("workload").and_then(toml::Value::as_table);
     let lasts = workload.and_then(|workload| workload.get("for")).and_then(duration).unwrap_or(WORKLOAD);
     if workload.is_some() && ends > lasts {
@@ -239,7 +239,7 @@ fn with_own_place(line: &str, file: &str, added: usize) -> String {
 }
 
 /// Returns when the last fault ends or the last step is due.
-fn last_moment(scenario: &toml::Table) -> Duration {
+fn last_event_time(scenario: &toml::Table) -> Duration {
     let of = |entry: &toml::Value| {
         let time = |key: &str| entry.get(key).and_then(duration).unwrap_or_default();
         time("at") + time("for").max(time("within"))
@@ -273,6 +273,6 @@ mod tests {
     #[test]
     fn the_workload_lasts_until_everything_has_happened() {
         let scenario = "[[fault]]\nat = \"30s\"\nfor = \"5s\"\n[[step]]\nat = \"33s\"\nwithin = \"4s\"";
-        assert_eq!(last_moment(&scenario.parse().expect("a table")), Duration::from_secs(37));
+        assert_eq!(last_event_time(&scenario.parse().expect("a table")), Duration::from_secs(37));
     }
 }

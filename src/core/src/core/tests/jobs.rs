@@ -29,8 +29,9 @@ impl Lone {
 
     fn listed_jobs(&self) -> Vec<JobState> {
         let request = Request::Jobs { job: None, nodes: false, stale: true };
-        let moment = self.core.view().moment_for(&request, Now { boot: self.now, wall: self.wall }).expect("a read");
-        let Response::Jobs(found) = moment.answer(&request) else { panic!("no jobs") };
+        let snapshot =
+            self.core.view().snapshot_for(&request, Now { boot: self.now, wall: self.wall }).expect("a read");
+        let Response::Jobs(found) = snapshot.answer(&request) else { panic!("no jobs") };
         found.jobs.iter().map(|job| job.state).collect()
     }
 

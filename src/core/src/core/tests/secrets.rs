@@ -26,7 +26,7 @@ impl Lone {
         let names = vec!["bmcpass".to_owned()];
         let request = Request::Reveal { target, names, blame: false, stale: false };
         let now = Now { boot: self.now, wall: WallTime(1_000_000) };
-        let Response::Attributes(found) = self.core.view().moment_for(&request, now)?.answer(&request) else {
+        let Response::Attributes(found) = self.core.view().snapshot_for(&request, now)?.answer(&request) else {
             return None;
         };
         found.nodes.first()?.attributes.values().next()?.value.clone()

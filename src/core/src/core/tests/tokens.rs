@@ -70,8 +70,8 @@ impl Lone {
     pub(super) fn undo(&mut self, name: &str) {
         let request = Request::PlanUndo { target: Target::Nodes(name.to_owned()), names: Vec::new(), change: None };
         let now = Now { boot: self.now, wall: WallTime(1_000_000) };
-        let moment = self.core.view().moment_for(&request, now).expect("a question");
-        if let Response::UndoPlan(plan) = moment.answer(&request) {
+        let snapshot = self.core.view().snapshot_for(&request, now).expect("a question");
+        if let Response::UndoPlan(plan) = snapshot.answer(&request) {
             for request in plan.requests {
                 self.does_as(&format!("attrib undo {}", plan.undoes), request);
             }

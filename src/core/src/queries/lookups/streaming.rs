@@ -58,7 +58,7 @@ pub struct AnswerStream(Entries);
 #[derive(Clone, Debug)]
 enum Entries {
     /// Nodes. `done` of them were covered.
-    Nodes { moment: Box<ReadSnapshot>, question: Question, nodes: Vec<NodeName>, done: usize },
+    Nodes { snapshot: Box<ReadSnapshot>, question: Question, nodes: Vec<NodeName>, done: usize },
     /// Documents, each of which is an entry. `frame` is the answer without them.
     Documents { frame: SavedDocuments, past: Box<ChangeHistory> },
     /// The results of an action.
@@ -67,8 +67,8 @@ enum Entries {
 
 impl AnswerStream {
     /// Creates an answer with an entry for each node or conflict.
-    pub(super) fn of_nodes(moment: ReadSnapshot, question: Question, nodes: Vec<NodeName>) -> Self {
-        Self(Entries::Nodes { moment: Box::new(moment), question, nodes, done: 0 })
+    pub(super) fn of_nodes(snapshot: ReadSnapshot, question: Question, nodes: Vec<NodeName>) -> Self {
+        Self(Entries::Nodes { snapshot: Box::new(snapshot), question, nodes, done: 0 })
     }
 
     /// Creates an answer with an entry for each document.
@@ -79,7 +79,7 @@ impl AnswerStream {
     /// Returns the response without any entries.
     pub fn frame(&self) -> Response {
         match &self.0 {
-            Entries::Nodes { moment, question, .. } => moment.answer_for(question, &[]),
+            Entries::Nodes { snapshot, question, .. } => snapshot.answer_for(question, &[]),
             Entries::Documents { frame, .. } => Response::Documents(frame.clone()),
             Entries::Results(_) => Response::Ran(Ran::default()),
         }
@@ -88,7 +88,7 @@ impl AnswerStream {
     /// Returns the response with all entries.
     fn whole(self) -> Response {
         match self.0 {
-            Entries::Nodes { moment, question, nodes, done } => moment.answer_for(&question, &nodes[done..]),
+            Entries::Nodes { snapshot, question, nodes, done } => snapshot.answer_for(&question, &nodes[done..]),
             Entries::Documents { frame, mut past } => {
                 let documents = std::iter::from_fn(|| saved_document(&mut past)).collect();
                 Response::Documents(SavedDocuments { documents, ..frame })
@@ -106,11 +106,11 @@ impl Iterator for AnswerStream {
     /// Returns the response with the next entries. It may have none.
     fn next(&mut self) -> Option<Response> {
         match &mut self.0 {
-            Entries::Nodes { moment, question, nodes, done } => {
+            Entries::Nodes { snapshot, question, nodes, done } => {
                 let left = &nodes[*done..];
                 let part = &left[..left.len().min(PART_NODES)];
                 *done += part.len();
-                (!part.is_empty()).then(|| moment.answer_for(question, part))
+                (!part.is_empty()).then(|| snapshot.answer_for(question, part))
             }
             Entries::Documents { frame, past } => {
                 let documents = vec![saved_document(past)?];
