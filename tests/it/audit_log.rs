@@ -12,7 +12,7 @@ fn share(sites: &[Site], name: &str, text: &str) {
 }
 
 #[test]
-fn a_shared_action_leaves_a_receipt_that_every_member_can_read() {
+fn a_shared_action_leaves_an_audit_record_that_every_member_can_read() {
     let sites = three();
     share(
         &sites,
@@ -47,7 +47,7 @@ fn a_shared_action_leaves_a_receipt_that_every_member_can_read() {
 }
 
 #[test]
-fn an_action_whose_manager_is_lost_has_a_receipt_without_an_end() {
+fn an_action_whose_manager_is_lost_has_an_audit_record_without_an_end() {
     let mut sites = three();
     let begun = sites[0].home().join("begun");
     let script = format!("#!/bin/sh\ntouch {}\nsleep 30", begun.display());

@@ -201,7 +201,7 @@ fn the_log_has_no_secrets_and_the_page_has_no_users_and_no_attributes() {
 }
 
 #[test]
-fn hundreds_of_writes_are_one_line_and_few_receipts() {
+fn hundreds_of_writes_are_one_line_and_few_audit_records() {
     const WRITES: usize = 600;
     let site = Site::on_loopback("mgt1");
     site.ok(&["node", "define", "n[1-30]"]);

@@ -34,16 +34,16 @@ pub(super) fn start(requests: mpsc::Sender<PendingRequest>, state_dir: PathBuf) 
             }
             let Some(Response::Status(status)) = ask(&requests, Request::Status, WITHIN).await else { continue };
             pause = LOOK_EVERY.1;
-            let mut receipts = AuditLog::in_state_dir(&state_dir, AuditRetention::default());
+            let mut audit_log = AuditLog::in_state_dir(&state_dir, AuditRetention::default());
             let merges =
                 status.sites.iter().filter_map(|site| Some(format!(" {} {}", site.name, site.merged.as_ref()?)));
             let state: String = [status.collective.clone()].into_iter().chain(merges).collect();
-            if receipts.has_copied(&state) {
+            if audit_log.has_copied(&state) {
                 continue;
             }
             let Some(lines) = lines_of_others(&requests).await else { continue };
             let count = lines.len();
-            match spawn_blocking(move || receipts.keep_copy(&state, &lines)).await {
+            match spawn_blocking(move || audit_log.keep_copy(&state, &lines)).await {
                 Ok(Ok(())) => tracing::info!(lines = count, "copied the audit records that only other members had"),
                 _ => tracing::warn!("cannot store the audit records of other members"),
             }

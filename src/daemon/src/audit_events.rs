@@ -15,15 +15,15 @@ const WRITTEN_WITHIN: Duration = Duration::from_millis(500);
 /// The audit records of a member, with what is still to be written to them.
 #[derive(Debug)]
 pub(super) struct AuditBuffer {
-    receipts: Mutex<AuditLog>,
+    audit_log: Mutex<AuditLog>,
     waiting: Mutex<Vec<String>>,
     /// The roster that was in force last.
     roster: Mutex<Option<Roster>>,
 }
 
 impl AuditBuffer {
-    pub(super) fn new(receipts: AuditLog) -> Arc<Self> {
-        Arc::new(Self { receipts: Mutex::new(receipts), waiting: Mutex::default(), roster: Mutex::default() })
+    pub(super) fn new(audit_log: AuditLog) -> Arc<Self> {
+        Arc::new(Self { audit_log: Mutex::new(audit_log), waiting: Mutex::default(), roster: Mutex::default() })
     }
 
     /// Notes what has happened to members and votes, if this roster is a new one.
@@ -56,16 +56,16 @@ impl AuditBuffer {
     /// Writes down what waits, beside the loop.
     pub(super) async fn write(self: &Arc<Self>) {
         let notes = Arc::clone(self);
-        let _ = tokio::task::spawn_blocking(move || drop(notes.receipts())).await;
+        let _ = tokio::task::spawn_blocking(move || drop(notes.audit_log())).await;
     }
 
     /// Returns the audit records, with all notes in them. If the disk fails, other findings say so.
-    pub(super) fn receipts(&self) -> MutexGuard<'_, AuditLog> {
-        let mut receipts = self.receipts.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn audit_log(&self) -> MutexGuard<'_, AuditLog> {
+        let mut audit_log = self.audit_log.lock().unwrap_or_else(PoisonError::into_inner);
         let lines = std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner));
         if !lines.is_empty() {
-            let _ = receipts.append(&lines);
+            let _ = audit_log.append(&lines);
         }
-        receipts
+        audit_log
     }
 }

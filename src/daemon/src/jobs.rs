@@ -142,10 +142,10 @@ impl Commands {
         let notes = Arc::clone(&self.notes);
         tokio::task::spawn_blocking(move || {
             let ended = match &job.work {
-                Work::Keep { lines } => notes.receipts().append(lines).map(|()| Vec::new()),
+                Work::Keep { lines } => notes.audit_log().append(lines).map(|()| Vec::new()),
                 Work::ReadReceipts(query) => {
                     // No action waits for its audit record while somebody reads the log.
-                    let reader = notes.receipts().reader();
+                    let reader = notes.audit_log().reader();
                     reader.read(query)
                 }
                 // The daemon itself answers questions.

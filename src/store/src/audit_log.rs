@@ -270,20 +270,20 @@ mod tests {
     fn the_oldest_files_go_when_there_is_too_much() {
         let dir = tempfile::tempdir().expect("writable");
         let limits = AuditRetention { bytes: 3 * FILE_BYTES, ..AuditRetention::default() };
-        let mut receipts = AuditLog::in_state_dir(dir.path(), limits);
+        let mut audit_log = AuditLog::in_state_dir(dir.path(), limits);
         let many: Vec<_> = (1..60_000).map(|number| line(number, "n1")).collect();
         let set = r#"{"receipt":"values","collective":"c","at_ms":7,"nodes":["n2"],"command":"attrib"}"#;
-        receipts.append(&[set.to_owned()]).expect("written");
+        audit_log.append(&[set.to_owned()]).expect("written");
         for _ in 0..6 {
-            receipts.append(&many).expect("written");
+            audit_log.append(&many).expect("written");
         }
         let sizes = std::fs::read_dir(dir.path().join(DIRECTORY)).expect("there");
         let sizes: Vec<_> = sizes.map(|file| file.and_then(|file| file.metadata()).expect("there").len()).collect();
         assert!(sizes.len() < 6 && sizes.iter().sum::<u64>() <= limits.bytes + FILE_BYTES, "{sizes:?}");
-        let left = receipts.read(&query("n1", 59_999, 9)).expect("readable").len();
+        let left = audit_log.read(&query("n1", 59_999, 9)).expect("readable").len();
         assert!((2..6).contains(&left), "{left}");
         let query = AuditQuery { collective: Some("c".to_owned()), ..query("n2", 0, 9) };
-        let found = receipts.read(&query).expect("readable");
+        let found = audit_log.read(&query).expect("readable");
         assert_eq!(found[0], r#"{"receipt":"dropped","at_ms":1}"#);
         assert!(found[1].contains("attrib"), "one kind of lines does not push out the other: {found:?}");
     }

@@ -111,15 +111,15 @@ impl LogLine {
 }
 
 /// Returns what the audit records tell, the oldest first. `silent` are the members that did not answer.
-pub(super) fn tell(receipts: &[AuditRecord], filter: &LogFilter, silent: &[MemberName]) -> Vec<LogLine> {
-    let mut lines = changes::lines(receipts, filter.details);
-    lines.extend(outages::lines(receipts));
-    lines.extend(nodes::failovers(receipts));
+pub(super) fn tell(records: &[AuditRecord], filter: &LogFilter, silent: &[MemberName]) -> Vec<LogLine> {
+    let mut lines = changes::lines(records, filter.details);
+    lines.extend(outages::lines(records));
+    lines.extend(nodes::failovers(records));
     if filter.details {
-        lines.extend(nodes::managers(receipts));
+        lines.extend(nodes::managers(records));
     }
-    lines.extend(actions::lines(receipts, silent, filter.details));
-    lines.extend(nodes::states(receipts, filter.details));
+    lines.extend(actions::lines(records, silent, filter.details));
+    lines.extend(nodes::states(records, filter.details));
     lines.retain(|line| !filter.failed || line.outcome != Outcome::Done);
     lines.sort_by_key(|line| line.at_ms);
     lines

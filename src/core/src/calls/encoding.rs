@@ -83,7 +83,7 @@ pub(crate) enum MemberQuery {
     /// What an administrator could ask on its server.
     Request(Box<Request>),
     /// The audit records that it has kept.
-    Receipts(AuditQuery),
+    AuditLog(AuditQuery),
     /// The actions under way there.
     Running,
 }
@@ -150,7 +150,7 @@ impl MemberQuery {
         let (word, arguments) = match self {
             Self::Echo => return RemoteCommand::Echo,
             Self::Request(question) => (ANSWER, serde_json::to_string(question).into_iter().collect()),
-            Self::Receipts(query) => {
+            Self::AuditLog(query) => {
                 let mut query = query.clone();
                 query.names.take_if(|names| names.iter().map(|name| name.len() + 3).sum::<usize>() > NAMES_BYTES_MAX);
                 (READ_LOG, serde_json::to_string(&query).into_iter().collect())
@@ -247,7 +247,7 @@ fn question_of(word: &str, arguments: &[String]) -> Option<MemberQuery> {
             let request = serde_json::from_str(text).ok().filter(Request::is_about_member)?;
             Some(MemberQuery::Request(Box::new(request)))
         }
-        (READ_LOG, [text, ..]) => serde_json::from_str(text).ok().map(MemberQuery::Receipts),
+        (READ_LOG, [text, ..]) => serde_json::from_str(text).ok().map(MemberQuery::AuditLog),
         (LIST_RUNNING, _) => Some(MemberQuery::Running),
         _ => None,
     }
@@ -285,7 +285,7 @@ mod tests {
             (begin(Task::HandOver { to: to.clone(), when_idle: true }), "n1 --hand-over mgt2 when-idle"),
             (ask(MemberQuery::Running), "mgt2 --running"),
             (ask(MemberQuery::Request(Box::new(Request::Actions))), r#"mgt2 --answer {"request":"actions"}"#),
-            (ask(MemberQuery::Receipts(query)), &format!("mgt2 --log {query_text}")),
+            (ask(MemberQuery::AuditLog(query)), &format!("mgt2 --log {query_text}")),
             ((keep(&to, lines.clone(), WITHIN), RemoteCall::Keep(lines, WITHIN)), "mgt2 --keep {}"),
             ((may_begin(7, nodes.clone()), RemoteCall::MayBegin(7, nodes.clone())), "n1 --may-begin 7"),
             ((stop(7, nodes.first().cloned()), RemoteCall::Stop(7)), "n1 --stop 7"),

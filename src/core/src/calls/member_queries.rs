@@ -187,7 +187,7 @@ impl Open {
     fn response(self, cx: &Context) -> Response {
         let error = self.results.iter().find_map(|result| result.error.clone());
         match (self.question, error, self.first) {
-            (MemberQuery::Receipts(query), ..) => log_of(cx, query, self.results, self.unknown),
+            (MemberQuery::AuditLog(query), ..) => log_of(cx, query, self.results, self.unknown),
             (MemberQuery::Running, ..) if !self.results.is_empty() => {
                 Response::Ran(Ran { results: self.results, ..Ran::default() })
             }
@@ -235,7 +235,7 @@ impl MemberQuery {
     fn work(&self) -> Option<Work> {
         match self {
             Self::Request(question) => Some(Work::Answer { question: question.clone() }),
-            Self::Receipts(query) => Some(Work::ReadReceipts(query.clone())),
+            Self::AuditLog(query) => Some(Work::ReadReceipts(query.clone())),
             Self::Echo | Self::Running => None,
         }
     }

@@ -34,7 +34,7 @@ use crate::event::{Effect, JobId, RequestId, Work};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
 use crate::ownership::actions::attempts::Attempts;
-use crate::ownership::actions::audit::{Begun, InternalJob, Keeping, Receipt};
+use crate::ownership::actions::audit::{AuditStage, Begun, InternalJob, Keeping};
 use crate::ownership::actions::partial_results::PartialResults;
 use crate::ownership::actions::routing::{RemoteBatch, Unrouted};
 use crate::ownership::actions::second_opinion::SecondOpinions;
@@ -90,7 +90,7 @@ struct Batch {
     asker: Asker,
     task: Task,
     by: RequestedBy,
-    receipt: Receipt,
+    audit_stage: AuditStage,
     lane: Lane,
     weight: Weight,
     /// Nodes whose action waits to run here, the next one last.
@@ -268,7 +268,7 @@ impl Actions {
             asker,
             task: order.task,
             by: order.by,
-            receipt: Receipt::default(),
+            audit_stage: AuditStage::default(),
             lane: if is_console { Lane::Consoles } else { Lane::Usual },
             weight: Weight::Full,
             queue: Vec::new(),

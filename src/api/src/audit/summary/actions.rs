@@ -35,11 +35,11 @@ struct Command<'a> {
     nodes: BTreeMap<&'a NodeName, OnNode<'a>>,
 }
 
-pub(super) fn lines(receipts: &[AuditRecord], silent: &[MemberName], details: bool) -> Vec<LogLine> {
+pub(super) fn lines(records: &[AuditRecord], silent: &[MemberName], details: bool) -> Vec<LogLine> {
     let mut ends = BTreeMap::new();
     let mut managers: BTreeMap<&str, Vec<_>> = BTreeMap::new();
     let mut begun = Vec::new();
-    for line in receipts {
+    for line in records {
         match line {
             AuditRecord::Ended { id, at_ms, node, error, unknown: true, .. } => {
                 ends.insert((node.as_str(), id.as_str()), (*at_ms, End::Killed(error.as_deref().unwrap_or_default())));

@@ -28,11 +28,11 @@ struct Change<'a> {
     roster: Option<&'a ChangeLine>,
 }
 
-pub(super) fn lines(receipts: &[AuditRecord], details: bool) -> Vec<LogLine> {
+pub(super) fn lines(records: &[AuditRecord], details: bool) -> Vec<LogLine> {
     let mut runs: Vec<Vec<Change<'_>>> = Vec::new();
     let mut latest: BTreeMap<_, usize> = BTreeMap::new();
     let mut last_of: BTreeMap<&NodeName, usize> = BTreeMap::new();
-    for change in with_rosters(joined(receipts)) {
+    for change in with_rosters(joined(records)) {
         let ChangeLine { user, member, request, command, arguments, outcome, at_ms, .. } = change.line;
         let names: Vec<_> = arguments.iter().filter_map(|argument| Some(argument.split_once('=')?.0)).collect();
         // A folded line names no groups.
@@ -67,10 +67,10 @@ pub(super) fn lines(receipts: &[AuditRecord], details: bool) -> Vec<LogLine> {
 }
 
 /// Joins the lines of each change, from all members. Returns the changes in the order of time.
-fn joined(receipts: &[AuditRecord]) -> Vec<Change<'_>> {
+fn joined(records: &[AuditRecord]) -> Vec<Change<'_>> {
     let mut changes: BTreeMap<&str, Change<'_>> = BTreeMap::new();
-    for receipt in receipts {
-        let (AuditRecord::Change(line) | AuditRecord::Values(line)) = receipt else { continue };
+    for record in records {
+        let (AuditRecord::Change(line) | AuditRecord::Values(line)) = record else { continue };
         if line.request == ChangeLine::OUTAGE {
             continue;
         }

@@ -47,8 +47,8 @@ fn waves<'a, K: Ord + Copy, T>(
 }
 
 /// Returns when members began and ceased to manage nodes, in the order of time.
-fn managing(receipts: &[AuditRecord]) -> Vec<(u64, &NodeName, &MemberName, Option<&str>)> {
-    let found = receipts.iter().filter_map(|line| match line {
+fn managing(records: &[AuditRecord]) -> Vec<(u64, &NodeName, &MemberName, Option<&str>)> {
+    let found = records.iter().filter_map(|line| match line {
         AuditRecord::Manager { at_ms, node, manager, token } => Some((*at_ms, node, manager, token.as_deref())),
         _ => None,
     });
@@ -58,14 +58,14 @@ fn managing(receipts: &[AuditRecord]) -> Vec<(u64, &NodeName, &MemberName, Optio
 }
 
 /// Returns a line whenever nodes went on to other managers. The first manager of a node is no news.
-pub(super) fn failovers(receipts: &[AuditRecord]) -> Vec<LogLine> {
+pub(super) fn failovers(records: &[AuditRecord]) -> Vec<LogLine> {
     let mut last: BTreeMap<&str, &MemberName> = BTreeMap::new();
-    let renamings = receipts.iter().filter_map(|line| match line {
+    let renamings = records.iter().filter_map(|line| match line {
         AuditRecord::Change(change) if change.request == RENAME_NODE => Some(change),
         _ => None,
     });
     let renamed: BTreeMap<_, _> = renamings.flat_map(|it| it.nodes.iter().map(|node| (node, it.at_ms))).collect();
-    let moves = managing(receipts).into_iter().filter_map(|(at_ms, node, manager, token)| {
+    let moves = managing(records).into_iter().filter_map(|(at_ms, node, manager, token)| {
         let Some(token) = token else {
             last.entry(node.as_str()).or_insert(manager);
             return None;
@@ -88,8 +88,8 @@ pub(super) fn failovers(receipts: &[AuditRecord]) -> Vec<LogLine> {
 }
 
 /// Returns a line whenever a member began or ceased to manage nodes.
-pub(super) fn managers(receipts: &[AuditRecord]) -> Vec<LogLine> {
-    let all = managing(receipts).into_iter();
+pub(super) fn managers(records: &[AuditRecord]) -> Vec<LogLine> {
+    let all = managing(records).into_iter();
     let all = all.map(|(at_ms, node, manager, token)| (at_ms, node, (manager, token.is_some()), token));
     let line = |wave: Wave<'_, (&MemberName, bool), Option<&str>>| {
         let mut tokens: BTreeMap<&str, Vec<&NodeName>> = BTreeMap::new();
@@ -111,8 +111,8 @@ pub(super) fn managers(receipts: &[AuditRecord]) -> Vec<LogLine> {
 }
 
 /// Returns a line for each new state that monitors found.
-pub(super) fn states(receipts: &[AuditRecord], details: bool) -> Vec<LogLine> {
-    let found = super::super::new_states(receipts).into_iter();
+pub(super) fn states(records: &[AuditRecord], details: bool) -> Vec<LogLine> {
+    let found = super::super::new_states(records).into_iter();
     // What follows the state may name the machine.
     let found = found.map(|(at_ms, node, action, _, words)| {
         (at_ms, node, (action, words.split_once(": ").map_or(words.as_str(), |(state, _)| state)), words.as_str())

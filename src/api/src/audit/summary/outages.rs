@@ -11,11 +11,11 @@ use super::{AuditRecord, LineKind, LogLine};
 const SAME_EVENT_MS: u64 = 60_000;
 
 /// Returns a line for the start and for the end of each outage.
-pub(super) fn lines(receipts: &[AuditRecord]) -> Vec<LogLine> {
+pub(super) fn lines(records: &[AuditRecord]) -> Vec<LogLine> {
     let mut lines = Vec::new();
     // The latest event of each member (`target`) and of each node.
     let mut latest: BTreeMap<(&str, Option<&NodeName>), &ChangeLine> = BTreeMap::new();
-    for (record, mut nodes) in joined(receipts) {
+    for (record, mut nodes) in joined(records) {
         let mut is_new = |subject| {
             let is_repeated = latest.insert(subject, record).is_some_and(|before| is_same_event(before, record));
             !is_repeated
@@ -49,15 +49,15 @@ fn is_same_event(before: &ChangeLine, next: &ChangeLine) -> bool {
 }
 
 /// Joins the parts of each record, and returns the records in the order of time.
-fn joined(receipts: &[AuditRecord]) -> Vec<(&ChangeLine, BTreeSet<&NodeName>)> {
-    let mut records = BTreeMap::new();
-    for receipt in receipts {
-        if let AuditRecord::Change(part) = receipt
+fn joined(records: &[AuditRecord]) -> Vec<(&ChangeLine, BTreeSet<&NodeName>)> {
+    let mut outages = BTreeMap::new();
+    for record in records {
+        if let AuditRecord::Change(part) = record
             && part.request == ChangeLine::OUTAGE
         {
-            let (_, nodes) = records.entry((part.at_ms, &part.id)).or_insert((&**part, BTreeSet::new()));
+            let (_, nodes) = outages.entry((part.at_ms, &part.id)).or_insert((&**part, BTreeSet::new()));
             nodes.extend(&part.nodes);
         }
     }
-    records.into_values().collect()
+    outages.into_values().collect()
 }

@@ -7,10 +7,10 @@ use super::*;
 use crate::Response;
 
 /// Returns the log that a member with these lines gives.
-fn log(receipts: &[Value], last: usize, filter: LogFilter) -> Log {
+fn log(records: &[Value], last: usize, filter: LogFilter) -> Log {
     let query = AuditQuery { last, collective: Some("c".to_owned()), filter, ..AuditQuery::default() };
     let mut search = AuditSearch::new(&query);
-    receipts.iter().rev().for_each(|line| search.offer(&line.to_string()));
+    records.iter().rev().for_each(|line| search.offer(&line.to_string()));
     let answers = vec![(MemberName::new("mgt1").expect("a name"), search.finish())];
     let log = Log {
         gathered: Some(Box::new(Gathered {
@@ -25,8 +25,8 @@ fn log(receipts: &[Value], last: usize, filter: LogFilter) -> Log {
     log
 }
 
-fn told(receipts: &[Value]) -> Vec<String> {
-    let lines = log(receipts, 1_000, LogFilter { lines_only: true, ..LogFilter::default() }).lines.unwrap_or_default();
+fn told(records: &[Value]) -> Vec<String> {
+    let lines = log(records, 1_000, LogFilter { lines_only: true, ..LogFilter::default() }).lines.unwrap_or_default();
     lines.iter().map(|line| format!("{} {}: {}", line.command, line.nodes, line.result)).collect()
 }
 
@@ -50,7 +50,7 @@ fn change(at_ms: u64, request: &str, node: &str, outcome: Option<&str>) -> Value
 
 #[test]
 fn a_command_that_is_repeated_has_a_line_each_time() {
-    let receipts = [
+    let records = [
         begun("a", 1_000, "mgt1", &["n1", "n2"]),
         begun("b", 1_010, "mgt2", &["n3", "n4"]),
         ended("a", 1_100, "n1", Some("no answer from 10.0.0.1")),
@@ -61,14 +61,14 @@ fn a_command_that_is_repeated_has_a_line_each_time() {
         ended("c", 1_300, "n1", None),
     ];
     assert_eq!(
-        told(&receipts),
+        told(&records),
         ["power n[1:4]: 1 done, 3 failed with 1, 2 of them: no answer from *", "power n1: done"]
     );
 }
 
 #[test]
 fn what_has_no_end_is_never_called_done() {
-    let receipts = [
+    let records = [
         begun("a", 1_000, "mgt1", &["n1", "n2"]),
         manages(5_000, "n1", "mgt2", "0.1.2"),
         change(9_000, "import", "n3", None),
@@ -78,33 +78,33 @@ fn what_has_no_end_is_never_called_done() {
         "takeover n1: by mgt2",
         "import n3: running or unknown",
     ];
-    assert_eq!(told(&receipts), expected);
+    assert_eq!(told(&records), expected);
 }
 
 #[test]
 fn a_first_manager_and_the_same_one_again_are_no_takeover() {
-    let receipts = [
+    let records = [
         manages(1_000, "n1", "mgt1", "0.1.1"),
         manages(20_000, "n1", "mgt1", "0.1.2"),
         manages(40_000, "n1", "mgt2", "0.1.3"),
         change(60_000, "rename-node", "x", Some("done")),
         manages(60_500, "x", "mgt2", "0.1.4"),
     ];
-    assert_eq!(told(&receipts), ["takeover n1: by mgt2, from mgt1", "rename-node x: said"]);
+    assert_eq!(told(&records), ["takeover n1: by mgt2, from mgt1", "rename-node x: said"]);
 }
 
 #[test]
 fn members_are_folded_like_nodes() {
-    let receipts = [1, 2, 3].map(|number| manages(1_000, &format!("n{number}"), &format!("mgt{number}"), "0.1.2"));
-    assert_eq!(told(&receipts), ["takeover n[1:3]: by mgt[1-3]"]);
+    let records = [1, 2, 3].map(|number| manages(1_000, &format!("n{number}"), &format!("mgt{number}"), "0.1.2"));
+    assert_eq!(told(&records), ["takeover n[1:3]: by mgt[1-3]"]);
 }
 
 #[test]
 fn states_share_a_line_whatever_the_monitor_said_besides() {
     let found = |node: &str, state: &str| json!({"receipt": "state", "at_ms": 1, "node": node, "manager": "mgt1", "action": "power", "state": state});
-    let receipts = [found("n1", "unknown: 10.0.0.1 is silent"), found("n2", "unknown: 10.0.0.2 is silent")];
-    assert_eq!(told(&receipts), ["power finds n[1:2]: unknown"]);
-    assert_eq!(told(&receipts[..1]), ["power finds n1: unknown: 10.0.0.1 is silent"]);
+    let records = [found("n1", "unknown: 10.0.0.1 is silent"), found("n2", "unknown: 10.0.0.2 is silent")];
+    assert_eq!(told(&records), ["power finds n[1:2]: unknown"]);
+    assert_eq!(told(&records[..1]), ["power finds n1: unknown: 10.0.0.1 is silent"]);
 }
 
 #[test]
@@ -124,12 +124,12 @@ fn a_log_that_is_cut_says_up_to_when_and_the_rest_can_be_asked_for() {
         let id = second.to_string();
         [begun(&id, second * 1_000, "mgt1", &["n1"]), ended(&id, second * 1_000 + 5_000, "n1", None)]
     };
-    let receipts = [10, 20, 30].map(action).concat();
+    let records = [10, 20, 30].map(action).concat();
     let times = |log: &Log| log.lines.iter().flatten().map(|line| (line.at_ms, line.outcome)).collect::<Vec<_>>();
-    let latest = log(&receipts, 2, LogFilter::default());
+    let latest = log(&records, 2, LogFilter::default());
     assert_eq!(times(&latest), [(30_000, Outcome::Done)]);
     assert_eq!(latest.cut.unread_until.as_deref(), Some("1970-01-01T00:00:20Z"));
-    let rest = log(&receipts, 4, LogFilter { until_ms: Some(21_000), ..LogFilter::default() });
+    let rest = log(&records, 4, LogFilter { until_ms: Some(21_000), ..LogFilter::default() });
     assert_eq!((times(&rest), rest.cut.unread_until), (vec![(10_000, Outcome::Done), (20_000, Outcome::Done)], None));
 }
 
@@ -139,7 +139,7 @@ fn an_outage_that_several_members_record_has_one_line_each_time() {
         json!({"receipt": "change", "id": format!("{member}-{at_ms}"), "collective": "c", "at_ms": at_ms,
             "member": member, "request": "outage", "command": command, "nodes": nodes, "message": member})
     };
-    let receipts = [
+    let records = [
         record(1_000, "mgt1", "outage", &["n1", "n2"]),
         record(2_000, "mgt2", "outage", &["n1", "n2"]),
         record(3_000, "mgt3", "outage", &["n1", "n2", "n3"]),
@@ -147,5 +147,5 @@ fn an_outage_that_several_members_record_has_one_line_each_time() {
         record(9_500, "mgt1", "recovery", &["n1"]),
         record(20_000, "mgt1", "outage", &["n1"]),
     ];
-    assert_eq!(told(&receipts), ["outage n[1:2]: mgt1", "outage n3: mgt3", "recovery n1: mgt2", "outage n1: mgt1"]);
+    assert_eq!(told(&records), ["outage n[1:2]: mgt1", "outage n3: mgt3", "recovery n1: mgt2", "outage n1: mgt1"]);
 }

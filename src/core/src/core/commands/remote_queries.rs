@@ -78,7 +78,7 @@ impl Core {
         let others = self.cx.roster.ids().filter(|id| is_reachable(&self.cx, &self.peers, *id));
         let members = others.chain([self.cx.me]).collect();
         // The daemon needs the rest of the time to join the answers.
-        self.questions.ask(&mut self.cx, id, members, MemberQuery::Receipts(query), within - within / 4);
+        self.questions.ask(&mut self.cx, id, members, MemberQuery::AuditLog(query), within - within / 4);
         self.questions.refuse_if_empty(id, unknown);
     }
 }

@@ -6,7 +6,7 @@ use super::*;
 
 impl Lone {
     /// Returns the lines that the member has written down.
-    fn receipts(&self) -> Vec<AuditRecord> {
+    fn audit_records(&self) -> Vec<AuditRecord> {
         let lines = self.duties.iter().filter_map(|work| match work {
             Work::Keep { lines } => Some(lines),
             _ => None,
@@ -16,17 +16,17 @@ impl Lone {
 }
 
 #[test]
-fn an_action_that_changes_machines_has_a_receipt_before_it_begins() {
+fn an_action_that_changes_machines_has_an_audit_record_before_it_begins() {
     let mut lone = Lone::start();
     lone.needs_audit_records = true;
     lone.run_on_its_node(60_000);
     assert_eq!(lone.ran.len(), 1);
-    let begun = lone.receipts();
+    let begun = lone.audit_records();
     let [AuditRecord::Begun { id, action, nodes, .. }] = &begun[..] else { panic!("{begun:?}") };
     assert_eq!((action.as_str(), nodes.values().flatten().count()), ("tick", 1));
     assert!(nodes.keys().all(|token| !token.is_empty()), "{nodes:?}");
     lone.end_action();
-    let ended = lone.receipts();
+    let ended = lone.audit_records();
     let [_, AuditRecord::Ended { id: of, status, .. }] = &ended[..] else { panic!("{ended:?}") };
     assert_eq!((of, *status), (id, Some(0)));
 }
@@ -55,18 +55,18 @@ fn a_killed_action_is_recorded_as_unknown_and_one_that_never_started_is_not() {
         lone.handle(Event::Abandoned { id: RequestId(7) });
         let result = ActionResult::not_run(lone.ran[0].clone(), None, Refusal::new(code, "why", ""));
         lone.handle(Event::JobDone { id: lone.jobs[0], result });
-        let records = lone.receipts();
+        let records = lone.audit_records();
         let [_, AuditRecord::Ended { unknown, .. }] = &records[..] else { panic!("{records:?}") };
         assert_eq!(*unknown, is_unknown, "{code:?}");
     }
 }
 
 #[test]
-fn an_action_that_only_reads_leaves_no_receipt() {
+fn an_action_that_only_reads_leaves_no_audit_record() {
     let mut lone = Lone::start();
     lone.run_on_its_node(60_000);
     lone.end_action();
-    assert_eq!((lone.ran.len(), lone.receipts()), (1, Vec::new()));
+    assert_eq!((lone.ran.len(), lone.audit_records()), (1, Vec::new()));
 }
 
 #[test]

@@ -34,7 +34,7 @@ const ERROR_CHARS_MAX: usize = 200;
 
 /// How far the audit record of a batch is.
 #[derive(Debug, Default)]
-pub(super) enum Receipt {
+pub(super) enum AuditStage {
     /// Not begun: it is not known whether the action changes machines.
     #[default]
     Open,
@@ -124,7 +124,7 @@ impl Actions {
         match duty {
             InternalJob::Classify(key) => {
                 if let Some(batch) = self.batches.get_mut(&key) {
-                    batch.receipt = if succeeded { Receipt::Unneeded } else { Receipt::Needed };
+                    batch.audit_stage = if succeeded { AuditStage::Unneeded } else { AuditStage::Needed };
                     let is = |word| result.output.iter().any(|line| line == word);
                     if is(Work::URGENT) && batch.lane == Lane::Usual {
                         batch.lane = if is(Work::SHUTDOWN) { Lane::Shutdowns } else { Lane::Urgent };
@@ -134,7 +134,7 @@ impl Actions {
                     }
                     // The daemon refuses a monitor that would change the machine.
                     if batch.lane == Lane::Monitors {
-                        batch.receipt = Receipt::Unneeded;
+                        batch.audit_stage = AuditStage::Unneeded;
                     }
                 }
             }
@@ -150,31 +150,31 @@ impl Actions {
     pub(super) fn has_audit_record(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) -> bool {
         let Some(batch) = self.batches.get_mut(&key) else { return false };
         if batch.queue.is_empty() && !batch.unlisted.is_empty() {
-            (batch.queue, batch.receipt) = (std::mem::take(&mut batch.unlisted), Receipt::Needed);
+            (batch.queue, batch.audit_stage) = (std::mem::take(&mut batch.unlisted), AuditStage::Needed);
         }
-        let Batch { task: Task::Run { action, arguments }, receipt, until, queue, .. } = batch else { return true };
+        let Batch { task: Task::Run { action, arguments }, audit_stage, until, queue, .. } = batch else { return true };
         let until = *until;
         let is_current = |round, scope| RESERVATIONS_ARE_KNOWN.requires(inputs.data.has_passed(cx, round, scope));
-        match &*receipt {
-            Receipt::Kept(_) | Receipt::Unneeded => true,
+        match &*audit_stage {
+            AuditStage::Kept(_) | AuditStage::Unneeded => true,
             _ if queue.is_empty() => false,
-            Receipt::Open => {
+            AuditStage::Open => {
                 let work = Work::Classify { action: action.clone(), arguments: arguments.clone() };
-                *receipt = Receipt::Asked;
+                *audit_stage = AuditStage::Asked;
                 self.begin_duty(cx, InternalJob::Classify(key), work, until);
                 false
             }
-            Receipt::Needed => {
+            AuditStage::Needed => {
                 self.write_audit_record(cx, inputs, key);
                 false
             }
-            Receipt::Writing { id, missing, barrier, scope, .. }
+            AuditStage::Writing { id, missing, barrier, scope, .. }
                 if cx.suffice(scope, |member| missing.get(&member) == Some(&0)) && is_current(*barrier, scope) =>
             {
-                *receipt = Receipt::Kept(id.clone());
+                *audit_stage = AuditStage::Kept(id.clone());
                 true
             }
-            Receipt::Writing { barrier, scope, .. } if inputs.data.is_barrier_blocked(cx, *barrier, scope) => {
+            AuditStage::Writing { barrier, scope, .. } if inputs.data.is_barrier_blocked(cx, *barrier, scope) => {
                 let why = "the manager's disk is full, so it lacks the latest changes; nothing was done";
                 self.begin_no_more(
                     cx,
@@ -185,26 +185,28 @@ impl Actions {
                         "try again in a few seconds, after the node has failed over",
                     ),
                 );
-                self.batches.entry(key).and_modify(|batch| batch.receipt = Receipt::Open);
+                self.batches.entry(key).and_modify(|batch| batch.audit_stage = AuditStage::Open);
                 false
             }
-            Receipt::Writing { until, .. } if cx.now.boot >= *until => {
+            AuditStage::Writing { until, .. } if cx.now.boot >= *until => {
                 let why = "the action was not started because a majority of the members did not store its audit record";
                 self.begin_no_more(
                     cx,
                     key,
                     &Refusal::new(ErrorCode::NoQuorum, why, "check the members: collective members"),
                 );
-                self.batches.entry(key).and_modify(|batch| batch.receipt = Receipt::Open);
+                self.batches.entry(key).and_modify(|batch| batch.audit_stage = AuditStage::Open);
                 false
             }
-            Receipt::Asked | Receipt::Writing { .. } => false,
+            AuditStage::Asked | AuditStage::Writing { .. } => false,
         }
     }
 
     /// Returns whether a batch waits for this round of the read barrier.
     pub(crate) fn awaits_barrier(&self, round: Round) -> bool {
-        self.batches.values().any(|batch| matches!(batch.receipt, Receipt::Writing { barrier, .. } if barrier == round))
+        self.batches
+            .values()
+            .any(|batch| matches!(batch.audit_stage, AuditStage::Writing { barrier, .. } if barrier == round))
     }
 
     /// Writes down what is about to happen to the queued nodes of a batch, here and on all voters that answer.
@@ -238,7 +240,8 @@ impl Actions {
         let scope = cx.scope_of(batch.queue.iter().map(|node| Some(values.node_id(node))));
         let voters = scope.members(&cx.roster);
         let missing: BTreeMap<_, _> = voters.iter().map(|voter| (*voter, lines.len())).collect();
-        batch.receipt = Receipt::Writing { id, missing, barrier: inputs.data.barrier.next_round(), scope, until };
+        batch.audit_stage =
+            AuditStage::Writing { id, missing, barrier: inputs.data.barrier.next_round(), scope, until };
         let others: Vec<_> = voters.into_iter().filter(|id| *id != cx.me && cx.links.contains_key(id)).collect();
         for line in lines {
             self.begin_duty(cx, InternalJob::Keep(key), Work::Keep { lines: vec![line.clone()] }, until);
@@ -251,7 +254,7 @@ impl Actions {
 
     /// Counts a line of a batch's audit record that a member has written.
     fn on_line_kept(&mut self, key: u64, member: MemberId) {
-        if let Some(Batch { receipt: Receipt::Writing { missing, .. }, .. }) = self.batches.get_mut(&key) {
+        if let Some(Batch { audit_stage: AuditStage::Writing { missing, .. }, .. }) = self.batches.get_mut(&key) {
             missing.entry(member).and_modify(|lines| *lines = lines.saturating_sub(1));
         }
     }
@@ -259,7 +262,9 @@ impl Actions {
     /// Notes that an action of a batch begins, so that its end is written down, too.
     pub(super) fn note_begin(&mut self, cx: &Context, id: JobId, key: u64, node: NodeName) {
         let Some(batch) = self.batches.get(&key) else { return };
-        let (Receipt::Kept(receipt), Task::Run { action, arguments }) = (&batch.receipt, &batch.task) else { return };
+        let (AuditStage::Kept(record_id), Task::Run { action, arguments }) = (&batch.audit_stage, &batch.task) else {
+            return;
+        };
         let reservation = (!batch.is_console()).then(|| Reservation {
             since: time_text(cx.now.wall),
             until: None,
@@ -271,12 +276,14 @@ impl Actions {
                 .take(ERROR_CHARS_MAX)
                 .collect(),
         });
-        self.begun.insert(id, Begun { id: receipt.clone(), name: node.clone(), node, reservation });
+        self.begun.insert(id, Begun { id: record_id.clone(), name: node.clone(), node, reservation });
     }
 
     /// Notes that nothing happens to a node which the audit record of its batch names.
     pub(super) fn note_not_begun(&mut self, cx: &Context, key: u64, node: &NodeName, why: &Refusal) {
-        if let Some(Batch { receipt: Receipt::Kept(id) | Receipt::Writing { id, .. }, .. }) = self.batches.get(&key) {
+        if let Some(Batch { audit_stage: AuditStage::Kept(id) | AuditStage::Writing { id, .. }, .. }) =
+            self.batches.get(&key)
+        {
             let error = Some(why.message.chars().take(ERROR_CHARS_MAX).collect());
             let (id, node) = (id.clone(), node.clone());
             let line = AuditRecord::Ended { id, at_ms: cx.now.wall.0, node, status: None, error, unknown: false };

@@ -11,7 +11,7 @@ use collective_nodes::noderange;
 use collective_types::name::NodeName;
 use collective_types::safeguards::ONE_CHANGE;
 
-use super::{Actions, Batch, Receipt};
+use super::{Actions, AuditStage, Batch};
 use crate::context::Context;
 use crate::data::Data;
 use crate::data::node_states::reservation_of;
@@ -26,7 +26,7 @@ impl Batch {
 impl Actions {
     /// Returns why the action of a batch must not begin on a node, if there is a reason.
     pub(super) fn hindrance(&self, cx: &Context, data: &Data, key: u64, node: &NodeName) -> Option<Refusal> {
-        let changes = |batch: &&Batch| matches!(batch.receipt, Receipt::Kept(_)) && batch.heeds_reservations();
+        let changes = |batch: &&Batch| matches!(batch.audit_stage, AuditStage::Kept(_)) && batch.heeds_reservations();
         let batch = self.batches.get(&key).filter(changes)?;
         let under_way = self.changes().find(|(on, _)| *on == node).map(|(_, reservation)| reservation);
         if under_way.is_some() && batch.by.part_of.as_ref() == Some(node) {

@@ -16,7 +16,7 @@ use collective_types::roster::Member;
 use collective_types::time::Instant;
 
 use super::starting::vacated;
-use super::{ActionInputs, Actions, Batch, Lane, Receipt, SEE_HOW_FAR};
+use super::{ActionInputs, Actions, AuditStage, Batch, Lane, SEE_HOW_FAR};
 use crate::calls::encoding::{ActionRequest, Task};
 use crate::calls::{self, Arrived, Asker, Call, chunks};
 use crate::context::Context;
@@ -149,7 +149,7 @@ impl Actions {
             }
         }
         if let (Some(nodes), Some(batch)) = (by_manager.remove(&cx.me), self.batches.get_mut(&key)) {
-            let is_listed = matches!(batch.receipt, Receipt::Writing { .. } | Receipt::Kept(_));
+            let is_listed = matches!(batch.audit_stage, AuditStage::Writing { .. } | AuditStage::Kept(_));
             if is_listed { &mut batch.unlisted } else { &mut batch.queue }.extend(nodes.into_iter().rev());
         }
         for (member, nodes) in by_manager {
