@@ -61,7 +61,7 @@ use crate::core::audit::ChangeLog;
 use crate::core::batch::{Dirty, EventBatch};
 use crate::core::commands::Deferred;
 use crate::core::commands::pipeline::Pipeline;
-use crate::core::commands::sites::SiteOrder;
+use crate::core::commands::sites::SiteChange;
 use crate::core::jobs::Jobs;
 use crate::core::wake::Derived;
 use crate::data::Data;
@@ -102,7 +102,7 @@ pub struct Core {
     pipeline: Pipeline,
     jobs: Jobs,
     /// Requests that add or end a site, until the roster shows the result.
-    site_orders: Vec<SiteOrder>,
+    site_changes: Vec<SiteChange>,
     /// The audit records of changes that are not written yet.
     log: ChangeLog,
     /// What keeps this machine from taking part.
@@ -147,7 +147,7 @@ impl Core {
             deferred: Vec::new(),
             pipeline: Pipeline::default(),
             jobs: Jobs::default(),
-            site_orders: Vec::new(),
+            site_changes: Vec::new(),
             log: ChangeLog::default(),
             machine: MachineTrouble::default(),
             halted: false,

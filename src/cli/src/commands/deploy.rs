@@ -19,7 +19,7 @@ use serde_json::json;
 use super::os::availability::{Availability, poll_servers};
 use super::os::preview::check_nodes;
 use super::os::progress::ProgressLine;
-use super::run::{Order, RolloutOptions, Run, RunOptions, trouble};
+use super::run::{ActionCall, RolloutOptions, Run, RunOptions, trouble};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, refuse};
 use crate::format::fold_for_people;
 use crate::hints::shell_word;
@@ -149,7 +149,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     }
     let server = require_server(cx, &profiles, stored_name)?;
     let first =
-        Order::new(&noderange, "deploy", [profile.as_str()].into_iter().chain(media.as_ref().map(|_| "--media")));
+        ActionCall::new(&noderange, "deploy", [profile.as_str()].into_iter().chain(media.as_ref().map(|_| "--media")));
     let scheme = if https { "https" } else { "http" };
     let media_url = media
         .map(|host| format!("{scheme}://{}:{}/media", host.unwrap_or_else(|| server.ip().to_string()), server.port()));
@@ -158,7 +158,9 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     let awaits_installers = rollout.is_set() || install_timeout.is_some() || (wait && is_paced);
     let install_timeout_ms = awaits_installers.then(|| millis(install_timeout.unwrap_or(INSTALL_TIMEOUT)));
     let run_options = run_options.with_rollout(rollout).preceded_by(Some(first));
-    let Some(mut run) = Run::allow(cx, run_options, &Order::new(&noderange, "power", ["boot"]))? else { return Ok(0) };
+    let Some(mut run) = Run::allow(cx, run_options, &ActionCall::new(&noderange, "power", ["boot"]))? else {
+        return Ok(0);
+    };
     let agreed = run.nodes(cx, &noderange)?;
     run.hold_back();
     if let Response::Done(done) = &checked {
@@ -188,7 +190,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
             if prints_start {
                 cx.print_change(&started)?;
             }
-            let mut ran = run.ask_at_once(cx, &Order::new(&nodes, "setboot", ["network"]))?;
+            let mut ran = run.ask_at_once(cx, &ActionCall::new(&nodes, "setboot", ["network"]))?;
             run.ask_again(cx, &mut ran, |result| trouble(result).is_none(), ("power", &["boot".to_owned()]))?;
             ran
         }

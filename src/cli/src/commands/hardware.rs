@@ -29,7 +29,7 @@ pub(crate) use self::sensors::{SensorsArgs, sensors};
 pub(crate) use self::setboot::{SetbootArgs, set_boot};
 pub(crate) use self::shell::{ShellArgs, shell};
 pub(crate) use self::store::{Identities, store_identities};
-use super::run::{Order, Run, RunOptions};
+use super::run::{ActionCall, Run, RunOptions};
 use crate::context::{Context, Failure};
 
 /// How the line begins in which `bmc` names what it could not read.
@@ -59,14 +59,14 @@ A custom action with the same name overrides the built-in one.";
 pub(crate) fn act(cx: &mut Context<'_, '_>, action: &str, args: MachineArgs) -> Result<u8, Failure> {
     let MachineArgs { mut run_options, noderange, word } = args;
     run_options.is_verdict = action == "health";
-    let order = Order::new(&noderange, action, word);
+    let order = ActionCall::new(&noderange, action, word);
     let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
     let ran = run.ask(cx, &order)?;
     run.finish(cx, &ran)
 }
 
 /// Runs an action. Where it rejects its arguments, nothing was started, and it is run again with their usual synonyms.
-fn run_with_synonyms(cx: &mut Context<'_, '_>, run: &mut Run, order: &Order) -> Result<Ran, Failure> {
+fn run_with_synonyms(cx: &mut Context<'_, '_>, run: &mut Run, order: &ActionCall) -> Result<Ran, Failure> {
     let mut ran = run.ask(cx, order)?;
     let usual = order.arguments.iter().enumerate().filter_map(|(at, word)| match word.as_str() {
         "net" | "pxe" => Some("network"),

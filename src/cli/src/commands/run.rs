@@ -79,7 +79,7 @@ pub(crate) struct RunOptions {
     pub(crate) is_verdict: bool,
     /// The action that precedes the one which the user confirms.
     #[arg(skip)]
-    after: Option<Order>,
+    after: Option<ActionCall>,
     /// The line that names the disks that the command erases. It then asks even for one node.
     #[arg(skip)]
     pub(crate) erases: Option<String>,
@@ -98,7 +98,7 @@ impl RunOptions {
     }
 
     /// Returns what the user sees before the question, or in a dry run.
-    fn describe(&self, order: &Order, preview: &Preview) -> String {
+    fn describe(&self, order: &ActionCall, preview: &Preview) -> String {
         let mut text = Text::default();
         for (option, action) in self.rollout.actions() {
             text.line(format!("  {option:<9} {}", action.words()));
@@ -110,13 +110,13 @@ impl RunOptions {
     }
 
     /// Names the action that comes first, for the question.
-    pub(crate) fn preceded_by(self, after: Option<Order>) -> Self {
+    pub(crate) fn preceded_by(self, after: Option<ActionCall>) -> Self {
         Self { after, ..self }
     }
 
     /// Returns what the user is asked about.
-    fn words_for(&self, order: &Order) -> String {
-        self.after.iter().chain([order]).map(Order::words).collect::<Vec<_>>().join(" and then ")
+    fn words_for(&self, order: &ActionCall) -> String {
+        self.after.iter().chain([order]).map(ActionCall::words).collect::<Vec<_>>().join(" and then ")
     }
 }
 
@@ -168,7 +168,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RunArgs) -> Result<u8, Failure
     if list {
         return list_actions(cx, nodes);
     }
-    let order = Order { nodes, action: action.unwrap_or_default(), arguments };
+    let order = ActionCall { nodes, action: action.unwrap_or_default(), arguments };
     let Some(mut run) = Run::allow(cx, run_options.with_rollout(rollout), &order)? else { return Ok(0) };
     run.meant = with_options_first(&order.nodes, &order.action, &order.arguments);
     let ran = run.ask(cx, &order)?;
@@ -177,13 +177,13 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RunArgs) -> Result<u8, Failure
 
 /// An action with its arguments, and the nodes for it.
 #[derive(Clone, Debug)]
-pub(crate) struct Order {
+pub(crate) struct ActionCall {
     pub(crate) nodes: String,
     pub(crate) action: String,
     pub(crate) arguments: Vec<String>,
 }
 
-impl Order {
+impl ActionCall {
     /// Creates an order for the nodes of a noderange.
     pub(crate) fn new(nodes: &str, action: &str, arguments: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let arguments = arguments.into_iter().map(Into::into).collect();
@@ -217,7 +217,7 @@ impl Order {
 pub(crate) struct Run {
     run_options: RunOptions,
     /// The order that the user was asked about.
-    order: Order,
+    order: ActionCall,
     /// What the user saw before the yes. No other node is hit, whatever the noderange means by then.
     agreed: Option<Preview>,
     /// When the last of the selected nodes got its name. A node that gets one of the names later was not selected.
@@ -241,7 +241,7 @@ impl Run {
     pub(crate) fn allow(
         cx: &mut Context<'_, '_>,
         run_options: RunOptions,
-        order: &Order,
+        order: &ActionCall,
     ) -> Result<Option<Self>, Failure> {
         for (option, step) in run_options.rollout.actions() {
             require_action(cx, &order.nodes, option, &step.action)?;
@@ -301,7 +301,7 @@ impl Run {
         ran
     }
 
-    fn request(&self, order: &Order, nodes: String, number: Option<u64>) -> Request {
+    fn request(&self, order: &ActionCall, nodes: String, number: Option<u64>) -> Request {
         let (action, arguments) = (order.action.clone(), order.arguments.clone());
         Request::Run {
             nodes,
@@ -321,7 +321,7 @@ impl Run {
     }
 
     /// Has an order carried out at the user's pace, and returns a result for each node.
-    pub(crate) fn ask(&mut self, cx: &mut Context<'_, '_>, order: &Order) -> Result<Ran, Failure> {
+    pub(crate) fn ask(&mut self, cx: &mut Context<'_, '_>, order: &ActionCall) -> Result<Ran, Failure> {
         if self.needs_job(cx, order, false)
             && let Some(ran) = self.try_job(cx, order.to_job())?
         {
@@ -335,7 +335,7 @@ impl Run {
     }
 
     /// Has an order carried out as fast as the managers can, and returns a result for each node.
-    pub(crate) fn ask_at_once(&mut self, cx: &mut Context<'_, '_>, order: &Order) -> Result<Ran, Failure> {
+    pub(crate) fn ask_at_once(&mut self, cx: &mut Context<'_, '_>, order: &ActionCall) -> Result<Ran, Failure> {
         let (start, limit) = (Instant::now(), cx.timeout.unwrap_or(RUN_TIMEOUT));
         let number = self.so_far.as_mut().map(Progress::begin);
         let nodes = self.agreed_nodes(&order.nodes).map_or_else(|| order.nodes.clone(), failover::fold);
@@ -374,7 +374,7 @@ impl Run {
     ) -> Result<(), Failure> {
         let chosen: Vec<_> = ran.results.iter().filter(|result| is_chosen(result)).map(|result| &result.node).collect();
         if !chosen.is_empty() {
-            let again = self.ask(cx, &Order::new(&failover::fold(chosen), action, arguments))?;
+            let again = self.ask(cx, &ActionCall::new(&failover::fold(chosen), action, arguments))?;
             failover::replace(ran, again.results);
         }
         Ok(())

@@ -75,7 +75,7 @@ impl ChangeLog {
     }
 
     /// Writes down that a request has begun which writes no values, unless it is answered already.
-    pub(super) fn on_order(&mut self, cx: &mut Context, id: RequestId) {
+    pub(super) fn on_begun(&mut self, cx: &mut Context, id: RequestId) {
         if let Some((line, stage @ Stage::Asked)) = self.open.get_mut(&id)
             && cx.requesters.contains_key(&id)
         {

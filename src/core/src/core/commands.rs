@@ -81,29 +81,29 @@ impl Core {
     }
 
     /// Executes a request that is allowed and writes no values. `resolved` is what its noderange selects.
-    fn execute(&mut self, order: Deferred, resolved: Resolved) {
-        let Deferred { id, request, until, entropy } = order;
+    fn execute(&mut self, request: Deferred, resolved: Resolved) {
+        let Deferred { id, request, until, entropy } = request;
         if !matches!(request.served_by(), ServedBy::Command(_)) {
             let members = if let Resolved::Members(members) = &resolved { Some(&members[..]) } else { None };
             let response = self.view().look_up(&request, members).unwrap_or_else(Response::from);
             return self.cx.reply(id, response);
         }
-        match self.begin_order(id, (request, resolved), until.since(self.cx.now.boot), &entropy) {
+        match self.begin_command(id, (request, resolved), until.since(self.cx.now.boot), &entropy) {
             Ok(Some(response)) => self.cx.reply(id, response),
-            Ok(None) => self.log.on_order(&mut self.cx, id),
+            Ok(None) => self.log.on_begun(&mut self.cx, id),
             Err(refusal) => self.cx.reply(id, refusal),
         }
     }
 
-    /// Begins with an order. Returns the answer unless that comes later.
-    fn begin_order(
+    /// Begins a command. Returns the response, unless that comes later.
+    fn begin_command(
         &mut self,
         id: RequestId,
-        (order, resolved): (Request, Resolved),
+        (request, resolved): (Request, Resolved),
         within: Duration,
         entropy: &[u8; 40],
     ) -> Result<Option<Response>, Refusal> {
-        match order {
+        match request {
             Request::Ping { member } => self.ask_ping(id, &member, within),
             Request::Invite { name, .. } if self.cx.roster.namesake(&name).is_some() => {
                 self.view().refuse_namesake(&name).map(|()| None)
@@ -201,9 +201,9 @@ impl Core {
     }
 
     /// Sends an order to the managers of its nodes.
-    pub(super) fn begin(&mut self, id: RequestId, order: ActionRequest) {
+    pub(super) fn begin(&mut self, id: RequestId, request: ActionRequest) {
         let (peers, leases, data, ownership) = (&self.peers, &self.leases, &self.data, &self.ownership);
-        self.actions.run(&mut self.cx, ActionInputs { peers, leases, data, ownership }, id, order);
+        self.actions.run(&mut self.cx, ActionInputs { peers, leases, data, ownership }, id, request);
     }
 
     /// Handles the requests that arrived while the first grants under a new roster were on their way.

@@ -37,7 +37,7 @@ impl Core {
             self.data.update_refill(&mut self.cx, &mut self.leases);
             self.update_standing();
             self.membership.update_leader(&mut self.cx, &self.peers, &self.leases);
-            self.update_site_orders();
+            self.update_site_changes();
             self.membership.update_changes(&mut self.cx, &mut self.peers, &self.leases, &mut self.data);
             self.membership.housekeep(&mut self.cx, &mut self.peers, &self.leases, &mut self.data);
             if self.view().may_manage() && !self.cx.is_autonomous && self.membership.leader == self.cx.name {
@@ -66,7 +66,7 @@ impl Core {
             self.peers.publish(&mut self.cx, own);
         } else {
             self.update_standing();
-            self.update_site_orders();
+            self.update_site_changes();
         }
         self.update_jobs();
         self.update_data();

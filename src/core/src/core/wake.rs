@@ -42,7 +42,7 @@ impl Core {
             self.membership.changes_due(&self.cx, &self.leases, &self.data),
             self.membership.housekeeping_due(&self.cx, &self.leases),
             completion_due(&self.cx),
-            (!self.site_orders.is_empty()).then(|| self.cx.now.boot + self.cx.roster.timing.renewal()),
+            (!self.site_changes.is_empty()).then(|| self.cx.now.boot + self.cx.roster.timing.renewal()),
             self.pipeline.next_due(),
             self.jobs.next_due(&self.cx),
             self.leases.locks_due(&self.cx),

@@ -8,7 +8,7 @@ use collective_nodes::noderange;
 use collective_nodes::schema::bmc_password::{ACTION, REQUESTED, SHARED_ACCOUNT};
 use collective_types::name::NodeName;
 
-use crate::commands::run::{Order, RolloutOptions, Run, RunOptions};
+use crate::commands::run::{ActionCall, RolloutOptions, Run, RunOptions};
 use crate::context::{Context, Failure};
 use crate::timeouts::MANY_TIMEOUT;
 
@@ -46,7 +46,7 @@ impl BmcpasswordArgs {
 /// Changes BMC passwords.
 pub(crate) fn bmcpassword(cx: &mut Context<'_, '_>, args: BmcpasswordArgs) -> Result<u8, Failure> {
     let BmcpasswordArgs { options, noderange, user, password, rollout } = args;
-    let order = Order::new(&noderange, ACTION, user.into_iter().flat_map(|user| ["set".to_owned(), user]));
+    let order = ActionCall::new(&noderange, ACTION, user.into_iter().flat_map(|user| ["set".to_owned(), user]));
     let Some(mut run) = Run::allow(cx, options.with_rollout(rollout), &order)? else { return Ok(0) };
     run.hold_back();
     let mut ran = match password {
@@ -58,7 +58,12 @@ pub(crate) fn bmcpassword(cx: &mut Context<'_, '_>, args: BmcpasswordArgs) -> Re
 }
 
 /// Passes the password in a secret attribute, because the audit log records the arguments of an action.
-fn run_with_password(cx: &mut Context<'_, '_>, run: &mut Run, order: &Order, password: &str) -> Result<Ran, Failure> {
+fn run_with_password(
+    cx: &mut Context<'_, '_>,
+    run: &mut Run,
+    order: &ActionCall,
+    password: &str,
+) -> Result<Ran, Failure> {
     let nodes = noderange::fold(run.nodes(cx, &order.nodes)?.iter().map(NodeName::as_str));
     let write = |assignments, clear| call::SetAttributes {
         target: Target::Nodes(nodes.clone()),

@@ -6,7 +6,7 @@ use clap::Args;
 use collective_api::{ActionResult, ErrorCode};
 
 use super::{MachineArgs, NOT_READ, keep_lines};
-use crate::commands::run::{Order, Run};
+use crate::commands::run::{ActionCall, Run};
 use crate::context::{Context, Failure, refuse};
 use crate::options::duration;
 
@@ -34,7 +34,7 @@ pub(crate) fn eventlog(cx: &mut Context<'_, '_>, args: EventlogArgs) -> Result<u
             "omit -l and -t to clear the whole log",
         ));
     }
-    let order = Order::new(&noderange, "eventlog", word);
+    let order = ActionCall::new(&noderange, "eventlog", word);
     let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
     if chooses {
         run.hold_back();

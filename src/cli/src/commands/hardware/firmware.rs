@@ -7,7 +7,7 @@ use collective_api::{ActionResult, ErrorCode};
 use collective_nodes::schema::address::hardware_address;
 
 use super::{MachineArgs, act};
-use crate::commands::run::{Order, Run, RunOptions};
+use crate::commands::run::{ActionCall, Run, RunOptions};
 use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::options::Format;
@@ -43,7 +43,7 @@ pub(crate) fn firmware(cx: &mut Context<'_, '_>, args: FirmwareArgs) -> Result<u
     if !options.fold || !matches!(cx.format, Format::Table | Format::Wide) {
         return act(cx, ACTION, MachineArgs { run_options: options, noderange, word: None });
     }
-    let order = Order::new(&noderange, ACTION, None::<String>);
+    let order = ActionCall::new(&noderange, ACTION, None::<String>);
     let Some(mut run) = Run::allow(cx, options, &order)? else { return Ok(0) };
     let ran = run.ask(cx, &order)?;
     cx.print_text(&by_component(&ran.results))?;

@@ -7,7 +7,7 @@ use collective_api::{ActionResult, Ran};
 use serde_json::json;
 
 use super::{HELP, NOT_READ, listed, note_unread, store};
-use crate::commands::run::{Order, Run, RunOptions, trouble};
+use crate::commands::run::{ActionCall, Run, RunOptions, trouble};
 use crate::context::{Context, Failure};
 use crate::options::Format;
 
@@ -35,7 +35,7 @@ pub(crate) fn inventory(cx: &mut Context<'_, '_>, args: InventoryArgs) -> Result
     let InventoryArgs { mut run_options, noderange, facts, json, store } = args;
     // The machines are read in any case.
     let dry_run = store && std::mem::take(&mut run_options.dry_run);
-    let order = Order::new(&noderange, "inventory", listed(&facts));
+    let order = ActionCall::new(&noderange, "inventory", listed(&facts));
     let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
     if json || store {
         run.hold_back();

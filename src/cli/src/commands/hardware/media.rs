@@ -4,7 +4,7 @@ use clap::Args;
 use collective_api::ErrorCode;
 use collective_types::media::check_url;
 
-use crate::commands::run::{Order, Run, RunOptions};
+use crate::commands::run::{ActionCall, Run, RunOptions};
 use crate::context::{Context, Failure, refuse};
 
 /// The arguments of `media`.
@@ -44,7 +44,7 @@ pub(crate) fn media(cx: &mut Context<'_, '_>, args: MediaArgs) -> Result<u8, Fai
         ("list" | "detach" | "detachall", Some(_)) => return Err(usage(format!("{action} takes no URL"))),
         _ => return Err(usage(format!("media does not accept {action:?}"))),
     };
-    let order = Order::new(&noderange, "virtual-media", words);
+    let order = ActionCall::new(&noderange, "virtual-media", words);
     let Some(mut run) = Run::allow(cx, options, &order)? else { return Ok(0) };
     let ran = run.ask(cx, &order)?;
     run.finish(cx, &ran)

@@ -8,7 +8,7 @@ use collective_api::{Ran, call};
 use collective_types::power::POWER_QUERIES;
 
 use super::{MachineArgs, run_with_synonyms};
-use crate::commands::run::{Order, RolloutOptions, Run, trouble};
+use crate::commands::run::{ActionCall, RolloutOptions, Run, trouble};
 use crate::context::{Context, Failure};
 use crate::format::fold_for_people;
 use crate::hints::shell_word;
@@ -33,7 +33,7 @@ pub(crate) struct PowerArgs {
 pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Failure> {
     let PowerArgs { machines: MachineArgs { run_options, noderange, word }, showprevious, rollout } = args;
     let switches = word.as_deref().is_some_and(|word| !POWER_QUERIES.contains(&word));
-    let order = Order::new(&noderange, "power", word);
+    let order = ActionCall::new(&noderange, "power", word);
     if switches {
         warn_of_armed_nodes(cx, &noderange)?;
     }
@@ -41,7 +41,7 @@ pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Fai
     let mut before = Ran::default();
     if showprevious && switches {
         run.hold_back();
-        before = run.ask_at_once(cx, &Order::new(&noderange, "power", ["status"]))?;
+        before = run.ask_at_once(cx, &ActionCall::new(&noderange, "power", ["status"]))?;
     }
     let mut ran = run_with_synonyms(cx, &mut run, &order)?;
     let states = before.results.iter().filter(|result| trouble(result).is_none());

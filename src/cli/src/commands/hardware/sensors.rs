@@ -7,7 +7,7 @@ use collective_api::{ActionResult, Ran};
 
 use super::{HELP, NOT_READ, keep_lines, listed, note_unread};
 use crate::commands::export::formats::cell;
-use crate::commands::run::{Order, Run, RunOptions};
+use crate::commands::run::{ActionCall, Run, RunOptions};
 use crate::context::{Context, Failure};
 use crate::options::Format;
 use crate::text::shown;
@@ -34,7 +34,7 @@ pub(crate) struct SensorsArgs {
 /// Prints the readings of sensors.
 pub(crate) fn sensors(cx: &mut Context<'_, '_>, args: SensorsArgs) -> Result<u8, Failure> {
     let SensorsArgs { run_options, noderange, sensors, csv, skipnumberless } = args;
-    let order = Order::new(&noderange, "sensors", listed(&sensors));
+    let order = ActionCall::new(&noderange, "sensors", listed(&sensors));
     let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
     if csv || skipnumberless {
         run.hold_back();

@@ -7,7 +7,7 @@ use collective_api::{ErrorCode, JobSpec};
 
 use super::power::warn_of_armed_nodes;
 use super::{MachineArgs, act, run_with_synonyms};
-use crate::commands::run::{Order, Run, trouble};
+use crate::commands::run::{ActionCall, Run, trouble};
 use crate::context::{Context, Failure, refuse};
 
 /// The arguments of `collective setboot`.
@@ -32,7 +32,7 @@ pub(crate) struct SetbootArgs {
 /// Sets or shows the next boot device of nodes.
 pub(crate) fn set_boot(cx: &mut Context<'_, '_>, args: SetbootArgs) -> Result<u8, Failure> {
     let SetbootArgs { machines: MachineArgs { run_options, noderange, word }, persistent, bios, uefi, now } = args;
-    let boot = Order::new(&noderange, "power", ["boot"]);
+    let boot = ActionCall::new(&noderange, "power", ["boot"]);
     if now {
         warn_of_armed_nodes(cx, &noderange)?;
     }
@@ -45,7 +45,7 @@ pub(crate) fn set_boot(cx: &mut Context<'_, '_>, args: SetbootArgs) -> Result<u8
     }
     let options = [(persistent, "persistent"), (bios, "bios"), (uefi, "uefi")];
     let options = options.into_iter().filter(|(is_set, _)| *is_set).map(|(_, option)| option.to_owned());
-    let order = Order::new(&noderange, "setboot", word.into_iter().chain(options));
+    let order = ActionCall::new(&noderange, "setboot", word.into_iter().chain(options));
     let run_options = run_options.preceded_by(now.then(|| order.clone()));
     let Some(mut run) = Run::allow(cx, run_options, if now { &boot } else { &order })? else { return Ok(0) };
     if now {

@@ -10,7 +10,7 @@ use clap::Args;
 use collective_api::{EntityAttributes, Target, call};
 
 use self::command::Command;
-use crate::commands::run::{Order, RolloutOptions, Run, RunOptions, may_be_sent};
+use crate::commands::run::{ActionCall, RolloutOptions, Run, RunOptions, may_be_sent};
 use crate::context::{Context, Failure};
 use crate::options::Format;
 use crate::text::Text;
@@ -79,7 +79,7 @@ pub(crate) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Fai
     let command = if noexpression { Command::plain(&text) } else { Command::parse(&text, &trust)? };
     let arguments =
         |text| Vec::from_iter([login.clone(), text].into_iter().chain(connect_within.map(|it| it.to_string())));
-    let order = Order::new(&noderange, "shell", arguments(text));
+    let order = ActionCall::new(&noderange, "shell", arguments(text));
     let Some(mut run) = Run::allow(cx, run_options.with_rollout(rollout), &order)? else { return Ok(0) };
     let is_bare = nonodeprefix && matches!(cx.format, Format::Table | Format::Wide);
     if is_bare {

@@ -11,7 +11,7 @@ use collective_nodes::noderange::fold;
 use collective_types::name::{GroupName, NodeName};
 use serde_json::json;
 
-use crate::commands::run::{Order, Run, RunOptions, trouble};
+use crate::commands::run::{ActionCall, Run, RunOptions, trouble};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::noderanges::nodes_of;
@@ -92,7 +92,7 @@ fn sync_all(cx: &mut Context<'_, '_>) -> Result<String, Failure> {
     if nodes.is_empty() {
         return Ok(String::new());
     }
-    let order = Order::new(&fold(nodes.iter().map(NodeName::as_str)), SYNC_ACTION, ["all"]);
+    let order = ActionCall::new(&fold(nodes.iter().map(NodeName::as_str)), SYNC_ACTION, ["all"]);
     let mut options = RunOptions::default();
     options.yes = true;
     let mut run = Run::allow(cx, options, &order)?.expect("only a dry run is not allowed");

@@ -3,7 +3,7 @@
 use clap::Args;
 use collective_api::{Request, SYNC_ACTION};
 
-use crate::commands::run::{Order, Run, RunOptions};
+use crate::commands::run::{ActionCall, Run, RunOptions};
 use crate::context::{Context, Failure};
 use crate::timeouts::MANY_TIMEOUT;
 
@@ -19,7 +19,7 @@ pub(crate) struct SyncArgs {
 }
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: SyncArgs) -> Result<u8, Failure> {
-    let order = Order::new(&args.noderange, SYNC_ACTION, ["all"]);
+    let order = ActionCall::new(&args.noderange, SYNC_ACTION, ["all"]);
     let Some(mut run) = Run::allow(cx, args.run_options, &order)? else { return Ok(0) };
     if args.trust {
         let nodes = run.nodes(cx, &args.noderange)?;

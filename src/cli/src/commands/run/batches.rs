@@ -14,7 +14,7 @@ use collective_types::name::NodeName;
 use futures_util::{StreamExt, stream};
 
 use super::rollout::AtOnce;
-use super::{Order, RUN_TIMEOUT, Run, failover};
+use super::{ActionCall, RUN_TIMEOUT, Run, failover};
 use crate::context::{Context, Failure, refuse};
 
 /// The maximum number of concurrent requests. The daemon limits the connections of each user.
@@ -23,7 +23,7 @@ const REQUESTS_MAX: usize = 24;
 const NODES_A_REQUEST: usize = 1_000;
 
 /// A node with its arguments, or with the reason why there are none.
-pub(super) type NodeOrder = (NodeName, Result<Vec<String>, Refusal>);
+pub(super) type NodeArguments = (NodeName, Result<Vec<String>, Refusal>);
 
 impl Run {
     /// Runs an action on nodes, on at most `at_once` of them at the same time.
@@ -31,7 +31,7 @@ impl Run {
         &mut self,
         cx: &mut Context<'_, '_>,
         action: &str,
-        mut orders: Vec<NodeOrder>,
+        mut orders: Vec<NodeArguments>,
         at_once: Option<NonZeroUsize>,
     ) -> Result<Ran, Failure> {
         let own = self.run_options.at_once.and_then(|at_once| match at_once {
@@ -58,7 +58,7 @@ impl Run {
         &mut self,
         cx: &mut Context<'_, '_>,
         action: &str,
-        orders: &[NodeOrder],
+        orders: &[NodeArguments],
         at_once: Option<NonZeroUsize>,
     ) -> Result<Vec<ActionResult>, Failure> {
         let Some(pause) = self.run_options.every else { return self.send(cx, action, orders, at_once, 0) };
@@ -78,7 +78,7 @@ impl Run {
         &mut self,
         cx: &mut Context<'_, '_>,
         action: &str,
-        orders: &[NodeOrder],
+        orders: &[NodeArguments],
         at_once: Option<NonZeroUsize>,
         later: usize,
     ) -> Result<Vec<ActionResult>, Failure> {
@@ -102,7 +102,7 @@ impl Run {
         let with_request = |(arguments, nodes): (&[String], Vec<_>)| {
             let folded = failover::fold(nodes.iter().copied());
             let expand = Request::Expand { expression: folded.clone(), stale: true };
-            (expand, self.request(&Order::new(&folded, action, arguments), folded, None), nodes)
+            (expand, self.request(&ActionCall::new(&folded, action, arguments), folded, None), nodes)
         };
         let parts: Vec<_> = parts.into_iter().map(with_request).collect();
         let named_at = self.named_at;

@@ -4,7 +4,7 @@ use collective_api::{ErrorCode, NODES_UNASKED_MAX, call};
 use collective_types::count::count;
 
 use super::preview::Preview;
-use super::{Order, RunOptions, known_actions};
+use super::{ActionCall, RunOptions, known_actions};
 use crate::context::{Context, Failure, refuse};
 use crate::noderanges::{expand, note_expansion};
 use crate::prompts::{confirm_node_limit, is_interactive};
@@ -12,7 +12,7 @@ use crate::prompts::{confirm_node_limit, is_interactive};
 /// Asks if the order needs it. Returns what the user saw and said yes to, if that was shown.
 pub(super) fn ask_first(
     cx: &mut Context<'_, '_>,
-    order: &Order,
+    order: &ActionCall,
     run_options: &RunOptions,
 ) -> Result<Option<Preview>, Failure> {
     if !run_options.yes {
@@ -30,7 +30,7 @@ pub(super) fn ask_first(
 /// Shows what the order would hit and asks, if somebody is there and it changes more machines than are allowed.
 fn ask_at_terminal(
     cx: &mut Context<'_, '_>,
-    order: &Order,
+    order: &ActionCall,
     run_options: &RunOptions,
 ) -> Result<Option<Preview>, Failure> {
     if !is_interactive(cx) {
@@ -73,7 +73,7 @@ fn ask_at_terminal(
 }
 
 /// Refuses an order that changes more than [`NODES_UNASKED_MAX`] machines, unless a yes comes.
-fn refuse_very_many(cx: &mut Context<'_, '_>, order: &Order) -> Result<(), Failure> {
+fn refuse_very_many(cx: &mut Context<'_, '_>, order: &ActionCall) -> Result<(), Failure> {
     let found = cx.call_in_advance(call::Expand { expression: order.nodes.clone(), stale: false })?;
     let nodes = found.map_or(0, |found| found.nodes.len());
     if nodes <= NODES_UNASKED_MAX || order.changes(&known_actions(cx)) == Some(false) {

@@ -13,9 +13,9 @@ use collective_types::count::count;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::millis;
 
-use super::batches::NodeOrder;
+use super::batches::NodeArguments;
 use super::rollout::AtOnce;
-use super::{Order, Run, failover, interrupt, known_actions};
+use super::{ActionCall, Run, failover, interrupt, known_actions};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unique_number};
 use crate::options::Format;
 use crate::polling::is_transient;
@@ -35,7 +35,7 @@ enum Abort {
 
 impl Run {
     /// Returns whether an order runs as a job: it is a rollout, or it changes nodes in several batches or steps.
-    pub(crate) fn needs_job(&self, cx: &mut Context<'_, '_>, order: &Order, is_batched: bool) -> bool {
+    pub(crate) fn needs_job(&self, cx: &mut Context<'_, '_>, order: &ActionCall, is_batched: bool) -> bool {
         if self.run_options.rollout.is_set() {
             return true;
         }
@@ -68,8 +68,8 @@ impl Run {
     pub(crate) fn ask_each_as_job(
         &mut self,
         cx: &mut Context<'_, '_>,
-        order: &Order,
-        orders: Vec<NodeOrder>,
+        order: &ActionCall,
+        orders: Vec<NodeArguments>,
         at_once: Option<NonZeroUsize>,
     ) -> Result<Ran, Failure> {
         let mut operation = JobSpec { at_once, ..order.to_job() };

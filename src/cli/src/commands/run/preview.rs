@@ -9,7 +9,7 @@ use collective_types::count::count;
 use collective_types::name::{NodeName, natural_cmp};
 use serde::Serialize;
 
-use super::{Order, failover, trouble};
+use super::{ActionCall, failover, trouble};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::noderanges::expand;
 use crate::render::{machines, shortened};
@@ -60,7 +60,7 @@ impl Preview {
     /// Looks at the nodes of an order. `known` are the actions of this member.
     pub(super) fn of(
         cx: &mut Context<'_, '_>,
-        order: &Order,
+        order: &ActionCall,
         Nodes { mut nodes, named_at, .. }: Nodes,
         known: &[ActionSummary],
         anyway: bool,

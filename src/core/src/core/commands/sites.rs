@@ -20,7 +20,7 @@ const BLOCKED_AFTER: u32 = 3;
 
 /// A request that waits for a site to change.
 #[derive(Debug)]
-pub(crate) struct SiteOrder {
+pub(crate) struct SiteChange {
     id: RequestId,
     goal: Goal,
     /// Whether a roster has shown the first step, so that another command which reverts it has the last word.
@@ -58,7 +58,7 @@ enum Step {
     Fail,
 }
 
-impl SiteOrder {
+impl SiteChange {
     fn step(&self, roster: &Roster) -> Step {
         let begin = |change| if self.has_begun { Step::Fail } else { Step::Propose(change) };
         match &self.goal {
@@ -101,7 +101,7 @@ impl SiteOrder {
 impl Core {
     /// Begins to add a site that the planner has checked.
     pub(super) fn ask_add_site(&mut self, id: RequestId, site: Site, done: Done, within: Duration) {
-        self.order_site_change(id, Goal::Add(site), Then::Reply(done), within);
+        self.begin_site_change(id, Goal::Add(site), Then::Reply(done), within);
     }
 
     /// Begins to change a site as the planner has checked it.
@@ -111,7 +111,7 @@ impl Core {
             let hint = "upgrade them, or use `collective site end` and `collective site add`";
             return self.cx.reply(id, Refusal::new(ErrorCode::VersionMismatch, message, hint));
         }
-        self.order_site_change(id, Goal::Change(site), Then::Reply(done), within);
+        self.begin_site_change(id, Goal::Change(site), Then::Reply(done), within);
     }
 
     pub(super) fn ask_end_site(
@@ -125,7 +125,7 @@ impl Core {
         if dry_run {
             return Ok(Some(Response::Done(done)));
         }
-        self.order_site_change(
+        self.begin_site_change(
             id,
             if is_gone { Goal::Abandon(name) } else { Goal::End(name) },
             Then::Reply(done),
@@ -147,18 +147,18 @@ impl Core {
         };
         self.view().plan_site_end(&name, false, false)?;
         let goal = self.view().site_without(member).map_or(Goal::End(name), Goal::Change);
-        self.order_site_change(id, goal, Then::Serve(Box::new(request)), within);
+        self.begin_site_change(id, goal, Then::Serve(Box::new(request)), within);
         Ok(true)
     }
 
-    fn order_site_change(&mut self, id: RequestId, goal: Goal, then: Then, within: Duration) {
+    fn begin_site_change(&mut self, id: RequestId, goal: Goal, then: Then, within: Duration) {
         let now = self.cx.now.boot;
-        self.site_orders.push(SiteOrder { id, goal, has_begun: false, reached_at: now, then, until: now + within });
+        self.site_changes.push(SiteChange { id, goal, has_begun: false, reached_at: now, then, until: now + within });
     }
 
-    /// Takes each order one step further.
-    pub(crate) fn update_site_orders(&mut self) {
-        for mut order in std::mem::take(&mut self.site_orders) {
+    /// Takes each site change one step further.
+    pub(crate) fn update_site_changes(&mut self) {
+        for mut order in std::mem::take(&mut self.site_changes) {
             let (name, now) = (order.site().clone(), self.cx.now.boot);
             let site = self.cx.roster.sites().get(&name);
             let is_reached = site.is_none_or(|site| self.leases.unreachable(&self.cx, &self.peers, site).is_none());
@@ -189,7 +189,7 @@ impl Core {
                     );
                     self.cx.reply(order.id, Refusal::new(ErrorCode::Indeterminate, message, "collective check"));
                 }
-                Step::Wait => self.site_orders.push(SiteOrder { has_begun: true, ..order }),
+                Step::Wait => self.site_changes.push(SiteChange { has_begun: true, ..order }),
                 Step::Propose(change) => {
                     if !self.membership.is_changing() && !self.membership.is_adopting(&self.cx) {
                         if let Err(error) = self.cx.roster.next(&change, self.cx.now.wall) {
@@ -198,7 +198,7 @@ impl Core {
                         }
                         self.membership.want_change(&self.cx, change, Origin::Housekeeping);
                     }
-                    self.site_orders.push(order);
+                    self.site_changes.push(order);
                 }
             }
         }
