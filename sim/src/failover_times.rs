@@ -10,10 +10,10 @@ use collective_core::event::Event;
 use collective_protocols::liveness::Liveness;
 
 use crate::fault::{Kind, MS, SECOND};
+use crate::host::Death;
 use crate::mix::Purpose;
 use crate::runner::{Options, Platform as _, Runner, View as _};
 use crate::scenario::Scenario;
-use crate::site::Death;
 use crate::sweep::each_seed;
 use crate::world::{Cores, World};
 

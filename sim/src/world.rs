@@ -27,12 +27,12 @@ use collective_types::planted::Bug;
 
 use crate::disk::Disk;
 use crate::fault::MS;
+use crate::host::Host;
 use crate::mix::Purpose;
 use crate::network::{Frame, Network};
 use crate::runner::Options;
 use crate::runner::run::Run;
 use crate::scenario::Scenario;
-use crate::site::Site;
 use crate::world::notes::Trace;
 use answers::PendingRequest;
 use budget::Budget;
@@ -94,7 +94,7 @@ pub(crate) struct World {
     queued: u64,
     /// Whether a task that drives this world has something to do. It must wait for it, or the run stands still.
     is_woken: bool,
-    pub(crate) sites: Vec<Site>,
+    pub(crate) sites: Vec<Host>,
     pub(crate) network: Network,
     /// The requests without an answer, and the number of all requests.
     asked: BTreeMap<RequestId, PendingRequest>,
@@ -151,7 +151,7 @@ impl World {
         let run = Run::new(scenario, seed, options.story);
         let mix = run.mix;
         let mut sites: Vec<_> = (0..scenario.machines())
-            .map(|number| Site::new(mix, number, scenario.clock.drift_ppm.get(number).copied()))
+            .map(|number| Host::new(mix, number, scenario.clock.drift_ppm.get(number).copied()))
             .collect();
         if scenario.faults.iter().any(|fault| fault.kind.needs_history()) {
             sites.iter_mut().for_each(|site| site.disk.keep_history());

@@ -12,11 +12,11 @@ use super::lab::Cuts;
 use super::machine::Machine;
 use super::switch::Switch;
 use crate::fault::MS;
+use crate::host::Death;
 use crate::member::name;
 use crate::runner::View as _;
 use crate::runner::run::Run;
 use crate::scenario::{Members, Scenario};
-use crate::site::Death;
 use crate::trace::{Line, Seen, seconds};
 
 /// How often a possible grant is written to the trace.
@@ -49,7 +49,7 @@ impl Cluster {
             base,
             timing: scenario.timing(),
             wire: Cuts::default(),
-            sites: (0..scenario.machines()).map(|_| Site::default()).collect(),
+            sites: (0..scenario.machines()).map(|_| Host::default()).collect(),
             cluster: None,
             lines: Vec::new(),
             granted: BTreeMap::new(),
@@ -84,7 +84,7 @@ pub(super) struct State {
     timing: Timing,
     /// What the switch certainly drops now.
     pub(super) wire: Cuts,
-    pub(super) sites: Vec<Site>,
+    pub(super) sites: Vec<Host>,
     /// The collective that the first member founded. Other members start in collectives of their own.
     pub(super) cluster: Option<String>,
     pub(super) lines: Vec<Line>,
@@ -100,7 +100,7 @@ pub(super) struct State {
 
 /// What the run knows about one machine.
 #[derive(Debug, Default)]
-pub(super) struct Site {
+pub(super) struct Host {
     /// How many times its daemon was started.
     pub(super) life: u64,
     pub(super) is_up: bool,
@@ -122,7 +122,7 @@ pub(super) struct Site {
     roster: Option<(String, String)>,
 }
 
-impl Site {
+impl Host {
     /// Forgets the member's enrolment, because its disk was replaced.
     pub(super) fn forget(&mut self) {
         (self.id, self.status, self.acting) = (None, None, None);

@@ -19,11 +19,11 @@ use super::switch::Conditions;
 use crate::check::{Final, Rule};
 use crate::client_request::ClientRequest;
 use crate::fault::Network;
+use crate::host::Death;
 use crate::member::name;
 use crate::outcome::Outcome;
 use crate::runner::run::Run;
 use crate::runner::{LOOK, Platform, Runner, View, WITHIN};
-use crate::site::Death;
 use crate::trace::{Seen, story_line};
 use crate::workload::Write;
 

@@ -19,10 +19,10 @@ use super::storage::Writer;
 use super::wire::Wire;
 use crate::clock::Clock;
 use crate::fault::Kind;
+use crate::host::Death;
 use crate::runner::View as _;
 use crate::runner::run::Run;
 use crate::scenario::Scenario;
-use crate::site::Death;
 
 /// One simulation, shared by all its tasks.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ impl Cluster {
         let mix = run.mix;
         let site = |number| {
             let clock = Clock::draw(mix, number, scenario.clock.drift_ppm.get(number).copied());
-            Site { clock, ..Site::default() }
+            Host { clock, ..Host::default() }
         };
         Arc::new(Self(Mutex::new(State {
             run,
@@ -64,7 +64,7 @@ pub(super) struct State {
     pub(super) run: Run,
     pub(super) base: Instant,
     pub(super) wire: Wire,
-    pub(super) sites: Vec<Site>,
+    pub(super) sites: Vec<Host>,
     /// How many times the machines were renumbered.
     pub(super) moves: u8,
     /// Whether members publish DNS names under which others look them up.
@@ -120,9 +120,9 @@ impl State {
     }
 }
 
-/// One site: a machine, and the process that runs on it.
+/// One host: a machine, and the process that runs on it.
 #[derive(Debug, Default)]
-pub(super) struct Site {
+pub(super) struct Host {
     pub(super) clock: Clock,
     pub(super) disk: Disk,
     pub(super) running: Option<Running>,
@@ -149,7 +149,7 @@ pub(super) struct Running {
     pub(super) stop: Option<oneshot::Sender<()>>,
 }
 
-impl Site {
+impl Host {
     /// Returns the enrolments that hold all of these changes durably. An enrolment with a lost disk still counts: it
     /// never votes again, so every majority needs the other members that hold the changes.
     pub(super) fn holders(&self, changes: &[ChangeId]) -> impl Iterator<Item = MemberId> {

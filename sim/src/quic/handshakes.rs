@@ -84,14 +84,14 @@ pub(crate) fn named(name: &str) -> Option<&'static HandshakeTest> {
 }
 
 /// One shipped network without a daemon.
-struct Site {
+struct BareNetwork {
     net: Net,
     identity: Identity,
     events: mpsc::Receiver<NetEvent>,
     process: Process,
 }
 
-impl Site {
+impl BareNetwork {
     fn start(runner: &Runner<Simulated>, member: usize, key: u8) -> Result<Self, String> {
         let identity = Identity::generate(&[key; 32]).map_err(|error| error.to_string())?;
         let process = Process::default();
@@ -143,8 +143,8 @@ impl Site {
 }
 
 /// Starts two networks that know each other's key and address.
-fn pair(runner: &Runner<Simulated>) -> Result<(Site, Site), String> {
-    let (a, b) = (Site::start(runner, 0, 1)?, Site::start(runner, 1, 2)?);
+fn pair(runner: &Runner<Simulated>) -> Result<(BareNetwork, BareNetwork), String> {
+    let (a, b) = (BareNetwork::start(runner, 0, 1)?, BareNetwork::start(runner, 1, 2)?);
     a.meet(1, &b.identity);
     b.meet(0, &a.identity);
     Ok((a, b))
@@ -197,7 +197,7 @@ async fn restarted_peer(runner: Runner<Simulated>) -> Result<(), String> {
     b.process.kill();
     runner.cluster.lock().wire.close(1);
     sleep(Duration::from_millis(500)).await;
-    let mut again = Site::start(&runner, 1, 2)?;
+    let mut again = BareNetwork::start(&runner, 1, 2)?;
     // The restarted network knows which key to accept, but has no address to dial.
     let peer = Peer { fingerprints: vec![a.identity.fingerprint()], ..Peer::default() };
     again.net.set_peers(vec![peer], BTreeMap::new());
@@ -208,7 +208,7 @@ async fn restarted_peer(runner: Runner<Simulated>) -> Result<(), String> {
 }
 
 async fn wrong_pin(runner: Runner<Simulated>) -> Result<(), String> {
-    let (mut a, mut b) = (Site::start(&runner, 0, 1)?, Site::start(&runner, 1, 2)?);
+    let (mut a, mut b) = (BareNetwork::start(&runner, 0, 1)?, BareNetwork::start(&runner, 1, 2)?);
     let other = Identity::generate(&[3; 32]).map_err(|error| error.to_string())?;
     // The dialling side expects another key.
     a.meet(1, &other);

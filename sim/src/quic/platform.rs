@@ -23,11 +23,11 @@ use crate::check::Rule;
 use crate::client_request::ClientRequest;
 use crate::clock::Clock;
 use crate::fault::Kind;
+use crate::host::Death;
 use crate::member::name;
 use crate::mix::Purpose;
 use crate::outcome::Outcome;
 use crate::runner::{Platform, Runner, View, WITHIN};
-use crate::site::Death;
 
 /// The machines of a run, with their daemons.
 #[derive(Clone, Debug)]

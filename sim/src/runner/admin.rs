@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::run::NOTICED_AFTER;
 use super::{LOOK, Platform, Runner, View};
 
-use crate::site::Death;
+use crate::host::Death;
 
 /// How often an administrator checks all members.
 const LOOKS_AT_ALL: Duration = Duration::from_secs(1);

@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 
 use super::{Platform, Runner, View};
 use crate::fault::{Fate, Fault, Kind, MS, SECOND};
-use crate::site::Death;
+use crate::host::Death;
 use crate::step::set_timing;
 use crate::trace::Seen;
 

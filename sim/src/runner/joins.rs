@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use super::run::Run;
 use super::{Platform, Runner};
-use crate::site::Death;
+use crate::host::Death;
 
 /// How long a host stays down after such a crash.
 const HOST_DOWN: Duration = Duration::from_secs(3);

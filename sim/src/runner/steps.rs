@@ -9,9 +9,9 @@ use collective_types::roster::Role;
 use super::backup::{Command, Next};
 use super::{LOOK, Platform, Runner, View, WITHIN};
 use crate::fault::MS;
+use crate::host::Death;
 use crate::member::name;
 use crate::outcome::Outcome;
-use crate::site::Death;
 use crate::step::{Act, Check, Step, What, are_open, named, reveal};
 
 impl<P: Platform> Runner<P> {

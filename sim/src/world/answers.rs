@@ -19,11 +19,11 @@ use super::World;
 use crate::check::{Authority, Rule};
 use crate::client_request::ClientRequest;
 use crate::fault::{MS, SECOND, standstill};
+use crate::host::Host;
 use crate::mix::Purpose;
 use crate::outcome::Outcome;
 use crate::runner::actions::Reserved;
 use crate::runner::{Platform as _, View as _};
-use crate::site::Site;
 use crate::trace::Seen;
 use crate::workload::{Write, changes_roster};
 
@@ -186,7 +186,7 @@ impl World {
     fn holds_token(&self, voters: &BTreeSet<MemberId>, node: &str, [generation, epoch, term]: [u64; 3]) -> bool {
         let (Ok(node), token) = (NodeName::new(node), FencingToken { generation, epoch, term }) else { return false };
         let entity = Entity::Node(node);
-        let newest = |site: &Site| {
+        let newest = |site: &Host| {
             let records = site.documents()?.all(&entity, ManagerRecord::ATTRIBUTE).into_iter();
             records.filter_map(|text| Some(text.parse::<ManagerRecord>().ok()?.token)).max()
         };

@@ -10,9 +10,9 @@ use collective_types::identity::Fingerprint;
 
 use super::World;
 use crate::fault::{Kind, MS};
+use crate::host::Publication;
 use crate::mix::Purpose;
 use crate::runner::View as _;
-use crate::site::Publication;
 
 /// Which publications each member has received.
 #[derive(Debug)]

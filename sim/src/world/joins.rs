@@ -17,9 +17,9 @@ use tokio::sync::oneshot;
 use super::World;
 use crate::check::Rule;
 use crate::fault::MS;
+use crate::host::Death;
 use crate::mix::Purpose;
 use crate::runner::View as _;
-use crate::site::Death;
 use crate::trace::Seen;
 
 /// How long a frame of a join takes to arrive.

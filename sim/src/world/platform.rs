@@ -18,10 +18,10 @@ use crate::check::Rule;
 use crate::client_request::ClientRequest;
 use crate::clock::Clock;
 use crate::fault::SECOND;
+use crate::host::Death;
 use crate::mix::Purpose;
 use crate::runner::{JOIN_WITHIN, Options, Platform, Runner, View};
 use crate::scenario::Scenario;
-use crate::site::Death;
 use crate::trace::Seen;
 
 /// How long a joiner waits for a host before it gives an attempt up.

@@ -17,10 +17,10 @@ use super::{Due, World, budget, words};
 use crate::allocations::measure;
 use crate::check::{Rule, token_of};
 use crate::fault::{Kind, MS};
+use crate::host::Death;
 use crate::mix::Purpose;
 use crate::release::Release;
 use crate::runner::View as _;
-use crate::site::Death;
 use crate::trace::{Seen, seconds};
 
 /// How long an ending daemon waits for its last frames to be sent, as in `daemon::driver`.

@@ -76,12 +76,16 @@ pub fn is_indexed(attribute: &str) -> bool {
     Role::of(attribute).is_some() || matches!(attribute, BMC_PORT | BMC_SYSTEM | MANAGER | CANDIDATES)
 }
 
-/// The members that may manage a node. It is empty if none is known, and then overlaps with every site.
+/// The members that may manage a node. It is empty if none is known, and then overlaps with all others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Site(Arc<BTreeSet<String>>);
+pub struct Managers(Arc<BTreeSet<String>>);
 
-impl Site {
-    /// Creates the site of these members.
+/// The name of [`Managers`] in earlier releases.
+#[doc(hidden)]
+pub type Site = Managers;
+
+impl Managers {
+    /// Creates the set of these members.
     pub fn of(members: &[MemberName]) -> Self {
         Self(Arc::new(members.iter().map(ToString::to_string).collect()))
     }
@@ -98,7 +102,7 @@ pub trait Placement {
     fn owner(&self, node: &NodeName) -> Option<&str>;
 
     /// Returns the members that may manage a node with these values of [`MANAGER`] and [`CANDIDATES`].
-    fn managers(&self, node: &NodeName, manager: &str, candidates: &str) -> Site;
+    fn managers(&self, node: &NodeName, manager: &str, candidates: &str) -> Managers;
 }
 
 /// The members of a collective without branch sites.
@@ -107,13 +111,13 @@ impl Placement for BTreeSet<MemberName> {
         None
     }
 
-    fn managers(&self, _: &NodeName, manager: &str, candidates: &str) -> Site {
+    fn managers(&self, _: &NodeName, manager: &str, candidates: &str) -> Managers {
         let found = noderange::parse(candidates).and_then(|parsed| noderange::expand_lenient(&parsed, self));
         let mut names = BTreeSet::from_iter(found.map(|found| found.names).unwrap_or_default());
         if self.iter().any(|member| member.as_str() == manager) {
             names.insert(manager.to_owned());
         }
-        Site(Arc::new(names))
+        Managers(Arc::new(names))
     }
 }
 
@@ -129,7 +133,7 @@ pub struct Usage<'a> {
     /// What the address is used for.
     pub role: Role,
     /// The site of the node.
-    pub site: Site,
+    pub site: Managers,
     /// The port of a BMC, unless it is a standard one.
     port: Option<u16>,
     /// The system behind a BMC.
@@ -194,7 +198,7 @@ pub struct AddressReader<'a, S> {
     resolver: Resolver<'a, S>,
     placement: &'a dyn Placement,
     /// The sites by owner, manager and candidates, which most nodes share.
-    sites: RefCell<BTreeMap<[String; 3], Site>>,
+    sites: RefCell<BTreeMap<[String; 3], Managers>>,
 }
 
 impl<'a, S: Source> AddressReader<'a, S> {
@@ -240,7 +244,7 @@ impl<'a, S: Source> AddressReader<'a, S> {
         usages
     }
 
-    fn site(&self, node: &NodeName, manager: &str, candidates: &str) -> Site {
+    fn site(&self, node: &NodeName, manager: &str, candidates: &str) -> Managers {
         let key = [self.placement.owner(node).unwrap_or_default(), manager, candidates].map(str::to_owned);
         self.sites.borrow_mut().entry(key).or_insert_with(|| self.placement.managers(node, manager, candidates)).clone()
     }

@@ -3,9 +3,9 @@
 mod ansible;
 pub(crate) mod confluent;
 mod file;
+mod fleet;
 pub(crate) mod formats;
 mod render;
-mod site;
 mod template;
 
 use std::collections::BTreeMap;
@@ -22,8 +22,8 @@ use ring::rand::{self, SystemRandom};
 use zeroize::Zeroizing;
 
 pub(crate) use self::file::write_file;
-use self::formats::Site;
-use self::site::read_site;
+use self::fleet::read_fleet;
+use self::formats::Fleet;
 pub(crate) use self::template::node as node_template;
 use crate::context::{Context, Failure, refuse, refuse_unused};
 
@@ -105,20 +105,20 @@ pub(crate) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, 
         "except for Ansible",
     )?;
     let password = password(cx, args)?;
-    let mut site = read_site(cx, args)?;
+    let mut fleet = read_fleet(cx, args)?;
     if args.format == ExportFormat::Ansible {
-        for name in ["all", "ungrouped"].into_iter().filter(|name| site.groups.remove(*name).is_some()) {
+        for name in ["all", "ungrouped"].into_iter().filter(|name| fleet.groups.remove(*name).is_some()) {
             cx.note(&format!("skipped the group {name}: Ansible reserves this name"))?;
         }
     }
     let (path, written) = if let Some(folder) = args.folder() {
-        (folder, write_dump(folder, &site, password.as_ref().map(|password| password.as_str()), args.mode()))
+        (folder, write_dump(folder, &fleet, password.as_ref().map(|password| password.as_str()), args.mode()))
     } else {
         let text = match args.format {
-            ExportFormat::Confluent => confluent::dump(&site, None).main,
-            ExportFormat::Ansible => ansible::ansible(&site, args.exact_names),
-            ExportFormat::Csv => formats::csv(&site),
-            ExportFormat::Prometheus => formats::prometheus(&site, &managers(cx, args)?),
+            ExportFormat::Confluent => confluent::dump(&fleet, None).main,
+            ExportFormat::Ansible => ansible::ansible(&fleet, args.exact_names),
+            ExportFormat::Csv => formats::csv(&fleet),
+            ExportFormat::Prometheus => formats::prometheus(&fleet, &managers(cx, args)?),
         };
         let Some(path) = &args.to else {
             cx.io.stdout.write_all(text.as_bytes())?;
@@ -132,7 +132,7 @@ pub(crate) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, 
     for note in written.map_err(|error| cannot_write(path, &error))? {
         cx.note(&note)?;
     }
-    let (nodes, groups) = (count(site.nodes.len(), "node"), count(site.groups.len(), "group"));
+    let (nodes, groups) = (count(fleet.nodes.len(), "node"), count(fleet.groups.len(), "group"));
     cx.note(&format!("exported {nodes} and {groups} to {}", path.display()))?;
     Ok(0)
 }
@@ -165,13 +165,13 @@ fn managers(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<BTreeMap<Stri
 
 /// Writes a folder for `confluentdbutil restore`, and returns notes about it. The folder needs a key even if there is
 /// no secret.
-fn write_dump(folder: &Path, site: &Site, password: Option<&str>, mode: u32) -> io::Result<Vec<String>> {
+fn write_dump(folder: &Path, fleet: &Fleet, password: Option<&str>, mode: u32) -> io::Result<Vec<String>> {
     let random = || rand::generate::<[u8; 32]>(&SystemRandom::new()).map(rand::Random::expose);
     let (Ok(key), Ok(salt)) = (random(), random()) else {
         return Err(io::Error::other("the system's random number generator failed"));
     };
     let key = DumpKey::new(key);
-    let dump = confluent::dump(site, password.map(|_| &key));
+    let dump = confluent::dump(fleet, password.map(|_| &key));
     let keys = password.map_or_else(|| key.to_file(), |password| key.to_protected_file(password, &salt));
     let files = [("keys.json", keys), ("globals.json", dump.globals), ("main.json", dump.main)];
     fs::create_dir_all(folder)?;

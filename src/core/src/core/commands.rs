@@ -81,8 +81,8 @@ impl Core {
     }
 
     /// Executes a request that is allowed and writes no values. `resolved` is what its noderange selects.
-    fn execute(&mut self, request: Deferred, resolved: Resolved) {
-        let Deferred { id, request, until, entropy } = request;
+    fn execute(&mut self, deferred: Deferred, resolved: Resolved) {
+        let Deferred { id, request, until, entropy } = deferred;
         if !matches!(request.served_by(), ServedBy::Command(_)) {
             let members = if let Resolved::Members(members) = &resolved { Some(&members[..]) } else { None };
             let response = self.view().look_up(&request, members).unwrap_or_else(Response::from);

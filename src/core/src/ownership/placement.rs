@@ -32,7 +32,7 @@ impl Placement for RosterPlacement {
         Some(self.roster.sites().of_name(node)?.name.as_str())
     }
 
-    fn managers(&self, node: &NodeName, manager: &str, candidates: &str) -> addresses::Site {
+    fn managers(&self, node: &NodeName, manager: &str, candidates: &str) -> addresses::Managers {
         let owner = self.roster.sites().of_name(node);
         let mut names = narrow(&self.roster, owner, candidates, listed(&self.members, candidates));
         names.extend(MemberName::new(manager).ok().filter(|name| may_be_pinned(&self.roster, owner, name)));
@@ -40,7 +40,7 @@ impl Placement for RosterPlacement {
         if names.is_empty() {
             names = members_of(&self.roster, owner);
         }
-        addresses::Site::of(&names)
+        addresses::Managers::of(&names)
     }
 }
 

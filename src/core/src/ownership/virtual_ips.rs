@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use collective_db::{Entity, Values};
-use collective_nodes::addresses::{Address, AddressReader, Role, Site};
+use collective_nodes::addresses::{Address, AddressReader, Managers, Role};
 use collective_nodes::attributes::{self, GROUPS, Origin, Source};
 use collective_nodes::schema::SERVICE;
 use collective_types::name::NodeName;
@@ -22,7 +22,7 @@ struct Vip {
     address: Address,
     /// When it was configured.
     since: WallTime,
-    site: Site,
+    site: Managers,
 }
 
 /// How a service relates to those of other nodes with the same virtual IP.
@@ -39,7 +39,7 @@ pub(super) enum Contention {
 pub(super) struct VirtualIps {
     by_node: BTreeMap<NodeName, Vec<Vip>>,
     /// The nodes that have each address, in order of precedence.
-    by_address: BTreeMap<Address, BTreeMap<(WallTime, NodeName), Site>>,
+    by_address: BTreeMap<Address, BTreeMap<(WallTime, NodeName), Managers>>,
     /// What has changed since the owner last took it.
     pub(super) changes: Changes,
 }

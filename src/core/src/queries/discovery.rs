@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{Adoption, DiscoveredMachine, Sighting, SightingKind};
 use collective_db::Values;
-use collective_nodes::addresses::{Address, AddressIndex, AddressReader, Endpoint, Placement, Role, Site};
+use collective_nodes::addresses::{Address, AddressIndex, AddressReader, Endpoint, Managers, Placement, Role};
 use collective_nodes::attributes::{Source, all_of, effective};
 use collective_nodes::identity::{self, IdentityIndex, Key, Match, POLICY, SERIAL, UUID};
 use collective_nodes::schema::CONTROLLER;
@@ -40,7 +40,7 @@ impl<'a> KnownMachines<'a> {
 
     /// Returns the nodes whose BMC has the address of a machine, at the site of the members that saw it.
     pub(crate) fn at_address(&self, sighting: &Sighting, seen_by: &[MemberName]) -> Vec<NodeName> {
-        let site = Site::of(seen_by);
+        let site = Managers::of(seen_by);
         let usages = sighting.address.iter().flat_map(|address| self.addresses.find(&Address::Ip(*address)));
         let bmcs = usages.filter(|usage| usage.role == Role::Bmc && usage.port() == sighting.port);
         bmcs.filter(|usage| usage.site.overlaps(&site)).map(|usage| usage.node.clone()).collect()

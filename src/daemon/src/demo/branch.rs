@@ -3,7 +3,7 @@
 use collective_api::{Done, ErrorCode, Request, SiteState};
 use collective_types::name::SiteName;
 
-use super::{Failure, Outcome, Site, catch_up, until, words};
+use super::{DemoMember, Failure, Outcome, catch_up, until, words};
 
 const NODE: &str = "n12";
 const NOTE: (&str, &str) = ("custom.note", "written-at-north");
@@ -12,11 +12,11 @@ fn north() -> Result<SiteName, Failure> {
     SiteName::new("north").map_err(words)
 }
 
-async fn change(member: &Site, request: Request) -> Outcome {
+async fn change(member: &DemoMember, request: Request) -> Outcome {
     Ok(Done::try_from(member.ask(request).await.map_err(words)?).map_err(words)?.message)
 }
 
-async fn await_state(member: &Site, state: SiteState) -> Outcome {
+async fn await_state(member: &DemoMember, state: SiteState) -> Outcome {
     until(async || match member.status().await?.sites.first() {
         Some(site) if site.state == state => Ok(site.summary()),
         _ => Err(format!("{} does not see the site as {state:?}", member.name)),
@@ -24,7 +24,7 @@ async fn await_state(member: &Site, state: SiteState) -> Outcome {
     .await
 }
 
-pub(super) async fn add(member: &Site) -> Outcome {
+pub(super) async fn add(member: &DemoMember) -> Outcome {
     change(
         member,
         Request::AddSite { site: north()?, members: "mgt3".into(), nodes: "n[10-12]".into(), dry_run: false },
@@ -32,7 +32,7 @@ pub(super) async fn add(member: &Site) -> Outcome {
     .await
 }
 
-pub(super) async fn write_alone(member: &Site) -> Outcome {
+pub(super) async fn write_alone(member: &DemoMember) -> Outcome {
     await_state(member, SiteState::Partitioned).await?;
     member.set(NODE, &format!("{}={}", NOTE.0, NOTE.1)).await.map_err(words)?;
     let manager =
@@ -43,7 +43,7 @@ pub(super) async fn write_alone(member: &Site) -> Outcome {
     await_state(member, SiteState::Partitioned).await
 }
 
-pub(super) async fn refuse_outside(member: &Site) -> Outcome {
+pub(super) async fn refuse_outside(member: &DemoMember) -> Outcome {
     await_state(member, SiteState::Unreachable).await?;
     match member.set(NODE, "custom.note=written-outside").await {
         Err(refusal) if refusal.code == ErrorCode::NoQuorum => {
@@ -54,11 +54,11 @@ pub(super) async fn refuse_outside(member: &Site) -> Outcome {
     }
 }
 
-pub(super) async fn merge(member: &Site) -> Outcome {
+pub(super) async fn merge(member: &DemoMember) -> Outcome {
     await_state(member, SiteState::Connected).await?;
     catch_up(member, NODE, NOTE.0, NOTE.1).await
 }
 
-pub(super) async fn end(member: &Site) -> Outcome {
+pub(super) async fn end(member: &DemoMember) -> Outcome {
     change(member, Request::EndSite { site: north()?, is_gone: false, dry_run: false }).await
 }

@@ -110,7 +110,7 @@ impl Ending {
 }
 
 /// One member.
-struct Site {
+struct DemoMember {
     name: MemberName,
     dir: PathBuf,
     address: SocketAddr,
@@ -119,7 +119,7 @@ struct Site {
     task: JoinHandle<anyhow::Result<()>>,
 }
 
-impl Site {
+impl DemoMember {
     async fn start(dir: PathBuf, name: &str, http: Option<SocketAddr>) -> Result<Self, Failure> {
         let name = MemberName::new(name).map_err(words)?;
         let config = Config::from(Layer {
@@ -215,7 +215,7 @@ impl Site {
 
 /// Three members, and the time when they started.
 struct DemoCluster {
-    sites: Vec<Site>,
+    sites: Vec<DemoMember>,
     dir: TempDir,
     begun: Instant,
 }
@@ -226,7 +226,7 @@ impl DemoCluster {
         let begun = Instant::now();
         let mut sites = Vec::new();
         for name in NAMES {
-            sites.push(Site::start(dir.path().join(name), name, http.take()).await?);
+            sites.push(DemoMember::start(dir.path().join(name), name, http.take()).await?);
         }
         let stage = Self { sites, dir, begun };
         let addresses: Vec<_> = stage.sites.iter().map(|site| format!("{} on {}", site.name, site.address)).collect();
@@ -302,7 +302,7 @@ impl DemoCluster {
     }
 }
 
-async fn join(inviter: &Site, joiner: &Site) -> Outcome {
+async fn join(inviter: &DemoMember, joiner: &DemoMember) -> Outcome {
     let invite = Request::Invite { name: joiner.name.clone(), role: Role::Voter, ttl_ms: 3_600_000, uses: 1 };
     let Response::Invited(invited) = inviter.ask(invite).await.map_err(words)? else {
         return Err("unexpected response to invite".into());
@@ -316,7 +316,7 @@ async fn join(inviter: &Site, joiner: &Site) -> Outcome {
     }
 }
 
-async fn agree(sites: &[Site]) -> Outcome {
+async fn agree(sites: &[DemoMember]) -> Outcome {
     until(async || {
         for site in sites {
             let status = site.status().await?;
@@ -329,7 +329,7 @@ async fn agree(sites: &[Site]) -> Outcome {
     .await
 }
 
-async fn import(site: &Site) -> Outcome {
+async fn import(site: &DemoMember) -> Outcome {
     let import = Import { format: ImportFormat::Ansible, document: INVENTORY.to_owned(), dry_run: false };
     match site.ask(Request::Import(import)).await.map_err(words)? {
         Response::Done(done) => Ok(done.message),
@@ -337,7 +337,7 @@ async fn import(site: &Site) -> Outcome {
     }
 }
 
-async fn converge(sites: &[Site]) -> Outcome {
+async fn converge(sites: &[DemoMember]) -> Outcome {
     until(async || {
         let mut heads = Vec::new();
         for site in sites {
@@ -358,7 +358,7 @@ async fn converge(sites: &[Site]) -> Outcome {
 }
 
 /// Waits until every node has one of the allowed managers, and all members agree on which.
-async fn manage(sites: &[Site], allowed: &[&str]) -> Outcome {
+async fn manage(sites: &[DemoMember], allowed: &[&str]) -> Outcome {
     until(async || {
         let mut views = Vec::new();
         for site in sites {
@@ -379,13 +379,13 @@ async fn manage(sites: &[Site], allowed: &[&str]) -> Outcome {
     .await
 }
 
-async fn held_by(site: &Site, name: &str) -> Result<Vec<NodeName>, Failure> {
+async fn held_by(site: &DemoMember, name: &str) -> Result<Vec<NodeName>, Failure> {
     let managers = site.managers().await?;
     let held = managers.into_iter().filter(|(_, manager)| manager.as_ref().is_some_and(|held| held.as_str() == name));
     Ok(held.map(|(node, _)| node).collect())
 }
 
-async fn lose_quorum(site: &Site) -> Outcome {
+async fn lose_quorum(site: &DemoMember) -> Outcome {
     until(async || match site.show().await? {
         show if show.quorum => Err("it still reports Quorum: True".into()),
         _ => Ok("Quorum: False".into()),
@@ -393,7 +393,7 @@ async fn lose_quorum(site: &Site) -> Outcome {
     .await
 }
 
-async fn refuse(site: &Site) -> Outcome {
+async fn refuse(site: &DemoMember) -> Outcome {
     match site.set("n1", "custom.note=written-in-the-minority").await {
         Err(refusal) if refusal.code == ErrorCode::NoQuorum => {
             Ok(format!("exit {}: {}", refusal.exit, refusal.message))
@@ -403,7 +403,7 @@ async fn refuse(site: &Site) -> Outcome {
     }
 }
 
-async fn fail_over(sites: &[&Site], moved: usize) -> Outcome {
+async fn fail_over(sites: &[&DemoMember], moved: usize) -> Outcome {
     until(async || {
         for site in sites {
             let managers = site.managers().await?;
@@ -420,12 +420,12 @@ async fn fail_over(sites: &[&Site], moved: usize) -> Outcome {
     .await
 }
 
-async fn write(site: &Site, node: &str, attribute: &str, value: &str) -> Outcome {
+async fn write(site: &DemoMember, node: &str, attribute: &str, value: &str) -> Outcome {
     site.set(node, &format!("{attribute}={value}")).await.map_err(words)?;
     Ok(format!("{node}: {attribute}: {value}"))
 }
 
-async fn regain(site: &Site) -> Outcome {
+async fn regain(site: &DemoMember) -> Outcome {
     until(async || match site.status().await? {
         status if status.quorum.quorate => Ok(format!("{} of {} votes", status.quorum.votes, status.quorum.expected)),
         _ => Err("it has no quorum".into()),
@@ -433,7 +433,7 @@ async fn regain(site: &Site) -> Outcome {
     .await
 }
 
-async fn catch_up(site: &Site, node: &str, attribute: &str, value: &str) -> Outcome {
+async fn catch_up(site: &DemoMember, node: &str, attribute: &str, value: &str) -> Outcome {
     until(async || match site.get(node, attribute).await {
         Ok(Some(found)) if found == value => Ok(format!("{node}: {attribute}: {found}")),
         Ok(found) => Err(format!("{attribute} is {found:?}")),
@@ -442,7 +442,7 @@ async fn catch_up(site: &Site, node: &str, attribute: &str, value: &str) -> Outc
     .await
 }
 
-async fn stay_moved(site: &Site, moved: &[NodeName]) -> Outcome {
+async fn stay_moved(site: &DemoMember, moved: &[NodeName]) -> Outcome {
     let back = held_by(site, "mgt3").await?;
     match back.iter().find(|node| moved.contains(node)) {
         Some(node) => Err(format!("{node} moved back to mgt3 unexpectedly")),

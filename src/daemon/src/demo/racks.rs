@@ -5,7 +5,7 @@ use std::path::Path;
 use collective_api::{Import, ImportFormat, Request};
 use serde_json::{Map, json};
 
-use super::{NAMES, Outcome, Site, manage, words};
+use super::{DemoMember, NAMES, Outcome, manage, words};
 
 /// The nodes of each rack: the prefix of their names, their height, and the first and last unit that they start at. The
 /// units below 7 in racks 1 and 2 hold the nodes of `inventory.json`.
@@ -25,7 +25,7 @@ const POWERED_OFF: [&str; 5] = ["n81", "n82", "n83", "n84", "gpu11"];
 const WARNINGS: [(&str, &str); 2] = [("n55", "warning: Fan 3: 1200 RPM"), ("store7", "warning: PSU 2: no input")];
 
 /// Adds the racks, and waits until their nodes are managed.
-pub(super) async fn add(sites: &[Site], dir: &Path) -> Outcome {
+pub(super) async fn add(sites: &[DemoMember], dir: &Path) -> Outcome {
     let site = &sites[0];
     let powered_off = dir.join("powered-off");
     fs_err::create_dir(&powered_off).map_err(words)?;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use collective_api::{JobAction, JobReport, JobSpec, JobState, Request, Response};
 
-use super::{Failure, Outcome, Site, until, words};
+use super::{DemoMember, Failure, Outcome, until, words};
 
 const ACTION: &str = "update";
 /// An action that takes a moment, and adds its node to a file.
@@ -24,7 +24,7 @@ impl Rollout {
     }
 
     /// Submits the job to a member, for the nodes of the other members. Returns once the first node has begun.
-    pub(super) async fn start(&self, site: &Site) -> Outcome {
+    pub(super) async fn start(&self, site: &DemoMember) -> Outcome {
         let share = Request::ShareAction { action: ACTION.into(), definition: Some(DEFINITION.into()), dry_run: false };
         site.ask(share).await.map_err(words)?;
         let managers = site.managers().await?;
@@ -46,7 +46,7 @@ impl Rollout {
     }
 
     /// Waits until the job is done, and checks that each node was updated once.
-    pub(super) async fn finish(&self, site: &Site) -> Outcome {
+    pub(super) async fn finish(&self, site: &DemoMember) -> Outcome {
         until(async || {
             let job = only_job(site).await?;
             let (JobState::Done, Some(driver)) = (job.state, job.member) else {
@@ -62,7 +62,7 @@ impl Rollout {
     }
 }
 
-async fn only_job(site: &Site) -> Result<JobReport, Failure> {
+async fn only_job(site: &DemoMember) -> Result<JobReport, Failure> {
     match site.ask(Request::Jobs { job: None, nodes: false, stale: false }).await.map_err(words)? {
         Response::Jobs(mut found) => found.jobs.pop().ok_or_else(|| "no job is stored".into()),
         _ => Err("unexpected response to jobs".into()),

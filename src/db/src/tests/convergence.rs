@@ -35,7 +35,7 @@ enum Saving {
 
 /// A member with its store.
 #[derive(Default)]
-struct Site {
+struct Replica {
     documents: Documents,
     unsaved: Vec<Saving>,
     drafts: Vec<SnapshotDraft>,
@@ -45,7 +45,7 @@ struct Site {
     lives: u8,
 }
 
-impl Site {
+impl Replica {
     /// Stores everything in order.
     fn save(&mut self) {
         for saving in self.unsaved.drain(..) {
@@ -95,12 +95,12 @@ impl Site {
 }
 
 /// Sends what `to` lacks, some of it twice.
-fn send(sites: &mut [Site], from: usize, to: usize, most: usize) {
+fn send(sites: &mut [Replica], from: usize, to: usize, most: usize) {
     for shard in ShardId::all() {
         let theirs = sites[to].documents.applied(shard);
         let lacking = sites[from].documents.missing(shard, &theirs, 1 << 20);
         let packed = sites[from].documents.packed(shard);
-        let Site { documents, unsaved, .. } = &mut sites[to];
+        let Replica { documents, unsaved, .. } = &mut sites[to];
         let Lacking::Changes(missing) = lacking else {
             let merged = documents.merge(shard, &packed, &|_| true).expect("a snapshot");
             unsaved.extend(merged.map(|(snapshot, new)| Saving::Snapshot(snapshot, new)));
@@ -118,7 +118,7 @@ fn send(sites: &mut [Site], from: usize, to: usize, most: usize) {
 
 #[test]
 fn no_snapshot_from_before_or_right_after_a_merge_loses_what_was_merged() {
-    let mut sites = [Site::default(), Site::default()];
+    let mut sites = [Replica::default(), Replica::default()];
     for value in ["1", "2", "3"] {
         let written = sites[0].documents.write(&[put(&Entity::Settings, "custom.a", value)], actor(1), NOON);
         sites[0].unsaved.extend(written.expect("valid").changes.into_iter().map(Saving::Change));
@@ -137,7 +137,7 @@ fn no_snapshot_from_before_or_right_after_a_merge_loses_what_was_merged() {
 
 #[test]
 fn a_change_that_is_written_while_a_snapshot_is_encoded_stays_in_the_store() {
-    let mut site = Site::default();
+    let mut site = Replica::default();
     for value in ["1", "2"] {
         site.begin_snapshots();
         let written = site.documents.write(&[put(&Entity::Settings, "custom.a", value)], actor(1), NOON);
@@ -158,12 +158,12 @@ proptest! {
     fn members_converge_whatever_the_order_and_agree_with_automerge(
         steps in proptest::collection::vec(step(), 1..50)
     ) {
-        let mut sites: Vec<_> = (0..3).map(|_| Site::default()).collect();
+        let mut sites: Vec<_> = (0..3).map(|_| Replica::default()).collect();
         let mut changes = Vec::new();
         for step in steps {
             match step {
                 Step::Write { site, node: number, attribute, value } => {
-                    let Site { documents, unsaved, lives, .. } = &mut sites[site];
+                    let Replica { documents, unsaved, lives, .. } = &mut sites[site];
                     let n = node(&format!("n{number}"));
                     let attribute = [PRESENT, "custom.a", "custom.b"][usize::from(attribute)];
                     let value = value.map(|value| value.to_string());
@@ -188,7 +188,7 @@ proptest! {
                 sites[to].save();
             }
         }
-        sites.iter_mut().for_each(Site::crash);
+        sites.iter_mut().for_each(Replica::crash);
         let all: Vec<_> = sites.iter().map(|site| &site.documents).collect();
         for other in &all[1..] {
             prop_assert_eq!(all[0].digests(), other.digests());

@@ -4,7 +4,7 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_join_ends_well_and_both_sides_share_an_exporter() {
-    let (mut member, joiner) = (Site::start(1), Site::start(2));
+    let (mut member, joiner) = (TestMember::start(1), TestMember::start(2));
     member.meet(&[]);
     let (places, key) = ([member.address().to_string()], member.fingerprint());
     let mut client = joiner.net.join(&places, Some(key), &joiner.identity).await.expect("a join");
@@ -28,7 +28,7 @@ async fn a_join_ends_well_and_both_sides_share_an_exporter() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_sent_to_a_server_with_another_key_than_the_token_says() {
-    let (mut member, joiner) = (Site::start(1), Site::start(2));
+    let (mut member, joiner) = (TestMember::start(1), TestMember::start(2));
     let (places, key) = ([member.address().to_string()], identity(9).fingerprint());
     let error = joiner.net.join(&places, Some(key), &joiner.identity).await.expect_err("another key");
     assert!(matches!(&error, JoinError::OtherKey(words) if words.contains("unexpected peer certificate")), "{error:?}");
@@ -38,7 +38,7 @@ async fn nothing_is_sent_to_a_server_with_another_key_than_the_token_says() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn as_many_strangers_join_at_once_as_there_is_room_for_and_the_next_is_told_to_come_again() {
-    let (mut member, joiner) = (Site::start(1), Site::start(2));
+    let (mut member, joiner) = (TestMember::start(1), TestMember::start(2));
     let (places, key) = ([member.address().to_string()], member.fingerprint());
     let (mut clients, mut streams) = (Vec::new(), Vec::new());
     for _ in 0..limits::JOINS_MAX {
@@ -65,7 +65,7 @@ async fn as_many_strangers_join_at_once_as_there_is_room_for_and_the_next_is_tol
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stranger_with_a_join_gets_one_stream_and_no_link() {
-    let (mut member, stranger) = (Site::start(1), identity(2));
+    let (mut member, stranger) = (TestMember::start(1), identity(2));
     let client = Stranger::new(&stranger, &stranger, tls::ALPN_JOIN);
     let connection = client.dial(member.address()).await.expect("a connection");
     let (mut send, _recv) = connection.open_bi().await.expect("a stream");
@@ -79,7 +79,7 @@ async fn a_stranger_with_a_join_gets_one_stream_and_no_link() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_join_that_says_nothing_more_is_ended() {
-    let (mut member, stranger) = (Site::start(1), identity(2));
+    let (mut member, stranger) = (TestMember::start(1), identity(2));
     let client = Stranger::new(&stranger, &stranger, tls::ALPN_JOIN);
     let connection = client.dial(member.address()).await.expect("a connection");
     let (mut send, _recv) = connection.open_bi().await.expect("a stream");

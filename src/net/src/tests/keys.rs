@@ -4,7 +4,7 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unknown_key_is_refused_and_its_owner_never_sees_a_link() {
-    let (mut member, mut stranger) = (Site::start(1), Site::start(2));
+    let (mut member, mut stranger) = (TestMember::start(1), TestMember::start(2));
     member.meet(&[]);
     stranger.meet(&[member.as_peer()]);
     let refusal = stranger.refusal().await;
@@ -21,7 +21,7 @@ async fn an_unknown_key_is_refused_and_its_owner_never_sees_a_link() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stolen_certificate_without_its_key_is_refused() {
-    let (member, owner) = (Site::start(1), identity(2));
+    let (member, owner) = (TestMember::start(1), identity(2));
     member.meet(&[Peer { fingerprints: vec![owner.fingerprint()], ..Peer::default() }]);
     let thief = Stranger::new(&owner, &identity(3), tls::ALPN_MEMBER);
     let error = thief.turned_away(member.address()).await;
@@ -35,7 +35,7 @@ async fn a_stolen_certificate_without_its_key_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_protocol_is_refused() {
-    let (member, owner) = (Site::start(1), identity(2));
+    let (member, owner) = (TestMember::start(1), identity(2));
     member.meet(&[Peer { fingerprints: vec![owner.fingerprint()], ..Peer::default() }]);
     let client = Stranger::new(&owner, &owner, b"h3");
     let error = client.turned_away(member.address()).await;
@@ -45,7 +45,7 @@ async fn another_protocol_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn neither_resumption_nor_early_data_is_offered() {
-    let (member, owner) = (Site::start(1), identity(2));
+    let (member, owner) = (TestMember::start(1), identity(2));
     member.meet(&[Peer { fingerprints: vec![owner.fingerprint()], ..Peer::default() }]);
     let client = Stranger::new(&owner, &owner, tls::ALPN_MEMBER);
     let hello = link::Hello { instance: [0; 16], losses: 0, body: vec![] };

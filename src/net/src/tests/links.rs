@@ -4,16 +4,16 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_members_keep_one_link_a_pair_and_exchange_frames_of_every_size() {
-    let mut sites = [Site::start(1), Site::start(2), Site::start(3)];
-    let peers: Vec<Peer> = sites.iter().map(Site::as_peer).collect();
+    let mut sites = [TestMember::start(1), TestMember::start(2), TestMember::start(3)];
+    let peers: Vec<Peer> = sites.iter().map(TestMember::as_peer).collect();
     for site in &sites {
         site.meet(&peers);
     }
-    let fingerprints: Vec<Fingerprint> = sites.iter().map(Site::fingerprint).collect();
+    let fingerprints: Vec<Fingerprint> = sites.iter().map(TestMember::fingerprint).collect();
     until("all are linked", || sites.iter().all(|site| site.net.links().len() == 2)).await;
     // Once each pair agrees on who dialled, all duplicate connections are closed.
     until("all agree", || {
-        let dialled = |site: &Site| site.net.links().iter().filter(|link| link.dialled).count();
+        let dialled = |site: &TestMember| site.net.links().iter().filter(|link| link.dialled).count();
         sites.iter().map(dialled).sum::<usize>() == 3
     })
     .await;
@@ -204,7 +204,7 @@ async fn a_member_that_crashed_and_returns_on_another_port_is_linked_again_at_on
         crashes.link_up(stays.fingerprint()).await;
         // A machine that lost its power sends no close message.
         crashes.cut.store(true, Ordering::SeqCst);
-        let mut back = Site::start_as(crashes.identity.clone());
+        let mut back = TestMember::start_as(crashes.identity.clone());
         assert_ne!(back.address(), crashes.address());
         let started = Instant::now();
         back.meet(&[stays.as_peer()]);
@@ -227,7 +227,7 @@ async fn a_link_is_reported_up_only_after_the_one_before_is_reported_down() {
         last.meet(&[stays.as_peer()]);
         last.link_up(stays.fingerprint()).await;
         last.cut.store(true, Ordering::SeqCst);
-        runs.push(Site::start_as(identity.clone()));
+        runs.push(TestMember::start_as(identity.clone()));
     }
     let mut up = BTreeMap::new();
     stays.check_order(&mut up);
@@ -299,7 +299,7 @@ async fn random_bytes_on_the_port_do_no_harm() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_breaks_the_protocol_loses_its_link() {
     for breach in [vec![Channel::Sync as u8, 0xff, 0xff, 0xff, 0xff], vec![Channel::Lease as u8, 0, 0x20, 0, 0]] {
-        let (mut member, owner) = (Site::start(1), identity(2));
+        let (mut member, owner) = (TestMember::start(1), identity(2));
         member.meet(&[Peer { fingerprints: vec![owner.fingerprint()], ..Peer::default() }]);
         let client = Stranger::new(&owner, &owner, tls::ALPN_MEMBER);
         let connection = client.dial(member.address()).await.expect("a connection");

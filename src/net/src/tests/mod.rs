@@ -25,14 +25,14 @@ use super::*;
 const PATIENCE: Duration = Duration::from_secs(15);
 
 /// One member, with all events that were reported to it.
-struct Site {
+struct TestMember {
     net: Net,
     identity: Identity,
     events: mpsc::Receiver<NetEvent>,
     cut: Arc<AtomicBool>,
 }
 
-impl Site {
+impl TestMember {
     fn start(seed: u8) -> Self {
         Self::start_as(identity(seed))
     }
@@ -142,8 +142,8 @@ fn identity(seed: u8) -> Identity {
 }
 
 /// Returns two members, the deciding one first.
-fn ordered_pair() -> (Site, Site) {
-    let (a, b) = (Site::start(1), Site::start(2));
+fn ordered_pair() -> (TestMember, TestMember) {
+    let (a, b) = (TestMember::start(1), TestMember::start(2));
     if a.fingerprint() < b.fingerprint() { (a, b) } else { (b, a) }
 }
 

@@ -23,14 +23,14 @@ fn member(number: u8) -> MemberId {
 }
 
 /// One member: its database, its unsaved changes, and the acknowledgements of the others.
-struct Site {
+struct Replica {
     id: MemberId,
     documents: Documents,
     unsaved: Vec<ChangeId>,
     acks: Acks,
 }
 
-impl Site {
+impl Replica {
     fn new(number: u8) -> Self {
         Self { id: member(number), documents: Documents::new(), unsaved: Vec::new(), acks: Acks::default() }
     }
@@ -79,7 +79,7 @@ struct Link {
 }
 
 impl Link {
-    fn open(sites: [&Site; 2]) -> Self {
+    fn open(sites: [&Replica; 2]) -> Self {
         let [(a, ask_b), (b, ask_a)] = sites.map(|site| Resync::start(1, &site.documents));
         let mut link = Self { resyncs: [a, b], under_way: [VecDeque::new(), VecDeque::new()], bytes: 0, frames: 0 };
         link.send(1, [ask_b]);
@@ -98,7 +98,7 @@ impl Link {
     }
 
     /// Delivers one message to one side; returns whether there was one.
-    fn deliver(&mut self, to: usize, site: &mut Site, from: MemberId) -> bool {
+    fn deliver(&mut self, to: usize, site: &mut Replica, from: MemberId) -> bool {
         let Some(bytes) = self.under_way[to].pop_front() else { return false };
         let message = read(&bytes).expect("a frame of ours");
         let answers = answer(&message, &site.documents).expect("both are of this release");
@@ -123,7 +123,7 @@ impl Link {
         true
     }
 
-    fn take(&mut self, to: usize, site: &mut Site, step: Step) {
+    fn take(&mut self, to: usize, site: &mut Replica, step: Step) {
         assert_eq!(step.rejected, []);
         site.unsaved.extend(step.save.iter().map(|change| change.id));
         site.unsaved.extend(step.merged.into_iter().flat_map(|(_, new)| new));
@@ -131,7 +131,7 @@ impl Link {
     }
 
     /// Delivers and saves until nothing is under way.
-    fn run(&mut self, a: &mut Site, b: &mut Site) {
+    fn run(&mut self, a: &mut Replica, b: &mut Replica) {
         loop {
             let ids = [a.id, b.id];
             let delivered = self.deliver(0, a, ids[1]) | self.deliver(1, b, ids[0]);
@@ -144,12 +144,12 @@ impl Link {
         }
     }
 
-    fn is_done(&self, sites: [&Site; 2]) -> bool {
+    fn is_done(&self, sites: [&Replica; 2]) -> bool {
         (0..2).all(|side| self.resyncs[side].is_done(&sites[side].documents))
     }
 }
 
-fn meet(a: &mut Site, b: &mut Site) -> Link {
+fn meet(a: &mut Replica, b: &mut Replica) -> Link {
     let mut link = Link::open([a, b]);
     link.run(a, b);
     assert!(link.is_done([a, b]));
@@ -174,7 +174,7 @@ fn only_answer(question: &SyncMessage, documents: &Documents) -> Option<SyncMess
 }
 
 /// Stores every document without its history, twice: after that, no change is known by itself.
-fn forget(site: &mut Site) {
+fn forget(site: &mut Replica) {
     for _ in 0..2 {
         ShardId::all().for_each(|shard| drop(site.documents.take_snapshot(shard)));
     }
@@ -182,7 +182,7 @@ fn forget(site: &mut Site) {
 
 #[test]
 fn who_lacks_forgotten_changes_merges_whole_documents() {
-    let mut sites = [Site::new(1), Site::new(2), Site::new(3)];
+    let mut sites = [Replica::new(1), Replica::new(2), Replica::new(3)];
     let [a, b, c] = &mut sites;
     for i in 0..60 {
         a.set(&format!("n{i}"), "custom.x", "old");
@@ -224,7 +224,7 @@ fn who_lacks_forgotten_changes_merges_whole_documents() {
 fn a_large_document_is_merged_from_its_parts_only_when_all_are_there() {
     use rand_chacha::rand_core::{Rng, SeedableRng};
     let mut random = rand_chacha::ChaCha8Rng::seed_from_u64(3);
-    let (mut a, mut b) = (Site::new(1), Site::new(2));
+    let (mut a, mut b) = (Replica::new(1), Replica::new(2));
     for i in 0..12 {
         let mut noise = vec![0; 45_000];
         random.fill_bytes(&mut noise);
@@ -247,7 +247,7 @@ fn a_large_document_is_merged_from_its_parts_only_when_all_are_there() {
 
 #[test]
 fn two_members_are_equal_after_a_long_divergence() {
-    let (mut a, mut b) = (Site::new(1), Site::new(2));
+    let (mut a, mut b) = (Replica::new(1), Replica::new(2));
     for i in 0..200 {
         a.set(&format!("n{}", i % 50), "custom.x", &format!("a{i}"));
         b.set(&format!("n{}", i % 70), "custom.x", &format!("b{i}"));
@@ -259,7 +259,7 @@ fn two_members_are_equal_after_a_long_divergence() {
 
 #[test]
 fn three_members_in_a_row_become_equal() {
-    let mut sites = [Site::new(1), Site::new(2), Site::new(3)];
+    let mut sites = [Replica::new(1), Replica::new(2), Replica::new(3)];
     for (number, site) in sites.iter_mut().enumerate() {
         for i in 0..30 {
             site.set(&format!("n{i}"), "custom.x", &format!("{number}"));
@@ -275,7 +275,7 @@ fn three_members_in_a_row_become_equal() {
 
 #[test]
 fn a_reconnect_without_changes_costs_less_than_a_kilobyte() {
-    let (mut a, mut b) = (Site::new(1), Site::new(2));
+    let (mut a, mut b) = (Replica::new(1), Replica::new(2));
     for i in 0..300 {
         a.set(&format!("n{i}"), "custom.x", "1");
     }
@@ -289,7 +289,7 @@ fn a_reconnect_without_changes_costs_less_than_a_kilobyte() {
 fn many_changes_come_over_in_frames_within_bounds_and_deflated() {
     // All changes belong to one document, so that one answer cannot hold them.
     const CHANGES: usize = 1_000;
-    let (mut a, mut b) = (Site::new(1), Site::new(2));
+    let (mut a, mut b) = (Replica::new(1), Replica::new(2));
     let mut bytes = 0;
     for i in 0..CHANGES {
         let value = format!("{}{i}", "value ".repeat(100));
@@ -305,7 +305,7 @@ fn many_changes_come_over_in_frames_within_bounds_and_deflated() {
 
 #[test]
 fn ten_thousand_changes_of_each_side_come_over_to_the_other() {
-    let (mut a, mut b) = (Site::new(1), Site::new(2));
+    let (mut a, mut b) = (Replica::new(1), Replica::new(2));
     for i in 0..10_000 {
         a.set(&format!("n{}", i % 640), "custom.x", &i.to_string());
         b.set(&format!("n{}", i % 500), "custom.x", &i.to_string());
@@ -319,7 +319,7 @@ fn ten_thousand_changes_of_each_side_come_over_to_the_other() {
 fn values_that_do_not_deflate_still_fit_into_frames() {
     use rand_chacha::rand_core::{Rng, SeedableRng};
     let mut random = rand_chacha::ChaCha8Rng::seed_from_u64(3);
-    let (mut a, mut b) = (Site::new(1), Site::new(2));
+    let (mut a, mut b) = (Replica::new(1), Replica::new(2));
     for i in 0..12 {
         let mut noise = vec![0; 45_000];
         random.fill_bytes(&mut noise);
@@ -332,7 +332,7 @@ fn values_that_do_not_deflate_still_fit_into_frames() {
 #[test]
 fn a_fresh_resync_finishes_what_a_lost_connection_left() {
     for cut in [1, 3, 6, 10, 15] {
-        let (mut a, mut b) = (Site::new(1), Site::new(2));
+        let (mut a, mut b) = (Replica::new(1), Replica::new(2));
         for i in 0..60 {
             a.set(&format!("n{i}"), "custom.x", "a");
             b.set(&format!("n{}", i + 30), "custom.x", "b");
@@ -356,7 +356,7 @@ fn a_fresh_resync_finishes_what_a_lost_connection_left() {
 
 #[test]
 fn a_resync_is_done_only_when_what_came_is_durable() {
-    let (mut a, mut b) = (Site::new(1), Site::new(2));
+    let (mut a, mut b) = (Replica::new(1), Replica::new(2));
     a.set("n1", "custom.x", "1");
     let mut link = Link::open([&a, &b]);
     while link.deliver(0, &mut a, member(2)) | link.deliver(1, &mut b, member(1)) {}
@@ -369,7 +369,7 @@ fn a_resync_is_done_only_when_what_came_is_durable() {
 
 #[test]
 fn pushed_changes_arrive_and_a_gap_is_pulled() {
-    let (mut a, mut b) = (Site::new(1), Site::new(2));
+    let (mut a, mut b) = (Replica::new(1), Replica::new(2));
     let mut link = meet(&mut a, &mut b);
     a.set("n1", "custom.x", "lost on the way");
     let second = a.set("n1", "custom.x", "2");
@@ -389,7 +389,7 @@ fn pushed_changes_arrive_and_a_gap_is_pulled() {
 
 #[test]
 fn at_most_four_documents_are_pulled_at_once() {
-    let (mut a, b) = (Site::new(1), Site::new(2));
+    let (mut a, b) = (Replica::new(1), Replica::new(2));
     for i in 0..200 {
         a.set(&format!("n{i}"), "custom.x", "1");
     }
@@ -403,7 +403,7 @@ fn at_most_four_documents_are_pulled_at_once() {
 #[test]
 fn garbage_is_an_error() {
     use rand_chacha::rand_core::{Rng, SeedableRng};
-    let mut a = Site::new(1);
+    let mut a = Replica::new(1);
     a.set("n1", "custom.x", "1");
     let shard = ShardId::all().find(|shard| !a.documents.vector(*shard).is_empty()).expect("written");
     let empty = Documents::new();
@@ -461,11 +461,11 @@ fn a_bomb_a_cut_frame_and_an_empty_promise_are_refused() {
 
 #[test]
 fn a_refused_change_leaves_its_document_owed_and_the_others_go_on() {
-    let (mut a, b) = (Site::new(1), Site::new(2));
+    let (mut a, b) = (Replica::new(1), Replica::new(2));
     for i in 0..40 {
         a.set(&format!("n{i}"), "custom.x", "1");
     }
-    let unknown = Site::new(9).actor();
+    let unknown = Replica::new(9).actor();
     let change = {
         let puts =
             [Put { entity: Entity::Settings, attribute: "custom.x".into(), value: Some("from a stranger".into()) }];
@@ -501,7 +501,7 @@ fn a_refused_change_leaves_its_document_owed_and_the_others_go_on() {
 
 #[test]
 fn a_document_of_another_generation_stays_owed() {
-    let mut a = Site::new(1);
+    let mut a = Replica::new(1);
     a.set("n1", "custom.x", "1");
     let mut documents = Documents::new();
     let (mut resync, _) = Resync::start(1, &documents);
@@ -516,7 +516,7 @@ fn a_document_of_another_generation_stays_owed() {
 
 #[test]
 fn acknowledgements_are_cumulative_and_count_members_once() {
-    let mut a = Site::new(1);
+    let mut a = Replica::new(1);
     let first = a.set("n1", "custom.x", "1").remove(0).id;
     let second = a.set("n1", "custom.x", "2").remove(0).id;
     a.acks.on_durable(member(2), &[first]);
@@ -528,7 +528,7 @@ fn acknowledgements_are_cumulative_and_count_members_once() {
 
 #[test]
 fn what_an_earlier_run_of_a_member_said_counts_for_nothing() {
-    let mut a = Site::new(1);
+    let mut a = Replica::new(1);
     let of_a = a.set("n1", "custom.x", "1").remove(0).id;
     for id in [member(2), member(3)] {
         assert!(!a.acks.on_session(id, SessionId([1; 8])));
@@ -545,7 +545,7 @@ fn what_an_earlier_run_of_a_member_said_counts_for_nothing() {
 
 #[test]
 fn what_a_peer_holds_is_known_after_a_meeting_whether_or_not_anything_differed() {
-    let (mut a, mut b) = (Site::new(1), Site::new(2));
+    let (mut a, mut b) = (Replica::new(1), Replica::new(2));
     let of_a = a.set("n1", "custom.x", "1").remove(0).id;
     meet(&mut a, &mut b);
     assert_eq!(a.holders(&of_a), [b.id], "said when it was saved");
@@ -561,10 +561,10 @@ fn what_a_peer_holds_is_known_after_a_meeting_whether_or_not_anything_differed()
 #[test]
 fn who_is_asked_says_what_of_it_is_durable_there() {
     // R13.
-    let (mut a, mut b) = (Site::new(1), Site::new(2));
+    let (mut a, mut b) = (Replica::new(1), Replica::new(2));
     let first = a.set("n1", "custom.x", "1").remove(0).id;
     let second = a.set("n1", "custom.x", "2").remove(0).id;
-    let ask = |site: &mut Site, id: ChangeId| {
+    let ask = |site: &mut Replica, id: ChangeId| {
         let question = SyncMessage::ask(vec![id]).next().expect("a question");
         match only_answer(&question, &site.documents) {
             Some(SyncMessage::Durable { entries }) => entries,
@@ -595,7 +595,7 @@ fn a_difference_is_compared_when_it_outlives_two_rounds() {
 
 #[test]
 fn every_message_reads_back_from_its_frame() {
-    let mut a = Site::new(1);
+    let mut a = Replica::new(1);
     let changes = a.set("n1", "custom.x", "1");
     let id = changes[0].id;
     let mut messages = push(&changes);
@@ -613,10 +613,10 @@ fn every_message_reads_back_from_its_frame() {
 
 #[test]
 fn a_second_comparison_waits_for_the_disk_on_which_the_first_one_put_its_changes() {
-    let (mut a, mut b) = (Site::new(1), Site::new(2));
+    let (mut a, mut b) = (Replica::new(1), Replica::new(2));
     b.set("n1", "custom.x", "1");
     let (of_a, of_b) = (a.id, b.id);
-    let compare = |a: &mut Site, b: &mut Site| {
+    let compare = |a: &mut Replica, b: &mut Replica| {
         let mut link = Link::open([a, b]);
         while link.deliver(0, a, of_b) | link.deliver(1, b, of_a) {}
         link
@@ -631,7 +631,7 @@ fn a_second_comparison_waits_for_the_disk_on_which_the_first_one_put_its_changes
 
 #[test]
 fn what_came_on_another_way_while_documents_waited_their_turn_counts_once_it_is_durable() {
-    let (mut a, mut b, mut c) = (Site::new(1), Site::new(2), Site::new(3));
+    let (mut a, mut b, mut c) = (Replica::new(1), Replica::new(2), Replica::new(3));
     for i in 0..200 {
         b.set(&format!("n{i}"), "custom.x", "1");
     }
@@ -657,7 +657,7 @@ fn what_came_on_another_way_while_documents_waited_their_turn_counts_once_it_is_
 
 #[test]
 fn a_snapshot_that_adds_nothing_counts_once_what_came_on_another_way_is_durable() {
-    let (mut a, mut b) = (Site::new(1), Site::new(2));
+    let (mut a, mut b) = (Replica::new(1), Replica::new(2));
     let change = b.set("n1", "custom.x", "1").remove(0);
     forget(&mut b);
     let (of_a, of_b) = (a.id, b.id);

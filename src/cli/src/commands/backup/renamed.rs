@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ErrorCode, Renames, call};
 
-use crate::commands::export::formats::Site;
+use crate::commands::export::formats::Fleet;
 use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::timeouts::MANY_TIMEOUT;
@@ -15,20 +15,20 @@ use crate::timeouts::MANY_TIMEOUT;
 pub(super) fn follow_renames(
     cx: &mut Context<'_, '_>,
     then: &Renames,
-    site: &mut Site,
+    fleet: &mut Fleet,
 ) -> Result<Vec<String>, Failure> {
     let now = cx.call(call::Renames, MANY_TIMEOUT)?;
-    let had_nodes = !site.nodes.is_empty();
-    let notes = apply(&Names::new(&then.nodes, &now.nodes), &Names::new(&then.groups, &now.groups), site);
+    let had_nodes = !fleet.nodes.is_empty();
+    let notes = apply(&Names::new(&then.nodes, &now.nodes), &Names::new(&then.groups, &now.groups), fleet);
     match notes.last() {
-        Some(note) if had_nodes && site.nodes.is_empty() => {
+        Some(note) if had_nodes && fleet.nodes.is_empty() => {
             Err(refuse(ErrorCode::Exists, note, "first rename the node or group that now has the name"))
         }
         _ => Ok(notes),
     }
 }
 
-fn apply(nodes: &Names<'_>, groups: &Names<'_>, site: &mut Site) -> Vec<String> {
+fn apply(nodes: &Names<'_>, groups: &Names<'_>, fleet: &mut Fleet) -> Vec<String> {
     let (mut renamed, mut skipped) = (Vec::new(), Vec::new());
     let mut follow = |names: &Names, name: &str| {
         let present = names.present(name).map(str::to_owned);
@@ -39,12 +39,12 @@ fn apply(nodes: &Names<'_>, groups: &Names<'_>, site: &mut Site) -> Vec<String> 
         }
         present
     };
-    site.nodes.retain_mut(|node| {
+    fleet.nodes.retain_mut(|node| {
         node.groups = node.groups.iter().filter_map(|group| groups.present(group)).map(str::to_owned).collect();
         follow(nodes, &node.name).map(|present| node.name = present).is_some()
     });
-    let saved = std::mem::take(&mut site.groups).into_iter();
-    site.groups = saved.filter_map(|(name, group)| Some((follow(groups, &name)?, group))).collect();
+    let saved = std::mem::take(&mut fleet.groups).into_iter();
+    fleet.groups = saved.filter_map(|(name, group)| Some((follow(groups, &name)?, group))).collect();
     let notes = [
         (renamed, "renamed since the backup, and restored under the current name"),
         (skipped, "not restored, because another node or group now has the same name"),

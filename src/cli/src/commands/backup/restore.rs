@@ -21,7 +21,7 @@ use collective_types::time::{WallTime, millis};
 
 use super::{Backup, renamed};
 use crate::commands::export::confluent;
-use crate::commands::export::formats::{Group, Node, NodeValue, Site};
+use crate::commands::export::formats::{Fleet, Group, Node, NodeValue};
 use crate::commands::node::import::note_undo;
 use crate::commands::node::import::summary::{shorten, summary};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
@@ -141,12 +141,12 @@ fn send(
     let mut done = if is_empty && !settings.is_empty() {
         Done { message: "nothing changed".to_owned(), dry_run, ..Done::default() }
     } else {
-        let mut site = backup.site(noderange)?;
+        let mut fleet = backup.fleet(noderange)?;
         let mut notes = Vec::new();
         if here.collective == backup.about.collective {
-            notes = renamed::follow_renames(cx, &backup.about.renames, &mut site)?;
+            notes = renamed::follow_renames(cx, &backup.about.renames, &mut fleet)?;
         }
-        let mut done = Done::try_from(cx.request(&import_of(&site, noderange, dry_run), RESTORE_TIMEOUT)?)?;
+        let mut done = Done::try_from(cx.request(&import_of(&fleet, noderange, dry_run), RESTORE_TIMEOUT)?)?;
         done.notes.extend(notes);
         done
     };
@@ -197,35 +197,35 @@ impl Backup {
     /// # Errors
     /// When nodes cannot be found in the backup.
     pub fn restore(&self, noderange: Option<&str>, dry_run: bool) -> Result<Request, Failure> {
-        Ok(import_of(&self.site(noderange)?, noderange, dry_run))
+        Ok(import_of(&self.fleet(noderange)?, noderange, dry_run))
     }
 
-    fn site(&self, noderange: Option<&str>) -> Result<Site, Failure> {
-        let mut site = site_of(&self.values, &self.keys);
+    fn fleet(&self, noderange: Option<&str>) -> Result<Fleet, Failure> {
+        let mut fleet = fleet_of(&self.values, &self.keys);
         if let Some(noderange) = noderange {
-            keep_nodes(&mut site, noderange, &self.values)?;
+            keep_nodes(&mut fleet, noderange, &self.values)?;
         }
-        Ok(site)
+        Ok(fleet)
     }
 }
 
-fn import_of(site: &Site, noderange: Option<&str>, dry_run: bool) -> Request {
+fn import_of(fleet: &Fleet, noderange: Option<&str>, dry_run: bool) -> Request {
     // Nodes outside the noderange are in the same groups.
     let replace = if noderange.is_some() { Replace::Nodes } else { Replace::All };
     let reading = Reading { file: Some("main.json".to_owned()), replace, ..Reading::of(FileFormat::Confluent) };
     let format = ImportFormat::As(Box::new(reading));
-    Request::Import(Import { format, document: confluent::dump(site, None).main, dry_run })
+    Request::Import(Import { format, document: confluent::dump(fleet, None).main, dry_run })
 }
 
 /// Returns the own attributes of all nodes and groups, as they were typed. Secrets are decrypted if there is a key. The others
 /// stay sealed, for the collective that sealed them.
-fn site_of(values: &Values, keys: &Keyring) -> Site {
+fn fleet_of(values: &Values, keys: &Keyring) -> Fleet {
     let readable = |name: &str, value: &str| keys.open(name, value).unwrap_or_else(|| value.to_owned());
     let own = |entity: &Entity| -> BTreeMap<String, String> {
         let own = values.entity(entity).into_iter().flatten().filter(|(name, _)| !schema::is_internal(name));
         own.map(|(name, value)| (name.to_owned(), readable(name, value))).collect()
     };
-    let mut site = Site::default();
+    let mut fleet = Fleet::default();
     for name in values.nodes() {
         let mut node = Node { name: name.to_string(), ..Node::default() };
         for (attribute, typed) in own(&Entity::Node(name.clone())) {
@@ -235,21 +235,21 @@ fn site_of(values: &Values, keys: &Keyring) -> Site {
                 node.attributes.insert(attribute, NodeValue { value: Some(typed.clone()), typed, from: None });
             }
         }
-        site.nodes.push(node);
+        fleet.nodes.push(node);
     }
     for name in values.groups() {
         let group = Group { attributes: own(&Entity::Group(name.clone())), nodes: Vec::new() };
-        site.groups.insert(name.to_string(), group);
+        fleet.groups.insert(name.to_string(), group);
     }
     // A group that was removed while a node was added to it remains in the node's list.
-    for node in &mut site.nodes {
-        node.groups.retain(|group| site.groups.contains_key(group));
+    for node in &mut fleet.nodes {
+        node.groups.retain(|group| fleet.groups.contains_key(group));
     }
-    site
+    fleet
 }
 
 /// Keeps only the nodes of a noderange, and the groups that they are in.
-fn keep_nodes(site: &mut Site, noderange: &str, values: &Values) -> Result<(), Failure> {
+fn keep_nodes(fleet: &mut Fleet, noderange: &str, values: &Values) -> Result<(), Failure> {
     let wrong = |error: NoderangeError| {
         refuse(
             ErrorCode::NotFound,
@@ -260,8 +260,8 @@ fn keep_nodes(site: &mut Site, noderange: &str, values: &Values) -> Result<(), F
     let universe = attributes::Nodes::new(values);
     let parsed = noderange::parse(noderange).map_err(wrong)?;
     let wanted: BTreeSet<String> = noderange::expand(&parsed, &universe).map_err(wrong)?.into_iter().collect();
-    site.nodes.retain(|node| wanted.contains(&node.name));
-    let groups: BTreeSet<&String> = site.nodes.iter().flat_map(|node| &node.groups).collect();
-    site.groups.retain(|name, _| groups.contains(name));
+    fleet.nodes.retain(|node| wanted.contains(&node.name));
+    let groups: BTreeSet<&String> = fleet.nodes.iter().flat_map(|node| &node.groups).collect();
+    fleet.groups.retain(|name, _| groups.contains(name));
     Ok(())
 }

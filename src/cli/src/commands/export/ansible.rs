@@ -19,7 +19,7 @@ use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE};
 use collective_nodes::expression::has_braces;
 use serde_json::{Value as Json, json};
 
-use super::formats::{Node, Site, pretty};
+use super::formats::{Fleet, Node, pretty};
 
 /// Attributes by their names.
 type Texts<'s> = BTreeMap<&'s str, Cow<'s, str>>;
@@ -65,8 +65,8 @@ impl Names {
 
 /// Creates an Ansible inventory. With `exact_names`, groups and variables have the names that they have here, which Ansible
 /// reports or refuses.
-pub(crate) fn ansible(site: &Site, exact_names: bool) -> String {
-    let mut inventory = inventory(site);
+pub(crate) fn ansible(fleet: &Fleet, exact_names: bool) -> String {
+    let mut inventory = inventory(fleet);
     let (mut groups, mut variables) =
         (Names { is_exact: exact_names, ..Names::default() }, Names { is_exact: exact_names, ..Names::default() });
     let mut meta = inventory.as_object_mut().and_then(|parts| parts.remove("_meta")).unwrap_or_default();
@@ -100,10 +100,10 @@ fn may_be_template(text: &str) -> bool {
     ["{{", "{%", "{#", "#jinja2:", "\\"].iter().any(|marker| text.contains(marker)) || text.ends_with('{')
 }
 
-fn inventory(site: &Site) -> Json {
+fn inventory(fleet: &Fleet) -> Json {
     let mut inventory: BTreeMap<&str, Json> = BTreeMap::new();
     let mut our_groups: BTreeMap<&str, Texts<'_>> = BTreeMap::new();
-    for (name, group) in &site.groups {
+    for (name, group) in &fleet.groups {
         let texts =
             group.attributes.iter().map(|(attribute, typed)| (attribute.as_str(), Cow::Borrowed(typed.as_str())));
         let (variables, ours): (Texts<'_>, Texts<'_>) =
@@ -124,27 +124,27 @@ fn inventory(site: &Site) -> Json {
         inventory.insert(if name == EVERYTHING { "all" } else { name }, json!(part));
     }
     let in_groups: BTreeSet<&str> =
-        site.groups.values().flat_map(|group| group.nodes.iter().map(String::as_str)).collect();
+        fleet.groups.values().flat_map(|group| group.nodes.iter().map(String::as_str)).collect();
     let ungrouped: Vec<&str> =
-        site.nodes.iter().map(|node| node.name.as_str()).filter(|name| !in_groups.contains(name)).collect();
+        fleet.nodes.iter().map(|node| node.name.as_str()).filter(|name| !in_groups.contains(name)).collect();
     inventory.insert("ungrouped", json!({"hosts": ungrouped}));
     let hosts: BTreeMap<&str, BTreeMap<&str, &str>> =
-        site.nodes.iter().map(|node| (node.name.as_str(), host_variables(site, node))).collect();
-    let our_hosts = site.nodes.iter().map(|node| (node.name.as_str(), our_part(site, node)));
+        fleet.nodes.iter().map(|node| (node.name.as_str(), host_variables(fleet, node))).collect();
+    let our_hosts = fleet.nodes.iter().map(|node| (node.name.as_str(), our_part(fleet, node)));
     let our_hosts: BTreeMap<&str, Texts<'_>> = our_hosts.filter(|(_, ours)| !ours.is_empty()).collect();
     inventory.insert("_meta", json!({OUR_SECTION: {"groups": our_groups, "hosts": our_hosts}, "hostvars": hosts}));
     json!(inventory)
 }
 
 /// Returns the variables that one host needs itself.
-fn host_variables<'s>(site: &'s Site, node: &'s Node) -> BTreeMap<&'s str, &'s str> {
+fn host_variables<'s>(fleet: &'s Fleet, node: &'s Node) -> BTreeMap<&'s str, &'s str> {
     let mut variables = BTreeMap::new();
     for (attribute, held) in &node.attributes {
         let Some(value) = &held.value else { continue };
-        let from = held.from.as_ref().filter(|from| site.groups.contains_key(*from));
+        let from = held.from.as_ref().filter(|from| fleet.groups.contains_key(*from));
         let is_set_by_group = from.is_some_and(|from| {
             let mut others =
-                node.groups.iter().filter(|group| *group != from).filter_map(|group| site.groups.get(group));
+                node.groups.iter().filter(|group| *group != from).filter_map(|group| fleet.groups.get(group));
             is_plain(&held.typed)
                 && !others.any(|group| group.attributes.get(attribute).is_some_and(|other| other != value))
         });
@@ -159,14 +159,14 @@ fn host_variables<'s>(site: &'s Site, node: &'s Node) -> BTreeMap<&'s str, &'s s
 
 /// Returns what Ansible's variables and groups do not tell of a node: the order of its groups, if Ansible has another
 /// one, and its own values where the variables would not show that they are its own, or how they are computed.
-fn our_part<'s>(site: &'s Site, node: &'s Node) -> Texts<'s> {
+fn our_part<'s>(fleet: &'s Fleet, node: &'s Node) -> Texts<'s> {
     let mut ours = Texts::new();
-    let groups: Vec<&str> = node.groups.iter().map(String::as_str).filter(|g| site.groups.contains_key(*g)).collect();
+    let groups: Vec<&str> = node.groups.iter().map(String::as_str).filter(|g| fleet.groups.contains_key(*g)).collect();
     if !groups.is_sorted_by_key(|name| Reverse(*name)) {
         ours.insert(GROUPS, groups.join(",").into());
     }
     let inherited = |attribute: &str| {
-        let groups = groups.iter().copied().chain([EVERYTHING]).filter_map(|group| site.groups.get(group));
+        let groups = groups.iter().copied().chain([EVERYTHING]).filter_map(|group| fleet.groups.get(group));
         groups.filter_map(|group| group.attributes.get(attribute)).next()
     };
     for (attribute, held) in node.attributes.iter().filter(|(_, held)| held.from.is_none()) {
@@ -186,12 +186,12 @@ fn is_plain(typed: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::super::formats::NodeValue;
-    use super::super::formats::testing::{everything, read_back, site};
+    use super::super::formats::testing::{everything, fleet, read_back};
     use super::*;
 
     #[test]
     fn ansible_finds_the_same_values_though_it_ranks_groups_otherwise() {
-        let inventory: Json = serde_json::from_str(&ansible(&site(), true)).expect("JSON");
+        let inventory: Json = serde_json::from_str(&ansible(&fleet(), true)).expect("JSON");
         assert_eq!(inventory["all"]["vars"], json!({"collective.failback": "prefer", "dns.domain": "example.org"}));
         assert_eq!(inventory["rack1"], json!({"hosts": ["n1", "n2"], "vars": {"location.rack": "1-2"}}));
         assert_eq!(inventory["big"], json!({"hosts": ["n2", "n3"]}));
@@ -207,7 +207,7 @@ mod tests {
 
     #[test]
     fn names_are_those_that_ansible_allows_and_come_back_as_they_were() {
-        let text = ansible(&site(), false);
+        let text = ansible(&fleet(), false);
         let inventory: Json = serde_json::from_str(&text).expect("JSON");
         assert_eq!(inventory["rack1"]["vars"], json!({"location_rack": "1-2"}));
         let keys = |value: &Json| value.as_object().expect("an object").keys().cloned().collect::<Vec<_>>();
@@ -220,23 +220,23 @@ mod tests {
 
     #[test]
     fn a_new_collective_has_a_group_of_all_nodes() {
-        let empty = Site { groups: BTreeMap::from([(EVERYTHING.to_owned(), Default::default())]), ..Site::default() };
+        let empty = Fleet { groups: BTreeMap::from([(EVERYTHING.to_owned(), Default::default())]), ..Fleet::default() };
         let inventory: Json = serde_json::from_str(&ansible(&empty, false)).expect("JSON");
         assert_eq!(inventory["all"], json!({"hosts": []}));
     }
 
     #[test]
     fn an_import_finds_what_ansible_does_not_hold() {
-        let mut site = site();
-        assert_eq!(read_back(&ansible(&site, true), "hosts.json"), everything());
+        let mut fleet = fleet();
+        assert_eq!(read_back(&ansible(&fleet, true), "hosts.json"), everything());
         // A group whose name comes later is not the first one here, and an own value is like that of the group.
-        site.nodes[1].groups.reverse();
+        fleet.nodes[1].groups.reverse();
         let rack = |from| NodeValue { typed: "1-2".to_owned(), value: Some("1-2".to_owned()), from };
-        site.nodes[1].attributes.insert("location.rack".to_owned(), rack(Some("rack1".to_owned())));
-        site.nodes[0].attributes.insert("location.rack".to_owned(), rack(None));
+        fleet.nodes[1].attributes.insert("location.rack".to_owned(), rack(Some("rack1".to_owned())));
+        fleet.nodes[0].attributes.insert("location.rack".to_owned(), rack(None));
         let nothing = NodeValue { typed: "{n2}".to_owned(), ..NodeValue::default() };
-        site.nodes[0].attributes.insert("custom.none".to_owned(), nothing);
-        let found = read_back(&ansible(&site, true), "hosts.json");
+        fleet.nodes[0].attributes.insert("custom.none".to_owned(), nothing);
+        let found = read_back(&ansible(&fleet, true), "hosts.json");
         for line in ["node n2 in rack1,rack2", "node n1 location.rack=1-2", "node n1 custom.none={n2}"] {
             assert!(found.iter().any(|found| found == line), "{line} in {found:#?}");
         }
@@ -245,15 +245,15 @@ mod tests {
 
     #[test]
     fn a_host_has_the_values_of_a_group_that_is_left_out() {
-        let mut site = site();
-        site.groups.remove("rack1").expect("a group");
-        let inventory: Json = serde_json::from_str(&ansible(&site, true)).expect("JSON");
+        let mut fleet = fleet();
+        fleet.groups.remove("rack1").expect("a group");
+        let inventory: Json = serde_json::from_str(&ansible(&fleet, true)).expect("JSON");
         assert_eq!(inventory["_meta"]["hostvars"]["n1"]["location.rack"], "1-2");
     }
 
     #[test]
     fn what_somebody_changes_in_the_file_counts() {
-        let mut inventory: Json = serde_json::from_str(&ansible(&site(), true)).expect("JSON");
+        let mut inventory: Json = serde_json::from_str(&ansible(&fleet(), true)).expect("JSON");
         let hosts = &mut inventory["_meta"]["hostvars"];
         hosts["n1"]["net.ipv4_address"] = json!("192.0.2.77");
         hosts["n1"]["custom.braces"] = json!("{n1+1}");

@@ -15,7 +15,7 @@ use collective_nodes::schema::{self, Values};
 use collective_nodes::secrets::passwords::GRUB;
 use serde_json::{Value as Json, json};
 
-use super::formats::{Group, Site, pretty};
+use super::formats::{Fleet, Group, pretty};
 
 /// The attribute in which Confluent numbers its nodes.
 const INDEX: &str = "id.index";
@@ -54,17 +54,17 @@ struct Writer<'k> {
 }
 
 /// Creates an export for Confluent. Secrets are in plain text, unless there is a new key to seal them.
-pub(crate) fn dump(site: &Site, key: Option<&DumpKey>) -> Dump {
+pub(crate) fn dump(fleet: &Fleet, key: Option<&DumpKey>) -> Dump {
     let mut writer = Writer { key, ..Writer::default() };
     let [mut groups, mut our_groups, mut nodes, mut our_nodes] = [(); 4].map(|()| Section::new());
     // This group has every node, and `restore` refuses nodes in groups that do not exist.
     groups.entry(EVERYTHING.to_owned()).or_default().insert("nodes".to_owned(), json!([]));
-    let node_names: BTreeSet<&str> = site.nodes.iter().map(|node| node.name.as_str()).collect();
-    for (name, group) in &site.groups {
+    let node_names: BTreeSet<&str> = fleet.nodes.iter().map(|node| node.name.as_str()).collect();
+    for (name, group) in &fleet.groups {
         let mut theirs = BTreeMap::new();
         let mut ours = BTreeMap::new();
         if let Some(typed) = group.attributes.get(NODERANGE) {
-            let known = writer.noderange(site, &node_names, name, typed, group);
+            let known = writer.noderange(fleet, &node_names, name, typed, group);
             if known.as_ref() != Some(typed) {
                 ours.insert(NODERANGE.to_owned(), json!({"value": typed}));
             }
@@ -84,8 +84,8 @@ pub(crate) fn dump(site: &Site, key: Option<&DumpKey>) -> Dump {
         our_groups.extend(Some((name.clone(), ours)).filter(|(_, ours)| !ours.is_empty()));
     }
     let mut next_index = 1;
-    for node in &site.nodes {
-        let listed = node.groups.iter().map(String::as_str).filter(|group| site.groups.contains_key(*group));
+    for node in &fleet.nodes {
+        let listed = node.groups.iter().map(String::as_str).filter(|group| fleet.groups.contains_key(*group));
         let listed: Vec<&str> = listed.chain([EVERYTHING]).collect();
         let mut theirs = BTreeMap::from([(GROUPS.to_owned(), json!(listed))]);
         let mut ours = BTreeMap::new();
@@ -177,14 +177,14 @@ impl Writer<'_> {
     /// Returns the noderange that a group follows in Confluent's syntax, or as the names that it stands for now.
     fn noderange(
         &mut self,
-        site: &Site,
+        fleet: &Fleet,
         nodes: &BTreeSet<&str>,
         name: &str,
         typed: &str,
         group: &Group,
     ) -> Option<String> {
         let is_node = |name: &str| nodes.contains(name);
-        let is_group = |name: &str| site.groups.contains_key(name);
+        let is_group = |name: &str| fleet.groups.contains_key(name);
         let parsed = noderange::parse(typed).ok();
         parsed.and_then(|parsed| parsed.for_confluent(&is_node, &is_group)).or_else(|| {
             self.fixed.insert(name.to_owned());
@@ -247,8 +247,8 @@ mod tests {
         }
     }
 
-    fn written(site: &Site) -> (Json, Dump) {
-        let dump = dump(site, None);
+    fn written(fleet: &Fleet) -> (Json, Dump) {
+        let dump = dump(fleet, None);
         (serde_json::from_str(&dump.main).expect("JSON"), dump)
     }
 
@@ -260,7 +260,7 @@ mod tests {
             ("location.rack", "{node}"),
             ("net.bootable", "{custom.boot}"),
         ]);
-        let site = Site {
+        let fleet = Fleet {
             groups: BTreeMap::from([("rack1".to_owned(), Group { attributes, nodes: vec!["n1".to_owned()] })]),
             nodes: vec![node(
                 "n1",
@@ -275,7 +275,7 @@ mod tests {
                 ],
             )],
         };
-        let (main, dump) = written(&site);
+        let (main, dump) = written(&fleet);
         let rack = json!({"location.rack": {"expression": "{node}"}, "nodes": ["n1"]});
         assert_eq!(main["nodegroups"], json!({"everything": {"nodes": []}, "rack1": rack}));
         assert_eq!(
@@ -313,7 +313,7 @@ mod tests {
             attributes: texts(&[(NODERANGE, noderange)]),
             nodes: nodes.iter().map(|node| (*node).to_owned()).collect(),
         };
-        let site = Site {
+        let fleet = Fleet {
             groups: BTreeMap::from([
                 ("same".to_owned(), follows("n1,n2", &["n1", "n2"])),
                 ("words".to_owned(), follows("all,-@same", &["n3"])),
@@ -322,7 +322,7 @@ mod tests {
             ]),
             nodes: ["n1", "n2", "n3"].map(|name| node(name, &[], &[])).into(),
         };
-        let (main, dump) = written(&site);
+        let (main, dump) = written(&fleet);
         let follows = |name: &str| main["nodegroups"][name][NODERANGE]["value"].as_str();
         assert_eq!(
             ["same", "words", "names", "none"].map(follows),
@@ -340,7 +340,7 @@ mod tests {
             node("n2", &[], &[]),
             node("n3", &[], &[(INDEX, "x", "x")]),
         ];
-        let (_, dump) = written(&Site { nodes, ..Site::default() });
+        let (_, dump) = written(&Fleet { nodes, ..Fleet::default() });
         assert_eq!(serde_json::from_str::<Json>(&dump.globals).expect("JSON"), json!({"max_node_index": 501}));
     }
 
@@ -348,7 +348,7 @@ mod tests {
     fn hashes_stand_where_confluent_looks_for_them() {
         let attributes =
             [(GRUB, "grub.pbkdf2.x", ""), ("crypted.rootpassword", "$6$x$y", ""), ("crypted.selfapikey", "", "")];
-        let (main, _) = written(&Site { nodes: vec![node("n1", &[], &attributes)], ..Site::default() });
+        let (main, _) = written(&Fleet { nodes: vec![node("n1", &[], &attributes)], ..Fleet::default() });
         // `nodeattrib` fails on a node with neither a hashvalue nor a value.
         assert_eq!(main["nodes"]["n1"][GRUB], json!({"grubhashvalue": "grub.pbkdf2.x", "hashvalue": "grub.pbkdf2.x"}));
         assert_eq!(main["nodes"]["n1"]["crypted.rootpassword"], json!({"hashvalue": "$6$x$y"}));

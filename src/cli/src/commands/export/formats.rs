@@ -11,7 +11,7 @@ use serde_json::{Value as Json, json};
 
 /// The nodes and groups of an export.
 #[derive(Debug, Default)]
-pub(crate) struct Site {
+pub(crate) struct Fleet {
     pub(crate) groups: BTreeMap<String, Group>,
     /// In natural order.
     pub(crate) nodes: Vec<Node>,
@@ -48,7 +48,7 @@ pub(crate) struct NodeValue {
 
 /// Creates the targets of an exporter for management controllers, as Prometheus reads them from a file. Nodes without an
 /// address of theirs are left out.
-pub(crate) fn prometheus(site: &Site, managers: &BTreeMap<String, String>) -> String {
+pub(crate) fn prometheus(fleet: &Fleet, managers: &BTreeMap<String, String>) -> String {
     let target = |node: &Node| {
         let address = node.attributes.get("hardwaremanagement.manager")?.value.as_deref()?;
         let address = schema::address::without_url(address).split('/').next().filter(|address| !address.is_empty())?;
@@ -56,16 +56,16 @@ pub(crate) fn prometheus(site: &Site, managers: &BTreeMap<String, String>) -> St
         let labels = json!({ "node": node.name, "manager": manager, "groups": node.groups.join(",") });
         Some(json!({ "targets": [address], "labels": labels }))
     };
-    let targets: Vec<_> = site.nodes.iter().filter_map(target).collect();
+    let targets: Vec<_> = fleet.nodes.iter().filter_map(target).collect();
     format!("{:#}\n", Json::from(targets))
 }
 
 /// Creates a table with one row for each node and its present values.
-pub(crate) fn csv(site: &Site) -> String {
-    let columns: BTreeSet<&String> = site.nodes.iter().flat_map(|node| node.attributes.keys()).collect();
+pub(crate) fn csv(fleet: &Fleet) -> String {
+    let columns: BTreeSet<&String> = fleet.nodes.iter().flat_map(|node| node.attributes.keys()).collect();
     let mut writer = csv::Writer::from_writer(Vec::new());
     let header = ["node", GROUPS].into_iter().chain(columns.iter().map(|name| name.as_str()));
-    let rows = site.nodes.iter().map(|node| {
+    let rows = fleet.nodes.iter().map(|node| {
         let value = |name: &&String| node.attributes.get(*name).and_then(|held| held.value.clone()).unwrap_or_default();
         let literal = |name: &&String| {
             if may_be_derived(name) { Expression::literal(value(name)) } else { value(name) }
@@ -119,7 +119,7 @@ pub(super) mod testing {
     use super::*;
 
     /// Two racks, and three nodes of which one is in both; values that need care.
-    pub(in crate::commands::export) fn site() -> Site {
+    pub(in crate::commands::export) fn fleet() -> Fleet {
         let texts = |texts: &[(&str, &str)]| -> BTreeMap<String, String> {
             texts.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
         };
@@ -137,7 +137,7 @@ pub(super) mod testing {
             attributes: attributes.into_iter().map(|(name, held)| (name.to_owned(), held)).collect(),
         };
         let address = "192.0.2.{n1}";
-        Site {
+        Fleet {
             groups: BTreeMap::from([
                 ("big".to_owned(), group(&[("noderange", "n2-n3")], &["n2", "n3"])),
                 (
@@ -207,7 +207,7 @@ pub(super) mod testing {
             "node n1 in rack1".to_owned(),
             "node n2 in rack2,rack1".to_owned(),
         ];
-        for node in site().nodes {
+        for node in fleet().nodes {
             let own = node.attributes.iter().filter(|(_, held)| held.from.is_none());
             expected.extend(own.map(|(name, held)| format!("node {} {name}={}", node.name, held.typed)));
         }
@@ -221,12 +221,12 @@ mod tests {
     use serde_json::json;
 
     use super::super::confluent;
-    use super::testing::{everything, read_back, site};
+    use super::testing::{everything, fleet, read_back};
     use super::*;
 
     #[test]
     fn a_dump_keeps_everything_and_has_only_what_confluent_knows_where_it_looks() {
-        let text = confluent::dump(&site(), None).main;
+        let text = confluent::dump(&fleet(), None).main;
         assert_eq!(read_back(&text, "main.json"), everything());
 
         let dump: Json = serde_json::from_str(&text).expect("JSON");
@@ -240,11 +240,11 @@ mod tests {
 
     #[test]
     fn a_table_has_what_holds_for_each_node_and_nothing_that_a_spreadsheet_would_change() {
-        let text = csv(&site());
+        let text = csv(&fleet());
         assert!(text.contains(r#""=""007""""#) && text.contains(r#""=""1-2""""#), "{text}");
         assert!(!text.contains(",=") && !text.contains(";=") && !text.contains("\n="), "{text}");
         let found = read_back(&text, "nodes.csv");
-        for node in site().nodes {
+        for node in fleet().nodes {
             for (name, held) in &node.attributes {
                 let line = format!(
                     "node {} {name}={}",

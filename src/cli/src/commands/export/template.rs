@@ -15,9 +15,9 @@ use collective_nodes::schema;
 use minijinja::value::{Enumerator, Object, Value};
 
 use super::file::{is_up_to_date, write_file};
-use super::formats::Site;
+use super::formats::Fleet;
 use super::render::{RENDER_TIMEOUT, render};
-use super::{EXPORT_TIMEOUT, ExportArgs, cannot_write, read_site};
+use super::{EXPORT_TIMEOUT, ExportArgs, cannot_write, read_fleet};
 use crate::context::{Context, Failure};
 
 const PENDING_PROFILE: &str = "deployment.pendingprofile";
@@ -87,9 +87,9 @@ impl Object for Attributes {
 /// Fills in a template. A file that would stay the same is not written, so that nothing restarts because of it.
 pub(super) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs, file: &Path) -> Result<u8, Failure> {
     let template = cx.read_file(file, 1 << 20)?;
-    let (site, is_stale) = match read_site(cx, &ExportArgs { stale: false, ..args.clone() }) {
+    let (fleet, is_stale) = match read_fleet(cx, &ExportArgs { stale: false, ..args.clone() }) {
         // An error that has nothing to do with quorum occurs again.
-        Err(Failure::Refused(_)) if args.stale => (read_site(cx, args)?, true),
+        Err(Failure::Refused(_)) if args.stale => (read_fleet(cx, args)?, true),
         current => (current?, false),
     };
     let status = cx.call(call::Status, EXPORT_TIMEOUT)?;
@@ -99,7 +99,7 @@ pub(super) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs, file: &Path) -
         found.nodes.iter().map(|node| (node.node.as_str(), node.candidates.iter().map(|name| name.as_str()).collect()));
     let mut notes = Vec::new();
     let known =
-        variables(&site, is_stale, status.me.as_ref().map_or("", |me| me.as_str()), &candidates.collect(), &mut notes);
+        variables(&fleet, is_stale, status.me.as_ref().map_or("", |me| me.as_str()), &candidates.collect(), &mut notes);
     let (text, more_notes) = render(file, template, known, cx.timeout.unwrap_or(RENDER_TIMEOUT))?;
     notes.iter().chain(&more_notes).try_for_each(|note| cx.note(note))?;
     let Some(path) = &args.to else {
@@ -119,14 +119,14 @@ pub(super) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs, file: &Path) -
 
 /// Returns what a template knows on a member, given the candidates of each node.
 fn variables(
-    site: &Site,
+    fleet: &Fleet,
     is_stale: bool,
     member: &str,
     candidates: &BTreeMap<&str, Vec<&str>>,
     notes: &mut Vec<String>,
 ) -> Value {
     let (mut nodes, mut leases, mut taken) = (Vec::new(), Vec::new(), BTreeMap::new());
-    for node in &site.nodes {
+    for node in &fleet.nodes {
         let values =
             node.attributes.iter().filter_map(|(name, held)| Some((name.clone(), one_line(held.value.as_deref()?))));
         let candidates = candidates.get(node.name.as_str()).map_or(&[][..], Vec::as_slice);
@@ -158,7 +158,7 @@ fn variables(
         nodes.push(shown);
     }
     let groups =
-        Value::from_pairs(site.groups.iter().map(|(name, group)| (name, group.nodes.iter().collect::<Value>())));
+        Value::from_pairs(fleet.groups.iter().map(|(name, group)| (name, group.nodes.iter().collect::<Value>())));
     Value::from_pairs([
         ("member", member.into()),
         ("nodes", nodes.into()),

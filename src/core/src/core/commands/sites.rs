@@ -48,7 +48,7 @@ enum Goal {
     Abandon(SiteName),
 }
 
-/// What an order needs next.
+/// What a site change needs next.
 enum Step {
     Propose(Change),
     /// The site's members have to complete the joint phase.
@@ -158,47 +158,47 @@ impl Core {
 
     /// Takes each site change one step further.
     pub(crate) fn update_site_changes(&mut self) {
-        for mut order in std::mem::take(&mut self.site_changes) {
-            let (name, now) = (order.site().clone(), self.cx.now.boot);
+        for mut pending in std::mem::take(&mut self.site_changes) {
+            let (name, now) = (pending.site().clone(), self.cx.now.boot);
             let site = self.cx.roster.sites().get(&name);
             let is_reached = site.is_none_or(|site| self.leases.unreachable(&self.cx, &self.peers, site).is_none());
             if is_reached && self.leases.standing != Standing::Isolated {
-                order.reached_at = now;
+                pending.reached_at = now;
             }
-            match order.step(&self.cx.roster) {
-                Step::Finish => match order.then {
-                    Then::Reply(done) => self.cx.reply(order.id, Response::Done(done)),
+            match pending.step(&self.cx.roster) {
+                Step::Finish => match pending.then {
+                    Then::Reply(done) => self.cx.reply(pending.id, Response::Done(done)),
                     Then::Serve(request) => {
-                        self.on_request(order.id, *request, order.until.since(now), Box::new([0; 40]));
+                        self.on_request(pending.id, *request, pending.until.since(now), Box::new([0; 40]));
                     }
                 },
                 Step::Fail => {
                     let message = format!("another command changed site {name} at the same time");
-                    self.cx.reply(order.id, Refusal::new(ErrorCode::TryAgain, message, "collective site list"));
+                    self.cx.reply(pending.id, Refusal::new(ErrorCode::TryAgain, message, "collective site list"));
                 }
                 // The requester's own deadline must not come first: its error would not name the site.
-                _ if now + self.cx.roster.timing.renewal() * 2 >= order.until => {
+                _ if now + self.cx.roster.timing.renewal() * 2 >= pending.until => {
                     let message =
                         format!("the change of site {name} was not completed in time; it may still take effect");
-                    self.cx.reply(order.id, Refusal::new(ErrorCode::TimedOut, message, "collective site list"));
+                    self.cx.reply(pending.id, Refusal::new(ErrorCode::TimedOut, message, "collective site list"));
                 }
-                Step::Wait if now >= order.reached_at + self.cx.roster.timing.lease() * BLOCKED_AFTER => {
+                Step::Wait if now >= pending.reached_at + self.cx.roster.timing.lease() * BLOCKED_AFTER => {
                     let message = format!(
                         "a partition has interrupted the change of site {name}; its nodes have no manager until the link \
                          returns, and the change then completes"
                     );
-                    self.cx.reply(order.id, Refusal::new(ErrorCode::Indeterminate, message, "collective check"));
+                    self.cx.reply(pending.id, Refusal::new(ErrorCode::Indeterminate, message, "collective check"));
                 }
-                Step::Wait => self.site_changes.push(SiteChange { has_begun: true, ..order }),
+                Step::Wait => self.site_changes.push(SiteChange { has_begun: true, ..pending }),
                 Step::Propose(change) => {
                     if !self.membership.is_changing() && !self.membership.is_adopting(&self.cx) {
                         if let Err(error) = self.cx.roster.next(&change, self.cx.now.wall) {
-                            self.cx.reply(order.id, refuse_change(&change, &error));
+                            self.cx.reply(pending.id, refuse_change(&change, &error));
                             continue;
                         }
                         self.membership.want_change(&self.cx, change, Origin::Housekeeping);
                     }
-                    self.site_changes.push(order);
+                    self.site_changes.push(pending);
                 }
             }
         }

@@ -7,12 +7,12 @@ use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, NODES};
 use collective_nodes::schema;
 use collective_types::name::{AttributeName, GroupName};
 
-use super::formats::{Group, Node, NodeValue, Site};
+use super::formats::{Fleet, Group, Node, NodeValue};
 use super::{EXPORT_TIMEOUT, ExportArgs};
 use crate::context::{Context, Failure, OWN_COPY};
 
 /// Reads the nodes, and the groups that are relevant for them.
-pub(super) fn read_site(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<Site, Failure> {
+pub(super) fn read_fleet(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<Fleet, Failure> {
     let wanted = args.noderange.clone().unwrap_or_else(|| EVERYTHING.to_owned());
     let nodes = attributes(cx, args, Target::Nodes(wanted), Vec::new())?;
     let nodes: Vec<Node> = nodes.into_iter().map(|found| node(found, args.has_secrets())).collect();
@@ -44,7 +44,7 @@ pub(super) fn read_site(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<S
             groups.insert(name, Group { attributes, nodes });
         }
     }
-    Ok(Site { groups, nodes })
+    Ok(Fleet { groups, nodes })
 }
 
 /// Returns the values of a group. Its secrets, if they are exported, take a request that the audit log records.

@@ -32,9 +32,9 @@ const SNAPSHOT_BYTES: (u64, u64) = (1, 3_000);
 /// How many events may wait for a paused or busy process before gossip and wake-ups are dropped.
 const INBOX_MAX: usize = 2_000;
 
-/// One site.
+/// One simulated host.
 #[derive(Debug)]
-pub(crate) struct Site {
+pub(crate) struct Host {
     pub(crate) name: MemberName,
     pub(crate) fingerprint: Fingerprint,
     /// Its earlier keys.
@@ -102,7 +102,7 @@ impl Death {
     }
 }
 
-impl Site {
+impl Host {
     pub(crate) fn new(mix: Mix, number: usize, drift_ppm: Option<i64>) -> Self {
         Self {
             name: MemberName::new(&name(number)).expect("a letter and a number are a member name"),
