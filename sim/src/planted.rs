@@ -131,7 +131,7 @@ const DIRECTED: &[(&str, &str)] = &scenarios! { "planted":
     "forgetful" "unsaved-promises" "half-told" "lonely-decision" "votes-in-a-row" "slow-to-learn" "left-behind"
     "deleted-while-away" "old-disk" "two-machines" "rush" "returning" "overtaken" "shortened-lease" "released-unseen"
     "site-manager-away" "site-cancelled" "site-behind" "site-two-writers" "name-overruled" "name-used-twice"
-    "renamed-unheard" "deployed-before-recovery" "deployed-unconfirmed" "job-failovers"
+    "renamed-unheard" "write-under-old-name" "deployed-before-recovery" "deployed-unconfirmed" "job-failovers"
 };
 
 /// Scenarios with concurrent commands of all kinds.
@@ -169,6 +169,7 @@ const TABLE: &[Find] = &[
     Find::new(Bug::ClockForgotten, "fast-clock-once", 0..10, 0),
     Find::new(Bug::ClockForgotten, "site-clock-set-back", 0..10, 0),
     Find::new(Bug::LeaseByName, "renamed-unheard", 0..10, 0),
+    Find::new(Bug::OldNameWins, "write-under-old-name", 0..10, 0),
     Find::new(Bug::NameUnchecked, "name-overruled", 0..10, 0),
     Find::new(Bug::RivalsIgnored, "name-used-twice", 0..10, 0),
     Find::new(Bug::PlannedInLoop, "large-commands", 0..1, 0),

@@ -332,6 +332,13 @@ impl Values {
         versions.any(|version| version.op.actor == actor && version.value != highest.value).then_some(highest.time)
     }
 
+    /// Returns whether the version that `actor` wrote to the entity with this ID hides another value of a concurrent write.
+    pub fn overrules(&self, id: &Entity, attribute: &str, actor: Actor) -> bool {
+        let mut versions = self.versions(id, attribute).rev();
+        let Some(highest) = versions.next() else { return false };
+        highest.op.actor == actor && versions.any(|version| version.value != highest.value)
+    }
+
     /// Returns whether a setting has a value, or had one that a request has cleared in document format 2.
     pub fn had_setting(&self, name: &str) -> bool {
         self.versions(&Entity::Settings, name).next().is_some()

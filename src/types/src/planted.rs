@@ -192,6 +192,8 @@ bugs! {
     OutsidersManageSite = "R20-managers",
     /// R19: a manager uses a new name of its node before it is confirmed.
     NameUnchecked = "R19-name",
+    /// R19: a delayed write under a former name succeeds, although it replaces a value that was set under the new one.
+    OldNameWins = "R19-delayed-write",
     /// R19: a manager ignores the fencing token of a node that lost the name to its own.
     RivalsIgnored = "R19-rivals",
     /// R18: a member that restarts takes its logical time from its wall clock and its last change.

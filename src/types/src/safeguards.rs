@@ -92,6 +92,8 @@ safeguards! {
     LEASE_BY_ID = LeaseByName,
     /// R19: a manager uses the name of a node once a majority has it, and a read barrier has shown no later holder.
     NAME_IS_CHECKED = NameUnchecked,
+    /// R19: a plain write under a former name does not succeed if it replaces a concurrent value.
+    RENAME_IS_CHECKED = OldNameWins,
     /// R19: the fencing token of a node is above those of all nodes that lost their name to it.
     ABOVE_RIVALS = RivalsIgnored,
     /// R17: the commands of one turn share no node, name or address.

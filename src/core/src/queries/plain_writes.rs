@@ -8,6 +8,7 @@
 //! barrier then shows whether the write has the same effect as if it had waited.
 
 use std::collections::BTreeSet;
+use std::slice;
 
 use collective_api::{Done, ErrorCode, Person, Refusal, Request, Standing, Target};
 use collective_db::{Entity, LogicalTime};
@@ -16,6 +17,7 @@ use collective_nodes::attributes::{self, Assignment, NODES, Source};
 use collective_nodes::{noderange, schema};
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
+use collective_types::safeguards::RENAME_IS_CHECKED;
 
 use crate::data::writes::{CHUNK_BYTES, CHUNK_PUTS};
 use crate::leases::write_lock::LockName;
@@ -33,6 +35,8 @@ const QUIET_FOR: u32 = 2;
 pub(crate) struct PlainWrite {
     node: NodeName,
     id: NodeName,
+    /// When the node got its name.
+    named_at: Option<LogicalTime>,
     pub(super) attributes: Vec<String>,
 }
 
@@ -92,7 +96,15 @@ impl CoreView<'_> {
         {
             return None;
         }
-        Some(PlainWrite { node, id, attributes })
+        let named_at = values.named_at(slice::from_ref(&node));
+        Some(PlainWrite { node, id, named_at, attributes })
+    }
+
+    /// Returns whether the node of a plain write has lost its name since the write was planned, even if it has it again.
+    pub(crate) fn missed_rename(&self, write: &PlainWrite) -> bool {
+        let values = self.data.documents.values();
+        let exists = values.node_name(&write.id).is_some();
+        RENAME_IS_CHECKED.forbids(exists && values.named_at(slice::from_ref(&write.node)) != write.named_at)
     }
 
     /// Returns whether no other member is likely to have written anything that is not here.
@@ -138,6 +150,15 @@ impl CoreView<'_> {
         }
         if name != node {
             done.notes.push(format!("{node} was renamed to {name} at the same time"));
+        }
+        // This write comes before the rename, so it must not replace a value that was set under the new name.
+        let overrules = |name: &&String| values.overrules(&entity, name, self.data.actor());
+        if self.missed_rename(write)
+            && let Some(attribute) = write.attributes.iter().find(overrules)
+        {
+            return Err(unknown(format!(
+                "{node} was renamed to {name} at the same time, and this value replaces another member's {attribute}"
+            )));
         }
         let is_doubtful = |time| time != LogicalTime::NONE && time <= doubtful_until;
         let is_overruled =

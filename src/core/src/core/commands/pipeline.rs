@@ -65,7 +65,6 @@ enum Stage {
 #[derive(Debug)]
 struct Check {
     write: PlainWrite,
-    began: Instant,
     /// The read barrier that was sent with it; none if it passed one before.
     barrier: Option<Round>,
 }
@@ -184,7 +183,7 @@ impl Core {
         } else if let Some((request, write)) = self.view().as_plain_write(command.id, &subject) {
             let written =
                 self.plan_plain(command.id, request, &write).and_then(|plan| self.write_plain(&command, plan));
-            let check = Check { write, began: self.cx.now.boot, barrier: None };
+            let check = Check { write, barrier: None };
             match written {
                 Ok(done) => self.wait(command, Stage::Writing(done, Some(check))),
                 Err(refusal) => self.cx.reply(command.id, refusal),
@@ -246,7 +245,7 @@ impl Core {
             Ok(plan) if plan.prepared.audited.is_some() => {
                 let done = self.write_plain(command, plan)?;
                 let barrier = Some(self.data.barrier.begin_with_write());
-                Ok(Some(Stage::Writing(done, Some(Check { write, began: self.cx.now.boot, barrier }))))
+                Ok(Some(Stage::Writing(done, Some(Check { write, barrier }))))
             }
             // Only the barrier shows that the values are set already, or that the request is wrong.
             _ => Ok(None),
@@ -287,9 +286,11 @@ impl Core {
             return self.cx.reply(id, refusal);
         }
         let Some(check) = check else { return self.cx.reply(id, Response::Done(done)) };
-        // A command with a lock may have missed a slow write, and yet have a later logical time.
-        let is_slow = self.cx.now.boot.since(check.began) >= self.cx.backdating() / 2;
-        match if is_slow { Some(self.data.barrier.begin()) } else { check.barrier } {
+        // A slow write may have missed a rename. A command with a lock may have missed it, and yet have a later logical time.
+        let is_slow = self.cx.clock.read(self.cx.now.boot) >= command.arrived.plus(self.cx.backdating() / 2);
+        let needs_barrier = is_slow || self.view().missed_rename(&check.write);
+        let barrier = if needs_barrier { Some(self.data.barrier.begin()) } else { check.barrier };
+        match barrier {
             Some(round) => self.wait(command, Stage::Checking(done, check, round)),
             None => self.cx.reply(id, Response::Done(done)),
         }
