@@ -19,7 +19,11 @@ use super::site::collective;
 
 #[test]
 fn the_reference_lists_all_commands() {
-    let rows: Vec<_> = commands(&[]).iter().map(|(name, about)| format!("| `{name}` | {about} |")).collect();
+    let mut rows = Vec::new();
+    for (name, about) in commands(&[]) {
+        let subcommands: Vec<_> = commands(&[&name]).into_iter().map(|(name, _)| format!("`{name}`")).collect();
+        rows.push(format!("| `{name}` | {about} | {} |", subcommands.join(", ")));
+    }
     assert!(rows.len() > 40, "the commands were not found: {rows:?}");
     check_table("docs/reference/commands.md", "the commands", &rows);
 }
@@ -143,13 +147,7 @@ fn commands(above: &[&str]) -> Vec<(String, String)> {
             _ => {}
         }
     }
-    let mut all = Vec::new();
-    for (name, about) in found {
-        let words = [above, &[name.as_str()]].concat();
-        all.push((words.join(" "), about));
-        all.extend(commands(&words));
-    }
-    all
+    found
 }
 
 /// Describes the values that an attribute accepts.

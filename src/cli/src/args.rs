@@ -4,12 +4,11 @@
 use clap::{Parser, Subcommand};
 
 use super::commands::{
-    action, address, attrib, backup, claim, config, console, delete, deploy, discover, drain, events, r#gen, gencert,
-    group, hardware, help, hooks, invite, invites, join, log, managers, may_deploy, members, monitor, r#move, node, os,
-    ping, quorum, range, rebalance, release, rename, reserve, rights, role, run, site, status, timing, token, undrain,
-    view, voters, wait, what_if,
+    action, attrib, backup, claim, config, console, deploy, discover, r#gen, group, hardware, help, hooks, log,
+    managers, may_deploy, member, members, monitor, r#move, node, os, range, rebalance, release, reserve, rights, run,
+    site, status, token, wait, what_if,
 };
-use super::offline::{DemoArgs, InitArgs, RecoverArgs};
+use super::offline::DemoArgs;
 use super::options::Global;
 
 /// Several management servers that act as one
@@ -31,57 +30,31 @@ pub(super) struct Cli {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Create this member's identity and a new single-member collective
-    Init(InitArgs),
-    /// Create this member's key and certificate
-    Gencert(gencert::GencertArgs),
-    /// Create an invitation token for a new member
-    Invite(invite::InviteArgs),
-    /// List or revoke pending invitations
-    Invites(invites::InvitesArgs),
-    /// Join a collective with an invitation token
-    Join(join::JoinArgs),
-    /// Hand over this member's nodes and leave the collective
-    Leave,
-    /// Permanently remove a member from the collective
-    Delete(delete::DeleteArgs),
-    /// Restore quorum after most voters are permanently lost; run it on a stopped member
-    Recover(RecoverArgs),
+    /// List, add, remove, drain and diagnose members
+    #[command(after_help = "Each also works without `member`, as in Confluent: collective invite NAME. \
+                            For list, that is: collective members")]
+    Member {
+        #[command(subcommand)]
+        action: member::MemberAction,
+    },
+    #[command(flatten)]
+    MemberShortcut(member::MemberCommand),
     /// Show the members in Confluent's format; -v adds the stored member list
     Show,
     /// Show quorum, members, data and health checks as seen by this member
+    #[command(after_help = "For Confluent's format: collective show")]
     Status(status::StatusArgs),
     /// List the members
     Members(members::MembersArgs),
-    /// Show which members can reach each other
-    View(view::ViewArgs),
-    /// Show whether this member has quorum; exits with 0 if it does
-    Quorum(quorum::QuorumArgs),
-    /// Test the direct connection to a member
-    Ping(ping::PingArgs),
     /// Wait for quorum, members, data convergence or managers
     Wait(wait::WaitArgs),
     /// Run the health checks as a Nagios plugin: exit 0 OK, 1 warning, 2 critical, 3 unknown
     Check,
-    /// Change the role of a member
-    Role(role::RoleArgs),
-    /// Rename a member
-    Rename(rename::RenameArgs),
-    /// Set the address of another member manually, if it is not discovered automatically
-    Address(address::AddressArgs),
-    /// Show the voters, or change their number
-    Voters(voters::VotersArgs),
-    /// Show or change the timing profile of the collective
-    Timing(timing::TimingArgs),
     /// Keep a branch site working during a network partition
     Site {
         #[command(subcommand)]
         action: site::SiteAction,
     },
-    /// Move all nodes off a member for maintenance, after its running actions finish
-    Drain(drain::DrainArgs),
-    /// Allow a drained member to manage nodes again
-    Undrain(undrain::UndrainArgs),
     /// Show and change the rights of non-administrators (role-based access control)
     Rights(rights::RightsArgs),
     /// Create, list and revoke tokens for the HTTPS API
@@ -95,8 +68,8 @@ pub(super) enum Command {
     Proxy,
     /// Read, set and clear attributes of nodes and groups
     Attrib(attrib::args::AttribArgs),
-    /// List, find, define, remove and import nodes
-    #[command(alias = "nodes")]
+    /// List, show, find, define, remove, rename, import and export nodes
+    #[command(alias = "nodes", after_help = "To expand, fold and count noderanges: collective help range")]
     Node {
         #[command(subcommand)]
         action: node::NodeAction,
@@ -116,6 +89,7 @@ pub(super) enum Command {
     /// Restore nodes, groups, shared actions, hooks and rights from a backup
     Restore(backup::RestoreArgs),
     /// Show which member manages which node
+    #[command(after_help = "For deployment tools: collective help claim, collective help may-deploy")]
     Managers(managers::ManagersArgs),
     /// Set the preferred manager of nodes
     Move(r#move::MoveArgs),
@@ -154,7 +128,7 @@ pub(super) enum Command {
     Bmcreset(hardware::MachineArgs),
     /// Install an OS profile on nodes by network boot, cancel that, or show the progress
     Deploy(deploy::DeployArgs),
-    /// Add, list and remove OS profiles, or run the boot service
+    /// Import OS images, manage OS profiles and enable network boot
     Os {
         #[command(subcommand)]
         action: os::OsAction,
@@ -169,8 +143,6 @@ pub(super) enum Command {
     Release(release::ReleaseArgs),
     /// Show the last known power and health states, or configure monitoring
     Monitor(monitor::MonitorArgs),
-    /// Show the event log of this member
-    Events(events::EventsArgs),
     /// Predict the effect of member failures; exits with 0 if nothing would be lost
     WhatIf(what_if::WhatIfArgs),
     /// Find BMCs and unknown machines on the network, and adopt them as nodes
@@ -194,6 +166,7 @@ pub(super) enum Command {
         action: hooks::HooksAction,
     },
     /// Check and show the configuration
+    #[command(after_help = "For shell completions, man pages and Confluent's command names: collective help gen")]
     Config {
         #[command(subcommand)]
         action: config::ConfigAction,

@@ -49,11 +49,11 @@ use collective_config::Environment;
 use self::args::{Cli, Command};
 use self::commands::config::ConfigAction;
 use self::commands::hooks::HooksAction;
+use self::commands::member::{MemberAction, MemberCommand};
 use self::commands::{
-    action, address, attrib, check, claim, config, console, delete, deploy, discover, drain, events, r#gen, gencert,
-    group, hardware, help, hooks, init, invite, invites, jobs, join, leave, log, managers, may_deploy, members,
-    monitor, r#move, node, os, ping, proxy, quorum, range, rebalance, recover, release, rename, reserve, rights, role,
-    run, show, site, status, timing, token, undrain, view, voters, wait, what_if,
+    action, attrib, check, claim, config, console, deploy, discover, r#gen, group, hardware, help, hooks, jobs, log,
+    managers, may_deploy, member, members, monitor, r#move, node, os, proxy, range, rebalance, release, reserve,
+    rights, run, show, site, status, token, wait, what_if,
 };
 use self::context::{ANSWER_TIMEOUT, Context, refuse};
 use self::options::Format;
@@ -73,7 +73,8 @@ pub fn run(
     let io = &mut Io { stdin: &mut *io.stdin, stdout: &mut *io.stdout, stderr: &mut stderr, ..*io };
     let args: Vec<_> = args.into_iter().collect();
     if let Some(shell) = completion::requesting_shell(environment) {
-        return match completion::complete(Cli::command(), shell, &args, environment, io.stdout) {
+        return match completion::complete(overview::hide_unlisted(Cli::command()), shell, &args, environment, io.stdout)
+        {
             Ok(()) => 0,
             Err(error) => report(&Refusal::new(ErrorCode::Usage, error.to_string(), ""), false, io),
         };
@@ -173,7 +174,13 @@ fn with_action_arguments_apart(mut args: Vec<OsString>) -> Vec<OsString> {
 
 /// Returns whether a command changes the state directory or the services of this machine.
 const fn changes_this_machine(command: &Command) -> bool {
-    matches!(command, Command::Init(_) | Command::Recover(_) | Command::Os { action: os::OsAction::Serve(_) })
+    match command {
+        Command::Member { action: MemberAction::Other(command) } | Command::MemberShortcut(command) => {
+            matches!(command, MemberCommand::Init(_) | MemberCommand::Recover(_))
+        }
+        Command::Os { action } => matches!(action, os::OsAction::Serve(_)),
+        _ => false,
+    }
 }
 
 /// Returns whether a command works on this machine itself, so that its answer would pass for that of another member.
@@ -237,38 +244,29 @@ fn with_options_first(mut args: Vec<OsString>) -> Vec<OsString> {
 }
 
 /// Returns the name of the given command, such as `node import`.
+///
+/// A member command has one name however it is spelled, without `member`. The name is stored with each change, and
+/// members of all releases recognize the renaming of a member by it.
 fn name_of(words: &ArgMatches) -> String {
     let commands = successors(words.subcommand(), |(_, words)| words.subcommand());
-    commands.map(|(name, _)| name).collect::<Vec<_>>().join(" ")
+    match commands.map(|(name, _)| name).collect::<Vec<_>>().as_slice() {
+        ["member", "list"] => "members".to_owned(),
+        ["member", names @ ..] | names => names.join(" "),
+    }
 }
 
 /// Runs the command.
 fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
     match command {
-        Command::Init(args) => init::run(cx, args),
-        Command::Gencert(args) => gencert::run(cx, args),
-        Command::Invite(args) => invite::run(cx, &args),
-        Command::Invites(args) => invites::run(cx, args),
-        Command::Join(args) => join::run(cx, args),
-        Command::Leave => leave::run(cx),
-        Command::Delete(args) => delete::run(cx, args),
-        Command::Recover(args) => recover::run(cx, args),
         Command::Show => show::run(cx),
         Command::Status(args) => status::run(cx, args),
-        Command::Members(args) => members::run(cx, args),
-        Command::View(args) => view::run(cx, args),
-        Command::Quorum(args) => quorum::run(cx, args),
-        Command::Ping(args) => ping::run(cx, args),
+        Command::Member { action: MemberAction::List(args) } | Command::Members(args) => members::run(cx, args),
+        Command::Member { action: MemberAction::Other(command) } | Command::MemberShortcut(command) => {
+            member::run(cx, command)
+        }
         Command::Wait(args) => wait::run(cx, &args),
         Command::Check => check::run(cx),
-        Command::Role(args) => role::run(cx, args),
-        Command::Rename(args) => rename::run(cx, args),
-        Command::Address(args) => address::run(cx, args),
-        Command::Voters(args) => voters::run(cx, args),
         Command::Site { action } => site::run(cx, action),
-        Command::Timing(args) => timing::run(cx, &args),
-        Command::Drain(args) => drain::run(cx, args),
-        Command::Undrain(args) => undrain::run(cx, args),
         Command::Attrib(args) => attrib::run(cx, args),
         Command::Node { action } => node::run(cx, action),
         Command::Import(args) => node::import::run(cx, &args),
@@ -297,7 +295,6 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::Console(args) => console::console(cx, args),
         Command::Deploy(args) => deploy::run(cx, args),
         Command::Os { action } => os::run(cx, action),
-        Command::Events(args) => events::run(cx, &args),
         Command::Action { action } => action::run(cx, action),
         Command::WhatIf(args) => what_if::run(cx, &args),
         Command::Discover(args) => discover::run(cx, args),

@@ -21,31 +21,50 @@ Inventory
   node, group      List, find, define, export and remove nodes and groups
   import, backup   Import an inventory file; back up the database
 Members
-  invite, join     Add a member; leave and delete remove one; see also site
-  drain, undrain   Take a member out of service for maintenance, and back in
+  member           List, invite, join, drain, rename and delete members
+  site             Keep a branch site working during a network partition
 
 Run collective help COMMAND for details. collective help all lists all commands,
 the global options, and topics such as noderange and exit-codes.
 ";
 
-/// Every command, once, under its heading.
-const SUBJECTS: [(&str, &str); 8] = [
-    ("Status of the collective", "status members view quorum check show"),
-    ("Logs, monitoring and diagnostics", "log jobs events monitor what-if wait ping"),
+/// The commands that `help all` describes, under their headings.
+const SUBJECTS: [(&str, &str); 7] = [
+    ("Status and logs", "status check log jobs monitor wait"),
     (
         "Node control",
         "power console health sensors eventlog inventory firmware setboot identify media bmcreset bmcpassword alive shell reserve release run",
     ),
     ("Discovery and OS deployment", "discover deploy os"),
-    ("Inventory", "attrib node group import undo range backup restore claim may-deploy"),
-    ("Node placement and maintenance", "managers move rebalance drain undrain"),
-    ("Members", "invite invites join leave delete role voters timing site rename address recover init gencert"),
-    ("Setup and help", "rights token action hooks config gen demo help"),
+    ("Inventory", "attrib node group import undo backup restore"),
+    ("Members", "member site what-if"),
+    ("Node placement", "managers move rebalance"),
+    ("Setup and help", "rights token action hooks config demo help"),
 ];
+
+/// The commands for scripts and packages, which `help all` only names. The help of a related command points to each.
+const SPECIALIZED: &str = "show range claim may-deploy gen";
+
+/// The short spellings of the subcommands of `member`.
+const MEMBER_SHORTCUTS: &str = "members invite invites join leave delete drain undrain rename address role voters timing \
+                                quorum view ping events recover init gencert";
+
+fn listed() -> impl Iterator<Item = &'static str> {
+    SUBJECTS.into_iter().flat_map(|(_, names)| names.split(' '))
+}
+
+fn unlisted() -> impl Iterator<Item = &'static str> {
+    SPECIALIZED.split(' ').chain(MEMBER_SHORTCUTS.split(' '))
+}
 
 /// Returns whether there is a command of this name.
 pub(super) fn is_command(word: &str) -> bool {
-    SUBJECTS.iter().any(|(_, names)| names.split(' ').any(|name| name == word))
+    listed().chain(unlisted()).any(|name| name == word)
+}
+
+/// Hides the commands that `help all` does not describe, for the other lists: completion and the main man page.
+pub(super) fn hide_unlisted(commands: clap::Command) -> clap::Command {
+    unlisted().fold(commands, |commands, name| commands.mut_subcommand(name, |command| command.hide(true)))
 }
 
 /// Returns what `collective help all` prints.
@@ -57,6 +76,7 @@ pub(super) fn all(commands: clap::Command) -> String {
             let _ = writeln!(text, "  {:<11}  {}", command.get_name(), command.get_about().unwrap_or_default());
         }
     }
+    let _ = writeln!(text, "\nFor scripts and packages: {}", SPECIALIZED.replace(' ', ", "));
     let options = commands.help_template("{options}{after-help}").render_help();
     format!("{text}\nOptions:\n{}\n", options.to_string().trim_end())
 }
@@ -73,10 +93,20 @@ mod tests {
         let commands = Cli::command();
         let mut commands: Vec<_> =
             commands.get_subcommands().filter(|it| !it.is_hide_set()).map(clap::Command::get_name).collect();
-        let mut listed: Vec<_> = SUBJECTS.iter().flat_map(|(_, names)| names.split(' ')).collect();
+        let mut listed: Vec<_> = listed().chain(unlisted()).collect();
         commands.sort_unstable();
         listed.sort_unstable();
         assert_eq!(listed, commands, "a new command belongs into SUBJECTS");
+    }
+
+    #[test]
+    fn the_help_of_a_listed_command_points_to_each_specialized_one() {
+        let commands = Cli::command();
+        let notes = listed().filter_map(|name| commands.find_subcommand(name)?.get_after_help());
+        let notes: String = notes.map(ToString::to_string).collect();
+        for name in SPECIALIZED.split(' ') {
+            assert!(notes.contains(&format!("collective {name}")) || notes.contains(&format!("help {name}")), "{name}");
+        }
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::blocks::{Block, Example, matches, parse};
 use super::testbed::Testbed;
-use super::{commands, is_updating, pages, read, root};
+use super::{is_updating, pages, read, root};
 use crate::site::{PATIENCE, collective};
 
 /// The most words that all guides together may have.
@@ -161,10 +161,23 @@ fn run_example(testbed: &mut Testbed, example: &Example<'_>, shown: &[&str]) -> 
     }
 }
 
+/// Returns the help of the command that starts with these two words, of which the second may be an argument.
+fn command_help(name: &str) -> Option<String> {
+    let words: Vec<_> = name.split(' ').collect();
+    let has_subcommand = words.len() > 1 && !words[1].starts_with('-');
+    if has_subcommand {
+        let help = collective(&["help", words[0], words[1]]).stdout;
+        if !help.is_empty() {
+            return Some(help);
+        }
+    }
+    Some(collective(&[words[0], "--help"]).stdout).filter(|help| !help.is_empty())
+}
+
 /// Commands in running text and in the reference have placeholders, so they cannot be run.
 #[test]
 fn the_commands_and_options_that_the_manual_mentions_exist() {
-    let known: Vec<_> = commands(&[]).into_iter().map(|(name, _)| name).collect();
+    let global_options = collective(&["help", "all"]).stdout;
     let mut helps = BTreeMap::new();
     let mut problems = Vec::new();
     for page in pages().into_iter().filter(|page| !page.starts_with("docs/internals/")) {
@@ -178,19 +191,15 @@ fn the_commands_and_options_that_the_manual_mentions_exist() {
             if !words[0].starts_with(|letter: char| letter.is_ascii_lowercase()) {
                 continue;
             }
-            let names = [words[..words.len().min(2)].join(" "), words[0].to_owned()];
-            let Some(name) = names.into_iter().find(|name| known.contains(name)) else {
+            let name = words[..words.len().min(2)].join(" ");
+            let Some(help) = helps.entry(name).or_insert_with_key(|name| command_help(name)) else {
                 problems.push(format!("{page}: there is no command `collective {arguments}`"));
                 continue;
             };
-            let help = helps.entry(name).or_insert_with_key(|name| {
-                let words: Vec<_> = name.split(' ').chain(["--help"]).collect();
-                collective(&words).stdout + &collective(&["help", "all"]).stdout
-            });
             let unknown = words
                 .iter()
                 .map(|word| word.trim_end_matches('"'))
-                .filter(|word| word.starts_with("--") && !help.contains(word));
+                .filter(|word| word.starts_with("--") && !help.contains(word) && !global_options.contains(word));
             problems.extend(unknown.map(|option| format!("{page}: `collective {arguments}` has no option {option}")));
         }
     }

@@ -12,7 +12,7 @@ use collective_config::DaemonArgs;
 
 use crate::commands::help;
 use crate::context::{Context, Failure, refuse};
-use crate::{aliases, completion};
+use crate::{aliases, completion, overview};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum GenAction {
@@ -41,11 +41,13 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: GenAction) -> Result<u8, Fai
         GenAction::Completions { shell } => {
             completion::write_script(&shell.to_string(), cx.io.stdout)?;
         }
-        GenAction::Man { dir: None } => clap_mangen::Man::new((cx.command_tree)()).render(&mut cx.io.stdout)?,
+        GenAction::Man { dir: None } => main_page((cx.command_tree)()).render(&mut cx.io.stdout)?,
         GenAction::Man { dir: Some(dir) } => {
             let failed = |error| cannot_write(&dir, &error);
             std::fs::create_dir_all(&dir).map_err(failed)?;
             clap_mangen::generate_to((cx.command_tree)(), &dir).map_err(failed)?;
+            // Every command has a page, but the main page lists only those that the help lists.
+            main_page((cx.command_tree)()).generate_to(&dir).map_err(failed)?;
             let daemon = clap_mangen::Man::new(daemon_command()).section("8");
             let mut page = Vec::new();
             daemon.render(&mut page).and_then(|()| std::fs::write(dir.join("collectived.8"), page)).map_err(failed)?;
@@ -67,6 +69,10 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: GenAction) -> Result<u8, Fai
         }
     }
     Ok(0)
+}
+
+fn main_page(commands: clap::Command) -> clap_mangen::Man {
+    clap_mangen::Man::new(overview::hide_unlisted(commands))
 }
 
 /// The daemon's command line, for its man page.

@@ -30,6 +30,7 @@ pub(crate) mod leave;
 pub(crate) mod log;
 pub(crate) mod managers;
 pub(crate) mod may_deploy;
+pub(crate) mod member;
 pub(crate) mod members;
 pub(crate) mod monitor;
 pub(crate) mod r#move;

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use clap::{Args, Command, CommandFactory};
+use clap::{Args, Command, CommandFactory, Subcommand};
 use collective_config::DaemonArgs;
 use snapbox::data::DataFormat;
 use snapbox::{Data, assert_data_eq};
 
 use super::Call;
 use crate::args::Cli;
+use crate::commands::member::MemberCommand;
 use crate::overview;
 
 /// A fixed width, so that the snapshots do not depend on the terminal.
@@ -37,7 +38,8 @@ fn help_texts() -> BTreeMap<String, String> {
     for topic in TOPICS {
         texts.insert(format!("topic-{topic}.txt"), Call::new("collective help").with(topic).run().out);
     }
-    for command in Cli::command().get_subcommands() {
+    // The short spellings of the member commands have the help of the long ones.
+    for command in Cli::command().get_subcommands().filter(|it| !MemberCommand::has_subcommand(it.get_name())) {
         let name = command.get_name();
         texts.insert(format!("{name}.txt"), help_of(command.clone().bin_name(format!("collective {name}"))));
     }

@@ -138,9 +138,12 @@ fn what_packages_ship_is_generated() {
     let dir = tempfile::tempdir().expect("writable");
     let path = dir.path().to_string_lossy().into_owned();
     assert_eq!(Call::new("collective gen man").with(&path).run().code, 0);
-    for page in ["collective.1", "collective-attrib.1", "collectived.8"] {
+    for page in ["collective.1", "collective-member-join.1", "collective-join.1", "collective-range.1", "collectived.8"]
+    {
         assert!(dir.path().join(page).exists(), "{page}");
     }
+    let main_page = std::fs::read_to_string(dir.path().join("collective.1")).expect("written");
+    assert!(main_page.contains("collective\\-member(1)") && !main_page.contains("collective\\-join(1)"), "{main_page}");
     for _ in 0..2 {
         let answer = Call::new("collective gen links").with(&path).run();
         assert_eq!(answer.code, 0, "{answer:?}");
@@ -165,6 +168,36 @@ fn a_recovery_asks_no_daemon_and_wants_consent() {
     assert!(answer.err.ends_with("hint: add --others-are-gone\n"), "{answer:?}");
     assert_eq!(Call::new("collective recover --keep mgt1 --others-are-gone").run().out, "kept mgt1\n");
     assert_eq!(Call::new("collective recover --others-are-gone").run().code, 64, "whom, must be said");
+}
+
+#[test]
+fn member_commands_work_with_and_without_the_word_member() {
+    let outcome = |line: String| {
+        let daemon = Daemon::start(|_| Refusal::new(ErrorCode::NoQuorum, "no quorum", "").into());
+        let answer = daemon.run(&line);
+        (answer.code, answer.out, answer.err, daemon.asked())
+    };
+    for (words, code) in [
+        ("invites revoke mgt2", 106),
+        ("rename mgt2 mgt3", 106),
+        ("undrain mgt2 -o json", 106),
+        ("recover --keep mgt1", 107),
+    ] {
+        let long = outcome(format!("collective member {words}"));
+        assert_eq!(long.0, code, "{long:?}");
+        assert_eq!(long, outcome(format!("collective {words}")));
+    }
+    assert_eq!(outcome("collective @mgt2 member list".into()), outcome("collective @mgt2 members".into()));
+    assert_eq!(outcome("collective @mgt2 member init".into()).0, 64);
+}
+
+#[test]
+fn the_audit_log_has_one_name_for_a_member_command() {
+    use clap::CommandFactory;
+
+    for line in ["collective member rename a b", "collective rename a b"] {
+        assert_eq!(crate::name_of(&crate::Cli::command().get_matches_from(line.split(' '))), "rename");
+    }
 }
 
 #[test]
@@ -219,6 +252,9 @@ fn the_tab_key_offers_commands_and_names() {
         ("collective attrib !all,r1", "!all,r1n1"),
         ("collective drain ro", "rome"),
         ("collective drain x", ""),
+        ("collective member drain ro", "rome"),
+        ("collective und", "undo"),
+        ("collective undr", "undrain"),
     ] {
         let answer = Call::new(&format!("collective -- {line}"))
             .variable("COMPLETE", "fish")
