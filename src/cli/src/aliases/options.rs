@@ -25,8 +25,24 @@ const REPEAT: &str = "sensors are read once; repeat the command with watch, or s
 const SSH: &str = "set Port or HostName in ~/.ssh/config of the daemon's user on each member";
 const PICTURES: &str = "only the serial console is supported; use the BMC's web interface for the graphical console";
 
+const ONE_CONSOLE: &str = "open one console per terminal, for example in tmux";
+const FIRMWARE: &str = "only versions are listed; for updates, use an action such as \
+                        /usr/share/doc/collective/examples/firmware-update.toml";
+const PASSWORD: &str = "omit the user and the password to set and store a random one: nodebmcpassword NODES";
+
+/// Stands for the letter of an option if that letter has another meaning here. No argument contains it.
+const NO_LETTER: char = '\0';
+
 /// The command, the letter and the name of each option.
-const OPTIONS: [(&str, char, &str, Translation); 20] = [
+const OPTIONS: &[(&str, char, &str, Translation)] = &[
+    ("nodebmcpassword", 'p', "prompt", Translation::Refused(PASSWORD)),
+    ("nodebmcpassword", 'e', "environment", Translation::Refused(PASSWORD)),
+    ("nodedeploy", NO_LETTER, "network", Translation::Becomes("-n")),
+    ("nodedeploy", 'b', "bootmethod", Translation::Refused("run nodedeploy -p, then: nodeboot NODES METHOD")),
+    ("nodedeploy", 'r', "redeploy", Translation::Refused("name the profile: nodedeploy NODES -n PROFILE")),
+    ("nodefirmware", 'b', "backup", Translation::Refused(FIRMWARE)),
+    ("nodefirmware", 'p', "parameterfile", Translation::Refused(FIRMWARE)),
+    ("nodediscover", NO_LETTER, "discoverystate", Translation::Becomes("--state")),
     ("nodediscover", 's', "serial", Translation::Becomes("--serial")),
     ("nodediscover", 'o', "order", Translation::Becomes("--order")),
     (
@@ -51,6 +67,9 @@ const OPTIONS: [(&str, char, &str, Translation); 20] = [
     ("nodeshell", 'f', "count", Translation::Becomes("--count")),
     ("nodeshell", 'p', "port", Translation::Refused(SSH)),
     ("nodeshell", 's', "substitutename", Translation::Refused(SSH)),
+    ("nodeshell", NO_LETTER, "timeout", Translation::Becomes("-t")),
+    ("nodeconsole", NO_LETTER, "tile", Translation::Refused(ONE_CONSOLE)),
+    ("nodeconsole", NO_LETTER, "windowed", Translation::Refused(ONE_CONSOLE)),
     ("nodeconsole", 'T', "Timestamp", Translation::Becomes("--log")),
     ("nodeconsole", 'e', "headless", Translation::Becomes("--headless")),
     ("nodeconsole", 'v', "video", Translation::Refused(PICTURES)),
@@ -82,7 +101,8 @@ pub(crate) fn translate(command: &str, args: &[OsString]) -> Result<Vec<OsString
         let next = args.get(at + 1).and_then(|next| next.to_str()).unwrap_or_default();
         let found = options().find_map(|&(_, letter, name, fate)| {
             let (before, after) = split(word, letter, name)?;
-            (!is_ours(word, letter, if after.is_empty() { next } else { after })).then_some((before, after, name, fate))
+            (!is_ours(word, letter, name, if after.is_empty() { next } else { after }))
+                .then_some((before, after, name, fate))
         });
         match found {
             None => translated.push(arg.clone()),
@@ -96,7 +116,8 @@ pub(crate) fn translate(command: &str, args: &[OsString]) -> Result<Vec<OsString
             Some((before, after, name, fate)) => {
                 translated.extend((!before.is_empty()).then(|| format!("-{before}").into()));
                 translated.extend(if let Translation::Becomes(ours) = fate { Some(ours.into()) } else { None });
-                let dash = if matches!(name, "count" | "serial" | "order") { "" } else { "-" };
+                let is_value = word.starts_with("--") || matches!(name, "count" | "serial" | "order");
+                let dash = if is_value { "" } else { "-" };
                 translated.extend((!after.is_empty()).then(|| format!("{dash}{after}").into()));
             }
         }
@@ -114,9 +135,11 @@ fn split<'a>(word: &'a str, letter: char, name: &str) -> Option<(&'a str, &'a st
     word.strip_prefix('-')?.split_once(letter).filter(|(before, _)| before.chars().all(|flag| FLAGS.contains(&flag)))
 }
 
-/// Returns whether a letter is meant as the option that `collective` has for it, to judge by the value after it.
-fn is_ours(word: &str, letter: char, value: &str) -> bool {
+/// Returns whether an option is meant as the one that `collective` has by that spelling, to judge by the value after it.
+fn is_ours(word: &str, letter: char, name: &str, value: &str) -> bool {
     match letter {
+        // Confluent takes plain seconds, and the global option needs a unit.
+        _ if name == "timeout" => value.parse::<u64>().is_err(),
         _ if word.starts_with("--") => false,
         's' => std::fs::metadata(value).is_ok_and(|file| file.file_type().is_socket()),
         'o' => Format::from_str(value, false).is_ok(),
@@ -157,6 +180,9 @@ mod tests {
             ("nodeshell -f4 n1 ls -p", "--count 4 n1 ls -p"),
             ("nodeshell --count=4 n1 ls -p", "--count 4 n1 ls -p"),
             ("nodeshell -f n1 ls -p", "-f n1 ls -p"),
+            ("nodeshell --timeout=5 n1 ls", "-t 5 n1 ls"),
+            ("nodeshell --timeout 5s n1 ls", "--timeout 5s n1 ls"),
+            ("nodediscover list --discoverystate=identified", "list --state identified"),
             ("nodeping -o n1", "n1"),
             ("nodeping -o json n1", "-o json n1"),
             ("collective inventory -s path n1", "inventory -s path n1"),
