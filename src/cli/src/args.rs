@@ -1,7 +1,9 @@
 //! The command tree, from which the help, the man pages and the completions are generated. Each command declares its
 //! arguments in its own module.
 
-use clap::{Parser, Subcommand};
+use std::iter::successors;
+
+use clap::{ArgMatches, Parser, Subcommand};
 
 use super::commands::{
     action, attrib, backup, claim, config, console, deploy, discover, r#gen, group, hardware, help, hooks, log,
@@ -180,4 +182,21 @@ pub(super) enum Command {
     Demo(DemoArgs),
     /// Show help for a command or topic
     Help(help::HelpArgs),
+}
+
+/// Returns the words of the given command, such as `member` and `delete`.
+pub(super) fn path_of(words: &ArgMatches) -> Vec<&str> {
+    successors(words.subcommand(), |(_, words)| words.subcommand()).map(|(name, _)| name).collect()
+}
+
+/// Returns the name of the given command, such as `node import`.
+///
+/// A member command has one name however it is spelled, without `member`. The name is stored with each change, and
+/// members of all releases recognize the renaming of a member by it.
+pub(super) fn name_of(words: &ArgMatches) -> String {
+    match path_of(words).as_slice() {
+        ["member", "list"] => "members".to_owned(),
+        ["member", names @ ..] if !names.is_empty() => names.join(" "),
+        names => names.join(" "),
+    }
 }

@@ -376,6 +376,7 @@ impl<'a, 'io> Context<'a, 'io> {
                 return self.print_text(&render::text(response, style));
             }
             Format::Json => document(response)?,
+            Format::Jsonl if is_stale(response) => marked_as_stale(&json_lines(response)?),
             Format::Jsonl => json_lines(response)?,
             Format::Names => render::names(response).iter().map(|name| format!("{name}\n")).collect(),
             Format::Fold => match response {
@@ -421,10 +422,15 @@ impl<'a, 'io> Context<'a, 'io> {
     }
 
     /// Prints a note that data was read without quorum, how long quorum has been missing, and what that means.
+    ///
+    /// `--quiet` suppresses it only together with `--stale`, because otherwise the user does not expect old data.
     pub(super) fn note_stale(&mut self, for_ms: Option<u64>, what: &str) -> Result<(), Failure> {
         let since = for_ms.map(|ms| format!(" for {}", age(ms))).unwrap_or_default();
         let cause = self.unreachable_sites().unwrap_or_else(|| "no quorum".to_owned());
-        self.note(&format!("! STALE: {cause}{since}; {what}"))
+        if !(self.quiet && self.typed.iter().any(|word| word == "--stale")) {
+            writeln!(self.io.stderr, "! STALE: {cause}{since}; {what}")?;
+        }
+        Ok(())
     }
 
     /// Returns a phrase that names the unreachable sites; none if there are none, or if this member has no quorum itself.
@@ -479,6 +485,31 @@ fn unprintable(error: serde_json::Error) -> Failure {
 /// Serializes a response as one JSON document.
 fn document(response: &Response) -> Result<String, Failure> {
     serde_json::to_string_pretty(response).map(|text| text + "\n").map_err(unprintable)
+}
+
+/// Returns whether a response that [`json_lines`] splits into objects may be out of date.
+const fn is_stale(response: &Response) -> bool {
+    match response {
+        Response::Attributes(found) => found.stale,
+        Response::History(found) => found.stale,
+        Response::Conflicts(found) => found.stale,
+        Response::Groups(found) => found.stale,
+        Response::Managers(found) => found.stale,
+        Response::Rights(found) => found.stale,
+        Response::Deployments(found) => found.stale,
+        Response::Jobs(found) => found.stale,
+        Response::Machines(found) => found.stale && !found.nodes.is_empty(),
+        _ => false,
+    }
+}
+
+/// Adds `"stale":true` to each line, because the mark of the whole response is not printed with its items.
+fn marked_as_stale(lines: &str) -> String {
+    let mark = |line: &str| match line.strip_suffix('}') {
+        Some(fields) => format!("{fields},\"stale\":true}}\n"),
+        None => format!("{line}\n"),
+    };
+    lines.lines().map(mark).collect()
 }
 
 /// Serializes each item that a response lists as one line of JSON. A response without a list is one line.

@@ -27,11 +27,13 @@ mod prompts;
 mod render;
 mod reservations;
 mod signals;
+mod state_filters;
 mod stranded;
 mod suggestions;
 mod text;
 mod timeouts;
 mod unreachable;
+mod usage;
 mod warnings;
 
 #[cfg(test)]
@@ -39,14 +41,13 @@ mod tests;
 
 use std::ffi::OsString;
 use std::io;
-use std::iter::successors;
 
-use clap::error::{ContextKind, ErrorKind};
-use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches};
+use clap::error::ErrorKind;
+use clap::{Arg, CommandFactory, FromArgMatches};
 use collective_api::{ErrorCode, Refusal, Refused, call};
 use collective_config::Environment;
 
-use self::args::{Cli, Command};
+use self::args::{Cli, Command, name_of};
 use self::commands::config::ConfigAction;
 use self::commands::hooks::HooksAction;
 use self::commands::member::{MemberAction, MemberCommand};
@@ -57,6 +58,7 @@ use self::commands::{
 };
 use self::context::{ANSWER_TIMEOUT, Context, refuse};
 use self::options::Format;
+use self::suggestions::Named;
 use self::text::EscapingWriter;
 pub use commands::backup;
 pub use context::{Failure, Io};
@@ -100,7 +102,7 @@ pub fn run(
     let parsed = parser.try_get_matches_from(&args).and_then(|words| Ok((Cli::from_arg_matches(&words)?, words)));
     let (cli, words) = match parsed {
         Ok(parsed) => parsed,
-        Err(error) => return usage(&error, wants_json(&args, environment), io),
+        Err(error) => return report_usage(&error, &args, wants_json(&args, environment), io),
     };
     // The arguments of an action may look like options, so only parsed options count.
     let json = cli
@@ -129,7 +131,9 @@ pub fn run(
         command(&mut cx, cli.command).map_err(|failure| match failure {
             Failure::Refused(refusal) => {
                 let command = cx.command.clone();
-                let refusal = suggestions::with_meaning(refusal, &command, |name| is_node(&mut cx, name));
+                let typed = cx.typed.clone();
+                let refusal =
+                    suggestions::with_meaning(refusal, &command, &typed, |kind, name| is_named(&mut cx, kind, name));
                 let refusal = hints::with_search(refusal);
                 Refusal { hint: cx.hint(&refusal.hint), ..refusal }.into()
             }
@@ -150,9 +154,14 @@ pub fn run(
     }
 }
 
-fn is_node(cx: &mut Context<'_, '_>, name: &str) -> bool {
+/// Returns whether a name stands for this kind of thing, as far as the daemon tells.
+fn is_named(cx: &mut Context<'_, '_>, kind: Named, name: &str) -> bool {
+    if kind == Named::Member {
+        let found = cx.call_optional(call::Members { expression: None }, ANSWER_TIMEOUT);
+        return found.is_some_and(|found| found.members.iter().any(|member| member.name.as_str() == name));
+    }
     let found = cx.call_optional(call::Expand { expression: name.to_owned(), stale: true }, ANSWER_TIMEOUT);
-    found.is_some_and(|found| found.nodes.iter().any(|node| node.as_str() == name))
+    found.is_some_and(|found| kind == Named::Nodes || found.nodes.iter().any(|node| node.as_str() == name))
 }
 
 /// Inserts `--` before a rollout option that follows the action of `run`. Actions take such options, too.
@@ -243,18 +252,6 @@ fn with_options_first(mut args: Vec<OsString>) -> Vec<OsString> {
     args
 }
 
-/// Returns the name of the given command, such as `node import`.
-///
-/// A member command has one name however it is spelled, without `member`. The name is stored with each change, and
-/// members of all releases recognize the renaming of a member by it.
-fn name_of(words: &ArgMatches) -> String {
-    let commands = successors(words.subcommand(), |(_, words)| words.subcommand());
-    match commands.map(|(name, _)| name).collect::<Vec<_>>().as_slice() {
-        ["member", "list"] => "members".to_owned(),
-        ["member", names @ ..] | names => names.join(" "),
-    }
-}
-
 /// Runs the command.
 fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
     match command {
@@ -339,37 +336,19 @@ fn indented(message: &str) -> String {
 }
 
 /// Handles a command line that clap did not accept. Help and version are no errors; the rest is a usage error.
-fn usage(error: &clap::Error, json: bool, io: &mut Io<'_>) -> u8 {
+fn report_usage(error: &clap::Error, args: &[OsString], json: bool, io: &mut Io<'_>) -> u8 {
     let text = error.render();
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
             let _ = write!(io.stdout, "{text}").and_then(|()| io.stdout.flush());
-            return 0;
+            0
         }
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             let _ = write!(io.stderr, "{text}");
-            return ErrorCode::Usage.exit();
+            ErrorCode::Usage.exit()
         }
-        _ => {}
+        _ => report(&usage::explain(error, args), json, io),
     }
-    let text = text.to_string();
-    let words = text.split("\n\n").next().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
-    let message = words.strip_prefix("error: ").unwrap_or(&words);
-    let tip = text.lines().find_map(|line| line.trim().strip_prefix("tip: ").map(str::to_owned));
-    let usage = error.get(ContextKind::Usage).map(|usage| usage.to_string());
-    let usage = usage.as_deref().and_then(|usage| usage.trim().strip_prefix("Usage: "));
-    let is_at_top = usage.is_some_and(|usage| usage.starts_with("collective [OPTIONS] <COMMAND>"));
-    let meant = match error.get(ContextKind::InvalidSubcommand) {
-        Some(word) if is_at_top => suggestions::for_unknown_command(&word.to_string()).map(str::to_owned),
-        _ => None,
-    };
-    let usage = usage.map(|usage| match usage.split_once(" [OPTIONS] <COMMAND>") {
-        Some(("collective", _)) => "list the commands: collective help all".to_owned(),
-        Some((command, _)) => format!("list the subcommands: {command} --help"),
-        None => format!("usage: {usage}"),
-    });
-    let hint = meant.or(tip).or(usage).unwrap_or_else(|| "for usage: collective --help".to_owned());
-    report(&Refusal::new(ErrorCode::Usage, message, hint), json, io)
 }
 
 /// Returns whether JSON is requested, even if the command line cannot be parsed.

@@ -21,6 +21,7 @@ use crate::aliases::{self, answers};
 use crate::attribute_names::expand_short_names;
 use crate::changes::change_many;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, parse_time, refuse, refuse_unused};
+use crate::hints::shell_word;
 use crate::prompts::confirm_node_limit;
 use crate::render::Form;
 use crate::timeouts::HISTORY_TIMEOUT;
@@ -40,7 +41,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: AttribArgs) -> Result<u8, Fail
     }
     let words = if args.group.is_none() { args.words.clone() } else { Vec::new() };
     match execute(cx, args) {
-        Err(Failure::Refused(refusal)) => Err(with_order_hint(cx, &words, refusal).into()),
+        Err(Failure::Refused(refusal)) => Err(with_syntax_hint(cx, &words, refusal).into()),
         done => done,
     }
 }
@@ -308,6 +309,29 @@ fn read_assignments(cx: &mut Context<'_, '_>, file: &Path) -> Result<Vec<String>
         })?);
     }
     Ok(assignments)
+}
+
+/// Corrects the refusal if the words follow the syntax of other tools: `set NODES ...`, or `NODES NAME VALUE`.
+fn with_syntax_hint(cx: &mut Context<'_, '_>, words: &[String], refusal: Refusal) -> Refusal {
+    if !matches!(refusal.code, ErrorCode::Usage | ErrorCode::NotFound) {
+        return refusal;
+    }
+    if let [verb, _, ..] = words
+        && matches!(verb.as_str(), "get" | "set" | "show" | "list")
+        && cx.call_optional(call::Expand { expression: verb.clone(), stale: true }, ANSWER_TIMEOUT).is_none()
+    {
+        let hint = "to read: collective attrib NODES [NAME]; to set: collective attrib NODES NAME=VALUE".to_owned();
+        return Refusal { message: format!("attrib has no subcommand {verb}"), hint, ..refusal };
+    }
+    if let [nodes, name, value, ..] = words
+        && schema::is_known(schema::resolve(name))
+        && (value == "=" || refusal.message.starts_with(&format!("{value}: unknown attribute; custom")))
+    {
+        let hint =
+            format!("to set a value, use = without spaces: collective attrib {} {name}=VALUE", shell_word(nodes));
+        return Refusal { hint, ..refusal };
+    }
+    with_order_hint(cx, words, refusal)
 }
 
 /// Adds a hint to the refusal if the nodes were given after the attributes.

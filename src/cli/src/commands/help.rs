@@ -8,6 +8,8 @@ use crate::context::{Context, Failure, refuse};
 use crate::format::table;
 use crate::overview;
 
+const TOPICS: [&str; 7] = ["actions", "attributes", "exit-codes", "noderange", "expressions", "environment", "files"];
+
 #[derive(Debug, Args)]
 pub(crate) struct HelpArgs {
     /// A command, or a topic: all, actions, attributes, exit-codes, noderange, expressions, environment, files
@@ -43,13 +45,20 @@ fn command_help(mut command: clap::Command, words: &[String]) -> Result<String, 
     command.build();
     let mut found = &mut command;
     for word in words {
-        found = found.find_subcommand_mut(word).ok_or_else(|| {
-            let hint = "list the commands: collective help all; topics: actions, attributes, exit-codes, noderange, \
-                 expressions, environment, files";
-            refuse(ErrorCode::Usage, format!("unknown command or help topic {word:?}"), hint)
-        })?;
+        let unknown = unknown_word(found, word);
+        found = found.find_subcommand_mut(word).ok_or(unknown)?;
     }
     Ok(found.render_long_help().to_string())
+}
+
+/// Refuses a word that is neither a subcommand of `command` nor a topic.
+fn unknown_word(command: &clap::Command, word: &str) -> Failure {
+    let known = command.get_subcommands().map(clap::Command::get_name).chain(TOPICS);
+    let hint = match schema::nearest(word, known) {
+        Some(meant) => format!("did you mean {meant}?"),
+        None => format!("list the commands: collective help all; topics: {}", TOPICS.join(", ")),
+    };
+    refuse(ErrorCode::Usage, format!("unknown command or help topic {word:?}"), hint)
 }
 
 /// Lists the attributes with their meanings.

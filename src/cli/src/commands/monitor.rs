@@ -176,6 +176,7 @@ pub(crate) fn select_nodes(
     let request = call::ListNodes { nodes: range.clone(), stale };
     let Nodes { mut nodes, .. } = cx.call(request, ANSWER_TIMEOUT)?;
     let mut found = machines(cx, range, true)?;
+    crate::state_filters::check(cx, &wanted, &found.nodes)?;
     let monitors: BTreeSet<_> = found.nodes.iter().flat_map(|machine| machine.states.keys().cloned()).collect();
     if let Some((monitor, _)) = wanted.iter().find(|(monitor, _)| !monitors.contains(*monitor)) {
         // An empty list would look as if no machine were in that state.

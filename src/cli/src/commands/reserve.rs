@@ -44,7 +44,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: ReserveArgs) -> Result<u8, Fai
     }
     let reserved = [found.summary.reserved, running_changes(cx, noderange)?].concat();
     if reserved.is_empty() && matches!(cx.format, Format::Table | Format::Wide) {
-        cx.note("no nodes are reserved")?;
+        cx.note("no nodes are reserved; to reserve some: collective reserve NODES --for 2h REASON")?;
     }
     let summary = MachineSummary { reserved, ..MachineSummary::default() };
     cx.print(&Response::Machines(Machines { summary, ..found }), Form::Plain)?;

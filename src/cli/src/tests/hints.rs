@@ -321,3 +321,18 @@ fn options_may_stand_before_a_command_of_attrib() {
     daemon.run("collective attrib -q n1 undo");
     assert!(matches!(daemon.asked().pop(), Some(Request::Attributes { .. })), "{:?}", daemon.asked());
 }
+
+#[test]
+fn stale_data_is_marked_in_json_lines_and_in_quiet_mode() {
+    let daemon = |stale| {
+        Daemon::start(move |_| {
+            let groups = vec![GroupSummary { group: GroupName::new("rack1").expect("valid"), nodes: 1 }];
+            Response::Groups(Groups { groups, stale, ..Groups::default() })
+        })
+    };
+    let answer = daemon(true).run("collective group list -q -o jsonl");
+    assert_eq!(answer.out, "{\"group\":\"rack1\",\"nodes\":1,\"stale\":true}\n");
+    assert!(answer.err.starts_with("! STALE"), "{answer:?}");
+    assert_eq!(daemon(true).run("collective group list -q --stale").err, "");
+    assert_eq!(daemon(false).run("collective group list -o jsonl").out, "{\"group\":\"rack1\",\"nodes\":1}\n");
+}

@@ -1,9 +1,11 @@
 //! Tests of the command line with a fake daemon, over real sockets.
 
+mod confluent_options;
 mod help;
 mod hints;
 mod imports;
 mod input;
+mod mistakes;
 mod outcomes;
 mod printing;
 mod rebalance;

@@ -1,0 +1,61 @@
+//! Tests of the hints for the mistakes of new users.
+
+use std::fmt::Write as _;
+
+use super::*;
+
+/// Runs each line against a daemon that knows only the node n1, and returns the lines with their hints.
+fn hints(lines: &[&str]) -> String {
+    let daemon = Daemon::start(|request| match request {
+        Request::Expand { expression, .. } if expression == "n1" => {
+            Response::Nodes(Nodes { nodes: vec![node("n1")], ..Nodes::default() })
+        }
+        Request::Attributes { .. } => {
+            Refusal::new(ErrorCode::NotFound, "r7: unknown attribute; custom attributes must be named", "usual").into()
+        }
+        _ => Refusal::new(ErrorCode::NotFound, "not found", "usual").into(),
+    });
+    let mut text = String::new();
+    for line in lines {
+        let answer = daemon.run(&format!("collective {line}"));
+        assert_ne!(answer.code, 0, "{line}");
+        let _ = writeln!(text, "{line} => {}", answer.err.split_once("hint: ").unwrap_or_default().1.trim_end());
+    }
+    text
+}
+
+#[test]
+fn a_wrong_option_leads_to_the_one_that_was_meant() {
+    let lines = [
+        "power n1 off --force",
+        "power n1 off --dry",
+        "power n1 --bogus",
+        "node list --json",
+        "eventlog n1 -n 5",
+        "log --last 5",
+        "rebalance --at-once 2",
+        "eventlog n1 -t 5",
+        "member delete --bogus",
+    ];
+    assert_data_eq!(hints(&lines), str![""]);
+}
+
+#[test]
+fn a_wrong_word_leads_to_the_command_that_was_meant() {
+    let lines = [
+        "version",
+        "-v",
+        "member add mgt2",
+        "member leave mgt2",
+        "member bogus",
+        "node power n1",
+        "jobs 5",
+        "power n1 n2 on",
+        "power n1 on off",
+        "help powr",
+        "attrib set n1 rack=r7",
+        "attrib n1 rack r7",
+        "attrib n1 rack = r7",
+    ];
+    assert_data_eq!(hints(&lines), str![""]);
+}
