@@ -24,11 +24,11 @@ pub(super) fn with_option(text: &str, option: Option<&(&str, String)>) -> String
         let (before, after) = (&text[..at], &text[at + PROGRAM.len()..]);
         let mut words = after.split([' ', ';', ',', '`']).skip_while(|word| word.starts_with('@'));
         let command = words.next().unwrap_or_default();
-        let name = if command == "member" { words.next().unwrap_or_default() } else { command };
+        let last_word = if command == "member" { words.next().unwrap_or_default() } else { command };
         let begins = before.trim_end() == "" || BEFORE.iter().any(|mark| before.ends_with(mark));
         let mut clause = before.rsplit(';').next().unwrap_or_default().split([' ', ':']);
         let is_elsewhere = clause.any(|word| matches!(word, "on" | "On" | "there"));
-        if begins && is_command(command) && !WITHOUT_DAEMON.contains(&name) && !is_elsewhere {
+        if begins && is_command(command) && !WITHOUT_DAEMON.contains(&last_word) && !is_elsewhere {
             found.insert_str(at + PROGRAM.len(), &format!("{name} {} ", shell_word(value)));
         }
     }

@@ -37,7 +37,21 @@ fn a_wrong_option_leads_to_the_one_that_was_meant() {
         "eventlog n1 -t 5",
         "member delete --bogus",
     ];
-    assert_data_eq!(hints(&lines), str![""]);
+    assert_data_eq!(
+        hints(&lines),
+        str![[r#"
+power n1 off --force => did you mean --yes?
+power n1 off --dry => did you mean --dry-run?
+power n1 --bogus => list the options: collective help power
+node list --json => for JSON, use -o json
+eventlog n1 -n 5 => did you mean --lines?
+log --last 5 => did you mean --limit?
+rebalance --at-once 2 => did you mean --at-a-time?
+eventlog n1 -t 5 => for usage: collective help eventlog
+member delete --bogus => list the options: collective help member delete
+
+"#]]
+    );
 }
 
 #[test]
@@ -57,5 +71,23 @@ fn a_wrong_word_leads_to_the_command_that_was_meant() {
         "attrib n1 rack r7",
         "attrib n1 rack = r7",
     ];
-    assert_data_eq!(hints(&lines), str![""]);
+    assert_data_eq!(
+        hints(&lines),
+        str![[r#"
+version => for the version: collective --version
+-v => list the commands: collective help all
+member add mgt2 => to add a member: collective member invite NAME
+member leave mgt2 => to remove another member: collective member delete mgt2
+member bogus => list the subcommands: collective member --help
+node power n1 => omit `node`: collective power NODES
+jobs 5 => list the subcommands: collective jobs --help
+power n1 n2 on => separate several nodes with commas, as in n1,n2; for usage: collective help power
+power n1 on off => usage: collective power [OPTIONS] <NODERANGE> [OPERATION]
+help powr => did you mean power?
+attrib set n1 rack=r7 => to read: collective attrib NODES [NAME]; to set: collective attrib NODES NAME=VALUE
+attrib n1 rack r7 => to set a value, use = without spaces: collective attrib n1 rack=VALUE
+attrib n1 rack = r7 => to set a value, use = without spaces: collective attrib n1 rack=VALUE
+
+"#]]
+    );
 }
