@@ -17,8 +17,28 @@ use crate::render::shortened;
 /// How long the warning about armed nodes may delay a power command.
 const WARNING_TIMEOUT: Duration = Duration::from_secs(1);
 
+const OPERATIONS_SHORT: &str = "status, on, off, shutdown, reset, cycle, boot or diag [default: status]";
+/// Each operation is a paragraph, because a man page joins other lines.
+const OPERATIONS: &str = "\
+status: Show whether the node is on or off (the default)
+
+on: Power on
+
+off: Cut the power immediately, without shutting down the operating system
+
+shutdown: Ask the operating system to shut down; the node is never forced off
+
+reset: Restart immediately, like the reset button
+
+cycle: Power off and on again; a node that is off is powered on
+
+boot: Reset a node that is on, and power on one that is off
+
+diag: Send a diagnostic interrupt (NMI)";
+
 /// The arguments of `collective power`.
 #[derive(Debug, Args)]
+#[command(mut_arg("word", |operation| operation.help(OPERATIONS_SHORT).long_help(OPERATIONS)))]
 pub(crate) struct PowerArgs {
     #[command(flatten)]
     machines: MachineArgs,
