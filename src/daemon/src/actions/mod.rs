@@ -21,7 +21,7 @@ mod process;
 mod runner;
 mod script;
 mod services;
-mod shipped;
+pub(crate) mod shipped;
 mod sources;
 mod stop_files;
 mod template;

@@ -33,7 +33,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Action> {
 }
 
 /// Returns the name and the definition of each.
-pub(super) fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
+pub(crate) fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
     SHIPPED.into_iter()
 }
 

@@ -6,6 +6,7 @@
 //! share one process, so that a `Switch` can disconnect one of them without root privileges.
 
 mod branch;
+mod hardware;
 mod racks;
 mod rollout;
 
@@ -66,13 +67,15 @@ async fn play(stay: bool, http: Option<SocketAddr>) -> Result<(), Failure> {
     let played = tokio::select! {
         biased;
         signal = ending.signal() => Err(format!("interrupted by {signal}")),
-        played = stage.run(http.is_some()) => played,
+        played = stage.run(stay, http.is_some()) => played,
     };
     if stay && played.is_ok() {
         println!("\nThe members keep running until you press Ctrl-C. To connect to them:");
         for site in &stage.sites {
             println!("    collective -s {} status", site.socket().display());
         }
+        println!("The nodes are simulated. Try power, sensors, inventory, eventlog or console:");
+        println!("    collective -s {} sensors n1", stage.sites[0].socket().display());
         if let Some(address) = http {
             println!("The dashboard of {} is at http://{address}/", NAMES[0]);
         }
@@ -263,7 +266,7 @@ impl DemoCluster {
         }
     }
 
-    async fn run(&mut self, with_racks: bool) -> Result<(), Failure> {
+    async fn run(&mut self, with_hardware: bool, with_racks: bool) -> Result<(), Failure> {
         let [one, two, three] = &self.sites[..] else { return Err("three members were started".into()) };
         self.step("mgt1 invites mgt2, which joins", join(one, two)).await?;
         self.step("mgt2 invites mgt3, which joins", join(two, three)).await?;
@@ -294,6 +297,9 @@ impl DemoCluster {
         victim.switch.cut(false);
         self.step("north reconnects and merges", branch::merge(one)).await?;
         self.step("north hands its nodes back", branch::end(one)).await?;
+        if with_hardware {
+            self.step("the nodes get simulated BMCs", hardware::simulate(one, self.dir.path())).await?;
+        }
         if with_racks {
             self.step("mgt1 adds sample racks", racks::add(&self.sites, self.dir.path())).await?;
         }

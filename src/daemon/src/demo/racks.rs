@@ -1,11 +1,11 @@
-//! The sample racks of `collective demo --http`. Their nodes have no BMCs, so two scripts simulate power and health.
+//! The sample racks of `collective demo --http`.
 
 use std::path::Path;
 
 use collective_api::{Import, ImportFormat, Request};
 use serde_json::{Map, json};
 
-use super::{DemoMember, NAMES, Outcome, manage, words};
+use super::{DemoMember, NAMES, Outcome, hardware, manage, words};
 
 /// The nodes of each rack: the prefix of their names, their height, and the first and last unit that they start at. The
 /// units below 7 in racks 1 and 2 hold the nodes of `inventory.json`.
@@ -27,18 +27,8 @@ const WARNINGS: [(&str, &str); 2] = [("n55", "warning: Fan 3: 1200 RPM"), ("stor
 /// Adds the racks, and waits until their nodes are managed.
 pub(super) async fn add(sites: &[DemoMember], dir: &Path) -> Outcome {
     let site = &sites[0];
-    let powered_off = dir.join("powered-off");
-    fs_err::create_dir(&powered_off).map_err(words)?;
-    for node in POWERED_OFF {
-        fs_err::write(powered_off.join(node), "").map_err(words)?;
-    }
-    for (action, text) in [("power", include_str!("power.toml")), ("health", include_str!("health.toml"))] {
-        let share = Request::ShareAction { action: action.into(), definition: Some(text.into()), dry_run: false };
-        site.ask(share).await.map_err(words)?;
-    }
-    // A manager that polled before it has the scripts would run the real actions.
-    site.ask(Request::Converge).await.map_err(words)?;
-    let import = Import { format: ImportFormat::Ansible, document: inventory(&powered_off), dry_run: false };
+    POWERED_OFF.iter().try_for_each(|node| hardware::power_off(dir, node))?;
+    let import = Import { format: ImportFormat::Ansible, document: inventory(), dry_run: false };
     site.ask(Request::Import(import)).await.map_err(words)?;
     let managers = manage(sites, &NAMES).await?;
     let reason = "GPU driver upgrade".to_owned();
@@ -47,7 +37,7 @@ pub(super) async fn add(sites: &[DemoMember], dir: &Path) -> Outcome {
 }
 
 /// Returns the nodes as an Ansible inventory.
-fn inventory(powered_off: &Path) -> String {
+fn inventory() -> String {
     let mut hosts = Map::new();
     for (rack, (prefix, height, first, last)) in (1..).zip(RACKS) {
         for unit in (first..=last).step_by(height) {
@@ -69,8 +59,6 @@ fn inventory(powered_off: &Path) -> String {
         "location.room": "Hall A",
         "collective.monitor.power": "1m",
         "collective.monitor.health": "1m",
-        "custom.demo.health": "ok",
-        "custom.demo.powered_off": powered_off.to_string_lossy(),
     });
     let names: Vec<_> = hosts.keys().collect();
     json!({"_meta": {"hostvars": hosts}, "all": {"hosts": names, "vars": shared}}).to_string()
