@@ -387,7 +387,7 @@ impl Run {
         }
         let is_printed = |node| self.so_far.as_ref().is_some_and(|so_far| so_far.has_printed(node));
         let rest: Vec<_> = ran.results.iter().filter(|result| !is_printed(&result.node)).collect();
-        print::results(cx, &rest, self.run_options.fold)?;
+        print::results(cx, &self.order.action, &rest, self.run_options.fold)?;
         self.judge(cx, ran)
     }
 

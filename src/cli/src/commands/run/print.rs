@@ -3,8 +3,9 @@
 use std::io::{self, BufWriter, Write};
 
 use collective_api::{ActionResult, Ran, Response, RunSchema};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
+use crate::commands::hardware::TypedResult;
 use crate::context::{Context, Failure};
 use crate::options::Format;
 use crate::render::{self, Form};
@@ -13,20 +14,38 @@ use crate::render::{self, Form};
 #[derive(Serialize)]
 struct Document<'a> {
     schema: RunSchema,
+    results: Results<'a>,
+}
+
+/// Serializes results with their typed values, which are parsed for one node at a time.
+struct Results<'a> {
+    action: &'a str,
     results: &'a [&'a ActionResult],
 }
 
+impl Serialize for Results<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.results.iter().map(|result| TypedResult::new(self.action, result)))
+    }
+}
+
 /// Prints results in the requested format. With `fold`, equal output of several nodes is printed once.
-pub(super) fn results(cx: &mut Context<'_, '_>, results: &[&ActionResult], fold: bool) -> Result<(), Failure> {
+pub(super) fn results(
+    cx: &mut Context<'_, '_>,
+    action: &str,
+    results: &[&ActionResult],
+    fold: bool,
+) -> Result<(), Failure> {
     let response = |results| Response::Ran(Ran { results, ..Ran::default() });
     match cx.format {
         Format::Table | Format::Wide if fold => cx.print_text(&render::folded(results, false)),
-        Format::Table | Format::Wide | Format::Jsonl => {
+        Format::Table | Format::Wide => {
             results.iter().try_for_each(|&result| cx.print(&response(vec![result.clone()]), Form::Plain))
         }
+        Format::Jsonl => results.iter().try_for_each(|result| cx.print_document(&TypedResult::new(action, result), "")),
         Format::Json => {
             let mut stdout = BufWriter::new(&mut *cx.io.stdout);
-            let document = Document { schema: RunSchema::default(), results };
+            let document = Document { schema: RunSchema::default(), results: Results { action, results } };
             serde_json::to_writer_pretty(&mut stdout, &document).map_err(io::Error::from)?;
             writeln!(stdout)?;
             Ok(stdout.flush()?)
