@@ -63,5 +63,6 @@ mod templates;
 mod timing;
 mod tolerance;
 mod tools;
+mod virtual_ips;
 mod watch;
 mod what_if;

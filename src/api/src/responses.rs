@@ -454,6 +454,9 @@ pub struct Nodes {
     /// these names has a higher one, a name has passed to another node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub named_at: Option<u64>,
+    /// For an expanded noderange, the nodes that actions and deployments skip, because they only carry a service.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub not_machines: Vec<NodeName>,
     /// Whether this member lacks the quorum of the collective or of a site, so that the list may be outdated.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stale: bool,

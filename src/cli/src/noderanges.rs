@@ -1,12 +1,13 @@
 //! Resolves noderanges through the daemon, and prints lists of nodes.
 
 use collective_api::{ErrorCode, ManagerStatus, Nodes, Response, call};
-use collective_nodes::noderange::with_dashes;
+use collective_nodes::noderange::{fold, with_dashes};
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
-use crate::render::Form;
+use crate::format::fold_for_people;
+use crate::render::{Form, shortened};
 
 /// The maximum length of a folded noderange in a note.
 const SHOWN_MAX: usize = 60;
@@ -14,6 +15,28 @@ const SHOWN_MAX: usize = 60;
 /// Returns the nodes of a noderange, and when they got their names.
 pub(crate) fn expand(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Nodes, Failure> {
     cx.call(call::Expand { expression: noderange.to_owned(), stale: false }, ANSWER_TIMEOUT)
+}
+
+/// Like [`expand`], without the nodes that actions and deployments skip.
+pub(crate) fn expand_machines(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Nodes, Failure> {
+    expand(cx, noderange).map(only_machines)
+}
+
+/// Returns a noderange without the nodes that actions and deployments skip. It is unchanged if there are none, or if it is
+/// invalid: the next request reports that.
+pub(crate) fn machine_range(cx: &mut Context<'_, '_>, noderange: &str) -> Result<String, Failure> {
+    match cx.call_in_advance(call::Expand { expression: noderange.to_owned(), stale: false })? {
+        Some(found) if !found.not_machines.is_empty() => Ok(only_machines(found).folded),
+        _ => Ok(noderange.to_owned()),
+    }
+}
+
+fn only_machines(mut found: Nodes) -> Nodes {
+    if !found.not_machines.is_empty() {
+        found.nodes.retain(|node| !found.not_machines.contains(node));
+        found.folded = fold(found.nodes.iter().map(NodeName::as_str));
+    }
+    found
 }
 
 /// Returns the nodes of a noderange.
@@ -44,13 +67,28 @@ pub(crate) fn print_nodes(cx: &mut Context<'_, '_>, found: Nodes, delimiter: Opt
 
 /// Prints which nodes a single name stands for, unless it is the node with that name.
 pub(crate) fn note_expansion(cx: &mut Context<'_, '_>, name: &str, verb: &str) -> Result<(), Failure> {
+    note_selection(cx, name, verb, false)
+}
+
+/// Like [`note_expansion`] for an action. It also names the nodes that the action skips.
+pub(crate) fn note_machines(cx: &mut Context<'_, '_>, name: &str) -> Result<(), Failure> {
+    note_selection(cx, name, "selects", true)
+}
+
+fn note_selection(cx: &mut Context<'_, '_>, name: &str, verb: &str, is_action: bool) -> Result<(), Failure> {
     let Ok(node) = NodeName::new(name) else { return Ok(()) };
     let request = call::Expand { expression: name.to_owned(), stale: true };
-    let Some(found) = cx.call_in_advance(request)? else { return Ok(()) };
+    let Some(mut found) = cx.call_in_advance(request)? else { return Ok(()) };
     if found.nodes.is_empty() || found.nodes == [node] {
         return Ok(());
     }
+    let mut skipped = String::new();
+    if is_action && !found.not_machines.is_empty() {
+        let names = fold_for_people(found.not_machines.iter().map(NodeName::as_str));
+        skipped = format!("; skipped, because not a machine: {}", shortened(&names));
+        found = only_machines(found);
+    }
     let which =
         if found.folded.len() <= SHOWN_MAX { format!(": {}", with_dashes(&found.folded)) } else { String::new() };
-    cx.note(&format!("{name} {verb} {}{which}", count(found.nodes.len(), "node")))
+    cx.note(&format!("{name} {verb} {}{which}{skipped}", count(found.nodes.len(), "node")))
 }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use collective_api::{CONSOLE_ACTION, MachineStatus, Request, Response, SERVICE_STATE};
+use collective_nodes::attributes::EVERYTHING;
 use collective_types::name::{MemberName, NodeName};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
@@ -165,10 +166,14 @@ async fn plan(requests: &mpsc::Sender<PendingRequest>, monitors: &Monitors) -> O
         return Some(plan);
     }
     let machines: BTreeMap<_, _> = found.nodes.iter().map(|machine| (&machine.node, machine)).collect();
+    // The monitors that definitions enable for all nodes are meant for machines.
+    let no_monitors = BTreeMap::new();
+    let has_services = machines.values().flat_map(|it| it.states.keys()).any(|name| name.starts_with(SERVICE_STATE));
+    let not_machines = if has_services && !for_all.is_empty() { not_machines(requests).await? } else { Vec::new() };
     let mut unwatched: BTreeMap<&str, Vec<NodeName>> = BTreeMap::new();
     for node in own_nodes(requests, None).await? {
         let machine = machines.get(&node).copied();
-        let watching = watching(&for_all, machine);
+        let watching = watching(if not_machines.contains(&node) { &no_monitors } else { &for_all }, machine);
         let known = machine.into_iter().flat_map(|machine| machine.states.keys());
         for action in known.filter(|action| !action.starts_with(SERVICE_STATE) && !watching.contains_key(action)) {
             if !monitors.is_paused_console(action, &node) {
@@ -183,6 +188,15 @@ async fn plan(requests: &mpsc::Sender<PendingRequest>, monitors: &Monitors) -> O
         ask(requests, Request::Monitor { action: action.to_owned(), nodes, is_off: true }, ANSWER_WITHIN).await?;
     }
     Some(plan)
+}
+
+/// Returns the nodes that only carry a service; `None` if the daemon ends.
+async fn not_machines(requests: &mpsc::Sender<PendingRequest>) -> Option<Vec<NodeName>> {
+    let request = Request::Expand { expression: format!("@{EVERYTHING}"), stale: true };
+    match ask(requests, request, ANSWER_WITHIN).await? {
+        Response::Nodes(found) => Some(found.not_machines),
+        _ => Some(Vec::new()),
+    }
 }
 
 /// Returns how often monitors look at a machine. Its attributes go before the files of actions, which are for all.

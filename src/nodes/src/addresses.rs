@@ -260,7 +260,7 @@ fn of_interface(attribute: &str, text: &str) -> Vec<Address> {
 
 /// Returns the virtual IP of a service: the first word of its value, if that is a host address with a prefix length.
 /// For a service whose name begins with `address`, any IP address counts.
-fn virtual_ip(attribute: &str, text: &str) -> Option<Address> {
+pub(crate) fn virtual_ip(attribute: &str, text: &str) -> Option<Address> {
     let word = text.split_whitespace().next()?;
     let ip = address::read(word)?;
     let (host_bits, width) = match ip {

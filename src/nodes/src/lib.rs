@@ -11,6 +11,7 @@ pub mod attributes;
 pub mod expression;
 pub mod identity;
 pub mod interfaces;
+pub mod machines;
 pub mod noderange;
 mod parsing;
 pub mod schema;

@@ -23,7 +23,7 @@ use super::run::{ActionCall, RolloutOptions, Run, RunOptions, trouble};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, refuse};
 use crate::format::fold_for_people;
 use crate::hints::shell_word;
-use crate::noderanges::nodes_of;
+use crate::noderanges::{machine_range, nodes_of};
 use crate::options::{Format, duration};
 use crate::polling::{is_transient, pause};
 use crate::prompts::{confirm_node_limit, is_interactive};
@@ -131,18 +131,19 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     let is_image_to_disk = stored_name != profile;
     let is_installer =
         is_image_to_disk || profiles.profiles.iter().any(|it| it.name == profile && it.kind == ProfileKind::Install);
-    check_nodes(cx, &profile, &noderange)?;
+    let machines = machine_range(cx, &noderange)?;
+    check_nodes(cx, &profile, &machines)?;
     if is_installer && (run_options.dry_run || (is_interactive(cx) && !run_options.yes)) {
-        run_options.erases = Some(erased_disks(cx, &noderange, is_image_to_disk)?);
+        run_options.erases = Some(erased_disks(cx, &machines, is_image_to_disk)?);
     } else if is_image_to_disk {
-        let erases = erased_disks(cx, &noderange, true)?;
+        let erases = erased_disks(cx, &machines, true)?;
         cx.note(&erases)?;
     }
     if prepare {
         if run_options.dry_run {
             return cx.print_change(&checked);
         }
-        let agreed = confirm_arming(cx, &run_options, &noderange, &profile)?;
+        let agreed = confirm_arming(cx, &run_options, &machines, &profile)?;
         let nodes = fold(&agreed);
         cx.change(&request(&nodes, false), MANY_TIMEOUT)?;
         return if wait { follow(cx, Some(&nodes), agreed.len()) } else { Ok(0) };

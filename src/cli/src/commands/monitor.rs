@@ -15,7 +15,7 @@ use collective_types::name::NodeName;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::{age, age_since};
 use crate::membership::query_members;
-use crate::noderanges::print_nodes;
+use crate::noderanges::{machine_range, print_nodes};
 use crate::options::{Format, duration};
 use crate::render::Form;
 use crate::timeouts::MANY_TIMEOUT;
@@ -76,6 +76,8 @@ pub(crate) fn monitor(cx: &mut Context<'_, '_>, args: MonitorArgs) -> Result<u8,
     if monitors.is_empty() {
         monitors.extend(USUAL);
     }
+    // A monitor that was enabled on a virtual IP must be easy to disable.
+    let nodes = if off { nodes } else { machine_range(cx, &nodes)? };
     let value = if off {
         check_watched(cx, &nodes, &monitors)?;
         MONITOR_OFF.to_owned()

@@ -61,7 +61,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: RangeAction) -> Result<u8, F
             cx.print(&Response::Nodes(Nodes { nodes: names, folded, ..Nodes::default() }), form)?;
         }
         answer => {
-            let mut found = Nodes { named_at: None, ..answer? };
+            let mut found = Nodes { named_at: None, not_machines: Vec::new(), ..answer? };
             if form == Form::Folded {
                 found.folded = noderange::fold_blocks(found.nodes.iter().map(NodeName::as_str));
             }

@@ -32,7 +32,7 @@ use self::rollout::AtOnce;
 pub(crate) use self::rollout::RolloutOptions;
 pub(crate) use self::trailing::may_be_sent;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
-use crate::noderanges::expand;
+use crate::noderanges::expand_machines;
 use crate::options::{Format, Global, duration};
 use crate::permissions::check_permission;
 use crate::render::{self, Form};
@@ -248,7 +248,7 @@ impl Run {
         }
         if run_options.dry_run {
             order.check_rights(cx)?;
-            let (nodes, known) = (expand(cx, &order.nodes)?, known_actions(cx));
+            let (nodes, known) = (expand_machines(cx, &order.nodes)?, known_actions(cx));
             let preview = Preview::of(cx, order, nodes, &known, run_options.anyway)?;
             cx.print_document(&preview, &run_options.describe(order, &preview))?;
             return Ok(None);
@@ -290,7 +290,7 @@ impl Run {
         if let Some(nodes) = self.agreed_nodes(noderange) {
             return Ok(nodes.to_vec());
         }
-        let found = expand(cx, noderange)?;
+        let found = expand_machines(cx, noderange)?;
         self.named_at = self.named_at.or(found.named_at);
         Ok(found.nodes)
     }

@@ -320,7 +320,11 @@ impl Planner {
         Ok(match request {
             Request::Run { nodes, .. } | Request::Changing { nodes: Some(nodes) } => {
                 let qualify = |refusal| self.sites.qualify_unknown(&self.roster, &self.values, nodes, refusal);
-                Resolved::Nodes(self.select_nodes(nodes).map_err(qualify)?.nodes)
+                let mut selected = self.select_nodes(nodes).map_err(qualify)?.nodes;
+                if matches!(request, Request::Run { .. }) {
+                    selected = collective_nodes::machines::without_skipped(&self.values, nodes, selected);
+                }
+                Resolved::Nodes(selected)
             }
             Request::Log { nodes: Some(nodes), .. } => {
                 let (names, unknown) = self.names_in_log(nodes)?;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use collective_api::{ErrorCode, Refusal};
 use collective_db::Values;
 use collective_nodes::secrets::Keyring;
-use collective_nodes::{attributes, noderange};
+use collective_nodes::{attributes, machines, noderange};
 use collective_types::name::{MemberName, NodeName};
 
 use crate::election::{Exclusion, Expressions};
@@ -50,13 +50,14 @@ impl CoreView<'_> {
 }
 
 impl OwnCopy {
-    /// Returns the nodes of a noderange.
+    /// Returns the nodes of a noderange on which an action runs.
     ///
     /// # Errors
     /// A refusal that shows which part cannot be parsed or names no node.
     pub fn nodes(&self, expression: &str) -> Result<Vec<NodeName>, Refusal> {
         let parsed = noderange::parse(expression).map_err(|error| refuse_range(&error))?;
-        attributes::Nodes::new(&self.values).select(&parsed).map_err(|error| refuse_range(&error))
+        let selected = attributes::Nodes::new(&self.values).select(&parsed).map_err(|error| refuse_range(&error))?;
+        Ok(machines::without_skipped(&self.values, expression, selected))
     }
 
     /// Returns the attributes of a node for an action, including secrets.

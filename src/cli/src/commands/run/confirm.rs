@@ -6,7 +6,7 @@ use collective_types::count::count;
 use super::preview::Preview;
 use super::{ActionCall, RunOptions, known_actions};
 use crate::context::{Context, Failure, refuse};
-use crate::noderanges::{expand, note_expansion};
+use crate::noderanges::{expand_machines, machine_range, note_machines};
 use crate::prompts::{confirm_node_limit, is_interactive};
 
 /// Asks if the order needs it. Returns what the user saw and said yes to, if that was shown.
@@ -19,11 +19,12 @@ pub(super) fn ask_first(
         if let Some(agreed) = ask_at_terminal(cx, order, run_options)? {
             return Ok(Some(agreed));
         }
-        if !confirm_node_limit(cx, run_options.maxnodes, &order.nodes)? && !is_interactive(cx) {
+        let nodes = if run_options.maxnodes.is_some() { machine_range(cx, &order.nodes)? } else { order.nodes.clone() };
+        if !confirm_node_limit(cx, run_options.maxnodes, &nodes)? && !is_interactive(cx) {
             refuse_very_many(cx, order)?;
         }
     }
-    note_expansion(cx, &order.nodes, "selects")?;
+    note_machines(cx, &order.nodes)?;
     Ok(None)
 }
 
@@ -37,7 +38,7 @@ fn ask_at_terminal(
         return Ok(None);
     }
     let unasked = run_options.maxnodes.unwrap_or(usize::from(run_options.erases.is_none()));
-    let nodes = match expand(cx, &order.nodes) {
+    let nodes = match expand_machines(cx, &order.nodes) {
         Ok(found) if found.nodes.len() > unasked => found,
         // What only reads runs without quorum, too, and needs no question.
         Err(Failure::Refused(_)) if order.changes(&known_actions(cx)) == Some(false) => return Ok(None),
@@ -75,7 +76,7 @@ fn ask_at_terminal(
 /// Refuses an order that changes more than [`NODES_UNASKED_MAX`] machines, unless a yes comes.
 fn refuse_very_many(cx: &mut Context<'_, '_>, order: &ActionCall) -> Result<(), Failure> {
     let found = cx.call_in_advance(call::Expand { expression: order.nodes.clone(), stale: false })?;
-    let nodes = found.map_or(0, |found| found.nodes.len());
+    let nodes = found.map_or(0, |found| found.nodes.len() - found.not_machines.len());
     if nodes <= NODES_UNASKED_MAX || order.changes(&known_actions(cx)) == Some(false) {
         return Ok(());
     }

@@ -11,6 +11,7 @@ use collective_api::{
 use collective_db::internal_keys::{DEPLOYMENT, LAST_BOOT, RESERVATION_PREFIX, STATE_PREFIX};
 use collective_db::{Entity, ReservationRecord};
 use collective_nodes::attributes::{Scan, Scanned, Source};
+use collective_nodes::machines::ignores_monitor;
 use collective_nodes::noderange;
 use collective_nodes::schema::{self, MONITOR, SERVICE};
 use collective_types::name::{MemberName, NodeName};
@@ -116,8 +117,12 @@ impl<'a> StateReader<'a> {
 
     pub(super) fn read(&mut self, node: &NodeName, values: &[Scanned<'a>]) -> NodeStates<'a> {
         let mut known = NodeStates::default();
+        let has_service = values.iter().any(|(attribute, _)| attribute.starts_with(SERVICE));
         for (attribute, value) in values.iter().filter(|(_, value)| !value.is_empty()) {
             if let Some(monitor) = attribute.strip_prefix(MONITOR) {
+                if has_service && ignores_monitor(&self.snapshot.values, node, attribute) {
+                    continue;
+                }
                 let every = schema::time(value).map_or(0, millis);
                 known.monitors.push((monitor, every));
                 if every > 0 {

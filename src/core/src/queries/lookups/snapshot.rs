@@ -15,6 +15,7 @@ use collective_api::{
 use collective_db::{Actor, ChangeHistory, Entity, PRESENT, Precondition, ReadHistory, Values};
 use collective_inventory::Inventory;
 use collective_nodes::attributes::{self, GROUPS, NODES, Origin, Owner, Source};
+use collective_nodes::machines;
 use collective_nodes::secrets::{self, Keyring};
 use collective_nodes::{noderange, schema};
 use collective_types::identity::MemberId;
@@ -184,6 +185,7 @@ impl ReadSnapshot {
                     let named_at = self.values.named_at(&nodes).map(|time| time.0);
                     Response::Nodes(Nodes {
                         named_at,
+                        not_machines: machines::skipped(&self.values, expression, &nodes).into_iter().collect(),
                         stale: self.is_selection_stale(Some(expression), &nodes),
                         ..named(nodes)
                     })

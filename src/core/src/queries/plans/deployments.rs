@@ -70,7 +70,7 @@ impl Planner {
             Request::StageProfile { profile } => deployer.stage_profile(profile),
             Request::RemoveProfile { profile } => deployer.remove_profile(profile),
             Request::Deploy { nodes, profile, anyway, dry_run } => {
-                deployer.arm(&self.some_nodes(nodes)?, profile, *anyway, *dry_run)
+                deployer.arm(&self.some_machines(nodes)?, profile, *anyway, *dry_run)
             }
             Request::CancelDeployment { nodes } => {
                 let nodes = self.some_nodes(nodes)?;

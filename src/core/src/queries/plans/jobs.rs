@@ -49,7 +49,7 @@ impl Planner {
     /// Returns the owner of the job that a request submits or controls, if this snapshot can tell.
     pub(super) fn owner_of_job_request(&self, request: &Request) -> Option<Result<Owners, Refusal>> {
         match request {
-            Request::SubmitJob { job, .. } => Some(self.owner_of_new_job(&self.some_nodes(&job.nodes).ok()?)),
+            Request::SubmitJob { job, .. } => Some(self.owner_of_new_job(&self.some_machines(&job.nodes).ok()?)),
             Request::ControlJob { job, .. } => {
                 let job = find_job(&self.values, job, self.roster.version.generation, self.now).ok()?;
                 Some(self.owner_of_job(job.name.site()))
@@ -87,7 +87,7 @@ impl Planner {
             }
             return Ok(Plan::Reply(response(&job)));
         }
-        let nodes = self.some_nodes(&spec.nodes)?;
+        let nodes = self.some_machines(&spec.nodes)?;
         if spec.named_at.is_some() && self.values.named_at(&nodes).map(|time| time.0) > spec.named_at {
             let message = "nothing was done: a selected name now belongs to another node";
             return Err(Refusal::new(ErrorCode::ConditionFailed, message, "collective log --since 1h"));

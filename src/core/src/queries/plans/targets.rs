@@ -7,6 +7,7 @@ use collective_db::Values;
 use collective_db::internal_keys::GONE;
 use collective_db::{Entity, Put};
 use collective_nodes::attributes::{self, EVERYTHING, Owner, Source};
+use collective_nodes::machines;
 use collective_nodes::noderange::{self, Meaning};
 use collective_types::name::{GroupName, NodeName};
 
@@ -57,6 +58,11 @@ impl Planner {
             }
         }
         Ok(Selection { nodes: found.names.iter().filter_map(|name| NodeName::new(name).ok()).collect(), groups })
+    }
+
+    /// Returns the nodes that an action or a deployment affects, and fails if there are none.
+    pub(super) fn some_machines(&self, expression: &str) -> Result<Vec<NodeName>, Refusal> {
+        Ok(machines::without_skipped(&self.values, expression, self.some_nodes(expression)?))
     }
 
     /// Returns the nodes and groups that a noderange names, also those that are gone. If there are such, it also returns
