@@ -4,10 +4,6 @@
 //! This crate must never use a clock, socket, file, thread, async runtime, system randomness or hash iteration order.
 //! The same events therefore produce the same effects in the daemon and in the simulator.
 
-//!
-//! The parts that hold state lie beside the wire format and the records (`message`, `protocols`, `record`), because those
-//! need the types of the parts. One folder for each subject would have them import one another.
-
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod action_results;

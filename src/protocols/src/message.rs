@@ -1,4 +1,4 @@
-//! The versioned wire format of all messages between members. docs/protocol.md specifies it byte by byte.
+//! The versioned wire format of all messages between members. docs/protocol.md has the framing and rules.
 //!
 //! A frame is one CBOR item: an array of the message type number and the body. A tag byte on the stream or datagram
 //! identifies the channel. Bodies are maps of numbered fields. Unknown fields are skipped, so later versions may add
