@@ -75,6 +75,15 @@ fn hooks_and_actions_are_those_of_the_member_that_is_asked() {
 }
 
 #[test]
+fn a_mistyped_word_gets_a_suggestion() {
+    let site = Site::on_loopback("mgt1");
+    let defined = site.run(&["node", "define", "n1", "hardwaremanagement.method=redfsh"]);
+    assert!(defined.code == 0 && defined.stderr.contains("did you mean redfish?"), "{defined:?}");
+    assert!(site.refuses(&["node", "list", "--state", "health=critcal"], 105).contains("did you mean critical?"));
+    assert!(site.refuses(&["attrib", "n1", "groups+=gpu"], 65).contains("groups,=gpu"));
+}
+
+#[test]
 fn definitions_that_are_shown_can_be_copied_and_change_machines() {
     let site = Site::on_loopback("mgt1");
     let help = collective(&["help", "actions"]).good();

@@ -192,7 +192,10 @@ impl Access {
             None => None,
             Some("ipmi") => Some(Method::Ipmi),
             Some("redfish") => Some(Method::Redfish),
-            Some(other) => return Err(usage(&format!("unknown BMC_METHOD={other}; use ipmi or redfish"))),
+            Some(other) => {
+                let cause = format!("unknown BMC_METHOD={other}; set hardwaremanagement.method to ipmi or redfish");
+                return Err(BmcError::Usage(cause));
+            }
         };
         let host = text("BMC_HOST").ok_or_else(|| usage("BMC_HOST is not set"))?;
         let address = Address::parse(&host)?;

@@ -92,7 +92,7 @@ pub(super) fn refuse(code: ErrorCode, message: impl Into<String>, hint: impl Int
 /// Parses a member's name.
 pub(super) fn member(text: &str) -> Result<MemberName, Failure> {
     MemberName::new(text)
-        .map_err(|error| refuse(ErrorCode::BadData, error.to_string(), "list the members: collective members"))
+        .map_err(|error| refuse(ErrorCode::BadData, error.to_string(), "list the members: collective member list"))
 }
 
 /// Opens connections to the daemon, in the name of the command and the user.
@@ -288,7 +288,7 @@ impl<'a, 'io> Context<'a, 'io> {
             Ok(Response::Error(Refused { error })) if error.is_unknown_request() => Err(refuse(
                 ErrorCode::VersionMismatch,
                 "this member runs an older release, which does not know the request",
-                "use an upgraded member: collective members -o wide",
+                "use an upgraded member: collective member list -o wide",
             )),
             Ok(Response::Error(Refused { error })) => Err(Failure::Refused(error)),
             Ok(response) => Ok(response),

@@ -31,7 +31,7 @@ pub(crate) fn describe_stranded(forecast: &Forecast) -> Vec<String> {
             let is = if group.draining.len() == 1 { "is" } else { "are" };
             return format!(
                 "{nodes} {get} no manager because {draining} {is} draining: {names}; to stop draining: \
-                 collective undrain {draining}"
+                 collective member undrain {draining}"
             );
         }
         format!(

@@ -151,7 +151,7 @@ pub(super) fn with_meaning(
     } else if let Some(name) = unknown_member.or(first_line.strip_suffix(" is not a member")) {
         for_unknown_member(command, name, &mut is)
     } else {
-        None
+        for_other_kind(command, first_line, &mut is)
     };
     match hint {
         Some(hint) => Refusal { hint, ..refusal },
@@ -187,9 +187,6 @@ fn for_unknown_node(
     if operations_of(command).contains(&word) {
         return Some(format!("the nodes come first: collective {command} NODES {word}"));
     }
-    if word == "all" {
-        return Some("the noderange for all nodes is `everything`".to_owned());
-    }
     if command == "node export" && word.contains('.') {
         return Some(format!("to write a file: collective node export --format FORMAT --to {}", shell_word(word)));
     }
@@ -202,6 +199,22 @@ fn for_unknown_node(
         Some((for_members, _)) => format!("member {for_members} {word}"),
     };
     Some(format!("{word} is a member; for members, use: collective {way}"))
+}
+
+/// Explains a node in the place of a group, or a group in the place of the node to rename.
+fn for_other_kind(command: &str, message: &str, is: &mut impl FnMut(Named, &str) -> bool) -> Option<String> {
+    match message.strip_suffix(" not found")?.split_once(' ')? {
+        ("node", name) if command == "node rename" && is(Named::Nodes, name) => {
+            Some(format!("if {name} is a group: collective group rename {name} NAME"))
+        }
+        ("group", name) if command == "group rename" && is(Named::Node, name) => {
+            Some(format!("{name} is a node: collective node rename {name} NAME"))
+        }
+        ("group", name) if command == "attrib" && is(Named::Node, name) => {
+            Some(format!("{name} is a node; omit --group"))
+        }
+        _ => None,
+    }
 }
 
 fn for_unknown_member(command: &str, name: &str, is: &mut impl FnMut(Named, &str) -> bool) -> Option<String> {
@@ -227,6 +240,8 @@ mod tests {
             ("power", "n9 on", "n9 is not a node or group; did you mean n1?", "usual"),
             ("node rename", "n9 n1", "n9 is not a node or group", "usual"),
             ("delete", "n1", "member n1 not found", "n1 is a node; for nodes, use: collective node remove n1"),
+            ("group rename", "n1 x", "group n1 not found", "n1 is a node: collective node rename n1 NAME"),
+            ("group rename", "g9 x", "group g9 not found", "usual"),
             ("delete", "mgt9", "member mgt9 not found", "usual"),
             ("alive", "m1", "m1 is not a node or group", "m1 is a member; for members, use: collective member ping m1"),
             ("power", "m1", "m1 is not a node or group", "m1 is a member; for members, use: collective member list m1"),

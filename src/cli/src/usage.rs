@@ -33,7 +33,7 @@ impl TypedCommand {
         format!("collective help {}", if self.path.is_empty() { "all" } else { &self.path })
     }
 
-    /// Returns whether its only argument that names nodes comes first, so that further names need commas.
+    /// Returns whether its first argument is a noderange.
     fn starts_with_nodes(&self) -> bool {
         self.definition.get_positionals().next().is_some_and(|first| first.get_id() == "noderange")
     }
@@ -61,11 +61,14 @@ pub(super) fn explain(error: &clap::Error, args: &[OsString]) -> Refusal {
             let meant = suggestions::for_unknown_word(&command.name, &context(ContextKind::InvalidSubcommand));
             meant.or(tip).unwrap_or_else(|| subcommands_hint(&command))
         }
+        // A number is neither an option nor a name.
+        ErrorKind::UnknownArgument if argument.parse::<i64>().is_ok() && command.name != "voters" => usage,
         ErrorKind::UnknownArgument if argument.starts_with('-') => unknown_option_hint(&command, &argument),
         ErrorKind::UnknownArgument => extra_argument_hint(&command, &argument, args).unwrap_or(usage),
         _ => tip.unwrap_or(usage),
     };
     let message = text.split("\n\n").next().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
+    let message = message.replace("invalid digit found in string", "expected a whole number");
     Refusal::new(ErrorCode::Usage, message.strip_prefix("error: ").unwrap_or(&message), hint)
 }
 

@@ -12,6 +12,7 @@ mod overlay;
 pub mod plan;
 mod redundant;
 mod scan;
+mod unusual;
 
 use std::collections::BTreeMap;
 
@@ -31,6 +32,7 @@ pub use plan::{
 };
 pub use redundant::leave_repeated;
 pub use scan::{Scan, Scanned};
+pub use unusual::unusual_values;
 
 /// The attribute that makes an entity exist; without it, its other attributes are hidden.
 pub const PRESENT: &str = "!present";
@@ -287,6 +289,12 @@ pub fn check_name(typed: &str) -> Result<AttributeName, AttributeError> {
     if name.contains('*') {
         let why = "cannot set attributes by pattern; patterns only work for reading, and for clearing with -c";
         return Err(AttributeError::of(name, Problem::Misplaced(why)));
+    }
+    if name.ends_with('+') {
+        return Err(AttributeError::of(
+            name,
+            Problem::Misplaced("to add an item to a list, write ,= as in groups,=gpu"),
+        ));
     }
     let checked = AttributeName::new(name).map_err(|error| AttributeError::of(name, error.into()))?;
     if !matches!(name, NODERANGE | NODES) && !schema::is_known(name) {

@@ -334,6 +334,13 @@ pub fn meant_attribute(name: &str) -> Option<String> {
     if ["bmcpass", "bmcpassword", "ipmipass", "ipmipassword"].iter().any(|ending| letters.ends_with(ending)) {
         return Some(bmc_password::CURRENT.to_owned());
     }
+    match letters.as_str() {
+        "ip" | "ipaddr" | "ipaddress" | "ipv4" => return Some("net.ipv4_address".to_owned()),
+        "mac" | "macaddr" | "macaddress" => return Some("net.hwaddr".to_owned()),
+        "gateway" => return Some("net.ipv4_gateway".to_owned()),
+        "method" | "bmcmethod" | "bmcprotocol" => return Some("hardwaremanagement.method".to_owned()),
+        _ => {}
+    }
     let last_words = DEFINITIONS.iter().filter_map(|definition| definition.name.rsplit('.').next());
     let words = last_words.chain(ALIASES.map(|(alias, _)| alias)).filter(|word| resolve(word) != *word);
     // Any word of two letters is near to `u`.
@@ -527,7 +534,13 @@ mod tests {
         assert_eq!(nearest_attribute("net.eth0.swich").as_deref(), Some("net.eth0.switch"));
         assert_eq!(nearest_attribute("rack").as_deref(), Some("location.rack"));
         assert_eq!(nearest_attribute("entirely.other"), None);
-        for (typed, meant) in [("rakc", "location.rack"), ("Serial", "id.serial"), ("bcm", CONTROLLER)] {
+        for (typed, meant) in [
+            ("rakc", "location.rack"),
+            ("Serial", "id.serial"),
+            ("bcm", CONTROLLER),
+            ("MAC", "net.hwaddr"),
+            ("ip", "net.ipv4_address"),
+        ] {
             assert_eq!(meant_attribute(typed).as_deref(), Some(meant));
         }
         assert_eq!((meant_attribute("owner"), meant_attribute("ou")), (None, None));

@@ -56,9 +56,11 @@ fn report_missing(cx: &mut Context<'_, '_>, name: &str) -> Result<(), Failure> {
     }
     for missing in missing {
         cx.note(&if missing == name {
-            format!("{name} is not reachable yet; for the last error: collective members {name} -o wide")
+            format!("{name} is not reachable yet; for the last error: collective member list {name} -o wide")
         } else {
-            format!("{missing} is also unreachable; if its address changed too: collective address {missing} ADDR")
+            format!(
+                "{missing} is also unreachable; if its address changed too: collective member address {missing} ADDR"
+            )
         })?;
     }
     Ok(())

@@ -51,7 +51,8 @@ fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure>
         if start.elapsed() + DRAIN_INTERVAL > limit {
             let left = if running.is_empty() { count(nodes, "node") } else { running.join(", ") };
             let message = format!("timed out draining {name}: it accepts no new nodes, but still has {left}");
-            let hint = format!("increase --timeout, or cancel the running actions: collective drain {name} --now");
+            let hint =
+                format!("increase --timeout, or cancel the running actions: collective member drain {name} --now");
             return Err(refuse(ErrorCode::TimedOut, message, hint));
         }
         told = running;
@@ -71,7 +72,7 @@ fn note_last_of_site(cx: &mut Context<'_, '_>, name: &MemberName) -> Result<(), 
     }
     let nodes = count(site.defined, "node");
     cx.note(&format!(
-        "site {} has no other member to manage its {nodes}; to stop draining: collective undrain {name}",
+        "site {} has no other member to manage its {nodes}; to stop draining: collective member undrain {name}",
         site.name
     ))
 }

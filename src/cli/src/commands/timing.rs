@@ -49,7 +49,11 @@ fn show(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
     let Some(timing) = status.timing() else {
         let message = "the daemon reports no timing profile that this release supports";
-        return Err(refuse(ErrorCode::VersionMismatch, message, "compare the versions: collective members -o wide"));
+        return Err(refuse(
+            ErrorCode::VersionMismatch,
+            message,
+            "compare the versions: collective member list -o wide",
+        ));
     };
     if !status.quorum.quorate {
         cx.note_stale(status.no_quorum_for_ms, "the timing profile shown may be out of date")?;
@@ -107,7 +111,7 @@ pub(crate) fn warn_if_differs(
 ) -> Result<(), Failure> {
     match in_force {
         Some(in_force) if in_force != configured => cx.note(&format!(
-            "! {origin} sets profile {configured}, but the collective uses {in_force}; to change it: collective timing {configured}"
+            "! {origin} sets profile {configured}, but the collective uses {in_force}; to change it: collective member timing {configured}"
         )),
         _ => Ok(()),
     }

@@ -67,6 +67,8 @@ fn a_wrong_word_leads_to_the_command_that_was_meant() {
         "power n1 n2 on",
         "power n1 on off",
         "help powr",
+        "status --watch 5",
+        "voters 3",
         "attrib set n1 rack=r7",
         "attrib n1 rack r7",
         "attrib n1 rack = r7",

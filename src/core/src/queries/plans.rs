@@ -364,6 +364,7 @@ impl Planner {
     pub(crate) fn puts_of(&self, changes: Vec<attributes::Change>) -> Result<(Vec<Put>, Vec<String>), Refusal> {
         let members = self.roster.members().map(|member| member.name.clone()).collect();
         let mut notes = attributes::check_managers(&changes, &members).map_err(|error| refuse_attribute(&error))?;
+        notes.extend(attributes::unusual_values(&changes));
         notes.extend(self.note_on_lost_leases(&changes));
         let mut puts: Vec<_> = changes
             .into_iter()

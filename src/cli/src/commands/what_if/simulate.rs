@@ -63,7 +63,7 @@ pub(super) fn cut(cx: &mut Context<'_, '_>, side: &str, timeline: Option<&Path>)
     let others: Vec<_> = model.members.iter().filter(|member| !members.contains(member)).cloned().collect();
     if members.is_empty() || others.is_empty() {
         let message = format!("cannot cut {side} off: a partition needs members on both sides");
-        return Err(refuse(ErrorCode::Usage, message, "list the members: collective members"));
+        return Err(refuse(ErrorCode::Usage, message, "list the members: collective member list"));
     }
     // It must outlast the failovers that it causes.
     let seconds = CUT_LEASES * model.lease_s;

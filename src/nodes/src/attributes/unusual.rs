@@ -1,0 +1,58 @@
+//! Warns of values that are probably mistyped, but valid: Confluent and custom actions know further words.
+
+use std::collections::BTreeSet;
+
+use super::Change;
+use crate::schema::nearest;
+
+/// Attributes with their usual values, and what another value means.
+const USUAL: [(&str, &[&str], &str); 2] = [
+    ("hardwaremanagement.method", &["ipmi", "redfish"], "is not supported by the built-in actions"),
+    ("snmp.privacyprotocol", &["aes", "des"], "is not a known protocol"),
+];
+/// An import may have another wrong value in each row.
+const WARNINGS_MAX: usize = 5;
+/// The most characters of a value that a warning quotes.
+const QUOTED_MAX: usize = 40;
+
+/// Returns a warning for each of the first few unusual values among these changes.
+pub fn unusual_values(changes: &[Change]) -> Vec<String> {
+    let mut warnings = BTreeSet::new();
+    for (_, attribute, value) in changes {
+        warnings.extend(warning(attribute, value.as_deref().unwrap_or_default()));
+        if warnings.len() == WARNINGS_MAX {
+            break;
+        }
+    }
+    warnings.into_iter().collect()
+}
+
+fn warning(attribute: &str, value: &str) -> Option<String> {
+    let (_, usual, meaning) = USUAL.iter().find(|(name, ..)| *name == attribute)?;
+    // The value of an expression is known only after its evaluation.
+    if value.is_empty() || value.contains('{') || usual.iter().any(|word| word.eq_ignore_ascii_case(value)) {
+        return None;
+    }
+    let advice = match nearest(value, usual.iter().copied()) {
+        Some(meant) => format!("did you mean {meant}?"),
+        None => format!("the usual values are {}", usual.join(", ")),
+    };
+    let quoted: String = value.chars().take(QUOTED_MAX).collect();
+    Some(format!("{attribute}: {quoted:?} {meaning}; {advice}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unusual_word_gets_a_warning() {
+        let method = |value| warning("hardwaremanagement.method", value);
+        assert!(method("redfsh").is_some_and(|text| text.ends_with("did you mean redfish?")));
+        assert!(method("proxmox").is_some_and(|text| text.ends_with("the usual values are ipmi, redfish")));
+        for value in ["", "ipmi", "Redfish", "{custom.method}"] {
+            assert_eq!(method(value), None, "{value}");
+        }
+        assert_eq!(warning("custom.method", "redfsh"), None);
+    }
+}
