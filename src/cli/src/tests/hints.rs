@@ -264,7 +264,7 @@ fn members_that_are_still_missing_are_named_with_the_next_command() {
         told,
         str![[r#"
 mgt2 is reachable
-mgt3 is also unreachable; if its address changed too: collective address mgt3 ADDR
+mgt3 is also unreachable; if its address changed too: collective member address mgt3 ADDR
 
 "#]]
     );

@@ -86,6 +86,8 @@ jobs 5 => list the subcommands: collective jobs --help
 power n1 n2 on => separate several nodes with commas, as in n1,n2; for usage: collective help power
 power n1 on off => usage: collective power [OPTIONS] <NODERANGE> [OPERATION]
 help powr => did you mean power?
+status --watch 5 => usage: collective status [OPTIONS]
+voters 3 => to change their number: collective member voters --ideal N
 attrib set n1 rack=r7 => to read: collective attrib NODES [NAME]; to set: collective attrib NODES NAME=VALUE
 attrib n1 rack r7 => to set a value, use = without spaces: collective attrib n1 rack=VALUE
 attrib n1 rack = r7 => to set a value, use = without spaces: collective attrib n1 rack=VALUE
