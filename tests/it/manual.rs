@@ -71,7 +71,7 @@ fn the_reference_lists_all_routes() {
     let routes: BTreeSet<_> = quoted.filter(is_route).filter_map(|route| route.split('?').next()).collect();
     assert!(routes.len() > 10, "the routes were not found: {routes:?}");
     for route in routes {
-        assert!(page.contains(&format!(" {route}`")), "{route} is missing");
+        assert!([' ', '`'].iter().any(|before| page.contains(&format!("{before}{route}`"))), "{route} is missing");
     }
     for code in ["usage", "no_quorum", "indeterminate"] {
         assert!(serde_json::from_value::<ErrorCode>(code.into()).is_ok() && page.contains(&format!("`{code}`")));

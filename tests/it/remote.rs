@@ -2,6 +2,7 @@
 
 mod every_request;
 mod integrations;
+mod resources;
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;

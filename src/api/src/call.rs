@@ -118,6 +118,7 @@ calls! {
     Conflicts(crate::Conflicts) <= [Conflicts { nodes: Option<String>, groups: bool, stale: bool }];
     Nodes(crate::Nodes) <= [ListNodes { nodes: Option<String>, stale: bool }, Expand { expression: String, stale: bool }];
     Groups(crate::Groups) <= [ListGroups { stale: bool }];
+    Resources(crate::FoundResources) <= [];
     Renames(crate::Renames) <= [Renames];
     Managers(crate::Managers) <= [Managers { nodes: Option<String>, why: bool }];
     Balance(crate::Balance) <= [PlanBalance { nodes: Option<String> }];

@@ -10,7 +10,8 @@ use collective_nodes::schema::nearest;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::{ErrorCode, Refusal, Request, WARNING_PREFIX, openapi};
+use crate::openapi::describe_requests;
+use crate::{ErrorCode, Refusal, Request, WARNING_PREFIX};
 
 /// The maximum number of different unknown keys in a request.
 const UNKNOWN_KEYS_MAX: usize = 100;
@@ -34,7 +35,7 @@ const OTHER_NAMES: [&str; 12] = [
 /// The [`letters`] of the keys that do the most harm if they are ignored. Their typos count for every request.
 const SAFEGUARDS: [&str; 3] = ["dryrun", "conditions", "noderange"];
 
-static KNOWN: LazyLock<KnownKeys> = LazyLock::new(|| KnownKeys::of(&openapi()));
+static KNOWN: LazyLock<KnownKeys> = LazyLock::new(|| KnownKeys::of(&describe_requests()));
 
 struct KnownKeys {
     /// The body of each request, by its name.

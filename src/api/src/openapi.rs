@@ -1,5 +1,7 @@
 //! Generates the OpenAPI 3.1 description of the API from the request and response types and their doc comments.
 
+mod routes;
+
 use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
@@ -8,11 +10,20 @@ use crate::call::response_schema;
 use crate::{Refused, Request};
 
 const SCHEMAS: &str = "#/components/schemas/";
-const ABOUT: &str = "Each request has its own route. `POST /v1/requests` accepts any of them, with its name in the key \
-    `request`. The Unix sockets serve the same routes without a token.";
+const ABOUT: &str = "Nodes, groups and jobs are resources. Everything else is a request, each with its own route below \
+    `/v1/requests`. The Unix sockets serve the same routes without a token.";
 
 /// Returns the description.
 pub fn openapi() -> Value {
+    describe(routes::paths)
+}
+
+/// Returns the description of only `POST /v1/requests/NAME`, whose keys decide which unknown ones a request may have.
+pub(crate) fn describe_requests() -> Value {
+    describe(|_| Map::new())
+}
+
+fn describe(other_paths: fn(&mut SchemaGenerator) -> Map<String, Value>) -> Value {
     let settings = SchemaSettings::draft2020_12().with(|settings| settings.definitions_path = SCHEMAS.into());
     let mut generator = SchemaGenerator::new(settings);
     generator.subschema_for::<Request>();
@@ -36,6 +47,7 @@ pub fn openapi() -> Value {
         bodies.insert(format!("{variant}Request"), body.into());
         names.push(name);
     }
+    paths.extend(other_paths(&mut generator));
     let mut schemas = generator.take_definitions(true);
     schemas.extend(bodies);
     // Client generators cannot handle a recursive union of all requests.
@@ -96,7 +108,8 @@ fn simplify(value: &mut Value) {
                 map.remove("oneOf");
                 map.extend([("type".to_owned(), "string".into()), ("enum".to_owned(), constants.into())]);
             }
-            if !map.contains_key("200") {
+            // Among the responses of an operation, `default` is the error.
+            if !map.keys().any(|status| status.starts_with("20")) {
                 map.retain(|key, value| key != "default" || !value.is_object() && !value.is_null());
             }
             map.values_mut().for_each(simplify);

@@ -124,7 +124,7 @@ pub enum Request {
         members: String,
         /// Its nodes, as a noderange. The names need not be defined; a group is expanded once.
         nodes: String,
-        /// Whether to report only what would happen.
+        /// Whether to only report what would change.
         #[serde(default)]
         dry_run: bool,
     },
@@ -138,7 +138,7 @@ pub enum Request {
         /// All nodes that it is to have, as in `add-site`; by default the present ones.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         nodes: Option<String>,
-        /// Whether to report only what would happen.
+        /// Whether to only report what would change.
         #[serde(default)]
         dry_run: bool,
     },
@@ -149,7 +149,7 @@ pub enum Request {
         /// Whether the site is permanently powered off. Its members are then deleted, and its unmerged changes are lost.
         #[serde(default)]
         is_gone: bool,
-        /// Whether to report only what would happen.
+        /// Whether to only report what would change.
         #[serde(default)]
         dry_run: bool,
     },
@@ -453,6 +453,16 @@ pub enum Request {
     /// Returns all nodes by rack, with their conditions. Answered without quorum. Clients cannot send it.
     #[serde(skip)]
     Overview,
+    /// Reads nodes or groups for their HTTP resources. Needs quorum, unless `stale`. Clients cannot send it.
+    #[serde(skip)]
+    Resources {
+        /// The nodes or groups.
+        selection: crate::ResourceSelection,
+        /// Whether to include the inherited and computed values of nodes.
+        effective: bool,
+        /// Whether the local copy may be used if there is no quorum.
+        stale: bool,
+    },
     /// Defines nodes. Needs quorum.
     DefineNodes {
         /// The names, which may contain brackets.

@@ -66,6 +66,9 @@ pub enum Response {
     /// The response to [`Request::Overview`]. It has no JSON form.
     #[serde(skip)]
     Overview(Overview),
+    /// The response to [`Request::Resources`]. It has no JSON form.
+    #[serde(skip)]
+    Resources(crate::FoundResources),
     /// The response to [`Request::Rights`].
     Rights(Rights),
     /// The response to [`Request::Log`].

@@ -253,6 +253,7 @@ table! {
     Expand { stale, .. }               => "expand",               read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
     FindNodes { stale, .. }            => "find-nodes",           read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
     Overview                           => "overview",             Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
+    Resources { stale, .. }            => "resources",            read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
     DefineNodes { .. }                 => "define-nodes",         Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
     RemoveNodes { .. }                 => "remove-nodes",         Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Flag,    Brief;
     RenameNode { .. }                  => "rename-node",          Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
@@ -463,6 +464,7 @@ macro_rules! fields {
             | ListNodes { .. }
             | Expand { .. }
             | Overview
+            | Resources { .. }
             | GroupAttributes { .. }
             | ListGroups { .. }
             | RenameGroup { .. }

@@ -189,8 +189,12 @@ fn a_token_is_never_printed() {
 #[test]
 fn the_manual_describes_each_request() {
     let description = openapi();
-    let mut page = String::from(PAGE);
-    assert_eq!(description["paths"].as_object().map(|paths| paths.len()), Some(REQUESTS.lines().count()));
+    let mut sections = String::new();
+    let mut read_only = Vec::new();
+    assert_eq!(
+        openapi::describe_requests()["paths"].as_object().map(|paths| paths.len()),
+        Some(REQUESTS.lines().count())
+    );
     let mut examples: Vec<_> = REQUESTS.lines().collect();
     examples.sort_unstable();
     for example in examples {
@@ -201,16 +205,19 @@ fn the_manual_describes_each_request() {
         };
         let response = schema_of(&operation["responses"]["200"]);
         assert_eq!(response.ends_with("/Response"), request.kind() == "at", "{example} needs a row in call.rs");
-        let socket = if request.is_read_only() { " The status socket answers it, too." } else { "" };
-        let about = operation["description"].as_str().expect("a doc comment");
-        let _ = write!(page, "\n## `{}`\n\n{about}{socket}\n\n```json\n{example}\n```\n", request.kind());
-        let body = description.pointer(&schema_of(&operation["requestBody"])).expect("a schema");
-        for (number, (key, schema)) in body["properties"].as_object().into_iter().flatten().enumerate() {
-            let header = if number == 0 { "\n| key | |\n|---|---|\n" } else { "" };
-            let about = schema["description"].as_str().expect("a doc comment").replace('|', "\\|");
-            let _ = writeln!(page, "{header}| `{key}` | {about} |");
+        if request.is_read_only() {
+            read_only.push(format!("`{}`", request.kind()));
         }
+        let about = operation["description"].as_str().expect("a doc comment");
+        let body = description.pointer(&schema_of(&operation["requestBody"])).expect("a schema");
+        let _ = write!(sections, "\n## `{}`\n\n{about}\n\n```json\n{example}\n```\n", request.kind());
+        sections.push_str(&describe_keys(body, example));
     }
+    let common: String = COMMON_KEYS.iter().map(|(key, about)| format!("| `{key}` | {about} |\n")).collect();
+    let page = format!(
+        "{PAGE}\nThe status socket answers {}.\n\n| Common key | |\n|---|---|\n{common}{sections}",
+        read_only.join(", ")
+    );
     for (file, text) in [("requests.md", page), ("openapi.json", format!("{description:#}\n"))] {
         let path = format!("{}/../../docs/reference/{file}", env!("CARGO_MANIFEST_DIR"));
         if std::env::var_os("UPDATE").is_some() {
@@ -219,6 +226,39 @@ fn the_manual_describes_each_request() {
         assert!(std::fs::read_to_string(path).is_ok_and(|old| old == text), "{file} is outdated; UPDATE=1 rewrites it");
     }
 }
+
+/// Returns what the page says about the keys of a request, beyond its example and the common keys.
+fn describe_keys(body: &serde_json::Value, example: &str) -> String {
+    let mut rows = String::new();
+    let mut common = Vec::new();
+    for (key, schema) in body["properties"].as_object().into_iter().flatten() {
+        let about = schema["description"].as_str().expect("a doc comment");
+        let repeats_key = [format!("The {key}."), format!("The name of the {key}.")].iter().any(|text| text == about);
+        if COMMON_KEYS.contains(&(key, about)) {
+            common.extend((!example.contains(&format!("\"{key}\":"))).then(|| format!("`{key}`")));
+        } else if !repeats_key || !example.contains(&format!("\"{key}\":")) {
+            let _ = writeln!(rows, "| `{key}` | {} |", about.replace('|', "\\|"));
+        }
+    }
+    let mut text = String::new();
+    if !common.is_empty() {
+        let _ = writeln!(text, "\nOptional: {}.", common.join(", "));
+    }
+    if !rows.is_empty() {
+        let _ = write!(text, "\n| key | |\n|---|---|\n{rows}");
+    }
+    text
+}
+
+/// The keys that the page describes only once.
+const COMMON_KEYS: [(&str, &str); 6] = [
+    ("blame", "Whether to include where each value comes from, who wrote it and when."),
+    ("dry_run", "Whether to only report what would change."),
+    ("names", "The attributes, with `*` as wildcard; all if empty."),
+    ("nodes", "The nodes; all if omitted."),
+    ("stale", "Whether the local copy may be used if there is no quorum."),
+    ("target", "The nodes or the group."),
+];
 
 /// The beginning of the page.
 const PAGE: &str = "\

@@ -10,6 +10,9 @@ use super::internal_keys::{MOVED, PRESENT};
 use super::key::{Entity, first_eight};
 use super::read_map::Values;
 
+/// The start of the text of a precondition that covers no attributes.
+const NAME_ONLY: &str = "name-of-";
+
 /// Nodes and groups, each with some of its attributes; with all of them if none is named.
 type Scope = Vec<(Entity, Vec<String>)>;
 
@@ -28,19 +31,40 @@ impl Precondition {
 
     /// Returns the condition that a whole node or group stays as it is, as a text for clients. It is valid on every member.
     pub fn text_for(values: &Values, entity: &Entity) -> String {
-        let kind = if matches!(entity, Entity::Group(_)) { "group" } else { "node" };
-        format!("{kind}/{}/{:016x}", entity.name(), digest(values, &[(entity.clone(), Vec::new())]))
+        text_of(values, entity, Vec::new())
     }
 
-    /// Parses the result of [`Self::text_for`].
+    /// Like [`Self::text_for`], for the condition that a name keeps standing for the same node or group.
+    pub fn text_for_name(values: &Values, entity: &Entity) -> String {
+        format!("{NAME_ONLY}{}", text_of(values, entity, vec![PRESENT.to_owned()]))
+    }
+
+    /// Returns a hash that changes when an attribute of a node or group is written, but not when nodes join the group.
+    pub fn digest_of_attributes(values: &Values, entity: &Entity) -> u64 {
+        let names = values.entity(entity).into_iter().flatten().map(|(name, _)| name);
+        let mut context = Context::new(&SHA256);
+        hash_versions(
+            &mut context,
+            values,
+            entity,
+            names.filter(|name| !schema::is_internal(name) || *name == PRESENT),
+        );
+        u64::from_be_bytes(first_eight(context.finish().as_ref()))
+    }
+
+    /// Parses the result of [`Self::text_for`] or [`Self::text_for_name`].
     pub fn parse(text: &str) -> Option<Self> {
+        let (text, attributes) = match text.strip_prefix(NAME_ONLY) {
+            Some(rest) => (rest, vec![PRESENT.to_owned()]),
+            None => (text, Vec::new()),
+        };
         let (subject, digest) = text.rsplit_once('/')?;
         let entity = match subject.split_once('/')? {
             ("node", name) => Entity::Node(name.parse().ok()?),
             ("group", name) => Entity::Group(name.parse().ok()?),
             _ => return None,
         };
-        Some(Self { scope: vec![(entity, Vec::new())], digest: u64::from_str_radix(digest, 16).ok()? })
+        Some(Self { scope: vec![(entity, attributes)], digest: u64::from_str_radix(digest, 16).ok()? })
     }
 
     /// Returns whether the values still have the same versions.
@@ -49,27 +73,37 @@ impl Precondition {
     }
 }
 
-/// Hashes the IDs of the visible versions. It depends on no value, so it reveals no secret.
+fn text_of(values: &Values, entity: &Entity, attributes: Vec<String>) -> String {
+    let kind = if matches!(entity, Entity::Group(_)) { "group" } else { "node" };
+    format!("{kind}/{}/{:016x}", entity.name(), digest(values, &[(entity.clone(), attributes)]))
+}
+
 fn digest(values: &Values, scope: &[(Entity, Vec<String>)]) -> u64 {
     let mut context = Context::new(&SHA256);
     for (entity, attributes) in scope {
-        let id = values.id(entity);
-        for (name, _) in values.entity(entity).into_iter().flatten() {
-            let is_covered = if attributes.is_empty() {
+        let is_covered = |name: &str| {
+            if attributes.is_empty() {
                 !schema::is_internal(name) || name == MOVED
             } else {
                 attributes.iter().any(|attribute| attribute == name)
-            };
-            if (is_covered || name == PRESENT)
-                && let Some(version) = values.versions(&id, name).next_back()
-            {
-                context.update(id.key(name).as_bytes());
-                context.update(&version.op.actor.0);
-                context.update(&version.op.counter.to_be_bytes());
             }
-        }
+        };
+        let names = values.entity(entity).into_iter().flatten().map(|(name, _)| name);
+        hash_versions(&mut context, values, entity, names.filter(|name| is_covered(name) || *name == PRESENT));
     }
     u64::from_be_bytes(first_eight(context.finish().as_ref()))
+}
+
+/// Hashes the IDs of the visible versions. It depends on no value, so it reveals no secret.
+fn hash_versions<'a>(context: &mut Context, values: &Values, entity: &Entity, names: impl Iterator<Item = &'a str>) {
+    let id = values.id(entity);
+    for name in names {
+        if let Some(version) = values.versions(&id, name).next_back() {
+            context.update(id.key(name).as_bytes());
+            context.update(&version.op.actor.0);
+            context.update(&version.op.counter.to_be_bytes());
+        }
+    }
 }
 
 #[cfg(test)]
@@ -91,16 +125,17 @@ mod tests {
         };
         let mut values = write(PRESENT, Some("1"));
         for (attribute, value, expected) in [
-            ("!state/power", Some("on"), [true, true]),
-            ("custom.b", Some("1"), [false, true]),
-            ("custom.a", Some("1"), [false, false]),
-            ("custom.a", None, [false, false]),
-            (PRESENT, None, [false, false]),
+            ("!state/power", Some("on"), [true, true, true]),
+            ("custom.b", Some("1"), [false, true, true]),
+            ("custom.a", Some("1"), [false, false, true]),
+            ("custom.a", None, [false, false, true]),
+            (PRESENT, None, [false, false, false]),
         ] {
             let whole = Precondition::parse(&Precondition::text_for(&values, &node)).expect("valid");
             let part = Precondition::new(&values, vec![(node.clone(), vec!["custom.a".to_owned()])]);
+            let name = Precondition::parse(&Precondition::text_for_name(&values, &node)).expect("valid");
             values = write(attribute, value);
-            assert_eq!([whole.holds(&values), part.holds(&values)], expected, "{attribute}={value:?}");
+            assert_eq!([whole, part, name].map(|it| it.holds(&values)), expected, "{attribute}={value:?}");
         }
     }
 }

@@ -391,6 +391,11 @@ impl Values {
         Counted { items: self.nodes.iter().map(|(name, _)| name), left: self.nodes.len() }
     }
 
+    /// Like [`Self::nodes`], but starts after a name, which need not exist.
+    pub fn nodes_after<'a>(&'a self, name: Option<&NodeName>) -> impl Iterator<Item = &'a NodeName> + use<'a> {
+        self.nodes.names_after(name)
+    }
+
     /// Returns the nodes that were defined, renamed or changed since the last call with `seen`, in a time that grows with
     /// their number.
     pub fn unseen_nodes(&self, seen: &mut SeenVersions) -> Vec<&NodeName> {

@@ -176,6 +176,16 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     pub(super) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.chunks.iter().flat_map(|chunk| chunk.entries.iter()).map(|(key, value)| (key, &**value))
     }
+
+    /// Returns the keys above one that need not exist, or else all keys, in order. It does not visit the others.
+    pub(super) fn keys_after<'a>(&'a self, key: Option<&K>) -> impl Iterator<Item = &'a K> + use<'a, K, V> {
+        let (chunk, place) = match key.map(|key| self.find(key)) {
+            Some((chunk, Ok(place))) => (chunk, place + 1),
+            Some((chunk, Err(place))) => (chunk, place),
+            None => (0, 0),
+        };
+        self.chunks[chunk..].iter().flat_map(|chunk| chunk.entries.iter()).skip(place).map(|(key, _)| key)
+    }
 }
 
 #[cfg(test)]
@@ -214,6 +224,9 @@ mod tests {
             assert!(ours.iter().eq(theirs.iter()));
             assert!(ours.chunks.iter().all(|chunk| (1..=CHUNK_MAX).contains(&chunk.entries.len())));
             assert_eq!(ours.len(), theirs.len());
+            assert!(ours.keys_after(None).eq(theirs.keys()));
+            let next_three = |key: u32| theirs.range(key + 1..).map(|(key, _)| key).take(3);
+            assert!((0..5_001).all(|key| ours.keys_after(Some(&key)).take(3).eq(next_three(key))));
             assert!((0..5_000).all(|key| ours.get(&key) == theirs.get(&key)));
         }
     }

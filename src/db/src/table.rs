@@ -56,6 +56,11 @@ impl<N: Name> Table<N> {
         self.named.iter()
     }
 
+    /// Returns the names that follow one, or else all names, in order.
+    pub(super) fn names_after<'a>(&'a self, name: Option<&N>) -> impl Iterator<Item = &'a N> + use<'a, N> {
+        self.named.keys_after(name)
+    }
+
     /// Returns the IDs under which values are stored, but no entity exists.
     pub(super) fn absent_ids(&self) -> impl Iterator<Item = &N> {
         self.unnamed.iter().map(|(id, _)| id)

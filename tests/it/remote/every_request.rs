@@ -31,17 +31,20 @@ impl Example {
 
 fn examples() -> Vec<Example> {
     let reference = include_str!("../../../docs/reference/requests.md");
+    let description = collective_api::openapi();
     let mut examples = Vec::new();
     for section in reference.split("\n## ").skip(1) {
         let line = section.lines().find(|line| line.starts_with('{')).expect("an example");
-        let keys = section.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
-        examples.push(Example {
-            body: serde_json::from_str(line).expect("JSON"),
-            request: serde_json::from_str(line).expect("a request"),
-            keys: keys.map(str::to_owned).collect(),
-        });
+        let request: Request = serde_json::from_str(line).expect("a request");
+        let content =
+            &description["paths"][format!("/v1/requests/{}", request.kind())]["post"]["requestBody"]["content"];
+        let pointer = content["application/json"]["schema"]["$ref"].as_str().expect("a reference");
+        let properties = description.pointer(&pointer[1..]).expect("a schema")["properties"].as_object();
+        let keys = properties.into_iter().flatten().map(|(key, _)| key.clone()).collect();
+        examples.push(Example { body: serde_json::from_str(line).expect("JSON"), request, keys });
     }
-    assert_eq!(Some(examples.len()), collective_api::openapi()["paths"].as_object().map(|paths| paths.len()));
+    let paths = description["paths"].as_object().expect("the routes").keys();
+    assert_eq!(examples.len(), paths.filter(|path| path.starts_with("/v1/requests/")).count());
     examples
 }
 
@@ -280,6 +283,22 @@ fn a_partitioned_site_serves_only_its_own_nodes() {
     office.kill();
     second.kill();
     wait_until("the site works alone", PATIENCE * 3, || branch.run(&words("attrib fra1 custom.a=1")).code == 0);
+
+    for (route, body, status) in [
+        ("PATCH /v1/nodes/fra1", r#"{"attributes":{"custom.a":2}}"#, 200),
+        ("PUT /v1/nodes/fra2", "{}", 201),
+        ("GET /v1/nodes?limit=9&nodes=fra1,fra2", "", 200),
+        ("GET /v1/nodes?limit=9", "", 503),
+        ("GET /v1/nodes/n1", "", 503),
+        ("GET /v1/nodes/unknown", "", 503),
+        ("GET /v1/groups/unknown", "", 503),
+        ("DELETE /v1/groups/unknown", "", 503),
+        ("PUT /v1/nodes/n1", "{}", 503),
+    ] {
+        assert_eq!(exchange(branch, route, body).status, status, "{route}");
+    }
+    assert_eq!(exchange(branch, "GET /v1/nodes/n1?stale", "").body["stale"], true);
+    assert_eq!(exchange(branch, "GET /v1/nodes/fra1", "").body["stale"], false);
 
     let before = stored(branch);
     let with_quorum = || examples().into_iter().filter(|example| example.request.needs() != Needs::Nothing);

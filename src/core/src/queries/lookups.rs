@@ -11,6 +11,7 @@ pub(crate) mod jobs;
 mod node_states;
 mod overview;
 mod renames;
+mod resources;
 mod sites;
 mod snapshot;
 mod streaming;
@@ -129,6 +130,7 @@ impl CoreView<'_> {
             | Request::Tokens
             | Request::CheckToken(_)
             | Request::Renames
+            | Request::Resources { .. }
             | Request::Documents { .. }
             | Request::Expand { .. }
             | Request::GroupAttributes { .. }

@@ -157,6 +157,24 @@ impl Caller {
         }
     }
 
+    /// Returns the same sender with the time that is left, for one of several requests on its behalf.
+    pub(super) fn until(&self, end: tokio::time::Instant) -> Self {
+        Self { deadline: end.saturating_duration_since(tokio::time::Instant::now()), ..self.clone() }
+    }
+
+    /// Returns the same sender with a precondition for its writes.
+    pub(super) fn with_precondition(self, precondition: Option<String>) -> Self {
+        Self { precondition, ..self }
+    }
+
+    /// R18: lets the web server drop the request if its client gave up while this process was stalled.
+    pub(super) async fn notice_disconnect(&self) {
+        if self.waits {
+            // A task that yields continues once the runtime has polled the sockets.
+            let _ = tokio::spawn(tokio::task::yield_now()).await;
+        }
+    }
+
     /// Logs a request.
     pub(super) fn log(&self, request: &Request) {
         let PeerCredentials { uid, pid, .. } = self.process.peer;

@@ -2,7 +2,8 @@
 //!
 //! `admin.sock` (0660) accepts every request, `users.sock` (0666) those that the rights of the client's user allow, and
 //! `status.sock` (0666) only read-only requests, so that it can be forwarded to a browser. `POST /v1/requests` takes a
-//! [`Request`](collective_api::Request) and returns a `Response`. A few GET routes offer the same data to curl.
+//! [`Request`](collective_api::Request) and returns a `Response`. A few GET routes offer the same data to curl, and
+//! nodes, groups and jobs are also resources.
 //! Over HTTPS, the rights of an API token take the place of the user's.
 
 mod api;
@@ -14,6 +15,7 @@ mod fast_path;
 mod json_stream;
 mod limits;
 mod metrics;
+mod resources;
 mod routes;
 mod scrape_targets;
 pub mod server;

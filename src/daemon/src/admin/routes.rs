@@ -20,6 +20,7 @@ use collective_core::core::Answer;
 use collective_types::memory::{Allowance, count_unquoted};
 use futures_util::{StreamExt, stream};
 use http_body_util::BodyExt;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -27,6 +28,7 @@ use super::api::{Access, Api, Handler};
 use super::caller::Caller;
 use super::json_stream::{Pieces, json};
 use super::limits::{Connection, Kind};
+use super::resources::{entities, jobs, pages};
 use super::{
     FIRST_BYTE_TIMEOUT, SERVER, UNREAD_TIMEOUT, boot_relay, dashboard, metrics, scrape_targets, status_of, tokens,
 };
@@ -107,9 +109,14 @@ fn complete(router: Router<Api>, api: Api) -> Router {
 }
 
 fn api_routes() -> Router<Api> {
+    let entity = get(entities::get).put(entities::put).patch(entities::patch).delete(entities::delete);
     let mut router = Router::new()
         .route(REQUESTS_ROUTE, post(requests))
         .route(&format!("{REQUESTS_ROUTE}/{{name}}"), post(requests))
+        .route("/v1/nodes/{node}", entity.clone())
+        .route("/v1/groups/{group}", entity)
+        .route("/v1/jobs", get(jobs::list).post(jobs::submit))
+        .route("/v1/jobs/{job}", get(jobs::get).patch(jobs::patch).delete(jobs::cancel))
         .route("/v1/events/stream", get(event_stream))
         .route("/v1/prometheus/targets", get(scrape_targets::targets))
         .route(&format!("{BOOT_RELAY_ROUTE}/{{address}}/status"), get(boot_relay::status))
@@ -119,7 +126,14 @@ fn api_routes() -> Router<Api> {
         );
     for (path, parameters, build) in VIEWS {
         let view = move |api: State<Api>, caller: Caller, uri: Uri, filter: Result<Query<Filter>, QueryRejection>| async move {
-            let ignored = query_parameters(&uri).into_iter().filter(|name| !parameters.contains(&name.as_str()));
+            let given = query_parameters(&uri);
+            let is_paged = given.iter().any(|name| ["limit", "cursor", "effective"].contains(&name.as_str()));
+            match path {
+                "/v1/nodes" if is_paged => return pages::nodes(&api, &caller, &uri).await.into_response(),
+                "/v1/groups" if is_paged => return pages::groups(&api, &caller, &uri).await.into_response(),
+                _ => {}
+            }
+            let ignored = given.into_iter().filter(|name| !parameters.contains(&name.as_str()));
             let warnings =
                 ignored.map(|name| format!("{WARNING_PREFIX}{path} ignores the query parameter {name:?}")).collect();
             match read_filter(filter).and_then(build) {
@@ -234,16 +248,14 @@ async fn requests(
     {
         return answer(refusal);
     }
-    if caller.waits && (request.is_write() || !request.is_repeatable()) {
-        // R18: the client may have given up while this process was stalled. A task that yields continues once the runtime
-        // has polled the sockets, and the web server then drops the request of a closed connection.
-        let _ = tokio::spawn(tokio::task::yield_now()).await;
+    if request.is_write() || !request.is_repeatable() {
+        caller.notice_disconnect().await;
     }
     answer_with_warnings(api.ask(request, &caller).await, warnings)
 }
 
 /// Copies the header `Idempotency-Key` into a request that submits a job.
-fn set_idempotency_key(request: &mut Request, headers: &HeaderMap) -> Result<(), Refusal> {
+pub(super) fn set_idempotency_key(request: &mut Request, headers: &HeaderMap) -> Result<(), Refusal> {
     let (Request::SubmitJob { idempotency_key, .. }, Some(header)) = (request, headers.get(IDEMPOTENCY_HEADER)) else {
         return Ok(());
     };
@@ -290,6 +302,21 @@ async fn read_request(mut body: Body, uri: Uri, limit: u64) -> Result<ParsedRequ
     parsed.unwrap_or_else(|error| {
         Err(Refusal::new(ErrorCode::Internal, error.to_string(), "nothing was changed; use another name or expression"))
     })
+}
+
+/// Reads the JSON object in the body of a resource, within the limits of an ordinary request.
+pub(super) async fn read_json<T: DeserializeOwned>(mut body: Body) -> Result<T, Refusal> {
+    let invalid = |cause: String| {
+        Refusal::new(ErrorCode::Usage, format!("invalid body: {cause}"), "for its format: GET /v1/openapi.json")
+    };
+    let memory = memory::allowance();
+    let bytes = read_body(&mut body, REQUEST_BYTES_MAX, &memory).await?;
+    // serde also reads a structure from a list, and would take `[]` for an object without keys.
+    if !bytes.trim_ascii_start().starts_with(b"{") {
+        return Err(invalid("it must be a JSON object".to_owned()));
+    }
+    memory.spend(bytes.len() * BODY_COPIES + count_unquoted(&bytes, b",[{") * JSON_VALUE_BYTES)?;
+    serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))
 }
 
 /// Parses a request whose name is in its route, or else in its body.
@@ -418,6 +445,7 @@ fn answer_with_warnings(mut outcome: Answer, mut warnings: Vec<String>) -> HttpR
 async fn unknown_route(uri: Uri) -> HttpResponse {
     let mut routes = vec!["/", "POST /v1/requests", "/v1/events/stream", "/livez", "/readyz?verbose", "/metrics"];
     routes.extend(["/v1/openapi.json", "/v1/prometheus/targets"]);
+    routes.extend(["/v1/nodes/{node}", "/v1/groups/{group}", "/v1/jobs", "/v1/jobs/{job}"]);
     routes.extend(VIEWS.iter().map(|(path, ..)| *path));
     let message = format!("route {} not found", uri.path().chars().take(200).collect::<String>());
     answer(Refusal::new(ErrorCode::NotFound, message, format!("routes: {}", routes.join(" "))))
@@ -425,7 +453,7 @@ async fn unknown_route(uri: Uri) -> HttpResponse {
 
 /// Answers a request with the wrong method for its route.
 async fn wrong_method(uri: Uri) -> HttpResponse {
-    let hint = "use POST for /v1/requests, and GET for all other routes";
+    let hint = "the header Allow lists the methods of this route";
     let message = format!("method not allowed for {}", uri.path());
     let mut response = answer(Refusal::new(ErrorCode::Usage, message, hint));
     *response.status_mut() = StatusCode::METHOD_NOT_ALLOWED;

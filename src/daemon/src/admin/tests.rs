@@ -445,3 +445,27 @@ fn plain_requests_are_answered_on_the_thread_that_is_named_for_them_however_they
     stream.read_to_string(&mut answers).expect("an end");
     assert_eq!(answers.matches("collective.done/1").count(), 2, "{answers}");
 }
+
+#[test]
+fn openapi_describes_exactly_the_routes_and_their_methods() {
+    let description = openapi();
+    let mut described = description["paths"].as_object().expect("the routes").clone();
+    described.retain(|path, _| !path.starts_with("/v1/requests/"));
+
+    // Only its debug output lists the paths of a router.
+    let debug = format!("{:?}", router(Arc::new(Fake), Access::Full));
+    let is_path = |text: &&str| text.starts_with('/') && !text.contains("fallback") && *text != "/v1/requests/{name}";
+    let served: std::collections::BTreeSet<_> = debug.split('"').filter(is_path).collect();
+    assert_eq!(served, described.keys().map(String::as_str).collect());
+
+    let server = Server::start();
+    for (path, operations) in described {
+        let path = path.replace(['{', '}'], "");
+        let request = format!("TRACE {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
+        let response = server.exchange(ADMIN_SOCKET, request.as_bytes()).to_lowercase();
+        let allowed = response.lines().find_map(|line| line.strip_prefix("allow: ")).expect("the header Allow");
+        let mut methods: Vec<_> = allowed.split(',').filter(|method| *method != "head").collect();
+        methods.sort_unstable();
+        assert!(operations.as_object().expect("operations").keys().eq(methods), "{path} allows {allowed}");
+    }
+}

@@ -22,6 +22,11 @@ impl ReadSnapshot {
         if self.is_at_own_site(node) { None } else { self.sites.unreachable.get(self.site_of(node)?) }
     }
 
+    /// Returns whether this member reaches both a site and the collective.
+    pub(super) fn is_connected(&self, site: &SiteName) -> bool {
+        self.standing == Standing::Seated && !self.sites.unreachable.contains_key(site)
+    }
+
     /// Returns this member's standing as far as one node is concerned.
     pub(super) fn standing_for(&self, node: &NodeName) -> Standing {
         if self.is_at_own_site(node) {
@@ -49,17 +54,27 @@ impl ReadSnapshot {
         self.is_stale_for(if is_fixed && range.is_some() { nodes } else { &[] })
     }
 
+    /// Refuses a request that asks a partitioned site for the current values of other nodes.
+    pub(super) fn check_served(&self, request: &Request, nodes: &[NodeName]) -> Result<(), Refusal> {
+        let needs_quorum = request.needs() != Needs::Nothing && !matches!(request, Request::FindNodes { .. });
+        if needs_quorum
+            && let Some(site) = &self.sites.alone_at
+            && let Some(node) = nodes.iter().find(|node| !self.is_at_own_site(node))
+        {
+            return Err(outside_site(node, site));
+        }
+        Ok(())
+    }
+
     /// Sets the standing of this snapshot to that for the nodes of a request.
     ///
     /// # Errors
-    /// A refusal if a partitioned site is asked for the current values of other nodes.
+    /// The refusal of [`Self::check_served`].
     pub(super) fn narrow_to(&mut self, request: &Request, nodes: &[NodeName]) -> Result<(), Refusal> {
-        if let Some(site) = &self.sites.alone_at {
-            let needs_quorum = request.needs() != Needs::Nothing && !matches!(request, Request::FindNodes { .. });
-            match nodes.iter().find(|node| !self.is_at_own_site(node)) {
-                None => (self.standing, self.stale_for) = (Standing::Seated, None),
-                Some(node) if needs_quorum => return Err(outside_site(node, site)),
-                Some(_) => {}
+        self.check_served(request, nodes)?;
+        if self.sites.alone_at.is_some() {
+            if nodes.iter().all(|node| self.is_at_own_site(node)) {
+                (self.standing, self.stale_for) = (Standing::Seated, None);
             }
         } else if !matches!(request, Request::Managers { .. })
             && let Some(site) = nodes.iter().find_map(|node| self.unreachable_site(node))

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use collective_api::{
     AttributeValue, Attributes, Conflict, Conflicts, EntityAttributes, ErrorCode, GroupSummary, Groups, History,
-    ManagerStatus, Managers, Nodes, PastChanges, PastValue, Refusal, Request, Response, Rights, RuledOut,
-    SavedDocuments, Standing, Target, UndoPlan, Votes,
+    ManagerStatus, Managers, Nodes, PastChanges, PastValue, Refusal, Request, ResourceSelection, Response, Rights,
+    RuledOut, SavedDocuments, Standing, Target, UndoPlan, Votes,
 };
 use collective_db::{Actor, ChangeHistory, Entity, PRESENT, Precondition, ReadHistory, Values};
 use collective_inventory::Inventory;
@@ -73,6 +73,7 @@ impl ReadSnapshot {
                     && is_node(name)
             }
             Request::Managers { nodes: Some(name), why: false } => is_node(name),
+            Request::Resources { selection: ResourceSelection::Name(_) | ResourceSelection::Id(_), .. } => true,
             Request::CheckToken(_) | Request::Jobs { job: Some(_), nodes: false, .. } => true,
             _ => false,
         }
@@ -192,6 +193,9 @@ impl ReadSnapshot {
                 }
                 Request::ListGroups { .. } => Response::Groups(self.groups()),
                 Request::GroupAttributes { .. } => Response::Attributes(self.group_attributes()),
+                Request::Resources { selection, effective, .. } => {
+                    Response::Resources(self.resources(request, selection, *effective)?)
+                }
                 Request::Renames => Response::Renames(renames::all(&self.values)),
                 Request::Jobs { job, nodes, .. } => Response::Jobs(self.jobs(job.as_deref(), *nodes)?),
                 Request::Profiles => Response::Profiles(self.profiles()),
@@ -240,7 +244,7 @@ impl ReadSnapshot {
         }
     }
 
-    fn attributes(&self, owners: &[Owner], chosen: &Chosen) -> Attributes {
+    pub(super) fn attributes(&self, owners: &[Owner], chosen: &Chosen) -> Attributes {
         let mut authors = Authors { contestants: &self.election, known: BTreeMap::new() };
         let mut nodes = Vec::with_capacity(owners.len());
         // Most nodes have the same attributes.
