@@ -3,7 +3,7 @@
 //! They are also compiled for unit tests, so that a change that breaks them fails before the nightly run.
 
 pub use super::ipmi::fuzz::{ipmi_answers, ipmi_packet, ipmi_record};
-pub use super::redfish::fuzz::{redfish_certificate, redfish_documents, redfish_http};
+pub use super::redfish::fuzz::{redfish_certificate, redfish_documents, redfish_http, redfish_recording};
 
 #[cfg(test)]
 mod tests {
@@ -19,6 +19,7 @@ mod tests {
             ("redfish-certificate", redfish_certificate),
             ("redfish-documents", redfish_documents),
             ("redfish-http", redfish_http),
+            ("redfish-recording", redfish_recording),
         ];
         for (name, target) in targets {
             for file in std::fs::read_dir(seeds.join(name)).expect("each target has seeds") {

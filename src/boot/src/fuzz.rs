@@ -1,12 +1,14 @@
-//! Entry points for the fuzz targets in `tests/fuzz`. Each parses one packet or request, and must not panic.
+//! Entry points for the fuzz targets in `tests/fuzz`. Each parses one packet, request or node, and must not panic.
 
 use std::net::Ipv4Addr;
 
 use collective_api::{BootInterface, BootNode};
+use collective_nodes::{identity, interfaces};
 use collective_types::name::NodeName;
 
 use crate::dhcp::{self, Link};
 use crate::http::{nodes, reports, wire};
+use crate::overlay::network;
 
 /// Parses a DHCP packet, and answers it as a server and as a proxy.
 pub fn dhcp(bytes: &[u8]) {
@@ -21,6 +23,17 @@ pub fn dhcp(bytes: &[u8]) {
             }
         }
     }
+}
+
+/// Takes lines `ATTRIBUTE=VALUE` for a node, and derives its identity, its interfaces and their configuration files.
+pub fn interfaces(bytes: &[u8]) {
+    let text = String::from_utf8_lossy(bytes);
+    let attributes: Vec<_> = text.lines().filter_map(|line| line.split_once('=')).collect();
+    identity::keys_of(attributes.iter().copied());
+    let found = interfaces::interfaces("n1", attributes, &mut Vec::new());
+    let boot_hwaddr = found.iter().flat_map(|interface| &interface.hwaddrs).next();
+    network::files(&found, None, &[]);
+    network::files(&found, boot_hwaddr.map(String::as_str), &["10.0.0.53"]);
 }
 
 /// Parses a TFTP packet.

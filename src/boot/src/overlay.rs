@@ -5,7 +5,7 @@
 
 mod builtin;
 mod directory;
-mod network;
+pub(crate) mod network;
 pub mod script;
 #[cfg(test)]
 mod tests;

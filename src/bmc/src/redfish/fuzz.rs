@@ -10,7 +10,7 @@ use super::http::Answer;
 use super::key::OwnerOnly;
 use super::service::Resource;
 use super::tree::Tree;
-use super::{health, inventory, logs, sensors, unread, wire};
+use super::{health, inventory, logs, record, sensors, unread, wire};
 use crate::Access;
 use crate::model::{Log, SensorReport};
 
@@ -73,6 +73,13 @@ pub fn redfish_documents(bytes: &[u8]) {
         },
     );
     unread(&gaps);
+}
+
+/// Takes the bytes for the documents of a recording, in the format of [`redfish_documents`].
+pub fn redfish_recording(bytes: &[u8]) {
+    let variable = |name: &str| ["BMC_HOST", "BMC_PASSWORD"].contains(&name).then(|| "hush-bmc".to_owned());
+    let access = Access::read(variable).expect("a host and a password suffice");
+    record::anonymized(json!({ "tree": documents(&String::from_utf8_lossy(bytes)) }), &access);
 }
 
 fn documents(text: &str) -> BTreeMap<String, Value> {

@@ -104,7 +104,7 @@ fn visit(value: &mut Value, name: &str, on_text: &mut impl FnMut(&str, &mut Stri
     }
 }
 
-fn anonymized(mut recording: Value, access: &Access) -> Value {
+pub(super) fn anonymized(mut recording: Value, access: &Access) -> Value {
     let mut private = vec![access.password.clone(), access.user.clone(), access.host.clone()];
     private.extend(addresses_in_names(&recording));
     visit(&mut recording, "", &mut |name, text| {

@@ -51,7 +51,7 @@ pub(super) fn is_generated(path: &str) -> bool {
 }
 
 /// Returns the texts of the files by their paths.
-pub(super) fn files(
+pub(crate) fn files(
     interfaces: &[Interface],
     boot_hwaddr: Option<&str>,
     name_servers: &[&str],
