@@ -18,6 +18,8 @@ use crate::schema::{self, address};
 pub const BMC: &str = "bmc";
 /// The length of an Ethernet address in the usual notation. InfiniBand addresses are longer.
 const ETHERNET_CHARS: usize = 17;
+/// The smallest MTU of IPv4 (RFC 791).
+const MTU_MIN: u16 = 68;
 
 /// How an interface gets its address of one IP version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -166,13 +168,14 @@ struct Entry<'a> {
 impl Entry<'_> {
     fn read(&self, problems: &mut Vec<String>) -> Interface {
         let vlan = |text: &str| text.parse().ok().filter(|id| (1..4_095).contains(id));
+        let mtu = |text: &str| text.parse().ok().filter(|bytes| *bytes >= MTU_MIN);
         let bond_mode = self.text("team_mode");
         Interface {
             name: self.name.to_owned(),
             hwaddrs: self.parse("hwaddr", "a MAC address", unicast_hwaddrs, problems).unwrap_or_default(),
             ipv4: self.ip_settings("ipv4", problems),
             ipv6: self.ip_settings("ipv6", problems),
-            mtu: self.parse("mtu", "a number", |text| text.parse().ok(), problems),
+            mtu: self.parse("mtu", "an MTU from 68 to 65535", mtu, problems),
             // For InfiniBand, the attribute is a partition key.
             vlan: if self.name.starts_with("ib") { None } else { self.parse("vlan_id", "a VLAN ID", vlan, problems) },
             bond_mode: (is_word(bond_mode) && bond_mode != "none").then(|| bond_mode.to_owned()),
@@ -373,5 +376,14 @@ mod tests {
         assert_eq!(found[1], Interface { name: "eth0".to_owned(), ..Interface::default() });
         let named: Vec<_> = problems.iter().filter_map(|problem| problem.split(':').next()).collect();
         assert_eq!(named, ["net.hostname", "net.eth0.hwaddr", "net.eth0.ipv4_address", "net.eth0.vlan_id"]);
+    }
+
+    #[test]
+    fn an_mtu_out_of_range_is_reported_with_the_range() {
+        for (text, expected) in [("67", None), ("68", Some(68)), ("65535", Some(65_535)), ("90000", None)] {
+            let mut problems = Vec::new();
+            assert_eq!(interfaces("n1", [("net.mtu", text)], &mut problems)[0].mtu, expected);
+            assert_eq!(problems == ["net.mtu: it is not an MTU from 68 to 65535"], expected.is_none(), "{text}");
+        }
     }
 }

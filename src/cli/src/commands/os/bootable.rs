@@ -64,5 +64,9 @@ fn obstacle(profile: &OsProfile, node: &NodeSettings, services: &[&Status]) -> O
             _ => return None,
         }
     }
-    outside.map(|address| format!("its address {address} is in no boot network of its candidates"))
+    let address = outside?;
+    Some(match networks.iter().find(|network| network.contains(address)) {
+        Some(network) => format!("its address {address} is the network or broadcast address of {network}"),
+        None => format!("its address {address} is in no boot network of its candidates"),
+    })
 }
