@@ -207,6 +207,7 @@ calls! {
         TrustHostKeys { nodes: String },
         ReportInstallation { node: NodeName, ticket: TokenText, report: crate::InstallerReport },
         LeaseAddress { hwaddr: [u8; 6], address: std::net::Ipv4Addr, declined: bool },
+        RegisterBootNetworks { networks: Vec<String>, pools: Vec<[std::net::Ipv4Addr; 2]> },
         RegisterBootServer { addresses: Vec<std::net::SocketAddr> },
         ForgetSightings,
         ReportSightings { sightings: Vec<crate::Sighting> },

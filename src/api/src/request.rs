@@ -848,6 +848,14 @@ pub enum Request {
         #[serde(default)]
         declined: bool,
     },
+    /// For the boot service: publishes its networks, for warnings about the addresses of nodes. Needs quorum.
+    RegisterBootNetworks {
+        /// At most 1,024 networks, in CIDR notation.
+        networks: Vec<String>,
+        /// The first and the last address of at most 1,024 pools.
+        #[serde(default)]
+        pools: Vec<[std::net::Ipv4Addr; 2]>,
+    },
     /// For the boot service: publishes its HTTP addresses to the other members. Needs quorum.
     RegisterBootServer {
         /// The addresses, with their port.

@@ -312,6 +312,7 @@ table! {
     ExpireDeployment { .. }            => "expire-deployment",    Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
     ReportInstallation { .. }          => "report-installation",  Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
     LeaseAddress { .. }                => "lease-address",        Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    RegisterBootNetworks { .. }        => "register-boot-networks", Seat,       SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
     RegisterBootServer { .. }          => "register-boot-server", Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
     // Discovery.
     Discover                           => "discover",             Nothing,      Daemon,    Admin,  Whole,  Any,    Reads,   Filtered, Never,   Brief;
@@ -498,6 +499,7 @@ macro_rules! fields {
             | BootNodes { .. }
             | BootSettings { .. }
             | LeaseAddress { .. }
+            | RegisterBootNetworks { .. }
             | RegisterBootServer { .. }
             | Discover
             | Sightings

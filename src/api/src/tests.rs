@@ -106,6 +106,7 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"start-installation","node":"n1","client":{"address":"10.0.0.101"},"ticket":"x"}
 {"request":"report-installation","node":"n1","ticket":"x","report":"done"}
 {"request":"lease-address","hwaddr":[2,0,0,0,0,1],"address":"10.0.0.200","declined":false}
+{"request":"register-boot-networks","networks":["10.0.0.0/24"],"pools":[["10.0.0.200","10.0.0.250"]]}
 {"request":"register-boot-server","addresses":["10.0.0.1:7463"]}
 {"request":"at","member":"mgt2","question":{"request":"events"}}
 {"request":"configuration"}

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use collective_api::{Refusal, call};
 
-use crate::{Catalog, Service, lock, read, write};
+use crate::{Catalog, Pool, Service, lock, read, write};
 
 /// How often the daemon is asked whether anything has changed.
 const POLL_EVERY: Duration = Duration::from_millis(40);
@@ -16,9 +16,11 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 pub(crate) fn run(service: &Service) {
     let mut last_error = None;
+    let mut has_registered = false;
     loop {
         let began = Instant::now();
-        let error = update(service).and_then(|()| register(service)).err().map(|refusal| refusal.message);
+        let error = update(service).and_then(|()| register(service, &mut has_registered));
+        let error = error.err().map(|refusal| refusal.message);
         if error != last_error {
             eprintln!("{}", error.as_deref().unwrap_or("the daemon is reachable again"));
         }
@@ -77,16 +79,26 @@ fn read_changes(service: &Service, version: &mut String) -> Result<bool, Refusal
     Ok(!found.stale)
 }
 
-/// Publishes the addresses of the HTTP server if they have changed.
-fn register(service: &Service) -> Result<(), Refusal> {
+/// Publishes the networks and pools after a start, and the addresses of the HTTP server whenever they have changed.
+fn register(service: &Service, has_registered: &mut bool) -> Result<(), Refusal> {
     let addresses: Vec<_> = if service.listen.ip().is_unspecified() {
         read(&service.addresses).iter().map(|local| SocketAddr::from((local.address, service.listen.port()))).collect()
     } else {
         vec![service.listen]
     };
-    let is_published = |catalog: &Catalog| catalog.profiles.servers.get(&catalog.member) == Some(&addresses);
-    if !service.is_current() || read(&service.catalog).as_ref().is_none_or(is_published) {
-        return Ok(());
+    let is_published = match &*read(&service.catalog) {
+        Some(catalog) if service.is_current() => catalog.profiles.servers.get(&catalog.member) == Some(&addresses),
+        _ => return Ok(()),
+    };
+    // A member that has joined another collective has published neither there.
+    if !*has_registered || !is_published {
+        let networks = service.options.networks.iter().map(ToString::to_string).collect();
+        let pools = service.options.pools.iter().map(Pool::ends).collect();
+        service.daemon.call(call::RegisterBootNetworks { networks, pools })?;
+        *has_registered = true;
     }
-    service.daemon.call(call::RegisterBootServer { addresses }).map(drop)
+    if !is_published {
+        service.daemon.call(call::RegisterBootServer { addresses })?;
+    }
+    Ok(())
 }

@@ -30,6 +30,10 @@ const WORK_EVERY: Duration = Duration::from_millis(100);
 pub struct Pool(RangeInclusive<Ipv4Addr>);
 
 impl Pool {
+    pub(crate) const fn ends(&self) -> [Ipv4Addr; 2] {
+        [*self.0.start(), *self.0.end()]
+    }
+
     /// Returns whether all its addresses are those of hosts in a network.
     pub fn is_in(&self, network: Network) -> bool {
         network.has_host(*self.0.start()) && network.has_host(*self.0.end())

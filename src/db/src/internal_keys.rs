@@ -86,7 +86,7 @@ pub const PROFILE_PREFIX: &str = "!profile/";
 pub const PROFILE_VERSION_PREFIX: &str = "!profile-version/";
 /// The prefix of the reservations of temporary addresses. The address follows.
 pub const LEASE_PREFIX: &str = "!lease/";
-/// The prefix of the addresses of boot services. The ID of the member follows.
+/// The prefix of the addresses of boot services. The ID of the member follows, and `/networks` for its networks and pools.
 pub const BOOT_SERVER_PREFIX: &str = "!boot/";
 /// The prefix of granted rights.
 pub const RIGHT_PREFIX: &str = "!right/";

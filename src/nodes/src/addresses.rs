@@ -146,6 +146,11 @@ impl Usage<'_> {
         self.port
     }
 
+    /// Returns whether it names neither a port nor a system, by which several nodes may share an address.
+    pub const fn is_whole_host(&self) -> bool {
+        self.port.is_none() && self.system.is_none()
+    }
+
     /// Returns whether both refer to the same address, port and system in the same role.
     pub fn has_same_target(&self, other: &Usage<'_>) -> bool {
         self.key() == other.key() && self.role == other.role

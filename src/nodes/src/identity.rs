@@ -90,27 +90,43 @@ impl Key {
 }
 
 /// Returns the switch, if it is named, and the port in a circuit ID of DHCP option 82. Switches write `sw1:Ethernet4`,
-/// `Ethernet6:100` with a VLAN, or `ge-0/0/7.0:prov` with a logical unit and the name of a VLAN.
+/// `Ethernet6:100` or `swp1s0.100` with a VLAN, or `ge-0/0/7.0:prov` with a logical unit and the name of a VLAN.
 pub fn split_circuit_id(text: &str) -> (Option<&str>, &str) {
-    const PORT_WORDS: [&str; 8] = ["ethernet", "eth", "et", "swp", "port", "port-channel", "portchannel", "bond"];
-
-    let is_port = |part: &str| {
-        let word = part.trim_end_matches(|sign: char| sign.is_ascii_digit());
-        part.contains('/') || PORT_WORDS.iter().any(|known| word.eq_ignore_ascii_case(known))
-    };
+    if address::hardware_address(text).is_some() {
+        return (None, text);
+    }
     let (switch, rest) = match text.split_once(':') {
-        Some((first, rest)) if !is_port(first) && address::hardware_address(text).is_none() => (Some(first), rest),
-        Some((first, _)) if !is_port(first) => return (None, text),
+        Some((first, rest)) if !is_port(without_subinterface(first)) => (Some(first), rest),
         _ => (None, text),
     };
     let mut parts = rest.split(':');
     let mut length = parts.next().unwrap_or_default().len();
     // A breakout cable has lanes, as in `xe-0/0/1:2`.
-    if let Some(lane) = parts.next().filter(|lane| rest.contains('/') && lane.trim_end_matches(".0").len() == 1) {
+    if let Some(lane) = parts.next()
+        && rest.contains('/')
+        && lane.find('.').unwrap_or(lane.len()) == 1
+    {
         length += 1 + lane.len();
     }
-    let port = &rest[..length];
-    (switch, if port.contains('/') { port.trim_end_matches(".0") } else { port })
+    (switch, without_subinterface(&rest[..length]))
+}
+
+/// Returns whether a name is known to be that of a switch port.
+fn is_port(name: &str) -> bool {
+    const PORT_WORDS: [&str; 8] = ["ethernet", "eth", "et", "swp", "port", "port-channel", "portchannel", "bond"];
+
+    let (word, number) = name.split_at(name.find(|sign: char| sign.is_ascii_digit()).unwrap_or(name.len()));
+    // `swp1s0` is a lane of a breakout cable.
+    let is_number = number.chars().all(|sign| sign.is_ascii_digit() || sign == 's');
+    name.contains('/') || (is_number && PORT_WORDS.iter().any(|known| word.eq_ignore_ascii_case(known)))
+}
+
+/// Removes the number of a VLAN or logical unit from the name of a port. In other names, such as `port1.5` or `ge.1.5`,
+/// the dot separates the slot from the port.
+fn without_subinterface(name: &str) -> &str {
+    let Some((port, number)) = name.split_once('.') else { return name };
+    let has_slot = port.trim_end_matches(|sign: char| sign.is_ascii_digit()).eq_ignore_ascii_case("port");
+    if is_port(port) && !has_slot && number.parse::<u16>().is_ok() { port } else { name }
 }
 
 fn alphanumeric(text: &str) -> String {
@@ -216,25 +232,47 @@ impl IdentityIndex {
     }
 
     /// Matches each machine, given by its keys. A match must be unique in both directions, except that several NICs of
-    /// one node may each match by their own MAC address.
+    /// one node may each match by their own MAC address or switch port.
     pub fn match_all(&self, machines: &[BTreeSet<Key>]) -> Vec<Match> {
-        let matches: Vec<_> = machines.iter().map(|keys| self.match_one(keys)).collect();
-        let mut rivals = BTreeMap::<&NodeName, Vec<&Key>>::new();
-        for found in &matches {
+        let mut matches: Vec<_> = machines.iter().map(|keys| self.match_one(keys)).collect();
+        let mut rivals = BTreeMap::<NodeName, Vec<_>>::new();
+        for (found, keys) in matches.iter().zip(machines) {
             if let Match::Unique(node, key) = found {
-                rivals.entry(node).or_default().push(key);
+                rivals.entry(node.clone()).or_default().push((key.clone(), keys));
             }
         }
-        let is_contested = |node: &NodeName, key: &Key| match key {
-            // A node may declare several NICs, each with its own address or port.
-            Key::Mac(_) | Key::Port(..) => rivals[node].iter().filter(|other| **other == key).nth(1).is_some(),
-            _ => rivals[node].len() > 1,
-        };
-        let checked = matches.iter().map(|found| match found {
-            Match::Unique(node, key) if is_contested(node, key) => Match::Contested(node.clone()),
-            other => other.clone(),
-        });
-        checked.collect()
+        for (found, keys) in matches.iter_mut().zip(machines) {
+            if let Match::Unique(node, key) = &*found
+                && self.is_contested(key, keys, &rivals[node])
+            {
+                *found = Match::Contested(node.clone());
+            }
+        }
+        matches
+    }
+
+    /// Returns whether a machine that matches by a key competes with another. `rivals` are all machines that match its
+    /// node, itself included, each with the key that matches and all its keys.
+    fn is_contested(&self, key: &Key, keys: &BTreeSet<Key>, rivals: &[(Key, &BTreeSet<Key>)]) -> bool {
+        // The NICs of one machine report one UUID. If the node has one of the UUIDs, that settles which is its own.
+        if let Some(uuid) = self.unknown_uuid(keys)
+            && rivals.iter().any(|(_, other)| self.unknown_uuid(other).is_some_and(|other| other != uuid))
+        {
+            return true;
+        }
+        // A node may declare several NICs, each with its own address or port.
+        if matches!(key, Key::Mac(_) | Key::Port(..)) {
+            return rivals.iter().filter(|(other, _)| other == key).nth(1).is_some();
+        }
+        match keys.iter().find(|port| !port.is_hardware() && !self.holders(port).is_empty()) {
+            Some(port) => rivals.iter().filter(|(_, other)| other.contains(port)).nth(1).is_some(),
+            None => rivals.len() > 1,
+        }
+    }
+
+    /// Returns the UUID of a machine if no node has it.
+    fn unknown_uuid<'k>(&self, keys: &'k BTreeSet<Key>) -> Option<&'k Key> {
+        keys.iter().find(|key| matches!(key, Key::Uuid(_)) && self.holders(key).is_empty())
     }
 
     fn match_one(&self, keys: &BTreeSet<Key>) -> Match {
@@ -297,6 +335,24 @@ mod tests {
         assert!(
             keys("id.serial=0000;id.uuid=00020003-0004-0005-0006-000700080009;net.hwaddr=00:00:00:00:00:00").is_empty()
         );
+    }
+
+    #[test]
+    fn a_circuit_id_names_the_physical_port() {
+        for (circuit, switch, port) in [
+            ("swp1s0.100", None, "swp1s0"),
+            ("swp1s1:100", None, "swp1s1"),
+            ("swp7.100:prov", None, "swp7"),
+            ("leaf1.example.org:Ethernet4.20", Some("leaf1.example.org"), "Ethernet4"),
+            ("Gi1/0/5.100", None, "Gi1/0/5"),
+            ("sw3:xe-0/0/1:2.100:prov", Some("sw3"), "xe-0/0/1:2"),
+            ("port1.5", None, "port1.5"),
+            ("port1.0.5", None, "port1.0.5"),
+            ("ge.1.5", None, "ge.1.5"),
+            ("02:00:00:00:00:01", None, "02:00:00:00:00:01"),
+        ] {
+            assert_eq!(split_circuit_id(circuit), (switch, port), "{circuit}");
+        }
     }
 
     #[test]

@@ -8,10 +8,10 @@ fn node_show_says_why_a_node_cannot_boot_and_deploy_refuses_it() {
     ok(&site, "attrib n2 net.ipv4_address=10.77.0.2");
     let error = refuses(&site, "deploy n[1-2] tiny -p", 65);
     assert!(error.contains("n2 cannot boot") && error.contains("10.77.0.2 is in no boot network"), "{error}");
-    for wrong in ["net.ipv4_address=127.0.0.255", "net.ipv4_address=127.0.0.102 net.hwaddr=ff:ff:ff:ff:ff:ff"] {
-        ok(&site, &format!("attrib n2 {wrong}"));
-        refuses(&site, "deploy n2 tiny -p", 65);
-    }
+    ok(&site, "attrib n2 net.ipv4_address=127.0.0.255");
+    assert!(refuses(&site, "deploy n2 tiny -p", 65).contains("broadcast address of 127.0.0.0/24"));
+    ok(&site, "attrib n2 net.ipv4_address=127.0.0.102 net.hwaddr=ff:ff:ff:ff:ff:ff");
+    refuses(&site, "deploy n2 tiny -p", 65);
     ok(&site, "attrib n3 deployment.secureboot=true");
     assert!(refuses(&site, "deploy n3 tiny -p", 65).contains("boot.grub"));
     assert_eq!(ok(&site, "deploy"), "");
@@ -32,6 +32,7 @@ fn a_change_that_ends_a_lease_warns() {
     let warns = |line: &str| site.run(&line.split(' ').collect::<Vec<_>>()).stderr.contains("ends a DHCP lease of n");
     assert!(!warns("attrib n1 net.ib0.ipv4_address=10.9.0.1") && !warns("attrib n1 net.ipv4_address=127.0.0.111"));
     assert!(warns("attrib n1 -c net.hwaddr") && !warns("attrib n1 -c net.ipv4_address"));
+    wait_until("the boot networks are known", PATIENCE, || warns("attrib n2 net.ipv4_address=10.77.0.2 --dry-run"));
     assert!(warns("attrib --group everything net.ipv4_method=none"));
 }
 

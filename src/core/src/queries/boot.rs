@@ -5,6 +5,7 @@
 //! arms nothing.
 
 mod interfaces;
+pub(crate) mod networks;
 pub(crate) mod profiles;
 mod status;
 
@@ -23,7 +24,7 @@ use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::interfaces::{interfaces_of, model_of};
+pub(crate) use self::interfaces::{interfaces_of, model_from, model_of};
 use crate::election::Expressions;
 use crate::ownership::candidates::ElectionSnapshot;
 use crate::queries::lookups::owner_of;

@@ -12,7 +12,7 @@ use collective_types::name::{MemberName, NodeName};
 
 use crate::queries::boot::model_of;
 use crate::queries::lookups::fold;
-use crate::queries::plans::leases::is_temporary;
+use crate::queries::plans::leases::temporary_lease;
 use crate::queries::stored_values::Stored;
 
 const CERTIFICATE: &str = "pubkeys.tls_hardwaremanager";
@@ -54,6 +54,8 @@ pub(crate) struct AdoptedValues {
     pub(crate) values: BTreeMap<String, String>,
     /// The first of them that replaces the identity of another machine.
     pub(crate) replaced: Option<String>,
+    /// If it is a further NIC of the node's machine: the attribute for its MAC address, and the addresses in that.
+    pub(crate) other_nics: Option<(String, String)>,
 }
 
 impl AdoptedValues {
@@ -63,8 +65,18 @@ impl AdoptedValues {
         let known = identity::keys_of(stored.iter().map(|(name, value)| (*name, value.text())));
         let is_known = |key: Option<Key>| key.is_none_or(|key| known.contains(&key));
         let mut identity = Vec::new();
+        let mut adopted = Self::default();
         if !is_known(Key::mac(&sighting.hwaddr)) {
-            identity.push((hwaddr_attribute(source, node, sighting), &sighting.hwaddr));
+            let attribute = hwaddr_attribute(source, node, sighting);
+            let has_own_uuid = Key::uuid(&sighting.uuid).is_some_and(|uuid| known.contains(&uuid));
+            // On a port that the node declares, a NIC takes the place of the one that was there.
+            let is_in_place = Key::port(&sighting.switch, &sighting.switchport).is_some_and(|it| known.contains(&it));
+            if sighting.kind == SightingKind::Pxe && has_own_uuid && !is_in_place && !text(&attribute).is_empty() {
+                adopted.other_nics = Some((attribute.clone(), text(&attribute).to_owned()));
+                adopted.values.insert(attribute, sighting.hwaddr.clone());
+            } else {
+                identity.push((attribute, &sighting.hwaddr));
+            }
         }
         // The UUID of a Redfish service is rarely that of its system.
         if !sighting.kind.is_bmc() && !is_known(Key::uuid(&sighting.uuid)) {
@@ -81,14 +93,14 @@ impl AdoptedValues {
             SERIAL => Key::serial(text(name)).is_some(),
             _ => !text(name).is_empty(),
         };
-        let mut adopted =
-            Self { replaced: identity.iter().map(|it| it.0.clone()).find(|it| is_set(it)), ..Self::default() };
+        adopted.replaced = identity.iter().map(|it| it.0.clone()).find(|it| is_set(it));
         adopted.values.extend(identity.into_iter().map(|(name, value)| (name, value.clone())));
         if sighting.kind.is_bmc()
             && let Some(endpoint) = sighting.endpoint()
         {
             let host = Endpoint::parse(text(CONTROLLER)).map(|stored| stored.host);
-            let moves = host.is_some() && !sighting.hwaddr.is_empty() && is_temporary(source, sighting.address);
+            let is_temporary = sighting.address.is_some_and(|address| temporary_lease(source, address).is_some());
+            let moves = host.is_some() && !sighting.hwaddr.is_empty() && is_temporary;
             // DHCP gives a BMC with a temporary address that of its node, once its MAC address is stored.
             if host != sighting.address.map(Address::Ip) && !moves {
                 // A BMC that is recognized may have received another address by DHCP.
@@ -178,6 +190,11 @@ impl Stored {
         let (node, matched_by) = match found {
             Match::Unique(node, key) => (node, key.kind()),
             Match::Ambiguous(nodes) => return machine.problem = Some(format!("matches {}", fold(&nodes))),
+            Match::Contested(node)
+                if AdoptedValues::of(&self.values, &node, &machine.sighting).other_nics.is_some() =>
+            {
+                (node, "UUID")
+            }
             Match::Contested(node) => return machine.problem = Some(format!("one of several that match {node}")),
             Match::None => match &known.at_address(&machine.sighting, &machine.seen_by)[..] {
                 [] => return,
@@ -185,7 +202,7 @@ impl Stored {
                 nodes => return machine.problem = Some(format!("the BMC of {}", fold(nodes))),
             },
         };
-        let AdoptedValues { values, replaced } = AdoptedValues::of(&self.values, &node, &machine.sighting);
+        let AdoptedValues { values, replaced, other_nics } = AdoptedValues::of(&self.values, &node, &machine.sighting);
         // What the sleds of a chassis share is never stored.
         machine.adopted = values.iter().all(|(name, value)| {
             let key = identity::keys_of([(name.as_str(), value.as_str())]).pop_first();
@@ -195,6 +212,9 @@ impl Stored {
             (machine.adopted, machine.problem) = (false, Some("not known to be a BMC or a boot NIC".to_owned()));
         } else if let Some(attribute) = replaced {
             machine.problem = Some(format!("{attribute} differs"));
+        } else if other_nics.is_some() {
+            // It may also be another sled of a chassis, which must not get this node's address unasked.
+            machine.problem = Some("to add it as a further NIC, adopt it by its MAC address".to_owned());
         }
         (machine.node, machine.matched_by) = (Some(node), Some(matched_by.to_owned()));
     }

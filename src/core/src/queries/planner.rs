@@ -1,6 +1,7 @@
 //! `Planner`: a snapshot of the member from which commands are authorized and planned, usually outside the event loop.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use collective_api::{
@@ -58,6 +59,8 @@ pub(crate) struct Planner {
     pub(super) discovered: Arc<Vec<DiscoveredMachine>>,
     key: MemberKey,
     pub(super) addresses: AddressCache,
+    /// The addresses at which the members reach each other. Plain writes change no address, and need none.
+    pub(super) member_addresses: BTreeMap<MemberId, Vec<SocketAddr>>,
     id: RequestId,
     actor: Actor,
     pub(super) requester: Option<Requester>,
@@ -78,9 +81,12 @@ impl CoreView<'_> {
         locked: Option<Owners>,
     ) -> Planner {
         let election = self.ownership.election_snapshot(self.cx, self.data);
+        let peers = self.peers.known.iter().map(|(id, record)| (*id, record.socket_addresses()));
+        let member_addresses = peers.chain([(self.cx.me, self.cx.addresses.clone())]).collect();
         Planner {
             extras: Some((election, entropy)),
             sites: self.site_access(locked),
+            member_addresses,
             ..self.planner_from(self.data.documents.values().clone(), id, time)
         }
     }
@@ -106,6 +112,7 @@ impl CoreView<'_> {
             name: cx.name_of(cx.me),
             key: data.member_key().clone(),
             addresses: data.addresses.clone(),
+            member_addresses: BTreeMap::new(),
             id,
             actor: data.actor(),
             requester: cx.requesters.get(&id).cloned(),

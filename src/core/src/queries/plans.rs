@@ -145,6 +145,7 @@ impl Planner {
             replay_keys: keyring.as_ref(),
             discovered: &self.discovered,
             addresses: &self.addresses,
+            member_addresses: &self.member_addresses,
         };
         let review = review(&self.values, &plan.puts, context)?;
         plan.notes.extend(review.warnings);
@@ -220,6 +221,7 @@ impl Planner {
             | Request::CancelDeployment { .. }
             | Request::StartInstallation { .. }
             | Request::ReportInstallation { .. }
+            | Request::RegisterBootNetworks { .. }
             | Request::RegisterBootServer { .. } => self.plan_deployment(request),
             _ => Err(unserved()),
         }
@@ -365,7 +367,6 @@ impl Planner {
         let members = self.roster.members().map(|member| member.name.clone()).collect();
         let mut notes = attributes::check_managers(&changes, &members).map_err(|error| refuse_attribute(&error))?;
         notes.extend(attributes::unusual_values(&changes));
-        notes.extend(self.note_on_lost_leases(&changes));
         let mut puts: Vec<_> = changes
             .into_iter()
             .map(|(owner, attribute, value)| Put { entity: place(&owner), attribute, value })

@@ -10,6 +10,7 @@ mod effect;
 mod grants;
 mod identities;
 mod inherited_secrets;
+mod lost_leases;
 pub(crate) mod needs;
 pub(crate) mod read_filter;
 pub(crate) mod review;

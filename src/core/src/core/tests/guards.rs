@@ -1,6 +1,7 @@
 //! Tests of the conditions that protect tokens, rights, installations, adoptions and passwords. Each condition is tested
 //! through requests, once where it refuses and once where it allows.
 
+mod addresses;
 mod adoption;
 mod deployments;
 mod effects;

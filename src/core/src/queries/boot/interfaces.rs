@@ -1,10 +1,11 @@
 //! Converts the interfaces of a node to what the boot service needs for DHCP.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 use collective_api::BootInterface;
 use collective_db::{Entity, PRESENT, Values};
-use collective_nodes::attributes::{Source, all_of};
+use collective_nodes::attributes::{Shown, Source, all_of};
 use collective_nodes::interfaces::{self, Interface, Method, name_with_suffix};
 use collective_nodes::schema::{CONTROLLER, address};
 use collective_types::name::NodeName;
@@ -12,7 +13,11 @@ use data_encoding::HEXLOWER;
 
 /// Returns the interfaces of a node by its effective attributes. A BMC without an address of its own has that of `bmc`.
 pub(crate) fn model_of(source: &impl Source, node: &NodeName) -> Vec<Interface> {
-    let attributes = all_of(source, node);
+    model_from(node, &all_of(source, node))
+}
+
+/// Like [`model_of`], for attributes that are already evaluated.
+pub(crate) fn model_from(node: &NodeName, attributes: &BTreeMap<&str, Shown<'_>>) -> Vec<Interface> {
     let texts = attributes.iter().map(|(name, shown)| (*name, shown.text()));
     let mut found = interfaces::interfaces(node.as_str(), texts, &mut Vec::new());
     if let Some(bmc) = found.iter_mut().find(|interface| interface.is_bmc() && interface.ipv4.address.is_none()) {

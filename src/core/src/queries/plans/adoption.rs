@@ -30,6 +30,7 @@ impl Planner {
         let mut known = KnownMachines::new(&self.values, &placement, machines.iter().map(|machine| &machine.sighting));
         let mut nodes = BTreeMap::<&NodeName, BTreeMap<String, String>>::new();
         let mut endpoints = BTreeMap::new();
+        let mut uuids = BTreeMap::new();
         let shared = keys_of_several_nodes(machines.iter().map(|it| (&it.node, it.sighting.keys())));
         for Adoption { node, sighting, seen_by } in machines {
             let mut sighting = sighting.clone().sanitized().ok_or_else(|| {
@@ -47,6 +48,13 @@ impl Planner {
             if is_on_own_port && is_shared(Key::serial(&sighting.serial)) {
                 sighting.serial.clear();
             }
+            if !sighting.kind.is_bmc()
+                && let Some(uuid) = Key::uuid(&sighting.uuid)
+                && uuids.insert(node, uuid.clone()).is_some_and(|other| other != uuid)
+            {
+                let message = format!("the NICs for {node} report different UUIDs, so they are not one machine");
+                return Err(Refusal::new(ErrorCode::BadData, message, "to compare them: collective discover -o wide"));
+            }
             let mut keys = sighting.keys();
             keys.retain(Key::is_hardware);
             refuse_known(&known.identities, node, &keys).map_err(|refusal| Refusal {
@@ -62,7 +70,7 @@ impl Planner {
                 }
             }
             known.identities.insert(node, keys);
-            let AdoptedValues { mut values, replaced } = AdoptedValues::of(&self.values, node, &sighting);
+            let AdoptedValues { mut values, replaced, other_nics } = AdoptedValues::of(&self.values, node, &sighting);
             if let Some(attribute) = replaced
                 && !replace
             {
@@ -73,6 +81,11 @@ impl Planner {
             }
             values.extend(self.first_candidates(node, seen_by).map(|list| (CANDIDATES.to_owned(), list)));
             let adopted = nodes.entry(node).or_default();
+            if let Some((attribute, hwaddrs)) = other_nics
+                && !replace
+            {
+                adopted.entry(attribute).or_insert(hwaddrs);
+            }
             for (name, value) in values {
                 match adopted.get_mut(&name) {
                     // Any of several NICs may have the cable.

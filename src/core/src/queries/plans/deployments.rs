@@ -31,6 +31,7 @@ use collective_types::safeguards::RESERVATION_STOPS_INSTALLER;
 use self::reports::{FailureReport, host_key, one_line};
 use crate::election::Expressions;
 use crate::ownership::candidates::ElectionSnapshot;
+use crate::queries::boot::networks::put_networks;
 use crate::queries::boot::{
     BootData, DeploymentRecord, LOCK, PENDING_PROFILE, PROFILE, STATE, candidates_of, has_lock, interfaces_of, put,
     put_json, short_hash,
@@ -93,6 +94,10 @@ impl Planner {
                 None => deployer.report_installation(node, &ticket.0, report),
             },
             Request::ExpireDeployment { node } => Ok(deployer.expire(node)),
+            Request::RegisterBootNetworks { networks, pools } => {
+                let put = put_networks(self.me, networks, pools)?;
+                Ok(plan(vec![put], format!("the boot service serves {}", count(networks.len(), "network"))))
+            }
             Request::RegisterBootServer { addresses } => register_server(self.me, addresses),
             _ => Err(unserved()),
         }

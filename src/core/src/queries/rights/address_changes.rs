@@ -2,18 +2,23 @@
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use collective_api::{Refusal, Right, WARNING_PREFIX};
+use collective_db::Values;
 use collective_nodes::addresses::{Address, AddressIndex, AddressReader, Role, Usage};
 use collective_nodes::attributes::derived::Resolver;
 use collective_nodes::attributes::{Origin, Owner, Shown, Source};
+use collective_nodes::interfaces::BMC;
 use collective_types::name::{MemberName, NodeName};
+use collective_types::time::WallTime;
 
 use super::Held;
 use super::effect::{AffectedNode, Effect};
-use super::review::{Compared, Review};
-use crate::data::address_cache::AddressCache;
+use super::review::{Compared, Review, ReviewContext};
 use crate::ownership::placement::RosterPlacement;
+use crate::queries::boot::networks::MemberNetworks;
+use crate::queries::plans::leases::temporary_lease;
 
 /// Maximum number of warnings of each kind. Further ones are only counted.
 const WARNINGS_MAX: usize = 5;
@@ -42,19 +47,27 @@ pub(super) fn review(
     effect: &Effect<'_>,
     nodes: &[&AffectedNode],
     placement: &RosterPlacement,
-    cache: &AddressCache,
+    members: &[MemberNetworks],
+    context: ReviewContext<'_>,
 ) -> Result<Review, Refusal> {
     let limited = held.filter(|held| !held.has_everywhere(&Right::Edit));
     let before = AddressReader::new(effect.before, placement);
     let after = AddressReader::new(&effect.after, placement);
     let mut acquired = Vec::new();
+    let mut in_use = BTreeSet::new();
     for node in nodes {
         let Some(new) = &node.new else { continue };
         let old = node.old.as_ref().map(|old| before.addresses_of(old)).unwrap_or_default();
-        for usage in after.addresses_of(new) {
-            let at_old_site = old.iter().find(|old| old.has_same_target(&usage)).cloned();
+        let own = after.addresses_of(new);
+        for usage in &own {
+            let at_old_site = old.iter().find(|old| old.has_same_target(usage)).cloned();
             if at_old_site.as_ref().is_none_or(|old| old.site != usage.site) {
-                acquired.push(Acquired { usage, at_old_site });
+                in_use.extend(use_by_member(usage, members));
+                in_use.extend(use_by_pool(usage, &own, members, effect.before, context.now));
+                acquired.push(Acquired { usage: usage.clone(), at_old_site });
+            }
+            if shares_address_with_bmc(usage, &own) && !shares_address_with_bmc(usage, &old) {
+                in_use.insert(format!("{new} and its BMC have the same {usage}"));
             }
         }
     }
@@ -70,7 +83,7 @@ pub(super) fn review(
     let is_wanted = |address: &Address| wanted.contains(address);
     let mut holders;
     let index = if is_small {
-        holders = cache.possible_holders(effect.before, &wanted);
+        holders = context.addresses.possible_holders(effect.before, &wanted);
         holders.retain(|node| effect.after.node_exists(node));
         holders.extend(nodes.iter().filter_map(|node| node.new.clone()));
         AddressIndex::of_nodes(&after, holders.iter(), is_wanted)
@@ -80,7 +93,9 @@ pub(super) fn review(
     if let Some(held) = limited {
         check_rights(held, effect, &acquired, &index, placement.members())?;
     }
-    warnings.extend(abridge(duplicates(&acquired, &index), "duplicate addresses"));
+    let mut lines = duplicates(&acquired, &index);
+    lines.extend(in_use);
+    warnings.extend(abridge(lines, "duplicate addresses"));
     Ok(Review { warnings, compared, ..Review::default() })
 }
 
@@ -131,6 +146,64 @@ fn duplicates(acquired: &[Acquired<'_>], index: &AddressIndex<'_>) -> Vec<String
         }
     }
     lines
+}
+
+/// Returns the IP address of a use that claims all of it, unlike a BMC that is one of several services on a host.
+fn exclusive_ip(usage: &Usage<'_>) -> Option<IpAddr> {
+    match usage.address {
+        Address::Ip(ip) if usage.is_whole_host() => Some(ip),
+        _ => None,
+    }
+}
+
+/// Describes the conflict with the address of a member. A member may be a node, too.
+fn use_by_member(usage: &Usage<'_>, members: &[MemberNetworks]) -> Option<String> {
+    let ip = exclusive_ip(usage)?;
+    let member = members.iter().find(|member| member.addresses.contains(&ip) && member.site.overlaps(&usage.site))?;
+    let short = |name: &str| name.split('.').next().unwrap_or_default().to_ascii_lowercase();
+    if usage.role == Role::Interface && short(usage.node.as_str()) == short(member.name.as_str()) {
+        return None;
+    }
+    Some(format!("{} and the member {} have the same IP address {ip}", usage.node, member.name))
+}
+
+/// Describes the conflict with a pool. `own` are all addresses of the node.
+fn use_by_pool(
+    usage: &Usage<'_>,
+    own: &[Usage<'_>],
+    members: &[MemberNetworks],
+    values: &Values,
+    now: WallTime,
+) -> Option<String> {
+    let IpAddr::V4(ip) = exclusive_ip(usage)? else { return None };
+    let mut servers = members.iter().filter(|member| member.may_serve(ip) && member.site.overlaps(&usage.site));
+    let server = servers.next()?;
+    if let Some(lease) = temporary_lease(values, ip.into())
+        && let Some(hwaddr) = lease.hwaddr
+    {
+        let holder = Address::Mac(hwaddr.map(|byte| format!("{byte:02x}")).join(":"));
+        // An adopted machine may keep its address, which the pool then skips.
+        if own.iter().any(|other| other.address == holder) {
+            return None;
+        }
+        if lease.until_ms > now.0 {
+            return Some(format!("the {usage} of {} is leased to {holder} from a pool", usage.node));
+        }
+    }
+    let mut pools = servers.chain([server]).flat_map(|member| &member.pools);
+    let [first, last] = pools.find(|[first, last]| (*first..=*last).contains(&ip))?;
+    Some(format!("the {usage} of {} is in the pool {first}-{last}", usage.node))
+}
+
+/// Returns whether an address of the host is, among the addresses of one node, both that of the host and that of its BMC.
+fn shares_address_with_bmc(usage: &Usage<'_>, all: &[Usage<'_>]) -> bool {
+    let is_of_bmc = |it: &Usage<'_>| it.role == Role::Bmc || it.attribute.split('.').nth(1) == Some(BMC);
+    if usage.role != Role::Interface || is_of_bmc(usage) {
+        return false;
+    }
+    let Some(ip) = exclusive_ip(usage) else { return false };
+    let same = || all.iter().filter(|other| exclusive_ip(other) == Some(ip));
+    same().any(is_of_bmc) && !same().all(is_of_bmc)
 }
 
 /// Describes the addresses that change although the write does not assign them: they are computed from a name or another

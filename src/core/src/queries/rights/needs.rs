@@ -243,6 +243,7 @@ fn is_for_boot_service(request: &Request) -> bool {
                 | Request::ReportInstallation { .. }
                 | Request::ExpireDeployment { .. }
                 | Request::LeaseAddress { .. }
+                | Request::RegisterBootNetworks { .. }
                 | Request::RegisterBootServer { .. }
                 | Request::ReportSightings { .. }
         ),

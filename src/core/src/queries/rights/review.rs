@@ -2,6 +2,7 @@
 //! rights that needs, and warns about addresses. It does not matter which command planned the write.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 use collective_api::{DiscoveredMachine, ErrorCode, Person, Refusal, Right, SSH_AUTHORITY, WARNING_PREFIX};
 use collective_db::internal_keys::{
@@ -13,15 +14,19 @@ use collective_nodes::attributes::derived::Resolver;
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, Origin, Owner, Shown, Source, effective};
 use collective_nodes::schema::{self, MONITOR, SERVICE, SERVICE_TIMEOUT, bmc_password};
 use collective_nodes::secrets::Keyring;
+use collective_types::identity::MemberId;
 use collective_types::name::{GroupName, NodeName};
 use collective_types::roster::Roster;
 use collective_types::time::WallTime;
 use zeroize::Zeroizing;
 
 use super::effect::{AffectedNode, Effect};
-use super::{Grant, Held, address_changes, all_grants, covered, identities, inherited_secrets, secret_routes};
+use super::{
+    Grant, Held, address_changes, all_grants, covered, identities, inherited_secrets, lost_leases, secret_routes,
+};
 use crate::data::address_cache::AddressCache;
 use crate::ownership::placement::RosterPlacement;
+use crate::queries::boot::networks::MemberNetworks;
 use crate::queries::boot::{API_ARMED, trusts_every_boot};
 use crate::queries::lookups::{nodes_of, some_of};
 
@@ -39,6 +44,7 @@ pub(crate) struct ReviewContext<'a> {
     /// The machines that the members have discovered.
     pub(crate) discovered: &'a [DiscoveredMachine],
     pub(crate) addresses: &'a AddressCache,
+    pub(crate) member_addresses: &'a BTreeMap<MemberId, Vec<SocketAddr>>,
 }
 
 /// What a review has compared with the nodes that the write leaves alone.
@@ -100,7 +106,9 @@ pub(crate) fn review(before: &Values, puts: &[Put], context: ReviewContext<'_>) 
             identities::check(held, &effect, context.discovered)?;
         }
     }
-    let mut review = address_changes::review(held.as_ref(), &effect, &nodes, &placement, context.addresses)?;
+    let members = MemberNetworks::all(before, context.roster, context.member_addresses);
+    let mut review = address_changes::review(held.as_ref(), &effect, &nodes, &placement, &members, context)?;
+    review.warnings.splice(..0, lost_leases::warning(&effect, &nodes, &placement, &members));
     if compares_identities {
         review.compared = Compared::Everything;
     }
@@ -166,8 +174,8 @@ fn widened_rights(effect: &Effect<'_>) -> Vec<String> {
     warnings
 }
 
-/// Returns whether writing these attributes of a node may change its groups, addresses, secrets or programs. The review
-/// of such a write depends on other nodes, so it stays valid only if no other such write is concurrent.
+/// Returns whether writing these attributes of a node may change its groups, addresses, leases, secrets or programs. The
+/// review of such a write depends on other nodes, so it stays valid only if no other such write is concurrent.
 ///
 /// The names decide, unless an expression of the node computes such a value from one of the attributes.
 pub(crate) fn needs_full_review<'a>(
@@ -176,7 +184,11 @@ pub(crate) fn needs_full_review<'a>(
     attributes: &BTreeSet<&str>,
 ) -> bool {
     let is_sensitive = |name: &str| {
-        addresses::is_indexed(name) || secret_routes::is_relevant(name) || is_program(name) || name == SSH_AUTHORITY
+        addresses::is_indexed(name)
+            || lost_leases::is_lease_attribute(name)
+            || secret_routes::is_relevant(name)
+            || is_program(name)
+            || name == SSH_AUTHORITY
     };
     attributes.iter().any(|name| matches!(*name, GROUPS | PRESENT) || is_sensitive(name))
         || resolver.depends_on(node, is_sensitive, |input| attributes.contains(input))

@@ -152,7 +152,7 @@ fn change_title(line: &LogLine) -> Option<&'static str> {
         "report-installation" => "OS report",
         "expire-deployment" => "OS deployment timeout",
         "lease-address" => "Temporary address",
-        "register-boot-server" => "Boot server registration",
+        "register-boot-networks" | "register-boot-server" => "Boot server registration",
         _ => return None,
     })
 }

@@ -260,3 +260,50 @@ fn a_doubtful_match_is_not_adopted_automatically() {
     assert_eq!(bench.adopted_automatically(&["pxe mac=3 serial=ab3", "pxe mac=8"]), [""; 0], "known, and unknown");
     assert_eq!(bench.adopted_automatically(&["pxe mac=1 serial=ab1", "ipmi address=10.1.0.1 serial=ab1"]), ["n1"; 2]);
 }
+
+const TWO_PORTS: &str = "define n1 net.switch=swa net.switchport=2 net.e2.switch=swb net.e2.switchport=2";
+
+#[test]
+fn a_nic_that_appears_later_on_its_own_port_is_adopted_like_the_first() {
+    let mut bench = Bench::new();
+    let first = format!("pxe mac=1 uuid={UUID_1} switch=swa switchport=2");
+    let second = format!("pxe mac=2 uuid={UUID_1} switch=swb switchport=2");
+    bench.prepare(&[&format!("{TWO_PORTS} discovery.policy=pxe"), &adopt(&[&format!("n1 {first}")])]);
+    assert_eq!(bench.adopted_automatically(&[&first, &second]), ["n1"]);
+    assert_eq!(bench.adopted_automatically(&[&second, &second.replace("mac=2", "mac=3")]), [""; 0], "one port");
+
+    // Another NIC on the port of the first one is its replacement.
+    bench.expect(ADMIN, &[(&adopt(&[&format!("n1 {}", first.replace("mac=1", "mac=3"))]), NEEDS_FORCE)]);
+    bench.prepare(&[&adopt(&[&format!("n1 {second}")])]);
+    assert_eq!(bench.value("n1", "net.e2.hwaddr"), Some("02:00:00:00:00:02"));
+    assert!(bench.matched(&[&first, &second]).iter().all(|machine| machine.adopted));
+}
+
+#[test]
+fn a_nic_that_only_has_the_uuid_of_a_node_is_added_when_it_is_named() {
+    let mut bench = Bench::new();
+    let nic = |number: u8| format!("pxe mac={number} uuid={UUID_1}");
+    bench.prepare(&["define n1 discovery.policy=pxe", &adopt(&[&format!("n1 {}", nic(1))])]);
+    assert_eq!(bench.matched(&[&nic(1), &nic(2)])[1].node, Some(node("n1")));
+    assert_eq!(bench.adopted_automatically(&[&nic(1), &nic(2)]), [""; 0]);
+
+    bench.prepare(&[&adopt(&[&format!("n1 {}", nic(2))])]);
+    assert_eq!(bench.value("n1", "net.hwaddr"), Some("02:00:00:00:00:01,02:00:00:00:00:02"));
+    bench.prepare(&[&adopt_with(true, &[&format!("n1 {}", nic(3))])]);
+    assert_eq!(bench.value("n1", "net.hwaddr"), Some("02:00:00:00:00:03"));
+}
+
+#[test]
+fn nics_with_different_uuids_are_not_one_machine() {
+    let mut bench = Bench::new();
+    bench.prepare(&[TWO_PORTS]);
+    let first = format!("pxe mac=1 uuid={UUID_1} switch=swa switchport=2");
+    let second = format!("pxe mac=2 uuid={UUID_2} switch=swb switchport=2");
+    let problems = |bench: &Bench| {
+        Vec::from_iter(bench.matched(&[&first, &second]).into_iter().map(|it| it.problem.unwrap_or_default()))
+    };
+    assert_eq!(problems(&bench), ["one of several that match n1"; 2]);
+    let both = [&*format!("n1 {first}"), &*format!("n1 {second}")];
+    bench.expect(ADMIN, &[(&adopt(&both), BAD_DATA), (&adopt_with(true, &both), BAD_DATA), (&adopt(&both[..1]), OK)]);
+    assert_eq!(problems(&bench), ["", "id.uuid differs"]);
+}

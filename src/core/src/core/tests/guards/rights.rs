@@ -91,6 +91,7 @@ const NEEDS: &[(&str, &str)] = &[
     ("start n1 ticket", "collective-boot"),
     ("report n1 ticket done", "collective-boot"),
     (r#"lease-address {"hwaddr":[2,0,0,0,0,1],"address":"10.0.0.200"}"#, "collective-boot"),
+    (r#"register-boot-networks {"networks":[]}"#, "collective-boot"),
     (r#"register-boot-server {"addresses":[]}"#, "collective-boot"),
     (r#"report-sightings {"sightings":[]}"#, "collective-boot secrets"),
     ("discover", LOOK_AT_RACK1),

@@ -1,0 +1,94 @@
+//! The boot networks and address pools that the boot services have published, and the addresses of their members.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use collective_api::{ErrorCode, Refusal};
+use collective_db::internal_keys::BOOT_SERVER_PREFIX;
+use collective_db::{Entity, Put, Values};
+use collective_nodes::addresses::Managers;
+use collective_types::identity::MemberId;
+use collective_types::name::MemberName;
+use collective_types::roster::Roster;
+use collective_types::subnet::Subnet;
+use serde::{Deserialize, Serialize};
+
+/// The maximum number of networks of one boot service, and that of its pools.
+const NETWORKS_MAX: usize = 1_024;
+
+/// The stored configuration of one boot service.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct NetworksRecord {
+    networks: Vec<String>,
+    pools: Vec<[Ipv4Addr; 2]>,
+}
+
+/// What is known about the networks of one member.
+#[derive(Debug)]
+pub(crate) struct MemberNetworks {
+    pub(crate) name: MemberName,
+    /// It overlaps with the sites of the nodes that this member may manage.
+    pub(crate) site: Managers,
+    pub(crate) addresses: Vec<IpAddr>,
+    /// The first and the last address of each pool.
+    pub(crate) pools: Vec<[Ipv4Addr; 2]>,
+    pub(crate) has_boot_service: bool,
+    /// Empty without a boot service, and for one of release 0.4.
+    boot_networks: Vec<Subnet>,
+}
+
+impl MemberNetworks {
+    /// Returns the networks of all members, given the addresses at which they reach each other.
+    pub(crate) fn all(values: &Values, roster: &Roster, peers: &BTreeMap<MemberId, Vec<SocketAddr>>) -> Vec<Self> {
+        let mut all = Vec::new();
+        for member in roster.members() {
+            let server = values.get(&Entity::Settings, &format!("{BOOT_SERVER_PREFIX}{}", member.id));
+            let stored = values.get(&Entity::Settings, &key_of(member.id));
+            let record: NetworksRecord = stored.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
+            let mut sockets = peers.get(&member.id).cloned().unwrap_or_default();
+            // Every machine has a loopback address of its own.
+            sockets.retain(|socket| !socket.ip().is_loopback());
+            sockets.extend(server.unwrap_or_default().split(' ').filter_map(|word| word.parse::<SocketAddr>().ok()));
+            all.push(Self {
+                name: member.name.clone(),
+                site: Managers::of(std::slice::from_ref(&member.name)),
+                addresses: sockets.iter().map(|socket| socket.ip().to_canonical()).collect(),
+                pools: record.pools,
+                has_boot_service: server.is_some() || stored.is_some(),
+                boot_networks: record.networks.iter().filter_map(|text| text.parse().ok()).collect(),
+            });
+        }
+        all
+    }
+
+    /// Returns whether its boot service may hand out an address. One that has published no networks may serve any.
+    pub(crate) fn may_serve(&self, address: Ipv4Addr) -> bool {
+        let is_host = |network: &Subnet| has_host(*network, address);
+        self.has_boot_service && (self.boot_networks.is_empty() || self.boot_networks.iter().any(is_host))
+    }
+}
+
+/// Returns the put that publishes the networks and pools of a member's boot service.
+pub(crate) fn put_networks(me: MemberId, networks: &[String], pools: &[[Ipv4Addr; 2]]) -> Result<Put, Refusal> {
+    if networks.len().max(pools.len()) > NETWORKS_MAX {
+        let message = format!("a boot service may have at most {NETWORKS_MAX} networks, and as many pools");
+        return Err(Refusal::new(ErrorCode::BadData, message, "list fewer in `boot` and `boot_pool`"));
+    }
+    let mut record = NetworksRecord { networks: Vec::new(), pools: pools.to_vec() };
+    for text in networks {
+        let invalid = |error| Refusal::new(ErrorCode::BadData, format!("invalid boot network: {error}"), "");
+        record.networks.push(text.parse::<Subnet>().map_err(invalid)?.to_string());
+    }
+    Ok(Put::setting(key_of(me), serde_json::to_string(&record).ok()))
+}
+
+fn key_of(member: MemberId) -> String {
+    format!("{BOOT_SERVER_PREFIX}{member}/networks")
+}
+
+/// Returns whether an address is in a network, and is neither its own nor its broadcast address.
+fn has_host(network: Subnet, address: Ipv4Addr) -> bool {
+    let Some(all) = network.ipv4_addresses() else { return false };
+    let is_point_to_point = all.end().to_bits() - all.start().to_bits() < 2;
+    all.contains(&address) && (is_point_to_point || ![all.start(), all.end()].contains(&&address))
+}
