@@ -15,7 +15,7 @@ use collective_types::name::NodeName;
 use super::builder::{InventoryBuilder, Severity};
 use super::hierarchy::{ALL, GROUP_PRIORITY, Hierarchy, UNGROUPED};
 use super::tree::{Place, Tree, Value};
-use super::{InventoryError, InventoryProblem, OUR_SECTION, ansible_reimport, fields, ranges};
+use super::{InventoryError, InventoryProblem, OUR_SECTION, ansible_reimport, fields, ranges, too_many};
 
 const META: &str = "_meta";
 /// The fields that a group may have.
@@ -144,10 +144,7 @@ impl Reader<'_> {
         self.groups.add(name, place);
         // This is deeper than the groups of any site, and far from exhausting the stack.
         if self.depth == 64 {
-            return Err(InventoryError::at(
-                place.to_string(),
-                InventoryProblem::TooMany("levels of nested groups", 64),
-            ));
+            return Err(too_many(place, "levels of nested groups", 64));
         }
         self.depth += 1;
         match &*tree.open() {

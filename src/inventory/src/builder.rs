@@ -24,7 +24,9 @@ pub(super) use super::diagnostics::Severity;
 use super::fields::{self, METHOD, NODE};
 use super::footprint::{OWNER_BYTES, VALUE_BYTES};
 use super::hierarchy::{ALL, GROUP_PRIORITY};
-use super::{Inventory, InventoryError, InventoryProblem, NODES_MAX, Reading, secrets, shared_name_note, values};
+use super::{
+    Inventory, InventoryError, InventoryProblem, NODES_MAX, Reading, secrets, shared_name_note, too_many, values,
+};
 
 /// An inventory that is being built.
 #[derive(Debug, Default)]
@@ -112,21 +114,16 @@ impl InventoryBuilder {
         bytes: usize,
         place: impl Display,
     ) -> Result<(), InventoryError> {
-        let problem = if self.values.saturating_add(values) > VALUES_MAX {
-            InventoryProblem::TooMany("values after ranges are expanded; set them on a group", VALUES_MAX)
-        } else if self.text_bytes.saturating_add(bytes) > TEXT_BYTES_MAX {
-            InventoryProblem::TooMany(
-                "MiB of values after ranges are expanded; set them on a group",
-                TEXT_BYTES_MAX >> 20,
-            )
-        } else {
-            return self.announce(values, bytes);
-        };
-        if self.reading.is_restore() {
-            self.announce(values, bytes)
-        } else {
-            Err(InventoryError::at(place.to_string(), problem))
+        if !self.reading.is_restore() {
+            if self.values.saturating_add(values) > VALUES_MAX {
+                return Err(too_many(place, "values after ranges are expanded; set them on a group", VALUES_MAX));
+            }
+            if self.text_bytes.saturating_add(bytes) > TEXT_BYTES_MAX {
+                let what = "MiB of values after ranges are expanded; set them on a group";
+                return Err(too_many(place, what, TEXT_BYTES_MAX >> 20));
+            }
         }
+        self.announce(values, bytes)
     }
 
     /// Asks for the memory by which the plan has grown, and for further values with that many bytes.
@@ -158,7 +155,7 @@ impl InventoryBuilder {
         };
         if !self.plan.nodes.contains_key(&node) {
             if self.plan.nodes.len() == NODES_MAX && !self.reading.is_restore() {
-                return Err(InventoryError::at(place.to_string(), InventoryProblem::TooMany("nodes", NODES_MAX)));
+                return Err(too_many(place, "nodes", NODES_MAX));
             }
             self.plan.nodes.insert(node.clone(), Vec::new());
         }
@@ -250,22 +247,15 @@ impl InventoryBuilder {
                         let message = format!("{}: stored as a custom attribute: it is not an IP address", cut(name));
                         self.report(Severity::Note, place, message);
                     }
-                    if let Some((_, method)) = values::controller_url(value)
-                        && to == CONTROLLER
-                        && self.plan.value_of(owner, METHOD).is_none()
-                        && let Some(found) = self.attribute(METHOD)
-                    {
-                        self.show(name, METHOD, method);
-                        self.put(owner, found, method);
-                    }
-                    if let Some(system) = values::system_id(value)
-                        && to == CONTROLLER
-                        && let Some(found) = self.attribute(BMC_SYSTEM)
-                    {
-                        self.show(name, BMC_SYSTEM, system);
-                        self.put(owner, found, system);
-                    }
                     if to == CONTROLLER {
+                        let has_method = self.plan.value_of(owner, METHOD).is_some();
+                        let method = if has_method { None } else { values::controller_url(value).map(|url| url.1) };
+                        for (implied, part) in [(METHOD, method), (BMC_SYSTEM, values::system_id(value))] {
+                            if let Some((found, part)) = self.attribute(implied).zip(part) {
+                                self.show(name, implied, part);
+                                self.put(owner, found, part);
+                            }
+                        }
                         for part in values::unused_in_url(value) {
                             self.report(Severity::Note, place, format!("{}: skipped in the URL: {part}", cut(name)));
                         }
@@ -497,33 +487,6 @@ impl InventoryBuilder {
         new
     }
 
-    /// Notes nodes that have one controller or address. An action on one of them would hit the other.
-    fn note_shared(&mut self) {
-        let mut notes = Vec::new();
-        for (attribute, what) in [(CONTROLLER, "BMC"), (fields::ADDRESS, "address"), (fields::HWADDR, "MAC address")] {
-            let mut first = BTreeMap::new();
-            if !self.is_export {
-                for node in self.plan.nodes.keys() {
-                    let owner = Owner::Node(node.clone());
-                    let value =
-                        self.plan.value_of(&owner, attribute).filter(|value| !value.is_empty() && !value.contains('{'));
-                    let port = if attribute == CONTROLLER {
-                        self.plan.value_of(&owner, "hardwaremanagement.port")
-                    } else {
-                        None
-                    };
-                    if let Some((value, other)) =
-                        value.and_then(|value| Some((value, first.insert((value, port), node)?)))
-                    {
-                        notes
-                            .push((format!("{other} and {node} ({value})"), format!("two nodes with the same {what}")));
-                    }
-                }
-            }
-        }
-        notes.into_iter().for_each(|(place, message)| self.report(Severity::Note, place, message));
-    }
-
     /// Completes the values that are kept as secrets: a blank one hides the secret of a group, as it hid the value before,
     /// and expressions that refer to it are reported.
     fn finish_secrets(&mut self) {
@@ -562,7 +525,6 @@ impl InventoryBuilder {
         self.check_room(0, 0, "")?;
         self.finish_reading()?;
         self.note_scope();
-        self.note_shared();
         let strict = self.reading.strict;
         self.finish_secrets();
         // The nodes of a group that follows a noderange are computed.

@@ -11,7 +11,7 @@ use collective_types::name::GroupName;
 
 use super::builder::{InventoryBuilder, Severity};
 use super::tree::{Place, Tree, Value};
-use super::{DumpKey, InventoryError, OUR_SECTION, UserRole, refuse};
+use super::{InventoryError, OUR_SECTION, Reading, UserRole, refuse};
 
 /// Returns whether a document has the top-level names of a Confluent dump.
 pub(super) fn is_dump(tree: &Tree<'_>) -> bool {
@@ -45,13 +45,12 @@ const SECRET_PARTS: [&str; 3] = ["cryptvalue", "hashvalue", "grubhashvalue"];
 /// [`InventoryError`] if there are too many nodes.
 pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
     builder.taken_for("a Confluent dump", false);
-    let (ours, key) = (tree.get(OUR_SECTION), builder.reading.key.clone());
-    let key = key.as_ref();
+    let ours = tree.get(OUR_SECTION);
     (builder.has_own_all, builder.is_export) = (true, ours.is_some());
     let take_groups = |tree: &Tree<'_>, builder: &mut InventoryBuilder| {
         each(tree, "nodegroups", |name, tree, place| {
             if let Some(group) = builder.group(name, place) {
-                take_attributes(&Owner::Group(group), tree, key, place, builder);
+                take_attributes(&Owner::Group(group), tree, place, builder);
             }
             Ok(())
         })
@@ -73,14 +72,14 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
                 builder.report(Severity::Misfit, place, format!("not added to {group}: the dump has no such group"));
             }
         }
-        take_attributes(&Owner::Node(node), tree, key, place, builder);
+        take_attributes(&Owner::Node(node), tree, place, builder);
         Ok(())
     })?;
     if let Some(ours) = ours {
         take_groups(&ours, builder)?;
         each(&ours, "nodes", |name, tree, place| {
             if let Some(node) = builder.node(name, place)? {
-                take_attributes(&Owner::Node(node), tree, key, place, builder);
+                take_attributes(&Owner::Node(node), tree, place, builder);
             }
             Ok(())
         })?;
@@ -108,13 +107,7 @@ fn each(
 }
 
 /// Reads the attributes of a node or group.
-fn take_attributes(
-    owner: &Owner,
-    tree: &Tree<'_>,
-    key: Option<&DumpKey>,
-    place: &Place<'_>,
-    builder: &mut InventoryBuilder,
-) {
+fn take_attributes(owner: &Owner, tree: &Tree<'_>, place: &Place<'_>, builder: &mut InventoryBuilder) {
     for (name, tree) in
         tree.entries().iter().filter(|(name, _)| !matches!(&**name, GROUPS | "nodes" | "_expressionkeys"))
     {
@@ -123,7 +116,7 @@ fn take_attributes(
         let text = |part: &str| tree.get(part).and_then(|tree| tree.text()).map(|text| text.into_owned());
         let is_redacted = tree.text().is_some_and(|text| text == REDACTED);
         if schema::is_sealed(name) || is_redacted || SECRET_PARTS.iter().any(|part| tree.get(part).is_some()) {
-            match secret(name, tree, key, builder.reading.is_restore()) {
+            match secret(name, tree, &builder.reading) {
                 // An empty value hides those of the groups. There is nothing to seal.
                 Ok(value) if value.is_empty() => builder.set(owner, name, Some(name), "", place),
                 Ok(value) => builder.keep_secret(owner, name, Some(name), &value, &place),
@@ -168,15 +161,15 @@ fn take_attributes(
 }
 
 /// Returns a secret in clear, or its hash if only that is stored. The error states why neither is available.
-fn secret(name: &str, tree: &Tree<'_>, key: Option<&DumpKey>, is_restore: bool) -> Result<String, &'static str> {
+fn secret(name: &str, tree: &Tree<'_>, reading: &Reading) -> Result<String, &'static str> {
     let text = |part: &str| tree.get(part).and_then(|tree| tree.text()).map(|text| text.into_owned());
     let hash = || text(if name == "crypted.grubpassword" { "grubhashvalue" } else { "hashvalue" });
     let clear = text("value").or_else(|| tree.text().map(|text| text.into_owned()));
     let is_blank = name.starts_with("crypted.") && matches!(&*tree.open(), Value::Map(parts) if parts.is_empty());
-    match clear.or_else(hash).filter(|value| is_restore || value != REDACTED) {
+    match clear.or_else(hash).filter(|value| reading.is_restore() || value != REDACTED) {
         Some(value) => Ok(value),
         None if is_blank => Ok(String::new()),
-        None => match (text("cryptvalue"), key) {
+        None => match (text("cryptvalue"), &reading.key) {
             (None, _) => Err("the dump does not contain its value"),
             (Some(_), None) => {
                 Err("it is encrypted; import the whole directory including keys.json, with --password-file if the \

@@ -3,7 +3,7 @@
 use super::builder::InventoryBuilder;
 use super::grid::{self, CELLS_MAX, HEADER_LINES, Line};
 use super::table::Table;
-use super::{InventoryError, InventoryProblem, Reading, aligned, refuse};
+use super::{InventoryError, InventoryProblem, Reading, aligned, refuse, too_many};
 
 /// The possible separators, the most common one first.
 const SEPARATORS: [char; 6] = [',', ';', '\t', '|', '│', '┃'];
@@ -90,7 +90,7 @@ fn lines(text: &str, split: Split, most: usize) -> (Vec<Line>, Option<InventoryE
             let widths = lines.iter().map(|(_, line)| line.split_whitespace().count());
             let header = widths.clone().next().unwrap_or(0);
             if widths.map(|width| width.max(header)).sum::<usize>() > CELLS_MAX {
-                return (Vec::new(), Some(InventoryError::at("", InventoryProblem::TooMany("cells", CELLS_MAX))));
+                return (Vec::new(), Some(too_many("", "cells", CELLS_MAX)));
             }
             // These signs are in the lines of other formats.
             let is_header = |line: &str| {
@@ -137,7 +137,7 @@ fn separated(text: &str, separator: char, most: usize) -> (Vec<Line>, Option<Inv
         count += 1;
         if count > CELLS_MAX || cells.len() == COLUMNS_MAX {
             let (what, max) = if count > CELLS_MAX { ("cells", CELLS_MAX) } else { ("columns", COLUMNS_MAX) };
-            return (lines, Some(InventoryError::at(format!("line {line}"), InventoryProblem::TooMany(what, max))));
+            return (lines, Some(too_many(format!("line {line}"), what, max)));
         }
         let mut cell = String::new();
         let mut quoted =

@@ -10,7 +10,7 @@ use collective_nodes::attributes::EVERYTHING;
 use collective_types::name::NodeName;
 
 use super::builder::{InventoryBuilder, Severity};
-use super::{InventoryError, InventoryProblem};
+use super::{InventoryError, InventoryProblem, too_many};
 
 pub(super) const ALL: &str = "all";
 pub(super) const UNGROUPED: &str = "ungrouped";
@@ -101,8 +101,7 @@ impl Hierarchy {
         let mut memberships = 0;
         let mut spend = |count: usize| {
             memberships += count;
-            let too_many = InventoryProblem::TooMany("group memberships", MEMBERSHIPS_MAX);
-            if memberships > MEMBERSHIPS_MAX { Err(InventoryError::at("", too_many)) } else { Ok(()) }
+            if memberships > MEMBERSHIPS_MAX { Err(too_many("", "group memberships", MEMBERSHIPS_MAX)) } else { Ok(()) }
         };
         let mut above: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         let mut by_depth: Vec<(&str, usize)> = depths.iter().map(|(name, depth)| (*name, *depth)).collect();

@@ -50,6 +50,7 @@ mod xcat;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::fmt::Display;
 
 pub use collective_import::{
     ColumnReading, DumpKey, DumpKeyError, FileFormat, Import, ImportFormat, Inventory, InventoryError,
@@ -79,12 +80,17 @@ fn refuse(place: impl Into<String>, cause: impl Into<String>) -> InventoryError 
     InventoryError::at(place, InventoryProblem::Format(cause.into()))
 }
 
+/// Returns the error for a file that exceeds a limit.
+fn too_many(place: impl Display, what: &'static str, max: usize) -> InventoryError {
+    InventoryError::at(place.to_string(), InventoryProblem::TooMany(what, max))
+}
+
 /// Reads a text and requires all of it to be valid.
 ///
 /// # Errors
 /// [`InventoryError`] states where the text is not an inventory, or which parts are not valid.
 pub fn parse(format: ImportFormat, document: &str) -> Result<Inventory, InventoryError> {
-    read_bytes(document.as_bytes(), &Reading { strict: true, ..format.reading() })
+    read_bytes_within(document.as_bytes(), &Reading { strict: true, ..format.reading() }, &Allowance::default())
 }
 
 /// Reads the document of a request. Invalid parts are left out and reported, unless the request is strict.
@@ -110,16 +116,9 @@ pub fn read_within(import: &Import, memory: &Allowance) -> Result<Inventory, Inv
             .map_err(|error| refuse("", format!("the document is not valid base64: {error}")))?;
         bytes = Cow::Owned(decoded);
     }
-    let Reading { replace, new_only, skip_unreachable, regroup, .. } = reading;
-    let file = reading.file.clone();
-    let mut inventory = Inventory {
-        replace,
-        new_only,
-        skip_unreachable,
-        regroup,
-        file,
-        ..read_bytes_within(&bytes, &reading, memory)?
-    };
+    let read = read_bytes_within(&bytes, &reading, memory)?;
+    let Reading { replace, new_only, skip_unreachable, regroup, file, .. } = reading;
+    let mut inventory = Inventory { replace, new_only, skip_unreachable, regroup, file, ..read };
     inventory.scope.groups.extend(reading.prune_groups);
     inventory.use_stored_names(reading.stored_names);
     if inventory.replace == Replace::All {
@@ -146,6 +145,7 @@ pub fn shared_name_note(name: &str) -> String {
     format!("a node and a group are both named {name}; in a noderange, write @{name} to select the group")
 }
 
+#[cfg(test)]
 fn read_bytes(bytes: &[u8], reading: &Reading) -> Result<Inventory, InventoryError> {
     read_bytes_within(bytes, reading, &Allowance::default())
 }

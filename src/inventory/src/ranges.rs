@@ -6,7 +6,7 @@ use collective_nodes::noderange;
 use collective_types::name::{NODE_NAME_BYTES_MAX, NodeName};
 
 use super::builder::{InventoryBuilder, cut};
-use super::{InventoryError, InventoryProblem, NODES_MAX};
+use super::{InventoryError, InventoryProblem, NODES_MAX, too_many};
 
 /// Maximum number of nodes that all rows of a table may name. A node counts each time that it is named.
 const NAMED_MAX: usize = 10 * NODES_MAX;
@@ -121,8 +121,7 @@ impl InventoryBuilder {
     pub(super) fn count_names(&mut self, names: usize, place: &dyn Display) -> Result<(), InventoryError> {
         self.named += names;
         if self.named > NAMED_MAX {
-            let problem = InventoryProblem::TooMany("nodes in the ranges of all rows", NAMED_MAX);
-            return Err(InventoryError::at(place.to_string(), problem));
+            return Err(too_many(place, "nodes in the ranges of all rows", NAMED_MAX));
         }
         Ok(())
     }

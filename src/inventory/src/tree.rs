@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::{InventoryError, InventoryProblem, refuse};
+use super::{InventoryError, refuse, too_many};
 
 /// Maximum number of values that aliases in a YAML document may copy.
 const COPIES_MAX: usize = 1_000_000;
@@ -297,8 +297,8 @@ impl<'a> Builder<'a> {
 
     fn copy(&mut self, values: usize, span: &Span) -> Result<(), InventoryError> {
         self.copies += values;
-        let too_many = InventoryProblem::TooMany("values copied by YAML aliases", COPIES_MAX);
-        if self.copies > COPIES_MAX { Err(InventoryError::at(line(span), too_many)) } else { Ok(()) }
+        let what = "values copied by YAML aliases";
+        if self.copies > COPIES_MAX { Err(too_many(line(span), what, COPIES_MAX)) } else { Ok(()) }
     }
 
     /// Adds a finished value to the one that contains it.
