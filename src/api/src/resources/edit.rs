@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use collective_nodes::attributes::derived::may_be_derived;
-use collective_nodes::attributes::{GROUPS, NODES, check_name, list_text};
+use collective_nodes::attributes::{EVERYTHING, GROUPS, NODES, check_name, list_text};
 use collective_nodes::schema::{self, bmc_password};
 use collective_nodes::secrets::HIDDEN;
 use collective_types::name::{AttributeName, GroupName};
@@ -89,7 +89,7 @@ impl ResourceEdit {
     pub fn replace(&self, current: &Resource) -> Result<AttributeChanges, Refusal> {
         let stored = stored_values(current);
         let mut wanted = self.values()?;
-        for name in stored.keys().filter(|name| !schema::is_sealed(name) && !RECORDED.contains(&name.as_str())) {
+        for name in stored.keys().filter(|name| !is_kept_if_omitted(current, name)) {
             wanted.entry(name.clone()).or_insert(OwnValue::Unset);
         }
         wanted.retain(|name, value| stored.get(name).unwrap_or(&OwnValue::Unset) != value);
@@ -163,6 +163,12 @@ impl AttributeChanges {
         }
         Ok(changes)
     }
+}
+
+fn is_kept_if_omitted(resource: &Resource, attribute: &str) -> bool {
+    // A new collective sets this, and without it no node would have a manager.
+    let is_default_for_managers = resource.name == EVERYTHING && attribute == schema::CANDIDATES;
+    schema::is_sealed(attribute) || RECORDED.contains(&attribute) || is_default_for_managers
 }
 
 fn stored_values(resource: &Resource) -> OwnValues {
@@ -259,6 +265,15 @@ mod tests {
             typed(body.replace(&stored())),
             " | custom.home location.u net.ipv4_address pubkeys.ssh secret.ipmikg"
         );
+    }
+
+    #[test]
+    fn a_put_keeps_the_manager_candidates_only_of_the_group_everything() {
+        for (name, cleared) in [(EVERYTHING, " | "), ("rack1", " | collective.managercandidates")] {
+            let attributes = [(schema::CANDIDATES.to_owned(), EVERYTHING.to_owned())].into();
+            let group = Resource { name: name.to_owned(), attributes, ..Resource::default() };
+            assert_eq!(typed(edit(json!({})).replace(&group)), cleared);
+        }
     }
 
     #[test]
