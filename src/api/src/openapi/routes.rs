@@ -217,21 +217,20 @@ impl Routes<'_> {
     }
 
     fn add_boot_relay(&mut self) {
-        const ADDRESS: &str = "The IP address and port of a boot service.";
         const HASH: &str = "The SHA-256 hash of the file, in hexadecimal.";
 
         self.tag = "boot";
         let bytes = json!({ "application/octet-stream": { "schema": { "type": "string", "format": "binary" } } });
         self.add("GET /v1/boot-services/{address}/status", "get_boot_status", "Relays a query to a boot service.")
-            .path("address", ADDRESS)
+            .relayed()
             .query("node", "string", "A node whose boot is reported, too.")
             .returns(200, json!({ "application/json": { "schema": { "type": "object" } } }));
         self.add("GET /v1/boot-services/{address}/files/{hash}", "get_boot_file", "Downloads a file of an OS profile.")
-            .path("address", ADDRESS)
+            .relayed()
             .path("hash", HASH)
             .returns(200, bytes.clone());
         self.add("PUT /v1/boot-services/{address}/files/{hash}", "put_boot_file", "Uploads a file of an OS profile.")
-            .path("address", ADDRESS)
+            .relayed()
             .path("hash", HASH)
             .body(bytes)
             .returns(200, text("text/plain"));
@@ -307,6 +306,12 @@ impl Operation<'_> {
     fn event_filter(self) -> Self {
         let after = self.query("after", "integer", "Only events after this number.");
         after.query("kind", "string", "Only events of these kinds, separated by commas.")
+    }
+
+    /// Marks it as relayed to a boot service, whose errors are plain text.
+    fn relayed(self) -> Self {
+        self.0["responses"]["default"]["content"]["text/plain"] = text_schema();
+        self.path("address", "The IP address and port of a boot service.")
     }
 
     /// Marks it as needing no token.
