@@ -70,6 +70,10 @@ fn a_service_is_stopped_with_its_old_value_and_a_failure_is_its_state() {
     site.ok(&["attrib", "n1", "collective.service.thing=bad"]);
 
     wait_until("it has failed", PATIENCE, || site.ok(&["node", "list", "-l"]).contains("no such thing"));
+    wait_until("the check fails", PATIENCE, || {
+        let check = site.run(&["check"]);
+        check.code == 2 && check.stdout.contains("the service thing of n1 is down; n1: ")
+    });
     let expected = [
         "manager-changed start good",
         "manager-ceased stop good",
@@ -77,6 +81,8 @@ fn a_service_is_stopped_with_its_old_value_and_a_failure_is_its_state() {
         "manager-ceased stop bad",
     ];
     assert_eq!(lines_of(&told)[..4], expected);
+    site.ok(&["attrib", "n1", "collective.service.thing=good"]);
+    wait_until("the check passes again", PATIENCE, || site.run(&["check"]).code == 0);
 }
 
 /// Shares the service hook `name`. It appends "MEMBER VERB" to the returned file, and then runs `body`.

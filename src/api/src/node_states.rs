@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
+use collective_nodes::noderange;
 use collective_types::count::count;
 use collective_types::name::{MemberName, NodeName};
 pub use collective_types::person::owner_of;
@@ -12,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::consoles::CONSOLE_ACTION;
 use super::deployments::{BOOT_MONITOR, STATE_UNTRUSTED};
 use super::refusal::{ErrorCode, Refusal};
-use super::responses::MachinesSchema;
+use super::responses::{Health, MachinesSchema};
 
 /// The state of a machine that does not answer, or whose monitor fails.
 pub const STATE_UNKNOWN: &str = "unknown";
@@ -24,6 +25,8 @@ pub const STATE_NO_PING: &str = "no_ping";
 pub const LOGIN_PAUSED: &str = "login rejected, paused";
 /// The beginning of the name under which the state of a service is kept, beside those of monitors.
 pub const SERVICE_STATE: &str = "service.";
+/// The longest noderange in the message of a health check.
+const RANGE_BYTES_MAX: usize = 80;
 
 /// What is known about machines.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -132,6 +135,11 @@ impl MachineSummary {
         troubles.sort_by_key(|found| (found.severity() != Some("critical"), found.state != "warning"));
         troubles
     }
+
+    /// Returns a health check for each of the [`Self::troubles`] that is about a service, such as a virtual IP.
+    pub fn service_checks(&self) -> Vec<Health> {
+        self.troubles().into_iter().filter_map(NodesInState::service_check).collect()
+    }
 }
 
 /// The machines that a monitor found in one state.
@@ -170,6 +178,26 @@ impl NodesInState {
     /// Returns `critical` or `warning` if the state needs attention.
     pub fn severity(&self) -> Option<&'static str> {
         severity_of_state(&self.state)
+    }
+
+    /// Returns whether this is the state of a service, and not that of a monitor.
+    pub fn is_service(&self) -> bool {
+        self.monitor.starts_with(SERVICE_STATE)
+    }
+
+    fn service_check(&self) -> Option<Health> {
+        let service = self.monitor.strip_prefix(SERVICE_STATE)?;
+        let severity = self.severity()?;
+        let (code, state) =
+            if severity == "critical" { ("service-down", "is down") } else { ("service-warning", "has a warning") };
+        let nodes = if self.folded.len() <= RANGE_BYTES_MAX {
+            noderange::with_dashes(&self.folded)
+        } else {
+            count(self.nodes, "node")
+        };
+        let reason = self.details.first().map(|detail| format!("; {detail}")).unwrap_or_default();
+        let message = format!("the service {service} of {nodes} {state}{reason}");
+        Some(Health { code: code.to_owned(), severity: severity.to_owned(), message, hint: self.command() })
     }
 
     /// Returns a sentence that says how many machines are in the state.

@@ -8,6 +8,7 @@ use serde::Serialize;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::format::fold_for_people;
 use crate::health::{Verdict, evaluate_health};
+use crate::polling::is_transient;
 use crate::text::Text;
 
 #[derive(Serialize)]
@@ -23,6 +24,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     let (verdict, message, figures) = match cx.call(call::Status, ANSWER_TIMEOUT) {
         Ok(mut status) => {
             if status.data.nodes > 0 {
+                status.health.extend(services(cx));
                 status.health.extend(pending_passwords(cx));
             }
             evaluate_health(&status)
@@ -41,6 +43,21 @@ pub(crate) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     let document = Checked { schema: "collective.check/1", state: verdict, code: verdict as u8, message };
     cx.print_document(&document, &line)?;
     Ok(verdict as u8)
+}
+
+/// Returns the health checks of services, such as virtual IPs. The status lacks them, because they need a scan of all nodes.
+fn services(cx: &mut Context<'_, '_>) -> Vec<Health> {
+    match cx.call(call::Machines { nodes: None, each: false }, ANSWER_TIMEOUT) {
+        Ok(found) => found.summary.service_checks(),
+        Err(Failure::Refused(refusal)) if is_transient(&refusal) => vec![Health {
+            code: "service-warning".to_owned(),
+            severity: "warning".to_owned(),
+            message: format!("the states of services are unavailable: {}", refusal.message),
+            hint: String::new(),
+        }],
+        // The user may not read nodes.
+        Err(_) => Vec::new(),
+    }
 }
 
 /// Returns a warning that names the nodes with an unfinished BMC password change.
