@@ -65,6 +65,9 @@ fn a_branch_gives_up_its_vote_and_its_outage_is_logged() {
     sites[3].start();
     wait_until("the recovery is logged", PATIENCE, || sites[1].ok(&["log", "lds1"]).contains("recovery lds1"));
     assert_eq!(sites[1].ok(&["log", "lds1"]).matches("outage lds1").count(), 1);
+    let summary = sites[1].json(&["log", "--summary", "-n", "1", "lds1"]);
+    let commands: Vec<_> = summary["outages"].as_array().into_iter().flatten().map(|line| &line["command"]).collect();
+    assert_eq!(commands, ["outage", "recovery"]);
     wait_until("the resync is counted", PATIENCE, || {
         get(&sites[3], "/metrics").contains("collective_resync_values_changed_total 4\n")
     });

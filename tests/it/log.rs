@@ -94,7 +94,10 @@ fn an_action_is_one_line_over_all_managers_and_a_takeover_is_another() {
     assert_eq!(sites[2].json(&["log", "--grep", "light on"])["entries"], serde_json::json!([]));
 
     sites[0].ok(&["reserve", "n3", "--for", "1h", "new disks"]);
-    let summary = sites[0].ok(&["log", "--summary"]);
+    let short = sites[0].ok(&["log", "--summary"]);
+    assert!(short.lines().count() < 24 && short.contains("on n[1-9]"), "{short}");
+    let summary = sites[0].ok(&["log", "--summary", "-v"]);
+    assert!(!short.contains("undo:") && !summary.contains("undo:"), "{short}{summary}");
     let (before, after) = summary.split_once("Changes:").expect("a section");
     assert!(
         summary.starts_with("Broken now") && after.contains("node define") && !after.contains("light off"),

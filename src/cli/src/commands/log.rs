@@ -1,13 +1,14 @@
 //! `collective log`: prints the audit log of actions and changes, merged from all members.
 
 mod history;
+mod screen;
 mod summary;
 mod table;
 
 use std::time::Duration;
 
 use clap::Args;
-use collective_api::{ErrorCode, Log, LogFilter, Outcome, Response, call};
+use collective_api::{ErrorCode, Log, LogFilter, LogLine, Outcome, Response, call};
 use collective_nodes::schema;
 use collective_types::count::count;
 use collective_types::name::MemberName;
@@ -100,14 +101,18 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failur
         let unread_ms = log.cut.unread_until.as_deref().and_then(ms_of).map_or(0, |at_ms| at_ms + 1_000);
         history::complete(cx, lines, nodes, since_ms.max(unread_ms), &filter);
     }
-    // A hand-over leaves out no failure.
-    let failures: Vec<_> = lines.extract_if(.., |line| args.summary && line.outcome != Outcome::Done).collect();
+    // A summary leaves out no failure and no outage.
+    let is_essential = |line: &mut LogLine| args.summary && (line.outcome != Outcome::Done || line.is_outage());
+    let essential: Vec<_> = lines.extract_if(.., is_essential).collect();
     log.cut.lines = keep_latest(lines, args.limit);
-    lines.extend(failures);
+    if !essential.is_empty() {
+        lines.extend(essential);
+        lines.sort_by_key(|line| line.at_ms);
+    }
     let table = Table { clock: &clock, is_wide, has_header: cx.header };
     let mut notes = missing(cx.format, &clock, &log, args.limit);
     if args.summary {
-        summary::print(cx, table, (&log, since_ms), args.noderange.clone())?;
+        summary::print(cx, table, (&log, since_ms), args.noderange.clone(), notes.len())?;
     } else if is_text {
         cx.print_text(&table.text(log.lines.iter().flatten()))?;
         if let Some(since) = since

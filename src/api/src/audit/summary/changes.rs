@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_nodes::noderange::with_dashes;
+use collective_nodes::schema::bmc_password;
 use collective_types::name::NodeName;
 use collective_types::time::{WallTime, time_text};
 
@@ -150,7 +151,7 @@ impl Change<'_> {
             outcome,
             result,
             change: line.change.clone(),
-            undo: line.undo.clone(),
+            undo: undo_command(line).cloned(),
             ..LogLine::new(kind, line.at_ms, self.until_ms())
         };
         if line.request == RENAME_NODE && line.repeats == 0 {
@@ -160,6 +161,11 @@ impl Change<'_> {
     }
 }
 
+/// Returns the command that undoes a change. An undo of a BMC password change is refused: the BMC would keep the new one.
+fn undo_command(line: &ChangeLine) -> Option<&String> {
+    if line.command == bmc_password::ACTION { None } else { line.undo.as_ref() }
+}
+
 /// Returns one line for several changes of the same kind.
 fn folded(run: &[Change<'_>], requests: u64, details: bool) -> LogLine {
     let mut all = run[0].line.clone();
@@ -167,12 +173,12 @@ fn folded(run: &[Change<'_>], requests: u64, details: bool) -> LogLine {
     (all.repeats, all.total) = (requests - 1, 0);
     let nodes = run.iter().flat_map(|change| change.nodes.iter().copied()).collect();
     let detail = |change: &Change<'_>| {
-        let ChangeLine { at_ms, target, arguments, repeats, undo, .. } = change.line;
+        let ChangeLine { at_ms, target, arguments, repeats, .. } = change.line;
         let mut words = vec![time_text(WallTime(*at_ms))];
         words.push(if target.is_empty() { fold_for_text(change.nodes.iter().copied()) } else { with_dashes(target) });
         words.extend(arguments.iter().cloned());
         words.extend((*repeats > 0).then(|| format!("({} times)", repeats + 1)));
-        words.extend(undo.iter().map(|undo| format!(" undo: {undo}")));
+        words.extend(undo_command(change.line).map(|undo| format!(" undo: {undo}")));
         words.join(" ")
     };
     let details = if details { run.iter().map(detail).collect() } else { Vec::new() };

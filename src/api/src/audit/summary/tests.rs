@@ -149,3 +149,13 @@ fn an_outage_that_several_members_record_has_one_line_each_time() {
     ];
     assert_eq!(told(&records), ["outage n[1:2]: mgt1", "outage n3: mgt3", "recovery n1: mgt2", "outage n1: mgt1"]);
 }
+
+#[test]
+fn a_bmc_password_change_offers_no_undo() {
+    let mut records = [change(1_000, "attrib", "n1", Some("done")), change(2_000, "bmcpassword", "n1", Some("done"))];
+    for record in &mut records {
+        record["undo"] = json!("collective attrib undo");
+    }
+    let lines = log(&records, 10, LogFilter::default()).lines.unwrap_or_default();
+    assert_eq!(lines.iter().map(|line| line.undo.is_some()).collect::<Vec<_>>(), [true, false]);
+}
