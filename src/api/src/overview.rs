@@ -1,6 +1,6 @@
 //! The overview of all nodes by rack, which the daemon reads for its dashboard and to detect outages.
 
-use collective_types::name::{GroupName, MemberName, NodeName};
+use collective_types::name::{GroupName, MemberName, NodeName, SiteName};
 
 use super::MachineSummary;
 
@@ -50,6 +50,14 @@ pub struct RackedNode {
     pub condition: Condition,
     /// Whether it has a reservation.
     pub is_reserved: bool,
+    /// Its manager; none if it has none, or if this member cannot know.
+    pub manager: Option<MemberName>,
+    /// The site that owns it.
+    pub site: Option<SiteName>,
+    /// The name and the last state of each of its monitors and services.
+    pub states: Vec<(String, String)>,
+    /// The phase of its entry in [`Overview::deployments`].
+    pub deployment: Option<crate::Phase>,
     /// The member that managed it last, if it should have a manager and none is known.
     pub lost_manager: Option<MemberName>,
 }

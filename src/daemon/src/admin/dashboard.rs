@@ -9,12 +9,16 @@ mod cache;
 mod deployments;
 mod details;
 mod discovered;
+mod headline;
 mod html;
 mod jobs;
 mod members;
 mod monitors;
+mod node_status;
 mod racks;
 mod search;
+mod sites;
+mod table;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -32,6 +36,7 @@ use maud::Markup;
 use serde::Deserialize;
 
 use self::cache::Cache;
+use self::node_status::Tally;
 use super::api::Api;
 use super::caller::Caller;
 use super::routes::answer;
@@ -54,17 +59,19 @@ pub(super) struct Caches {
 struct Nodes {
     overview: Overview,
     racks: Markup,
-    deployments: Markup,
+    tally: Tally,
+    deployments: Vec<deployments::Group>,
 }
 
 impl Nodes {
     fn draw(overview: Overview) -> Self {
-        Self { racks: racks::all(&overview), deployments: deployments::progress(&overview.deployments), overview }
+        let tally = Tally::of(overview.nodes());
+        Self { racks: racks::all(&overview), tally, deployments: deployments::groups(&overview), overview }
     }
 }
 
-/// The query of the page, which selects what the details panel shows.
-#[derive(Debug, Default, Deserialize)]
+/// The query of the page, which selects what the details panel and the node table show.
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Selection {
     /// The search text.
@@ -73,6 +80,12 @@ pub(super) struct Selection {
     rack: Option<String>,
     room: String,
     row: String,
+    /// The words that the nodes in the table must match.
+    filter: String,
+    /// The status that they must have; empty for any.
+    status: String,
+    /// The page of the table, from 1. It is text, so that a mistake in it does not discard the whole query.
+    page: String,
 }
 
 /// What the page shows.
@@ -86,7 +99,8 @@ struct Content {
     /// None if the audit log could not be read in time.
     activity: Option<Arc<Markup>>,
     discovered: Option<Arc<Markup>>,
-    search_text: String,
+    selection: Selection,
+    table: Option<Markup>,
     details: Option<Markup>,
 }
 
@@ -110,17 +124,19 @@ pub(super) async fn page(
         activity::get(&api),
         discovered::get(&api)
     );
-    let search_text = selection.node.trim().to_owned();
+    let search_text = selection.node.trim();
+    let mut table = None;
     let mut details = None;
     if let Some(nodes) = &nodes {
         status.machines = nodes.overview.summary.clone();
+        table = draw_table(nodes.clone(), selection.clone()).await;
         if !search_text.is_empty() {
-            details = Some(details::found(&search::find(&api, &caller, &search_text, &nodes.overview).await));
+            details = Some(details::found(&search::find(&api, &caller, search_text, &nodes.overview).await));
         } else if let Some(rack) = &selection.rack {
             details = Some(racks::details(&nodes.overview, [&selection.room, &selection.row, rack]));
         }
     }
-    let page = html::page(&Content { status, view, nodes, activity, discovered, search_text, details });
+    let page = html::page(&Content { status, view, nodes, activity, discovered, selection, table, details });
     let headers = [(CACHE_CONTROL, "no-store"), (CONTENT_SECURITY_POLICY, POLICY), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
     (headers, Html(page)).into_response()
 }
@@ -129,6 +145,11 @@ pub(super) async fn page(
 async fn read_nodes(api: Api) -> Option<Nodes> {
     let Response::Overview(overview) = api.ask_as_daemon(Request::Overview, cache::MAX_AGE).await? else { return None };
     tokio::task::spawn_blocking(move || Nodes::draw(overview)).await.ok()
+}
+
+/// Filters all nodes, outside the thread of the API server.
+async fn draw_table(nodes: Arc<Nodes>, selection: Selection) -> Option<Markup> {
+    tokio::task::spawn_blocking(move || table::page(&nodes.overview, &selection)).await.ok()
 }
 
 /// `GET /page.css`.

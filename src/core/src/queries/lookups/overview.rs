@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use collective_api::{Condition, MachineSummary, Overview, Rack, RackedNode, Standing, severity_of_state};
+use collective_api::{Condition, Deployment, MachineSummary, Overview, Rack, RackedNode, Standing, severity_of_state};
 use collective_db::internal_keys::{DEPLOYMENT, LAST_BOOT};
 use collective_nodes::attributes::{EVERYTHING, Scan, Scanned};
 use collective_nodes::schema::{CANDIDATES, MANAGER};
 use collective_types::manager_record::ManagerRecord;
-use collective_types::name::{GroupName, MemberName, natural_cmp};
+use collective_types::name::{GroupName, MemberName, NodeName, natural_cmp};
 
 use super::node_states::{Named, NodeStates, StateReader, Summary};
 use super::snapshot::ReadSnapshot;
@@ -36,12 +36,16 @@ impl ReadSnapshot {
             let known = reader.read(node, values);
             let is_managed = self.manager_of(node).is_some();
             let lacks_manager = !is_managed && !is_parked(values);
-            let condition = match self.standing_for(node) {
+            let standing = self.standing_for(node);
+            // The last known manager of a node behind a partition may have lost it.
+            let manager = if standing == Standing::Seated { self.manager_name(node) } else { None };
+            let condition = match standing {
                 Standing::Seated if is_managed => condition(&known),
                 Standing::Seated if lacks_manager => Condition::Unmanaged,
                 Standing::Seated => Condition::Unmonitored,
                 Standing::Isolated | Standing::Rejoining => Condition::Unknown,
             };
+            let deployment = self.recent_deployment(node, values);
             let rack = RACK.map(|name| value(values, name).cloned().unwrap_or_default());
             racks.entry(rack).or_default().push(RackedNode {
                 name: node.clone(),
@@ -49,12 +53,14 @@ impl ReadSnapshot {
                 height: rack_units(values, HEIGHT).unwrap_or(1),
                 condition,
                 is_reserved: !known.reserved.is_empty(),
+                manager: manager.cloned(),
+                site: self.site_of(node).cloned(),
+                states: known.results().map(|(monitor, state)| (monitor.to_owned(), state.to_owned())).collect(),
+                deployment: deployment.as_ref().map(Deployment::phase),
                 lost_manager: if lacks_manager { last_manager(values) } else { None },
             });
-            summary.add(node, known, is_managed);
-            if value(values, DEPLOYMENT).or_else(|| value(values, LAST_BOOT)).is_some() {
-                deployments.extend(self.boot_data().deployment(node));
-            }
+            summary.add(node, known, manager.is_some());
+            deployments.extend(deployment);
         }
         let racks = racks.into_iter().map(|(place, nodes)| {
             let [room, row, name] = place.map(Cow::into_owned);
@@ -65,9 +71,15 @@ impl ReadSnapshot {
             natural_cmp(&a.room, &b.room).then(natural_cmp(&a.row, &b.row)).then(natural_cmp(&a.name, &b.name))
         });
         let groups = self.values.groups().cloned().chain(GroupName::new(EVERYTHING)).collect();
-        deployments.retain(|found| found.state.is_armed() || self.time.0 < found.since_ms + DEPLOYMENT_SHOWN_MS);
         let summary = MachineSummary { jobs: self.unfinished_jobs(), ..summary.finish(Named::Problems) };
         Overview { racks, summary, groups, deployments }
+    }
+
+    /// Returns the deployment of a node if it is armed, or has ended within the last day.
+    fn recent_deployment(&self, node: &NodeName, values: &[Scanned<'_>]) -> Option<Deployment> {
+        value(values, DEPLOYMENT).or_else(|| value(values, LAST_BOOT))?;
+        let deployment = self.boot_data().deployment(node)?;
+        (deployment.state.is_armed() || self.time.0 < deployment.since_ms + DEPLOYMENT_SHOWN_MS).then_some(deployment)
     }
 }
 

@@ -70,7 +70,7 @@ fn entry(line: &LogLine) -> Markup {
         (LineKind::Member, _) => (format!("{} {}", line.target, line.arguments.join(" ")), reported),
         (LineKind::Manager, _) => (manager_event(&line.command).to_owned(), reported),
         (LineKind::State, _) => {
-            (format!("{} is {reported}", capitalized(line.command.split(' ').next().unwrap_or_default())), "")
+            (format!("{}: {reported}", capitalized(line.command.split(' ').next().unwrap_or_default())), "")
         }
         (_, Outcome::Done) => (operation(line), ""),
         (_, Outcome::Unknown) => (operation(line), "in progress, or result unknown"),

@@ -1,29 +1,29 @@
-//! The dashboard's headline and its alerts. Root causes come before their effects.
+//! The dashboard's alerts. Root causes come before their effects.
 
-use collective_api::{Deployment, Health, NodesInState, Phase, Standing, Status, Tolerance};
-use collective_nodes::noderange;
-use collective_types::count::count;
+use collective_api::{Health, NodesInState, Phase, Status, Tolerance};
 use maud::{Markup, html};
 
+use super::deployments::Group;
+use super::sites;
 use super::text::{self, Tone, node_count};
 
 /// How many alerts are listed.
 const ALERTS_MAX: usize = 12;
 /// The codes of the health checks that result from the loss of members.
 const EFFECTS: [&str; 4] = ["no-quorum", "quorum-at-risk", "unmanaged-nodes", "store-majority"];
-/// How many characters of member names fit into the headline. Beyond that, it shows their number.
-const NAMES_MAX: usize = 40;
+/// The rank of a partition among the root causes: that of `member-down`.
+const PARTITION_RANK: usize = 5;
 /// How the commands in hints begin.
 const COMMANDS: [&str; 6] = ["collective ", "df ", "ip ", "systemctl ", "journalctl ", "advertise = "];
 
 /// Something that is wrong, or worth knowing.
 #[derive(Debug)]
 pub(super) struct Alert {
-    tone: Tone,
+    pub(super) tone: Tone,
     /// The code of the health check; empty for other alerts.
-    code: String,
+    pub(super) code: String,
     /// The rank among the root causes; none for other alerts.
-    cause: Option<usize>,
+    pub(super) cause: Option<usize>,
     message: String,
     /// The affected nodes, and what their monitors report.
     details: Vec<String>,
@@ -33,7 +33,9 @@ pub(super) struct Alert {
 impl Alert {
     fn of_check(check: &Health) -> Self {
         let Health { code, severity, message, hint } = check.clone();
-        Self { tone: Tone::of_severity(&severity), code, cause: check.cause_rank(), message, details: Vec::new(), hint }
+        // A partition ranks with the lost members that it stands for.
+        let cause = if sites::PARTITIONS.contains(&code.as_str()) { Some(PARTITION_RANK) } else { check.cause_rank() };
+        Self { tone: Tone::of_severity(&severity), code, cause, message, details: Vec::new(), hint }
     }
 
     fn of_nodes(found: &NodesInState) -> Self {
@@ -45,32 +47,44 @@ impl Alert {
         Self { tone, code: String::new(), cause: None, message: found.sentence(), details, hint: found.command() }
     }
 
+    fn of_deployments(group: &Group) -> Option<Self> {
+        let (tone, outcome) = match group.phase {
+            _ if group.is_stale => return None,
+            Phase::Failed => (Tone::Critical, "failed"),
+            Phase::Unconfirmed => (Tone::Warning, "is unconfirmed"),
+            _ => return None,
+        };
+        let message = format!("OS deployment {outcome} on {}", node_count(group.nodes));
+        Some(Self { tone, details: vec![group.range.clone()], ..Self::note(message, "collective deploy") })
+    }
+
     fn note(message: String, hint: &str) -> Self {
         Self { tone: Tone::Info, code: String::new(), cause: None, message, details: Vec::new(), hint: hint.to_owned() }
     }
 
-    fn is_effect(&self) -> bool {
+    /// Returns whether this is a problem of the collective or its services, as opposed to one of nodes or a mere note.
+    pub(super) fn is_about_collective(&self) -> bool {
+        !self.code.is_empty() && self.tone != Tone::Info
+    }
+
+    pub(super) fn is_effect(&self) -> bool {
         EFFECTS.contains(&self.code.as_str())
     }
 
     /// Splits the message into a short title and its explanation, which may be empty.
-    fn title_and_explanation(&self) -> (&str, &str) {
+    pub(super) fn title_and_explanation(&self) -> (&str, &str) {
         let separator = if self.code == "member-down" { ": " } else { "; " };
         self.message.split_once(separator).unwrap_or((self.message.as_str(), ""))
     }
 }
 
-/// Returns the alerts: root causes first, and the others by severity.
-pub(super) fn of(status: &Status, deployments: &[Deployment]) -> Vec<Alert> {
-    let mut alerts: Vec<_> = status.health.iter().map(Alert::of_check).collect();
-    alerts.extend(status.machines.troubles().into_iter().map(Alert::of_nodes));
-    let failed = deployments.iter().filter(|found| found.phase() == Phase::Failed);
-    let failed: Vec<_> = failed.map(|found| found.node.as_str()).collect();
-    if !failed.is_empty() {
-        let message = format!("OS deployment failed on {}", node_count(failed.len()));
-        let details = vec![text::range(&noderange::fold(failed))];
-        alerts.push(Alert { tone: Tone::Warning, details, ..Alert::note(message, "collective deploy") });
-    }
+/// Returns the alerts: root causes first, then the other problems of the collective, then those of nodes.
+pub(super) fn of(status: &Status, deployments: &[Group]) -> Vec<Alert> {
+    let services = status.machines.service_checks();
+    let checks = status.health.iter().chain(&services).filter(|check| !sites::explains(status, check));
+    let mut alerts: Vec<_> = checks.map(Alert::of_check).collect();
+    alerts.extend(status.machines.troubles().into_iter().filter(|found| !found.is_service()).map(Alert::of_nodes));
+    alerts.extend(deployments.iter().filter_map(Alert::of_deployments));
     if let Some(weak) = status.tolerance.as_ref().and_then(Tolerance::weak_spots)
         && !alerts.iter().any(|alert| alert.code == "no-standby")
     {
@@ -83,7 +97,7 @@ pub(super) fn of(status: &Status, deployments: &[Deployment]) -> Vec<Alert> {
             "",
         ));
     }
-    alerts.sort_by_key(|alert| (alert.cause.unwrap_or(usize::MAX), alert.tone));
+    alerts.sort_by_key(|alert| (alert.cause.unwrap_or(usize::MAX), !alert.is_about_collective(), alert.tone));
     for alert in &mut alerts {
         // The name of a member keeps its case.
         if !status.members.iter().any(|member| alert.message.starts_with(member.name.as_str()))
@@ -94,92 +108,6 @@ pub(super) fn of(status: &Status, deployments: &[Deployment]) -> Vec<Alert> {
         }
     }
     alerts
-}
-
-/// The answer to "is anything wrong?".
-#[derive(Debug)]
-pub(super) struct Headline {
-    pub(super) tone: Tone,
-    pub(super) title: &'static str,
-    pub(super) summary: String,
-    /// Whether the collective itself is healthy and no node is critical. A large site usually has some warnings.
-    pub(super) is_calm: bool,
-}
-
-/// Summarizes the alerts as the root cause and the worst other problem.
-pub(super) fn headline(status: &Status, alerts: &[Alert], has_nodes: bool) -> Headline {
-    let problems = || alerts.iter().filter(|alert| alert.tone != Tone::Info);
-    let Some(tone) = problems().map(|alert| alert.tone).min() else {
-        let (tone, title, summary) = if status.standing != Standing::Seated {
-            (Tone::Warning, "Resyncing", "This member is catching up with the others.".to_owned())
-        } else if has_nodes {
-            (Tone::Good, "Healthy", healthy(status))
-        } else {
-            (Tone::Unknown, "Loading", "The states of the nodes are not known yet.".to_owned())
-        };
-        return Headline { tone, title, summary, is_calm: tone == Tone::Good };
-    };
-    let cause = match problems().find(|alert| alert.cause.is_some()) {
-        Some(alert) if matches!(alert.code.as_str(), "member-down" | "member-stopped") => offline_members(status),
-        Some(alert) => vec![first_clause(alert)],
-        // A member that is only suspect has no alert yet, but its loss already has effects.
-        None if problems().any(Alert::is_effect) => offline_members(status),
-        None => Vec::new(),
-    };
-    let effect = problems().find(|alert| alert.cause.is_none()).map(|alert| match alert.code.as_str() {
-        "no-quorum" if status.partitioned_site().is_some() => "Only this site's nodes can be controlled.".to_owned(),
-        "no-quorum" => "This member rejects writes and power control.".to_owned(),
-        _ => first_clause(alert),
-    });
-    let is_calm = tone == Tone::Warning && problems().all(|alert| alert.code.is_empty());
-    let title = match tone {
-        _ if status.partitioned_site().is_some() => "Site partitioned",
-        _ if !status.quorum.quorate => "No quorum",
-        Tone::Critical => "Critical",
-        _ if is_calm => "Operational",
-        _ => "Degraded",
-    };
-    Headline { tone, title, summary: cause.into_iter().chain(effect).collect::<Vec<_>>().join(" "), is_calm }
-}
-
-fn first_clause(alert: &Alert) -> String {
-    format!("{}.", alert.title_and_explanation().0)
-}
-
-/// Returns a sentence for each state in which members are offline.
-fn offline_members(status: &Status) -> Vec<String> {
-    let mut sentences = Vec::new();
-    for (state, word) in [("down", "down"), ("suspect", "not responding"), ("left", "stopped")] {
-        let members: Vec<_> = status.members.iter().filter(|it| it.state == state).map(|it| it.name.as_str()).collect();
-        let names = text::names(members.iter().copied());
-        match members.len() {
-            0 => {}
-            1 => sentences.push(format!("{names} is {word}.")),
-            _ if names.len() <= NAMES_MAX => sentences.push(format!("{names} are {word}.")),
-            many => sentences.push(format!("{many} members are {word}.")),
-        }
-    }
-    sentences
-}
-
-fn healthy(status: &Status) -> String {
-    let nodes = match status.data.nodes {
-        0 => "No nodes are defined yet.".to_owned(),
-        nodes if status.managed < nodes => {
-            format!("{} of {} are managed.", text::number(status.managed), node_count(nodes))
-        }
-        1 => "The only node is managed.".to_owned(),
-        nodes => format!("All {} are managed.", node_count(nodes)),
-    };
-    let tolerance = match &status.tolerance {
-        None => return nodes,
-        Some(Tolerance { servers: 0, weakest, .. }) if !weakest.is_empty() => {
-            "Some nodes have no standby manager.".to_owned()
-        }
-        Some(Tolerance { servers: 0, .. }) => "There is no redundancy.".to_owned(),
-        Some(Tolerance { servers, .. }) => format!("{} can fail without an outage.", count(*servers, "member")),
-    };
-    format!("{nodes} {tolerance}")
 }
 
 /// Lists the alerts, each with the next step.

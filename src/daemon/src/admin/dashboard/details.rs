@@ -3,6 +3,7 @@
 use collective_api::{MachineStatus, SERVICE_STATE, severity_of_state};
 use maud::{Markup, html};
 
+use super::deployments;
 use super::monitors::reservation;
 use super::search::{Found, FoundNode};
 use super::text::{self, Tone, node_count};
@@ -22,7 +23,7 @@ pub(super) fn found(found: &Result<Found, String>) -> Markup {
             _ => { h2 { (node_count(found.count)) } (several(found)) }
         }
         @if !found.by.is_empty() && !found.nodes.is_empty() { p .note { "Found by " (found.by) "." } }
-        @if found.stale { p .note { (Tone::Warning.icon()) "This member has no quorum, so these details may be outdated." } }
+        @if found.stale { p .note { (Tone::Warning.icon()) "These details may be outdated: this member has no quorum, or cannot reach the site." } }
     }
 }
 
@@ -51,6 +52,10 @@ fn one(found: &FoundNode, stale: bool) -> Markup {
             }
             @if states().all(|(name, _)| name.starts_with(SERVICE_STATE)) {
                 dt { "State" } dd { "not monitored" small { code { "collective power " (node.node) } } }
+            }
+            @if let Some(phase) = found.deployment {
+                dt { "Deployment" }
+                dd { span .state.(deployments::class(phase)) { (phase.word()) } small { code { "collective deploy " (node.node) } } }
             }
             @for one in found.machine.iter().flat_map(|machine| &machine.reserved) { dt { "Reserved" } dd { (reservation(one)) } }
             @if let Some(note) = &found.note { dt { "Note" } dd { (note) } }

@@ -4,13 +4,14 @@
 
 use maud::{DOCTYPE, Markup, html};
 
-use super::{Content, alerts, members, monitors, text, tiles};
+use super::{Content, alerts, deployments, headline, members, monitors, table, text, tiles};
 
 /// Returns the whole page.
 pub(super) fn page(content: &Content) -> String {
     let status = &content.status;
-    let alerts = alerts::of(status, content.nodes.as_ref().map_or(&[], |nodes| &nodes.overview.deployments));
-    let headline = alerts::headline(status, &alerts, content.nodes.is_some());
+    let nodes = content.nodes.as_deref();
+    let alerts = alerts::of(status, nodes.map_or(&[], |nodes| &nodes.deployments));
+    let headline = headline::of(status, &alerts, nodes.is_some());
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -26,15 +27,13 @@ pub(super) fn page(content: &Content) -> String {
                 div #stale role="alert" hidden { strong { "Stale data" } span {} }
                 (top_bar(content))
                 main {
-                    section #headline.(headline.tone.class()).calm[headline.is_calm] data-live {
-                        (headline.tone.icon()) h1 { (headline.title) } p { (headline.summary) }
-                    }
-                    section #tiles data-live aria-label="Summary" { (tiles::all(status, content.nodes.is_some())) }
+                    section #headline data-live { (headline::banner(&headline, nodes.map(|nodes| &nodes.tally))) }
+                    section #tiles data-live aria-label="Summary" { (tiles::all(status, nodes)) }
                     div .column {
                         section #members.panel data-live { (members::panel(status, &content.view)) }
                         section #monitors.panel data-live {
-                            (super::jobs::progress(&status.machines.jobs))
-                            @if let Some(nodes) = &content.nodes { (nodes.deployments) }
+                            (super::jobs::progress(status))
+                            @if let Some(nodes) = nodes { (deployments::progress(&nodes.deployments)) }
                             @if let Some(discovered) = &content.discovered { (discovered.as_ref()) }
                             (monitors::panel(&status.machines))
                         }
@@ -53,6 +52,15 @@ pub(super) fn page(content: &Content) -> String {
                                 Some(activity) => (activity.as_ref()),
                                 None => p .empty.loading { "The audit log is still loading." },
                             }
+                        }
+                    }
+                }
+                section #nodes.panel {
+                    div .top { h2 { "Nodes" } (table::form(&content.selection)) }
+                    div #rows data-live {
+                        @match &content.table {
+                            Some(table) => (table),
+                            None => p .empty { "The nodes are still loading." },
                         }
                     }
                 }
@@ -80,8 +88,9 @@ fn top_bar(content: &Content) -> Markup {
                 "Reported by " strong { (status.me.as_ref().map_or("a removed member", |me| me.as_str())) } " at "
                 time datetime=(status.time) { (status.time.get(11..19).unwrap_or_default()) " UTC" }
             }
+            a .jump href="#nodes" { "Node table" }
             form method="get" action="./" role="search" {
-                input #node name="node" type="search" value=(content.search_text) aria-label="Find a node"
+                input #node name="node" type="search" value=(content.selection.node.trim()) aria-label="Find a node"
                     placeholder="Find a node: name, IP, MAC, serial" autocapitalize="none" autocomplete="off"
                     spellcheck="false";
             }

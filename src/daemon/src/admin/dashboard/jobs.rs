@@ -1,6 +1,6 @@
 //! The dashboard's progress of running and paused jobs.
 
-use collective_api::{JobNodeState, JobProgress, JobState};
+use collective_api::{JobNodeState, JobState, Status};
 use maud::{Markup, html};
 
 use super::text;
@@ -9,15 +9,17 @@ use super::text;
 const SHOWN_MAX: usize = 10;
 
 /// Returns a line and a bar for each of the latest jobs; nothing without jobs.
-pub(super) fn progress(jobs: &[JobProgress]) -> Markup {
+pub(super) fn progress(status: &Status) -> Markup {
+    let jobs = &status.machines.jobs;
     html! {
         @if !jobs.is_empty() {
-            h2 { "Jobs" }
+            // A job may have moved on behind a partition.
+            h2 { "Jobs" @if status.unknown_managers > 0 { small { "may be stale" } } }
             @for job in jobs.iter().rev().take(SHOWN_MAX) {
                 table {
                     tr {
-                        td .state.(if job.state == JobState::Running { "good" } else { "warning" }) { (job.state.word()) }
-                        td .nodes { (job.operation) " (" (job.id) "): " (job.counts.words()) }
+                        td .state.(if job.state == JobState::Running { "busy" } else { "warning" }) { (job.state.word()) }
+                        td .nodes { (job.operation) " " span .whole { "(" (job.id) "):" } " " (job.counts.words()) }
                     }
                 }
                 (text::bar(&JobNodeState::ALL.map(|state| (class(state), job.counts.of(state)))))
@@ -29,7 +31,7 @@ pub(super) fn progress(jobs: &[JobProgress]) -> Markup {
 const fn class(state: JobNodeState) -> &'static str {
     match state {
         JobNodeState::Done => "good",
-        JobNodeState::Running => "warning",
+        JobNodeState::Running => "busy",
         JobNodeState::Failed | JobNodeState::Unknown => "critical",
         JobNodeState::Waiting => "unknown",
     }

@@ -2,9 +2,10 @@
 
 use std::f64::consts::{PI, TAU};
 
-use collective_api::{MemberStatus, SiteState, SiteStatus, Status, View};
+use collective_api::{MemberStatus, Status, View};
 use maud::{Markup, html};
 
+use super::sites;
 use super::text::{self, Tone, number};
 
 /// Up to this many members are drawn with their links. More are drawn as a grid.
@@ -17,51 +18,33 @@ const RADII: (f64, f64) = (112.0, 72.0);
 
 pub(super) fn panel(status: &Status, view: &View) -> Markup {
     let mut members: Vec<_> = status.members.iter().map(|member| (member, problems(member, status, view))).collect();
-    members.sort_by_key(|(member, problems)| (state(member).0, problems.is_empty()));
+    members.sort_by_key(|(member, problems)| (state(member, status).0, problems.is_empty()));
     html! {
         h2 { "Members" @if let Some(leader) = &status.leader { small { "Leader: " (leader) } } }
         @if status.members.len() <= DIAGRAM_MAX { (diagram(status, view)) } @else { (grid(status)) }
         table {
             tr { th { "Member" } th { "State" } th { "Vote" } th .number { "Nodes" } }
             @for (member, problems) in members.iter().take(TABLE_MAX) {
-                @let (tone, word) = state(member);
+                @let (tone, word) = state(member, status);
                 tr {
-                    th { (member.name) }
+                    th .name title=(member.name) { (member.name) }
                     td .state.(tone.class()) { (word) }
                     td { (member.vote()) }
-                    // Without quorum, a member that is not reachable may manage any number of nodes.
-                    td .number { @if status.quorum.quorate || tone != Tone::Critical { (number(member.manages)) } @else { "?" } }
+                    // A member that is not reachable may manage any number of nodes, unless this one has taken them over.
+                    @let is_unknown = tone == Tone::Unknown || (tone == Tone::Critical && !status.quorum.quorate);
+                    td .number { @if is_unknown { "?" } @else { (number(member.manages)) } }
                 }
                 @for problem in problems { tr .problem { td colspan="4" { (Tone::Warning.icon()) (problem) } } }
             }
         }
         @if members.len() > TABLE_MAX { p .note { (members.len() - TABLE_MAX) " more members: " code { "collective members" } } }
-        @if !status.sites.is_empty() { (sites(&status.sites)) }
+        @if !status.sites.is_empty() { (sites::table(&status.sites)) }
     }
 }
 
-fn sites(sites: &[SiteStatus]) -> Markup {
-    let mut sites = Vec::from_iter(sites);
-    sites.sort_by_key(|site| site.state == SiteState::Connected);
-    html! {
-        table {
-            tr { th { "Site" } th { "State" } th { "Members" } th .number { "Nodes" } }
-            @for site in sites.iter().take(TABLE_MAX) {
-                @let tone = if site.state == SiteState::Connected { Tone::Good } else { Tone::Warning };
-                tr {
-                    th { (site.name) }
-                    td .state.(tone.class()) { (site.summary()) }
-                    td { (text::names(site.members.iter().map(|member| member.as_str()))) }
-                    td .number { (number(site.defined)) }
-                }
-            }
-        }
-        @if sites.len() > TABLE_MAX { p .note { (sites.len() - TABLE_MAX) " more sites: " code { "collective site list" } } }
-    }
-}
-
-fn state(member: &MemberStatus) -> (Tone, &str) {
+fn state<'a>(member: &'a MemberStatus, status: &Status) -> (Tone, &'a str) {
     match member.state.as_str() {
+        _ if sites::is_behind_partition(status, member) => (Tone::Unknown, "unreachable"),
         "alive" if member.draining => (Tone::Good, "draining"),
         "alive" => (Tone::Good, "online"),
         "left" => (Tone::Warning, "stopped"),
@@ -139,7 +122,7 @@ fn diagram(status: &Status, view: &View) -> Markup {
             }
             @for (index, member) in members.iter().enumerate() {
                 @let (x, y) = position(index);
-                @let (tone, word) = state(member);
+                @let (tone, word) = state(member, status);
                 g .(tone.class()).nonvoting[!member.votes] transform={ "translate(" (x) " " (y) ")" } {
                     title { (member.name) ": " (word) }
                     circle r="19" {}
@@ -151,11 +134,12 @@ fn diagram(status: &Status, view: &View) -> Markup {
     }
 }
 
-/// Returns the SVG path of a check mark, an exclamation mark or a cross.
+/// Returns the SVG path of a check mark, an exclamation mark, a question mark or a cross.
 const fn symbol(tone: Tone) -> &'static str {
     match tone {
         Tone::Good => "M-8 0l6 6 10-12",
         Tone::Warning => "M0-9v11M0 9v0",
+        Tone::Unknown => "M-5-5a5 5 0 1 1 7.5 4.3Q0 1 0 3M0 9.5v0",
         _ => "M-7-7l14 14M7-7l-14 14",
     }
 }
@@ -164,7 +148,7 @@ fn grid(status: &Status) -> Markup {
     html! {
         div .grid {
             @for member in &status.members {
-                @let (tone, word) = state(member);
+                @let (tone, word) = state(member, status);
                 i .icon.(tone.class()) title={ (member.name) ": " (word) } {}
             }
         }

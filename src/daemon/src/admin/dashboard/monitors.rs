@@ -32,7 +32,7 @@ pub(super) fn panel(summary: &MachineSummary) -> Markup {
             h2 { "Reservations" }
             ul {
                 @for found in summary.reserved.iter().take(ROWS_MAX) {
-                    li { strong { (text::range(&found.folded)) } " " (reservation(&found.reservation)) }
+                    li { strong { (text::breakable(&text::range(&found.folded))) } " " (reservation(&found.reservation)) }
                 }
             }
             @if summary.reserved.len() > ROWS_MAX {

@@ -7,12 +7,17 @@ const LOADING_MS = 1000;
 // A member that hangs must not look healthy.
 const TIMEOUT_MS = 4000;
 const STALE_MS = 15000;
+// The pause in typing after which the node table is filtered.
+const TYPING_MS = 200;
+// The parameters of the node table. The details panel has all others.
+const TABLE = ["filter", "status", "page"];
 
 const root = document.documentElement;
 let updatedAt = Date.now();
 let hasFailed = false;
 let request;
 let timer;
+let typing;
 
 // Storage throws if the browser blocks cookies; the theme then lasts until the page is reloaded.
 function storedTheme(theme) {
@@ -87,12 +92,40 @@ function schedule() {
   }, document.querySelector(".loading") ? LOADING_MS : REFRESH_MS);
 }
 
-// Opens or closes the details panel.
-async function navigate(url) {
+// Opens or closes the details panel. The node table stays as it is.
+async function navigate(address) {
+  const url = new URL(address, location);
+  const opens = url.search !== "";
+  for (const [name, value] of new URLSearchParams(location.search)) {
+    if (TABLE.includes(name)) url.searchParams.set(name, value);
+  }
   history.pushState(null, "", url);
-  if (!location.search) document.getElementById("details").replaceChildren();
+  if (!opens) document.getElementById("details").replaceChildren();
   await refresh();
-  if (location.search) document.getElementById("details").focus({ preventScroll: true });
+  if (opens) document.getElementById("details").focus({ preventScroll: true });
+}
+
+// Follows a link to the node table.
+async function showTable(url) {
+  if (url) {
+    history.pushState(null, "", url);
+    await restore();
+  }
+  document.getElementById("nodes").scrollIntoView();
+}
+
+// Shows what the address selects.
+function restore() {
+  document.forms.filter.filter.value = new URLSearchParams(location.search).get("filter") ?? "";
+  return refresh();
+}
+
+function applyFilter() {
+  const url = new URL(location);
+  url.searchParams.set("filter", document.forms.filter.filter.value);
+  url.searchParams.delete("page");
+  history.replaceState(null, "", url);
+  refresh();
 }
 
 // `?theme=dark` is for screens without a keyboard or mouse.
@@ -103,6 +136,10 @@ addEventListener("DOMContentLoaded", () => {
   const button = document.getElementById("theme");
   button.hidden = false;
   button.addEventListener("click", toggleTheme);
+  document.forms.filter.addEventListener("input", () => {
+    clearTimeout(typing);
+    typing = setTimeout(applyFilter, TYPING_MS);
+  });
   setInterval(showAge, 1000);
   schedule();
 });
@@ -110,14 +147,16 @@ addEventListener("click", (event) => {
   const link = event.target.closest("a[href]");
   if (!link || event.ctrlKey || event.metaKey || event.shiftKey) return;
   event.preventDefault();
-  navigate(link.href);
+  if (link.hash !== "#nodes") navigate(link.href);
+  else showTable(link.matches(".jump") ? null : link.href);
 });
 addEventListener("submit", (event) => {
   event.preventDefault();
-  navigate(`?${new URLSearchParams(new FormData(event.target))}`);
+  if (event.target === document.forms.filter) applyFilter();
+  else navigate(`?${new URLSearchParams(new FormData(event.target))}`);
 });
 addEventListener("keydown", (event) => {
   if (event.key === "Escape" && document.querySelector("#details .close")) navigate("./");
 });
-addEventListener("popstate", refresh);
+addEventListener("popstate", restore);
 document.addEventListener("visibilitychange", () => document.hidden || refresh());

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{Condition, Overview, Rack, RackedNode};
+use collective_api::{Overview, Rack, RackedNode};
 use maud::{Markup, html};
 
+use super::node_status::{NodeStatus, Tally};
 use super::text::{self, node_count, number, query_value};
 
 /// Up to this many nodes and racks, each node is drawn.
@@ -18,45 +19,12 @@ const HEIGHT_MAX: u8 = 10;
 /// From this number of units on, they are drawn thinner.
 const TALL: u8 = 28;
 /// How many characters of the name of a room, row or rack are shown.
-const LABEL_MAX: usize = 40;
+pub(super) const LABEL_MAX: usize = 40;
 
-/// Returns the CSS class and the label of a condition.
-const fn style(condition: Condition) -> (&'static str, &'static str) {
-    match condition {
-        Condition::Critical => ("critical", "Critical"),
-        Condition::Unmanaged => ("unmanaged", "No manager"),
-        Condition::Warning => ("warning", "Warning"),
-        Condition::Unknown => ("unknown", "Unknown"),
-        Condition::Off => ("off", "Off"),
-        Condition::Ok => ("good", "OK"),
-        Condition::Unmonitored => ("unmonitored", "Not monitored"),
-    }
-}
-
-/// The number of nodes in each condition, the most urgent one first.
-struct Tally(BTreeMap<Condition, usize>);
-
-impl Tally {
-    fn of<'a>(nodes: impl IntoIterator<Item = &'a RackedNode>) -> Self {
-        let mut counts = BTreeMap::new();
-        nodes.into_iter().for_each(|node| *counts.entry(node.condition).or_default() += 1);
-        Self(counts)
-    }
-
-    /// Returns the condition of a rack with these nodes. A rack only counts as off if no node is known to be on.
-    fn condition(&self) -> Condition {
-        match self.0.keys().next() {
-            Some(Condition::Off) if self.0.contains_key(&Condition::Ok) => Condition::Ok,
-            worst => worst.copied().unwrap_or(Condition::Unmonitored),
-        }
-    }
-
-    fn legend(&self) -> Markup {
-        html! {
-            @for (condition, nodes) in &self.0 {
-                @let (class, label) = style(*condition);
-                li { i .node.(class) {} (label) " " b { (number(*nodes)) } }
-            }
+fn legend(tally: &Tally) -> Markup {
+    html! {
+        @for (status, nodes) in &tally.0 {
+            li { i .node.(status.class()) {} (status.label()) " " b { (number(*nodes)) } }
         }
     }
 }
@@ -66,13 +34,13 @@ pub(super) fn all(overview: &Overview) -> Markup {
     let nodes = overview.racks.iter().map(|rack| rack.nodes.len()).sum();
     let draws_nodes = nodes <= DRAWN_NODES_MAX && overview.racks.len() <= DRAWN_RACKS_MAX;
     let mut racks: Vec<_> = overview.racks.iter().map(|rack| (rack, Tally::of(&rack.nodes))).collect();
-    let omitted = keep_most_urgent(&mut racks, TILES_MAX, |(_, tally)| tally.condition());
+    let omitted = keep_most_urgent(&mut racks, TILES_MAX, |(_, tally)| tally.overall());
     let reserved = overview.nodes().filter(|node| node.is_reserved).count();
     html! {
         h2 { "Racks" small { (node_count(nodes)) } }
         @if nodes == 0 { p .empty { "No nodes are defined yet. To import them: " code { "collective node import FILE" } } }
         ul .legend {
-            (Tally::of(overview.nodes()).legend())
+            (legend(&Tally::of(overview.nodes())))
             @if reserved > 0 { li { i .node.reserved {} "Reserved " b { (number(reserved)) } } }
         }
         @for row in racks.chunk_by(|(one, _), (next, _)| (&one.room, &one.row) == (&next.room, &next.row)) {
@@ -101,21 +69,21 @@ pub(super) fn details(overview: &Overview, wanted: [&String; 3]) -> Markup {
     html! {
         h2 { @if !rack.name.is_empty() { "Rack " } (label(rack)) }
         p .note { (place(rack)) }
-        ul .legend { (tally.legend()) }
+        ul .legend { (legend(&tally)) }
         (elevation(rack, &tally, top_unit(&rack.nodes)))
     }
 }
 
 /// Keeps at most `limit` items, in their order, and drops the least urgent ones. Returns how many it dropped.
-fn keep_most_urgent<T>(items: &mut Vec<T>, limit: usize, condition: impl Fn(&T) -> Condition) -> usize {
+fn keep_most_urgent<T>(items: &mut Vec<T>, limit: usize, status: impl Fn(&T) -> NodeStatus) -> usize {
     let excess = items.len().saturating_sub(limit);
     if excess > 0 {
-        let mut ranks: Vec<_> = items.iter().map(&condition).zip(0..).collect();
+        let mut ranks: Vec<_> = items.iter().map(&status).zip(0..).collect();
         let first_dropped = *ranks.select_nth_unstable(limit).1;
         let mut index = 0_usize;
         items.retain(|item| {
             index += 1;
-            (condition(item), index - 1) < first_dropped
+            (status(item), index - 1) < first_dropped
         });
     }
     excess
@@ -142,10 +110,10 @@ fn link(rack: &Rack) -> String {
 }
 
 fn tile(rack: &Rack, tally: &Tally) -> Markup {
-    let condition = tally.condition();
-    let (class, word) = style(condition);
-    let nodes = tally.0.get(&condition).copied().unwrap_or_default();
-    let parts: Vec<_> = tally.0.iter().rev().map(|(condition, nodes)| (style(*condition).0, *nodes)).collect();
+    let status = tally.overall();
+    let (class, word) = (status.class(), status.label());
+    let nodes = tally.count(status);
+    let parts: Vec<_> = tally.0.iter().rev().map(|(status, nodes)| (status.class(), *nodes)).collect();
     html! {
         a .summary.(class) href=(link(rack)) title={ (label(rack)) ": " (word) ", " (nodes) " of " (node_count(rack.nodes.len())) } {
             b { (label(rack)) } span { (number(nodes)) } (text::bar(&parts))
@@ -165,7 +133,7 @@ fn top_unit<'a>(nodes: impl IntoIterator<Item = &'a RackedNode>) -> u8 {
 /// Draws a rack from unit `top` down to 1. Nodes at the same unit, such as blades, share a slot.
 fn elevation(rack: &Rack, tally: &Tally, top: u8) -> Markup {
     let mut nodes: Vec<_> = rack.nodes.iter().collect();
-    let omitted = keep_most_urgent(&mut nodes, DRAWN_NODES_MAX, |node| node.condition);
+    let omitted = keep_most_urgent(&mut nodes, DRAWN_NODES_MAX, |node| NodeStatus::of(node));
     let mut slots: BTreeMap<u8, Vec<&RackedNode>> = BTreeMap::new();
     let mut unplaced = Vec::new();
     for node in nodes {
@@ -186,7 +154,7 @@ fn elevation(rack: &Rack, tally: &Tally, top: u8) -> Markup {
     }
     html! {
         div .rack.tall[top >= TALL].loose[slots.is_empty()] {
-            a .name.(style(tally.condition()).0) href=(link(rack)) title=(label(rack)) { (label(rack)) }
+            a .name.(tally.overall().class()) href=(link(rack)) title=(label(rack)) { (label(rack)) }
             ol {
                 @for (height, nodes) in rows.iter().rev() {
                     li class={ "u" (height) } { @for node in *nodes { (cell(node)) } }
@@ -199,7 +167,8 @@ fn elevation(rack: &Rack, tally: &Tally, top: u8) -> Markup {
 }
 
 fn cell(node: &RackedNode) -> Markup {
-    let (class, word) = style(node.condition);
+    let status = NodeStatus::of(node);
+    let (class, word) = (status.class(), status.label());
     html! {
         a .node.(class).reserved[node.is_reserved] href={ "?node=" (node.name) }
             title={ (node.name) @if let Some(unit) = node.unit { ", U" (unit) } ": " (word) @if node.is_reserved { ", reserved" } }

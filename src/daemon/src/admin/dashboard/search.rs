@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use collective_api::call::{self, Call};
-use collective_api::{MachineStatus, ManagerStatus, Overview, Target};
+use collective_api::{MachineStatus, ManagerStatus, Overview, Phase, Target};
 use collective_nodes::noderange;
 use collective_nodes::schema::{self, CONTROLLER};
 use collective_nodes::search_key::SearchKey;
@@ -57,6 +57,7 @@ pub(super) struct FoundNode {
     pub(super) place: String,
     pub(super) note: Option<String>,
     pub(super) machine: Option<MachineStatus>,
+    pub(super) deployment: Option<Phase>,
 }
 
 /// A search on behalf of a visitor.
@@ -76,6 +77,9 @@ pub(super) async fn find(api: &Api, caller: &Caller, text: &str, all: &Overview)
     }
     if !names.is_empty() {
         (found.nodes, found.stale) = search.describe(&names).await?;
+    }
+    if let [only] = &mut found.nodes[..] {
+        only.deployment = all.nodes().find(|node| node.name == only.status.node).and_then(|node| node.deployment);
     }
     Ok(found)
 }
@@ -148,7 +152,7 @@ impl Search<'_> {
             let place = PLACE.iter().filter_map(|(name, label)| Some(format!("{label} {}", value(name)?)));
             let place = place.collect::<Vec<_>>().join(", ");
             let machine = machines.nodes.iter().find(|it| it.node == status.node).cloned();
-            FoundNode { place, note: value(NOTE), machine, status }
+            FoundNode { place, note: value(NOTE), machine, deployment: None, status }
         };
         Ok((managers.nodes.into_iter().map(describe).collect(), managers.stale))
     }

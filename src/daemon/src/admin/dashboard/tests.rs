@@ -1,6 +1,6 @@
 //! Tests of whole pages.
 
-use collective_api::{Condition, Health, MemberStatus, Rack, RackedNode, Standing, Votes};
+use collective_api::{Condition, Health, MemberStatus, Phase, Rack, RackedNode, Standing, Votes};
 use collective_types::name::NodeName;
 use serde_json::json;
 
@@ -18,7 +18,18 @@ fn check(code: &str, severity: &str, message: &str) -> Health {
 
 fn node(name: &str, unit: Option<u8>, height: u8, condition: Condition) -> RackedNode {
     let name = NodeName::new(name).expect("a name");
-    RackedNode { name, unit, height, condition, is_reserved: false, lost_manager: None }
+    RackedNode {
+        name,
+        unit,
+        height,
+        condition,
+        is_reserved: false,
+        manager: None,
+        site: None,
+        states: Vec::new(),
+        deployment: None,
+        lost_manager: None,
+    }
 }
 
 fn rack(name: &str, nodes: Vec<RackedNode>) -> Rack {
@@ -29,6 +40,130 @@ fn render(status: Status, racks: Vec<Rack>) -> String {
     let overview = Overview { racks, ..Overview::default() };
     let nodes = Some(Arc::new(Nodes::draw(overview)));
     html::page(&Content { status, nodes, ..Content::default() })
+}
+
+fn seated() -> Status {
+    Status { standing: Standing::Seated, quorum: Votes { quorate: true, ..Votes::default() }, ..Status::default() }
+}
+
+fn nodes_in_state(monitor: &str, state: &str, watched: bool, nodes: usize) -> collective_api::NodesInState {
+    let found = json!({"monitor": monitor, "state": state, "watched": watched, "nodes": nodes, "folded": "n1"});
+    serde_json::from_value(found).expect("a state")
+}
+
+/// Returns the status of a collective of 41 nodes, of which the site leeds has 10. `waiting` is only known at the site.
+fn with_site(state: &str, waiting: Option<u64>, members: [&str; 2], health: Vec<Health>) -> Status {
+    let site = json!({"name": "leeds", "members": ["leeds1"], "nodes": "", "defined": 10, "phase": "active",
+        "state": state, "waiting": waiting});
+    let mut status = Status {
+        sites: vec![serde_json::from_value(site).expect("a site")],
+        members: vec![member("mgt1", members[0]), MemberStatus { manages: 10, ..member("leeds1", members[1]) }],
+        health,
+        ..seated()
+    };
+    status.data.nodes = 41;
+    status
+}
+
+#[track_caller]
+fn assert_shows(page: &str, shown: &[&str], absent: &[&str]) {
+    for text in shown {
+        assert!(page.contains(text), "{text} is missing from {page}");
+    }
+    for text in absent {
+        assert!(!page.contains(text), "{text} is in {page}");
+    }
+}
+
+#[test]
+fn a_critical_node_leaves_the_collective_healthy_but_a_failed_service_does_not() {
+    let racks = || vec![rack("R1", vec![node("n1", None, 1, Condition::Critical), node("n2", None, 1, Condition::Ok)])];
+    let mut status = seated();
+    status.machines.states = vec![nodes_in_state("health", "critical", true, 1)];
+    let shown = ["collective good calm", "<h1>Healthy</h1>", "1 of 2 needs attention", "1 node is in critical health"];
+    assert_shows(&render(status.clone(), racks()), &shown, &[]);
+    status.machines.states = vec![nodes_in_state("service.address", "failed", true, 1)];
+    assert_shows(&render(status, racks()), &["<h1>Critical</h1><p>The service address of n1 is down.</p>"], &[]);
+}
+
+#[test]
+fn the_head_office_does_not_vouch_for_an_unreachable_site() {
+    let health = vec![
+        check("member-down", "warning", "leeds1 is down: no response"),
+        check("site-unreachable", "warning", "site leeds is unreachable; its nodes can only be changed there"),
+    ];
+    let mut status =
+        Status { managed: 31, unknown_managers: 10, ..with_site("unreachable", None, ["alive", "down"], health) };
+    status.machines.states = vec![nodes_in_state("health", "ok", true, 31), nodes_in_state("health", "ok", false, 10)];
+    let behind = RackedNode { deployment: Some(Phase::Failed), ..node("lds1", None, 1, Condition::Unknown) };
+    let shown = [
+        "<h1>Site unreachable</h1>",
+        "tile warning\"><h2>Managed nodes",
+        "10 at an unreachable site",
+        "tile unknown\"><h2>Health",
+        "lds1: Unknown",
+        "failed (stale)",
+    ];
+    assert_shows(&render(status, vec![rack("L1", vec![behind])]), &shown, &["leeds1 is down", "OS deployment failed"]);
+}
+
+#[test]
+fn a_partitioned_site_shows_its_own_nodes() {
+    let health = vec![
+        check("no-quorum", "critical", "no quorum: 0 of 1 votes, 1 needed"),
+        check("member-down", "warning", "mgt1 is down: no response"),
+        check("site-partitioned", "warning", "site leeds is partitioned; it keeps managing its own nodes"),
+    ];
+    let mut status = with_site("partitioned", Some(0), ["down", "alive"], health);
+    (status.standing, status.quorum.quorate) = (Standing::Isolated, false);
+    status.machines.states = vec![nodes_in_state("power", "on", true, 10), nodes_in_state("power", "on", false, 31)];
+    let shown =
+        ["collective warning", "<h1>Site partitioned</h1>", "10 <small>of 10 here", "10 <small>on", "31 unknown"];
+    assert_shows(&render(status, Vec::new()), &shown, &["mgt1 is down", "Unknown without quorum"]);
+}
+
+#[test]
+fn the_table_filters_and_pages_ten_thousand_nodes() {
+    let racked = |number: usize| {
+        let condition = if number == 9_999 { Condition::Critical } else { Condition::Ok };
+        let states = vec![("power".to_owned(), if number < 3 { "off" } else { "on" }.to_owned())];
+        RackedNode { states, ..node(&format!("n{number}"), None, 1, condition) }
+    };
+    let racks =
+        (0..250).map(|number| rack(&format!("R{number}"), (number * 40..number * 40 + 40).map(racked).collect()));
+    let overview = Overview { racks: racks.collect(), ..Overview::default() };
+    let too_long = "n ".repeat(101);
+    for (filter, status, page, first, total) in [
+        ("", "", "", "n9999", "1–50 of 10,000 nodes"),
+        ("", "", "2", "n49", "51–100 of 10,000 nodes"),
+        ("", "good", "999", "n9950", "9,951–9,999 of 9,999 nodes"),
+        ("", "", "x", "n9999", "1–50 of"),
+        ("r1", "", "0", "n40", "1–40 of 40 nodes"),
+        ("N99 r24", "", "", "n990", "1–10 of 10 nodes"),
+        ("power=OFF", "", "", "n0", "1–3 of 3 nodes"),
+        ("off", "critical", "", "", "No node matches"),
+        (too_long.as_str(), "", "", "", "longer than 200 characters"),
+    ] {
+        let selection =
+            Selection { filter: filter.into(), status: status.into(), page: page.into(), ..Selection::default() };
+        let table = table::page(&overview, &selection).into_string();
+        let listed = table.split("?node=").nth(1).and_then(|rest| rest.split('"').next());
+        assert_eq!(listed.unwrap_or_default(), first, "{selection:?}");
+        assert!(table.contains(total) && table.len() < 25_000, "{selection:?}: {table}");
+    }
+}
+
+#[test]
+fn text_in_the_table_stays_text() {
+    let awkward = "\"><img/src=x>";
+    let states = vec![(awkward.to_owned(), awkward.to_owned())];
+    let nodes = vec![RackedNode { states, ..node("n1", None, 1, Condition::Ok) }];
+    let overview = Overview { racks: vec![rack(awkward, nodes)], ..Overview::default() };
+    let selection = Selection { filter: "\"><img".to_owned(), status: awkward.to_owned(), ..Selection::default() };
+    let table = Some(table::page(&overview, &Selection::default()));
+    let page = html::page(&Content { table, selection: selection.clone(), ..Content::default() });
+    assert_eq!(page.matches("&lt;img").count(), 4, "{page}");
+    assert_shows(&(page + &table::page(&overview, &selection).into_string()), &[], &["<img"]);
 }
 
 #[test]
@@ -102,10 +237,26 @@ fn a_large_site_has_a_small_page_that_shows_its_one_failure() {
 }
 
 #[test]
-fn a_failed_installation_raises_an_alert_without_its_detail() {
-    let failed = json!({"node": "n7", "profile": "p", "state": "failed", "since_ms": 0, "detail": "private"});
-    let deployments = vec![serde_json::from_value(failed).expect("a deployment")];
-    let nodes = Some(Arc::new(Nodes::draw(Overview { deployments, ..Overview::default() })));
-    let page = html::page(&Content { nodes, ..Content::default() });
-    assert!(page.contains("OS deployment failed on 1 node") && !page.contains("private"), "{page}");
+fn deployments_show_in_the_racks_the_tiles_and_the_alerts() {
+    let deployed = |name, phase, condition| RackedNode { deployment: Some(phase), ..node(name, None, 1, condition) };
+    let nodes = vec![
+        deployed("n1", Phase::Failed, Condition::Ok),
+        deployed("n2", Phase::Installing, Condition::Ok),
+        deployed("n3", Phase::Installing, Condition::Critical),
+        deployed("n4", Phase::Waiting, Condition::Off),
+        deployed("n5", Phase::Done, Condition::Ok),
+    ];
+    let shown = [
+        "n1: Deployment failed",
+        "n2: Deploying",
+        "n3: Critical",
+        "n4: Awaiting boot",
+        "n5: OK",
+        "1 <small>failed",
+        "2 in progress ·",
+        "1 waiting ·",
+        "OS deployment failed on 1 node",
+        "<h1>Healthy</h1>",
+    ];
+    assert_shows(&render(seated(), vec![rack("R1", nodes)]), &shown, &[]);
 }

@@ -71,6 +71,11 @@ pub(super) fn names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     range(&noderange::fold(names))
 }
 
+/// Lets a list wrap after its commas, so that its names stay whole.
+pub(super) fn breakable(list: &str) -> Markup {
+    html! { @for part in list.split_inclusive(',') { span .whole { (part) } } }
+}
+
 /// Cuts a text after a number of characters.
 pub(super) fn cut(text: &str, most: usize) -> Cow<'_, str> {
     match text.char_indices().nth(most) {

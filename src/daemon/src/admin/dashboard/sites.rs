@@ -1,0 +1,61 @@
+//! The dashboard's view of sites. Across a partition, a member cannot tell whether the others are down.
+
+use collective_api::{Health, MemberStatus, SiteState, SiteStatus, Status};
+use maud::{Markup, html};
+
+use super::text::{self, Tone, number};
+
+/// The codes of the health checks for a partition: at the site, and elsewhere.
+pub(super) const PARTITIONS: [&str; 2] = ["site-partitioned", "site-unreachable"];
+/// How many sites the table lists. Those with a problem come first.
+const TABLE_MAX: usize = 12;
+
+/// Returns whether a member does not respond because a site is partitioned, as far as this member can tell.
+pub(super) fn is_behind_partition(status: &Status, member: &MemberStatus) -> bool {
+    if !matches!(member.state.as_str(), "down" | "suspect") {
+        return false;
+    }
+    if let Some(own) = status.partitioned_site() {
+        return !own.members.contains(&member.name);
+    }
+    // Only the members of a site know how many changes wait there. If it is this member's site, it has lost its quorum.
+    let is_cut_off = |site: &&SiteStatus| site.state == SiteState::Unreachable && site.waiting.is_none();
+    status.quorum.quorate && status.sites.iter().filter(is_cut_off).any(|site| site.members.contains(&member.name))
+}
+
+/// Returns whether a health check only repeats the alert about a partition.
+pub(super) fn explains(status: &Status, check: &Health) -> bool {
+    match check.code.as_str() {
+        "no-quorum" => status.partitioned_site().is_some(),
+        // The message begins with the name of the member.
+        "member-down" => {
+            let name = check.message.split(' ').next();
+            status
+                .members
+                .iter()
+                .any(|member| Some(member.name.as_str()) == name && is_behind_partition(status, member))
+        }
+        _ => false,
+    }
+}
+
+pub(super) fn table(sites: &[SiteStatus]) -> Markup {
+    let mut sites = Vec::from_iter(sites);
+    sites.sort_by_key(|site| site.state == SiteState::Connected);
+    html! {
+        table .sites {
+            tr { th { "Site" } th { "State" } th .number { "Nodes" } }
+            @for site in sites.iter().take(TABLE_MAX) {
+                @let tone = if site.state == SiteState::Connected { Tone::Good } else { Tone::Warning };
+                tr {
+                    th .name title=(site.name) {
+                        (site.name) small { (text::names(site.members.iter().map(|member| member.as_str()))) }
+                    }
+                    td .state.(tone.class()) { (site.summary()) }
+                    td .number { (number(site.defined)) }
+                }
+            }
+        }
+        @if sites.len() > TABLE_MAX { p .note { (sites.len() - TABLE_MAX) " more sites: " code { "collective site list" } } }
+    }
+}
