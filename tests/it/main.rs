@@ -54,6 +54,7 @@ mod second_opinion;
 mod secret_leaks;
 mod secrets;
 mod service;
+mod setup;
 mod site;
 mod site_owners;
 mod site_partitions;

@@ -63,6 +63,25 @@ impl Profile {
     }
 }
 
+/// A part of the local setup that members compare with each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum, derive_more::Display)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum SetupItem {
+    /// A running boot service.
+    #[display("boot")]
+    Boot,
+    /// The listener for the dashboard and metrics.
+    #[display("http")]
+    Http,
+    /// The listener for the HTTPS API.
+    #[display("https")]
+    Https,
+    /// The permission to hold a virtual IP.
+    #[display("vip")]
+    Vip,
+}
+
 /// An error in the configuration. The exit code is 78.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -150,6 +169,15 @@ impl FromText for Vec<String> {
 impl FromText for Profile {
     fn from_text(text: &str) -> Result<Self, String> {
         Self::from_str(text, false).map_err(|_| "expected local, lan or wan".to_owned())
+    }
+}
+
+impl FromText for Vec<SetupItem> {
+    fn from_text(text: &str) -> Result<Self, String> {
+        let parse = |item: &String| {
+            SetupItem::from_str(item, false).map_err(|_| "expected boot, http, https or vip".to_owned())
+        };
+        Vec::<String>::from_text(text)?.iter().map(parse).collect()
     }
 }
 
@@ -242,6 +270,8 @@ keys! {
     boot_dhcp: bool, "COLLECTIVE_BOOT_DHCP";
     /// The ranges from which it gives unknown machines a temporary address.
     boot_pool: String, "COLLECTIVE_BOOT_POOL";
+    /// The parts of the local setup in which this member may differ from the others.
+    setup_ignore: Vec<SetupItem>, "COLLECTIVE_SETUP_IGNORE";
 }
 
 impl Layer {
@@ -314,6 +344,8 @@ pub struct Config {
     pub boot_dhcp: bool,
     /// The ranges from which it gives unknown machines a temporary address, with commas.
     pub boot_pool: Option<String>,
+    /// The parts of the local setup in which this member may differ from the others.
+    pub setup_ignore: Vec<SetupItem>,
 }
 
 impl From<Layer> for Config {
@@ -341,6 +373,7 @@ impl From<Layer> for Config {
             boot: layer.boot,
             boot_dhcp: layer.boot_dhcp.unwrap_or(true),
             boot_pool: layer.boot_pool,
+            setup_ignore: layer.setup_ignore.unwrap_or_default(),
         }
     }
 }

@@ -55,6 +55,8 @@ pub(crate) struct Context {
     pub(crate) public_key: PublicKey,
     /// The hash over this member's hooks and its own actions.
     pub(crate) files: [u8; 8],
+    /// Whether this member has each item of the local setup.
+    pub(crate) setup: BTreeMap<String, bool>,
     /// The roster in force.
     pub(crate) roster: Roster,
     /// Whether this member is seated in its site but not in the collective, so that the site works alone (R20).

@@ -167,6 +167,7 @@ impl Core {
                 software: initial.software,
                 public_key,
                 files: [0; 8],
+                setup: Default::default(),
                 roster,
                 is_autonomous: false,
                 removed: initial.removed,
@@ -270,6 +271,7 @@ impl Core {
             }
             Event::Machine { trouble } => {
                 self.cx.files = trouble.files;
+                self.cx.setup.clone_from(&trouble.setup);
                 self.machine = trouble;
                 return false;
             }

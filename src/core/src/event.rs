@@ -101,6 +101,8 @@ pub struct MachineTrouble {
     pub history_mb: u64,
     /// The hash over its hooks and its own actions, which others compare with theirs.
     pub files: [u8; 8],
+    /// Whether it has each item of the local setup, which others compare with theirs.
+    pub setup: BTreeMap<String, bool>,
 }
 
 /// An input of the core.

@@ -13,6 +13,7 @@ mod network;
 mod requests;
 mod rights;
 mod saves;
+mod setup;
 mod timing;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -159,6 +160,7 @@ pub(super) struct Driver {
     /// What the core knows about trouble with this machine.
     trouble: MachineTrouble,
     address_check: AddressCheck,
+    boot_polls: setup::BootPolls,
     discovery: Discovery,
     listen: SocketAddr,
     last_request: RequestId,
@@ -301,6 +303,7 @@ impl Driver {
             joining,
             trouble: MachineTrouble::default(),
             address_check: AddressCheck::default(),
+            boot_polls: setup::BootPolls::default(),
             discovery: Discovery::default(),
             listen: address,
             last_request: RequestId::default(),

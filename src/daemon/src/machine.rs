@@ -87,6 +87,11 @@ pub trait Machine: fmt::Debug + Send + Sync {
         None
     }
 
+    /// Returns whether hooks may add IP addresses to its interfaces; none if it is not a real host.
+    fn may_add_addresses(&self) -> Option<bool> {
+        None
+    }
+
     /// Returns what was last found on its disk beside the database.
     fn found(&self) -> Found {
         Found::default()
@@ -379,6 +384,10 @@ impl Machine for Host {
 
     fn missing_address(&self) -> Option<IpAddr> {
         *self.missing.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn may_add_addresses(&self) -> Option<bool> {
+        Some(*virtual_ips::IS_PERMITTED)
     }
 
     fn found(&self) -> Found {

@@ -53,6 +53,8 @@ pub struct Facts {
     pub has_old_disk: bool,
     /// The hash over its hooks and its own actions; zeros if it does not say.
     pub files: [u8; 8],
+    /// Whether it has each item of the local setup, such as `boot`. An item that it does not report is not compared.
+    pub setup: BTreeMap<String, bool>,
     /// The hash over all its document digests.
     pub root: [u8; 8],
     /// The roster it has in force.

@@ -80,6 +80,7 @@ impl Peers {
             stores_nothing: cx.refuses_since().is_some(),
             has_old_disk: own.has_old_disk,
             files: cx.files,
+            setup: cx.setup.clone(),
             root,
             version: cx.roster.version,
             standing: own.standing,
@@ -122,6 +123,7 @@ impl Peers {
             && facts.stores_nothing == cx.refuses_since().is_some()
             && facts.has_old_disk == own.has_old_disk
             && facts.files == cx.files
+            && facts.setup == cx.setup
             && facts.suspicions == self.suspicions
     }
 

@@ -7,6 +7,7 @@ mod even_votes;
 mod health;
 mod imbalance;
 mod networks;
+mod setup;
 mod sites;
 mod tokens;
 mod tolerance;

@@ -61,6 +61,9 @@ impl Driver {
             self.note_machine_trouble();
             self.note_routes();
         }
+        if matches!(asked.request, Request::BootVersion) {
+            self.boot_polls.note(self.machine.now().boot);
+        }
         if matches!(asked.request, Request::Status) {
             asked.answer = self.address_check.attach(self.core.view(), asked.answer);
         }
@@ -334,7 +337,8 @@ impl Driver {
         let (missing_address, not_joined) = (self.machine.missing_address(), self.joining.trouble());
         let Found { files, set_aside, history_mb, lost_history } = self.machine.found();
         self.note_losses(lost_history);
-        let trouble = MachineTrouble { missing_address, not_joined, set_aside, history_mb, files };
+        let setup = self.local_setup();
+        let trouble = MachineTrouble { missing_address, not_joined, set_aside, history_mb, files, setup };
         if trouble != self.trouble {
             self.trouble = trouble.clone();
             self.handle(Event::Machine { trouble });

@@ -4,6 +4,7 @@
 
 use std::io;
 use std::net::IpAddr;
+use std::sync::LazyLock;
 
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, recv, send, socket_with};
 
@@ -20,6 +21,16 @@ const IFA_RT_PRIORITY: u16 = 9;
 const HEADERS_BYTES: u8 = 24;
 /// The kernel sends a dump in datagrams of at most this size.
 const DATAGRAM_BYTES_MAX: usize = 32 << 10;
+
+/// The bit of `CAP_NET_ADMIN` in a set of capabilities(7).
+const CAP_NET_ADMIN: u64 = 1 << 12;
+
+/// Whether this process may add addresses. Hooks inherit its capabilities.
+pub(super) static IS_PERMITTED: LazyLock<bool> = LazyLock::new(|| {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let effective = status.lines().find_map(|line| line.strip_prefix("CapEff:")).unwrap_or_default();
+    u64::from_str_radix(effective.trim(), 16).is_ok_and(|capabilities| capabilities & CAP_NET_ADMIN != 0)
+});
 
 /// Lists the virtual IPs.
 pub(super) fn list() -> io::Result<Vec<IpAddr>> {

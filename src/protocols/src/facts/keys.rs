@@ -1,6 +1,6 @@
 //! Converts a member's published metadata (`Facts`) to and from gossip key-value pairs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use collective_nodes::secrets::PublicKey;
@@ -24,6 +24,8 @@ const LEAVING: &str = "leaving";
 const STORES_NOTHING: &str = "stores-nothing";
 /// The key of a member whose disk is an old copy. It is missing from all others.
 const OLD_DISK: &str = "old-disk";
+/// The key of the local setup. It is missing if the member reports none.
+const SETUP: &str = "setup";
 /// Marks a member that can read a roster on which a member was renamed.
 const RENAMES: &str = "rename";
 /// Marks a member that sends signs of life on every network.
@@ -62,6 +64,10 @@ impl Facts {
         ];
         if self.files != [0; 8] {
             keys.push(("files", HEXLOWER.encode(&self.files)));
+        }
+        if !self.setup.is_empty() {
+            let items: Vec<_> = self.setup.iter().map(|(item, has)| format!("{item}={}", u8::from(*has))).collect();
+            keys.push((SETUP, joined(&items)));
         }
         if self.has_old_disk {
             keys.push((OLD_DISK, "1".to_owned()));
@@ -105,6 +111,7 @@ impl Facts {
                 "software" => value.clone_into(&mut facts.software),
                 "standing" => facts.standing = read_standing(value),
                 "state" => (facts.leaving, facts.stores_nothing) = (value == LEAVING, value == STORES_NOTHING),
+                SETUP => facts.setup = read_setup(value),
                 OLD_DISK => facts.has_old_disk = value == "1",
                 "wire" => facts.wire = read_wire(value).unwrap_or_default(),
                 INCARNATION => {
@@ -127,8 +134,10 @@ impl Facts {
     /// Returns the keys among `published` that no longer hold.
     pub fn withdrawn<'a>(&self, published: impl Iterator<Item = &'a str>) -> Vec<String> {
         let standing: BTreeSet<_> = self.suspicions.keys().map(|id| suspicion_key(*id)).collect();
-        let is_over = |key: &&str| {
-            key.starts_with(SUSPICION) && !standing.contains(*key) || *key == OLD_DISK && !self.has_old_disk
+        let is_over = |key: &&str| match *key {
+            OLD_DISK => !self.has_old_disk,
+            SETUP => self.setup.is_empty(),
+            key => key.starts_with(SUSPICION) && !standing.contains(key),
         };
         published.filter(is_over).map(str::to_owned).collect()
     }
@@ -175,6 +184,15 @@ fn cut(text: &str) -> String {
     text.char_indices().take_while(fits).map(|(_, character)| character).collect()
 }
 
+fn read_setup(text: &str) -> BTreeMap<String, bool> {
+    let read_item = |item: &str| match item.split_once('=')? {
+        (name, "0") => Some((name.to_owned(), false)),
+        (name, "1") => Some((name.to_owned(), true)),
+        _ => None,
+    };
+    text.split(',').filter_map(read_item).collect()
+}
+
 fn read_version(text: &str) -> Option<Version> {
     let (generation, epoch) = text.split_once('.')?;
     Some(Version { generation: generation.parse().ok()?, epoch: epoch.parse().ok()? })
@@ -195,8 +213,6 @@ fn read_wire(text: &str) -> Option<(u16, u16)> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use collective_types::identity::SessionId;
 
     use super::*;
@@ -215,6 +231,7 @@ mod tests {
             stores_nothing: false,
             has_old_disk: true,
             files: [7; 8],
+            setup: BTreeMap::from([("boot".to_owned(), false), ("http".to_owned(), true)]),
             root: [1, 2, 3, 4, 5, 6, 7, 255],
             view: [9; 8],
             sees: "A2SD".to_owned(),
@@ -282,5 +299,6 @@ mod tests {
         facts.suspicions.remove(&MemberId([3; 16]));
         let withdrawn = facts.withdrawn(keys.iter().map(|(key, _)| key.as_str()));
         assert_eq!(withdrawn, [suspicion_key(MemberId([3; 16]))]);
+        assert_eq!(Facts::default().withdrawn([SETUP, "root"].into_iter()), [SETUP]);
     }
 }

@@ -80,6 +80,7 @@ impl CoreView<'_> {
         }
         health.extend(self.clock_skew());
         health.extend(self.differing_profile());
+        health.extend(self.differing_setup());
         health.extend(self.uneven_spread());
         health.extend(self.other_files());
         // Nobody else could have it.
