@@ -78,9 +78,9 @@ fn entry(line: &LogLine) -> Markup {
     };
     html! {
         @if line.outcome == Outcome::Failed { (Tone::Critical.icon()) }
-        strong { (title) }
+        strong { (text::sentence(&title)) }
         @if line.count > 0 && line.kind != LineKind::Member {
-            " " @if line.nodes.len() <= 24 { (text::range(&line.nodes)) } @else { (node_count(line.count)) }
+            " " @if line.nodes.len() <= 24 { (text::breakable(&text::range(&line.nodes))) } @else { (node_count(line.count)) }
         }
         @if line.repeats > 0 { ", " (line.repeats + 1) " times" }
         @if !result.is_empty() { " " small { (result) } }

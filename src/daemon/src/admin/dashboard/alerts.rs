@@ -124,8 +124,8 @@ pub(super) fn panel(alerts: &[Alert]) -> Markup {
                     (alert.tone.icon())
                     div {
                         @if has_effects && alert.cause.is_some() && alert.cause == alerts[0].cause { span .tag { "Root cause" } }
-                        strong { (title) }
-                        @for clause in explanation.split_terminator("; ") { p { (clause) } }
+                        strong { (text::sentence(title)) }
+                        @for clause in explanation.split_terminator("; ") { p { (text::sentence(clause)) } }
                         @for detail in &alert.details { p .detail title=(detail) { (detail) } }
                         @if !alert.hint.is_empty() { p .hint { (hint(&alert.hint)) } }
                     }

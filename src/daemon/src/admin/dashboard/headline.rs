@@ -71,7 +71,7 @@ pub(super) fn banner(headline: &Headline, nodes: Option<&Tally>) -> Markup {
     html! {
         div .collective.(headline.tone.class()).calm[headline.tone == Tone::Good] {
             (headline.tone.icon())
-            div { h2 { "Collective" } h1 { (headline.title) } p { (headline.summary) } }
+            div { h2 { "Collective" } h1 { (headline.title) } p { (text::sentence(&headline.summary)) } }
         }
         div .fleet.calm.(tone.class()) {
             (tone.icon())

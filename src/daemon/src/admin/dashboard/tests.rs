@@ -193,8 +193,9 @@ fn suspect_members_are_named_as_the_cause_of_a_lost_quorum() {
         ..Status::default()
     };
     let page = render(status, Vec::new());
-    assert!(page.contains("<h1>No quorum</h1><p>mgt[2-3] are not responding. This member rejects"), "{page}");
-    assert!(page.contains("Offline: mgt[2-3]"), "{page}");
+    let names = "<span class=\"whole\">mgt[2-3]</span>";
+    assert!(page.contains(&format!("<h1>No quorum</h1><p>{names} are not responding. This member rejects")), "{page}");
+    assert!(page.contains(&format!("Offline: {names}")), "{page}");
 }
 
 #[test]

@@ -76,6 +76,16 @@ pub(super) fn breakable(list: &str) -> Markup {
     html! { @for part in list.split_inclusive(',') { span .whole { (part) } } }
 }
 
+/// Formats a sentence so that it does not wrap at the hyphen in a name or a noderange.
+pub(super) fn sentence(text: &str) -> Markup {
+    html! {
+        @for (number, word) in text.split(' ').enumerate() {
+            @if number > 0 { " " }
+            @if word.contains('-') { (breakable(word)) } @else { (word) }
+        }
+    }
+}
+
 /// Cuts a text after a number of characters.
 pub(super) fn cut(text: &str, most: usize) -> Cow<'_, str> {
     match text.char_indices().nth(most) {
