@@ -8,15 +8,9 @@ use std::fmt;
 use twox_hash::XxHash3_128;
 
 /// A hash for many small inputs.
-#[derive(Clone, derive_more::Debug)]
+#[derive(Clone, derive_more::Debug, Default)]
 #[debug("{}", self.text())]
 pub(crate) struct Hash(XxHash3_128);
-
-impl Default for Hash {
-    fn default() -> Self {
-        Self(XxHash3_128::new())
-    }
-}
 
 impl Hash {
     pub(crate) fn update(&mut self, bytes: &[u8]) {

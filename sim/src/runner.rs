@@ -24,7 +24,6 @@ mod watch;
 mod what_if;
 
 use std::collections::BTreeMap;
-use std::ops::Deref;
 use std::sync::MutexGuard;
 use std::time::Duration;
 
@@ -140,16 +139,8 @@ pub(crate) trait Platform: Clone + Send + Sync + 'static {
 }
 
 /// Drives one run.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::Deref)]
 pub(crate) struct Runner<P>(pub(crate) P);
-
-impl<P> Deref for Runner<P> {
-    type Target = P;
-
-    fn deref(&self) -> &P {
-        &self.0
-    }
-}
 
 impl<P: Platform> Runner<P> {
     pub(crate) fn is_over(&self) -> bool {

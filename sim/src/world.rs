@@ -17,13 +17,13 @@ mod traffic;
 mod watch;
 
 use std::collections::BTreeMap;
-use std::ops::{Deref, DerefMut};
 
 use collective_api::Standing;
 use collective_core::event::{Event, JobId, JoinId, RequestId, Ticket};
 use collective_protocols::message::Channel;
 use collective_types::identity::{ClusterId, Fingerprint};
 use collective_types::planted::Bug;
+use derive_more::{Deref, DerefMut};
 
 use crate::disk::Disk;
 use crate::fault::MS;
@@ -85,7 +85,10 @@ pub(crate) struct Sent {
 }
 
 /// One run.
+#[derive(Deref, DerefMut)]
 pub(crate) struct World {
+    #[deref]
+    #[deref_mut]
     pub(crate) run: Run,
     pub(crate) time: u64,
     /// What is due, by its time and its number.
@@ -130,20 +133,6 @@ pub(crate) struct World {
     last_request: &'static str,
     /// The trace, if one is recorded.
     pub(crate) trace: Option<Trace>,
-}
-
-impl Deref for World {
-    type Target = Run;
-
-    fn deref(&self) -> &Run {
-        &self.run
-    }
-}
-
-impl DerefMut for World {
-    fn deref_mut(&mut self) -> &mut Run {
-        &mut self.run
-    }
 }
 
 impl World {

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use collective_api::{Standing, Status};
 use collective_types::name::NodeName;
 use collective_types::roster::Timing;
+use derive_more::{Deref, DerefMut};
 
 use super::How;
 use super::lab::Cuts;
@@ -77,8 +78,10 @@ impl Cluster {
 }
 
 /// The shared state.
-#[derive(Debug)]
+#[derive(Debug, Deref, DerefMut)]
 pub(super) struct State {
+    #[deref]
+    #[deref_mut]
     pub(super) run: Run,
     base: u64,
     timing: Timing,

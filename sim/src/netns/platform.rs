@@ -1,7 +1,6 @@
 //! Implements the runner's `Platform` for level `netns`, with real processes, packets and directories.
 
 use std::collections::BTreeMap;
-use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
@@ -22,7 +21,6 @@ use crate::fault::Network;
 use crate::host::Death;
 use crate::member::name;
 use crate::outcome::Outcome;
-use crate::runner::run::Run;
 use crate::runner::{LOOK, Platform, Runner, View, WITHIN};
 use crate::trace::{Seen, story_line};
 use crate::workload::Write;
@@ -248,20 +246,6 @@ impl Platform for Namespaces {
                 self.lock().violate(rule, format!("the daemon of m{at} ended with {status}: {said}"));
             }
         }
-    }
-}
-
-impl Deref for State {
-    type Target = Run;
-
-    fn deref(&self) -> &Run {
-        &self.run
-    }
-}
-
-impl DerefMut for State {
-    fn deref_mut(&mut self) -> &mut Run {
-        &mut self.run
     }
 }
 

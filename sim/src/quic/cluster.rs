@@ -1,7 +1,6 @@
 //! The shared state of a run at level `quic`: the hosts, their processes, and the observations for the checkers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -9,6 +8,7 @@ use collective_core::event::RequestId;
 use collective_daemon::PendingRequest;
 use collective_db::ChangeId;
 use collective_types::identity::MemberId;
+use derive_more::{Deref, DerefMut};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -59,8 +59,10 @@ impl Cluster {
 }
 
 /// The shared state.
-#[derive(Debug)]
+#[derive(Debug, Deref, DerefMut)]
 pub(super) struct State {
+    #[deref]
+    #[deref_mut]
     pub(super) run: Run,
     pub(super) base: Instant,
     pub(super) wire: Wire,
@@ -78,20 +80,6 @@ pub(super) struct State {
     pub(super) found: BTreeMap<usize, Vec<Option<String>>>,
     /// Copies of disks, by the fault that restores them and the member.
     pub(super) past: BTreeMap<(usize, usize), DiskSnapshot>,
-}
-
-impl Deref for State {
-    type Target = Run;
-
-    fn deref(&self) -> &Run {
-        &self.run
-    }
-}
-
-impl DerefMut for State {
-    fn deref_mut(&mut self) -> &mut Run {
-        &mut self.run
-    }
 }
 
 impl State {

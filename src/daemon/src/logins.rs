@@ -9,7 +9,6 @@
 //! attributes and nodes that share a BMC, and survives a rename.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::future::pending;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -40,8 +39,9 @@ const RETRY_AFTER: Duration = Duration::from_secs(30 * 60);
 /// Credentials that no job has used for this long are forgotten.
 const FORGET_AFTER: Duration = Duration::from_secs(24 * 3_600);
 
-/// What this member knows about the credentials that it has used.
-#[derive(Default)]
+/// What this member knows about the credentials that it has used. It is never printed: the keys contain passwords.
+#[derive(Default, derive_more::Debug)]
+#[debug("Logins {{ .. }}")]
 pub(super) struct Logins {
     /// Each account, with the time of its last use.
     accounts: BTreeMap<Vec<String>, (Arc<Account>, Instant)>,
@@ -49,13 +49,6 @@ pub(super) struct Logins {
     last_used: BTreeMap<(Option<NodeName>, String), (Arc<Account>, Instant)>,
     /// The number of entries at which unused ones are removed next.
     prune_at: usize,
-}
-
-impl fmt::Debug for Logins {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The keys contain passwords.
-        f.debug_struct("Logins").finish_non_exhaustive()
-    }
 }
 
 /// One set of credentials on one BMC.

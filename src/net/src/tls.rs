@@ -5,7 +5,6 @@
 //! and only that signature proves that the peer has the private key.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 use bytes::Bytes;
@@ -53,17 +52,12 @@ pub enum IdentityError {
 }
 
 /// A member's key and the certificate that carries it.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Identity {{ fingerprint: {fingerprint:?}, .. }}")]
 pub struct Identity {
     certificate: CertificateDer<'static>,
     key: Zeroizing<Vec<u8>>,
     fingerprint: Fingerprint,
-}
-
-impl fmt::Debug for Identity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Identity").field("fingerprint", &self.fingerprint).finish_non_exhaustive()
-    }
 }
 
 impl Identity {

@@ -17,8 +17,6 @@ mod evaluate;
 mod format;
 mod parse;
 
-use std::fmt;
-
 use format::Format;
 
 use super::parsing::Excerpt;
@@ -82,23 +80,15 @@ enum Function {
     BlockOffset,
 }
 
-/// The reason why a text is not a valid expression.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The reason why a text is not a valid expression. It prints as the problem, the text, and a caret below the position.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("column {}: {problem}\n{place}", place.column)]
 pub struct ExpressionError {
     /// The position of the error.
     pub place: Excerpt,
     /// What is wrong there.
     pub problem: String,
 }
-
-impl fmt::Display for ExpressionError {
-    /// Writes the problem, the text, and a caret below the position.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "column {}: {}\n{}", self.place.column, self.problem, self.place)
-    }
-}
-
-impl std::error::Error for ExpressionError {}
 
 /// Returns whether a value may be an expression. Two searches for one character take a fraction of one for both.
 pub fn has_braces(text: &str) -> bool {

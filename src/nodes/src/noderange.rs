@@ -23,7 +23,6 @@ mod parse;
 mod syntax_hints;
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use collective_types::name::MemberName;
 
@@ -196,8 +195,9 @@ impl Universe for BTreeSet<MemberName> {
     }
 }
 
-/// The reason why a noderange could not be parsed or expanded.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The reason why a noderange could not be parsed or expanded. It prints with a caret below the position.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{problem}\n  {excerpt}\n  {}^", " ".repeat(*caret))]
 pub struct NoderangeError {
     /// The part of the expression around the position.
     pub excerpt: String,
@@ -208,15 +208,6 @@ pub struct NoderangeError {
     /// What is wrong there.
     pub problem: NoderangeProblem,
 }
-
-impl fmt::Display for NoderangeError {
-    /// Writes the problem, the expression, and a caret below the position.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}\n  {}\n  {:caret$}^", self.problem, self.excerpt, "", caret = self.caret)
-    }
-}
-
-impl std::error::Error for NoderangeError {}
 
 /// What is wrong with a noderange.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,7 +1,5 @@
 //! Shared parser support for noderanges and expressions: resource limits, error positions, and excerpts with a caret.
 
-use std::fmt;
-
 use winnow::error::ParserError;
 use winnow::stream::Stateful;
 
@@ -54,7 +52,8 @@ impl<P> ParserError<Input<'_>> for Fault<P> {
 }
 
 /// The part of a text around a position, with a mark below it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("  {text}\n  {}^", " ".repeat(*caret))]
 pub struct Excerpt {
     /// The text around the position.
     pub text: String,
@@ -78,12 +77,5 @@ impl Excerpt {
             text.push_str("...");
         }
         Self { text, caret: lead.len() + before - skipped, column: before + 1 }
-    }
-}
-
-impl fmt::Display for Excerpt {
-    /// Writes the text and a caret below the position.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "  {}\n  {:caret$}^", self.text, "", caret = self.caret)
     }
 }

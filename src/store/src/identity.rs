@@ -24,20 +24,14 @@ const LOST_CERTIFICATE: &str = "is missing, damaged or does not match the key; r
      state directory. Without a copy, a single member can get a new key with `collective recover --keep NAME`; \
      otherwise, move the state directory away and rejoin with a new invitation";
 
-/// A member's key and the certificate that carries its public half.
-#[derive(Clone, PartialEq, Eq)]
+/// A member's key and the certificate that carries its public half. Nothing of the key is ever printed.
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("Identity {{ .. }}")]
 pub struct Identity {
     /// X.509 in DER.
     pub certificate: Vec<u8>,
     /// PKCS#8 in DER; wiped from memory when dropped.
     pub key: Zeroizing<Vec<u8>>,
-}
-
-impl std::fmt::Debug for Identity {
-    /// Prints nothing of the key.
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Identity").finish_non_exhaustive()
-    }
 }
 
 /// Returns whether a state directory has a key, whatever its condition.

@@ -129,7 +129,8 @@ id!(
 ///
 /// It must never be used twice. Two different changes with the same actor and number would split the collective
 /// forever.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Encode, Decode, derive_more::Debug)]
+#[debug("{}", HEXLOWER.encode(&_0[..10]))]
 #[cbor(transparent)]
 pub struct Actor(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 16]);
 
@@ -163,12 +164,6 @@ impl Actor {
 impl fmt::Display for Actor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(&HEXLOWER.encode(&self.0))
-    }
-}
-
-impl fmt::Debug for Actor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&HEXLOWER.encode(&self.0[..10]))
     }
 }
 

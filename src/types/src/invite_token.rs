@@ -14,7 +14,6 @@
 //! | (1 + 4 or 16 + 2) each | 4 or 6, the address, the port |
 //! | 4 | the first bytes of the SHA-256 of everything before; detects typing errors, not attacks |
 
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use data_encoding::{BASE64URL_NOPAD, DecodeKind};
@@ -36,7 +35,8 @@ const CHECKSUM_BYTES: usize = 4;
 const TEXT_BYTES_MAX: usize = 512;
 
 /// The secret half of an invitation: the seed of an Ed25519 key. It is wiped when dropped and never printed.
-#[derive(Clone, PartialEq, Eq, ZeroizeOnDrop)]
+#[derive(Clone, PartialEq, Eq, ZeroizeOnDrop, derive_more::Debug)]
+#[debug("Seed(..)")]
 pub struct Seed([u8; 32]);
 
 impl Seed {
@@ -58,12 +58,6 @@ impl Seed {
     /// Returns the signing key that the seed determines.
     pub fn key(&self) -> Ed25519KeyPair {
         Ed25519KeyPair::from_seed_unchecked(&self.0).expect("every 32 bytes are an Ed25519 seed")
-    }
-}
-
-impl fmt::Debug for Seed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Seed(..)")
     }
 }
 

@@ -1,6 +1,5 @@
 //! `Allowance`: how deterministic code asks the daemon for memory before it allocates much of it.
 
-use std::fmt;
 use std::sync::Arc;
 
 /// The daemon cannot spare the memory for a request. The text states the amounts.
@@ -11,7 +10,8 @@ pub struct Shortage(pub String);
 type Spend = dyn Fn(usize) -> Result<(), Shortage> + Send + Sync;
 
 /// The access of one request to the daemon's memory budget. The default has no limit.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
+#[debug("Allowance")]
 pub struct Allowance(Option<Arc<Spend>>);
 
 impl Allowance {
@@ -26,12 +26,6 @@ impl Allowance {
     /// [`Shortage`] if they must not be. The request should end without changing anything.
     pub fn spend(&self, bytes: usize) -> Result<(), Shortage> {
         self.0.as_ref().map_or(Ok(()), |spend| spend(bytes))
-    }
-}
-
-impl fmt::Debug for Allowance {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Allowance")
     }
 }
 

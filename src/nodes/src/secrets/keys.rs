@@ -1,7 +1,6 @@
 //! The two kinds of encryption keys for secrets: each member's own key pair, and the data keys that all members share.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use hpke::aead::ChaCha20Poly1305;
@@ -25,16 +24,11 @@ const PUBLIC_BYTES: usize = 32;
 pub struct PublicKey(pub [u8; PUBLIC_BYTES]);
 
 /// A member's own key. It opens the data keys that were sealed for the member, and never leaves the state directory.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("MemberKey({public:?})")]
 pub struct MemberKey {
     private: <X25519HkdfSha256 as Kem>::PrivateKey,
     public: PublicKey,
-}
-
-impl fmt::Debug for MemberKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("MemberKey").field(&self.public).finish()
-    }
 }
 
 impl MemberKey {
@@ -109,19 +103,14 @@ impl KeyId {
 }
 
 /// A key that seals values. Every member has it.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("DataKey({id:?})")]
 pub struct DataKey {
     /// The ID that encrypted values refer to.
     pub id: KeyId,
     secret: Zeroizing<[u8; 32]>,
     cipher: LessSafeKey,
     nonces: hmac::Key,
-}
-
-impl fmt::Debug for DataKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("DataKey").field(&self.id).finish()
-    }
 }
 
 impl DataKey {

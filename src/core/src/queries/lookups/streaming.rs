@@ -13,9 +13,10 @@ use crate::queries::lookups::snapshot::{Question, ReadSnapshot};
 const PART_NODES: usize = 100;
 
 /// The answer to a request.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::From)]
 pub enum Answer {
     /// The whole answer.
+    #[from(Response, Refusal)]
     Whole(Response),
     /// The answer in parts.
     Parts(AnswerStream),
@@ -31,21 +32,9 @@ impl Answer {
     }
 }
 
-impl From<Response> for Answer {
-    fn from(response: Response) -> Self {
-        Self::Whole(response)
-    }
-}
-
 impl From<ActionResults> for Answer {
     fn from(results: ActionResults) -> Self {
         Self::Parts(AnswerStream(Entries::Results(results)))
-    }
-}
-
-impl From<Refusal> for Answer {
-    fn from(refusal: Refusal) -> Self {
-        Self::Whole(refusal.into())
     }
 }
 
