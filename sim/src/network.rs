@@ -60,7 +60,7 @@ pub(crate) struct Pipe {
 }
 
 /// All links between a number of sites.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Network {
     sites: usize,
     /// The ends of links, by their site and the other site.
@@ -76,14 +76,7 @@ pub(crate) struct Network {
 
 impl Network {
     pub(crate) fn new(sites: usize) -> Self {
-        Self {
-            sites,
-            ends: vec![None; sites * sites],
-            pipes: BTreeMap::new(),
-            links: 0,
-            packets: vec![0; sites * sites],
-            narrow: Narrow::default(),
-        }
+        Self { sites, ends: vec![None; sites * sites], packets: vec![0; sites * sites], ..Self::default() }
     }
 
     fn place(&self, at: usize, to: usize) -> usize {

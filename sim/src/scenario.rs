@@ -31,7 +31,7 @@ mod text;
 pub(crate) use text::Mistake;
 
 /// One scenario. Fields are named like their keys, except for units.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Scenario {
     #[serde(with = "As::<Word>")]
@@ -206,20 +206,8 @@ impl Default for Expect {
 impl Scenario {
     /// Creates a scenario without faults.
     pub(crate) fn new(name: &str, members: usize) -> Self {
-        Self {
-            name: name.to_owned(),
-            about: String::new(),
-            case: None,
-            mesh: Mesh { members: Members::of(members), ..Mesh::default() },
-            net: Usual::default(),
-            disk: Disk::default(),
-            clock: Clock::default(),
-            workload: Load::default(),
-            random: None,
-            expect: Expect::default(),
-            faults: Vec::new(),
-            steps: Vec::new(),
-        }
+        let mesh = Mesh { members: Members::of(members), ..Mesh::default() };
+        Self { name: name.to_owned(), mesh, ..Self::default() }
     }
 
     /// Parses a scenario from its text.

@@ -85,7 +85,7 @@ pub(crate) struct Sent {
 }
 
 /// One run.
-#[derive(Deref, DerefMut)]
+#[derive(Deref, DerefMut, Default)]
 pub(crate) struct World {
     #[deref]
     #[deref_mut]
@@ -148,32 +148,17 @@ impl World {
         let count = sites.len();
         let mut world = Self {
             run,
-            time: 0,
-            queue: BTreeMap::new(),
-            queued: 0,
-            is_woken: false,
             sites,
             network: Network::new(count),
-            asked: BTreeMap::new(),
-            requests: RequestId::default(),
-            joins: BTreeMap::new(),
-            joins_made: JoinId::default(),
-            keys_made: 0,
-            past: BTreeMap::new(),
-            jobs: BTreeMap::new(),
             received: Received::new(count),
-            keys: BTreeMap::new(),
-            has_clones: false,
             whereabouts: Addresses::of(scenario),
             is_dialling: vec![false; count * count],
             seen_standing: vec![(Standing::Isolated, 0); count],
-            encoded: Vec::new(),
-            sent: Sent::default(),
             processors: scenario.mesh.processors.map(|count| count as u64),
-            cost: 0,
             budget: Budget::new(scenario.expect.event_budget as u64),
             last_request: "none",
             trace: options.trace.then(Trace::default),
+            ..Self::default()
         };
         for a in 0..count {
             for b in a + 1..count {

@@ -67,8 +67,7 @@ impl Jobs for SimJobs {
         if !job.work.is_for_node() {
             // All actions here change machines, so each needs an audit record.
             let status = Some(i32::from(matches!(job.work, Work::Classify { .. })));
-            let (manager, token, output, stderr) = (Some(member), Some(job.token), Vec::new(), Vec::new());
-            return done(ActionResult { node: job.node, manager, token, status, output, stderr, error: None });
+            return done(ActionResult { token: Some(job.token), status, ..ActionResult::new(job.node, Some(member)) });
         }
         let (number, takes) = {
             let state = &mut *self.cluster.lock();
@@ -87,8 +86,7 @@ impl Jobs for SimJobs {
                 let (time, sites) = (state.time(), &state.sites);
                 state.run.end_action(number, &|at| sites[at].clock.now(time).boot)
             };
-            let (manager, token, output, stderr) = (Some(member), Some(job.token), Vec::new(), Vec::new());
-            done(ActionResult { node: job.node, manager, token, status, output, stderr, error: None });
+            done(ActionResult { token: Some(job.token), status, ..ActionResult::new(job.node, Some(member)) });
         });
     }
 

@@ -15,7 +15,7 @@ use crate::allocations::measure;
 use crate::check::Rule;
 
 /// The budget, and the events that exceeded it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Budget {
     limit: u64,
     /// The costliest event of each description.

@@ -15,7 +15,7 @@ use crate::mix::Purpose;
 use crate::runner::View as _;
 
 /// Which publications each member has received.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Received {
     sites: usize,
     /// By publisher and receiver: the latest publication that the receiver's present process has received; 0 for none.

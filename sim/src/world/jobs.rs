@@ -67,8 +67,7 @@ impl World {
     pub(super) fn do_duty(&mut self, at: usize, id: JobId, job: Job) {
         let status = Some(i32::from(matches!(job.work, Work::Classify { .. })));
         let (manager, life) = (Some(self.sites[at].name.clone()), self.sites[at].life);
-        let (node, output, stderr) = (job.node, Vec::new(), Vec::new());
-        let result = ActionResult { node, manager, token: None, status, output, stderr, error: None };
+        let result = ActionResult { status, ..ActionResult::new(job.node, manager) };
         self.then(MS, move |world| {
             if world.sites[at].life == life && world.sites[at].is_up() {
                 world.handle(at, Event::JobDone { id, result });
@@ -101,8 +100,7 @@ impl World {
         let status = self.run.end_action(number, &|at| sites[at].now(time).boot);
         self.note(Some(at), || Seen::ActionUntil { id: id.0, until: seconds(time) });
         let manager = Some(self.sites[at].name.clone());
-        let (output, stderr) = (Vec::new(), Vec::new());
-        let result = ActionResult { node, manager, token: None, status, output, stderr, error: None };
+        let result = ActionResult { status, ..ActionResult::new(node, manager) };
         self.handle(at, Event::JobDone { id, result });
     }
 

@@ -121,7 +121,7 @@ struct Accusation {
 }
 
 /// The state that is kept about each other member besides the belief.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Peer {
     /// The smoothed time between two lease messages directly from it. `last_lease` is when the last one arrived.
     cadence: Option<Duration>,
@@ -257,19 +257,7 @@ impl Swim {
                 self.believe_in_myself(now);
                 continue;
             }
-            let peer = Peer {
-                cadence: None,
-                last_lease: None,
-                last_other: None,
-                overdue: false,
-                link_down: false,
-                published: None,
-                is_left_to_others: false,
-                accusers: BTreeMap::new(),
-                reprobe: now,
-                pause: REPROBE_FIRST,
-            };
-            self.peers.insert(id, peer);
+            self.peers.insert(id, Peer { reprobe: now, pause: REPROBE_FIRST, ..Peer::default() });
             // One period more than for a known member, because its first link may not be established yet.
             let since = now + self.period();
             self.suspicions.add(id, Suspicion { since, through: Vec::new() }, false);

@@ -38,7 +38,7 @@ const CLIENT_GRACE: Duration = Duration::from_millis(JOB_CLIENT_GRACE_MS);
 const START_WITHIN_MS: u64 = 600_000;
 
 /// A job, as its driver sees it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Rollout {
     pub(crate) steps: Vec<Step>,
     at_once: usize,
@@ -127,20 +127,13 @@ impl Rollout {
             max_failures: spec.max_failures,
             lease,
             status: Status { counts: JobCounts::default(), ..status },
-            waiting: BTreeSet::new(),
-            running: BTreeMap::new(),
-            installing: 0,
-            unstored: Vec::new(),
-            storing: Vec::new(),
             // Any page may have an unconfirmed write of the former driver, which the new term overrules.
             changed_pages: if is_new { BTreeSet::new() } else { (0..nodes.len().div_ceil(PAGE_NODES)).collect() },
-            writing: None,
-            stored: None,
-            due: BTreeSet::new(),
             next_batch_at: now.boot + rest_of_pause.unwrap_or_default(),
             client_seen_at: now.boot,
             has_seen_client: is_new && age_ms < JOB_CLIENT_GRACE_MS,
             nodes,
+            ..Self::default()
         };
         for node in 0..rollout.nodes.len() {
             rollout.count_in(node);

@@ -435,13 +435,12 @@ impl Ownership {
     pub(super) fn announce(&mut self, cx: &mut Context, leases: &Leases, node: &NodeName, token: FencingToken) {
         self.hooks_until = cx.now.boot + HOOKS_WITHIN;
         let about = About {
-            values_changed: None,
             member: cx.name.clone(),
             node: Some(node.clone()),
             token: Some(token.to_string()),
             // Hooks that cannot start yet wait for the next renewal.
             until: self.acts_until(cx, leases, node).or(Some(cx.now.boot)),
-            change: None,
+            ..About::nothing()
         };
         let me = cx.name_of(cx.me);
         cx.log(EventKind::ManagerChanged, about, format!("{me} manages {node}"));
