@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use collective_daemon::persist;
-use collective_db::{Actor, Documents, Entity, Put};
+use collective_db::{Actor, Documents, Put};
 use collective_protocols::facts::PeerRecord;
 use collective_protocols::record::Record;
 use collective_types::identity::{ClusterId, InviteId, MemberId};
@@ -69,11 +69,7 @@ fn decided(cluster: ClusterId, timing: Timing, members: &[Member]) -> Option<Ros
 
 /// Returns the stored settings: the wanted number of voters, and all other members as standbys for a vote.
 fn settings(members: &[Member], voters: usize) -> Option<Vec<collective_store::StoredRecord>> {
-    let setting = |attribute: String, value: String| Put {
-        entity: Entity::Settings,
-        attribute: attribute.into(),
-        value: Some(value),
-    };
+    let setting = |attribute: String, value: String| Put::setting(attribute, Some(value));
     let benched = members.iter().filter(|member| !member.role.votes());
     let puts: Vec<_> = benched
         .map(|member| setting(format!("!voters/bench/{}", member.id), "1".to_owned()))

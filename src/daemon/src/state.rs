@@ -280,11 +280,7 @@ pub(super) fn decoy(identity: &Identity) -> Seed {
 /// Lets every member of a new collective manage every node by default. Returns the records to store.
 fn let_all_manage(documents: &mut Documents, me: MemberId, machine: &dyn Machine) -> anyhow::Result<Vec<StoredRecord>> {
     let group = Entity::Group(GroupName::new(EVERYTHING)?);
-    let put = |attribute: &str, value: &str| Put {
-        entity: group.clone(),
-        attribute: attribute.into(),
-        value: Some(value.to_owned()),
-    };
+    let put = |attribute: &str, value: &str| Put::new(group.clone(), attribute, Some(value.to_owned()));
     let puts = [put(PRESENT, "1"), put(CANDIDATES, EVERYTHING)];
     let written = documents.write(&puts, Actor::new(me, random(machine)?), machine.now().wall)?;
     written.changes.iter().for_each(|change| drop(documents.durable(&change.id)));

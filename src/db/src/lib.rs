@@ -115,6 +115,11 @@ pub struct NewChange {
 }
 
 impl Put {
+    /// Returns the write of one attribute; `None` deletes it.
+    pub fn new(entity: Entity, attribute: impl Into<Arc<str>>, value: Option<String>) -> Self {
+        Self { entity, attribute: attribute.into(), value }
+    }
+
     /// Creates a put of one setting of the collective.
     pub fn setting(attribute: impl Into<Arc<str>>, value: Option<String>) -> Self {
         Self { entity: Entity::Settings, attribute: attribute.into(), value }

@@ -42,7 +42,7 @@ impl Values {
                     groups.push(group);
                 }
             }
-            puts.extend([put(&node, GROUPS, list_text(&groups)), put(&node, EDITS, None)]);
+            puts.extend([Put::new(node.clone(), GROUPS, list_text(&groups)), Put::new(node.clone(), EDITS, None)]);
         }
         puts
     }
@@ -100,13 +100,13 @@ impl Values {
             };
             let time = |entity: &Entity, attribute: &str| self.author(entity, attribute).map(|(_, time)| time);
             for (attribute, value) in self.entity(&original).into_iter().flatten() {
-                puts.push(put(&original, attribute, None));
+                puts.push(Put::new(original.clone(), attribute, None));
                 let copied = time(&copy, attribute).max(time(&copy, FORMERLY));
                 if !schema::is_internal(attribute) && time(&original, attribute) > copied {
-                    puts.push(put(&copy, attribute, Some(value.to_owned())));
+                    puts.push(Put::new(copy.clone(), attribute, Some(value.to_owned())));
                 }
             }
-            puts.push(put(&original, RENAMED_TO, Some(copy.name().to_owned())));
+            puts.push(Put::new(original.clone(), RENAMED_TO, Some(copy.name().to_owned())));
         }
         puts
     }
@@ -127,13 +127,9 @@ impl Values {
             let groups = listed(row.get(GROUPS).unwrap_or_default());
             if groups.iter().any(|group| renamed.contains_key(group)) {
                 let groups = groups.iter().map(|group| renamed.get(group).unwrap_or(group));
-                puts.push(put(&Entity::Node(node.clone()), GROUPS, list_text(groups)));
+                puts.push(Put::new(Entity::Node(node.clone()), GROUPS, list_text(groups)));
             }
         }
         puts
     }
-}
-
-fn put(entity: &Entity, attribute: &str, value: Option<String>) -> Put {
-    Put { entity: entity.clone(), attribute: attribute.into(), value }
 }

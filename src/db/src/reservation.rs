@@ -50,10 +50,6 @@ impl ReservationRecord {
     pub fn removal(&self, node: &NodeName) -> Put {
         // Names of users may have letters that those of attributes may not.
         let owner = HEXLOWER.encode(&digest(&SHA256, owner_of(&self.by).as_bytes()).as_ref()[..8]);
-        Put {
-            entity: Entity::Node(node.clone()),
-            attribute: format!("{RESERVATION_PREFIX}{owner}").into(),
-            value: None,
-        }
+        Put::new(Entity::Node(node.clone()), format!("{RESERVATION_PREFIX}{owner}"), None)
     }
 }

@@ -24,7 +24,7 @@ use rand_core::Rng;
 
 use crate::context::{About, Context};
 use crate::data::Data;
-use crate::data::manager_records::{leased_node, recorded, token_of};
+use crate::data::manager_records::{leased_node, put_record, recorded, token_of};
 use crate::data::writes::OnConfirmed;
 use crate::election::By;
 use crate::event::Effect;
@@ -393,11 +393,7 @@ impl Ownership {
                 let by = if pinned.as_ref() == Some(&me) { By::Admin } else { By::Auto };
                 let despite = pinned.filter(|pinned| *pinned != me);
                 let record = ManagerRecord { value: me.clone(), by, token: *token, despite, to: None };
-                Put {
-                    entity: Entity::Node(node.clone()),
-                    attribute: ManagerRecord::ATTRIBUTE.into(),
-                    value: Some(record.to_string()),
-                }
+                put_record(&Entity::Node(node.clone()), &record)
             })
             .collect();
         let within = cx.roster.timing.lease() * RECORDED_WITHIN;

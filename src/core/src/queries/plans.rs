@@ -338,11 +338,8 @@ impl Planner {
 
     fn plan_drain(&self, name: &MemberName, drain: bool, now: bool) -> Result<PlannedWrite, Refusal> {
         let member = member_named(&self.roster, name)?;
-        let put = Put {
-            entity: Entity::Settings,
-            attribute: format!("{DRAIN_PREFIX}{member}").into(),
-            value: drain.then(|| if now { DRAIN_NOW } else { "1" }.to_owned()),
-        };
+        let value = drain.then(|| if now { DRAIN_NOW } else { "1" }.to_owned());
+        let put = Put::setting(format!("{DRAIN_PREFIX}{member}"), value);
         let message = if drain {
             format!("{name} is draining: it hands over its nodes and accepts no new ones")
         } else {
@@ -384,11 +381,7 @@ impl Planner {
         let mut more = Vec::new();
         for new in puts.iter().filter(|put| &*put.attribute == PRESENT && put.value.is_some()).map(|put| &put.entity) {
             let left = self.values.stored_attributes(new);
-            more.extend(left.map(|(attribute, _)| Put {
-                entity: new.clone(),
-                attribute: attribute.into(),
-                value: None,
-            }));
+            more.extend(left.map(|(attribute, _)| Put::new(new.clone(), attribute, None)));
             // Fencing tokens must rise for the new machine of that name too, but nobody has managed it yet.
             let token = self.token_floor(new, &self.values.id(new)).max(self.record(new).map(|record| record.token));
             more.extend(token.map(|token| put_record(new, &ManagerRecord::of_nobody(token))));

@@ -91,11 +91,8 @@ impl Planner {
     /// Returns the mark to leave for a node that goes, if its name will then select others.
     pub(crate) fn mark_as_gone(&self, node: &NodeName) -> Option<Put> {
         let is_group = GroupName::new(node.as_str()).is_ok_and(|group| attributes::group_exists(&self.values, &group));
-        (is_group || noderange::is_range(node.as_str())).then(|| Put {
-            entity: Entity::Node(node.clone()),
-            attribute: GONE.into(),
-            value: Some("1".to_owned()),
-        })
+        (is_group || noderange::is_range(node.as_str()))
+            .then(|| Put::new(Entity::Node(node.clone()), GONE, Some("1".to_owned())))
     }
 }
 
