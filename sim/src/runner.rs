@@ -196,15 +196,12 @@ impl<P: Platform> Runner<P> {
 
     /// Runs a scenario. Returns how long convergence took at the end, in nanoseconds.
     pub(crate) async fn play(&self, scenario: &Scenario, until_ms: Option<u64>) -> Option<u64> {
-        let ready = match self.assemble(scenario.joined(), scenario.mesh.restored).await {
-            Ok(()) => self.define_nodes(scenario).await,
-            failed => failed,
+        let prepare = async {
+            self.assemble(scenario.joined(), scenario.mesh.restored).await?;
+            self.define_nodes(scenario).await?;
+            self.define_groups(scenario).await
         };
-        let ready = match ready {
-            Ok(()) => self.define_groups(scenario).await,
-            failed => failed,
-        };
-        if let Err(what) = ready {
+        if let Err(what) = prepare.await {
             self.fail(Rule::Convergence, what);
             return None;
         }

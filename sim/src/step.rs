@@ -427,26 +427,17 @@ pub(crate) fn define_groups(groups: &str) -> Request {
 
 /// Returns a request that sets one attribute of nodes.
 pub(crate) fn set(nodes: &str, assignment: &str) -> Request {
-    Request::SetAttributes {
-        target: Target::Nodes(nodes.to_owned()),
-        assignments: vec![assignment.to_owned()],
-        clear: Vec::new(),
-        wait: Wait::Majority,
-        dry_run: false,
-        yes: true,
-    }
+    edit(Target::Nodes(nodes.to_owned()), vec![assignment.to_owned()], Vec::new())
 }
 
 /// Returns a request that clears one attribute of nodes.
 pub(crate) fn clear(nodes: &str, attribute: &str) -> Request {
-    Request::SetAttributes {
-        target: Target::Nodes(nodes.to_owned()),
-        assignments: Vec::new(),
-        clear: vec![attribute.to_owned()],
-        wait: Wait::Majority,
-        dry_run: false,
-        yes: true,
-    }
+    edit(Target::Nodes(nodes.to_owned()), Vec::new(), vec![attribute.to_owned()])
+}
+
+/// Returns a request that sets and clears attributes without asking for confirmation.
+pub(crate) fn edit(target: Target, assignments: Vec<String>, clear: Vec<String>) -> Request {
+    Request::SetAttributes { target, assignments, clear, wait: Wait::Majority, dry_run: false, yes: true }
 }
 
 /// Returns a request that imports nodes from a table, with the same value in all columns.

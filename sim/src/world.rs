@@ -19,7 +19,7 @@ mod watch;
 use std::collections::BTreeMap;
 
 use collective_api::Standing;
-use collective_core::event::{Event, JobId, JoinId, RequestId, Ticket};
+use collective_core::event::{Event, JobId, JoinId, RequestId};
 use collective_protocols::message::Channel;
 use collective_types::identity::{ClusterId, Fingerprint};
 use collective_types::planted::Bug;
@@ -51,12 +51,6 @@ enum Due {
     Durable {
         at: usize,
         life: u64,
-    },
-    /// A lying disk reports that a save is durable.
-    Lie {
-        at: usize,
-        life: u64,
-        ticket: Ticket,
     },
     /// A datagram, or a large message on its own stream.
     Frame {
@@ -191,6 +185,21 @@ impl World {
         self.after(delay, Due::Other(Box::new(what)));
     }
 
+    /// Schedules `what`, and skips it if member `at` has been restarted by then.
+    fn then_in_same_life(&mut self, delay: u64, at: usize, what: impl FnOnce(&mut Self) + Send + 'static) {
+        let life = self.sites[at].life;
+        self.then(delay, move |world| {
+            if world.sites[at].life == life {
+                what(world);
+            }
+        });
+    }
+
+    /// Hands an event to member `at` after a delay, unless it has been restarted by then.
+    fn handle_later(&mut self, delay: u64, at: usize, event: Event) {
+        self.then_in_same_life(delay, at, move |world| world.handle(at, event));
+    }
+
     /// Runs all events that are due until `time`. Stops early at the first violation.
     pub(crate) fn run_until(&mut self, time: u64) {
         while self.run.checker.violations.is_empty() && self.happen_by(time) {}
@@ -231,11 +240,6 @@ impl World {
                     if !self.planted.has(Bug::LyingDisk) {
                         self.handle(at, Event::Saved { tickets });
                     }
-                }
-            }
-            Due::Lie { at, life, ticket } => {
-                if self.sites[at].life == life {
-                    self.handle(at, Event::Saved { tickets: vec![ticket] });
                 }
             }
             Due::Frame { from, to, link, channel, frame, reliable } => {

@@ -34,7 +34,7 @@ impl Lab {
     /// Builds two networks for a number of members, 10.78.0.0/16 and 10.79.0.0/16, as [`Self::build`] does one.
     pub(crate) fn build_two(members: usize) -> Option<Self> {
         let lab = Self::build(members)?;
-        lab.network.add_network(members).expect("what made one network makes two");
+        lab.network.add_network(1, members).expect("what made one network makes two");
         Some(lab)
     }
 

@@ -250,14 +250,10 @@ impl Command {
             }
             Self::CompareAndSet { node, expected, value } => compare_and_set(node, expected, value),
             Self::Membership { node, group, edit, through: Kind::Node } => set(node, &format!("groups{edit}{group}")),
-            Self::Membership { node, group, edit, through: Kind::Group } => Request::SetAttributes {
-                target: Target::Group(GroupName::new(group).ok()?),
-                assignments: vec![format!("nodes{edit}{node}")],
-                clear: Vec::new(),
-                wait: Wait::Majority,
-                dry_run: false,
-                yes: true,
-            },
+            Self::Membership { node, group, edit, through: Kind::Group } => {
+                let target = Target::Group(GroupName::new(group).ok()?);
+                crate::step::edit(target, vec![format!("nodes{edit}{node}")], Vec::new())
+            }
             Self::Tag { node, tag, edit } => set(node, &format!("{TAGS}{edit}{tag}")),
             Self::Import { nodes, value } => import(nodes, &[VALUE.to_owned()], value),
             Self::Right { user, noderange, edit } => {

@@ -91,36 +91,31 @@ impl Lab {
     }
 
     fn wire(&mut self, machines: usize) -> anyhow::Result<()> {
-        let switch = self.switch();
-        self.add(switch.clone())?;
-        ip(&format!("-n {switch} link add br0 type bridge"))?;
-        ip(&format!("-n {switch} link set br0 up"))?;
+        self.add(self.switch())?;
         for machine in 0..machines {
             let namespace = self.namespace(machine);
             self.add(namespace.clone())?;
-            ip(&format!("link add eth0 netns {namespace} type veth peer name p{machine} netns {switch}"))?;
-            ip(&format!("-n {switch} link set p{machine} master br0 up"))?;
-            ip(&format!("-n {namespace} addr add {}/16 dev eth0", address(machine)))?;
             ip(&format!("-n {namespace} link set lo up"))?;
-            ip(&format!("-n {namespace} link set eth0 up"))?;
         }
-        nft(&switch, TABLE)
+        self.add_network(0, machines)?;
+        nft(&self.switch(), TABLE)
     }
 
-    /// Joins the machines by a second network.
+    /// Joins the machines by the first network, which has number 0, or by the second.
     ///
     /// # Errors
     /// Fails if the system refuses a step.
-    pub(super) fn add_network(&self, machines: usize) -> anyhow::Result<()> {
+    pub(super) fn add_network(&self, network: usize, machines: usize) -> anyhow::Result<()> {
         let switch = self.switch();
-        ip(&format!("-n {switch} link add br1 type bridge"))?;
-        ip(&format!("-n {switch} link set br1 up"))?;
+        let port = ["p", "q"][network];
+        ip(&format!("-n {switch} link add br{network} type bridge"))?;
+        ip(&format!("-n {switch} link set br{network} up"))?;
         for machine in 0..machines {
             let namespace = self.namespace(machine);
-            ip(&format!("link add eth1 netns {namespace} type veth peer name q{machine} netns {switch}"))?;
-            ip(&format!("-n {switch} link set q{machine} master br1 up"))?;
-            ip(&format!("-n {namespace} addr add {}/16 dev eth1", address_on(1, machine)))?;
-            ip(&format!("-n {namespace} link set eth1 up"))?;
+            ip(&format!("link add eth{network} netns {namespace} type veth peer name {port}{machine} netns {switch}"))?;
+            ip(&format!("-n {switch} link set {port}{machine} master br{network} up"))?;
+            ip(&format!("-n {namespace} addr add {}/16 dev eth{network}", address_on(network, machine)))?;
+            ip(&format!("-n {namespace} link set eth{network} up"))?;
         }
         Ok(())
     }

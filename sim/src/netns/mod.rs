@@ -113,18 +113,22 @@ fn daemon_in(directory: Option<&Path>, this: &Path) -> anyhow::Result<PathBuf> {
     Ok(std::path::absolute(daemon)?)
 }
 
+fn bug_to_plant(name: &str) -> anyhow::Result<Bug> {
+    ensure!(Planted::POSSIBLE, "a release build plants no bugs; build it with `--features planted`");
+    let known = Bug::ALL.iter().copied().find(|bug| bug.name() == name);
+    known.with_context(|| format!("there is no bug {name} to plant; `collective-sim selftest` names them"))
+}
+
 /// Runs as the shipped daemon, with a bug planted, until the process is asked to stop.
 ///
 /// # Errors
 /// Fails if there is no such bug, if this build cannot plant bugs, or if the daemon fails.
 pub(crate) fn planted(bug: &str, guard: PathBuf, daemon: DaemonArgs) -> anyhow::Result<()> {
-    ensure!(Planted::POSSIBLE, "a release build plants no bugs; build it with `--features planted`");
-    let known = Bug::ALL.iter().find(|known| known.name() == bug);
-    let bug = known.with_context(|| format!("there is no bug {bug} to plant; `collective-sim selftest` names them"))?;
+    let bug = bug_to_plant(bug)?;
     let (config, _) = daemon.load(std::env::vars().collect())?;
     let options = Options { guard: Some(guard), ..Options::default() };
     // The daemon runs in this thread.
-    Planted::one(*bug).in_thread();
+    Planted::one(bug).in_thread();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(collective_daemon::run(config, options))
 }
@@ -138,7 +142,7 @@ async fn perform(scenario: &Scenario, how: &How, setup: &Setup) -> anyhow::Resul
     let mut machines: Vec<_> =
         (0..scenario.machines()).map(|number| Machine::new(number, &lab, setup)).collect::<Result<_, _>>()?;
     if scenario.has_two_networks() {
-        lab.add_network(scenario.machines())?;
+        lab.add_network(1, scenario.machines())?;
         machines.iter_mut().for_each(|machine| machine.listen = lab::listen_everywhere());
     }
     let base = now().as_nanos();

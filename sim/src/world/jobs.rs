@@ -66,13 +66,9 @@ impl World {
     /// Does what concerns the member itself. All actions here change machines, so each needs an audit record.
     pub(super) fn do_duty(&mut self, at: usize, id: JobId, job: Job) {
         let status = Some(i32::from(matches!(job.work, Work::Classify { .. })));
-        let (manager, life) = (Some(self.sites[at].name.clone()), self.sites[at].life);
+        let manager = Some(self.sites[at].name.clone());
         let result = ActionResult { status, ..ActionResult::new(job.node, manager) };
-        self.then(MS, move |world| {
-            if world.sites[at].life == life && world.sites[at].is_up() {
-                world.handle(at, Event::JobDone { id, result });
-            }
-        });
+        self.handle_later(MS, at, Event::JobDone { id, result });
     }
 
     /// Changes the deadline of an action, because the core renewed or gave up its lease.

@@ -63,7 +63,7 @@ impl World {
                 // A member that was removed while it was away is notified when it dials.
                 if let Some(notice) = self.sites[to].removed.get(&key).cloned() {
                     let delay = self.delay(to, from);
-                    self.expel_later(delay, from, notice);
+                    self.handle_later(delay, from, Event::Removed { notice });
                 }
                 return;
             }
@@ -129,16 +129,6 @@ impl World {
         });
     }
 
-    /// Notifies a member after a delay that it was removed, unless its process ends before that.
-    fn expel_later(&mut self, delay: u64, at: usize, notice: String) {
-        let life = self.sites[at].life;
-        self.then(delay, move |world| {
-            if world.sites[at].life == life {
-                world.handle(at, Event::Removed { notice });
-            }
-        });
-    }
-
     /// Starts the periodic check of a member's links.
     pub(super) fn keep_looking(&mut self, at: usize) {
         self.look(at);
@@ -178,7 +168,7 @@ impl World {
             {
                 let delay = self.delay(at, peer);
                 match self.sites[at].removed.get(&key).cloned() {
-                    Some(notice) => self.expel_later(delay, peer, notice),
+                    Some(notice) => self.handle_later(delay, peer, Event::Removed { notice }),
                     None => self.lose_later(delay, (peer, at), link, "closed by the peer"),
                 }
             }

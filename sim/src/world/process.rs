@@ -283,12 +283,9 @@ impl World {
                 }
             }
             Effect::Halt => {
-                let life = self.sites[at].life;
-                self.then(FAREWELL, move |world| {
-                    if world.sites[at].life == life {
-                        world.die(at, Death::Stopped);
-                        world.boot_later(EXCHANGE, at);
-                    }
+                self.then_in_same_life(FAREWELL, at, move |world| {
+                    world.die(at, Death::Stopped);
+                    world.boot_later(EXCHANGE, at);
                 });
             }
             Effect::Run { id, job, until } if job.work.is_for_node() => self.run_job(at, id, job, until),
@@ -306,18 +303,15 @@ impl World {
                 });
             }
             Effect::EncodeSnapshot(draft) => {
-                let (life, takes) = (self.sites[at].life, self.run.mix.range(Purpose::Turn, self.queued, 0, ENCODING));
-                self.then(takes, move |world| {
-                    if world.sites[at].life == life {
-                        world.handle(at, Event::SnapshotEncoded(Box::new(draft.encode())));
-                    }
+                let takes = self.run.mix.range(Purpose::Turn, self.queued, 0, ENCODING);
+                self.then_in_same_life(takes, at, move |world| {
+                    world.handle(at, Event::SnapshotEncoded(Box::new(draft.encode())));
                 });
             }
             Effect::Rename { names } => self.rename(at, &names),
             Effect::Cease { node } => self.cease(at, &node),
             Effect::SwitchIdentity { fingerprint } => {
-                let life = self.sites[at].life;
-                self.then(FAREWELL, move |world| world.switch_identity(at, life, fingerprint));
+                self.then_in_same_life(FAREWELL, at, move |world| world.switch_identity(at, fingerprint));
             }
             _ => {}
         }
@@ -330,8 +324,7 @@ impl World {
         let records = records.into_iter().map(|record| site.release.stored(record));
         site.disk.submit(ticket, records.collect());
         if self.planted.has(Bug::LyingDisk) {
-            let life = self.sites[at].life;
-            self.after(0, Due::Lie { at, life, ticket });
+            self.handle_later(0, at, Event::Saved { tickets: vec![ticket] });
         }
         self.sync(at);
     }
@@ -370,14 +363,13 @@ impl World {
             return;
         }
         site.is_busy = true;
-        let life = site.life;
-        self.then(nanos, move |world| world.take_turn(at, life));
+        self.then_in_same_life(nanos, at, move |world| world.take_turn(at));
     }
 
     /// Takes the next event on a slow processor.
-    fn take_turn(&mut self, at: usize, life: u64) {
+    fn take_turn(&mut self, at: usize) {
         let site = &mut self.sites[at];
-        if site.life != life || !site.is_busy || !site.is_up() {
+        if !site.is_busy || !site.is_up() {
             return;
         }
         if self.run.held[at].pauses > 0 {
@@ -399,8 +391,8 @@ impl World {
     }
 
     /// Switches a member to a new key. The endpoint is bound to the old key, so the member restarts, as in the daemon.
-    fn switch_identity(&mut self, at: usize, life: u64, fingerprint: Fingerprint) {
-        if self.sites[at].life != life || !self.sites[at].is_up() {
+    fn switch_identity(&mut self, at: usize, fingerprint: Fingerprint) {
+        if !self.sites[at].is_up() {
             return;
         }
         self.count("key switched");

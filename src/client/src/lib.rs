@@ -235,16 +235,12 @@ impl Client {
     /// [`ClientError`]. No request was sent.
     pub async fn connect(path: &Path) -> Result<Self, ClientError> {
         let (connection, read_only) = Connection::open(path).await?;
-        Ok(Self {
-            path: path.to_owned(),
-            remote: None,
-            read_only,
-            command: None,
-            user: None,
-            precondition: None,
-            undoes: None,
-            connection: Some(connection),
-        })
+        Ok(Self::over(connection, path.to_owned(), None, read_only))
+    }
+
+    fn over(connection: Connection, path: PathBuf, remote: Option<Remote>, read_only: bool) -> Self {
+        let connection = Some(connection);
+        Self { path, remote, read_only, command: None, user: None, precondition: None, undoes: None, connection }
     }
 
     /// Sets the command of further requests, which the history of their changes shows.

@@ -157,17 +157,7 @@ impl Client {
     /// [`ClientError::Hosts`] with the reason for each. No request was sent.
     pub async fn connect_remote(remote: &Remote) -> Result<Self, ClientError> {
         let (connection, host) = remote.connect().await?;
-        let (remote, connection) = (Some(remote.clone()), Some(connection));
-        Ok(Self {
-            path: host.into(),
-            remote,
-            read_only: false,
-            command: None,
-            user: None,
-            precondition: None,
-            undoes: None,
-            connection,
-        })
+        Ok(Self::over(connection, host.into(), Some(remote.clone()), false))
     }
 
     pub(crate) async fn request_with_failover(

@@ -3,7 +3,7 @@
 //! They are buffered briefly, because thousands of nodes may change at once.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use collective_api::{AuditRecord, ChangeLine};
 use collective_store::AuditLog;
@@ -39,8 +39,7 @@ impl AuditBuffer {
 
     /// Notes something that happened now.
     pub(super) fn add(self: &Arc<Self>, line: impl FnOnce(u64) -> AuditRecord) {
-        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let line = serde_json::to_string(&line(u64::try_from(now.as_millis()).unwrap_or(u64::MAX)));
+        let line = serde_json::to_string(&line(crate::clock::now().wall.0));
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let is_first = waiting.is_empty();
         waiting.extend(line);

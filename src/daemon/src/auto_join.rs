@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use collective_api::{ErrorCode, Request, Response, TokenText};
 use collective_config::Config;
+use collective_types::time::millis;
 use fs_err as fs;
 use tokio::sync::mpsc;
 
@@ -90,9 +91,8 @@ async fn try_all(seeds: &[String], token: &str, requests: &mpsc::Sender<PendingR
     let mut round = Round::Again;
     let mut problems = Vec::new();
     for seed in seeds {
-        let wait_ms = u64::try_from(WITHIN.as_millis()).unwrap_or(u64::MAX);
         let token = TokenText(token.to_owned());
-        let request = Request::Join { server: Some(seed.clone()), token, replace: false, wait_ms };
+        let request = Request::Join { server: Some(seed.clone()), token, replace: false, wait_ms: millis(WITHIN) };
         match ask(requests, request, WITHIN).await {
             None => return Round::Over,
             Some(Response::Error(refused)) => {

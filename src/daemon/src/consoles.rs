@@ -129,7 +129,7 @@ impl Consoles {
     ) -> Result<Outcome, Busy> {
         let holder = match self.enter(runner, node, session) {
             Ok(holder) => holder,
-            Err(reason) => return Ok(not_started(reason)),
+            Err(reason) => return Ok(Outcome::not_started(reason, None)),
         };
         let mut ended = holder.0.ended.subscribe();
         let left = Outcome { status: Status::Exited(0), stopped: None, truncated: false, survived: false };
@@ -159,9 +159,8 @@ impl Consoles {
         }
         let files = FileReservation::for_console().map_err(|refusal| refusal.message)?;
         let (typed, keys) = mpsc::channel(TYPED_MAX);
-        let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let console = Arc::new(Console {
-            session: u64::try_from(since.as_millis()).unwrap_or_default(),
+            session: crate::clock::now().wall.0,
             screen: Mutex::default(),
             printed: watch::Sender::new(0),
             typed,
@@ -183,7 +182,7 @@ impl Consoles {
                     let _ = relay.await;
                     outcome
                 }
-                Err(error) => Ok(not_started(error.to_string())),
+                Err(error) => Ok(Outcome::not_started(error.to_string(), None)),
             };
             drop(files);
             let mut open = here.open();
@@ -217,10 +216,6 @@ impl Consoles {
             }
         }
     }
-}
-
-const fn not_started(reason: String) -> Outcome {
-    Outcome { status: Status::NotStarted(reason), stopped: None, truncated: false, survived: false }
 }
 
 /// Connects a job with the returned stream.

@@ -420,18 +420,10 @@ impl Driver {
                         tokio::task::spawn_blocking(move || drop(answer.send(log.joined().into())));
                     }
                 }
-                Effect::Reply { id, response } => {
-                    if let Some(answer) = self.replies.remove(&id) {
-                        let _ = answer.send(response.into());
-                    }
-                }
+                Effect::Reply { id, response } => self.reply(id, response.into()),
                 Effect::Plan { id, job } => self.plan(id, job),
                 Effect::EncodeSnapshot(draft) => self.encode_snapshot(*draft),
-                Effect::StreamResults { id, results } => {
-                    if let Some(answer) = self.replies.remove(&id) {
-                        let _ = answer.send((*results).into());
-                    }
-                }
+                Effect::StreamResults { id, results } => self.reply(id, (*results).into()),
                 Effect::AnswerJoin { id, answer } => {
                     if let Some(stream) = self.join_replies.remove(&id) {
                         let _ = stream.send(*answer);
@@ -473,6 +465,12 @@ impl Driver {
         }
         self.do_hook_duty();
         *self.hello.write().unwrap_or_else(PoisonError::into_inner) = Some(self.core.view().hello());
+    }
+
+    fn reply(&mut self, id: RequestId, answer: Answer) {
+        if let Some(asker) = self.replies.remove(&id) {
+            let _ = asker.send(answer);
+        }
     }
 
     async fn on_loop_event(&mut self, event: LoopEvent) -> anyhow::Result<Option<Ended>> {

@@ -26,14 +26,22 @@ pub struct PendingRequest {
     pub answer: oneshot::Sender<Answer>,
 }
 
+impl PendingRequest {
+    /// Returns a request that the daemon makes itself, and the receiver of its answer.
+    pub(crate) fn internal(request: Request, within: Duration) -> (Self, oneshot::Receiver<Answer>) {
+        let (answer, answered) = oneshot::channel();
+        (Self { request, by: RequestOrigin::default(), within, answer }, answered)
+    }
+}
+
 /// Sends the loop a request of the daemon itself; returns `None` if the daemon ends.
 pub(super) async fn ask(
     requests: &mpsc::Sender<PendingRequest>,
     request: Request,
     within: Duration,
 ) -> Option<Response> {
-    let (answer, answered) = oneshot::channel();
-    requests.send(PendingRequest { request, by: RequestOrigin::default(), within, answer }).await.ok()?;
+    let (asked, answered) = PendingRequest::internal(request, within);
+    requests.send(asked).await.ok()?;
     answered.await.ok().map(Answer::whole)
 }
 

@@ -230,20 +230,12 @@ pub fn encode(record: Record) -> Vec<StoredRecord> {
         }
         Record::Peer { id, record } => vec![StoredRecord::Peer { id, bytes: bytes(&record) }],
         Record::Refilled => vec![refilling(false)],
-        Record::DocumentFormat2 => vec![StoredRecord::Setting { key: DOCUMENT_FORMAT.into(), value: vec![2] }],
-        Record::OldDisk { generation } => {
-            vec![StoredRecord::Setting { key: OLD_DISK.into(), value: generation.to_be_bytes().to_vec() }]
-        }
-        Record::SiteChanges(count) => {
-            let value = count.map(|count| count.to_be_bytes().to_vec()).unwrap_or_default();
-            vec![StoredRecord::Setting { key: SITE_CHANGES.into(), value }]
-        }
-        Record::LogicalTime(time) => {
-            vec![StoredRecord::Setting { key: LOGICAL_TIME.into(), value: time.0.to_be_bytes().to_vec() }]
-        }
-        Record::Removed(notice) => {
-            vec![StoredRecord::Setting { key: REMOVED.into(), value: notice.into_bytes() }]
-        }
+        Record::DocumentFormat2 => vec![setting(DOCUMENT_FORMAT, [2])],
+        Record::OldDisk { generation } => vec![setting(OLD_DISK, generation.to_be_bytes())],
+        Record::SiteChanges(Some(count)) => vec![setting(SITE_CHANGES, count.to_be_bytes())],
+        Record::SiteChanges(None) => vec![setting(SITE_CHANGES, [])],
+        Record::LogicalTime(time) => vec![setting(LOGICAL_TIME, time.0.to_be_bytes())],
+        Record::Removed(notice) => vec![setting(REMOVED, notice)],
     }
 }
 
@@ -259,15 +251,18 @@ pub(super) fn refilling(is_refilling: bool) -> StoredRecord {
 
 /// Encodes the seed of this member's own key for secrets.
 pub(super) fn member_secret(secret: &[u8; 32]) -> StoredRecord {
-    StoredRecord::Setting { key: MEMBER_SECRET.into(), value: secret.to_vec() }
+    setting(MEMBER_SECRET, secret)
 }
 
 /// Encodes a new member's first records: its ID, the roster it starts with, and the addresses of the others.
 pub fn encode_enrolment(me: MemberId, roster: &Roster, peers: &BTreeMap<MemberId, PeerRecord>) -> Vec<StoredRecord> {
-    let mut records =
-        vec![StoredRecord::Setting { key: ME.into(), value: me.0.to_vec() }, StoredRecord::Roster(bytes(roster))];
+    let mut records = vec![setting(ME, me.0), StoredRecord::Roster(bytes(roster))];
     records.extend(peers.iter().map(|(id, peer)| StoredRecord::Peer { id: *id, bytes: bytes(peer) }));
     records
+}
+
+fn setting(key: &str, value: impl Into<Vec<u8>>) -> StoredRecord {
+    StoredRecord::Setting { key: key.into(), value: value.into() }
 }
 
 fn bytes(value: &impl minicbor::Encode<()>) -> Vec<u8> {

@@ -211,7 +211,7 @@ pub(crate) async fn look_around(inner: Arc<Inner>, places: Vec<String>) {
             pause = LOOK_MAX;
             continue;
         }
-        let (addresses, mut problems) = resolve(&inner, Vec::new(), &places).await;
+        let (addresses, mut problems) = resolve(&inner, &places).await;
         let is_free = |address: &SocketAddr| links.iter().all(|link| link.address != canonical(*address));
         let keys = slots.iter().flat_map(|slot| slot.lock().peer.fingerprints.clone()).collect();
         let Ok(crypto) = inner.tls.member_client(keys) else { continue };
@@ -249,13 +249,9 @@ async fn offer(inner: &Arc<Inner>, connection: Connection) {
     }
 }
 
-/// Adds the addresses of host names, which are resolved again each time. Also returns what went wrong.
-pub(crate) async fn resolve(
-    inner: &Inner,
-    mut addresses: Vec<SocketAddr>,
-    names: &[String],
-) -> (Vec<SocketAddr>, Vec<String>) {
-    let mut problems = Vec::new();
+/// Returns the addresses of host names, which are resolved again each time. Also returns what went wrong.
+pub(crate) async fn resolve(inner: &Inner, names: &[String]) -> (Vec<SocketAddr>, Vec<String>) {
+    let (mut addresses, mut problems) = (Vec::new(), Vec::new());
     for name in names {
         match look_up(&inner.resolver, name).await {
             Ok(found) => addresses.extend(found),

@@ -254,7 +254,7 @@ pub(crate) async fn join(
 ) -> Result<JoinClient, JoinError> {
     let crypto = inner.tls.join_client(server, identity).map_err(|error| JoinError::Identity(error.to_string()))?;
     let client = inner.client(crypto);
-    let (addresses, mut problems) = resolve(inner, Vec::new(), places).await;
+    let (addresses, mut problems) = resolve(inner, places).await;
     if addresses.is_empty() {
         return Err(JoinError::NoAddress(problems.join("; ")));
     }

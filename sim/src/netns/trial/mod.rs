@@ -25,8 +25,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
-use collective_types::planted::{Bug, Planted};
+use anyhow::{Context, bail};
+use collective_types::planted::Bug;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::daemon_in;
@@ -87,7 +87,7 @@ pub(crate) fn run(trial: &Trial) -> anyhow::Result<u8> {
         }
         None => home.tempdir()?,
     };
-    let planted = trial.planted.as_deref().map(planted_bug).transpose()?;
+    let planted = trial.planted.as_deref().map(super::bug_to_plant).transpose()?.map(Bug::name);
     let setup = Setup { daemon, marker, planted, profile: "lan".to_owned(), home: home.path().to_owned() };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let code = runtime.block_on(perform(trial, &setup))?;
@@ -102,13 +102,6 @@ pub(crate) fn run(trial: &Trial) -> anyhow::Result<u8> {
         println!("the logs of the members and all requests are in {}", home.keep().display());
     }
     Ok(code)
-}
-
-/// Returns the full name of a bug that this build can plant.
-fn planted_bug(named: &str) -> anyhow::Result<&'static str> {
-    ensure!(Planted::POSSIBLE, "a release build plants no bugs; build it with `--features planted`");
-    let known = Bug::ALL.iter().map(|bug| bug.name()).find(|name| *name == named);
-    known.with_context(|| format!("there is no bug {named} to plant; `collective-sim selftest` names them"))
 }
 
 async fn perform(trial: &Trial, setup: &Setup) -> anyhow::Result<u8> {

@@ -6,12 +6,12 @@
 //! | `w1`... | add all to rack groups at once and remove them |
 //! | `p1`... | run actions on them |
 
-use collective_api::{Request, Target, Wait};
+use collective_api::{Request, Target};
 use collective_nodes::attributes::EVERYTHING;
 use collective_types::name::GroupName;
 
 use crate::history::{SERIAL, VALUE};
-use crate::step::{clear, define, define_groups, set};
+use crate::step::{clear, define, define_groups, edit, set};
 
 /// How many nodes are changed through one member after the other.
 pub(super) const HANDED_ON: u64 = 40;
@@ -24,14 +24,8 @@ const PART: u64 = 250;
 /// Returns the requests that create these nodes and their groups. No request takes long, also on a busy machine. Only
 /// those for actions get a manager. `crowd` is how many there are to put into racks.
 pub(super) fn beginning(crowd: u64) -> Vec<Request> {
-    let unmanaged = GroupName::new(EVERYTHING).map(|group| Request::SetAttributes {
-        target: Target::Group(group),
-        assignments: vec!["collective.managercandidates=".to_owned()],
-        clear: Vec::new(),
-        wait: Wait::default(),
-        dry_run: false,
-        yes: true,
-    });
+    let no_candidates = vec!["collective.managercandidates=".to_owned()];
+    let unmanaged = GroupName::new(EVERYTHING).map(|group| edit(Target::Group(group), no_candidates, Vec::new()));
     let many = (0..crowd.div_ceil(PART)).map(|part| format!("w[{}-{}]", part * PART + 1, crowd.min((part + 1) * PART)));
     let nodes = many.chain([format!("s[1-{HANDED_ON}]")]);
     let nodes = nodes.map(|nodes| Request::DefineNodes { nodes, assignments: Vec::new() });

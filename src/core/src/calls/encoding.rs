@@ -129,18 +129,15 @@ impl ActionRequest {
                 (HAND_OVER.to_owned(), [to.to_string()].into_iter().chain(when_idle).collect())
             }
         };
-        let (nodes, within_ms) = (self.nodes, millis(self.within));
-        let RequestedBy { user, anyway, part_of, attempt } = self.by;
-        RemoteCommand::Run {
-            nodes,
-            action,
-            arguments,
-            within_ms,
-            user,
-            anyway: anyway.then_some(true),
-            part_of,
-            attempt,
-        }
+        self.by.command(action, arguments, self.nodes, self.within)
+    }
+}
+
+impl RequestedBy {
+    fn command(self, action: String, arguments: Vec<String>, nodes: Vec<NodeName>, within: Duration) -> RemoteCommand {
+        let Self { user, anyway, part_of, attempt } = self;
+        let anyway = anyway.then_some(true);
+        RemoteCommand::Run { nodes, action, arguments, within_ms: millis(within), user, anyway, part_of, attempt }
     }
 }
 
@@ -192,17 +189,7 @@ fn command(
     nodes: impl IntoIterator<Item = NodeName>,
     within: Duration,
 ) -> RemoteCommand {
-    let (nodes, action) = (nodes.into_iter().collect(), word.to_owned());
-    RemoteCommand::Run {
-        nodes,
-        action,
-        arguments,
-        within_ms: millis(within),
-        user: None,
-        anyway: None,
-        part_of: None,
-        attempt: None,
-    }
+    RequestedBy::default().command(word.to_owned(), arguments, nodes.into_iter().collect(), within)
 }
 
 impl From<RemoteCommand> for RemoteCall {

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_api::{EventKind, Standing, Wait};
-use collective_db::{Entity, Put};
+use collective_db::Entity;
 use collective_nodes::attributes;
 use collective_nodes::schema::MANAGER;
 use collective_protocols::lease::RefusalReason;
@@ -323,20 +323,10 @@ impl Ownership {
             {
                 // Asked again in each round, since the holder may release the node before its lease ends. Its release
                 // may only be late at this one voter.
-                self.claim_later(
-                    cx,
-                    leases,
-                    node,
-                    Duration::from_millis(u64::from(*for_ms)).min(cx.roster.timing.renewal()),
-                );
+                self.claim_later(cx, leases, node, *for_ms, cx.roster.timing.renewal());
             }
             (Some(ClaimState::Claiming { .. }), RefusalReason::Settling { for_ms }) => {
-                self.claim_later(
-                    cx,
-                    leases,
-                    node,
-                    Duration::from_millis(u64::from(*for_ms)).min(cx.roster.timing.lease()),
-                );
+                self.claim_later(cx, leases, node, *for_ms, cx.roster.timing.lease());
             }
             (Some(ClaimState::Recording { .. } | ClaimState::Acting { .. }), _) => {
                 // Another member holds the node: a voter lost its memory, or this member's lease lapsed unnoticed.
@@ -347,8 +337,9 @@ impl Ownership {
         }
     }
 
-    fn claim_later(&mut self, cx: &Context, leases: &mut Leases, node: &NodeName, wait: Duration) {
+    fn claim_later(&mut self, cx: &Context, leases: &mut Leases, node: &NodeName, for_ms: u32, wait_max: Duration) {
         let now = cx.now.boot;
+        let wait = Duration::from_millis(for_ms.into()).min(wait_max);
         leases.holder.release(self.claims.id(node), now);
         let at = now + wait.max(cx.roster.timing.lease() / 20);
         self.claims.insert(node.clone(), ClaimState::Waiting { since: now, at });

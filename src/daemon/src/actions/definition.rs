@@ -14,6 +14,7 @@ use serde_json::json;
 use toml::Spanned;
 
 use super::script;
+use super::sources::files_in;
 use super::template::{Template, Values};
 use super::{Authority, Device, Job, OUTPUT_BYTES_MAX, Queue, TIMEOUT, environment, permissions, shipped};
 
@@ -210,10 +211,8 @@ impl Actions {
                 Err(problem) => loaded.problems.push(problem),
             }
         }
-        let Ok(entries) = std::fs::read_dir(dir) else { return loaded };
-        let mut paths: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
+        let mut paths = files_in(dir);
         paths.retain(|path| path.extension().is_some_and(|end| end == "toml"));
-        paths.sort();
         for path in paths {
             match load(&path) {
                 Ok(action) => drop(loaded.actions.insert(action.name.clone(), action)),

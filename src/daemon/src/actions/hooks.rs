@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use collective_core::hooks::{BATCH_DIR, Hook, SERVICE_DIR, Start, is_hook_file};
 
+use super::sources::files_in;
 use super::{Authority, Job, OUTPUT_BYTES_MAX, environment, health_check, permissions, script};
 
 /// The hooks of one directory, and those that all members share. Clones have the same.
@@ -111,11 +112,7 @@ impl Hooks {
         let is_subdirectory = |path: &Path| (path == batch_dir || path == self.dir.join(SERVICE_DIR)) && path.is_dir();
         for (dir, takes_batches) in [(&self.dir, false), (&batch_dir, true)] {
             // A missing directory has no hooks.
-            let Ok(entries) = std::fs::read_dir(dir) else { continue };
-            let paths = entries.flatten().map(|entry| entry.path());
-            let mut paths: Vec<_> = paths.filter(|path| is_hook_file(path) && !is_subdirectory(path)).collect();
-            paths.sort();
-            for path in paths {
+            for path in files_in(dir).into_iter().filter(|path| is_hook_file(path) && !is_subdirectory(path)) {
                 match permissions::executable(&path) {
                     Ok(_) => hooks.push(Hook { name: self.name_of(&path), takes_batches, script: None }),
                     Err(reason) => skipped.push(format!("hook {} skipped: it {reason}", path.display())),

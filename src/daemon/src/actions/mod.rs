@@ -171,7 +171,7 @@ impl Outcome {
         self.status == Status::Exited(0) && self.stopped.is_none()
     }
 
-    fn not_started(reason: impl Into<String>, stopped: Option<Stop>) -> Self {
+    pub(crate) fn not_started(reason: impl Into<String>, stopped: Option<Stop>) -> Self {
         Self { status: Status::NotStarted(reason.into()), stopped, truncated: false, survived: false }
     }
 }

@@ -9,11 +9,10 @@ use collective_api::{PastChanges, Request, Response};
 use collective_core::event::Event;
 use collective_db::{PastChange, ReadHistory, ShardId, unpack};
 use collective_types::name::MemberName;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::{Driver, LoopEvent};
-use crate::admin::RequestOrigin;
 use crate::handler::PendingRequest;
 
 /// How often a member looks whether it lacks something.
@@ -178,9 +177,8 @@ impl Copying {
     }
 
     async fn ask(&self, member: &MemberName, question: Request) -> Option<Response> {
-        let (answer, answered) = oneshot::channel();
         let request = Request::At { member: member.clone(), question: Box::new(question) };
-        let asked = PendingRequest { request, by: RequestOrigin::default(), within: ANSWERED_WITHIN, answer };
+        let (asked, answered) = PendingRequest::internal(request, ANSWERED_WITHIN);
         self.to_loop.send(LoopEvent::Asked(asked)).ok()?;
         answered.await.ok().map(|answer| answer.whole())
     }

@@ -9,12 +9,12 @@ use collective_core::core::Answer;
 use collective_core::event::{Event, Job, JobId, MachineTrouble, RequestId, Work};
 use collective_core::planning::PlanJob;
 use collective_types::name::NodeName;
-use collective_types::time::Instant;
+use collective_types::time::{Instant, millis};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::{Driver, LoopEvent, internal};
 use crate::actions::check_script;
-use crate::admin::{RequestOrigin, ServerCertificate};
+use crate::admin::ServerCertificate;
 use crate::file_scan::Found;
 use crate::handler::PendingRequest;
 use crate::imports;
@@ -166,9 +166,7 @@ impl Driver {
 
     /// Answers a question of another member about this one. The text goes back in pieces, like the output of an action.
     pub(super) fn answer_member(&mut self, id: JobId, node: NodeName, question: Request, until: Instant) {
-        let (answer, answered) = oneshot::channel();
-        let within = until.since(self.machine.now().boot);
-        let asked = PendingRequest { request: question, by: RequestOrigin::default(), within, answer };
+        let (asked, answered) = PendingRequest::internal(question, until.since(self.machine.now().boot));
         let _ = self.to_loop.send(LoopEvent::Asked(asked));
         let to_loop = self.to_loop.clone();
         tokio::spawn(async move {
@@ -233,9 +231,8 @@ impl Driver {
             return;
         };
         self.replies.insert(id, answer);
-        let within_ms = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
         let requester = by.requester;
-        self.handle(Event::Request { id, request, requester, within_ms, entropy: Box::new(entropy) });
+        self.handle(Event::Request { id, request, requester, within_ms: millis(within), entropy: Box::new(entropy) });
     }
 
     /// Plans a command outside the loop.
@@ -259,13 +256,8 @@ impl Driver {
 
     /// Serves a request once this member has passed the read barrier.
     pub(super) fn catch_up_first(&mut self, asked: PendingRequest) {
-        let (answer, answered) = oneshot::channel();
-        self.pass_on(PendingRequest {
-            request: Request::CatchUp,
-            by: RequestOrigin::default(),
-            within: asked.within,
-            answer,
-        });
+        let (catch_up, answered) = PendingRequest::internal(Request::CatchUp, asked.within);
+        self.pass_on(catch_up);
         let to_loop = self.to_loop.clone();
         tokio::spawn(async move {
             match answered.await.map(Answer::whole) {

@@ -11,7 +11,6 @@ impl Driver {
     pub(super) fn save(&mut self, ticket: Ticket, records: Vec<collective_protocols::record::Record>) {
         let records: Vec<_> = records.into_iter().flat_map(persist::encode).collect();
         if self.held_back.is_empty() {
-            self.unsaved.insert(ticket, records.clone());
             self.submit(ticket, records);
         } else {
             // Saves become durable in order, so one that must wait delays the later ones.
@@ -39,7 +38,6 @@ impl Driver {
         }
         self.save_again = Some(tokio::time::Instant::now() + SAVE_AGAIN);
         for (ticket, records) in std::mem::take(&mut self.held_back) {
-            self.unsaved.insert(ticket, records.clone());
             self.submit(ticket, records);
         }
     }
@@ -71,7 +69,8 @@ impl Driver {
         }
     }
 
-    pub(super) fn submit(&self, ticket: Ticket, records: Vec<StoredRecord>) {
+    fn submit(&mut self, ticket: Ticket, records: Vec<StoredRecord>) {
+        self.unsaved.insert(ticket, records.clone());
         if let Some((_, saver)) = &self.storage {
             saver.submit(ticket, records);
         }

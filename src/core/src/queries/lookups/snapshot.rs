@@ -357,12 +357,8 @@ impl ReadSnapshot {
     /// Returns the condition that the values which an inventory sets or clears are still as in this snapshot.
     pub fn precondition_for(&self, inventory: &Inventory) -> Precondition {
         let scope = inventory.assignments.iter().map(|(owner, values)| {
-            let entity = match owner {
-                Owner::Node(node) => Entity::Node(node.clone()),
-                Owner::Group(group) => Entity::Group(group.clone()),
-            };
             let cleared = inventory.cleared.get(owner).into_iter().flatten();
-            (entity, values.iter().map(|(name, _)| name).chain(cleared).map(ToString::to_string).collect())
+            (place(owner), values.iter().map(|(name, _)| name).chain(cleared).map(ToString::to_string).collect())
         });
         Precondition::new(&self.values, scope.collect())
     }
