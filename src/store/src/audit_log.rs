@@ -78,7 +78,7 @@ impl AuditLog {
         dir::make_dir(&self.copied.dir, rustix::process::geteuid().as_raw()).map_err(io::Error::other)?;
         lines.chunks(1_000).try_for_each(|lines| self.copied.append(&Vec::from_iter(lines)))?;
         let mark = dir::open_private(&self.copied.dir.join(COPIED_DIRECTORY.1), Make::IfMissing);
-        let mut mark = mark.map_err(io::Error::other)?.ok_or(io::ErrorKind::NotFound)?;
+        let mut mark = mark.map_err(io::Error::other)?;
         mark.set_len(0).and_then(|()| mark.write_all(collective.as_bytes()))
     }
 
@@ -164,9 +164,7 @@ impl Series {
                 None => 1,
             };
             let path = self.dir.join(format!("{next:08}{ENDING}"));
-            let mut file = dir::open_private(&path, Make::IfMissing)
-                .map_err(io::Error::other)?
-                .ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
+            let mut file = dir::open_private(&path, Make::IfMissing).map_err(io::Error::other)?;
             let bytes = file.seek(SeekFrom::End(0))?;
             dir::sync_dir(&self.dir).map_err(io::Error::other)?;
             self.file = Some((file, bytes));

@@ -11,7 +11,7 @@ use redb::StorageBackend;
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
-use super::dir::{self, Make};
+use super::dir::{self};
 
 /// How much free space is enough for a file to grow, however much it grows.
 const STEP_BYTES: u64 = 128 * 1024;
@@ -74,8 +74,7 @@ impl StorageBackend for DiskFile {
 pub(super) fn disk(path: &Path) -> BackendFactory {
     let path = path.to_owned();
     Box::new(move || {
-        let file = dir::open_private(&path, Make::Never).map_err(io::Error::other)?;
-        let file = file.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
+        let file = dir::open_existing(&path).map_err(io::Error::other)?.ok_or(io::ErrorKind::NotFound)?;
         Ok(Box::new(DiskFile(file)))
     })
 }

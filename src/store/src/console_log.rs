@@ -89,8 +89,7 @@ impl ConsoleWriter {
         if self.file.is_none() {
             dir::make_dir(&self.dir, rustix::process::geteuid().as_raw()).map_err(io::Error::other)?;
             drop_oldest(&self.dir)?;
-            let file = dir::open_private(&path, Make::IfMissing).map_err(io::Error::other)?;
-            let mut file = file.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
+            let mut file = dir::open_private(&path, Make::IfMissing).map_err(io::Error::other)?;
             let bytes = file.seek(SeekFrom::End(0))?;
             self.file = Some((file, bytes));
         }

@@ -127,7 +127,7 @@ impl StateDir {
     /// [`DirError`] when other users can access it, it belongs to another user, or another daemon uses it.
     pub fn open(path: &Path) -> Result<Self, DirError> {
         make_dir(path, rustix::process::geteuid().as_raw())?;
-        Self::locked(path)
+        Ok(Self { path: path.to_owned(), _lock: lock(path)? })
     }
 
     /// Opens a state directory like [`StateDir::open`], for an administrator who works on it while the daemon is
@@ -137,12 +137,7 @@ impl StateDir {
     /// As [`StateDir::open`].
     pub fn open_for_owner(path: &Path) -> Result<Self, DirError> {
         make_dir(path, owner_in(path))?;
-        Self::locked(path)
-    }
-
-    fn locked(path: &Path) -> Result<Self, DirError> {
-        let lock = lock(path)?;
-        Ok(Self { path: path.to_owned(), _lock: lock })
+        Ok(Self { path: path.to_owned(), _lock: lock(path)? })
     }
 
     /// Returns the path of the directory.
@@ -198,8 +193,8 @@ pub(super) enum Make {
     New,
 }
 
-/// Opens a private file for reading and writing, without following links; `None` if it is missing and not created.
-pub(super) fn open_private(path: &Path, make: Make) -> Result<Option<File>, DirError> {
+/// Opens a private file for reading and writing, without following links.
+pub(super) fn open_private(path: &Path, make: Make) -> Result<File, DirError> {
     let open = |is_new| {
         OpenOptions::new()
             .read(true)
@@ -216,7 +211,6 @@ pub(super) fn open_private(path: &Path, make: Make) -> Result<Option<File>, DirE
     }
     let file = match opened {
         Ok(file) => file,
-        Err(_) if is_missing && make == Make::Never => return Ok(None),
         Err(error) if error.raw_os_error() == Some(Errno::LOOP.raw_os_error()) => {
             return Err(DirError::WrongKind { path: path.to_owned(), wanted: "file" });
         }
@@ -237,7 +231,23 @@ pub(super) fn open_private(path: &Path, make: Make) -> Result<Option<File>, DirE
         return Err(DirError::WrongKind { path: path.to_owned(), wanted: "file" });
     }
     check_private(path, &metadata, uid, FILE_MODE)?;
-    Ok(Some(file))
+    Ok(file)
+}
+
+/// Opens a private file that may be missing.
+pub(super) fn open_existing(path: &Path) -> Result<Option<File>, DirError> {
+    match open_private(path, Make::Never) {
+        Err(DirError::Io { kind: io::ErrorKind::NotFound, .. }) => Ok(None),
+        opened => opened.map(Some),
+    }
+}
+
+/// Reads a private file up to a limit; returns `None` if it is missing.
+pub(super) fn read_private(path: &Path, bytes_max: u64) -> Result<Option<Vec<u8>>, DirError> {
+    let Some(file) = open_existing(path)? else { return Ok(None) };
+    let mut bytes = Vec::new();
+    file.take(bytes_max).read_to_end(&mut bytes).map_err(|error| DirError::io(path, error))?;
+    Ok(Some(bytes))
 }
 
 /// Makes the content of a file durable.
@@ -272,9 +282,7 @@ pub(super) fn remove(path: &Path) -> Result<(), DirError> {
 /// Takes the lock and writes this process's ID into it, for the error message of the next process.
 fn lock(dir: &Path) -> Result<File, DirError> {
     let path = dir.join(LOCK_FILE);
-    let Some(mut file) = open_private(&path, Make::IfMissing)? else {
-        return Err(DirError::io(&path, io::Error::from(io::ErrorKind::NotFound)));
-    };
+    let mut file = open_private(&path, Make::IfMissing)?;
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => {}
         Err(Errno::WOULDBLOCK) => {

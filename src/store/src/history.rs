@@ -4,7 +4,6 @@
 //! history is too large or too old. docs/storage.md describes the format.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -94,8 +93,7 @@ impl History {
         frame[4..HEAD_BYTES].copy_from_slice(&sum.to_be_bytes());
 
         let (number, is_new) = self.next_file(shard)?;
-        let file = dir::open_private(&self.path_of(shard, number), Make::IfMissing)?;
-        let mut file = file.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
+        let mut file = dir::open_private(&self.path_of(shard, number), Make::IfMissing)?;
         let end = file.seek(SeekFrom::End(0))?;
         file.write_all(&frame)?;
         file.sync_data()?;
@@ -296,9 +294,7 @@ fn frames(mut bytes: &[u8]) -> (Vec<&[u8]>, bool) {
 }
 
 fn is_whole(path: &Path) -> io::Result<bool> {
-    let mut bytes = Vec::new();
-    File::open(path)?.read_to_end(&mut bytes)?;
-    Ok(frames(&bytes).1)
+    Ok(frames(&std::fs::read(path)?).1)
 }
 
 fn unpack(frame: &[u8]) -> Option<Vec<u8>> {

@@ -1,8 +1,7 @@
 //! Loads and crash-safely saves the member's identity: a private key and its certificate, which are only valid
 //! together.
 
-use std::fs::File;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use ring::signature::{Ed25519KeyPair, KeyPair};
@@ -48,17 +47,17 @@ pub(super) fn is_there(dir: &Path) -> bool {
 /// key is never replaced for that reason, because the other members identify this one by it.
 pub fn load_identity(dir: &Path) -> Result<Option<Identity>, DirError> {
     let key_path = dir.join(KEY_FILE);
-    let Some(key) = read(&key_path)?.map(Zeroizing::new) else { return Ok(None) };
+    let Some(key) = dir::read_private(&key_path, BYTES_MAX)?.map(Zeroizing::new) else { return Ok(None) };
     let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(&key)
         .map_err(|_| DirError::Identity { path: key_path, reason: LOST_KEY })?;
     let public = pair.public_key().as_ref();
     let path = dir.join(CERTIFICATE_FILE);
     let belongs = |certificate: &Vec<u8>| certificate.windows(public.len()).any(|window| window == public);
-    if let Some(certificate) = read(&path)?.filter(belongs) {
+    if let Some(certificate) = dir::read_private(&path, BYTES_MAX)?.filter(belongs) {
         return Ok(Some(Identity { certificate, key }));
     }
     let staged = staged(&path);
-    if let Some(certificate) = read(&staged)?.filter(belongs) {
+    if let Some(certificate) = dir::read_private(&staged, BYTES_MAX)?.filter(belongs) {
         rename(&staged, &path)?;
         dir::sync_dir(dir)?;
         return Ok(Some(Identity { certificate, key }));
@@ -92,20 +91,10 @@ fn staged(path: &Path) -> PathBuf {
     name.into()
 }
 
-fn read(path: &Path) -> Result<Option<Vec<u8>>, DirError> {
-    let Some(file) = dir::open_private(path, Make::Never)? else { return Ok(None) };
-    let mut bytes = Vec::new();
-    file.take(BYTES_MAX).read_to_end(&mut bytes).map_err(|error| DirError::io(path, error))?;
-    Ok(Some(bytes))
-}
-
 fn write(path: &Path, bytes: &[u8]) -> Result<(), DirError> {
     dir::remove(path)?;
-    let write_all = |mut file: File| file.write_all(bytes).and_then(|()| dir::sync_all(&file));
-    match dir::open_private(path, Make::New)? {
-        Some(file) => write_all(file).map_err(|error| DirError::io(path, error)),
-        None => Ok(()), // [`Make::New`] always gives a file or an error.
-    }
+    let mut file = dir::open_private(path, Make::New)?;
+    file.write_all(bytes).and_then(|()| dir::sync_all(&file)).map_err(|error| DirError::io(path, error))
 }
 
 fn rename(from: &Path, to: &Path) -> Result<(), DirError> {

@@ -79,7 +79,7 @@ pub(super) struct Directory(pub(super) PathBuf);
 
 impl Place for Directory {
     fn open(&self) -> io::Result<Option<Box<dyn StorageBackend>>> {
-        let file = dir::open_private(&self.0.join(JOURNAL_FILE), Make::Never).map_err(io::Error::other)?;
+        let file = dir::open_existing(&self.0.join(JOURNAL_FILE)).map_err(io::Error::other)?;
         let Some(file) = file else { return Ok(None) };
         // Readahead would cache it in large folios; see `create`.
         let _ = fadvise(&file, 0, None, Advice::Random);
@@ -91,8 +91,7 @@ impl Place for Directory {
         let new = path.with_extension("journal.new");
         let made = (|| {
             dir::remove(&new)?;
-            let file =
-                dir::open_private(&new, Make::New)?.ok_or_else(|| DirError::io(&new, io::ErrorKind::NotFound))?;
+            let file = dir::open_private(&new, Make::New)?;
             // One large write would be cached in large folios, which makes each later sync of a page take longer.
             let written = content.chunks(PAGE_BYTES).try_for_each(|page| (&file).write_all(page));
             let written = written.and_then(|()| dir::sync_all(&file));

@@ -6,7 +6,6 @@
 //! interrupted write breaks its checksum, and the copy then counts as missing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Read;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
@@ -36,9 +35,7 @@ impl MetadataCopy {
     /// [`DirError`] when the file exists but must not be used.
     pub(super) fn read(dir: &Path) -> Result<Option<Self>, DirError> {
         let path = dir.join(VITAL_FILE);
-        let Some(file) = dir::open_private(&path, Make::Never)? else { return Ok(None) };
-        let mut bytes = Vec::new();
-        file.take(BYTES_MAX).read_to_end(&mut bytes).map_err(|error| DirError::io(&path, error))?;
+        let Some(bytes) = dir::read_private(&path, BYTES_MAX)? else { return Ok(None) };
         Ok(format::read_copy(&bytes).map(|records| Self { path, records }))
     }
 
@@ -97,7 +94,7 @@ impl MetadataCopy {
     /// When the old copy can neither be replaced nor emptied.
     fn write(&self) -> Result<(), DirError> {
         let fails = |error| DirError::io(&self.path, error);
-        let Some(file) = dir::open_private(&self.path, Make::IfMissing)? else { return Ok(()) };
+        let file = dir::open_private(&self.path, Make::IfMissing)?;
         let bytes = format::copy_of(&self.records);
         let written = file
             .write_all_at(&bytes, 0)

@@ -261,9 +261,7 @@ impl RedbStore {
 
     /// Opens the file, which must be intact; returns `None` if there is none.
     fn open_file(path: &Path) -> Result<Option<Self>, StoreError> {
-        let Some(file) = dir::open_private(path, Make::Never)? else {
-            return Ok(None);
-        };
+        let Some(file) = dir::open_existing(path)? else { return Ok(None) };
         let dir = path.parent().unwrap_or(path);
         let mut store = Self::closed(path, backend::disk(path), Some(Box::new(Directory(dir.to_owned()))));
         store.history = Some(History::in_state_dir(dir, HistoryLimits::default()));
