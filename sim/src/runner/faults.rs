@@ -180,11 +180,9 @@ impl<P: Platform> Runner<P> {
         tokio::spawn(async move { runner.request(via, set_timing(profile), P::DECIDED_WITHIN).await });
     }
 
-    pub(crate) fn bring_down(&self, members: &[usize], death: Death) {
-        for member in members {
-            self.lock().held[*member].downs += 1;
-            self.die(*member, death);
-        }
+    pub(crate) fn bring_down(&self, member: usize) {
+        self.lock().held[member].downs += 1;
+        self.die(member, Death::Killed);
     }
 
     pub(crate) fn bring_up(&self, members: &[usize]) {

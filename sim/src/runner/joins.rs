@@ -8,7 +8,6 @@ use tokio::sync::mpsc;
 
 use super::run::Run;
 use super::{Platform, Runner};
-use crate::host::Death;
 
 /// How long a host stays down after such a crash.
 const HOST_DOWN: Duration = Duration::from_secs(3);
@@ -28,7 +27,7 @@ impl<P: Platform> Runner<P> {
                 tokio::spawn(async move {
                     runner.sleep(delay).await;
                     runner.lock().count("join disturbed");
-                    runner.bring_down(&[host], Death::Killed);
+                    runner.bring_down(host);
                     runner.sleep(HOST_DOWN).await;
                     runner.bring_up(&[host]);
                 });

@@ -245,7 +245,7 @@ impl<P: Platform> Runner<P> {
         if !self.wait(20, |state| state.is_let_in(joiner, via)).await {
             return Outcome::Refused(ErrorCode::Failure);
         }
-        self.bring_down(&[joiner], Death::Killed);
+        self.bring_down(joiner);
         Outcome::Done
     }
 }

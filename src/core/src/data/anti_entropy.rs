@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_api::EventKind;
-use collective_db::{Actor, ChangeId, Documents, Rejected, ShardId};
+use collective_db::{Actor, ChangeId, Documents};
 use collective_protocols::message::Message;
 use collective_protocols::record::Record;
 use collective_protocols::swim::LARGE_CLUSTER;
@@ -216,14 +216,10 @@ impl Data {
             cx.send(from, Message::Sync(message));
         }
         for (shard, rejected) in step.rejected {
-            self.on_rejected(cx, from, shard, &rejected);
+            let name = cx.name_of(from);
+            cx.trouble.insert(from, format!("a change of document {shard} from {name} was refused: {rejected}"));
         }
         Ok(())
-    }
-
-    fn on_rejected(&mut self, cx: &mut Context, from: MemberId, shard: ShardId, rejected: &Rejected) {
-        let name = cx.name_of(from);
-        cx.trouble.insert(from, format!("a change of document {shard} from {name} was refused: {rejected}"));
     }
 
     pub(crate) fn finish_comparisons(&mut self, cx: &mut Context) {

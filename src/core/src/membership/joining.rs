@@ -115,7 +115,8 @@ impl Membership {
         if matches!(checked, Ok(_) | Err(JoinRefusal::Used))
             && let Some(member) = invite::enrolled(&cx.roster, transcript.invite, peer)
         {
-            self.welcome(cx, peers, id, member);
+            let roster = cx.roster.clone();
+            self.welcome_to(cx, peers, id, member, &roster);
             return;
         }
         let invite = match checked {
@@ -203,11 +204,6 @@ impl Membership {
             JoinOutcome::Impossible(error) => self.refuse_join(cx, id, error.into()),
             JoinOutcome::Late => self.refuse_join(cx, id, JoinRefusal::Undecided),
         }
-    }
-
-    fn welcome(&mut self, cx: &mut Context, peers: &Peers, id: JoinId, member: MemberId) {
-        let roster = cx.roster.clone();
-        self.welcome_to(cx, peers, id, member, &roster);
     }
 
     fn welcome_to(&mut self, cx: &mut Context, peers: &Peers, id: JoinId, member: MemberId, roster: &Roster) {
