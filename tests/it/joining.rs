@@ -51,6 +51,10 @@ fn the_token_comes_alone_on_stdout_and_goes_in_without_the_command_line() {
     let listed = one.ok(&["invites"]);
     assert!(listed.contains("mgt2") && !listed.contains(output.stdout.trim()), "{listed}");
 
+    // The inviter cannot use it, and it stays valid.
+    let own = one.refuses(&["join", "-i", output.stdout.trim()], 108);
+    assert!(own.contains("on the server that is to join"), "{own}");
+
     // The token on stdin, without the server's address, which is in the token.
     assert_eq!(two.run_with(&["join", "-i", "-"], &output.stdout).good().lines().last(), Some("Success"));
 

@@ -8,7 +8,7 @@ use collective_db::Documents;
 use collective_protocols::liveness::Liveness;
 use collective_protocols::message::{Hello, Message, WIRE_MAX, WIRE_MIN};
 use collective_protocols::sync::SyncMessage;
-use collective_types::identity::MemberId;
+use collective_types::identity::{InviteId, MemberId};
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::{Roster, SitePhase};
 use collective_types::time::Instant;
@@ -24,7 +24,7 @@ use crate::ownership::placement::RosterPlacement;
 use crate::peers::Peers;
 use crate::peers::publish::OwnFacts;
 
-/// The parts of a member, to look at. Nothing can be changed through them; the functions of `queries` are their methods, too.
+/// A read-only view of the components of a member. The functions of `queries` are its methods, too.
 #[derive(Clone, Copy, Debug)]
 pub struct CoreView<'a> {
     pub(super) cx: &'a Context,
@@ -137,6 +137,11 @@ impl<'a> CoreView<'a> {
     /// Returns the notice of this member's removal from the roster; none while it is a member.
     pub fn removed(&self) -> Option<&'a str> {
         self.cx.removed.as_deref()
+    }
+
+    /// Returns whether this member has stored an invitation, which is then one to its own collective.
+    pub fn has_invitation(&self, id: InviteId) -> bool {
+        self.membership.saved_invites.contains_key(&id)
     }
 
     /// Returns whether this member runs from an old copy of its disk, so that its vote does not count (R9).

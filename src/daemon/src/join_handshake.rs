@@ -133,6 +133,11 @@ pub(super) fn prepare(
         let message = "this member already belongs to a collective";
         return Err(Refusal::new(ErrorCode::Exists, message, "to join another one, leave first: collective leave"));
     }
+    // The member would admit itself and then give up its identity, which has the only vote.
+    if !is_replaced && core.view().has_invitation(token.id) {
+        let message = "this member created the invitation, so it cannot use it";
+        return Err(Refusal::new(ErrorCode::Exists, message, "run this command on the server that is to join"));
+    }
     if !replace && !is_replaced && state::have_content(core.view().documents()) {
         let message = "joining would replace the nodes and groups that this member already has";
         let hint = "add --replace; the old database is kept in the state directory";
