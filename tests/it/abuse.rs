@@ -11,8 +11,8 @@ use std::time::Duration;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-use crate::site::{
-    COLLECTIVE, Output, PATIENCE, Plan, Site, clean, collective, given_up, run, settle, three, wait_until,
+use crate::test_member::{
+    COLLECTIVE, Output, PATIENCE, Plan, TestMember, clean, collective, given_up, run, settle, three, wait_until,
 };
 
 /// Asserts that a daemon that did not start reported the reason in one line, without a panic.
@@ -29,7 +29,7 @@ fn said_why(output: &Output, code: i32, words: &[&str]) {
 
 #[test]
 fn two_daemons_on_one_state_directory_are_refused() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let output = site.fails_to_start();
     said_why(&output, 1, &["in use", "--state-dir"]);
     site.shows("Quorum: True\nLeader: mgt1\n");
@@ -37,7 +37,7 @@ fn two_daemons_on_one_state_directory_are_refused() {
 
 #[test]
 fn two_daemons_on_one_runtime_directory_are_refused() {
-    let one = Site::on_loopback("mgt1");
+    let one = TestMember::on_loopback("mgt1");
     let two = Plan::new("mgt2").prepare();
     let mut command = two.daemon();
     command.arg("--runtime-dir").arg(one.home().join("run"));
@@ -48,7 +48,7 @@ fn two_daemons_on_one_runtime_directory_are_refused() {
 
 #[test]
 fn two_daemons_on_one_address_are_refused() {
-    let one = Site::on_loopback("mgt1");
+    let one = TestMember::on_loopback("mgt1");
     let two = Plan::new("mgt2").listening(&one.address()).prepare();
     said_why(&two.fails_to_start(), 1, &["cannot listen on UDP address"]);
     one.shows("Quorum: True\nLeader: mgt1\n");
@@ -56,7 +56,7 @@ fn two_daemons_on_one_address_are_refused() {
 
 #[test]
 fn a_state_directory_that_others_can_read_is_refused() {
-    let mut site = Site::on_loopback("mgt1");
+    let mut site = TestMember::on_loopback("mgt1");
     site.stop();
     let loose = [(site.state_dir(), 0o755, 0o700), (site.state_dir().join("identity.key"), 0o644, 0o600)];
     for (path, mode, right) in loose {
@@ -70,7 +70,7 @@ fn a_state_directory_that_others_can_read_is_refused() {
 
 #[test]
 fn a_damaged_key_or_certificate_is_refused_and_left_alone() {
-    let mut site = Site::on_loopback("mgt1");
+    let mut site = TestMember::on_loopback("mgt1");
     site.stop();
     for name in ["identity.key", "identity.crt"] {
         let path = site.state_dir().join(name);
@@ -156,7 +156,7 @@ fn random_bytes_on_the_quic_port_harm_nothing() {
 
 #[test]
 fn random_bytes_on_both_sockets_harm_nothing() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let mut random = ChaCha8Rng::seed_from_u64(11);
     let mut garbage = vec![0_u8; 20_000];
     for socket in [site.socket(), site.status_socket()] {
@@ -189,7 +189,7 @@ fn random_bytes_on_both_sockets_harm_nothing() {
 
 #[test]
 fn the_status_socket_answers_who_reads_and_refuses_who_writes() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let socket = site.status_socket().display().to_string();
     assert_eq!(collective(&["-s", &socket, "show"]).good(), "Quorum: True\nLeader: mgt1\n");
     let mode = |path| std::fs::metadata(path).expect("a socket").permissions().mode() & 0o777;
@@ -264,7 +264,7 @@ fn a_state_directory_is_private_and_usable_whatever_the_umask() {
 
 #[test]
 fn a_daemon_ends_in_good_order_when_it_is_interrupted_at_a_terminal() {
-    let mut site = Site::on_loopback("mgt1");
+    let mut site = TestMember::on_loopback("mgt1");
     assert_eq!(site.interrupt(), 0);
     assert!(!site.log().contains("shutdown timed out"), "{}", site.log());
 }

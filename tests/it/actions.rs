@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::lab::Lab;
 use crate::nodes::{NODES, define_nodes, manages, taken_over};
-use crate::site::{PATIENCE, Plan, Site, assemble, settle, three, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, assemble, settle, three, wait_until};
 use crate::watch::Runs;
 
 /// Creates an executable `/bin/sh` script.
@@ -24,7 +24,7 @@ pub(crate) fn script(path: &Path, text: &str) {
 }
 
 /// Defines an action on every member.
-pub(crate) fn action(sites: &[Site], name: &str, text: &str, more: &str) {
+pub(crate) fn action(sites: &[TestMember], name: &str, text: &str, more: &str) {
     for site in sites {
         let program = site.home().join(name);
         script(&program, text);
@@ -33,7 +33,7 @@ pub(crate) fn action(sites: &[Site], name: &str, text: &str, more: &str) {
     }
 }
 
-pub(crate) fn manager(site: &Site, node: &str) -> Option<String> {
+pub(crate) fn manager(site: &TestMember, node: &str) -> Option<String> {
     let output = site.run(&["managers", node, "-o", "json"]);
     let document: serde_json::Value = serde_json::from_str(&output.stdout).ok()?;
     document["nodes"][0]["manager"].as_str().map(str::to_owned)
@@ -115,7 +115,7 @@ fn an_action_is_stopped_when_whoever_asked_is_interrupted() {
 
 #[test]
 fn actions_take_attributes_by_their_short_names_and_mistakes_are_told_to_who_runs_them() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let define = |name: &str, text: &str| {
         std::fs::write(site.home().join(format!("actions.d/{name}.toml")), text).expect("our own directory");
     };
@@ -170,9 +170,9 @@ fn a_hook_is_told_of_a_takeover_by_the_member_that_acts() {
     sites[0].ok(&["node", "define", "n1", "collective.managercandidates=mgt2,mgt3"]);
     wait_until("the node is managed", PATIENCE, || manager(&sites[0], "n1").is_some());
     let first = manager(&sites[0], "n1").unwrap_or_default();
-    let hook_log = |site: &Site| std::fs::read_to_string(site.home().join("hooked")).unwrap_or_default();
+    let hook_log = |site: &TestMember| std::fs::read_to_string(site.home().join("hooked")).unwrap_or_default();
     let (holder, other) = if first == "mgt2" { (1, 2) } else { (2, 1) };
-    let line = |site: &Site| format!("manager-changed n1 {} 0.", site.name());
+    let line = |site: &TestMember| format!("manager-changed n1 {} 0.", site.name());
     wait_until("the manager's hook is told", PATIENCE, || hook_log(&sites[holder]).contains(&line(&sites[holder])));
     assert!(!hook_log(&sites[0]).contains("manager-changed n1 mgt1"), "{}", hook_log(&sites[0]));
 
@@ -197,7 +197,7 @@ fn each_hook_that_starts_for_many_nodes_ends_by_itself_and_a_batch_hook_starts_a
         let many = format!("{text}\necho >> {home}/batches; cat >> {home}/batched");
         script(&site.home().join("hooks.d/batch.d/many"), &many);
     }
-    let lines = |site: &Site, file: &str| {
+    let lines = |site: &TestMember, file: &str| {
         let text = std::fs::read_to_string(site.home().join(file)).unwrap_or_default();
         let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
         lines.sort_unstable();
@@ -239,7 +239,7 @@ fn a_hanging_action_of_a_stopped_manager_is_ended() {
     wait_until("the node is managed", PATIENCE, || manager(&sites[0], "n1").is_some());
     let mut client = sites[0].client();
     client.args(["run", "n1", "hang"]);
-    let asking = std::thread::spawn(move || crate::site::run(&mut client));
+    let asking = std::thread::spawn(move || crate::test_member::run(&mut client));
     let started = || std::fs::read_to_string(&marks).unwrap_or_default();
     wait_until("the action runs", PATIENCE, || started().lines().count() == 1);
     let process = format!("/proc/{}", started().trim());
@@ -272,7 +272,7 @@ fn an_action_goes_on_when_the_time_of_whoever_asked_is_over() {
 
 #[test]
 fn a_running_action_goes_on_while_the_second_member_gets_its_vote() {
-    let sites = ["mgt1", "mgt2"].map(Site::on_loopback);
+    let sites = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     let marks = sites[0].home().join("marks");
     let text = format!("echo up >> {0}; while [ ! -e {0}.end ]; do sleep 0.05; done; echo done", marks.display());
     action(&sites, "wait", &text, "");
@@ -283,7 +283,7 @@ fn a_running_action_goes_on_while_the_second_member_gets_its_vote() {
     let before = token();
     let mut client = sites[0].client();
     client.args(["run", "n1", "wait"]);
-    let asking = std::thread::spawn(move || crate::site::run(&mut client));
+    let asking = std::thread::spawn(move || crate::test_member::run(&mut client));
     wait_until("the action runs", PATIENCE, || marks.exists());
 
     sites[1].join(&sites[0]);
@@ -300,7 +300,7 @@ fn a_running_action_goes_on_while_the_second_member_gets_its_vote() {
 }
 
 /// Ends the manager of n1 with `end` while an action runs for it. The action must end before another member acts.
-fn an_action_does_not_outlive_the_right_to_act(end: impl Fn(&mut Site)) {
+fn an_action_does_not_outlive_the_right_to_act(end: impl Fn(&mut TestMember)) {
     let mut sites = three();
     let marks = sites[0].home().join("marks");
     let pid = sites[0].home().join("pid");
@@ -311,7 +311,7 @@ fn an_action_does_not_outlive_the_right_to_act(end: impl Fn(&mut Site)) {
     wait_until("the node is managed", PATIENCE, || manager(&sites[0], "n1").is_some());
     let mut client = sites[0].client();
     client.args(["run", "n1", "tick"]);
-    let asking = std::thread::spawn(move || crate::site::run(&mut client));
+    let asking = std::thread::spawn(move || crate::test_member::run(&mut client));
     let ticks = || std::fs::read_to_string(&marks).unwrap_or_default();
     wait_until("the action runs", PATIENCE, || ticks().lines().count() > 5 || asking.is_finished());
     assert!(!asking.is_finished(), "it ended: {:?}", asking.join());
@@ -338,7 +338,7 @@ fn an_action_does_not_outlive_the_right_to_act(end: impl Fn(&mut Site)) {
 
 #[test]
 fn an_action_ends_when_its_daemon_is_killed() {
-    an_action_does_not_outlive_the_right_to_act(Site::kill);
+    an_action_does_not_outlive_the_right_to_act(TestMember::kill);
 }
 
 #[test]

@@ -6,11 +6,11 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::lab::Lab;
-use crate::site::{COLLECTIVE, PATIENCE, Site, settle, three, wait_for, wait_until};
+use crate::test_member::{COLLECTIVE, PATIENCE, TestMember, settle, three, wait_for, wait_until};
 
 #[test]
 fn every_request_that_names_what_is_not_there_says_so() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n1"]);
     for words in [
         &["attrib", "n9"][..],
@@ -33,7 +33,7 @@ fn every_request_that_names_what_is_not_there_says_so() {
 
 #[test]
 fn what_cannot_be_understood_says_so() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n1"]);
     for words in
         [&["range", "expand", "n[1-"][..], &["node", "define", "b@d"], &["invite", "b@d"], &["attrib", "n1", "=1"]]
@@ -107,7 +107,7 @@ fn a_write_that_no_majority_confirms_is_told_apart() {
 
 #[test]
 fn a_daemon_that_is_stopped_is_not_waited_for_without_end() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.pause();
     let start = Instant::now();
     site.refuses(&["show", "--timeout", "300ms"], 124);
@@ -120,7 +120,7 @@ fn a_daemon_that_is_stopped_is_not_waited_for_without_end() {
 fn events_tell_what_happened_in_order() {
     let mut sites = three();
     sites[2].kill();
-    let kinds = |site: &Site| -> Vec<String> {
+    let kinds = |site: &TestMember| -> Vec<String> {
         let lines = site.ok(&["events", "-o", "jsonl"]);
         let event = |line| serde_json::from_str::<serde_json::Value>(line).expect("one object a line");
         lines.lines().map(|line| event(line)["kind"].as_str().unwrap_or_default().to_owned()).collect()
@@ -181,16 +181,16 @@ fn the_small_commands_need_no_daemon() {
         &["gen", "completions", "bash"],
         &["config", "show", "--origin"],
     ] {
-        let output = crate::site::collective(words);
+        let output = crate::test_member::collective(words);
         assert!(!output.clone().good().is_empty(), "{output:?}");
     }
-    let codes = crate::site::collective(&["help", "exit-codes"]).good();
+    let codes = crate::test_member::collective(&["help", "exit-codes"]).good();
     for code in [64, 65, 69, 70, 75, 76, 77, 78, 104, 105, 106, 107, 108, 109, 110, 124] {
         assert!(codes.contains(&code.to_string()), "{code} in {codes}");
     }
 }
 
-impl Site {
+impl TestMember {
     /// Returns the next command that a health finding recommends.
     #[track_caller]
     fn advice(&self, code: &str) -> String {
@@ -200,16 +200,16 @@ impl Site {
     }
 
     /// Runs a command line in a shell, as a user would.
-    fn types(&self, line: &str) -> crate::site::Output {
+    fn types(&self, line: &str) -> crate::test_member::Output {
         let words = line.strip_prefix("collective ").expect("a command of ours");
         let line = format!("{COLLECTIVE} -s {} {words}", self.socket().display());
-        crate::site::run(crate::site::clean("sh").arg("-c").arg(line))
+        crate::test_member::run(crate::test_member::clean("sh").arg("-c").arg(line))
     }
 }
 
 #[test]
 fn nodes_without_a_manager_are_told_with_the_cause_and_a_command_that_helps() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["attrib", "--group", "everything", "-c", "collective.managercandidates"]);
     site.ok(&["node", "define", "n[1-3]"]);
     let check = site.run(&["check"]);
@@ -313,7 +313,7 @@ fn a_planned_stop_causes_no_warning_and_a_change_one_line() {
 
 #[test]
 fn a_vote_that_is_still_to_come_is_told() {
-    let [one, two] = ["mgt1", "mgt2"].map(Site::on_loopback);
+    let [one, two] = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     let token = one.ok(&["-q", "invite", "mgt2"]);
     two.ok(&["join", &one.address(), "-i", token.trim(), "--no-wait"]);
     let words = "mgt2 has no vote yet: it is still syncing";
@@ -329,7 +329,7 @@ fn a_vote_that_is_still_to_come_is_told() {
 
 #[test]
 fn what_goes_on_ends_with_its_reader() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     for (words, code) in [(&["events", "-f"][..], 0), (&["status", "-w"], 0), (&["wait", "--members", "9"], 1)] {
         let mut child =
             site.client().args(words).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("a client");
@@ -345,7 +345,7 @@ fn what_goes_on_ends_with_its_reader() {
 
 #[test]
 fn whoever_watches_attributes_is_told_of_secrets_and_of_nodes_that_go() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n[1-2]", "bmcpass=hush-one"]);
     let watch = ["attrib", "n1,n2", "bmcpass", "-w"];
     let mut child = site.client().args(watch).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("a client");

@@ -2,10 +2,10 @@
 
 use std::thread::spawn;
 
-use crate::site::{PATIENCE, Site, three, wait_until};
+use crate::test_member::{PATIENCE, TestMember, three, wait_until};
 
 /// Gives all members an action, from the first one.
-fn share(sites: &[Site], name: &str, text: &str) {
+fn share(sites: &[TestMember], name: &str, text: &str) {
     let file = sites[0].home().join(format!("{name}.toml"));
     std::fs::write(&file, text).expect("our own directory");
     sites[0].ok(&["action", "add", &file.to_string_lossy()]);
@@ -59,7 +59,7 @@ fn an_action_whose_manager_is_lost_has_an_audit_record_without_an_end() {
     let asked = (lost + 1) % 3;
     let mut command = sites[asked].client();
     command.args(["run", "n1", "flash"]);
-    let asker = spawn(move || crate::site::run(&mut command));
+    let asker = spawn(move || crate::test_member::run(&mut command));
     // An action that is only listed may still wait for its audit record, and would be begun by the next manager.
     wait_until("the action has begun", PATIENCE, || begun.exists());
     assert!(sites[asked].ok(&["jobs"]).contains("flash on n1"));
@@ -109,7 +109,7 @@ fn on_a_terminal_results_are_shown_while_others_take_long() {
     let words = [client.get_program(), "--socket".as_ref(), sites[0].socket().as_ref()]
         .map(|word| word.to_string_lossy().into_owned());
     let line = format!("{} --color never run 'n[1-3]' nap", words.join(" "));
-    let output = crate::site::run(crate::site::clean("script").args(["-qec", &line, "/dev/null"])).good();
+    let output = crate::test_member::run(crate::test_member::clean("script").args(["-qec", &line, "/dev/null"])).good();
     let place = |text: &str| output.find(text).unwrap_or_else(|| panic!("{text:?} is missing: {output:?}"));
     assert!(place("n2: awake") < place("2 of 3 nodes finished"), "{output:?}");
     assert!(place("2 of 3 nodes finished") < place("n3: awake"), "{output:?}");
@@ -119,7 +119,7 @@ fn on_a_terminal_results_are_shown_while_others_take_long() {
 #[test]
 fn an_action_keeps_the_state_of_its_node_and_other_files_are_noticed() {
     let sites = three();
-    let state = format!("{} -q attrib \"$COLLECTIVE_NODE\" \"custom.state=$1\"", crate::site::COLLECTIVE);
+    let state = format!("{} -q attrib \"$COLLECTIVE_NODE\" \"custom.state=$1\"", crate::test_member::COLLECTIVE);
     let script = format!("script = '''\n#!/bin/sh\nstate() {{ {state}; }}\nstate preparing && state in-service\n'''\n");
     share(&sites, "commission", &script);
     sites[0].ok(&["node", "define", "n[1-2]", "custom.state=new"]);
@@ -127,7 +127,7 @@ fn an_action_keeps_the_state_of_its_node_and_other_files_are_noticed() {
     sites[1].ok(&["run", "custom.state=new", "commission"]);
     assert_eq!(sites[2].ok(&["node", "list", "custom.state=in-service"]), "n1\nn2\n");
 
-    let finding = |site: &Site| {
+    let finding = |site: &TestMember| {
         let status = site.status().unwrap_or_default();
         let health = status["health"].as_array().cloned().unwrap_or_default();
         health.iter().find(|found| found["code"] == "other-files").map(|found| found["message"].to_string())

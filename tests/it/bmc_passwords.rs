@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::actions::script;
 use crate::rights::words;
-use crate::site::{COLLECTIVE, PATIENCE, Plan, Site, wait_until};
+use crate::test_member::{COLLECTIVE, PATIENCE, Plan, TestMember, wait_until};
 
 const LOAD: &str = r#"step '{"step":"load"}'"#;
 const STORE: &str = r#"step '{"step":"store","password":"hush-new"}'"#;
@@ -16,7 +16,7 @@ const NEXT: &str = "secret.hardwaremanagementnextpassword";
 const PENDING: &str = "hardwaremanagement.passwordpending";
 
 /// Starts a member on which n1 and n2 share an account. n3 has another account on their BMC, and n4 and n5 have other BMCs.
-fn shared_bmc() -> Site {
+fn shared_bmc() -> TestMember {
     let site = Plan::new("mgt1").wan().start();
     fs::create_dir(site.home().join("bin")).expect("our directory");
     // The daemon completes pending changes by itself, with `finish`.
@@ -45,7 +45,7 @@ fn shared_bmc() -> Site {
 }
 
 /// Runs these lines as the password change of a node, and returns the responses to its steps.
-fn change(site: &Site, node: &str, lines: &[&str]) -> Vec<Value> {
+fn change(site: &TestMember, node: &str, lines: &[&str]) -> Vec<Value> {
     let (steps, responses) = (site.in_clear("steps"), site.in_clear("responses"));
     fs::write(&steps, lines.join("\n")).expect("our directory");
     wait_until("the change runs", PATIENCE, || site.run(&["run", node, "bmcpassword"]).code == 0);
@@ -55,7 +55,7 @@ fn change(site: &Site, node: &str, lines: &[&str]) -> Vec<Value> {
 }
 
 /// Returns an attribute of n1 to n5 in clear text, without the prefix of secrets. `-` stands for none.
-fn revealed(site: &Site, attribute: &str) -> String {
+fn revealed(site: &TestMember, attribute: &str) -> String {
     let found = site.json(&["attrib", "n[1-5]", attribute, "--reveal"]);
     let value = |node: &Value| {
         let value = node["attributes"].as_object().and_then(|all| all.values().next()?["value"].as_str());

@@ -1,10 +1,10 @@
 //! Tests of a site with a single member: accepting its risk, its outage in the audit log, and the resync afterwards.
 
 use crate::metrics::get;
-use crate::site::{PATIENCE, Plan, Site, assemble, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, assemble, wait_until};
 
 /// Starts three members in one subnet, two of which listen on several addresses, and one member in another subnet.
-fn head_office_and_branch() -> [Site; 4] {
+fn head_office_and_branch() -> [TestMember; 4] {
     let members = [
         ("mgt1", "127.0.1.1:0,127.0.1.11:0"),
         ("mgt2", "127.0.1.2:0,127.0.1.12:0"),
@@ -78,7 +78,7 @@ fn a_branch_gives_up_its_vote_and_its_outage_is_logged() {
 
 #[test]
 fn a_site_owns_a_name_that_a_rename_had_given_before_it_was_added() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "a1,a2,a3"]);
     site.ok(&["node", "remove", "a3", "--yes"]);
     site.ok(&["node", "rename", "a1", "a3"]);
@@ -94,7 +94,7 @@ fn a_site_owns_a_name_that_a_rename_had_given_before_it_was_added() {
 
 #[test]
 fn no_node_is_renamed_if_one_would_cross_the_boundary_of_a_site() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "a[1-2],b[1-2]"]);
     site.ok(&["site", "add", "north", "--members", "mgt1", "--nodes", "a[1-9],b9"]);
     for (nodes, to, way) in

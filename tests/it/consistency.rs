@@ -2,7 +2,7 @@
 
 use crate::actions::{action, manager};
 use crate::names::at_once;
-use crate::site::{PATIENCE, Plan, Site, three, wait_for, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, three, wait_for, wait_until};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -10,7 +10,7 @@ fn words(line: &str) -> Vec<&str> {
 
 #[test]
 fn a_condition_tests_the_effective_values_of_all_nodes() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     wait_until("it takes writes", PATIENCE, || site.run(&words("group define rack1 custom.owner=free")).code == 0);
     site.ok(&words("node define n[1-3] groups=rack1 custom.slot={n1*2}"));
     site.ok(&words("attrib n2 --if custom.owner=free --if custom.slot=4 --if custom.note= custom.owner=anna"));
@@ -158,7 +158,7 @@ fn a_rename_reports_dynamic_groups_and_undo_does_not_restore_a_node_under_anothe
 
 #[test]
 fn a_secret_is_unchanged_when_it_is_set_again_after_a_rename() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     wait_until("it takes writes", PATIENCE, || site.run(&words("node define s1 bmcpass=Abc")).code == 0);
     site.ok(&words("node rename s1 s2"));
     let changes = |password| site.json(&["attrib", "s2", password, "--dry-run"])["changes"].as_array().map(Vec::len);

@@ -9,8 +9,8 @@ use std::thread::spawn;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::json;
 
-use crate::site::{PATIENCE, Plan, Site, three, wait_until};
 use crate::streams::posted;
+use crate::test_member::{PATIENCE, Plan, TestMember, three, wait_until};
 
 /// A machine that greets with the member that speaks to it, and answers each line.
 const MACHINE: &str = "script = '''\n#!/bin/sh\necho \"$COLLECTIVE_MEMBER is connected\"\n\
@@ -24,7 +24,7 @@ pub(crate) struct Visitor {
 }
 
 impl Visitor {
-    pub(crate) fn enter(site: &Site, words: &[&str]) -> Self {
+    pub(crate) fn enter(site: &TestMember, words: &[&str]) -> Self {
         let mut command = site.client();
         command.arg("console").args(words).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut child = command.spawn().expect("the client is built");
@@ -58,7 +58,7 @@ impl Drop for Visitor {
     }
 }
 
-pub(crate) fn share_machine(sites: &[Site]) {
+pub(crate) fn share_machine(sites: &[TestMember]) {
     let file = sites[0].home().join("console.toml");
     std::fs::write(&file, MACHINE).expect("our own directory");
     sites[0].ok(&["action", "add", &file.to_string_lossy()]);
@@ -131,7 +131,7 @@ fn a_rename_closes_a_console_and_says_why() {
 
 #[test]
 fn without_a_terminal_what_is_typed_is_answered_and_the_command_ends() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     share_machine(std::slice::from_ref(&site));
     site.ok(&["node", "define", "n1"]);
     site.ok(&["wait", "--managed"]);
@@ -154,12 +154,12 @@ fn without_a_terminal_what_is_typed_is_answered_and_the_command_ends() {
     assert!(site.ok(&["jobs"]).contains("console on n1"));
 }
 
-fn define_action(site: &Site, name: &str, definition: &str) {
+fn define_action(site: &TestMember, name: &str, definition: &str) {
     std::fs::write(site.home().join(format!("actions.d/{name}.toml")), definition).expect("our own directory");
 }
 
 /// Starts a member that manages these nodes. Their consoles print one line, and the action `daemon` prints the daemon's PID.
-fn member_with_consoles(nodes: &str) -> Site {
+fn member_with_consoles(nodes: &str) -> TestMember {
     let site = Plan::new("mgt1").wan().start();
     define_action(&site, "console", "command = ['/bin/sh', '-c', 'echo login:; exec cat']\nterminal = true\n");
     define_action(&site, "daemon", "command = ['/bin/sh', '-c', 'echo $PPID']\n");
@@ -169,7 +169,7 @@ fn member_with_consoles(nodes: &str) -> Site {
 }
 
 /// Keeps the consoles of these nodes open until the connection is dropped.
-fn hold_consoles(site: &Site, nodes: &str) -> UnixStream {
+fn hold_consoles(site: &TestMember, nodes: &str) -> UnixStream {
     let mut stream = UnixStream::connect(site.socket()).expect("listening");
     let request = posted(&json!({"request": "run", "nodes": nodes, "action": "console"}));
     let request = request.replacen("\r\n", "\r\ncollective-deadline-ms: 3600000\r\n", 1);
@@ -177,7 +177,7 @@ fn hold_consoles(site: &Site, nodes: &str) -> UnixStream {
     stream
 }
 
-fn recorded_consoles(site: &Site) -> usize {
+fn recorded_consoles(site: &TestMember) -> usize {
     std::fs::read_dir(site.state_dir().join("consoles")).map_or(0, Iterator::count)
 }
 

@@ -1,12 +1,12 @@
 //! Tests that no restore, undo or import silently replaces a BMC password or the SSH certificate authority.
 
 use crate::rights::words;
-use crate::site::{Plan, Site};
+use crate::test_member::{Plan, TestMember};
 
 const KEPT: &str = "BMC passwords that bmcpassword has changed are kept";
 
 /// Starts a member with n1 to n3, which inherit a password, and saves a backup.
-fn start() -> (Site, String) {
+fn start() -> (TestMember, String) {
     let site = Plan::new("mgt1").wan().start();
     run(&site, "group define rack bmc=10.0.0.{n1} bmcpass=hush-factory");
     run(&site, "node define n[1-3] groups=rack");
@@ -17,23 +17,23 @@ fn start() -> (Site, String) {
 
 /// Runs a command, and returns all that it prints.
 #[track_caller]
-fn run(site: &Site, line: &str) -> String {
+fn run(site: &TestMember, line: &str) -> String {
     let output = site.run(&words(line));
     assert_eq!(output.code, 0, "{line}: {output:?}");
     output.stdout + &output.stderr
 }
 
 /// Stores what `bmcpassword` stores on a day.
-fn rotate(site: &Site, nodes: &str, day: u32) {
+fn rotate(site: &TestMember, nodes: &str, day: u32) {
     run(site, &format!("attrib {nodes} bmcpass=hush-{day} passwordchanged=2030-01-0{day}T00:00:00.000Z"));
 }
 
-fn secret(site: &Site, node: &str, name: &str) -> String {
+fn secret(site: &TestMember, node: &str, name: &str) -> String {
     let line = site.ok(&["attrib", node, name, "--reveal"]);
     line.rsplit(':').next().unwrap_or_default().trim().to_owned()
 }
 
-fn import(site: &Site, rows: &str) -> String {
+fn import(site: &TestMember, rows: &str) -> String {
     let file = site.in_clear("nodes.csv");
     std::fs::write(&file, format!("node,groups,bmc,bmcpass\n{rows}\n")).expect("our own directory");
     run(site, &format!("node import {}", file.display()))

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-use crate::site::{COLLECTIVE, PATIENCE, Plan, Site, clean, run, settle, three, wait_until};
+use crate::test_member::{COLLECTIVE, PATIENCE, Plan, TestMember, clean, run, settle, three, wait_until};
 
 /// Flips one bit in each page that holds records, where it must be detected.
 fn flip_a_byte(database: &Path, seed: u64) {
@@ -35,7 +35,7 @@ fn put_back(path: &Path, bytes: &[u8]) {
 
 /// Asserts that the daemon refuses to start, names the file and a solution, and changes nothing.
 #[track_caller]
-fn refuses(site: &Site, file: &str, words: &[&str]) {
+fn refuses(site: &TestMember, file: &str, words: &[&str]) {
     let path = site.state_dir().join(file);
     let before = std::fs::read(&path).ok();
     let output = site.fails_to_start();
@@ -50,7 +50,7 @@ fn refuses(site: &Site, file: &str, words: &[&str]) {
 
 #[test]
 fn a_member_alone_never_starts_without_its_data() {
-    let mut site = Site::on_loopback("mgt1");
+    let mut site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n1", "custom.x=1"]);
     site.stop();
     let [database, key] = ["collective.redb", "identity.key"].map(|name| site.state_dir().join(name));
@@ -95,7 +95,7 @@ fn a_member_alone_never_starts_without_its_data() {
 
 #[test]
 fn a_member_alone_without_a_copy_goes_on_with_what_can_be_read() {
-    let mut site = Site::on_loopback("mgt1");
+    let mut site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n[1-200]", "custom.x=1"]);
     site.stop();
     let recover = |words: &[&str]| {
@@ -120,7 +120,7 @@ fn a_member_alone_without_a_copy_goes_on_with_what_can_be_read() {
     site.start();
     site.shows("Quorum: True\nLeader: mgt1\n");
     site.ok(&["node", "define", "n201"]);
-    let mut two = Site::on_loopback("mgt2");
+    let mut two = TestMember::on_loopback("mgt2");
     two.join(&site);
     settle(&[&site, &two]);
     two.stop();
@@ -164,7 +164,7 @@ fn root_recovers_a_directory_of_the_daemons_user_and_leaves_it_everything() {
     for site in [&mut one, &mut two, &mut three] {
         site.kill();
     }
-    let entries = |site: &Site| {
+    let entries = |site: &TestMember| {
         let entries = std::fs::read_dir(site.state_dir()).expect("our own directory");
         entries.map(|entry| entry.expect("our own file").path()).chain([site.state_dir()]).collect::<Vec<_>>()
     };
@@ -174,7 +174,7 @@ fn root_recovers_a_directory_of_the_daemons_user_and_leaves_it_everything() {
     recover.args(["recover", "--keep", "mgt1", "--others-are-gone", "--state-dir"]).arg(one.state_dir());
     assert!(run(&mut recover).good().contains("kept mgt1, removed mgt2 and mgt3"));
     let init =
-        |site: &Site| run(clean(COLLECTIVE).args(["init", "--name", "new", "--state-dir"]).arg(site.state_dir()));
+        |site: &TestMember| run(clean(COLLECTIVE).args(["init", "--name", "new", "--state-dir"]).arg(site.state_dir()));
     assert!(init(&one).good().contains("mgt1 is already initialized"));
     for path in entries(&one) {
         assert_eq!(std::fs::metadata(&path).expect("our own file").uid(), user, "{}", path.display());
@@ -195,7 +195,7 @@ fn root_recovers_a_directory_of_the_daemons_user_and_leaves_it_everything() {
 
 #[test]
 fn a_member_that_is_called_otherwise_than_configured_says_so() {
-    let mut site = Site::on_loopback("mgt1");
+    let mut site = TestMember::on_loopback("mgt1");
     site.stop();
     let mut copy = Plan::new("mgt2").prepare();
     std::fs::rename(site.state_dir(), copy.state_dir()).expect("our own directories");
@@ -217,7 +217,7 @@ fn a_voter_that_lost_a_write_makes_no_majority_without_it() {
     sites[0].resume();
     sites[2].launch();
 
-    let lacks = |site: &Site| {
+    let lacks = |site: &TestMember| {
         let health = site.status()?["health"].as_array()?.clone();
         health.iter().find(|found| found["code"] == "refilling")?["message"].as_str().map(str::to_owned)
     };

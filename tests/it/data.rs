@@ -1,6 +1,6 @@
 //! Tests of nodes, groups and attributes that are written on one member and read on another.
 
-use crate::site::{PATIENCE, Plan, Site, assemble, settle, three, wait_for, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, assemble, settle, three, wait_for, wait_until};
 
 /// Output of `ansible-inventory --list`. The demo imports the same file.
 const INVENTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/daemon/src/demo/inventory.json");
@@ -59,7 +59,7 @@ fn groups_hand_their_values_down_on_every_member() {
     assert!(sites[2].ok(&["group", "list"]).contains("rack1"));
 }
 
-impl Site {
+impl TestMember {
     #[track_caller]
     fn sees_group(&self, group: &str) {
         wait_until("the group is there", PATIENCE, || self.run(&["group", "list"]).stdout.contains(group));
@@ -102,7 +102,7 @@ fn an_inventory_of_ansible_is_taken_in_and_every_node_gets_a_manager() {
 
 #[test]
 fn a_broken_inventory_changes_nothing() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     for text in [r#"{"all": {"hosts": ["n1", "b@d name"]}}"#, "{", r#"{"all": 7}"#, "\u{0}\u{1}"] {
         site.run_with(&["node", "import", "-", "--strict"], text).refused(65);
     }
@@ -139,7 +139,7 @@ fn concurrent_writers_lose_nothing() {
 
 #[test]
 fn a_write_that_touches_many_nodes_must_be_insisted_on() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n[1-501]"]);
 
     let text = site.refuses(&["attrib", "n[1-501]", "custom.x=1"], 107);
@@ -180,7 +180,7 @@ fn a_large_inventory_is_taken_in_while_the_collective_goes_on() {
 
 #[test]
 fn one_word_hits_no_more_than_was_meant() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n[1-3],grid"]);
     site.ok(&["group", "define", "rack1"]);
     site.ok(&["attrib", "n[1-3]", "groups=rack1"]);
@@ -212,7 +212,7 @@ fn one_word_hits_no_more_than_was_meant() {
 
 #[test]
 fn a_command_given_twice_hits_no_other_nodes() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     // An imported inventory may contain a node and a group of the same name.
     let inventory = r#"{"_meta": {"hostvars": {}}, "grid": {"hosts": ["grid", "a", "b"]}}"#;
     site.run_with(&["node", "import", "-"], inventory).good();
@@ -235,7 +235,7 @@ fn a_command_given_twice_hits_no_other_nodes() {
 
 #[test]
 fn a_new_name_with_dashes_is_one_name() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let output = site.run(&["node", "define", "10-1-12-30"]);
     assert_eq!((output.code, &*output.stdout, &*output.stderr), (0, "1 node defined\n", ""));
     let output = site.run(&["node", "define", "n1-3"]);
@@ -247,7 +247,7 @@ fn a_new_name_with_dashes_is_one_name() {
 
 #[test]
 fn a_dry_run_says_what_would_be() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n[1-2]", "custom.x=1"]);
     site.ok(&["group", "define", "rack1"]);
     for (words, expected) in [
@@ -266,7 +266,7 @@ fn a_dry_run_says_what_would_be() {
 
 #[test]
 fn a_node_keeps_all_that_is_known_of_it_under_another_name() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["group", "define", "rack1", "custom.row=7"]);
     site.ok(&["node", "define", "n[1-2]", "groups=rack1", "custom.x=1", "collective.managercandidates=mgt1"]);
     let term = |node: &str| {
@@ -296,7 +296,7 @@ fn a_node_keeps_all_that_is_known_of_it_under_another_name() {
 
 #[test]
 fn a_group_keeps_its_nodes_and_values_under_another_name() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["group", "define", "rack[1-2]", "custom.row=7", "secret.hardwaremanagementpassword=hush-7"]);
     site.ok(&["node", "define", "n[1-3]", "groups=rack2,rack1"]);
     site.ok(&["group", "define", "both", "noderange=rack1@rack2"]);
@@ -326,7 +326,7 @@ fn a_group_keeps_its_nodes_and_values_under_another_name() {
 
 #[test]
 fn one_value_is_one_line_whatever_it_holds() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n[1-2]"]);
     let forged = "1\nn2: custom.x: forged";
     site.ok(&["attrib", "n1", &format!("custom.x={forged}")]);
@@ -336,7 +336,7 @@ fn one_value_is_one_line_whatever_it_holds() {
 
 #[test]
 fn a_file_of_assignments_may_have_several_a_line() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n1"]);
     let file = "# for n1\ncustom.x=1 custom.y=2\ncustom.note=\"two words\" custom.z=3\n";
     site.run_with(&["attrib", "n1", "--set", "-"], file).good();
@@ -351,7 +351,7 @@ fn a_file_of_assignments_may_have_several_a_line() {
 
 #[test]
 fn names_that_are_no_nodes_can_be_folded() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["group", "define", "rack1"]);
     assert_eq!(site.ok(&["range", "fold", "x1", "x3", "x2"]), "x[1:3]\n");
     site.refuses(&["range", "fold", "rack1,x1"], 105);
@@ -388,8 +388,8 @@ fn two_members_can_change_one_node_at_the_same_moment() {
 
 #[test]
 fn a_node_that_is_removed_and_comes_back_gets_a_higher_token() {
-    let mut site = Site::on_loopback("mgt1");
-    let token = |site: &Site| {
+    let mut site = TestMember::on_loopback("mgt1");
+    let token = |site: &TestMember| {
         let token = || {
             let managers = site.json(&["managers", "n1"]);
             let text = managers["nodes"][0]["token"].as_str()?.to_owned();

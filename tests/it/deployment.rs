@@ -16,7 +16,7 @@ use std::process::{Child, Command, Stdio};
 use crate::actions::script;
 use crate::jobs::{Machines, detach, interrupt, outcome};
 use crate::power::{at_terminal, in_background};
-use crate::site::{COLLECTIVE, PATIENCE, Plan, Site, assemble, clean, run, wait_for, wait_until};
+use crate::test_member::{COLLECTIVE, PATIENCE, Plan, TestMember, assemble, clean, run, wait_for, wait_until};
 
 const KERNEL: &str = "not really a kernel";
 const INSTALLER: &str = "#!ipxe\nINSTALLER {{ self_path }} {{ files.linux }} {{ servers | length }}\n";
@@ -39,7 +39,7 @@ struct Service {
 }
 
 impl Service {
-    fn start(site: &Site) -> Self {
+    fn start(site: &TestMember) -> Self {
         Self::start_with(site.client(), &site.home().join("boot"))
     }
 
@@ -100,17 +100,17 @@ impl Service {
 }
 
 #[track_caller]
-fn ok(site: &Site, line: &str) -> String {
+fn ok(site: &TestMember, line: &str) -> String {
     site.ok(&line.split(' ').collect::<Vec<_>>())
 }
 
 #[track_caller]
-fn refuses(site: &Site, line: &str, code: i32) -> String {
+fn refuses(site: &TestMember, line: &str, code: i32) -> String {
     site.refuses(&line.split(' ').collect::<Vec<_>>(), code)
 }
 
 /// Writes a profile with one file, and returns its directory.
-fn write_profile(site: &Site, name: &str, kind: &str, boot_script: &str) -> String {
+fn write_profile(site: &TestMember, name: &str, kind: &str, boot_script: &str) -> String {
     let dir = site.home().join(name);
     let manifest = format!("kind = '{kind}'\n[files]\nlinux = {{ path = 'vmlinuz' }}\n");
     fs::create_dir_all(&dir).expect("our directory");
@@ -123,12 +123,12 @@ fn write_profile(site: &Site, name: &str, kind: &str, boot_script: &str) -> Stri
 }
 
 /// Defines n1 to n4 and the profile `tiny`.
-fn prepare(site: &Site) {
+fn prepare(site: &TestMember) {
     ok(site, "node define n[1-4] net.ipv4_address=127.0.0.10{n1} net.hwaddr=02:00:00:00:00:0{n1} bmcpass=hush-bmc");
     site.ok(&["os", "add", &write_profile(site, "tiny", "install", INSTALLER)]);
 }
 
-fn one_member() -> (Site, Service) {
+fn one_member() -> (TestMember, Service) {
     let site = Plan::new("mgt1").wan().start();
     let service = Service::start(&site);
     prepare(&site);
@@ -136,7 +136,7 @@ fn one_member() -> (Site, Service) {
 }
 
 #[track_caller]
-fn state(site: &Site, node: &str) -> String {
+fn state(site: &TestMember, node: &str) -> String {
     let found = &site.json(&["deploy", node])["nodes"][0];
     format!("{} {}", found["state"].as_str().unwrap_or("-"), found["detail"].as_str().unwrap_or_default())
 }
@@ -311,7 +311,7 @@ fn deploy_reboots_the_nodes_unless_they_are_locked_or_reserved() {
 }
 
 /// Starts a member whose nodes have BMCs.
-fn one_member_with_machines() -> (Site, Service, Machines) {
+fn one_member_with_machines() -> (TestMember, Service, Machines) {
     let (site, service) = one_member();
     let machines = Machines::install(std::slice::from_ref(&site));
     ok(&site, "attrib n[1-4] bmc=127.0.1.{n1}");
@@ -468,7 +468,7 @@ fn a_template_that_exceeds_a_limit_is_stopped_and_the_service_continues() {
 }
 
 /// Returns a client that runs as another user.
-fn client_of(site: &Site, uid: u32) -> Command {
+fn client_of(site: &TestMember, uid: u32) -> Command {
     let mut client = clean(&site.open_up().to_string_lossy());
     client.uid(uid).gid(uid).arg("-s").arg(site.socket());
     client

@@ -9,7 +9,7 @@ use std::os::unix::process::CommandExt;
 use nix::unistd::Uid;
 use serde_json::{Value, json};
 
-use crate::site::{Output, PATIENCE, Plan, Site, clean, run, three, wait_until};
+use crate::test_member::{Output, PATIENCE, Plan, TestMember, clean, run, three, wait_until};
 
 const UUID: &str = "4c4c4544-0042-3510-8052-b4c04f4e3232";
 
@@ -22,12 +22,12 @@ fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
-fn start() -> Site {
+fn start() -> TestMember {
     Plan::new("mgt1").wan().start()
 }
 
 /// Reports a machine that asked for network boot.
-fn saw(site: &Site, number: u32, flags: &str) {
+fn saw(site: &TestMember, number: u32, flags: &str) {
     site.ok(&words(format!("discover saw {} --pxe {flags}", mac(number)).trim()));
 }
 
@@ -141,7 +141,7 @@ fn only_a_permissive_policy_adopts_without_a_command() {
 fn nodediscover_lists_and_assigns() {
     let site = start();
     let program = site.home().join("nodediscover");
-    std::os::unix::fs::symlink(crate::site::COLLECTIVE, &program).expect("our directory");
+    std::os::unix::fs::symlink(crate::test_member::COLLECTIVE, &program).expect("our directory");
     let nodediscover =
         |line: &str| run(clean(&program.to_string_lossy()).env("COLLECTIVE_SOCKET", site.socket()).args(words(line)));
     saw(&site, 1, &format!("--uuid {UUID}"));

@@ -2,20 +2,20 @@
 
 use crate::actions::script;
 use crate::power::{at_terminal, lines_of, managed};
-use crate::site::{PATIENCE, Plan, Site, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, wait_until};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
-fn rack() -> Site {
+fn rack() -> TestMember {
     let site = Plan::new("mgt1").wan().start();
     site.ok(&words("group define rack1 bmc=192.0.2.{n1}"));
     site.ok(&words("node define n[1-8] groups=rack1"));
     site
 }
 
-fn alerts(site: &Site) -> Vec<String> {
+fn alerts(site: &TestMember) -> Vec<String> {
     let health = site.json(&["status"])["health"].as_array().cloned().unwrap_or_default();
     let duplicates = health.iter().filter(|check| check["code"] == "duplicate-address");
     duplicates.filter_map(|check| check["message"].as_str().map(str::to_owned)).collect()
@@ -69,9 +69,9 @@ fn a_malformed_address_is_refused_but_a_stored_one_is_restored_and_reaches_no_ac
     let document = export.replace("192.0.2.{n1}", "--version");
     let restore = serde_json::json!({ "format": "confluent", "replace": "all", "document": document });
     std::fs::write(&file, restore.to_string()).expect("our own directory");
-    let mut curl = crate::site::clean("curl");
+    let mut curl = crate::test_member::clean("curl");
     curl.args(["-sf", "--noproxy", "*", "--data-binary", &format!("@{}", file.display()), "--unix-socket"]);
-    crate::site::run(curl.arg(site.socket()).arg("http://localhost/v1/requests/import")).good();
+    crate::test_member::run(curl.arg(site.socket()).arg("http://localhost/v1/requests/import")).good();
     assert_eq!(site.attribute("n1", "hardwaremanagement.manager").as_deref(), Some("--version"));
 
     let definition = "command = [\"/bin/echo\", \"got\", \"{bmc}\"]\nchanges = false\n";
@@ -83,7 +83,7 @@ fn a_malformed_address_is_refused_but_a_stored_one_is_restored_and_reaches_no_ac
 
 #[test]
 fn a_virtual_ip_of_two_nodes_runs_for_the_first_until_that_gives_it_up() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let (dir, calls) = (site.home().join("hooks.d/service.d"), site.home().join("calls"));
     std::fs::create_dir_all(&dir).expect("our own directory");
     script(&dir.join("address"), &format!("echo $COLLECTIVE_NODE $1 >>{}", calls.display()));

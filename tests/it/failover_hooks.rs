@@ -1,10 +1,10 @@
 //! Tests that hooks which run on a failover get the new manager's lease expiry as their deadline.
 
-use crate::site::{PATIENCE, Site, clean, run, wait_for};
+use crate::test_member::{PATIENCE, TestMember, clean, run, wait_for};
 
 #[test]
 fn a_hook_of_a_takeover_has_the_deadline_of_the_lease() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let (hook, noted) = (site.home().join("hook"), site.home().join("noted"));
     let text = format!(
         "#!/bin/sh\ntest -z \"$COLLECTIVE_NODE\" || \

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::actions::{manager, script};
 use crate::lab::Lab;
 use crate::power::{lines_of, managed};
-use crate::site::{PATIENCE, Plan, Site, assemble, clean, run, settle, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, assemble, clean, run, settle, wait_until};
 
 const ADDRESS: &str = "192.0.2.50";
 
@@ -59,7 +59,7 @@ fn an_address_follows_the_manager_through_a_drain_a_cut_a_hang_and_a_crash() {
 
 #[test]
 fn a_service_is_stopped_with_its_old_value_and_a_failure_is_its_state() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let (dir, told) = (site.home().join("hooks.d/service.d"), site.home().join("told"));
     std::fs::create_dir_all(&dir).expect("our own directory");
     let fails = "[ \"$1 $2\" != 'start bad' ] || { echo no such thing; exit 1; }";
@@ -86,7 +86,7 @@ fn a_service_is_stopped_with_its_old_value_and_a_failure_is_its_state() {
 }
 
 /// Shares the service hook `name`. It appends "MEMBER VERB" to the returned file, and then runs `body`.
-fn share_hook(site: &Site, name: &str, body: &str) -> PathBuf {
+fn share_hook(site: &TestMember, name: &str, body: &str) -> PathBuf {
     let hook = site.home().join(name);
     let calls = site.home().join(format!("{name}.calls"));
     script(&hook, &format!("echo $COLLECTIVE_MEMBER $1 >>{}\n{body}", calls.display()));
@@ -102,12 +102,12 @@ fn attempts(calls: &Path) -> Vec<(String, usize)> {
 }
 
 #[track_caller]
-fn await_state(site: &Site, node: &str, text: &str) {
+fn await_state(site: &TestMember, node: &str, text: &str) {
     wait_until(text, PATIENCE, || site.ok(&["node", "list", "-l", node]).contains(text));
 }
 
 /// Starts members with leases that outlast a busy machine.
-fn members<const N: usize>(names: [&str; N]) -> [Site; N] {
+fn members<const N: usize>(names: [&str; N]) -> [TestMember; N] {
     let sites = names.map(|name| Plan::new(name).wan().start());
     assemble(&sites);
     sites

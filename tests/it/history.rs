@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::Value;
 
-use crate::site::{PATIENCE, Site, settle, three, wait_until};
+use crate::test_member::{PATIENCE, TestMember, settle, three, wait_until};
 
 /// Nodes with expressions, values that need escaping, and all kinds of groups.
 const SETUP: [&[&str]; 8] = [
@@ -20,21 +20,21 @@ const SETUP: [&[&str]; 8] = [
     &["attrib", "--group", "everything", "dns.domain=example.org"],
 ];
 
-fn prepared(name: &str) -> Site {
-    let site = Site::on_loopback(name);
+fn prepared(name: &str) -> TestMember {
+    let site = TestMember::on_loopback(name);
     SETUP.iter().for_each(|words| drop(site.ok(words)));
     site
 }
 
 /// Returns all nodes with their values, and the nodes of the group that is defined by a noderange.
-fn everything(site: &Site) -> (Value, String) {
+fn everything(site: &TestMember) -> (Value, String) {
     let mut found = site.json(&["attrib", "everything"]);
     (found["nodes"].take(), site.ok(&["range", "expand", "@pair"]))
 }
 
 #[test]
 fn what_is_exported_comes_in_again_equal() {
-    let (site, other) = (prepared("mgt1"), Site::on_loopback("mgt2"));
+    let (site, other) = (prepared("mgt1"), TestMember::on_loopback("mgt2"));
     let file = site.home().join("nodes.json");
     let file = file.to_str().expect("text");
     site.ok(&["node", "export", "--to", file]);
@@ -76,7 +76,7 @@ fn a_folder_for_confluent_has_what_its_restore_wants() {
     let main = read("main.json");
     assert_eq!(main["nodes"]["n1"].get("hardwaremanagement.type"), None);
     assert_eq!(main["nodes"]["n1"]["net.bootable"], serde_json::json!({"value": true}));
-    let other = Site::on_loopback("mgt2");
+    let other = TestMember::on_loopback("mgt2");
     other.ok(&["node", "import", "--strict", folder.to_str().expect("text")]);
     assert_eq!(other.attribute("n1", "hardwaremanagement.type").as_deref(), Some("x"));
     other.ok(&["attrib", "n1", "custom.boot=no"]);
@@ -85,7 +85,7 @@ fn a_folder_for_confluent_has_what_its_restore_wants() {
 
 #[test]
 fn changes_are_told_and_undone_and_earlier_values_shown() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n1", "location.rack=r1", "custom.owner=ann"]);
     site.ok(&["attrib", "n1", "location.rack=r7", "location.u=3"]);
 
@@ -147,7 +147,7 @@ fn a_backup_gives_back_some_nodes_or_everything_elsewhere() {
     site.ok(&["restore", file]);
     assert_eq!(everything(&site), saved);
 
-    let other = Site::on_loopback("mgt2");
+    let other = TestMember::on_loopback("mgt2");
     other.ok(&["restore", file]);
     assert_eq!(everything(&other), saved);
     assert_eq!(other.ok(&["group", "list"]), groups, "also those without anything");
@@ -202,7 +202,7 @@ fn a_group_that_followed_a_noderange_does_so_again() {
 
 #[test]
 fn a_change_of_a_group_is_undone_with_its_nodes() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n[1-3]"]);
     site.ok(&["group", "define", "g", "custom.x=1", "nodes=n[1-2]"]);
     site.ok(&["attrib", "--group", "g", "custom.x=2"]);
@@ -255,7 +255,7 @@ fn a_member_without_quorum_saves_and_tells_what_it_has() {
     for words in [&["attrib", "history", "n1"][..], &["attrib", "n1", "--at", "0s"], &["attrib", "conflicts"]] {
         assert_eq!(one.run(&[words, &["--stale"]].concat()).code, 0, "{words:?}");
     }
-    let other = Site::on_loopback("mgt9");
+    let other = TestMember::on_loopback("mgt9");
     other.ok(&["restore", file]);
     assert_eq!(other.attribute("n1", "custom.x").as_deref(), Some("1"));
 }
@@ -274,7 +274,7 @@ fn a_group_gets_its_nodes_from_its_own_side() {
 
 #[test]
 fn a_backup_is_of_one_moment_while_nodes_are_renamed_and_changed() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n[1-20]", "custom.round=0"]);
     let folder = site.home().join("backups");
     std::fs::create_dir(&folder).expect("a fresh folder");
@@ -297,7 +297,7 @@ fn a_backup_is_of_one_moment_while_nodes_are_renamed_and_changed() {
         is_over.store(true, std::sync::atomic::Ordering::SeqCst);
     });
     for number in 0..5 {
-        let other = Site::on_loopback("mgt2");
+        let other = TestMember::on_loopback("mgt2");
         other.ok(&["restore", folder.join(number.to_string()).to_str().expect("text")]);
         let shown = other.ok(&["attrib", "everything", "custom.round"]);
         let rounds: BTreeSet<_> = shown.lines().filter_map(|line| line.rsplit(' ').next()).collect();
@@ -307,7 +307,7 @@ fn a_backup_is_of_one_moment_while_nodes_are_renamed_and_changed() {
 
 #[test]
 fn a_backup_has_every_write_that_was_acknowledged_before_it() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n[1-20]"]);
     let file = site.home().join("backup.tar");
     let file = file.to_str().expect("text");
@@ -328,7 +328,7 @@ fn a_backup_has_every_write_that_was_acknowledged_before_it() {
     });
     done.expect("all writes are taken");
 
-    let other = Site::on_loopback("mgt2");
+    let other = TestMember::on_loopback("mgt2");
     other.ok(&["restore", file]);
     for number in 1..=before {
         let node = format!("n{}", number % 20 + 1);
@@ -339,7 +339,7 @@ fn a_backup_has_every_write_that_was_acknowledged_before_it() {
 
 #[test]
 fn a_command_that_changed_many_says_how_to_undo_it_and_that_works() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["group", "define", "gpu", "bmcpass=hush"]);
     site.ok(&["node", "define", "g[1-4]", "groups=gpu", "custom.owner=ann"]);
     let undo = |said: &str| {
@@ -374,13 +374,13 @@ fn a_command_that_changed_many_says_how_to_undo_it_and_that_works() {
 
 #[test]
 fn what_left_the_memory_is_in_the_history_after_a_restart_and_on_a_member_that_joins_later() {
-    let mut site = Site::on_loopback("mgt1");
+    let mut site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n1", "custom.owner=ann"]);
     let text = |number: u32| format!("{number} {}", "x".repeat(30_000));
     for number in 0..12 {
         site.ok(&["attrib", "n1", &format!("custom.text={}", text(number))]);
     }
-    let written = |site: &Site| -> Vec<String> {
+    let written = |site: &TestMember| -> Vec<String> {
         let history = site.json(&["attrib", "history", "n1", "custom.text"]);
         let values = history["written"].as_array().expect("a list");
         values.iter().map(|value| value["value"].as_str().expect("a value")[..2].trim().to_owned()).collect()
@@ -396,7 +396,7 @@ fn what_left_the_memory_is_in_the_history_after_a_restart_and_on_a_member_that_j
     assert_eq!(site.attribute("n1", "custom.text"), Some(text(10)));
 
     // What another one had by itself is no part of the history here.
-    let other = Site::on_loopback("mgt2");
+    let other = TestMember::on_loopback("mgt2");
     other.ok(&["node", "define", "n1"]);
     for number in 90..95 {
         other.ok(&["attrib", "n1", &format!("custom.text={}", text(number))]);
@@ -415,14 +415,14 @@ fn what_left_the_memory_is_in_the_history_after_a_restart_and_on_a_member_that_j
 
 #[test]
 fn a_history_that_gave_way_to_a_full_disk_is_missed_and_comes_back() {
-    let [one, mut two] = ["mgt1", "mgt2"].map(Site::on_loopback);
+    let [one, mut two] = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     two.join(&one);
     settle(&[&one, &two]);
     one.ok(&["node", "define", "n1"]);
     for number in 0..12 {
         one.ok(&["attrib", "n1", &format!("custom.text={number} {}", "x".repeat(30_000))]);
     }
-    let written = |site: &Site| {
+    let written = |site: &TestMember| {
         let history = site.json(&["attrib", "history", "n1", "custom.text", "--stale"]);
         history["written"].as_array().map_or(0, Vec::len)
     };

@@ -1,19 +1,19 @@
 //! Tests that an import shows its column mapping, accepts corrections, and is safe to repeat.
 
-use crate::site::{Output, Site};
+use crate::test_member::{Output, TestMember};
 
 const GUESTS: &[u8] = b"VM,Host,Kommentar,Passwort,Cabinet\nweb,hv1,old,hush-1,7\ndb,hv1,new,hush-2,8\n";
 
 /// Runs the command that an answer names behind these words.
 #[track_caller]
-fn run_named(site: &Site, answer: &Output, words: &str) {
+fn run_named(site: &TestMember, answer: &Output, words: &str) {
     let command = answer.stderr.lines().find_map(|line| line.strip_prefix(words)?.strip_prefix(": collective "));
     site.ok(&command.unwrap_or_else(|| panic!("{answer:?}")).split(' ').collect::<Vec<_>>());
 }
 
 #[test]
 fn the_reading_is_short_and_shows_guesses_but_no_secrets() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let shown = site.import("vms.csv", GUESTS, &["--dry-run"]).stderr;
     let words = shown.split_whitespace().collect::<Vec<_>>().join(" ");
     for part in ["read as a table", "VM -> node web (guessed)", "Host -> custom.Host hv1", "Passwort ********"] {
@@ -30,7 +30,7 @@ fn the_reading_is_short_and_shows_guesses_but_no_secrets() {
 
 #[test]
 fn corrections_are_kept_in_a_file() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let file = site.home().join("site.toml").display().to_string();
     let flags = ["--column", "Host=custom.host", "--column", "Kommentar=", "--group-by", "rack", "--dry-run"];
     let first = site.import("vms.csv", GUESTS, &[&flags[..], &["--save-reading", &file]].concat());
@@ -57,7 +57,7 @@ fn corrections_are_kept_in_a_file() {
 
 #[test]
 fn a_second_import_names_what_it_changes_or_leaves_it() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.import("hosts.csv", b"node,serial\nn9,J2\nn10,J3001\n", &[]).good();
     site.ok(&["attrib", "n10", "id.serial=NEWBOARD"]);
     let table = b"node,serial\nn9,J2\nn10,J3001\nn11,J4\n";
@@ -73,7 +73,7 @@ fn a_second_import_names_what_it_changes_or_leaves_it() {
 
 #[test]
 fn pruning_stays_within_the_groups_of_the_file() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.import("all.csv", b"node,groups\nn1,a own\nn2,a\nn3,a\nn4,b\nother,own\n", &[]).good();
     let (table, all) = ("node,groups\nn1,b\nn2,a\nn4,b\n", "n1\nn2\nn3\nn4\nother\n");
     let tried = site.import("now.csv", table.as_bytes(), &["--prune", "--dry-run"]);

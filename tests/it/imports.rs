@@ -1,8 +1,8 @@
 //! Tests of inventory import in the supported formats, and of round trips through export.
 
-use crate::site::{Output, Site, clean, run};
+use crate::test_member::{Output, TestMember, clean, run};
 
-impl Site {
+impl TestMember {
     /// Writes a file and imports it.
     pub(crate) fn import(&self, name: &str, bytes: &[u8], flags: &[&str]) -> Output {
         let file = self.in_clear(name);
@@ -42,7 +42,7 @@ fn every_format_says_the_same() {
         ("lsdef.stanza", b"web1:\n    objtype=node\n    groups=all,web\n    rack=r1\n\nweb2:\n    objtype=node\n    groups=all,web\n    rack=r1\n"),
         ("genders", b"web[1-2] web,rack=r1\n"),
     ];
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     for (name, bytes) in files {
         site.import(name, bytes, &[]).good();
         assert_eq!(
@@ -57,7 +57,7 @@ fn every_format_says_the_same() {
 
 #[test]
 fn what_does_not_fit_is_told_at_once_and_the_rest_comes_in() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let table =
         "node,groups,type,rootpw,collective.manager\nn1,web,server,hush-1,mgt1\nOld Printer,,,,\nn2,-x,cx22,,mgt9\n";
     let strict = site.import("hosts.csv", table.as_bytes(), &["--strict"]);
@@ -93,7 +93,7 @@ fn what_does_not_fit_is_told_at_once_and_the_rest_comes_in() {
 
 #[test]
 fn what_was_exported_as_a_table_changes_nothing_when_it_comes_back() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["group", "define", "rack1", "location.rack=r1", "bmc=10.0.1.{n1+100}", "bmcpass=hush-1"]);
     site.ok(&["node", "define", "n[1-2]", "groups=rack1", "custom.number={n1}"]);
     let table = site.ok(&["node", "export", "--format", "csv", "--secrets"]);
@@ -108,7 +108,7 @@ fn what_was_exported_as_a_table_changes_nothing_when_it_comes_back() {
 
 /// Nodes and groups that need care: groups that are not in the order of their names, expressions, own values like those
 /// of a group, blanks that hide a value, text in braces, and secrets.
-fn fill(site: &Site) {
+fn fill(site: &TestMember) {
     site.ok(&["group", "define", "dc", "location.row=3", "custom.site=x", "bmc=10.0.{location.row}.{n1+100}"]);
     site.ok(&["group", "define", "db", "custom.site=y", "custom.token=abc", "bmcpass=hush-1", "ntp.servers=10.0.0.1"]);
     site.ok(&["group", "define", "odd", "noderange=n1,n3"]);
@@ -127,13 +127,13 @@ fn fill(site: &Site) {
 }
 
 /// Exports everything in a format.
-fn export(site: &Site, format: &str) -> String {
+fn export(site: &TestMember, format: &str) -> String {
     site.ok(&["node", "export", "--format", format, "--secrets"])
 }
 
 #[test]
 fn what_was_exported_changes_nothing_when_it_comes_back() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     fill(&site);
     for format in ["ansible", "confluent", "csv"] {
         let text = export(&site, format);
@@ -146,19 +146,19 @@ fn what_was_exported_changes_nothing_when_it_comes_back() {
 
 #[test]
 fn an_export_makes_the_same_nodes_in_an_empty_collective() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     fill(&site);
-    let values = |site: &Site| site.ok(&["attrib", "everything", "--reveal"]);
-    let origins = |site: &Site| {
+    let values = |site: &TestMember| site.ok(&["attrib", "everything", "--reveal"]);
+    let origins = |site: &TestMember| {
         let lines = site.ok(&["attrib", "everything", "-b", "--reveal"]);
         // When it was written differs.
         lines.lines().map(|line| line.split("written by").next().unwrap_or_default().to_owned()).collect::<Vec<_>>()
     };
     for format in ["ansible", "confluent", "csv"] {
-        let other = Site::on_loopback("mgt1");
+        let other = TestMember::on_loopback("mgt1");
         other.import(format, export(&site, format).as_bytes(), &[]).good();
         if format == "csv" {
-            let text = |site: &Site| {
+            let text = |site: &TestMember| {
                 let lines = values(site);
                 // A table has no blanks and no expressions, and an import keeps what looks like a secret as one.
                 let is_held = |line: &&str| {
@@ -176,7 +176,7 @@ fn an_export_makes_the_same_nodes_in_an_empty_collective() {
 
 #[test]
 fn a_password_that_is_stored_already_is_no_change() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let table = "node,groups,crypted.rootpassword,crypted.grubpassword\nn1,web,hush-1,boot\nn2,web,hush-1,boot\n";
     site.import("hosts.csv", table.as_bytes(), &[]).good();
     let again = site.import("hosts.csv", table.as_bytes(), &[]);
@@ -191,7 +191,7 @@ fn a_password_that_is_stored_already_is_no_change() {
 
 #[test]
 fn rows_about_groups_in_tables_of_xcat_set_attributes_of_the_group() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let list = "#node,groups,status,comments,disable\n\"n1\",\"compute,all\",,,\n\"n2\",\"compute,all\",,,\n";
     let ipmi =
         "#node,bmc,username,password,comments,disable\n\"compute\",,\"admin\",\"hush-1\",,\n\"n1\",\"10.0.0.1\",,,,\n";
@@ -233,7 +233,7 @@ fn no_format_stores_a_value_that_attrib_refuses() {
             r#"{"_meta": {"hostvars": {"n1": {}}, "collective": {"hosts": {"n1": {"NAME": "VALUE"}}}}, "all": {"hosts": ["n1"]}}"#,
         ),
     ];
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n1"]);
     for (name, value) in [("net.ib0.hwaddr", "52:54:00:00:0g:11"), ("hardwaremanagement.manager", "-oProxy")] {
         site.refuses(&["attrib", "n1", &format!("{name}={value}")], 65);
@@ -252,7 +252,7 @@ fn restore_and_undo_bring_back_addresses_that_an_earlier_release_accepted() {
     let values: serde_json::Map<_, _> = old.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect();
     let document = serde_json::json!({"nodegroups": {}, "nodes": {"n1": values}, "collective": {}}).to_string();
     let restore = serde_json::json!({"format": "confluent", "replace": "all", "document": document}).to_string();
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n1"]);
     let mut curl = clean("curl");
     curl.args(["-sf", "--noproxy", "*", "-d", &restore, "http://localhost/v1/requests/import", "--unix-socket"]);

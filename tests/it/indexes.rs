@@ -3,21 +3,21 @@
 use std::collections::BTreeSet;
 
 use crate::names::at_once;
-use crate::site::{Site, three};
+use crate::test_member::{TestMember, three};
 
 #[track_caller]
-fn ok(site: &Site, line: &str) -> String {
+fn ok(site: &TestMember, line: &str) -> String {
     site.ok(&line.split(' ').collect::<Vec<_>>())
 }
 
-fn indexes(site: &Site, nodes: &str) -> String {
+fn indexes(site: &TestMember, nodes: &str) -> String {
     let index = |node| site.attribute(node, "id.index").unwrap_or_else(|| "-".to_owned());
     nodes.split(' ').map(index).collect::<Vec<_>>().join(" ")
 }
 
 #[test]
 fn a_node_keeps_its_number_and_no_other_gets_it() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     ok(&site, "node define n[1-3]");
     let backup = site.home().join("backup.tar").display().to_string();
     site.ok(&["backup", &backup]);

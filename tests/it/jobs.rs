@@ -12,13 +12,13 @@ use crate::actions::{action, script};
 use crate::metrics::get;
 use crate::power::{at_terminal, in_background, lines_of, managed};
 use crate::rights::words;
-use crate::site::{PATIENCE, Site, clean, run, three, wait_for, wait_until};
+use crate::test_member::{PATIENCE, TestMember, clean, run, three, wait_for, wait_until};
 
 /// The BMCs of all nodes, and the actions `before`, `check` and `after`. They note each call, and wait or fail on demand.
 pub(crate) struct Machines(PathBuf);
 
 impl Machines {
-    pub(crate) fn install(sites: &[Site]) -> Self {
+    pub(crate) fn install(sites: &[TestMember]) -> Self {
         let dir = sites[0].home().join("machines");
         fs::create_dir(&dir).expect("our own directory");
         let program = format!(
@@ -58,8 +58,8 @@ impl Machines {
 }
 
 /// Starts one member that manages n1 to n4.
-fn one_member() -> (Site, Machines) {
-    let sites = [Site::on_loopback("mgt1")];
+fn one_member() -> (TestMember, Machines) {
+    let sites = [TestMember::on_loopback("mgt1")];
     let machines = Machines::install(&sites);
     let [site] = sites;
     managed(&site, "n[1-4]", &["bmc=10.0.1.{n1}"]);
@@ -67,7 +67,7 @@ fn one_member() -> (Site, Machines) {
 }
 
 /// Starts three members, of which mgt2 manages n1 to n3, with mgt3 as the standby.
-fn three_members() -> ([Site; 3], Machines) {
+fn three_members() -> ([TestMember; 3], Machines) {
     let sites = three();
     let machines = Machines::install(&sites);
     let managers = ["collective.managercandidates=mgt2,mgt3", "collective.managerpolicy=ordered"];
@@ -77,18 +77,18 @@ fn three_members() -> ([Site; 3], Machines) {
 
 /// Submits a command with `--detach`, and returns the ID of its job.
 #[track_caller]
-pub(crate) fn detach(site: &Site, line: &str) -> String {
+pub(crate) fn detach(site: &TestMember, line: &str) -> String {
     let submitted = site.json(&words(&format!("{line} --detach")));
     submitted["jobs"][0]["id"].as_str().expect("an ID").to_owned()
 }
 
-fn last_job(site: &Site) -> String {
+fn last_job(site: &TestMember) -> String {
     site.ok(&words("jobs list -o names")).lines().last().expect("a job").to_owned()
 }
 
 /// Waits until a job is at rest, and returns its state and those of its nodes, such as `paused: done failed waiting`.
 #[track_caller]
-pub(crate) fn outcome(site: &Site, id: &str) -> String {
+pub(crate) fn outcome(site: &TestMember, id: &str) -> String {
     let watched = site.run(&["jobs", "watch", id, "--timeout", "90s", "-o", "json"]);
     let document: Value = serde_json::from_str(&watched.stdout).unwrap_or_else(|_| panic!("{watched:?}"));
     let job = &document["jobs"][0];
@@ -110,7 +110,7 @@ fn another_member_continues_a_job_and_learns_the_outcome_of_the_running_step() {
     machines.set("hold n2 power cycle");
     let id = detach(&sites[0], "power n[1-3] cycle --at-once 1");
     machines.wait_for("n2 power cycle");
-    let driver = |site: &Site| site.json(&["jobs", "show", &id])["jobs"][0]["member"].clone();
+    let driver = |site: &TestMember| site.json(&["jobs", "show", &id])["jobs"][0]["member"].clone();
     assert_eq!(driver(&sites[0]), "mgt1");
 
     sites[0].kill();
@@ -299,7 +299,7 @@ fn a_job_stops_when_its_owner_loses_the_right() {
 #[test]
 fn a_repeated_request_with_an_idempotency_key_starts_one_job() {
     let (sites, machines) = three_members();
-    let submit = |site: &Site, key: &str, job: &Value| {
+    let submit = |site: &TestMember, key: &str, job: &Value| {
         let mut curl = clean("curl");
         curl.args(["-s", "--noproxy", "*", "http://localhost/v1/requests/submit-job", "--unix-socket"]);
         curl.arg(site.socket()).args(["-H", &format!("Idempotency-Key: {key}")]);
@@ -372,7 +372,7 @@ fn a_declined_or_mistyped_rollout_stores_no_job() {
 
 #[test]
 fn rollout_options_after_an_action_are_its_arguments() {
-    let sites = [Site::on_loopback("mgt1")];
+    let sites = [TestMember::on_loopback("mgt1")];
     action(&sites, "say", "echo \"[$1]\"", ", \"{0}\"");
     managed(&sites[0], "n1", &[]);
     for option in ["--detach", "--check", "--after=x"] {

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::site::{PATIENCE, Plan, Site, assemble, clean, collective, run, settle, three, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, assemble, clean, collective, run, settle, three, wait_until};
 
 #[test]
 fn the_line_of_the_man_page_joins_three_members_that_all_show_one_another() {
-    let sites = ["mgt1", "mgt2", "mgt3"].map(Site::on_loopback);
+    let sites = ["mgt1", "mgt2", "mgt3"].map(TestMember::on_loopback);
     sites[0].shows("Quorum: True\nLeader: mgt1\n");
 
     // The second member invites the third, because every member can invite.
@@ -26,7 +26,7 @@ fn the_line_of_the_man_page_joins_three_members_that_all_show_one_another() {
 
 #[test]
 fn a_nonvoting_member_is_marked_and_a_lost_one_is_listed_offline() {
-    let mut sites = ["mgt1", "mgt2", "mgt3"].map(Site::on_loopback);
+    let mut sites = ["mgt1", "mgt2", "mgt3"].map(TestMember::on_loopback);
     sites[1].join(&sites[0]);
     sites[2].join_with(&sites[0], "-n");
     sites[0].shows("Quorum: True\nLeader: mgt1\nActive collective members:\n    mgt2\n    mgt3 (nonvoting)\n");
@@ -43,7 +43,7 @@ fn a_nonvoting_member_is_marked_and_a_lost_one_is_listed_offline() {
 
 #[test]
 fn the_token_comes_alone_on_stdout_and_goes_in_without_the_command_line() {
-    let [one, two, three] = ["mgt1", "mgt2", "mgt3"].map(Site::on_loopback);
+    let [one, two, three] = ["mgt1", "mgt2", "mgt3"].map(TestMember::on_loopback);
     let output = one.run(&["invite", "mgt2"]);
     assert_eq!(output.code, 0, "{output:?}");
     assert_eq!(output.stdout.lines().count(), 1, "{output:?}");
@@ -67,7 +67,7 @@ fn the_token_comes_alone_on_stdout_and_goes_in_without_the_command_line() {
 
 #[test]
 fn a_token_that_was_used_expired_or_revoked_opens_nothing_and_says_so() {
-    let [one, two, late] = ["mgt1", "mgt2", "mgt4"].map(Site::on_loopback);
+    let [one, two, late] = ["mgt1", "mgt2", "mgt4"].map(TestMember::on_loopback);
     let address = one.address();
     let token = one.ok(&["invite", "mgt2"]);
     two.ok(&["join", &address, "-i", token.trim()]);
@@ -99,7 +99,7 @@ fn a_token_that_was_used_expired_or_revoked_opens_nothing_and_says_so() {
 
 #[test]
 fn a_wrong_token_opens_nothing_and_says_so() {
-    let [one, other, late] = ["mgt1", "mgt9", "mgt2"].map(Site::on_loopback);
+    let [one, other, late] = ["mgt1", "mgt9", "mgt2"].map(TestMember::on_loopback);
     let (address, elsewhere) = (one.address(), other.address());
     let token = one.ok(&["invite", "mgt2"]).trim().to_owned();
 
@@ -130,7 +130,7 @@ fn a_wrong_token_opens_nothing_and_says_so() {
 
 #[test]
 fn a_token_names_its_holder() {
-    let [one, late] = ["mgt1", "mgt7"].map(Site::on_loopback);
+    let [one, late] = ["mgt1", "mgt7"].map(TestMember::on_loopback);
 
     // The name in the token counts, because the inviter decides it.
     let token = one.ok(&["invite", "mgt2"]);
@@ -142,7 +142,7 @@ fn a_token_names_its_holder() {
 
 #[test]
 fn a_member_with_nodes_of_its_own_joins_only_when_told_to_replace_them() {
-    let [one, two] = ["mgt1", "mgt2"].map(Site::on_loopback);
+    let [one, two] = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     one.ok(&["node", "define", "theirs"]);
     two.ok(&["node", "define", "mine"]);
     let (address, token) = (one.address(), one.ok(&["invite", "mgt2"]));
@@ -163,9 +163,9 @@ fn a_member_with_nodes_of_its_own_joins_only_when_told_to_replace_them() {
 
 #[test]
 fn two_servers_with_one_token_race_and_one_wins() {
-    let [one, left, right] = ["mgt1", "left", "right"].map(Site::on_loopback);
+    let [one, left, right] = ["mgt1", "left", "right"].map(TestMember::on_loopback);
     let (address, token) = (one.address(), one.ok(&["invite", "mgt2"]));
-    let race = |site: &Site| {
+    let race = |site: &TestMember| {
         let mut client = site.client();
         client.args(["join", &address, "-i", token.trim()]);
         std::thread::spawn(move || run(&mut client).code)
@@ -181,13 +181,13 @@ fn two_servers_with_one_token_race_and_one_wins() {
 
 #[test]
 fn servers_with_one_token_for_several_all_get_in_at_the_same_moment_and_stay() {
-    let one = Site::on_loopback("mgt1");
-    let late: Vec<_> = (2..=7).map(|number| Site::on_loopback(&format!("mgt{number}"))).collect();
+    let one = TestMember::on_loopback("mgt1");
+    let late: Vec<_> = (2..=7).map(|number| TestMember::on_loopback(&format!("mgt{number}"))).collect();
     let (address, token) = (one.address(), one.ok(&["invite", "rack", "--reusable", "6"]));
 
     // First two groups of two, as tests of similar systems do, then all others at once.
     for group in [&late[..2], &late[2..4], &late[4..]] {
-        let race = |site: &Site| {
+        let race = |site: &TestMember| {
             let mut client = site.client();
             client.args(["join", &address, "-i", token.trim()]);
             std::thread::spawn(move || run(&mut client))
@@ -205,8 +205,8 @@ fn servers_with_one_token_for_several_all_get_in_at_the_same_moment_and_stay() {
 
 #[test]
 fn a_server_whose_name_is_taken_is_told_so_on_both_sides_and_pushes_nobody_out() {
-    let one = Site::on_loopback("mgt1");
-    let [first, second] = [(); 2].map(|()| Site::on_loopback("mgt2"));
+    let one = TestMember::on_loopback("mgt1");
+    let [first, second] = [(); 2].map(|()| TestMember::on_loopback("mgt2"));
     let token = one.ok(&["invite", "site", "--reusable", "5"]);
     first.ok(&["join", &one.address(), "-i", token.trim()]);
     let there = one.member("mgt2")["id"].clone();
@@ -226,7 +226,7 @@ fn a_server_whose_name_is_taken_is_told_so_on_both_sides_and_pushes_nobody_out()
 
 #[test]
 fn join_answers_once_the_vote_is_there_and_finds_the_port_in_the_token() {
-    let [one, two] = ["mgt1", "mgt5"].map(Site::on_loopback);
+    let [one, two] = ["mgt1", "mgt5"].map(TestMember::on_loopback);
     let token = one.ok(&["invite", "mgt2"]);
 
     let output = two.run(&["join", "127.0.0.1", "-i", token.trim()]);
@@ -241,7 +241,7 @@ fn join_answers_once_the_vote_is_there_and_finds_the_port_in_the_token() {
 
 #[test]
 fn a_server_is_not_advised_to_take_the_name_of_another_member() {
-    let [one, namesake] = [(); 2].map(|()| Site::on_loopback("mgt1"));
+    let [one, namesake] = [(); 2].map(|()| TestMember::on_loopback("mgt1"));
     let token = one.ok(&["invite", "mgt2"]);
 
     let output = namesake.run(&["join", token.trim()]);
@@ -254,7 +254,7 @@ fn a_server_is_not_advised_to_take_the_name_of_another_member() {
 
 #[test]
 fn s10_a_joiner_that_dies_at_once_costs_no_quorum() {
-    let [one, mut two] = ["mgt1", "mgt2"].map(Site::on_loopback);
+    let [one, mut two] = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     let (address, token) = (one.address(), one.ok(&["invite", "mgt2"]));
     one.ok(&["node", "define", "n1"]);
 
@@ -285,7 +285,8 @@ fn a_client_without_a_daemon_is_told_which_socket_it_tried() {
         assert!(text.contains("admin.sock"), "{text}");
     }
     // The same with a socket from the environment variable.
-    let output = run(clean(crate::site::COLLECTIVE).arg("show").env("COLLECTIVE_SOCKET", "/nonexistent/admin.sock"));
+    let output =
+        run(clean(crate::test_member::COLLECTIVE).arg("show").env("COLLECTIVE_SOCKET", "/nonexistent/admin.sock"));
     assert!(output.refused(69).contains("/nonexistent/admin.sock"));
     assert_eq!(collective(&["frobnicate"]).refused(64).lines().count(), 2);
 }
@@ -306,7 +307,7 @@ fn members_of_three_survive_a_clean_stop_of_one_without_a_gap() {
 
 #[test]
 fn a_member_with_seeds_and_a_token_joins_by_itself_once_one_of_them_is_there() {
-    let mut one = Site::on_loopback("mgt1");
+    let mut one = TestMember::on_loopback("mgt1");
     let address = one.address();
     let file = one.home().join("token");
     std::fs::write(&file, one.ok(&["invite", "mgt2"])).expect("a file in our own directory");
@@ -326,7 +327,7 @@ fn a_member_with_seeds_and_a_token_joins_by_itself_once_one_of_them_is_there() {
 
 /// Waits until a member lists just these invitations.
 #[track_caller]
-fn lists(site: &Site, names: &str) {
+fn lists(site: &TestMember, names: &str) {
     wait_until(&format!("{} lists {names:?}", site.name()), PATIENCE, || site.ok(&["invites", "-o", "names"]) == names);
 }
 
@@ -340,7 +341,7 @@ fn an_invitation_works_at_every_member_while_its_maker_is_down() {
     let seeds = format!("{},{}", sites[0].address(), sites[2].address());
     sites[0].kill();
 
-    let [named, unnamed, late] = ["mgt4", "mgt5", "mgt7"].map(Site::on_loopback);
+    let [named, unnamed, late] = ["mgt4", "mgt5", "mgt7"].map(TestMember::on_loopback);
     named.ok(&["join", &sites[2].address(), "-i", token.trim()]);
     // The token has the address of a second member.
     unnamed.ok(&["join", "-i", token.trim()]);
@@ -353,7 +354,7 @@ fn an_invitation_works_at_every_member_while_its_maker_is_down() {
 
 #[test]
 fn an_invitation_ends_everywhere_when_it_is_revoked_anywhere_or_its_maker_is_deleted() {
-    let (mut sites, late) = (three(), Site::on_loopback("mgt4"));
+    let (mut sites, late) = (three(), TestMember::on_loopback("mgt4"));
     let revoked = sites[0].ok(&["invite", "mgt4"]);
     lists(&sites[1], "mgt4\n");
     sites[1].ok(&["invites", "revoke", "mgt4"]);
@@ -373,7 +374,7 @@ fn an_invitation_ends_everywhere_when_it_is_revoked_anywhere_or_its_maker_is_del
 
 #[test]
 fn an_invitation_that_is_revoked_without_quorum_ends_elsewhere_when_that_is_back() {
-    let mut sites = ["mgt1", "mgt2"].map(Site::on_loopback);
+    let mut sites = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     assemble(&sites);
     sites[0].ok(&["invite", "mgt3"]);
     sites[1].stop();

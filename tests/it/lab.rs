@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use crate::site::{Plan, Site, assemble};
+use crate::test_member::{Plan, TestMember, assemble};
 use namespaces::{Cuts, apply, listen, listen_everywhere};
 
 /// The simulator's network of real packets.
@@ -71,7 +71,7 @@ impl Lab {
 
     /// Creates a collective of three voters in this network, `mgt1` to `mgt3`.
     #[track_caller]
-    pub(crate) fn three(&self) -> [Site; 3] {
+    pub(crate) fn three(&self) -> [TestMember; 3] {
         let sites = [1, 2, 3].map(|member| self.plan(member).start());
         assemble(&sites);
         sites

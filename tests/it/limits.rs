@@ -6,10 +6,10 @@ use std::fs;
 use nix::unistd::Uid;
 use serde_json::json;
 
-use crate::site::{COLLECTIVE, Plan, Site, assemble, clean, run};
+use crate::test_member::{COLLECTIVE, Plan, TestMember, assemble, clean, run};
 
 /// Defines an action that only reads, and gets the BMC password as `$PW`.
-fn define_action(site: &Site, name: &str, script: &str) {
+fn define_action(site: &TestMember, name: &str, script: &str) {
     let rest = "changes = false\nenv = { PW = '{bmcpass}' }\ndefaults = { bmcpass = '' }";
     let definition = format!("script = '''#!/bin/sh\n{script}'''\n{rest}");
     fs::write(site.home().join(format!("actions.d/{name}.toml")), definition).expect("our own directory");
@@ -17,7 +17,7 @@ fn define_action(site: &Site, name: &str, script: &str) {
 
 #[test]
 fn a_secret_that_an_action_repeats_is_neither_shown_nor_stored() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     define_action(
         &site,
         "flash",
@@ -51,7 +51,7 @@ fn much_output_arrives_whole_from_another_member() {
 
 #[test]
 fn requests_are_served_at_their_limits_and_refused_past_them() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n1"]);
     let names: Vec<_> = (0..=1_000).map(|number| format!("custom.a{number}")).collect();
     let read = |names: &[String]| run(site.client().args(["attrib", "n1"]).args(names));
@@ -70,7 +70,7 @@ fn requests_are_served_at_their_limits_and_refused_past_them() {
 
 #[test]
 fn a_template_is_stopped_at_its_limits() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let (template, target) = (site.home().join("t.j2"), site.home().join("out"));
     let export = |text: &str, timeout: &str| {
         fs::write(&template, text).expect("our own directory");
@@ -98,7 +98,7 @@ fn the_history_names_the_person_behind_root() {
     if !Uid::effective().is_root() || fs::read_to_string("/proc/self/loginuid").is_err() {
         return test_support::skip("only root can start a login session, and only if the kernel has auditing");
     }
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n1"]);
     let sessions = [
         ("SUDO_USER", "ann", "ann"),
@@ -128,7 +128,7 @@ fn the_history_names_the_person_behind_root() {
 
 #[test]
 fn a_request_that_needs_more_memory_than_is_left_is_refused_and_others_are_served() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n[1-2000]", "collective.managercandidates=nobody"]);
     site.leave_memory(100);
     let post = |name: &str, body: &str| {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::site::{Plan, Site};
+use crate::test_member::{Plan, TestMember};
 
 const TEXTS: [&str; 12] = [
     "{n1}",
@@ -20,12 +20,12 @@ const TEXTS: [&str; 12] = [
 ];
 
 /// Returns the values of `custom.t0` and so on.
-fn texts(site: &Site, target: &[&str]) -> Vec<Value> {
+fn texts(site: &TestMember, target: &[&str]) -> Vec<Value> {
     let found = site.json(&[&["attrib"], target].concat());
     (0..TEXTS.len()).map(|at| found["nodes"][0]["attributes"][format!("custom.t{at}")]["value"].clone()).collect()
 }
 
-fn assign(site: &Site, command: &[&str], operator: &str) {
+fn assign(site: &TestMember, command: &[&str], operator: &str) {
     let assignments = TEXTS.iter().enumerate().map(|(at, text)| format!("custom.t{at}{operator}{text}"));
     let assignments: Vec<_> = assignments.collect();
     site.ok(&Vec::from_iter(command.iter().copied().chain(assignments.iter().map(String::as_str))));

@@ -6,10 +6,10 @@ use std::os::unix::net::UnixStream;
 use serde_json::Value;
 
 use crate::metrics::get;
-use crate::site::{COLLECTIVE, Output, PATIENCE, Site, assemble, clean, run, three, wait_for, wait_until};
+use crate::test_member::{COLLECTIVE, Output, PATIENCE, TestMember, assemble, clean, run, three, wait_for, wait_until};
 
 /// Returns the lines of the log that begin with a command.
-fn lines(site: &Site, words: &[&str], command: &str) -> Vec<Value> {
+fn lines(site: &TestMember, words: &[&str], command: &str) -> Vec<Value> {
     let log = site.json(&[&["log"], words].concat());
     let lines = log["lines"].as_array().cloned().unwrap_or_default();
     lines.into_iter().filter(|line| line["command"].as_str().is_some_and(|found| found.starts_with(command))).collect()
@@ -17,7 +17,7 @@ fn lines(site: &Site, words: &[&str], command: &str) -> Vec<Value> {
 
 /// Waits until the table has all these texts, and returns it.
 #[track_caller]
-fn table_with(site: &Site, words: &[&str], texts: &[&str]) -> String {
+fn table_with(site: &TestMember, words: &[&str], texts: &[&str]) -> String {
     wait_for(&format!("{words:?} on {} shows {texts:?}", site.name()), PATIENCE, || {
         let table = site.ok(&[&["log"], words].concat());
         (texts.iter().all(|text| table.contains(text)) && !table.contains("running or unknown")).then_some(table)
@@ -25,7 +25,7 @@ fn table_with(site: &Site, words: &[&str], texts: &[&str]) -> String {
 }
 
 /// Runs the client as a person would with sudo. Only root may speak for others.
-fn sudo(site: &Site, person: &str, words: &[&str]) -> Output {
+fn sudo(site: &TestMember, person: &str, words: &[&str]) -> Output {
     run(site.client().env("SUDO_USER", person).env("TZ", "UTC").args(words))
 }
 
@@ -33,14 +33,14 @@ fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
-fn file(site: &Site, name: &str, text: &str) -> String {
+fn file(site: &TestMember, name: &str, text: &str) -> String {
     let file = site.home().join(name);
     std::fs::write(&file, text).expect("our own directory");
     file.to_string_lossy().into_owned()
 }
 
 /// Shares the action `light`, which fails on `n1` to `n9` with an address of each.
-fn share_light(site: &Site) {
+fn share_light(site: &TestMember) {
     let script = "case $COLLECTIVE_NODE in n?) echo \"no answer from 10.0.0.${COLLECTIVE_NODE#n}\" >&2; exit 1;; esac";
     let text = format!("script = '''\n#!/bin/sh\n{script}\n'''\nargs = [\"{{0}}\"]\n");
     site.ok(&["action", "add", &file(site, "light.toml", &text)]);
@@ -136,7 +136,7 @@ fn changes_of_members_and_votes_are_listed_once() {
 
 #[test]
 fn the_log_outlives_the_server_that_wrote_it() {
-    let sites = ["mgt1", "mgt2"].map(Site::on_loopback);
+    let sites = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     share_light(&sites[0]);
     sites[0].ok(&["node", "define", "n[10-12]"]);
     sites[0].ok(&["wait", "--managed"]);
@@ -153,7 +153,7 @@ fn the_log_outlives_the_server_that_wrote_it() {
 
 #[test]
 fn the_last_line_about_a_node_is_what_was_done_to_it_last() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     share_light(&site);
     site.ok(&["node", "define", "n[10-11]"]);
     site.ok(&["wait", "--managed"]);
@@ -166,7 +166,7 @@ fn the_last_line_about_a_node_is_what_was_done_to_it_last() {
 
 #[test]
 fn a_member_that_joins_brings_no_changes_of_its_own_database() {
-    let sites = ["mgt1", "mgt2"].map(Site::on_loopback);
+    let sites = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     sites[1].ok(&["node", "define", "former"]);
     table_with(&sites[1], &[], &["node define former"]);
     let token = sites[0].ok(&["-q", "invite", "mgt2"]);
@@ -177,7 +177,7 @@ fn a_member_that_joins_brings_no_changes_of_its_own_database() {
 
 #[test]
 fn the_log_has_no_secrets_and_the_page_has_no_users_and_no_attributes() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     share_light(&site);
     site.ok(&["node", "define", "n10", "bmcpass=hush-one"]);
     sudo(&site, "anna", &["attrib", "n10", "bmcpass=hush-two", "info.note=first\nsecond"]).good();
@@ -206,7 +206,7 @@ fn the_log_has_no_secrets_and_the_page_has_no_users_and_no_attributes() {
 #[test]
 fn hundreds_of_writes_are_one_line_and_few_audit_records() {
     const WRITES: usize = 600;
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n[1-30]"]);
     let mut stream = BufReader::new(UnixStream::connect(site.socket()).expect("the daemon listens"));
     for number in 0..WRITES {
@@ -231,7 +231,7 @@ fn hundreds_of_writes_are_one_line_and_few_audit_records() {
 
 #[test]
 fn the_log_says_what_it_leaves_out_and_takes_local_times() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     for name in ["a", "b", "c"] {
         site.ok(&["group", "define", name]);
     }
@@ -257,7 +257,7 @@ fn the_log_says_what_it_leaves_out_and_takes_local_times() {
 
 #[test]
 fn undo_says_what_it_undid_and_asks_on_a_terminal_if_that_was_somebody_elses() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n1"]);
     let note = || sudo(&site, "anna", &["attrib", "n1", "info.note=do not power on: water"]).good();
     note();

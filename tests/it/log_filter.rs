@@ -5,7 +5,7 @@ use std::process::Child;
 
 use serde_json::Value;
 
-use crate::site::{PATIENCE, Site, assemble, wait_until};
+use crate::test_member::{PATIENCE, TestMember, assemble, wait_until};
 
 /// A daemon that is killed when the test ends.
 struct Daemon(Child);
@@ -18,10 +18,10 @@ impl Drop for Daemon {
 
 #[test]
 fn a_part_of_the_program_can_have_its_own_level() {
-    let mut sites = ["mgt1", "mgt2"].map(Site::on_loopback);
+    let mut sites = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     assemble(&sites);
     let seed = sites[1].address();
-    sites.iter_mut().for_each(Site::kill);
+    sites.iter_mut().for_each(TestMember::kill);
 
     // The network layer reports that the seed does not answer, and the API server reports each request.
     let log = sites[0].home().join("filtered.log");

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::actions::{action, script};
 use crate::power::at_terminal;
-use crate::site::{COLLECTIVE, Output, PATIENCE, Plan, Site, clean, run, wait_until};
+use crate::test_member::{COLLECTIVE, Output, PATIENCE, Plan, TestMember, clean, run, wait_until};
 
 /// Notes each call, waits while its gate is closed, and prints the file `NODE.COMMAND`, or else its last word.
 const BMC: &str = r#"cd "$(dirname "$0")/.."
@@ -22,7 +22,7 @@ cat "$COLLECTIVE_NODE.$1" 2>/dev/null || echo "$2""#;
 /// Runs the command here.
 const SSH: &str = r#"cd "$(dirname "$0")/.."; for last; do :; done; exec sh -c "$last""#;
 
-fn site_with(nodes: &str) -> Site {
+fn site_with(nodes: &str) -> TestMember {
     let site = Plan::new("mgt1").wan().start();
     std::fs::create_dir(site.home().join("bin")).expect("our own directory");
     script(&site.home().join("bin/bmc"), BMC);
@@ -32,17 +32,17 @@ fn site_with(nodes: &str) -> Site {
     site
 }
 
-fn says(site: &Site, file: &str, lines: &[&str]) {
+fn says(site: &TestMember, file: &str, lines: &[&str]) {
     std::fs::write(site.home().join(file), lines.join("\n") + "\n").expect("our own directory");
 }
 
-fn calls(site: &Site, part: &str) -> Vec<String> {
+fn calls(site: &TestMember, part: &str) -> Vec<String> {
     let calls = std::fs::read_to_string(site.home().join("calls")).unwrap_or_default();
     calls.lines().filter(|call| call.contains(part)).map(str::to_owned).collect()
 }
 
 /// Runs one of Confluent's commands.
-fn confluent(site: &Site, line: &str) -> Output {
+fn confluent(site: &TestMember, line: &str) -> Output {
     let (name, words) = line.split_once(' ').expect("a command and its nodes");
     run(clean(COLLECTIVE).arg0(name).args(words.split(' ')).env("COLLECTIVE_SOCKET", site.socket()))
 }
@@ -51,7 +51,7 @@ fn confluent(site: &Site, line: &str) -> Output {
 struct Gate(File);
 
 impl Gate {
-    fn close(site: &Site, call: &str) -> Self {
+    fn close(site: &TestMember, call: &str) -> Self {
         let file = File::create(site.home().join(format!("gate.{call}"))).expect("our own directory");
         flock(&file, FlockOperation::LockExclusive).expect("nobody has it");
         Self(file)
@@ -64,7 +64,7 @@ impl Drop for Gate {
     }
 }
 
-fn begin(site: &Site, words: &[&str]) -> Child {
+fn begin(site: &TestMember, words: &[&str]) -> Child {
     site.client().args(words).stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the client is built")
 }
 

@@ -15,7 +15,7 @@ use collective::config::{Config, KEYS, Layer};
 use collective::nodes::schema::{DEFINITIONS, Values};
 use collective::proto::request::{ErrorCode, EventKind};
 
-use super::site::collective;
+use super::test_member::collective;
 
 #[test]
 fn the_reference_lists_all_commands() {

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::nodes::{define_nodes, managers, manages, taken_over};
-use crate::site::{PATIENCE, Plan, Site, assemble, settle, three, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, assemble, settle, three, wait_until};
 
 #[test]
 fn s12_a_member_deleted_while_it_was_away_is_told_stops_and_explains() {
@@ -81,7 +81,7 @@ fn a_member_that_leaves_hands_over_and_is_gone() {
     assert!(status.starts_with("! this member has left the collective; "), "{status}");
     assert_eq!(status.matches("collective invite mgt2").count(), 1, "{status}");
     sites[0].ok(&["attrib", "n1", "custom.x=1"]);
-    let lonely = Site::on_loopback("mgt7");
+    let lonely = TestMember::on_loopback("mgt7");
     lonely.refuses(&["leave"], 64);
 }
 
@@ -94,8 +94,8 @@ fn free_addresses<const N: usize>() -> [String; N] {
 #[test]
 fn members_whose_ports_the_system_chose_find_one_another_after_they_restart_together() {
     let mut sites = three();
-    sites.iter_mut().for_each(Site::kill);
-    sites.iter_mut().for_each(Site::launch);
+    sites.iter_mut().for_each(TestMember::kill);
+    sites.iter_mut().for_each(TestMember::launch);
     settle(&sites.iter().collect::<Vec<_>>());
 }
 
@@ -111,7 +111,7 @@ fn members_that_all_moved_at_once_find_one_another_at_their_seeds() {
 
     let mut there = there.iter();
     let mut sites = sites.map(|site| site.moved_to(there.next().expect("one for each")));
-    sites.iter_mut().for_each(Site::start);
+    sites.iter_mut().for_each(TestMember::start);
 
     for site in &sites {
         let took = wait_until("quorum is back", Duration::from_secs(20), || site.run(&["quorum"]).code == 0);
@@ -129,7 +129,7 @@ fn a_word_about_where_a_member_is_brings_everybody_together_and_lasts() {
     let there = free_addresses::<3>();
     let mut next = there.iter();
     let mut sites = sites.map(|site| site.moved_to(next.next().expect("one for each")));
-    sites.iter_mut().for_each(Site::start);
+    sites.iter_mut().for_each(TestMember::start);
     assert_eq!(sites[0].run(&["quorum"]).code, 1, "nobody knows where anybody is");
 
     // The address is stored while the other member is away.
@@ -173,7 +173,7 @@ fn a_member_gets_another_name_and_what_names_it_follows() {
 
 #[test]
 fn what_is_there_is_told_and_not_made_anew() {
-    let [one, two] = ["mgt1", "mgt2"].map(Site::on_loopback);
+    let [one, two] = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     let key = two.member("mgt2")["fingerprint"].clone();
     assert!(two.ok(&["init"]).contains("mgt2 is already initialized"));
     assert!(two.ok(&["gencert"]).contains("already"));
@@ -189,7 +189,7 @@ fn what_is_there_is_told_and_not_made_anew() {
 
 #[test]
 fn a_member_that_wants_no_vote_gets_one_by_order_only() {
-    let one = Site::on_loopback("mgt1");
+    let one = TestMember::on_loopback("mgt1");
     let two = Plan::new("mgt2").prepare();
     let mut daemon = two.daemon().arg("--no-volunteer").stderr(std::process::Stdio::null()).spawn().expect("it starts");
     wait_until("it answers", PATIENCE, || two.run(&["show"]).code == 0);
@@ -251,7 +251,7 @@ fn drained_members_keep_no_node_and_undrained_ones_may_take_them() {
 
 #[test]
 fn s9_a_member_that_returns_at_another_address_keeps_its_identity_and_role() {
-    let mut sites = ["mgt1", "mgt2", "mgt3"].map(Site::on_loopback);
+    let mut sites = ["mgt1", "mgt2", "mgt3"].map(TestMember::on_loopback);
     sites[1].join(&sites[0]);
     sites[2].join_with(&sites[0], "--nonvoting");
     settle(&sites.iter().collect::<Vec<_>>());
@@ -356,7 +356,7 @@ fn s5_a_candidate_that_nobody_knows_is_skipped() {
         // The name is refused at once, and nothing is stored. A member that is deleted later leads to the same
         // situation.
         output.refused(105);
-        let spare = Site::on_loopback("mgt9");
+        let spare = TestMember::on_loopback("mgt9");
         spare.join(&sites[0]);
         sites[0].ok(&["node", "define", "n[1-6]", "collective.managercandidates=mgt9,mgt1,mgt2"]);
         sites[0].ok(&["delete", "mgt9", "--force"]);
@@ -395,7 +395,7 @@ fn a_paused_member_wakes_without_believing_in_its_old_lease() {
 
 #[test]
 fn a_restarted_collective_of_one_has_its_data() {
-    let mut site = Site::on_loopback("mgt1");
+    let mut site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n[1-3]", "custom.x=1"]);
     site.kill();
     site.start();
@@ -433,7 +433,7 @@ fn a_dead_member_is_replaced_by_inviting_its_name_again() {
 
 #[test]
 fn five_members_lose_two_and_go_on() {
-    let mut sites = ["mgt1", "mgt2", "mgt3", "mgt4", "mgt5"].map(Site::on_loopback);
+    let mut sites = ["mgt1", "mgt2", "mgt3", "mgt4", "mgt5"].map(TestMember::on_loopback);
     assemble(&sites);
     sites[0].ok(&["node", "define", "n1"]);
     assert_eq!(sites[0].run(&["quorum", "--without", "mgt[1-2]"]).code, 0);
@@ -452,7 +452,7 @@ fn five_members_lose_two_and_go_on() {
 }
 
 /// Returns the voters that a member sees.
-fn voters(site: &Site) -> Vec<String> {
+fn voters(site: &TestMember) -> Vec<String> {
     let report = site.json(&["quorum"]);
     let voters = report["voters"].as_array().into_iter().flatten();
     voters.filter_map(|voter| voter["member"].as_str().map(str::to_owned)).collect()
@@ -460,7 +460,7 @@ fn voters(site: &Site) -> Vec<String> {
 
 #[test]
 fn so_many_members_vote_as_are_wanted_and_a_dead_one_is_replaced() {
-    let mut sites = ["mgt1", "mgt2", "mgt3", "mgt4", "mgt5"].map(Site::on_loopback);
+    let mut sites = ["mgt1", "mgt2", "mgt3", "mgt4", "mgt5"].map(TestMember::on_loopback);
     for site in &sites[1..4] {
         site.join(&sites[0]);
     }
@@ -490,7 +490,7 @@ fn so_many_members_vote_as_are_wanted_and_a_dead_one_is_replaced() {
 
 #[test]
 fn a_role_that_was_given_to_a_member_on_standby_stays() {
-    let sites = ["mgt1", "mgt2", "mgt3", "mgt4", "mgt5"].map(Site::on_loopback);
+    let sites = ["mgt1", "mgt2", "mgt3", "mgt4", "mgt5"].map(TestMember::on_loopback);
     assemble(&sites);
     sites[0].ok(&["voters", "--ideal", "3"]);
     wait_until("three vote", PATIENCE, || voters(&sites[0]) == ["mgt1", "mgt2", "mgt3"]);

@@ -6,10 +6,10 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::Command;
 
-use crate::site::{PATIENCE, Site, assemble, run, three, wait_until};
+use crate::test_member::{PATIENCE, TestMember, assemble, run, three, wait_until};
 
 /// Returns the body of the answer to a GET request on the socket that anybody may read.
-pub(crate) fn get(site: &Site, path: &str) -> String {
+pub(crate) fn get(site: &TestMember, path: &str) -> String {
     let mut stream = UnixStream::connect(site.status_socket()).expect("the daemon listens");
     write!(stream, "GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").expect("a short request");
     let mut answer = String::new();
@@ -39,7 +39,7 @@ fn names(text: &str) -> BTreeSet<&str> {
 
 /// Returns the alerts that fire after a quarter of an hour in which the members answer as they do now. Members that do not
 /// run cannot be asked.
-fn alerts(running: &[&Site], silent: &[&str]) -> BTreeSet<String> {
+fn alerts(running: &[&TestMember], silent: &[&str]) -> BTreeSet<String> {
     let mut series = BTreeMap::new();
     for site in running {
         for line in get(site, "/metrics").lines().filter(|line| !line.starts_with('#')) {
@@ -89,7 +89,7 @@ fn alerts_fire_for_the_faults_that_they_name() {
     wait_until("nobody has a finding", PATIENCE, || {
         sites.iter().all(|site| !get(site, "/metrics").contains("collective_finding{"))
     });
-    let fired = |running: &[&Site], silent: &[&str]| alerts(running, silent).into_iter().collect::<Vec<_>>();
+    let fired = |running: &[&TestMember], silent: &[&str]| alerts(running, silent).into_iter().collect::<Vec<_>>();
     assert_eq!(fired(&[&sites[0], &sites[1], &sites[2]], &[]), [""; 0]);
     sites[0].ok(&["attrib", "n4", "collective.managercandidates=mgt9"]);
     wait_until("n4 has no manager", PATIENCE, || get(&sites[0], "/metrics").contains("collective_nodes_stranded 1"));
@@ -111,7 +111,7 @@ fn alerts_fire_for_the_faults_that_they_name() {
 
 #[test]
 fn alerts_and_dashboard_use_metrics_that_there_are() {
-    let sites = [Site::on_loopback("mgt1"), Site::on_loopback("mgt2")];
+    let sites = [TestMember::on_loopback("mgt1"), TestMember::on_loopback("mgt2")];
     assemble(&sites);
     let action = sites[0].home().join("actions.d/nothing.toml");
     std::fs::write(action, "command = [\"/bin/true\"]\n").expect("a file");
@@ -138,7 +138,7 @@ fn alerts_and_dashboard_use_metrics_that_there_are() {
 
 #[test]
 fn actions_that_never_succeed_are_counted_from_zero() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let has = |action: &str, result: &str, count: u32| {
         let line = format!("collective_actions_total{{action=\"{action}\",result=\"{result}\"}} {count}\n");
         get(&site, "/metrics").contains(&line)

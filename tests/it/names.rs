@@ -1,9 +1,9 @@
 //! Tests of concurrent renames and removals on several members.
 
-use crate::site::{PATIENCE, Site, three, wait_until};
+use crate::test_member::{PATIENCE, TestMember, three, wait_until};
 
 /// Runs one command on each member at once, and returns their exit codes.
-pub(crate) fn at_once(sites: &[Site; 3], commands: [String; 3]) -> [i32; 3] {
+pub(crate) fn at_once(sites: &[TestMember; 3], commands: [String; 3]) -> [i32; 3] {
     std::thread::scope(|scope| {
         let run = |number: usize| {
             let (site, words) = (&sites[number], commands[number].split(' ').collect::<Vec<_>>());
@@ -13,7 +13,7 @@ pub(crate) fn at_once(sites: &[Site; 3], commands: [String; 3]) -> [i32; 3] {
     })
 }
 
-fn names(site: &Site, noderange: &str) -> Vec<String> {
+fn names(site: &TestMember, noderange: &str) -> Vec<String> {
     site.run(&["node", "list", noderange]).stdout.lines().map(str::to_owned).collect()
 }
 

@@ -5,35 +5,35 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::lab::Lab;
-use crate::site::{PATIENCE, Site, assemble, clean, run, wait_for, wait_until};
+use crate::test_member::{PATIENCE, TestMember, assemble, clean, run, wait_for, wait_until};
 
 /// How long it may take until a dead network is reported: 20 s of silence, and a busy machine.
 const REPORTED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Returns the addresses of the other members, as one member sees them.
-fn addresses(site: &Site) -> Vec<Value> {
+fn addresses(site: &TestMember) -> Vec<Value> {
     let members = site.json(&["members"])["members"].as_array().cloned().unwrap_or_default();
     let others = members.into_iter().filter(|member| member["name"] != site.name());
     others.flat_map(|member| member["addresses"].as_array().cloned().unwrap_or_default()).collect()
 }
 
-fn in_use(site: &Site) -> Vec<String> {
+fn in_use(site: &TestMember) -> Vec<String> {
     let used = addresses(site).into_iter().filter(|address| address["in_use"] == true);
     used.filter_map(|address| address["address"].as_str().map(str::to_owned)).collect()
 }
 
-fn findings(site: &Site, code: &str) -> Vec<String> {
+fn findings(site: &TestMember, code: &str) -> Vec<String> {
     let health = site.json(&["status"])["health"].as_array().cloned().unwrap_or_default();
     let wanted = health.into_iter().filter(|finding| finding["code"] == code);
     wanted.map(|finding| format!("{} {}", finding["message"], finding["hint"])).collect()
 }
 
-fn events(site: &Site, kind: &str) -> usize {
+fn events(site: &TestMember, kind: &str) -> usize {
     site.json(&["events", "--kind", kind])["events"].as_array().map_or(0, Vec::len)
 }
 
 /// Starts three members with leases that outlast a busy machine, and waits until they hear each other on both networks.
-fn three_on_both(lab: &Lab) -> [Site; 3] {
+fn three_on_both(lab: &Lab) -> [TestMember; 3] {
     let sites = [1, 2, 3].map(|member| lab.plan_on_both(member).wan().start());
     assemble(&sites);
     for site in &sites {

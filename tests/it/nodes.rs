@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::site::{PATIENCE, Site, wait_until};
+use crate::test_member::{PATIENCE, TestMember, wait_until};
 
 /// The nodes of [`define_nodes`].
 pub(crate) const NODES: &str = "n[1-12]";
@@ -17,7 +17,7 @@ const COUNT: usize = 12;
 /// The order of the candidates decides which member is preferred. The default, a hash, might leave a member without
 /// nodes.
 #[track_caller]
-pub(crate) fn define_nodes(sites: &[Site]) {
+pub(crate) fn define_nodes(sites: &[TestMember]) {
     for (nodes, candidates) in
         [("n[1-4]", "mgt1,mgt2,mgt3"), ("n[5-8]", "mgt2,mgt3,mgt1"), ("n[9-12]", "mgt3,mgt1,mgt2")]
     {
@@ -32,7 +32,7 @@ pub(crate) fn define_nodes(sites: &[Site]) {
 }
 
 /// Returns all nodes with their managers, as a member reports them.
-pub(crate) fn managers(site: &Site) -> Vec<(String, Option<String>)> {
+pub(crate) fn managers(site: &TestMember) -> Vec<(String, Option<String>)> {
     let output = site.run(&["managers", "-o", "json"]);
     let document: Value = serde_json::from_str(&output.stdout).unwrap_or_default();
     let nodes = document["nodes"].as_array().cloned().unwrap_or_default();
@@ -41,13 +41,13 @@ pub(crate) fn managers(site: &Site) -> Vec<(String, Option<String>)> {
 }
 
 /// Returns how many nodes a member manages, as another one reports it.
-pub(crate) fn manages(site: &Site, name: &str) -> usize {
+pub(crate) fn manages(site: &TestMember, name: &str) -> usize {
     managers(site).iter().filter(|(_, manager)| manager.as_deref() == Some(name)).count()
 }
 
 /// Waits until a member sees every node managed by a member other than `from`. Returns the time since `since`.
 #[track_caller]
-pub(crate) fn taken_over(site: &Site, from: &str, since: Instant) -> Duration {
+pub(crate) fn taken_over(site: &TestMember, from: &str, since: Instant) -> Duration {
     wait_until(&format!("{} sees the nodes of {from} taken over", site.name()), PATIENCE, || {
         let managers = managers(site);
         managers.len() == COUNT
@@ -58,13 +58,13 @@ pub(crate) fn taken_over(site: &Site, from: &str, since: Instant) -> Duration {
 
 #[test]
 fn options_and_values_that_would_be_ignored_are_refused() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n1"]);
     site.refuses(&crate::rights::words("attrib n1 --literal custom.list,={n1}"), 64);
     site.refuses(&crate::rights::words("claim n9 collective.manager=mgt2"), 64);
     let nodelist = site.home().join("nodelist");
-    std::os::unix::fs::symlink(crate::site::COLLECTIVE, &nodelist).expect("our own directory");
-    let mut command = crate::site::clean(&nodelist.to_string_lossy());
-    crate::site::run(command.env("COLLECTIVE_SOCKET", site.socket()).args(["n1", "custom.x=1"])).refused(64);
+    std::os::unix::fs::symlink(crate::test_member::COLLECTIVE, &nodelist).expect("our own directory");
+    let mut command = crate::test_member::clean(&nodelist.to_string_lossy());
+    crate::test_member::run(command.env("COLLECTIVE_SOCKET", site.socket()).args(["n1", "custom.x=1"])).refused(64);
     assert_eq!(site.attribute("n1", "custom.x"), None);
 }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use crate::lab::Lab;
 use crate::nodes::{define_nodes, managers, taken_over};
-use crate::site::{PATIENCE, Site, settle, wait_until};
+use crate::test_member::{PATIENCE, TestMember, settle, wait_until};
 use crate::watch::{ActingWatch, Write, Writer, longest_gap};
 
 /// The time limit for an isolated member to lose quorum. T of the `lan` profile is 2 s.
@@ -15,7 +15,7 @@ const TAKEOVER: Duration = Duration::from_secs(4);
 const RESYNC: Duration = Duration::from_secs(4);
 
 #[track_caller]
-fn nothing_is_lost(sites: &[Site; 3], node: &str, writes: &[Write]) {
+fn nothing_is_lost(sites: &[TestMember; 3], node: &str, writes: &[Write]) {
     for site in sites {
         let document = site.json(&["attrib", node]);
         let attributes = &document["nodes"][0]["attributes"];

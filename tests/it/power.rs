@@ -7,10 +7,10 @@ use std::process::{Child, Stdio};
 use crate::actions::{action, manager};
 use crate::lab::Lab;
 use crate::metrics::get;
-use crate::site::{COLLECTIVE, Output, PATIENCE, Site, clean, run, three, wait_until};
+use crate::test_member::{COLLECTIVE, Output, PATIENCE, TestMember, clean, run, three, wait_until};
 
 /// Defines nodes, and waits until all are managed.
-pub(crate) fn managed(site: &Site, nodes: &str, assignments: &[&str]) {
+pub(crate) fn managed(site: &TestMember, nodes: &str, assignments: &[&str]) {
     site.ok(&[&["node", "define", nodes], assignments].concat());
     site.ok(&["wait", "--managed", "--converged", "--timeout", "60s"]);
 }
@@ -20,7 +20,7 @@ pub(crate) fn lines_of(file: &Path) -> Vec<String> {
 }
 
 /// Defines the action `work`, which notes its node and member, and ends once a gate is there. Returns both files.
-fn work(sites: &[Site]) -> (PathBuf, PathBuf) {
+fn work(sites: &[TestMember]) -> (PathBuf, PathBuf) {
     let (begun, gate) = (sites[0].home().join("begun"), sites[0].home().join("gate"));
     let note = format!("echo $COLLECTIVE_NODE $COLLECTIVE_MEMBER >>{}", begun.display());
     action(sites, "work", &format!("{note}; until [ -e {} ]; do sleep 0.2; done", gate.display()), "");
@@ -28,35 +28,35 @@ fn work(sites: &[Site]) -> (PathBuf, PathBuf) {
 }
 
 /// Runs an action that must end with this exit code, and returns what it said on standard error.
-fn fails(site: &Site, words: &[&str], code: i32) -> String {
+fn fails(site: &TestMember, words: &[&str], code: i32) -> String {
     let output = run(site.client().args(words));
     assert_eq!(output.code, code, "{output:?}");
     output.stderr
 }
 
-pub(crate) fn in_background(site: &Site, words: &[&str]) -> Child {
+pub(crate) fn in_background(site: &TestMember, words: &[&str]) -> Child {
     let mut client = site.client();
     client.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts")
 }
 
 /// Runs a command as root does for a person; none if the tests do not run as root.
-fn with_sudo(site: &Site, person: &str, words: &[&str]) -> Option<Output> {
+fn with_sudo(site: &TestMember, person: &str, words: &[&str]) -> Option<Output> {
     rustix::process::geteuid().is_root().then(|| run(site.client().env("SUDO_USER", person).args(words)))
 }
 
 /// Runs a command line at a terminal on which this is typed. Returns its exit code and the screen.
-pub(crate) fn at_terminal(site: &Site, line: &str, typed: &str) -> (Option<i32>, String) {
+pub(crate) fn at_terminal(site: &TestMember, line: &str, typed: &str) -> (Option<i32>, String) {
     answer(begin_at_terminal(site, line), typed)
 }
 
-fn begin_at_terminal(site: &Site, line: &str) -> Child {
+fn begin_at_terminal(site: &TestMember, line: &str) -> Child {
     let line = format!("{COLLECTIVE} --socket {} {line}", site.socket().display());
     let mut script = clean("script");
     script.args(["-qec", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("util-linux")
 }
 
 /// Begins a command line at a terminal, and returns it with the screen once it asks.
-fn until_asked(site: &Site, line: &str) -> (Child, String) {
+fn until_asked(site: &TestMember, line: &str) -> (Child, String) {
     let (mut asking, mut screen) = (begin_at_terminal(site, line), Vec::new());
     while !screen.ends_with(b"[y/N]") {
         let mut letter = [0];
@@ -75,7 +75,7 @@ fn answer(mut script: Child, typed: &str) -> (Option<i32>, String) {
 
 #[test]
 fn at_a_terminal_it_names_what_it_would_hit_and_asks() {
-    let sites = [Site::on_loopback("mgt1")];
+    let sites = [TestMember::on_loopback("mgt1")];
     let (site, switched) = (&sites[0], sites[0].home().join("switched"));
     let power = format!("[ $1 = status ] || echo $COLLECTIVE_NODE >>{}; echo on", switched.display());
     action(&sites, "power", &power, ", \"{0}\"]\nreads = [\"status\"");
@@ -105,7 +105,7 @@ fn at_a_terminal_it_names_what_it_would_hit_and_asks() {
 
 #[test]
 fn a_yes_holds_for_the_machines_that_were_shown() {
-    let sites = [Site::on_loopback("mgt1")];
+    let sites = [TestMember::on_loopback("mgt1")];
     let (site, switched) = (&sites[0], sites[0].home().join("switched"));
     action(&sites, "flash", &format!("echo $COLLECTIVE_NODE >>{}", switched.display()), "");
     managed(site, "n[1-4]", &[]);
@@ -168,7 +168,7 @@ fn a_reservation_holds_for_all_but_its_owner_also_after_a_takeover() {
     managed(&sites[0], "n[1-2]", &["collective.managercandidates=mgt2,mgt3", "collective.managerpolicy=ordered"]);
     let Some(made) = with_sudo(&sites[0], "anna", &["reserve", "n1", "--for", "2h", "water <leak>"]) else { return };
     assert!(made.good().starts_with("1 node reserved for anna until 20"));
-    let is_refused = |site: &Site| {
+    let is_refused = |site: &TestMember| {
         let output = site.run(&["run", "n[1-2]", "step"]);
         assert_eq!((output.code, &*output.stdout), (107, "n2: done\n"), "{output:?}");
         assert!(output.stderr.contains("n1: reserved by anna@mgt1 since 20"), "{output:?}");
@@ -252,7 +252,7 @@ fn a_batch_that_runs_when_the_member_of_the_user_dies_is_the_last_of_its_job() {
 
 #[test]
 fn a_later_batch_spares_the_node_that_has_taken_a_selected_name() {
-    let sites = [Site::on_loopback("mgt1")];
+    let sites = [TestMember::on_loopback("mgt1")];
     let (site, begun, gate) = (&sites[0], sites[0].home().join("begun"), sites[0].home().join("gate"));
     let script =
         format!("echo $COLLECTIVE_NODE >>{}; until [ -e {} ]; do sleep 0.05; done", begun.display(), gate.display());
@@ -272,7 +272,7 @@ fn a_later_batch_spares_the_node_that_has_taken_a_selected_name() {
 
 #[test]
 fn machines_are_switched_in_groups_and_a_cause_is_told_once() {
-    let sites = [Site::on_loopback("mgt1")];
+    let sites = [TestMember::on_loopback("mgt1")];
     let (site, times) = (&sites[0], sites[0].home().join("times"));
     let failing = "case $COLLECTIVE_NODE in n[45]) echo \"10.0.0.${COLLECTIVE_NODE#n}: no answer\" >&2; exit 69;; esac";
     action(&sites, "power", &format!("date +%s%3N >>{}; {failing}", times.display()), ", \"{0}\"");

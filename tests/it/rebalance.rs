@@ -2,13 +2,13 @@
 
 use crate::actions::action;
 use crate::nodes::{managers, manages};
-use crate::site::{PATIENCE, Plan, Site, assemble, three, wait_for, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, assemble, three, wait_for, wait_until};
 
 const MEMBERS: [&str; 3] = ["mgt1", "mgt2", "mgt3"];
 
 /// Lets one member after the other hand over its nodes, as for a rolling upgrade. The last one has none afterwards.
 #[track_caller]
-fn drain_each(sites: &[Site]) {
+fn drain_each(sites: &[TestMember]) {
     for name in MEMBERS {
         sites[0].ok(&["drain", name]);
         wait_until("the others manage its nodes", PATIENCE, || {
@@ -35,7 +35,7 @@ fn nodes_are_spread_again_and_stay_there_and_no_action_is_disturbed() {
     let before = managers(&sites[0]);
     let mut client = sites[0].client();
     client.args(["run", &busy, "wait"]);
-    let asking = std::thread::spawn(move || crate::site::run(&mut client));
+    let asking = std::thread::spawn(move || crate::test_member::run(&mut client));
     wait_until("the action runs", PATIENCE, || marks.exists());
 
     let done = sites[2].json(&["rebalance", "--at-a-time", "2", "--timeout", "5s"]);
@@ -132,12 +132,12 @@ fn nodes_behind_one_bmc_have_one_manager_also_after_a_failover() {
     let mut sites = three();
     sites[0].ok(&["node", "define", "b[1-24]"]);
     sites[0].ok(&["wait", "--managed"]);
-    let managers = |site: &Site| {
+    let managers = |site: &TestMember| {
         let found = site.json(&["managers"]);
         let nodes = found["nodes"].as_array().expect("a list").iter();
         nodes.map(|node| node["manager"].as_str().map(str::to_owned)).collect::<std::collections::BTreeSet<_>>()
     };
-    let only_manager = |site: &Site, other_than: &str| {
+    let only_manager = |site: &TestMember, other_than: &str| {
         wait_for("all have one manager", PATIENCE, || {
             let [manager] = Vec::from_iter(managers(site)).try_into().ok()?;
             manager.filter(|manager: &String| manager != other_than)

@@ -1,11 +1,11 @@
 //! Tests of disaster recovery. After most voters are permanently lost, the others continue and returning members are
 //! fenced. Also tests a member that returns with a rolled-back disk.
 
-use crate::site::{Output, PATIENCE, Site, clean, run, settle, three, wait_until};
+use crate::test_member::{Output, PATIENCE, TestMember, clean, run, settle, three, wait_until};
 
 /// Runs `collective recover` on a member's state directory.
-fn recover(site: &Site, words: &str) -> Output {
-    let mut command = clean(crate::site::COLLECTIVE);
+fn recover(site: &TestMember, words: &str) -> Output {
+    let mut command = clean(crate::test_member::COLLECTIVE);
     run(command.arg("recover").args(words.split(' ')).arg("--state-dir").arg(site.state_dir()))
 }
 
@@ -77,7 +77,7 @@ fn a_member_with_an_old_disk_is_named_everywhere_and_joins_again() {
     std::fs::rename(&copy, &state).expect("our own directory");
     three.start();
 
-    let is_named = |site: &Site| {
+    let is_named = |site: &TestMember| {
         let status = site.status().unwrap_or_default();
         let is_about_it = |finding: &serde_json::Value| {
             finding["code"] == "old-disk" && finding["message"].as_str().is_some_and(|text| text.starts_with("mgt3 "))
@@ -101,7 +101,7 @@ fn a_member_with_an_old_disk_is_named_everywhere_and_joins_again() {
     let token = one.ok(&["-q", "invite", "mgt3"]);
     three.ok(&["join", &one.address(), "-i", token.trim()]);
     settle(&[&one, &two, &three]);
-    let findings = |site: &Site| site.json(&["status"])["health"].to_string();
+    let findings = |site: &TestMember| site.json(&["status"])["health"].to_string();
     wait_until("nobody names it any more", PATIENCE, || {
         [&one, &two, &three].into_iter().all(|site| !findings(site).contains("old-disk"))
     });

@@ -15,7 +15,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
-use crate::site::{PATIENCE, Plan, wait_until};
+use crate::test_member::{PATIENCE, Plan, wait_until};
 
 /// A service that records each request as text.
 pub(crate) struct Service {

@@ -3,7 +3,7 @@
 use crate::actions::{action, manager};
 use crate::consoles::{Visitor, share_machine};
 use crate::lab::Lab;
-use crate::site::{PATIENCE, wait_until};
+use crate::test_member::{PATIENCE, wait_until};
 
 #[test]
 fn actions_consoles_and_the_audit_log_reach_another_segment() {

@@ -14,11 +14,11 @@ use serde_json::Value;
 
 use crate::actions::script;
 use crate::rights::{BMC, COMMANDS, PEOPLE, define_racks, words};
-use crate::site::{COLLECTIVE, Output, PATIENCE, Plan, Site, assemble, clean, run, settle, wait_until};
+use crate::test_member::{COLLECTIVE, Output, PATIENCE, Plan, TestMember, assemble, clean, run, settle, wait_until};
 
 /// Members with the HTTPS API.
 struct Cluster {
-    sites: Vec<Site>,
+    sites: Vec<TestMember>,
     hosts: Vec<String>,
 }
 
@@ -128,7 +128,7 @@ fn missing_expired_and_revoked_tokens_get_401_and_are_never_logged() {
 
 #[test]
 fn the_health_check_and_a_metric_warn_before_a_token_expires() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["token", "create", "lasting"]);
     site.ok(&["token", "create", "brief", "--expires", "1h"]);
     site.ok(&["check"]);
@@ -210,7 +210,7 @@ fn imports_actions_consoles_and_backups_work_remotely() {
     wait_until("the console greets", PATIENCE, || ok("console n1 --watch --timeout 1s").contains("login:"));
     let backup = cluster.file("backup.tar");
     ok(&format!("backup {backup}"));
-    let restored = Site::on_loopback("restored");
+    let restored = TestMember::on_loopback("restored");
     restored.ok(&["restore", &backup]);
     assert_eq!(restored.ok(&["node", "list", "-o", "names"]), "n1\n");
     for expected in [true, false] {
@@ -272,7 +272,7 @@ fn a_token_inherits_nothing_from_an_earlier_one_of_its_name() {
 
 #[test]
 fn ssh_reaches_the_socket_of_the_first_member_that_responds() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let stand_in = r#"while [ "$1" != -- ]; do shift; done
 [ "$2" = mgt1 ] || { echo "no route to $2" >&2; exit 255; }
 echo a login banner
@@ -283,7 +283,7 @@ exec sh -c "$3""#;
     let define =
         |hosts: &str| run(clean(COLLECTIVE).env("PATH", &path).args(["--host", hosts, "node", "define", "n1"]));
     assert!(define("ssh://down").stderr.contains("no route to down"));
-    let stalled = Site::on_loopback("stalled");
+    let stalled = TestMember::on_loopback("stalled");
     stalled.pause();
     let [first, second] = [&stalled, &site].map(|member| format!("ssh://mgt1{}", member.socket().display()));
     let defined = define(&format!("ssh://down,{first},{second}"));

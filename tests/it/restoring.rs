@@ -3,9 +3,9 @@
 
 use crate::actions::script;
 use crate::power::at_terminal;
-use crate::site::{PATIENCE, Plan, Site, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, wait_until};
 
-fn share_fans(site: &Site, word: &str) {
+fn share_fans(site: &TestMember, word: &str) {
     let file = site.home().join("fans.toml");
     std::fs::write(&file, format!("command = [\"/bin/echo\", \"{word}\"]\n")).expect("our own directory");
     site.ok(&["action", "add", &file.to_string_lossy()]);
@@ -13,7 +13,7 @@ fn share_fans(site: &Site, word: &str) {
 
 #[test]
 fn new_servers_get_actions_hooks_and_secrets_back_and_hear_what_they_do_not() {
-    let [old, new] = ["mgt1", "mgt2"].map(Site::on_loopback);
+    let [old, new] = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     share_fans(&old, "full");
     // Together they are more than one request may have.
     for number in 0..20 {
@@ -49,7 +49,7 @@ fn new_servers_get_actions_hooks_and_secrets_back_and_hear_what_they_do_not() {
 
 #[test]
 fn a_terminal_is_asked_before_a_restore_sets_values_back_and_a_script_is_not() {
-    let [site, new] = ["mgt1", "mgt2"].map(Site::on_loopback);
+    let [site, new] = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     site.ok(&["node", "define", "n[1-2]", "id.serial=OLD"]);
     share_fans(&site, "full");
     let file = site.home().join("all.tar").display().to_string();
@@ -73,7 +73,7 @@ fn a_terminal_is_asked_before_a_restore_sets_values_back_and_a_script_is_not() {
 
 #[test]
 fn a_terminal_is_asked_before_a_group_is_removed_with_its_values() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n[1-2]"]);
     site.ok(&["group", "define", "g[1-3]", "nodes=n1,n2", "collective.managercandidates=mgt1"]);
     site.ok(&["group", "define", "empty"]);
@@ -102,7 +102,7 @@ fn a_backup_that_is_larger_than_an_import_is_restored_as_one_change() {
 
 #[test]
 fn names_and_values_that_an_import_would_skip_are_restored() {
-    let [old, new] = ["mgt1", "mgt2"].map(Site::on_loopback);
+    let [old, new] = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     old.ok(&["node", "define", "none,null", "id.index=007", "bmcpass=***", "bmcuser=*REDACTED*"]);
     let file = old.in_clear("all.tar").display().to_string();
     old.ok(&["backup", "--secrets", &file]);
@@ -113,7 +113,7 @@ fn names_and_values_that_an_import_would_skip_are_restored() {
 
 #[test]
 fn a_restore_and_past_values_follow_renames() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let ok = |line: &str| site.ok(&line.split(' ').collect::<Vec<_>>());
     ok("group define rack1 custom.rack=old");
     ok("node define n[1-4] groups=rack1 id.serial=S{n1}");

@@ -8,7 +8,7 @@ use std::os::unix::process::CommandExt;
 use nix::unistd::{Uid, User};
 
 use crate::actions::script;
-use crate::site::{COLLECTIVE, Output, PATIENCE, Plan, Site, assemble, clean, run, wait_until};
+use crate::test_member::{COLLECTIVE, Output, PATIENCE, Plan, TestMember, assemble, clean, run, wait_until};
 
 /// Notes each call. As a console it greets, and repeats what is typed.
 pub(crate) const BMC: &str = r#"cd "$(dirname "$0")/.."
@@ -61,7 +61,7 @@ pub(crate) const COMMANDS: [(&str, &str); 32] = [
     ("rights grant 61005 all", "-----"),
 ];
 
-fn start(name: &str) -> Site {
+fn start(name: &str) -> TestMember {
     let site = Plan::new(name).wan().start();
     std::fs::create_dir(site.home().join("bin")).expect("our own directory");
     script(&site.home().join("bin/bmc"), BMC);
@@ -74,7 +74,7 @@ pub(crate) fn words(line: &str) -> Vec<&str> {
 }
 
 /// Defines two racks of two nodes, whose groups have the addresses and passwords of the controllers.
-pub(crate) fn define_racks(site: &Site) {
+pub(crate) fn define_racks(site: &TestMember) {
     for (rack, nodes) in [(1, "n[1-2]"), (2, "n[3-4]")] {
         site.ok(&words(&format!("group define rack{rack} bmc=10.0.{rack}.{{n1}} bmcpass=hush-{rack}")));
         site.ok(&words(&format!("node define {nodes} groups=rack{rack}")));
@@ -92,7 +92,7 @@ fn five_people_may_what_their_rights_say_on_every_member() {
     for (id, rights) in PEOPLE.iter().filter(|(_, rights)| !rights.is_empty()) {
         sites[0].ok(&words(&format!("rights grant {id} {rights}")));
     }
-    let programs = sites.each_ref().map(Site::open_up);
+    let programs = sites.each_ref().map(TestMember::open_up);
     sites.iter().for_each(|site| drop(site.ok(&["wait", "--converged", "--managed"])));
     let ask = |id: u32, member: usize, line: &str| {
         let mut command = clean(&programs[member].to_string_lossy());
@@ -130,7 +130,7 @@ fn five_people_may_what_their_rights_say_on_every_member() {
 }
 
 /// One member, and the user of the tests with only the rights that they grant.
-struct Limited(Site);
+struct Limited(TestMember);
 
 impl Limited {
     fn with(grants: &[&str]) -> Self {

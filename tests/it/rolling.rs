@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::actions::{action, script};
 use crate::nodes::{NODES, define_nodes, managers, manages};
-use crate::site::{COLLECTIVE, Output, PATIENCE, Plan, Site, assemble, clean, run, three, wait_until};
+use crate::test_member::{COLLECTIVE, Output, PATIENCE, Plan, TestMember, assemble, clean, run, three, wait_until};
 use crate::watch::Writer;
 
 /// How long the loop may take for three members, on a busy machine.
@@ -32,7 +32,7 @@ struct Servers {
 impl Servers {
     /// Starts the loop. `ssh` runs a command with the socket of that member, and the programs that restart the service
     /// ask the test to do it.
-    fn start(sites: &[Site], text: &str) -> Self {
+    fn start(sites: &[TestMember], text: &str) -> Self {
         let home = sites[0].home().join("servers");
         std::fs::create_dir(&home).expect("a fresh folder");
         std::os::unix::fs::symlink(COLLECTIVE, home.join("collective")).expect("a fresh folder");

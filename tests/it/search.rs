@@ -1,11 +1,11 @@
 //! Tests of node search, and of hints that lead users to the node, value or file that they meant.
 
 use crate::actions::script;
-use crate::site::{Site, collective, three};
+use crate::test_member::{TestMember, collective, three};
 
 #[test]
 fn a_node_is_found_by_what_a_pager_says_and_a_refusal_leads_there() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let values =
         ["bmc=https://10.0.1.{n1}", "net.eth0.ipv4_address=10.1.1.{n1}/24", "id.serial=J3X{n1}", "bmcpass=hush-a"];
     site.ok(&[&["node", "define", "n[1-12]"], &values[..]].concat());
@@ -27,7 +27,7 @@ fn a_node_is_found_by_what_a_pager_says_and_a_refusal_leads_there() {
 
 #[test]
 fn a_value_of_a_group_says_which_nodes_it_does_not_reach_and_how_it_would() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n[1-5]"]);
     site.ok(&["group", "define", "r2", "nodes=n[1-4]"]);
     site.ok(&["group", "define", "gpu", "nodes=n3", "bmcpass=hush-gpu"]);
@@ -76,7 +76,7 @@ fn hooks_and_actions_are_those_of_the_member_that_is_asked() {
 
 #[test]
 fn a_mistyped_word_gets_a_suggestion() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let defined = site.run(&["node", "define", "n1", "hardwaremanagement.method=redfsh"]);
     assert!(defined.code == 0 && defined.stderr.contains("did you mean redfish?"), "{defined:?}");
     assert!(site.run(&["node", "list", "--state", "health=critcal"]).stderr.contains("did you mean critical?"));
@@ -85,7 +85,7 @@ fn a_mistyped_word_gets_a_suggestion() {
 
 #[test]
 fn definitions_that_are_shown_can_be_copied_and_change_machines() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let help = collective(&["help", "actions"]).good();
     let example = help.split("\n\n").nth(1).expect("the example").to_owned();
     for (name, text) in [("chassis", example), ("copy", site.ok(&["action", "show", "power"]))] {
@@ -100,7 +100,7 @@ fn definitions_that_are_shown_can_be_copied_and_change_machines() {
 
 #[test]
 fn a_command_in_a_note_works_with_the_socket_that_was_named() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let defined = collective(&["--socket", &site.socket().to_string_lossy(), "node", "define", "n[1-2]"]);
     let line = defined.stderr.trim().strip_prefix("to undo it: collective ").expect("the note");
     assert!(line.starts_with("--socket "), "{line}");

@@ -2,7 +2,7 @@
 
 use crate::actions::{manager, script};
 use crate::power::{lines_of, managed};
-use crate::site::three;
+use crate::test_member::three;
 
 #[test]
 fn a_node_moves_to_a_candidate_that_reaches_its_bmc_and_not_back_at_once() {

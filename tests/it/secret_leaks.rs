@@ -1,12 +1,12 @@
 //! A leak check that runs after every test: searches the members' databases, logs and backups for plaintext secrets.
 //!
 //! Secrets in these tests begin with [`SECRET`]. A test that writes or exports them in plaintext gets the file's path
-//! from [`Site::in_clear`].
+//! from [`TestMember::in_clear`].
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::site::Site;
+use crate::test_member::TestMember;
 
 /// The beginning of every secret.
 const SECRET: &str = "hush-";
@@ -26,7 +26,7 @@ pub(crate) fn expect_no_secret(home: &Path) {
     assert!(found.is_empty(), "a secret is in clear in\n{found}");
 }
 
-impl Site {
+impl TestMember {
     /// Returns the path of a file that may have secrets in clear.
     pub(crate) fn in_clear(&self, name: &str) -> PathBuf {
         let folder = self.home().join(CLEAR);

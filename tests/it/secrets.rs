@@ -3,9 +3,9 @@
 use std::fs;
 
 use crate::secret_leaks::{expect_no_secret, files_with};
-use crate::site::{PATIENCE, Site, collective, three, wait_until};
+use crate::test_member::{PATIENCE, TestMember, collective, three, wait_until};
 
-fn revealed(site: &Site, node: &str) -> Option<String> {
+fn revealed(site: &TestMember, node: &str) -> Option<String> {
     let found = site.run(&["attrib", node, "bmcpass", "--reveal", "-o", "json"]);
     let document: serde_json::Value = serde_json::from_str(&found.stdout).ok()?;
     let value = &document["nodes"][0]["attributes"]["secret.hardwaremanagementpassword"]["value"];
@@ -13,7 +13,7 @@ fn revealed(site: &Site, node: &str) -> Option<String> {
 }
 
 /// Returns the key with which the password of a node or a group is sealed.
-fn key(site: &Site, of: &[&str]) -> String {
+fn key(site: &TestMember, of: &[&str]) -> String {
     let history = site.json(&[&["attrib", "history"], of, &["bmcpass"]].concat());
     let sealed = history["written"].as_array().and_then(|written| written.last()?["sealed"].as_str());
     sealed.and_then(|sealed| sealed.split(':').nth(1)).expect("a sealed value").to_owned()
@@ -60,7 +60,7 @@ fn a_secret_is_read_on_every_member_and_on_no_disk() {
     }
 
     // A new member gets the secrets sealed with either key.
-    let new = Site::on_loopback("mgt4");
+    let new = TestMember::on_loopback("mgt4");
     new.join(&first);
     wait_until("the new member has the keys", PATIENCE, || revealed(&new, "n2").as_deref() == Some("hush-2"));
     assert_eq!(revealed(&new, "n1").as_deref(), Some("hush-hush {n1}"));
@@ -68,7 +68,7 @@ fn a_secret_is_read_on_every_member_and_on_no_disk() {
 
 #[test]
 fn secrets_are_undone_exported_and_imported_without_being_shown() {
-    let (site, other) = (Site::on_loopback("mgt1"), Site::on_loopback("mgt2"));
+    let (site, other) = (TestMember::on_loopback("mgt1"), TestMember::on_loopback("mgt2"));
     site.ok(&["node", "define", "n1", "bmcpass=hush-first", "custom.nodesecret.vault=hush-pa=ss {x}"]);
     site.run_with(&["attrib", "n1", "--set", "-"], "custom.a=1\nbmcpass=hush-second\n").good();
     assert!(!site.ok(&["attrib", "n1", "bmcpass=hush-third", "--dry-run"]).contains("third"));
@@ -89,7 +89,7 @@ fn secrets_are_undone_exported_and_imported_without_being_shown() {
 
 #[test]
 fn a_folder_for_confluent_can_be_protected_by_a_password() {
-    let (site, other) = (Site::on_loopback("mgt1"), Site::on_loopback("mgt2"));
+    let (site, other) = (TestMember::on_loopback("mgt1"), TestMember::on_loopback("mgt2"));
     site.ok(&["node", "define", "n1", "bmcpass=hush-first"]);
     let (folder, file) = (site.home().join("dump"), site.home().join("password"));
     let (folder, password) = (format!("{}/", folder.display()), file.to_str().expect("text"));
@@ -106,7 +106,7 @@ fn a_folder_for_confluent_can_be_protected_by_a_password() {
 
 #[test]
 fn a_secret_that_an_action_gets_is_in_no_log() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let definition = "command = [\"/usr/bin/printenv\", \"PASSWORD\"]\nenv = { PASSWORD = \"{bmcpass}\" }\n";
     fs::write(site.home().join("actions.d/pass.toml"), definition).expect("our own directory");
     site.ok(&["node", "define", "n1", "bmcpass=hush-hush", "collective.managercandidates=mgt1"]);

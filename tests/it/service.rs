@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::site::{COLLECTIVE, COLLECTIVED, PATIENCE, Plan, Site, assemble, clean, run, wait_for, wait_until};
+use crate::test_member::{
+    COLLECTIVE, COLLECTIVED, PATIENCE, Plan, TestMember, assemble, clean, run, wait_for, wait_until,
+};
 
 /// Returns whether this machine can create namespaces, and prints a message if not.
 fn can_unshare() -> bool {
@@ -180,7 +182,7 @@ fn a_service_manager_is_told_how_it_is() {
     manager.is_told("STATUS=quorate 1/1, can lose 0; 0 nodes");
     manager.is_told("WATCHDOG=1");
     // Notifications queue up meanwhile, as with a service manager that hangs. The daemon does not wait for it.
-    let other = Site::on_loopback("mgt2");
+    let other = TestMember::on_loopback("mgt2");
     other.join(&site);
     site.ok(&["node", "define", "n[1-3]", "collective.managercandidates=mgt1"]);
     manager.is_told("STATUS=quorate 2/2, can lose 0; 3 nodes");

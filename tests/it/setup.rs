@@ -1,8 +1,8 @@
 //! Tests of the health check that compares the local setup of members.
 
-use crate::site::{PATIENCE, Plan, Site, assemble, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, assemble, wait_until};
 
-fn differences(site: &Site) -> Vec<String> {
+fn differences(site: &TestMember) -> Vec<String> {
     let status = site.json(&["status"]);
     let checks = status["health"].as_array().into_iter().flatten().filter(|check| check["code"] == "setup-differs");
     checks.map(|check| check["message"].as_str().unwrap_or_default().to_owned()).collect()

@@ -4,16 +4,16 @@ use std::fs;
 
 use crate::lab::Lab;
 use crate::rights::words;
-use crate::site::{PATIENCE, Site, assemble, wait_until};
+use crate::test_member::{PATIENCE, TestMember, assemble, wait_until};
 
 #[track_caller]
-fn ok(member: &Site, line: &str) -> String {
+fn ok(member: &TestMember, line: &str) -> String {
     member.ok(&words(line))
 }
 
 /// Returns the notes and warnings of a command that succeeds.
 #[track_caller]
-fn notes(member: &Site, line: &str) -> String {
+fn notes(member: &TestMember, line: &str) -> String {
     let ran = member.run(&words(line));
     assert_eq!(ran.code, 0, "{line}: {ran:?}");
     ran.stderr

@@ -14,27 +14,27 @@ use crate::manual::bmcs::{self, Bmcs};
 use crate::metrics::get;
 use crate::power::lines_of;
 use crate::rights::{BMC, words};
-use crate::site::{PATIENCE, Plan, Site, assemble, clean, run, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, assemble, clean, run, wait_until};
 
 #[track_caller]
-fn ok(member: &Site, line: &str) -> String {
+fn ok(member: &TestMember, line: &str) -> String {
     member.ok(&words(line))
 }
 
 #[track_caller]
-fn refuses(member: &Site, line: &str, code: i32) -> String {
+fn refuses(member: &TestMember, line: &str, code: i32) -> String {
     member.refuses(&words(line), code)
 }
 
 /// Waits until the output of a command contains a text.
 #[track_caller]
-fn prints(member: &Site, line: &str, text: &str) -> Duration {
+fn prints(member: &TestMember, line: &str, text: &str) -> Duration {
     let what = format!("`{line}` on {} prints {text:?}", member.name());
     wait_until(&what, PATIENCE * 3, || member.run(&words(line)).stdout.contains(text))
 }
 
 /// Replaces the `bmc` program of a member with a script.
-fn replace_bmc(member: &Site, text: &str) {
+fn replace_bmc(member: &TestMember, text: &str) {
     fs::create_dir(member.home().join("bin")).expect("our own directory");
     script(&member.home().join("bin/bmc"), text);
 }
@@ -305,13 +305,13 @@ fn no_bmc_has_two_managers_whatever_happens_to_its_site() {
     ok(&members[0], "node define one[1-100]");
     ok(&members[0], "wait --managed --converged");
 
-    let (sockets, is_over) = (members.iter().map(Site::socket).collect::<Vec<_>>(), AtomicBool::new(false));
+    let (sockets, is_over) = (members.iter().map(TestMember::socket).collect::<Vec<_>>(), AtomicBool::new(false));
     let two_leases = Duration::from_secs(4);
     thread::scope(|scope| {
         // Somebody keeps trying on every member.
         scope.spawn(|| {
             for socket in sockets.iter().cycle().take_while(|_| !is_over.load(Ordering::Relaxed)) {
-                run(clean(crate::site::COLLECTIVE)
+                run(clean(crate::test_member::COLLECTIVE)
                     .arg("-s")
                     .arg(socket)
                     .args(words("power one,two,three on --timeout 1s")));
@@ -319,7 +319,7 @@ fn no_bmc_has_two_managers_whatever_happens_to_its_site() {
         });
         let _stop = Stop(&is_over);
         for (name, numbers) in SITES {
-            let switch = |member: &Site| {
+            let switch = |member: &TestMember| {
                 let took = prints(member, &format!("power {name} off"), &format!("{name}: off"));
                 eprintln!("site {name}: power control on {} after {took:.1?}", member.name());
                 took
@@ -391,7 +391,7 @@ impl Drop for Stop<'_> {
 }
 
 /// Edits a hundred nodes again and again, until at least 10,000 changes are waiting.
-fn write_ten_thousand_changes(member: &Site) {
+fn write_ten_thousand_changes(member: &TestMember) {
     for round in 0..250 {
         ok(member, &format!("attrib one[1-100] custom.round={round}"));
     }

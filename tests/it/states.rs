@@ -3,10 +3,10 @@
 use crate::actions::{manager, script};
 use crate::metrics::get;
 use crate::power::{lines_of, managed};
-use crate::site::{PATIENCE, Plan, Site, three, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, three, wait_until};
 
 /// Shares a hook that appends a line to a file for one kind of event.
-fn tell(site: &Site, kind: &str, line: &str) -> std::path::PathBuf {
+fn tell(site: &TestMember, kind: &str, line: &str) -> std::path::PathBuf {
     let (hook, told) = (site.home().join("tell"), site.home().join("told"));
     script(&hook, &format!("[ $COLLECTIVE_EVENT != {kind} ] || echo \"{line}\" >>{}", told.display()));
     site.ok(&["hooks", "add", &hook.to_string_lossy()]);
@@ -55,7 +55,7 @@ fn the_loss_of_a_member_runs_a_hook_on_one_other() {
     let told = tell(&sites[0], "member-down", "$COLLECTIVE_MEMBER");
     sites[0].ok(&["wait", "--converged"]);
     assert!(sites[2].ok(&["hooks", "list"]).contains("tell  ok, shared"));
-    let has_seen = |site: &Site| site.ok(&["events", "--kind", "member-down"]).contains("mgt1");
+    let has_seen = |site: &TestMember| site.ok(&["events", "--kind", "member-down"]).contains("mgt1");
 
     sites[0].kill();
     wait_until("both have seen it", PATIENCE, || has_seen(&sites[1]) && has_seen(&sites[2]));
@@ -69,7 +69,7 @@ fn the_loss_of_a_member_runs_a_hook_on_one_other() {
 }
 
 /// Shares an action that only reads. Its script has the member's home directory in `$home`.
-fn share_action(site: &Site, name: &str, script: &str, rest: &str) {
+fn share_action(site: &TestMember, name: &str, script: &str, rest: &str) {
     let file = site.home().join(format!("{name}.toml"));
     let text = format!("script = '''#!/bin/sh\nhome={}\n{script}'''\nchanges = false\n{rest}", site.home().display());
     std::fs::write(&file, text).expect("our own directory");

@@ -8,7 +8,7 @@ use std::process::Stdio;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 
-use crate::site::{COLLECTIVE, PATIENCE, Site, clean, collective, three, wait_until};
+use crate::test_member::{COLLECTIVE, PATIENCE, TestMember, clean, collective, three, wait_until};
 
 pub(crate) fn posted(request: &Value) -> String {
     let body = request.to_string();
@@ -36,7 +36,7 @@ fn a_stream_of_reads_holds_up_no_write() {
 
 #[test]
 fn the_log_counts_the_writes_of_a_connection_that_stays_open() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n1"]);
     let mut stream = UnixStream::connect(site.socket()).expect("listening");
     for value in 0..50 {
@@ -62,7 +62,7 @@ fn the_log_counts_the_writes_of_a_connection_that_stays_open() {
 
 #[test]
 fn a_confirmation_may_come_after_the_daemon_has_closed_the_connection() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["group", "define", "rack1"]);
     site.ok(&["node", "define", "n[1-3]", "groups=rack1"]);
     let line = format!("{COLLECTIVE} --socket {} node remove rack1", site.socket().display());
@@ -88,7 +88,7 @@ fn a_confirmation_may_come_after_the_daemon_has_closed_the_connection() {
 
 #[test]
 fn event_streams_do_not_block_requests() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let follow = |_| {
         let mut stream = UnixStream::connect(site.status_socket()).expect("listening");
         stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
@@ -109,7 +109,7 @@ fn event_streams_do_not_block_requests() {
 
 #[test]
 fn idle_connections_of_a_user_get_a_clear_error_past_the_limit() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let users = site.socket().with_file_name("users.sock");
     let files = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: files, maximum: files }).expect("up to the hard limit");
@@ -135,7 +135,7 @@ fn idle_connections_of_a_user_get_a_clear_error_past_the_limit() {
 
 #[test]
 fn events_resume_after_a_restart_and_report_the_gap() {
-    let mut site = Site::on_loopback("mgt1");
+    let mut site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n1"]);
     let file = site.home().join("followed");
     let mut client = site.client();

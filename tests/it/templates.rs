@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::actions::script;
-use crate::site::{COLLECTIVE, PATIENCE, Site, clean, run, three, wait_until};
+use crate::test_member::{COLLECTIVE, PATIENCE, TestMember, clean, run, three, wait_until};
 
 fn shipped(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/examples/templates").join(name)
@@ -20,8 +20,8 @@ fn is_installed(program: &str) -> bool {
 }
 
 /// Starts a member with a plain node, and others whose names and values would mean something in a server's file.
-fn site() -> Site {
-    let site = Site::on_loopback("mgt1");
+fn site() -> TestMember {
+    let site = TestMember::on_loopback("mgt1");
     let addresses =
         ["net.ipv4_address=10.7.0.{n1}/24", "net.hwaddr=02:00:00:00:00:0{n1}", "net.ipv4_gateway=10.7.0.254"];
     site.ok(&[&["node", "define", "n[1-4]"], &addresses[..]].concat());
@@ -35,7 +35,7 @@ fn site() -> Site {
 
 /// Fills in a shipped template. Returns its file and its text.
 #[track_caller]
-fn export(site: &Site, name: &str) -> (String, String) {
+fn export(site: &TestMember, name: &str) -> (String, String) {
     let (template, file) = (shipped(&format!("{name}.j2")), site.home().join(name).display().to_string());
     site.ok(&["node", "export", "--template", &template.display().to_string(), "--to", &file]);
     let text = std::fs::read_to_string(&file).expect("it was written");
@@ -59,7 +59,7 @@ fn no_value_adds_a_line_or_an_option() {
 
 #[test]
 fn the_name_of_a_node_goes_to_the_network_that_lists_it_or_boots() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n[1-3]", "net.bmc.ipv4_address=10.1.0.{n1}", "net.ib0.ipv4_address=10.2.0.{n1}"]);
     site.ok(&["attrib", "n[1-2]", "net.mgmt.ipv4_address=10.3.0.{n1}"]);
     site.ok(&["attrib", "n1", "net.mgmt.hostname=n1", "net.ib0.bootable=true"]);
@@ -101,7 +101,7 @@ fn kea_and_conserver_accept_their_files() {
 
 /// Starts a DHCP server with a shell command, and checks what firmware, iPXE and an OS get from it. `more` asks further.
 /// Returns the answers to that.
-fn ask_dhcp_server(site: &Site, server: &str, more: &str) -> Option<String> {
+fn ask_dhcp_server(site: &TestMember, server: &str, more: &str) -> Option<String> {
     if !Command::new("unshare").args(["-n", "true"]).output().is_ok_and(|output| output.status.success()) {
         test_support::skip("network namespaces need root");
         return None;
@@ -166,7 +166,7 @@ fn kea_leads_firmware_to_ipxe_and_ipxe_to_the_boot_service() {
 }
 
 /// Installs the hook `files` with the template for dnsmasq. The member's home has both the templates and the files.
-fn install_hook(site: &Site) {
+fn install_hook(site: &TestMember) {
     let home = site.home();
     std::fs::create_dir(home.join("hooks.d/batch.d")).expect("our directory");
     std::fs::copy(shipped("dnsmasq.conf.j2"), home.join("dnsmasq.conf.j2")).expect("our directory");
@@ -184,7 +184,7 @@ fn the_hook_keeps_the_files_of_each_member_up_to_date() {
     sites.iter().for_each(install_hook);
     let are_served = |expected: [bool; 3]| {
         wait_until(&format!("n1 is served by {expected:?}"), PATIENCE, || {
-            let text = |site: &Site| std::fs::read_to_string(site.home().join("dnsmasq.conf")).ok();
+            let text = |site: &TestMember| std::fs::read_to_string(site.home().join("dnsmasq.conf")).ok();
             sites.iter().map(|site| Some(text(site)?.contains("10.7.0.1,n1"))).eq(expected.map(Some))
         });
     };
@@ -238,7 +238,7 @@ fn access(path: &Path) -> (u32, u32, u32) {
 
 #[test]
 fn an_export_keeps_mode_and_owner_but_never_exposes_secrets() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n1", "bmcpass=secret"]);
     let file = site.home().join("file");
     let link = site.home().join("link");
@@ -271,7 +271,7 @@ fn an_export_respects_other_users_and_acls() {
     if !["setpriv", "setfacl"].into_iter().all(is_installed) {
         return;
     }
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let file = site.home().join("file");
     let export = |privileges: &str, path: &Path| {
         let mut command = clean("setpriv");

@@ -2,14 +2,14 @@
 
 use serde_json::Value;
 
-use crate::site::{PATIENCE, Plan, Site, assemble, settle, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, assemble, settle, wait_until};
 
-fn await_profile(site: &Site, profile: &str) {
+fn await_profile(site: &TestMember, profile: &str) {
     let what = format!("{} uses {profile}", site.name());
     wait_until(&what, PATIENCE, || site.status().is_some_and(|status| status["profile"] == profile));
 }
 
-fn reports_differing_profile(site: &Site) -> bool {
+fn reports_differing_profile(site: &TestMember) -> bool {
     let status = site.json(&["status"]);
     status["health"].as_array().expect("health checks").iter().any(|check| check["code"] == "profile-differs")
 }

@@ -4,11 +4,11 @@
 use std::path::Path;
 
 use crate::metrics::get;
-use crate::site::{COLLECTIVE, PATIENCE, Site, assemble, clean, run, three, wait_until};
+use crate::test_member::{COLLECTIVE, PATIENCE, TestMember, assemble, clean, run, three, wait_until};
 
 /// Starts two sites with two servers and their own nodes each, and a fifth server.
-fn two_sites() -> [Site; 5] {
-    let sites = ["mgt1", "mgt2", "mgt3", "mgt4", "mgt5"].map(Site::on_loopback);
+fn two_sites() -> [TestMember; 5] {
+    let sites = ["mgt1", "mgt2", "mgt3", "mgt4", "mgt5"].map(TestMember::on_loopback);
     assemble(&sites);
     sites[0].ok(&["node", "define", "fra[1-2]", "collective.managercandidates=mgt[1-2]"]);
     sites[0].ok(&["node", "define", "muc[1-3]", "collective.managercandidates=mgt3,mgt4"]);

@@ -4,14 +4,14 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::actions::script;
-use crate::site::{COLLECTIVE, Site, clean, run, three};
+use crate::test_member::{COLLECTIVE, TestMember, clean, run, three};
 
 #[test]
 fn clustershell_knows_the_groups() {
     if Command::new("nodeset").arg("--version").output().is_err() {
         return test_support::skip("clustershell is not installed");
     }
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n[1-4]"]);
     site.ok(&["group", "define", "rack1", "nodes=n[1-3]"]);
     let groups = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/clustershell.conf");
@@ -28,7 +28,7 @@ fn clustershell_knows_the_groups() {
 
 #[test]
 fn prometheus_gets_the_controllers_with_their_managers() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n[1-2]", "bmc=10.0.0.{n1}"]);
     site.ok(&["node", "define", "n3"]);
     site.ok(&["wait", "--managed"]);
@@ -41,7 +41,7 @@ fn prometheus_gets_the_controllers_with_their_managers() {
 
 #[test]
 fn ansible_executes_no_value_and_the_export_reads_back() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let marker = site.home().join("executed");
     let lookup = format!("lookup('pipe', 'touch {}')", marker.display());
     let values = [
@@ -59,7 +59,7 @@ fn ansible_executes_no_value_and_the_export_reads_back() {
     }
     let file = site.home().join("inventory.json").display().to_string();
     site.ok(&["node", "export", "--format", "ansible", "--to", &file]);
-    let other = Site::on_loopback("mgt2");
+    let other = TestMember::on_loopback("mgt2");
     other.ok(&["node", "import", "--yes", &file]);
     assert_eq!(other.ok(&["node", "export"]), site.ok(&["node", "export"]));
 
@@ -91,8 +91,8 @@ fn ansible_lets_members_join_changes_nothing_twice_and_brings_back_one_that_left
     if Command::new("ansible-playbook").arg("--version").output().is_err() {
         return test_support::skip("ansible-core is not installed");
     }
-    let sites = ["mgt1", "mgt2", "mgt3"].map(Site::on_loopback);
-    let host = |site: &Site| {
+    let sites = ["mgt1", "mgt2", "mgt3"].map(TestMember::on_loopback);
+    let host = |site: &TestMember| {
         let command = format!("{COLLECTIVE} --socket {}", site.socket().display());
         format!("{} collective_command=\"{command}\"\n", site.name())
     };

@@ -2,13 +2,13 @@
 
 use serde_json::json;
 
-use crate::site::{PATIENCE, Plan, Site, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, wait_until};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
-fn share(site: &Site, name: &str, definition: &str) {
+fn share(site: &TestMember, name: &str, definition: &str) {
     let file = site.home().join(format!("{name}.toml"));
     std::fs::write(&file, definition).expect("our own directory");
     site.ok(&["action", "add", &file.to_string_lossy()]);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::site::{Output, Site, run};
+use crate::test_member::{Output, TestMember, run};
 
 /// Repeats a closure in a thread until it is stopped, and collects the results.
 #[derive(Debug)]
@@ -66,13 +66,13 @@ pub(crate) struct Writer(Loop<Write>);
 
 impl Writer {
     /// Starts to write to a node. The attributes are called `custom.MEMBER-N`.
-    pub(crate) fn start(site: &Site, node: &str) -> Self {
+    pub(crate) fn start(site: &TestMember, node: &str) -> Self {
         let (name, node) = (site.name().to_owned(), node.to_owned());
         let socket = site.socket();
         Self(Loop::start(move |round| {
             let attribute = format!("custom.{name}-{round}");
             let asked = Instant::now();
-            let mut client = crate::site::clean(crate::site::COLLECTIVE);
+            let mut client = crate::test_member::clean(crate::test_member::COLLECTIVE);
             client.arg("-s").arg(&socket).args(["attrib", &node, &format!("{attribute}={round}")]);
             let output = run(&mut client);
             if output.code != 0 {
@@ -116,13 +116,13 @@ struct Sample {
 
 impl ActingWatch {
     /// Starts to watch these members.
-    pub(crate) fn start(sites: &[&Site]) -> Self {
-        let watch = |site: &&Site| {
+    pub(crate) fn start(sites: &[&TestMember]) -> Self {
+        let watch = |site: &&TestMember| {
             let (name, socket) = (site.name().to_owned(), site.socket());
             let me = name.clone();
             let poll = Loop::start(move |_| {
                 let asked = Instant::now();
-                let mut client = crate::site::clean(crate::site::COLLECTIVE);
+                let mut client = crate::test_member::clean(crate::test_member::COLLECTIVE);
                 let output = run(client.arg("-s").arg(&socket).args(["managers", "-o", "json", "--timeout", "1s"]));
                 let answered = Instant::now();
                 std::thread::sleep(Duration::from_millis(30));
@@ -179,10 +179,10 @@ pub(crate) struct Runs(Loop<Output>);
 
 impl Runs {
     /// Starts to run an action on nodes.
-    pub(crate) fn start(site: &Site, nodes: &str, action: &str) -> Self {
+    pub(crate) fn start(site: &TestMember, nodes: &str, action: &str) -> Self {
         let (socket, nodes, action) = (site.socket(), nodes.to_owned(), action.to_owned());
         Self(Loop::start(move |_| {
-            let mut client = crate::site::clean(crate::site::COLLECTIVE);
+            let mut client = crate::test_member::clean(crate::test_member::COLLECTIVE);
             let output = run(client.arg("-s").arg(&socket).args(["run", &nodes, &action, "--timeout", "3s"]));
             std::thread::sleep(Duration::from_millis(50));
             output

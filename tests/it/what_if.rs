@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::lab::Lab;
 use crate::rights::words;
-use crate::site::{COLLECTIVE, PATIENCE, Site, assemble, run, wait_until};
+use crate::test_member::{COLLECTIVE, PATIENCE, TestMember, assemble, run, wait_until};
 
 /// The nodes. Each has other candidates, or belongs to the site.
 const NODES: [&str; 4] = ["any", "only1", "either", "branch"];
@@ -21,7 +21,7 @@ struct Outcome {
 }
 
 /// Three voters, and a site of two members without a vote.
-fn start(lab: &Lab) -> [Site; 5] {
+fn start(lab: &Lab) -> [TestMember; 5] {
     let members = [1, 2, 3, 4, 5].map(|member| lab.plan(member).start());
     assemble(&members);
     for line in [
@@ -37,7 +37,7 @@ fn start(lab: &Lab) -> [Site; 5] {
     members
 }
 
-fn settle(members: &[Site]) {
+fn settle(members: &[TestMember]) {
     for member in members {
         member.ok(&words("wait --members 5 --quorum --converged --managed --timeout 2m"));
     }
@@ -45,7 +45,7 @@ fn settle(members: &[Site]) {
 }
 
 /// Runs `what-if` with the simulator in its path.
-fn what_if(member: &Site, arguments: &[&str]) -> Value {
+fn what_if(member: &TestMember, arguments: &[&str]) -> Value {
     let mut command = member.client();
     command.env("PATH", Path::new(COLLECTIVE).parent().expect("a directory"));
     let ran = run(command.args(["-o", "json", "what-if"]).args(arguments));
@@ -66,7 +66,7 @@ fn outcome_of(forecast: &Value) -> Outcome {
 }
 
 /// Returns what the running members show.
-fn observe(running: &[&Site]) -> Outcome {
+fn observe(running: &[&TestMember]) -> Outcome {
     let mut unmanaged: BTreeSet<_> = NODES.map(str::to_owned).into();
     for member in running {
         let shown: Value = serde_json::from_str(&member.run(&words("-o json managers")).stdout).unwrap_or_default();
@@ -79,7 +79,7 @@ fn observe(running: &[&Site]) -> Outcome {
     Outcome { unmanaged, has_quorum }
 }
 
-fn misses_a_member(member: &Site) -> bool {
+fn misses_a_member(member: &TestMember) -> bool {
     let shown: Value = serde_json::from_str(&member.run(&words("-o json members")).stdout).unwrap_or_default();
     shown["members"]
         .as_array()
@@ -90,7 +90,7 @@ fn misses_a_member(member: &Site) -> bool {
 
 /// Waits until the fault is noticed, and then until the members show the forecast.
 #[track_caller]
-fn expect(forecast: &Outcome, running: &[&Site], fault: &str) {
+fn expect(forecast: &Outcome, running: &[&TestMember], fault: &str) {
     wait_until(&format!("all members notice {fault}"), PATIENCE * 2, || {
         running.iter().all(|member| misses_a_member(member))
     });

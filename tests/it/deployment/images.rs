@@ -10,7 +10,7 @@ const KEY: &str = "hush-munge-key";
 
 /// A member with the image `compute`, whose overlay has secrets.
 struct Rack {
-    site: Site,
+    site: TestMember,
     service: Service,
     machines: Machines,
 }

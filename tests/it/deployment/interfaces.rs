@@ -80,7 +80,7 @@ fn a_temporary_address_is_reserved_for_one_machine() {
 
 #[test]
 fn adoption_keeps_every_nic_and_tells_sleds_and_switches_apart() {
-    let site = Site::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     let uuid = "--uuid 4c4c4544-0042-3510-8052-b4c04f503701";
     ok(&site, "node define n[1-2] net.data.switch=leaf net.data.switchport=swp{n1}");
     ok(&site, "attrib n[1-2] net.bmc.switch=oob net.bmc.switchport=swp{n1}");

@@ -5,7 +5,7 @@ use super::*;
 const REPORTING: &str = "#!ipxe\nLIVE {{ self_path }} {{ files.linux }}\n# posts done to {{ self_path }}/state\n";
 
 #[track_caller]
-pub(super) fn phase(site: &Site, node: &str) -> String {
+pub(super) fn phase(site: &TestMember, node: &str) -> String {
     site.json(&["deploy", node])["nodes"][0]["phase"].as_str().unwrap_or("-").to_owned()
 }
 

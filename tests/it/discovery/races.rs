@@ -4,10 +4,10 @@ use std::thread;
 
 use super::{mac, saw};
 use crate::lab::Lab;
-use crate::site::{PATIENCE, Site, settle, three, wait_until};
+use crate::test_member::{PATIENCE, TestMember, settle, three, wait_until};
 
 /// Races for one machine while `disturb` runs. Returns the nodes whose adoption was acknowledged.
-fn race(sites: &[Site; 3], round: u32, disturb: impl FnOnce()) -> Vec<String> {
+fn race(sites: &[TestMember; 3], round: u32, disturb: impl FnOnce()) -> Vec<String> {
     thread::scope(|scope| {
         let attempts = sites.each_ref().map(|site| {
             scope.spawn(move || {
@@ -21,7 +21,7 @@ fn race(sites: &[Site; 3], round: u32, disturb: impl FnOnce()) -> Vec<String> {
 }
 
 /// Returns the nodes that have the MAC address of a round.
-fn holders(site: &Site, round: u32) -> Vec<String> {
+fn holders(site: &TestMember, round: u32) -> Vec<String> {
     let found = site.ok(&["attrib", "everything", "net.hwaddr"]);
     let lines = found.lines().filter(|line| line.ends_with(&mac(round)));
     lines.filter_map(|line| Some(line.split_once(':')?.0.to_owned())).collect()

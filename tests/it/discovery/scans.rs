@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{mac, rows, start, words};
 use crate::ipmi::{PASSWORD, Simulator, is_missing};
 use crate::redfish::Service;
-use crate::site::{Site, clean, run};
+use crate::test_member::{TestMember, clean, run};
 
 const ISOLATED: &str = "TEST_IS_ISOLATED";
 
@@ -40,7 +40,7 @@ fn dell(serial: &str, number: u32) -> String {
     json!({ "RedfishVersion": "1.6.0", "Oem": oem }).to_string()
 }
 
-fn password(site: &Site, node: &str) -> String {
+fn password(site: &TestMember, node: &str) -> String {
     let found = site.json(&["attrib", node, "bmcpass", "--reveal"]);
     found["nodes"][0]["attributes"]["secret.hardwaremanagementpassword"]["value"].as_str().expect("set").to_owned()
 }

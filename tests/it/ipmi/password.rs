@@ -5,18 +5,18 @@ use std::process::Stdio;
 
 use super::{BMC, PASSWORD, Simulator, is_missing};
 use crate::actions::{manager, script};
-use crate::site::{PATIENCE, Plan, Site, clean, run, three, wait_for, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, clean, run, three, wait_for, wait_until};
 
 const NEXT: &str = "secret.hardwaremanagementnextpassword";
 
-fn define(site: &Site, simulator: &Simulator, nodes: &str) {
+fn define(site: &TestMember, simulator: &Simulator, nodes: &str) {
     let port = format!("hardwaremanagement.port={}", simulator.port);
     site.ok(&["group", "define", "sled", "bmc=127.0.0.1", &port, "bmcuser=admin", &format!("bmcpass={PASSWORD}")]);
     site.ok(&["node", "define", nodes, "groups=sled"]);
     site.ok(&["wait", "--managed"]);
 }
 
-fn revealed(site: &Site, node: &str, attribute: &str) -> Option<String> {
+fn revealed(site: &TestMember, node: &str, attribute: &str) -> Option<String> {
     let found = site.json(&["attrib", node, attribute, "--reveal"]);
     found["nodes"][0]["attributes"].as_object()?.values().next()?["value"].as_str().map(str::to_owned)
 }
@@ -77,7 +77,7 @@ fn nodes_that_share_a_bmc_get_one_new_password_which_undo_and_restore_keep() {
 
 /// Puts a `bmc` before the real one that stops for good at one message between it and the daemon, once. The file `stop-at`
 /// names the message: `STEP` is the request for a step, and `STEP-done` its response.
-fn intercept(site: &Site, directory: &Path) {
+fn intercept(site: &TestMember, directory: &Path) {
     let body = r#"[ "$1" = password ] && [ -e "$dir/stop-at" ] || exec "$bmc" "$@"
         point=$(cat "$dir/stop-at")
         stop_at() { [ "$1" != "$point" ] || { mv "$dir/stop-at" "$dir/stopped"; exec sleep 600; }; }

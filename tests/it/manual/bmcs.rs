@@ -13,7 +13,7 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::json;
 
 use crate::actions::script;
-use crate::site::clean;
+use crate::test_member::clean;
 
 /// The password of the user `admin`.
 pub(crate) const PASSWORD: &str = "hush-manual";

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::blocks::{Block, Example, matches, parse};
 use super::testbed::Testbed;
 use super::{is_updating, pages, read, root};
-use crate::site::{PATIENCE, collective};
+use crate::test_member::{PATIENCE, collective};
 
 /// The most words that all guides together may have.
 const WORDS_MAX: usize = 15_000;

@@ -9,10 +9,10 @@ use tempfile::TempDir;
 
 use super::bmcs::{Bmcs, PASSWORD};
 use crate::actions::script;
-use crate::site::{COLLECTIVE, PATIENCE, Plan, Site, assemble, clean, run, wait_until};
+use crate::test_member::{COLLECTIVE, PATIENCE, Plan, TestMember, assemble, clean, run, wait_until};
 
 pub(super) struct Testbed {
-    sites: Vec<Site>,
+    sites: Vec<TestMember>,
     /// The UDP address of each member.
     addresses: Vec<String>,
     _bmcs: Bmcs,
@@ -43,7 +43,7 @@ impl Testbed {
         }
         assemble(&sites[..count.min(3)]);
         define_rack(&sites[0], count > 1);
-        let addresses = sites.iter().map(Site::address).collect();
+        let addresses = sites.iter().map(TestMember::address).collect();
         Self { sites, addresses, _bmcs: bmcs, directory }
     }
 
@@ -97,12 +97,12 @@ impl Testbed {
         (code, output.replace(&format!("{}@", user.name), "root@"))
     }
 
-    fn localize(&self, site: &Site, text: &str) -> String {
+    fn localize(&self, site: &TestMember, text: &str) -> String {
         self.translations(site).iter().fold(text.to_owned(), |text, (shown, actual)| text.replace(shown, actual))
     }
 
     /// Returns the paths and addresses of the guides, each with its counterpart in the test.
-    fn translations(&self, site: &Site) -> Vec<(String, String)> {
+    fn translations(&self, site: &TestMember) -> Vec<(String, String)> {
         let paths: [(&str, PathBuf); 3] = [
             ("/var/lib/collective", site.state_dir()),
             ("/etc/collective", site.home().to_owned()),
@@ -114,7 +114,7 @@ impl Testbed {
     }
 }
 
-fn define_rack(site: &Site, has_peers: bool) {
+fn define_rack(site: &TestMember, has_peers: bool) {
     let password = format!("bmcpass={PASSWORD}");
     let mut group = vec!["group", "define", "rack1", "location.rack=r1", "bmc=10.0.1.{n1}", "bmcuser=admin", &password];
     if has_peers {
@@ -133,7 +133,7 @@ fn define_rack(site: &Site, has_peers: bool) {
 }
 
 /// Does what systemd would do with the daemon.
-fn systemctl(site: &mut Site, arguments: &str) -> i32 {
+fn systemctl(site: &mut TestMember, arguments: &str) -> i32 {
     match arguments {
         "stop collectived" => assert_eq!(site.stop(), 0),
         "start collectived" => site.start(),

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use super::Service;
 use crate::consoles::Visitor;
-use crate::site::{PATIENCE, Plan, clean, run, wait_until};
+use crate::test_member::{PATIENCE, Plan, clean, run, wait_until};
 
 const SSHD: &str = "/usr/sbin/sshd";
 const PASSWORD: &str = "hush-ssh";

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::Cluster;
 use crate::rights::words;
-use crate::site::{PATIENCE, Plan, Site, assemble, clean, run, wait_until};
+use crate::test_member::{PATIENCE, Plan, TestMember, assemble, clean, run, wait_until};
 
 struct Example {
     body: Value,
@@ -61,7 +61,7 @@ impl Reply {
 }
 
 /// Sends a text with curl, whose options name the server.
-fn send(member: &Site, options: &[&str], text: &str) -> Reply {
+fn send(member: &TestMember, options: &[&str], text: &str) -> Reply {
     let file = member.home().join("request.json");
     std::fs::write(&file, text).expect("our own directory");
     let mut curl = clean("curl");
@@ -72,7 +72,7 @@ fn send(member: &Site, options: &[&str], text: &str) -> Reply {
 }
 
 /// Sends a text to the admin socket. HTTP/1.0 needs no decoding of chunks, and is far quicker than starting curl.
-fn exchange(member: &Site, method_and_path: &str, text: &str) -> Reply {
+fn exchange(member: &TestMember, method_and_path: &str, text: &str) -> Reply {
     let mut stream = UnixStream::connect(member.socket()).expect("the daemon listens");
     let mut response = Vec::new();
     // The daemon closes the connection without reading the rest of a body that is too large.
@@ -84,16 +84,16 @@ fn exchange(member: &Site, method_and_path: &str, text: &str) -> Reply {
     Reply { status: head[9..12].parse().expect("a status"), body: serde_json::from_str(body).expect("JSON") }
 }
 
-fn post_text(member: &Site, route: &str, text: &str) -> Reply {
+fn post_text(member: &TestMember, route: &str, text: &str) -> Reply {
     exchange(member, &format!("POST /v1/requests{route}"), text)
 }
 
-fn post(member: &Site, body: &Value) -> Reply {
+fn post(member: &TestMember, body: &Value) -> Reply {
     post_text(member, "", &body.to_string())
 }
 
 /// Defines what the examples name.
-fn define_targets(member: &Site) {
+fn define_targets(member: &TestMember) {
     for line in [
         "group define rack1,rack7,g,own",
         "node define n1 groups=rack1,rack7,g bmc=10.0.1.1 bmcpass=hush-1 custom.note=only-in-the-past",
@@ -106,7 +106,7 @@ fn define_targets(member: &Site) {
 }
 
 /// Returns everything that users can store.
-fn stored(member: &Site) -> Vec<Value> {
+fn stored(member: &TestMember) -> Vec<Value> {
     let everything = json!({ "nodes": "everything" });
     let requests = [
         json!({ "request": "attributes", "target": everything, "stale": true }),

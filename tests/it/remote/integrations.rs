@@ -125,7 +125,7 @@ fn the_warewulf_template_reads_back() {
     let file = cluster.file("nodes.conf");
     let export = format!("node export --template {EXAMPLES}/templates/warewulf-nodes.conf.j2 --to {file}");
     cluster.run(0, &token, &export).good();
-    let other = Site::on_loopback("other");
+    let other = TestMember::on_loopback("other");
     other.ok(&["node", "import", &file, "--yes"]);
     let attributes = other.ok(&["attrib", "n1"]);
     for value in ["02:00:00:00:00:01", "127.0.0.1", "10.0.1.1"] {

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::Cluster;
 use crate::rights::words;
-use crate::site::{PATIENCE, Plan, clean, run, wait_until};
+use crate::test_member::{PATIENCE, Plan, clean, run, wait_until};
 
 #[derive(Debug)]
 struct Reply {

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::random_commands::end_second;
 use super::{Limited, me, words};
 use crate::actions::action;
-use crate::site::{PATIENCE, run, wait_until};
+use crate::test_member::{PATIENCE, run, wait_until};
 
 impl Limited {
     #[track_caller]

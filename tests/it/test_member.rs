@@ -198,31 +198,31 @@ impl Plan {
 
     /// Starts the daemon and waits until it answers.
     #[track_caller]
-    pub(crate) fn start(self) -> Site {
+    pub(crate) fn start(self) -> TestMember {
         let mut site = self.prepare();
         site.start();
         site
     }
 
     /// Creates the directories without starting the daemon.
-    pub(crate) fn prepare(self) -> Site {
+    pub(crate) fn prepare(self) -> TestMember {
         let home = TempDir::with_prefix(format!("collective-{}-", self.name)).expect("a temporary directory");
         for name in ["hooks.d", "actions.d", "run"] {
             std::fs::create_dir(home.path().join(name)).expect("a directory in a fresh one");
         }
-        Site { plan: self, home: Some(home), child: None }
+        TestMember { plan: self, home: Some(home), child: None }
     }
 }
 
 /// One member: its directories, and its daemon while it runs.
 #[derive(Debug)]
-pub(crate) struct Site {
+pub(crate) struct TestMember {
     plan: Plan,
     home: Option<TempDir>,
     child: Option<Child>,
 }
 
-impl Site {
+impl TestMember {
     /// Starts a member on loopback.
     #[track_caller]
     pub(crate) fn on_loopback(name: &str) -> Self {
@@ -509,7 +509,7 @@ impl Site {
         self.join_with(inviter, "");
     }
 
-    /// As [`Site::join`], with flags for the invitation.
+    /// As [`TestMember::join`], with flags for the invitation.
     #[track_caller]
     pub(crate) fn join_with(&self, inviter: &Self, flags: &str) {
         let script = format!(
@@ -525,7 +525,7 @@ impl Site {
     }
 }
 
-impl Drop for Site {
+impl Drop for TestMember {
     fn drop(&mut self) {
         if let Some(mut child) = self.child.take() {
             let _ = child.kill();
@@ -543,15 +543,15 @@ impl Drop for Site {
 
 /// Creates a collective of three voters, `mgt1` to `mgt3`.
 #[track_caller]
-pub(crate) fn three() -> [Site; 3] {
-    let sites = ["mgt1", "mgt2", "mgt3"].map(Site::on_loopback);
+pub(crate) fn three() -> [TestMember; 3] {
+    let sites = ["mgt1", "mgt2", "mgt3"].map(TestMember::on_loopback);
     assemble(&sites);
     sites
 }
 
 /// Joins each member to the one before it, and waits until all vote and hold the same documents.
 #[track_caller]
-pub(crate) fn assemble(sites: &[Site]) {
+pub(crate) fn assemble(sites: &[TestMember]) {
     for pair in sites.windows(2) {
         pair[1].join(&pair[0]);
     }
@@ -560,7 +560,7 @@ pub(crate) fn assemble(sites: &[Site]) {
 
 /// Waits until these members see each other alive, all vote, and all hold the same documents.
 #[track_caller]
-pub(crate) fn settle(sites: &[&Site]) {
+pub(crate) fn settle(sites: &[&TestMember]) {
     for site in sites {
         wait_until(&format!("{} sees {} members settled", site.name(), sites.len()), PATIENCE, || {
             site.status().is_some_and(|status| is_settled(&status, sites.len()))
