@@ -294,7 +294,8 @@ fn deploy_reboots_the_nodes_unless_they_are_locked_or_reserved() {
     nodedeploy("n2 -n tiny").good();
     assert_eq!(state(&site, "n2"), "waiting ");
     let page = run(clean("curl").args(["-sf", "http://localhost/", "--unix-socket"]).arg(site.status_socket())).good();
-    assert!(page.contains("OS deployments") && page.contains(r#"waiting</td><td class="nodes">n[1-2]<"#), "{page}");
+    let row = r#"waiting</td><td class="nodes"><span class="whole">n[1-2]<"#;
+    assert!(page.contains("OS deployments") && page.contains(row), "{page}");
 
     fs::remove_file(bin.join("calls")).expect("our directory");
     ok(&site, "deploy n1 tiny --media");

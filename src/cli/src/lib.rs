@@ -13,6 +13,7 @@ mod completion;
 mod context;
 mod destination;
 mod format;
+mod hardware_output;
 mod health;
 mod hints;
 mod input;

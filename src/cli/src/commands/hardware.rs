@@ -14,7 +14,6 @@ mod sensors;
 mod setboot;
 mod shell;
 mod store;
-mod values;
 
 use clap::Args;
 use collective_api::{ActionResult, ErrorCode, Ran};
@@ -30,12 +29,9 @@ pub(crate) use self::sensors::{SensorsArgs, sensors};
 pub(crate) use self::setboot::{SetbootArgs, set_boot};
 pub(crate) use self::shell::{ShellArgs, shell};
 pub(crate) use self::store::{Identities, store_identities};
-pub(crate) use self::values::TypedResult;
 use super::run::{ActionCall, Run, RunOptions};
 use crate::context::{Context, Failure};
-
-/// How the line begins in which `bmc` names what it could not read.
-const NOT_READ: &str = "not read: ";
+use crate::hardware_output::NOT_READ;
 
 /// Which machines, and what to do with them.
 #[derive(Debug, Args)]
@@ -111,16 +107,6 @@ fn note_unread(cx: &mut Context<'_, '_>, ran: &Ran) -> Result<(), Failure> {
         }
     }
     Ok(())
-}
-
-/// Splits a line from the mark at its end, such as ` (warning)`, if it has one of these.
-fn split_mark<'a>(line: &'a str, marks: &[&'static str]) -> (&'a str, Option<&'static str>) {
-    if let Some((bare, last)) = line.strip_suffix(')').and_then(|line| line.rsplit_once(" ("))
-        && let Some(mark) = marks.iter().find(|mark| **mark == last)
-    {
-        return (bare, Some(*mark));
-    }
-    (line, None)
 }
 
 /// Returns words as one argument, separated by commas; none if there are none.

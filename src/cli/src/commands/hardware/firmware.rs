@@ -5,17 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 use collective_api::{ActionResult, ErrorCode};
 use collective_nodes::schema::address::hardware_address;
-use serde::Serialize;
 
-use super::{MachineArgs, NOT_READ, act, split_mark};
+use super::{MachineArgs, act};
 use crate::commands::run::{ActionCall, Run, RunOptions};
 use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
+use crate::hardware_output::firmware::{ACTION, Firmware};
 use crate::options::Format;
 use crate::text::Text;
-
-/// Not `firmware`, because sites use that name for their own updates.
-pub(super) const ACTION: &str = "firmware-versions";
 
 /// The arguments of `firmware`.
 #[derive(Debug, Args)]
@@ -68,27 +65,6 @@ fn without_hwaddr(line: &str) -> String {
     let words: Vec<_> =
         component.split(' ').filter(|word| !word.contains(':') || hardware_address(word).is_none()).collect();
     format!("{}{}", words.join(" ").trim_end_matches([' ', '-']), &line[component.len()..])
-}
-
-/// What a line such as `BIOS: 2.3 (backup)` says.
-#[derive(Serialize)]
-pub(super) struct Firmware<'a> {
-    component: &'a str,
-    version: &'a str,
-    /// `active`, `backup` or `pending`.
-    state: &'static str,
-}
-
-impl<'a> Firmware<'a> {
-    /// Reads a line; none if it has no version.
-    pub(super) fn parse(line: &'a str) -> Option<Self> {
-        if line.starts_with(NOT_READ) {
-            return None;
-        }
-        let (bare, mark) = split_mark(line, &["backup", "pending"]);
-        let (component, version) = bare.rsplit_once(": ")?;
-        Some(Self { component, version: version.trim(), state: mark.unwrap_or("active") })
-    }
 }
 
 #[cfg(test)]

@@ -3,19 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use collective_api::{ActionResult, Ran};
-use serde::Serialize;
-use serde_json::Number;
+use collective_api::Ran;
 
-use super::values::number;
-use super::{HELP, NOT_READ, keep_lines, listed, note_unread, split_mark};
+use super::{HELP, keep_lines, listed, note_unread};
 use crate::commands::export::formats::cell;
 use crate::commands::run::{ActionCall, Run, RunOptions};
 use crate::context::{Context, Failure};
+use crate::hardware_output::sensors::{ACTION, Reading, readings};
 use crate::options::Format;
 use crate::text::shown;
-
-pub(super) const ACTION: &str = "sensors";
 
 /// Which sensors of which machines.
 #[derive(Debug, Args)]
@@ -63,82 +59,6 @@ pub(crate) fn sensors(cx: &mut Context<'_, '_>, args: SensorsArgs) -> Result<u8,
         result.lines(false).filter(is_bad).try_for_each(|line| cx.note(&format!("{}: {line}", result.node)))?;
     }
     run.judge(cx, &ran)
-}
-
-/// What a line such as `PSU 1: 0 W, input lost (critical)` says.
-pub(super) struct Reading<'a> {
-    name: &'a str,
-    /// The number, or else the state in words, with its mark.
-    value: &'a str,
-    /// The unit of a number; none for a state in words.
-    unit: Option<&'a str>,
-    /// The words after the number, or instead of it.
-    words: &'a str,
-    /// `warning` or `critical`, if the line is marked so.
-    mark: Option<&'static str>,
-}
-
-impl<'a> Reading<'a> {
-    /// Reads a line; none if it is about no sensor.
-    fn of(line: &'a str) -> Option<Self> {
-        if line.starts_with(NOT_READ) {
-            return None;
-        }
-        let (bare, mark) = split_mark(line, &["warning", "critical"]);
-        // A name may contain the separator, so the first one that a number follows counts.
-        for (at, separator) in bare.match_indices(": ") {
-            let said = bare[at + separator.len()..].trim();
-            let (measured, words) = said.split_once(", ").unwrap_or((said, ""));
-            let (value, unit) = measured.split_once(' ').unwrap_or((measured, ""));
-            if number(value).is_some() {
-                return Some(Self { name: &bare[..at], value, unit: Some(unit), words, mark });
-            }
-        }
-        match bare.rsplit_once(": ") {
-            Some((name, words)) => {
-                let value = &line[bare.len() - words.len()..];
-                Some(Self { name, value, unit: None, words: words.trim(), mark })
-            }
-            None => Some(Self { name: bare, value: mark?, unit: None, words: "", mark }),
-        }
-    }
-}
-
-/// A sensor as `-o json` prints it.
-#[derive(Serialize)]
-pub(super) struct Sensor<'a> {
-    name: &'a str,
-    value: Option<Number>,
-    unit: Option<&'a str>,
-    /// None if the line has only words that do not tell whether the sensor is well.
-    state: Option<&'static str>,
-    detail: Option<&'a str>,
-}
-
-impl<'a> From<Reading<'a>> for Sensor<'a> {
-    fn from(Reading { name, value, unit, words, mark }: Reading<'a>) -> Self {
-        let (state, detail) = match words {
-            _ if mark.is_some() => (mark, words),
-            _ if unit.is_some() => (Some("ok"), words),
-            "ok" => (Some("ok"), ""),
-            "no reading" => (Some("unavailable"), ""),
-            "absent" => (Some("absent"), ""),
-            "off" => (Some("off"), ""),
-            "not in use" => (Some("unused"), ""),
-            _ => (None, words),
-        };
-        Self {
-            name: name.trim(),
-            value: unit.and_then(|_| number(value)),
-            unit: unit.filter(|unit| !unit.is_empty()),
-            state,
-            detail: (!detail.is_empty()).then_some(detail),
-        }
-    }
-}
-
-pub(super) fn readings(result: &ActionResult) -> impl Iterator<Item = Reading<'_>> {
-    result.lines(false).filter_map(Reading::of)
 }
 
 /// Returns the readings as CSV. A machine that has no such sensor has `N/A`.

@@ -5,8 +5,8 @@ use std::io::{self, BufWriter, Write};
 use collective_api::{ActionResult, Ran, Response, RunSchema};
 use serde::{Serialize, Serializer};
 
-use crate::commands::hardware::TypedResult;
 use crate::context::{Context, Failure};
+use crate::hardware_output::TypedResult;
 use crate::options::Format;
 use crate::render::{self, Form};
 

@@ -3,14 +3,20 @@
 //! They are parsed from the output lines, so they do not depend on the manager's release or on the program behind the
 //! action. A line in another format yields no value.
 
+pub(crate) mod firmware;
+pub(crate) mod inventory;
+pub(crate) mod sensors;
+
 use collective_api::ActionResult;
 use serde::Serialize;
 use serde_json::Number;
 
-use super::firmware::{self, Firmware};
-use super::inventory::Inventory;
-use super::sensors::{self, Sensor};
-use super::{NOT_READ, inventory};
+use self::firmware::Firmware;
+use self::inventory::Inventory;
+use self::sensors::Sensor;
+
+/// How the line begins in which `bmc` names what it could not read.
+pub(crate) const NOT_READ: &str = "not read: ";
 
 /// The result of an action as `-o json` prints it.
 #[derive(Serialize)]
@@ -51,8 +57,18 @@ impl<'a> TypedResult<'a> {
     }
 }
 
+/// Splits a line from the mark at its end, such as ` (warning)`, if it has one of these.
+fn split_mark<'a>(line: &'a str, marks: &[&'static str]) -> (&'a str, Option<&'static str>) {
+    if let Some((bare, last)) = line.strip_suffix(')').and_then(|line| line.rsplit_once(" ("))
+        && let Some(mark) = marks.iter().find(|mark| **mark == last)
+    {
+        return (bare, Some(*mark));
+    }
+    (line, None)
+}
+
 /// Parses a finite number. An integer stays an integer.
-pub(super) fn number(text: &str) -> Option<Number> {
+fn number(text: &str) -> Option<Number> {
     match text.parse::<i64>() {
         Ok(integer) => Some(integer.into()),
         Err(_) => Number::from_f64(text.parse().ok()?),
