@@ -12,6 +12,11 @@ pub struct Network {
 }
 
 impl Network {
+    /// Returns the network of an address with a netmask.
+    pub(crate) fn around(address: Ipv4Addr, netmask: Ipv4Addr) -> Self {
+        Self { first: address & netmask, netmask }
+    }
+
     /// Returns whether an address is in it.
     pub fn contains(self, address: Ipv4Addr) -> bool {
         address & self.netmask == self.first

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use collective_api::{BootBucket, BootClient, BootInterface, BootNode};
 
-use crate::networks::Network;
+use crate::networks::{LocalAddress, Network};
 
 /// What identifies a node on the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -116,7 +116,13 @@ impl Table {
     }
 
     /// Returns the interface that has a MAC address in a network, or why this member does not serve one.
-    pub(crate) fn lease(&self, hwaddr: [u8; 6], network: Network) -> Result<(&BootNode, &BootInterface), &'static str> {
+    /// `own` are the addresses of this machine.
+    pub(crate) fn lease(
+        &self,
+        hwaddr: [u8; 6],
+        network: Network,
+        own: &[LocalAddress],
+    ) -> Result<(&BootNode, &BootInterface), &'static str> {
         let node = self.by_hwaddr(hwaddr).ok_or("no node has this MAC address")?;
         if !node.served {
             return Err("this member is not a candidate of the node");
@@ -126,10 +132,15 @@ impl Table {
         // A BMC may share the MAC address of its host.
         let best = usable.min_by_key(|it| (it.address.is_none(), !it.bootable, it.vlan.is_some()));
         let interface = best.ok_or("the request came from another network than that of its address")?;
-        if interface.address.is_some_and(|address| !network.has_host(address)) {
+        let Some(address) = interface.address else { return Ok((node, interface)) };
+        let offered = interface.netmask.map_or(network, |netmask| Network::around(address, netmask));
+        if !network.has_host(address) || !offered.has_host(address) {
             return Err("its address is that of the network, or its broadcast address");
         }
-        match interface.address.and_then(|address| self.owner(Key::Address(address))) {
+        if own.iter().any(|local| local.address == address) {
+            return Err("its address is that of this member");
+        }
+        match self.owner(Key::Address(address)) {
             Some(owner) if !Arc::ptr_eq(owner, node) => Err("another node had its address first"),
             _ => Ok((node, interface)),
         }

@@ -163,7 +163,8 @@ impl Listener {
     ) -> Option<(Reply, Link)> {
         let table = read(&service.table);
         let note = |outcome, address| service.recent.add(request.hwaddr(), name_of(request.kind()), outcome, address);
-        let leases = networks.iter().map(|place| Ok((table.lease(request.hwaddr(), place.0)?, *place)));
+        let own = read(&service.addresses);
+        let leases = networks.iter().map(|place| Ok((table.lease(request.hwaddr(), place.0, &own)?, *place)));
         let best = leases.min_by_key(|lease| lease.as_ref().map_or(2, |((_, it), _)| u8::from(it.address.is_none())));
         let ((node, interface), place) =
             match best.unwrap_or(Err("it came from no boot network, or from one without a route")) {

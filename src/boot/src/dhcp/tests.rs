@@ -210,6 +210,27 @@ fn no_truncated_or_changed_packet_panics() {
 }
 
 #[test]
+fn no_node_gets_the_address_of_this_member_or_the_broadcast_address_of_its_netmask() {
+    let network = "10.0.0.0/16".parse().expect("a network");
+    let address = Ipv4Addr::new(10, 0, 0, 1);
+    let own = [crate::networks::LocalAddress { interface: "eth0".to_owned(), index: 1, address, network: None }];
+    let class_c = Some(Ipv4Addr::new(255, 255, 255, 0));
+    for (address, netmask, is_leased) in [
+        ("10.0.0.1", None, false),
+        ("10.0.4.255", class_c, false),
+        ("10.0.4.255", None, true),
+        ("10.0.4.1", class_c, true),
+    ] {
+        let mut node = example_node();
+        node.interfaces[0].address = address.parse().ok();
+        node.interfaces[0].netmask = netmask;
+        let mut table = Table::default();
+        table.update(vec![BootBucket { index: 0, digest: 1, nodes: vec![node] }]);
+        assert_eq!(table.lease(HWADDR, network, &own).is_ok(), is_leased, "{address} with {netmask:?}");
+    }
+}
+
+#[test]
 fn the_node_that_had_an_address_first_keeps_it() {
     let bucket = |index, name: &str, last: u8, since_ms| {
         let mut node = BootNode { node: NodeName::new(name).expect("a name"), ..example_node() };
@@ -217,15 +238,15 @@ fn the_node_that_had_an_address_first_keeps_it() {
         node.interfaces[0].since_ms = since_ms;
         BootBucket { index, digest: 1, nodes: vec![node] }
     };
-    let has_lease = |table: &Table, last| table.lease([2, 0, 0, 0, 0, last], example_link().network).is_ok();
+    let has_lease = |table: &Table, last| table.lease([2, 0, 0, 0, 0, last], example_link().network, &[]).is_ok();
     let mut table = Table::default();
     assert!(table.update(vec![bucket(0, "web1", 1, 1_000)]).is_empty());
     assert_eq!(table.update(vec![bucket(1, "test1", 2, 2_000)]), ["test1 and web1 both have 10.0.0.101"]);
     assert_eq!((has_lease(&table, 1), has_lease(&table, 2), table.conflicts()), (true, false, 1));
     table.update(vec![BootBucket { index: 0, digest: 2, nodes: Vec::new() }]);
     assert_eq!((has_lease(&table, 1), has_lease(&table, 2), table.conflicts()), (false, true, 0));
-    assert!(table.lease([2, 0, 0, 0, 0, 2], "10.0.0.100/31".parse().expect("a network")).is_ok());
-    assert!(table.lease([2, 0, 0, 0, 0, 2], "10.9.0.0/24".parse().expect("a network")).is_err());
+    assert!(table.lease([2, 0, 0, 0, 0, 2], "10.0.0.100/31".parse().expect("a network"), &[]).is_ok());
+    assert!(table.lease([2, 0, 0, 0, 0, 2], "10.9.0.0/24".parse().expect("a network"), &[]).is_err());
     assert!(table.identify(BootClient { address: ADDRESS, hwaddr: None }).is_some());
     assert!(table.identify(BootClient { address: ADDRESS, hwaddr: Some(HWADDR) }).is_none());
 }

@@ -57,7 +57,7 @@ fn offers(service: &Service, node: &BootNode) -> Vec<Offer> {
         for hwaddr in &interface.hwaddrs {
             let network = interface.address.map_or(networks.first().copied(), |address| network_of(networks, address));
             let mut address = None;
-            let description = match network.map(|network| table.lease(*hwaddr, network)) {
+            let description = match network.map(|network| table.lease(*hwaddr, network, &read(&service.addresses))) {
                 _ if !service.options.dhcp => "nothing: boot_dhcp is off".to_owned(),
                 None => "nothing: its address is in no boot network".to_owned(),
                 Some(Err(reason)) => format!("nothing: {reason}"),
