@@ -66,6 +66,7 @@ fn the_copy_of_an_unreachable_site_is_marked_or_refused() {
     ] {
         assert!(notes(office, line).contains("STALE: site north is unreachable"), "{line}");
     }
+    assert!(notes(office, "node show fra1").contains("STALE") && !notes(office, "node show hq1").contains("STALE"));
     assert_eq!(notes(office, "node list hq1"), "");
     // The site may have defined fra2, and changed fra1.
     for line in
@@ -82,7 +83,8 @@ fn the_copy_of_an_unreachable_site_is_marked_or_refused() {
     assert_eq!(office.attribute("hq1", "custom.b").as_deref(), Some("1"));
 
     assert!(notes(office, "attrib custom.b=1 custom.c=1").contains("site north cannot be asked"));
-    assert!(notes(office, "attrib fra2,hq1 custom.d=1 --skip-unreachable").contains("partition: fra2"));
+    assert!(notes(office, "-q attrib fra2,hq1 custom.d=1 --skip-unreachable").contains("partition: fra2"));
+    assert!(!office.refuses(&words("attrib fra1 custom.d=1 --skip-unreachable"), 106).contains("--skip-unreachable"));
 
     office.refuses(&words("token revoke late"), 109);
     let pending = notes(office, "site list");

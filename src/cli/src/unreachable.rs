@@ -25,7 +25,8 @@ pub(crate) fn without_unreachable(cx: &mut Context<'_, '_>, range: String) -> Re
     if skipped.is_empty() || kept.is_empty() {
         return Ok(range);
     }
-    cx.note(&format!("! left out because of a partition: {}", fold_for_people(skipped.into_iter())))?;
+    // `--quiet` does not suppress this, because nothing else tells which nodes are unchanged.
+    writeln!(cx.io.stderr, "! left out because of a partition: {}", fold_for_people(skipped.into_iter()))?;
     Ok(noderange::fold(kept))
 }
 
@@ -48,6 +49,9 @@ fn nodes_of(sites: &[SiteStatus], state: SiteState) -> BTreeSet<String> {
 
 /// Mentions the option in a refusal that an unreachable site has caused.
 pub(crate) fn with_skip_hint(cx: &mut Context<'_, '_>, failure: Failure) -> Failure {
+    if cx.typed.iter().any(|word| word == "--skip-unreachable") {
+        return failure;
+    }
     match failure {
         Failure::Refused(refusal) if refusal.code == ErrorCode::NoQuorum && cx.unreachable_sites().is_some() => {
             let hint = format!("{}; to change only the other nodes, add --skip-unreachable", refusal.hint);

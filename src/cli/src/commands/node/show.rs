@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::commands::os::availability::poll_node;
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, refuse};
 use crate::format::{age, fold_for_people, table};
 use crate::noderanges::manager_of;
 
@@ -45,8 +45,13 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: ShowArgs) -> Result<u8, Failur
     let Ok([NodeSettings { node, settings, .. }]) = <[_; 1]>::try_from(cx.call(request, ANSWER_TIMEOUT)?.nodes) else {
         return Err(refuse(ErrorCode::Usage, format!("{} is not one node", args.node), "collective node list"));
     };
-    let manager = manager_of(cx, &node)?.0.manager;
+    let (status, is_manager_stale) = manager_of(cx, &node)?;
+    let manager = status.manager;
     let deployments = cx.call(call::Deployments { nodes: Some(node.to_string()) }, ANSWER_TIMEOUT)?;
+    let stale = is_manager_stale || deployments.stale;
+    if stale {
+        cx.note_stale(None, OWN_COPY)?;
+    }
     let mut problems = Vec::new();
     let attributes = settings.attributes.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     let found = interfaces(node.as_str(), attributes, &mut problems);
@@ -82,6 +87,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: ShowArgs) -> Result<u8, Failur
         "schema": "collective.node-show/1", "node": node, "groups": settings.groups, "manager": manager,
         "candidates": settings.candidates, "bmc": bmc, "deployment": deployments.nodes.first(), "interfaces": rows,
         "offers": Vec::from_iter(offers), "requests": Vec::from_iter(requests), "problems": problems,
+        "stale": stale,
     });
     cx.print_document(&document, &sections.join("\n"))?;
     problems.iter().try_for_each(|problem| cx.note(&format!("! {problem}")))?;
