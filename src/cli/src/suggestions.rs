@@ -203,7 +203,11 @@ fn for_unknown_node(
 
 /// Explains a node in the place of a group, or a group in the place of the node to rename.
 fn for_other_kind(command: &str, message: &str, is: &mut impl FnMut(Named, &str) -> bool) -> Option<String> {
-    match message.strip_suffix(" not found")?.split_once(' ')? {
+    let subject = message.strip_suffix(" not found").or(message.split_once(": not defined").map(|(start, _)| start))?;
+    match subject.split_once(' ')? {
+        ("group", name) if command == "group remove" && is(Named::Node, name) => {
+            Some(format!("{name} is a node: collective node remove {name}"))
+        }
         ("node", name) if command == "node rename" && is(Named::Nodes, name) => {
             Some(format!("if {name} is a group: collective group rename {name} NAME"))
         }
@@ -220,6 +224,9 @@ fn for_other_kind(command: &str, message: &str, is: &mut impl FnMut(Named, &str)
 fn for_unknown_member(command: &str, name: &str, is: &mut impl FnMut(Named, &str) -> bool) -> Option<String> {
     if command == "members" && name == "list" {
         return Some("to list the members: collective member list".to_owned());
+    }
+    if command == "move" && is(Named::Nodes, name) {
+        return Some(format!("{name} is not a member; the order is: collective move {name} --to MEMBER"));
     }
     let (_, for_nodes) = COUNTERPARTS.iter().find(|(for_members, _)| *for_members == command)?;
     is(Named::Node, name).then(|| format!("{name} is a node; for nodes, use: collective {for_nodes} {name}"))

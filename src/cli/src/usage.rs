@@ -8,6 +8,7 @@ use collective_api::{ErrorCode, Refusal};
 use collective_nodes::schema;
 
 use crate::args::{Cli, name_of, path_of};
+use crate::hints::shell_word;
 use crate::suggestions;
 
 /// The command at which the parser failed.
@@ -58,8 +59,12 @@ pub(super) fn explain(error: &clap::Error, args: &[OsString]) -> Refusal {
             return Refusal::new(ErrorCode::Usage, "a command is required", subcommands_hint(&command));
         }
         ErrorKind::InvalidSubcommand => {
-            let meant = suggestions::for_unknown_word(&command.name, &context(ContextKind::InvalidSubcommand));
-            meant.or(tip).unwrap_or_else(|| subcommands_hint(&command))
+            let word = context(ContextKind::InvalidSubcommand);
+            let meant = suggestions::for_unknown_word(&command.name, &word).or(tip);
+            meant.or_else(|| order_hint(&word, args)).unwrap_or_else(|| subcommands_hint(&command))
+        }
+        ErrorKind::InvalidValue | ErrorKind::ValueValidation => {
+            tip.or_else(|| order_hint(&context(ContextKind::InvalidValue), args)).unwrap_or(usage)
         }
         // A number is neither an option nor a name.
         ErrorKind::UnknownArgument if argument.parse::<i64>().is_ok() && command.name != "voters" => usage,
@@ -70,6 +75,25 @@ pub(super) fn explain(error: &clap::Error, args: &[OsString]) -> Refusal {
     let message = text.split("\n\n").next().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
     let message = message.replace("invalid digit found in string", "expected a whole number");
     Refusal::new(ErrorCode::Usage, message.strip_prefix("error: ").unwrap_or(&message), hint)
+}
+
+/// Returns the command line with a rejected word and its neighbor swapped, if the parser accepts that.
+fn order_hint(word: &str, args: &[OsString]) -> Option<String> {
+    let words: Vec<_> = args.iter().map(|arg| arg.to_string_lossy()).collect();
+    // The first word is the program.
+    for second in 2..words.len() {
+        let pair = &words[second - 1..=second];
+        if !pair.iter().any(|it| it == word) || pair.iter().any(|it| it.starts_with('-')) {
+            continue;
+        }
+        let mut swapped = words.clone();
+        swapped.swap(second - 1, second);
+        if Cli::command().try_get_matches_from(swapped.iter().map(AsRef::<str>::as_ref)).is_ok() {
+            let line: Vec<_> = swapped[1..].iter().map(|it| shell_word(it)).collect();
+            return Some(format!("the order is: collective {}", line.join(" ")));
+        }
+    }
+    None
 }
 
 fn subcommands_hint(command: &TypedCommand) -> String {
@@ -99,6 +123,11 @@ fn unknown_option_hint(command: &TypedCommand, option: &str) -> String {
 fn extra_argument_hint(command: &TypedCommand, word: &str, args: &[OsString]) -> Option<String> {
     if let Some(hint) = suggestions::for_extra_argument(&command.name, word) {
         return Some(hint);
+    }
+    // `members` lists them, so a word before a name was meant as a subcommand of `member`.
+    if command.name == "members" {
+        let verb = args.windows(2).find(|pair| pair[1] == word)?[0].to_str()?;
+        return suggestions::for_unknown_word("member", verb);
     }
     // In `power n1 on off`, the extra word is not caused by a second node.
     let operations = suggestions::operations_of(&command.name);

@@ -311,9 +311,15 @@ fn read_assignments(cx: &mut Context<'_, '_>, file: &Path) -> Result<Vec<String>
     Ok(assignments)
 }
 
+/// Returns whether a refusal says that a word is no attribute, and knows none that it resembles.
+fn is_taken_for_attribute(word: &str, refusal: &Refusal) -> bool {
+    refusal.message.starts_with(&format!("{word}: unknown attribute; custom"))
+        || refusal.message.contains(&format!("{word:?} is not a valid attribute name"))
+}
+
 /// Corrects the refusal if the words follow the syntax of other tools: `set NODES ...`, or `NODES NAME VALUE`.
 fn with_syntax_hint(cx: &mut Context<'_, '_>, words: &[String], refusal: Refusal) -> Refusal {
-    if !matches!(refusal.code, ErrorCode::Usage | ErrorCode::NotFound) {
+    if !matches!(refusal.code, ErrorCode::Usage | ErrorCode::NotFound | ErrorCode::BadData) {
         return refusal;
     }
     if let [verb, _, ..] = words
@@ -325,7 +331,7 @@ fn with_syntax_hint(cx: &mut Context<'_, '_>, words: &[String], refusal: Refusal
     }
     if let [nodes, name, value, ..] = words
         && schema::is_known(schema::resolve(name))
-        && (value == "=" || refusal.message.starts_with(&format!("{value}: unknown attribute; custom")))
+        && (value == "=" || is_taken_for_attribute(value, &refusal))
     {
         let hint =
             format!("to set a value, use = without spaces: collective attrib {} {name}=VALUE", shell_word(nodes));

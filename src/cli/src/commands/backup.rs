@@ -199,7 +199,8 @@ impl Backup {
     /// # Errors
     /// The reason why it cannot be used.
     pub fn read(bytes: &[u8]) -> Result<Self, String> {
-        let not_one = |error: std::io::Error| format!("not a backup file, or truncated: {error}");
+        // The errors of tar quote the content.
+        let not_one = |_: std::io::Error| "not a backup file, or truncated".to_owned();
         let mut files = BTreeMap::new();
         for entry in tar::Archive::new(bytes).entries().map_err(not_one)? {
             let mut entry = entry.map_err(not_one)?;

@@ -10,6 +10,10 @@ fn hints(lines: &[&str]) -> String {
         Request::Expand { expression, .. } if expression == "n1" => {
             Response::Nodes(Nodes { nodes: vec![node("n1")], ..Nodes::default() })
         }
+        Request::Attributes { names, .. } if names.iter().any(|name| name == "4") => {
+            Refusal::new(ErrorCode::BadData, "\"4\" is not a valid attribute name", "usual").into()
+        }
+        Request::RemoveGroups { .. } => Refusal::new(ErrorCode::NotFound, "group n1: not defined", "usual").into(),
         Request::Attributes { .. } => {
             Refusal::new(ErrorCode::NotFound, "r7: unknown attribute; custom attributes must be named", "usual").into()
         }
@@ -72,6 +76,12 @@ fn a_wrong_word_leads_to_the_command_that_was_meant() {
         "attrib set n1 rack=r7",
         "attrib n1 rack r7",
         "attrib n1 rack = r7",
+        "attrib n1 location.u 4",
+        "members add mgt2",
+        "member mgt1 drain",
+        "member role nonvoting mgt1",
+        "rights grant switch adm",
+        "group remove n1",
     ];
     assert_data_eq!(
         hints(&lines),
@@ -91,6 +101,12 @@ voters 3 => to change their number: collective member voters --ideal N
 attrib set n1 rack=r7 => to read: collective attrib NODES [NAME]; to set: collective attrib NODES NAME=VALUE
 attrib n1 rack r7 => to set a value, use = without spaces: collective attrib n1 rack=VALUE
 attrib n1 rack = r7 => to set a value, use = without spaces: collective attrib n1 rack=VALUE
+attrib n1 location.u 4 => to set a value, use = without spaces: collective attrib n1 location.u=VALUE
+members add mgt2 => to add a member: collective member invite NAME
+member mgt1 drain => the order is: collective member drain mgt1
+member role nonvoting mgt1 => the order is: collective member role mgt1 nonvoting
+rights grant switch adm => the order is: collective rights grant adm switch
+group remove n1 => n1 is a node: collective node remove n1
 
 "#]]
     );
