@@ -78,9 +78,10 @@ fn nodes_groups_and_jobs_are_resources_on_every_member() {
     one_of_concurrent_writers_wins([&first, &second, &third]);
     an_id_follows_a_rename(&first, &second);
     let tenant = cluster.token("tenant edit,switch --nodes rack1");
-    rights_apply(&Client { cluster: &cluster, member: 2, token: &tenant });
+    let tenant = Client { cluster: &cluster, member: 2, token: &tenant };
+    rights_apply(&tenant);
     pages_have_each_item_once(&first, &third);
-    a_job_is_submitted_once(&first, &second);
+    a_job_is_submitted_once(&first, &second, &tenant);
 }
 
 fn a_round_trip_changes_nothing(writer: &Client<'_>, reader: &Client<'_>) {
@@ -190,7 +191,7 @@ fn pages_have_each_item_once(writer: &Client<'_>, reader: &Client<'_>) {
     assert!(page["next_cursor"].is_string(), "{} has no limit in bytes", page["folded"]);
 }
 
-fn a_job_is_submitted_once(writer: &Client<'_>, reader: &Client<'_>) {
+fn a_job_is_submitted_once(writer: &Client<'_>, reader: &Client<'_>, other_user: &Client<'_>) {
     let spec = json!({ "nodes": "n[2-3]", "run": { "action": "power", "arguments": ["on"] }, "every_ms": 3_600_000 });
     let id = writer.expect(201, "POST jobs", "Idempotency-Key: one", spec.clone()).body["id"].take();
     assert_eq!(reader.expect(201, "POST jobs", "Idempotency-Key: one", spec.clone()).body["id"], id);
@@ -198,6 +199,7 @@ fn a_job_is_submitted_once(writer: &Client<'_>, reader: &Client<'_>) {
     assert_eq!(reader.list("jobs?limit=1", "id").len(), 2);
 
     let path = format!("jobs/{}", id.as_str().expect("an ID"));
+    other_user.expect(404, &format!("GET {path}"), "", Value::Null);
     writer.expect(400, &format!("DELETE {path}"), "If-Match: *", Value::Null);
     writer.expect(202, &format!("PATCH {path}"), "", json!({ "order": "pause" }));
     writer.expect(202, &format!("DELETE {path}"), "", Value::Null);

@@ -40,7 +40,12 @@ pub(in crate::admin) async fn get(
 ) -> Reply {
     let parameters = Parameters::parse(&uri, &["nodes", "stale"])?;
     let conditions = Conditions::parse(&headers)?;
-    let job = only_job(read(&api, &caller, Some(parse_id(id)?), &parameters).await?)?;
+    let found = read(&api, &caller, Some(parse_id(id)?), &parameters).await?;
+    // The response omits the job of another user.
+    if found.jobs.is_empty() {
+        return Err(Refusal::new(ErrorCode::NotFound, "job not found", "list them: GET /v1/jobs").into());
+    }
+    let job = only_job(found)?;
     Ok(conditions.respond(&job, &etag_of(&job), true)?)
 }
 
