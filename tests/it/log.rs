@@ -194,8 +194,8 @@ fn the_log_has_no_secrets_and_the_page_has_no_users_and_no_attributes() {
     let page = wait_for("the activity is loaded", PATIENCE, || {
         Some(get(&site, "/")).filter(|page| page.contains("Full audit log"))
     });
-    assert!(page.contains("<strong>Light off</strong> n10"), "{page}");
-    assert!(page.contains("<strong>Attribute change</strong> n10"), "{page}");
+    assert!(page.contains(r#"<strong>Light off</strong> <span class="whole">n10<"#), "{page}");
+    assert!(page.contains(r#"<strong>Attribute change</strong> <span class="whole">n10<"#), "{page}");
     for text in ["anna", "@mgt1", "info.note", "password", "private", "secrets"] {
         assert!(!page.contains(text), "{text} in {page}");
     }
