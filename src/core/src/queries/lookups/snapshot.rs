@@ -86,7 +86,7 @@ impl ReadSnapshot {
         }
     }
 
-    /// Answers the request for which [`CoreView::snapshot_for`](crate::view::CoreView::moment_for) took this snapshot.
+    /// Answers the request for which [`CoreView::snapshot_for`](crate::view::CoreView::snapshot_for) took this snapshot.
     pub fn answer(self, request: &Request) -> Response {
         self.answer_in_parts(request).whole()
     }
