@@ -225,8 +225,8 @@ fn for_unknown_member(command: &str, name: &str, is: &mut impl FnMut(Named, &str
     if command == "members" && name == "list" {
         return Some("to list the members: collective member list".to_owned());
     }
-    if command == "move" && is(Named::Nodes, name) {
-        return Some(format!("{name} is not a member; the order is: collective move {name} --to MEMBER"));
+    if command == "move" && is(Named::Node, name) {
+        return Some(format!("{name} is a node, but --to takes a member: collective move NODES --to MEMBER"));
     }
     let (_, for_nodes) = COUNTERPARTS.iter().find(|(for_members, _)| *for_members == command)?;
     is(Named::Node, name).then(|| format!("{name} is a node; for nodes, use: collective {for_nodes} {name}"))

@@ -196,7 +196,12 @@ fn meant_otherwise(
             let expand = call::Expand { expression: name.clone(), stale: true };
             if cx.call(expand, ANSWER_TIMEOUT).is_ok_and(|found| found.nodes.iter().any(|node| node.as_str() == name)) {
                 let rest = names[index + 1..].join(" ");
-                let hint = format!("separate nodes with commas: collective attrib {nodes},{name} {rest}");
+                // An assignment in the first place is taken for a condition that selects nodes.
+                let hint = if nodes.contains('=') {
+                    format!("put the noderange first: collective attrib {name} {} {rest}", shell_word(nodes))
+                } else {
+                    format!("separate nodes with commas: collective attrib {nodes},{name} {rest}")
+                };
                 return Err(refuse(ErrorCode::Usage, format!("{name} is a node, not an attribute"), hint.trim_end()));
             }
         }

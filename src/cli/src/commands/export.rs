@@ -126,10 +126,11 @@ pub(crate) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, 
         };
         (path.as_path(), write_file(path, text.as_bytes(), args.mode()).map(Vec::from_iter))
     };
+    let notes = written.map_err(|error| cannot_write(path, &error))?;
     if args.format != ExportFormat::Csv && path.extension().is_some_and(|end| end.eq_ignore_ascii_case("csv")) {
         cx.note(&format!("{} is not written as CSV despite its name; for CSV, add --format csv", path.display()))?;
     }
-    for note in written.map_err(|error| cannot_write(path, &error))? {
+    for note in notes {
         cx.note(&note)?;
     }
     let (nodes, groups) = (count(fleet.nodes.len(), "node"), count(fleet.groups.len(), "group"));
@@ -138,7 +139,10 @@ pub(crate) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, 
 }
 
 fn cannot_write(path: &Path, error: &io::Error) -> Failure {
-    refuse(ErrorCode::Failure, format!("cannot write {}: {error}", path.display()), "")
+    // That error would name a temporary file.
+    let is_missing = error.kind() == io::ErrorKind::NotFound;
+    let why = if is_missing { "its directory does not exist".to_owned() } else { error.to_string() };
+    refuse(ErrorCode::Failure, format!("cannot write {}: {why}", path.display()), "")
 }
 
 /// Reads the password that protects the secrets.

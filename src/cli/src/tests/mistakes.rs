@@ -82,6 +82,8 @@ fn a_wrong_word_leads_to_the_command_that_was_meant() {
         "member role nonvoting mgt1",
         "rights grant switch adm",
         "group remove n1",
+        "attrib custom.a=3 n1",
+        "os import compute missing.tar",
     ];
     assert_data_eq!(
         hints(&lines),
@@ -107,6 +109,8 @@ member mgt1 drain => the order is: collective member drain mgt1
 member role nonvoting mgt1 => the order is: collective member role mgt1 nonvoting
 rights grant switch adm => the order is: collective rights grant adm switch
 group remove n1 => n1 is a node: collective node remove n1
+attrib custom.a=3 n1 => put the noderange first: collective attrib n1 custom.a=3
+os import compute missing.tar => nothing was changed
 
 "#]]
     );

@@ -14,6 +14,7 @@ use serde_json::json;
 use crate::commands::os::availability::poll_node;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, refuse};
 use crate::format::{age, fold_for_people, table};
+use crate::hints::shell_word;
 use crate::noderanges::manager_of;
 
 #[derive(Debug, Args)]
@@ -43,7 +44,8 @@ struct Boot {
 pub(super) fn run(cx: &mut Context<'_, '_>, args: ShowArgs) -> Result<u8, Failure> {
     let request = call::ProfileSettings { profile: None, version: None, nodes: Some(args.node.clone()) };
     let Ok([NodeSettings { node, settings, .. }]) = <[_; 1]>::try_from(cx.call(request, ANSWER_TIMEOUT)?.nodes) else {
-        return Err(refuse(ErrorCode::Usage, format!("{} is not one node", args.node), "collective node list"));
+        let message = format!("{} is a group or range, but this command shows one node", args.node);
+        return Err(refuse(ErrorCode::Usage, message, format!("collective node list {}", shell_word(&args.node))));
     };
     let (status, is_manager_stale) = manager_of(cx, &node)?;
     let manager = status.manager;

@@ -42,6 +42,10 @@ pub(crate) struct ImportArgs {
 }
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Failure> {
+    // Reaching the boot services may take seconds. A source with a colon may name a registry or a tag.
+    if !args.source.contains(':') && !PathBuf::from(&args.source).exists() {
+        return Err(refuse(ErrorCode::BadData, format!("{} does not exist", args.source), "nothing was changed"));
+    }
     let mut profile = OsProfile {
         name: args.name.clone(),
         kind: ProfileKind::Diskless,
