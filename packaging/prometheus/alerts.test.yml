@@ -136,3 +136,14 @@ tests:
             exp_annotations:
               summary: One of the networks between the members is down, and they use another one
               action: Run `collective status` on the members, whose last lines name the network or the cable
+  - interval: 1m
+    name: the local setup of a member differs for longer than a rollout of it takes
+    input_series:
+      - { series: 'collective_finding{job="collective", code="setup-differs", severity="warning"}', values: "1x40" }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="CollectiveSetupDiffers", alertstate="firing"})
+        eval_time: 20m
+      - expr: count(ALERTS{alertname="CollectiveSetupDiffers", alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - { labels: "{}", value: 1 }

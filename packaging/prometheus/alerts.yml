@@ -103,6 +103,13 @@ groups:
         annotations:
           summary: One of the networks between the members is down, and they use another one
           action: Run `collective status` on the members, whose last lines name the network or the cable
+      - alert: CollectiveSetupDiffers
+        expr: max by (job) (collective_finding{code="setup-differs"}) == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: A member lacks a part of the local setup that the others have
+          action: Run `collective status`, which names the member and the part
       - alert: CollectiveManagersMove
         expr: sum by (job) (increase(collective_manager_changes_total{change="began"}[1h])) > 3 * max by (job) (collective_nodes)
         for: 5m
