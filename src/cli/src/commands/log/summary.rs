@@ -33,7 +33,7 @@ struct Summary {
     changes: Vec<LogLine>,
     /// The actions that succeeded everywhere.
     actions: Vec<LogLine>,
-    /// What failed, or has no known end.
+    /// What failed or has no known end, and the failures that monitors found.
     failures: Vec<LogLine>,
     /// The starts and ends of outages. They are in no other list.
     outages: Vec<LogLine>,
@@ -107,7 +107,7 @@ pub(super) fn print(
         since: time_text(WallTime(since_ms)),
         changes: lines(&|it| it.outcome == Outcome::Done && !matches!(it.kind, LineKind::Action | LineKind::State)),
         actions: lines(&|it| it.outcome == Outcome::Done && it.kind == LineKind::Action),
-        failures: lines(&|it| it.outcome != Outcome::Done),
+        failures: lines(&is_failure),
         outages,
         power_known: states.iter().filter(is_known).map(|found| found.nodes).sum(),
         states: states.into_iter().filter(|found| !found.watched || NOTABLE.contains(&found.state.as_str())).collect(),
@@ -197,6 +197,12 @@ impl Summary {
     }
 }
 
+/// Returns whether a line reports a failure. That of a monitor counts even if the node has recovered since.
+fn is_failure(line: &LogLine) -> bool {
+    let state = line.result.split(':').next().unwrap_or_default();
+    line.outcome != Outcome::Done || (line.kind == LineKind::State && matches!(state, "critical" | "failed"))
+}
+
 fn list(title: &str, lines: Vec<String>) -> Section {
     Section { title: title.to_owned(), if_empty: "none", lines, weight: 1, ..Section::default() }
 }
@@ -237,4 +243,16 @@ fn for_summary(line: &LogLine, table: Table<'_>) -> LogLine {
 /// Splits the message of `check` into lines. A finding ends with its hint, which stands in parentheses.
 fn sentences(message: &str) -> Vec<String> {
     message.split_inclusive("); ").map(|sentence| sentence.trim_end_matches("; ").to_owned()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_that_a_monitor_found_is_listed_and_a_recovery_is_not() {
+        let found = |result: &str| LogLine { kind: LineKind::State, result: result.to_owned(), ..LogLine::default() };
+        assert!(is_failure(&found("critical: CPU 1 is too hot")) && is_failure(&found("failed")));
+        assert!(!is_failure(&found("ok")) && !is_failure(&found("off")));
+    }
 }
