@@ -106,6 +106,8 @@ impl Table<'_> {
 
 fn who(line: &LogLine) -> String {
     match (&line.user, &line.member) {
+        // A job that root started on another member runs as root@THAT-MEMBER.
+        (Some(user), Some(_)) if user.starts_with("root@") => user.clone(),
         (Some(user), Some(member)) => format!("{user}@{member}"),
         (Some(user), None) => user.clone(),
         (None, Some(member)) => member.to_string(),
