@@ -128,6 +128,9 @@ fn the_forecasts_of_partitions_come_true() {
             }
         }
         expect(&forecast, &Vec::from_iter(&members), &format!("the partition of {side}"));
+        if side == "north" {
+            wait_until("the site refuses a survey", PATIENCE, || members[3].run(&["what-if"]).code == 106);
+        }
         lab.heal();
     }
 }

@@ -1,11 +1,11 @@
 //! Tries every single member failure and every partition of a site, and lists those that cause an outage.
 
-use collective_api::{Forecast, MemberStatus, SiteState, SiteStatus, call};
+use collective_api::{ErrorCode, Forecast, MemberStatus, SiteState, SiteStatus, call};
 use collective_types::count::count;
 use collective_types::name::{MemberName, NodeName, SiteName};
 use serde::Serialize;
 
-use crate::context::{ANSWER_TIMEOUT, Context, Failure};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::render::shortened;
 use crate::text::Text;
@@ -42,6 +42,11 @@ pub(super) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     // A member without quorum knows no managers, and would find nothing to lose.
     cx.call(call::ListGroups { stale: false }, ANSWER_TIMEOUT)?;
     let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
+    // A partitioned site answers reads, but knows only its own members.
+    if !status.quorum.quorate {
+        let message = "this member's site is partitioned, so it cannot predict failures of the collective";
+        return Err(refuse(ErrorCode::NoQuorum, message, "run this on a member outside the site"));
+    }
     let alive: Vec<_> = status.members.iter().filter(|member| member.state == "alive").collect();
     let mut outcomes = Vec::new();
     for member in &alive {
