@@ -185,6 +185,22 @@ fn unknown_keys_are_found_at_any_depth_and_on_every_route() {
 }
 
 #[test]
+fn the_hints_of_resources_name_what_works() {
+    let member = Plan::new("mgt1").wan().start();
+    let hint = |request: &str, body: &str| {
+        exchange(&member, request, body).body["error"]["hint"].as_str().unwrap_or_default().to_owned()
+    };
+    assert_eq!(hint("GET /v1/node/n1", ""), "did you mean /v1/nodes?");
+    assert_eq!(hint("POST /v1/nodes", "{}"), "to define one: PUT /v1/nodes/NAME");
+    assert!(hint("GET /v1/nodes?limt=2", "").contains("limit"));
+    for request in ["PUT /v1/nodes/n1", "POST /v1/jobs"] {
+        let hint = hint(request, r#"{"bogus": 1}"#);
+        let example = hint.strip_prefix("a valid body is ").and_then(|rest| rest.split(';').next()).expect(&hint);
+        assert_eq!(exchange(&member, request, example).status, 201, "{example}");
+    }
+}
+
+#[test]
 fn every_request_has_the_same_limits() {
     let member = Plan::new("mgt1").wan().start();
     let names: Vec<_> = (0..=1_000).map(|number| format!("custom.x{number}")).collect();

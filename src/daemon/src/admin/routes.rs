@@ -17,6 +17,7 @@ use collective_api::{
 };
 use collective_client::transport::{BOOT_RELAY_ROUTE, DATABASE_BYTES_MAX, RESTORE_HEADER};
 use collective_core::core::Answer;
+use collective_nodes::schema::nearest;
 use collective_types::memory::{Allowance, count_unquoted};
 use futures_util::{StreamExt, stream};
 use http_body_util::BodyExt;
@@ -127,7 +128,8 @@ fn api_routes() -> Router<Api> {
     for (path, parameters, build) in VIEWS {
         let view = move |api: State<Api>, caller: Caller, uri: Uri, filter: Result<Query<Filter>, QueryRejection>| async move {
             let given = query_parameters(&uri);
-            let is_paged = given.iter().any(|name| ["limit", "cursor", "effective"].contains(&name.as_str()));
+            // A mistyped parameter of pages gets the error that lists them.
+            let is_paged = given.iter().any(|name| nearest(name, ["limit", "cursor", "effective"]).is_some());
             match path {
                 "/v1/nodes" if is_paged => return pages::nodes(&api, &caller, &uri).await.into_response(),
                 "/v1/groups" if is_paged => return pages::groups(&api, &caller, &uri).await.into_response(),
@@ -304,10 +306,11 @@ async fn read_request(mut body: Body, uri: Uri, limit: u64) -> Result<ParsedRequ
     })
 }
 
-/// Reads the JSON object in the body of a resource, within the limits of an ordinary request.
-pub(super) async fn read_json<T: DeserializeOwned>(mut body: Body) -> Result<T, Refusal> {
+/// Reads the JSON object in the body of a resource, within the limits of an ordinary request. An error shows the `example`.
+pub(super) async fn read_json<T: DeserializeOwned>(mut body: Body, example: &str) -> Result<T, Refusal> {
     let invalid = |cause: String| {
-        Refusal::new(ErrorCode::Usage, format!("invalid body: {cause}"), "for its format: GET /v1/openapi.json")
+        let hint = format!("a valid body is {example}; for all keys: GET /v1/openapi.json");
+        Refusal::new(ErrorCode::Usage, format!("invalid body: {cause}"), hint)
     };
     let memory = memory::allowance();
     let bytes = read_body(&mut body, REQUEST_BYTES_MAX, &memory).await?;
@@ -448,12 +451,21 @@ async fn unknown_route(uri: Uri) -> HttpResponse {
     routes.extend(["/v1/nodes/{node}", "/v1/groups/{group}", "/v1/jobs", "/v1/jobs/{job}"]);
     routes.extend(VIEWS.iter().map(|(path, ..)| *path));
     let message = format!("route {} not found", uri.path().chars().take(200).collect::<String>());
-    answer(Refusal::new(ErrorCode::NotFound, message, format!("routes: {}", routes.join(" "))))
+    // The first two segments name the kind of resource.
+    let end = uri.path().match_indices('/').nth(2).map_or(uri.path().len(), |(at, _)| at);
+    let hint = match nearest(&uri.path()[..end], routes.iter().copied()) {
+        Some(meant) if meant != &uri.path()[..end] => format!("did you mean {meant}?"),
+        _ => format!("routes: {}", routes.join(" ")),
+    };
+    answer(Refusal::new(ErrorCode::NotFound, message, hint))
 }
 
 /// Answers a request with the wrong method for its route.
 async fn wrong_method(uri: Uri) -> HttpResponse {
-    let hint = "the header Allow lists the methods of this route";
+    let hint = match uri.path() {
+        path @ ("/v1/nodes" | "/v1/groups") => format!("to define one: PUT {path}/NAME"),
+        _ => "the header Allow lists the methods of this route".to_owned(),
+    };
     let message = format!("method not allowed for {}", uri.path());
     let mut response = answer(Refusal::new(ErrorCode::Usage, message, hint));
     *response.status_mut() = StatusCode::METHOD_NOT_ALLOWED;

@@ -25,6 +25,8 @@ use crate::admin::api::Api;
 use crate::admin::caller::Caller;
 use crate::admin::routes::read_json;
 
+const EDIT_EXAMPLE: &str = r#"{"attributes": {"location.rack": "4"}}"#;
+
 type PathSegment = Result<Path<String>, PathRejection>;
 
 pub(in crate::admin) async fn get(
@@ -56,7 +58,7 @@ pub(in crate::admin) async fn put(
     headers: HeaderMap,
     body: Body,
 ) -> Reply {
-    let operation = Operation::Replace(read_json(body).await?);
+    let operation = Operation::Replace(read_json(body, EDIT_EXAMPLE).await?);
     Ok(Write::parse(operation, segment, &uri, &headers)?.run(&api, &caller).await?)
 }
 
@@ -68,7 +70,7 @@ pub(in crate::admin) async fn patch(
     headers: HeaderMap,
     body: Body,
 ) -> Reply {
-    let operation = Operation::Merge(read_json(body).await?);
+    let operation = Operation::Merge(read_json(body, EDIT_EXAMPLE).await?);
     Ok(Write::parse(operation, segment, &uri, &headers)?.run(&api, &caller).await?)
 }
 

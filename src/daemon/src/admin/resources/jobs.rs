@@ -16,6 +16,9 @@ use crate::admin::api::Api;
 use crate::admin::caller::Caller;
 use crate::admin::routes::{read_json, set_idempotency_key};
 
+const JOB_EXAMPLE: &str = r#"{"nodes": "n1", "run": {"action": "power", "arguments": ["on"]}}"#;
+const ORDER_EXAMPLE: &str = r#"{"order": "pause"}"#;
+
 type JobId = Result<Path<String>, PathRejection>;
 
 pub(in crate::admin) async fn list(State(api): State<Api>, caller: Caller, uri: Uri) -> Reply {
@@ -56,7 +59,7 @@ pub(in crate::admin) async fn submit(
     headers: HeaderMap,
     body: Body,
 ) -> Reply {
-    let mut request = Request::SubmitJob { job: read_json(body).await?, idempotency_key: None };
+    let mut request = Request::SubmitJob { job: read_json(body, JOB_EXAMPLE).await?, idempotency_key: None };
     set_idempotency_key(&mut request, &headers)?;
     let job = write(&api, &caller, request, &uri, &headers).await?;
     Ok(with_header(json_response(StatusCode::CREATED, &job), header::LOCATION, &format!("/v1/jobs/{}", job.job.id)))
@@ -70,7 +73,7 @@ pub(in crate::admin) async fn patch(
     headers: HeaderMap,
     body: Body,
 ) -> Reply {
-    let JobEdit { order } = read_json(body).await?;
+    let JobEdit { order } = read_json(body, ORDER_EXAMPLE).await?;
     let request = Request::ControlJob { job: parse_id(id)?, order };
     Ok(json_response(StatusCode::ACCEPTED, &write(&api, &caller, request, &uri, &headers).await?))
 }
