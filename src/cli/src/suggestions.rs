@@ -2,11 +2,13 @@
 //!
 //! In the tables, commands and words are separated by commas, and `WORD` in a hint stands for the word that was typed.
 
+use std::net::IpAddr;
+
 use collective_api::{ErrorCode, Refusal};
 
 use crate::hints::shell_word;
 
-/// Words that people try as subcommands: the command before them, the words, and the hint.
+/// Words that people try as subcommands or operations: the command before them, the words, and the hint.
 #[rustfmt::skip]
 const WORDS: &[(&str, &str, &str)] = &[
     (",node", "reboot,restart,reset", "to reboot nodes: collective power NODES reset"),
@@ -34,6 +36,9 @@ const WORDS: &[(&str, &str, &str)] = &[
     ("member", "show,status,info,ls", "to show members: collective member list [MEMBERS] -o wide"),
     ("jobs", "kill,stop,abort,delete,rm", "to end a job: collective jobs cancel JOB"),
     ("token", "delete,remove,rm", "to revoke a token: collective token revoke NAME"),
+    ("site", "delete,remove,rm", "to remove a site and keep its nodes: collective site end SITE"),
+    ("power", "reboot,restart", "to reboot, use reset (immediate) or cycle (off, then on)"),
+    ("power", "pdu_on,pdu_off,pdu_status", "the built-in action only uses BMCs; a PDU needs a custom action: collective help actions"),
     ("config", "set,edit", "edit /etc/collective/collective.toml, then restart collectived"),
 ];
 
@@ -66,6 +71,7 @@ const ARGUMENTS: &[(&str, &str)] = &[
     ("move", "the member is an option: collective move NODES --to MEMBER"),
     ("what-if", "to predict the loss of a member: collective what-if --lose WORD"),
     ("group list", "to list the nodes of a group: collective node list WORD"),
+    ("backup", "its only argument is the file to write; to restore a backup: collective restore WORD"),
     ("os list", "to show one profile: collective os show WORD"),
 ];
 
@@ -102,7 +108,7 @@ fn has(list: &str, word: &str) -> bool {
     list.split(',').any(|entry| entry == word)
 }
 
-/// Returns the hint for a word that is no subcommand of `command`, which is empty at the top level.
+/// Returns the hint for a word that is no subcommand or operation of `command`, which is empty at the top level.
 pub(super) fn for_unknown_word(command: &str, word: &str) -> Option<String> {
     let (.., hint) = WORDS.iter().find(|(commands, words, _)| has(commands, command) && has(words, word))?;
     Some(hint.replace("WORD", word))
@@ -159,12 +165,15 @@ pub(super) fn with_meaning(
     }
 }
 
-/// Explains a name among the assignments of a definition.
+/// Explains a name or an address among the assignments of a definition.
 fn for_stray_word(command: &str, message: &str) -> Option<String> {
-    if !message.contains(" is not an assignment") {
-        return None;
-    }
+    let (quoted, _) = message.split_once(" is not an assignment")?;
+    let word = quoted.trim_matches('"');
     match command {
+        "node define" if word.parse::<IpAddr>().is_ok() => {
+            let attribute = if word.contains(':') { "net.ipv6_address" } else { "net.ipv4_address" };
+            Some(format!("for the node's address, write {attribute}={word}; for that of its BMC, bmc={word}"))
+        }
         "node define" => Some("separate several nodes with commas: collective node define n1,n2 NAME=VALUE".to_owned()),
         "group define" => Some("to add nodes to a group: collective attrib NODES groups,=GROUP".to_owned()),
         _ => None,
@@ -258,6 +267,13 @@ mod tests {
             let is = |kind, name: &str| name == if kind == Named::Member { "m1" } else { "n1" };
             assert_eq!(with_meaning(refusal, command, &typed, is).hint, hint);
         }
+    }
+
+    #[test]
+    fn an_address_among_assignments_is_not_taken_for_a_node() {
+        let hint = |word| for_stray_word("node define", &format!("{word:?} is not an assignment")).expect("a hint");
+        assert!(hint("10.0.0.7").contains("net.ipv4_address=10.0.0.7"));
+        assert!(hint("n2").contains("commas"));
     }
 
     fn find<'a>(root: &'a clap::Command, path: &str) -> &'a clap::Command {

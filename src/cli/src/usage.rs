@@ -70,6 +70,9 @@ pub(super) fn explain(error: &clap::Error, args: &[OsString]) -> Refusal {
         ErrorKind::UnknownArgument if argument.parse::<i64>().is_ok() && command.name != "voters" => usage,
         ErrorKind::UnknownArgument if argument.starts_with('-') => unknown_option_hint(&command, &argument),
         ErrorKind::UnknownArgument => extra_argument_hint(&command, &argument, args).unwrap_or(usage),
+        ErrorKind::MissingRequiredArgument if command.name.ends_with("undo") => {
+            "name a node, --group GROUP or --change ID; for recent changes and their IDs: collective log".to_owned()
+        }
         _ => tip.unwrap_or(usage),
     };
     let message = text.split("\n\n").next().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");

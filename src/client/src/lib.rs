@@ -152,9 +152,11 @@ impl From<ClientError> for Refusal {
             ClientError::Timeout(_) => {
                 (ErrorCode::TimedOut, "a change may still take effect; increase --timeout, or check: collective status")
             }
-            ClientError::Hosts(_) => {
-                (ErrorCode::Unreachable, "to list the hosts, run this on a member: collective token hosts")
-            }
+            ClientError::Hosts(_) => (
+                ErrorCode::Unreachable,
+                "for the members' addresses and fingerprints, run `collective token hosts` on one of them, and save \
+                 the output here as ~/.config/collective/client.toml",
+            ),
             ClientError::Indeterminate { .. } => (
                 ErrorCode::Indeterminate,
                 "the request was not retried; check whether it took effect: collective log --since 10m",

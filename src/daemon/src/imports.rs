@@ -20,7 +20,7 @@ pub(super) fn read(import: &Import, stored: &Stored, machine: &dyn Machine) -> R
         let hint = match error.problem {
             InventoryProblem::Memory(shortage) => return shortage.into(),
             InventoryProblem::Misfits(_) if import.format.reading().strict => {
-                "nothing was changed; correct the inventory, or omit --strict to skip the invalid entries"
+                "nothing was changed; correct the invalid entries; an import without --strict or --check skips them"
             }
             _ => "nothing was changed; correct the inventory and try again",
         };

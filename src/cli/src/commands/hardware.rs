@@ -41,7 +41,7 @@ pub(crate) struct MachineArgs {
     run_options: RunOptions,
     /// Nodes to operate on
     noderange: String,
-    /// The operation, for commands that have several
+    /// One of the operations named above, if there are any
     #[arg(value_name = "OPERATION")]
     word: Option<String>,
 }

@@ -173,6 +173,9 @@ fn control(cx: &mut Context<'_, '_>, id: String, order: JobOrder) -> Result<u8, 
         let message = "the order is stored, and takes effect once a member drives the job";
         return Err(refuse(ErrorCode::Indeterminate, message, "check the members: collective status"));
     };
+    if matches!(order, JobOrder::Pause | JobOrder::Cancel) && matches!(job.state, JobState::Done | JobState::Failed) {
+        cx.note(&format!("the job has already finished, so there is nothing to {}", order.word()))?;
+    }
     if matches!(cx.format, Format::Table | Format::Wide) {
         cx.print_text(&format!("job {id} is {}: {}\n", job.state.word(), job.counts.words()))?;
     } else {

@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
+use std::path::Path;
+
 use clap::Args;
 use collective_api::{ErrorCode, Request, TokenText};
 use collective_types::invite_token::{InviteToken, TokenError};
 
 use crate::context::{Context, Failure, refuse};
+use crate::hints::shell_word;
 use crate::membership::note_even_votes;
 use crate::options::duration;
 
@@ -77,6 +80,10 @@ fn token(cx: &mut Context<'_, '_>, given: Option<String>) -> Result<TokenText, F
         Some(word) if word == "-" => cx.read_line()?,
         Some(word) => match word.strip_prefix('@') {
             Some(path) => cx.read_file(path.as_ref(), 64 << 10)?,
+            None if Path::new(&word).is_file() => {
+                let hint = format!("to read the token from it: -i @{}", shell_word(&word));
+                return Err(refuse(ErrorCode::BadData, format!("{word} is a file, not an invitation token"), hint));
+            }
             None => word,
         },
         None => {

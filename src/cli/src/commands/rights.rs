@@ -160,9 +160,9 @@ fn if_unknown(grantee: &Grantee) -> Option<String> {
         Grantee::Group(name) if is_user(name) => {
             Some(format!("group {name} does not exist on this host; for the user, write user:{name}"))
         }
-        Grantee::Group(name) => {
-            Some(format!("group {name} does not exist on this host; to create it: groupadd {name}"))
-        }
+        Grantee::Group(name) => Some(format!(
+            "group {name} does not exist on this host; to create it: groupadd {name}; for a user, write user:{name}"
+        )),
     }
 }
 

@@ -36,6 +36,7 @@ use crate::noderanges::expand_machines;
 use crate::options::{Format, Global, duration};
 use crate::permissions::check_permission;
 use crate::render::{self, Form};
+use crate::suggestions;
 use crate::text::{Text, shown};
 
 /// How long the command may take. Each action has a deadline of its own.
@@ -440,7 +441,9 @@ impl Run {
                     && cx.command != "run"
                     && error.hint.starts_with("collective run ") =>
                 {
-                    format!("for usage: collective help {}", self.order.action)
+                    let ActionCall { action, arguments, .. } = &self.order;
+                    let meant = arguments.first().and_then(|word| suggestions::for_unknown_word(action, word));
+                    meant.unwrap_or_else(|| format!("for usage: collective help {action}"))
                 }
                 _ => error.hint.clone(),
             });

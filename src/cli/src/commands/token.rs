@@ -50,10 +50,11 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: TokenAction) -> Result<u8, F
     match action {
         TokenAction::Create { name, rights, nodes, expires } => {
             let ttl_ms = millis(expires);
+            let ability = if rights.is_empty() { "can only read, " } else { "" };
             let created = cx.call(call::CreateToken { name, rights, nodes, ttl_ms }, WRITE_TIMEOUT)?;
             cx.print_document(&created, &format!("{}\n", created.token.0))?;
             cx.note(&format!(
-                "the token expires in {} and cannot be shown again; to list the API endpoints: \
+                "the token {ability}expires in {} and cannot be shown again; to list the API endpoints: \
                  collective token hosts",
                 age(ttl_ms)
             ))?;

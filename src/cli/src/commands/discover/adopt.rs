@@ -164,8 +164,8 @@ fn select(found: &[DiscoveredMachine], address: &str, node: Option<&str>) -> Res
         [] => {
             return Err(refuse(
                 ErrorCode::NotFound,
-                format!("no machine was discovered at {address}"),
-                "collective discover",
+                format!("no discovered machine has the MAC or IP address {address}"),
+                "find its address with `collective discover`, then: collective discover adopt ADDRESS --as NODE",
             ));
         }
         _ => {

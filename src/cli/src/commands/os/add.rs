@@ -64,6 +64,11 @@ fn invalid(message: String) -> Failure {
 
 /// Returns the manifest with the user's replacements, and the profile without its files.
 fn read_directory(args: &AddArgs) -> Result<(Manifest, OsProfile), Failure> {
+    if !args.dir.is_dir() {
+        let message = format!("{} is not a directory", args.dir.display());
+        let hint = "name a directory with a profile.toml, such as one in /usr/share/doc/collective/examples/profiles";
+        return Err(refuse(ErrorCode::BadData, message, hint));
+    }
     let mut manifest = Manifest::read(&args.dir).map_err(invalid)?;
     let dir_name = || Some(args.dir.canonicalize().ok()?.file_name()?.to_str()?.to_owned());
     let name = args.name.clone().or_else(dir_name).unwrap_or_default();
