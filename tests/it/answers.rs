@@ -388,13 +388,17 @@ fn the_demo_serves_the_dashboard() {
     // The members serve before the first step is printed.
     let mut output = BufReader::new(demo.stdout.take().expect("a pipe"));
     output.read_line(&mut String::new()).expect("a first step");
-    let mut page = String::new();
-    let fetched = TcpStream::connect(free).and_then(|mut stream| {
-        stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
-        stream.read_to_string(&mut page)
+    let [page, api] = ["/", "/v1/nodes"].map(|path| {
+        let mut response = String::new();
+        let fetched = TcpStream::connect(free).and_then(|mut stream| {
+            stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
+            stream.read_to_string(&mut response)
+        });
+        fetched.map_or_else(|error| error.to_string(), |_| response)
     });
     let id = rustix::process::Pid::from_child(&demo);
     rustix::process::kill_process(id, rustix::process::Signal::TERM).expect("it runs");
     wait_for("it ends", PATIENCE, || demo.try_wait().ok().flatten());
-    assert!(page.starts_with("HTTP/1.0 200") && page.contains("mgt1"), "{fetched:?}: {page}");
+    assert!(page.starts_with("HTTP/1.0 200") && page.contains("mgt1"), "{page}");
+    assert!(api.starts_with("HTTP/1.0 404") && api.contains("serves only the dashboard"), "{api}");
 }

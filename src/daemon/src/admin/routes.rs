@@ -460,6 +460,12 @@ async fn unknown_route(uri: Uri) -> HttpResponse {
     answer(Refusal::new(ErrorCode::NotFound, message, hint))
 }
 
+/// Answers a request for the API on the port of the dashboard.
+pub(super) async fn not_on_this_port() -> HttpResponse {
+    let message = "this port serves only the dashboard, /metrics, /livez and /readyz";
+    answer(Refusal::new(ErrorCode::NotFound, message, "for the API, use a Unix socket or the https port"))
+}
+
 /// Answers a request with the wrong method for its route.
 async fn wrong_method(uri: Uri) -> HttpResponse {
     let hint = match uri.path() {

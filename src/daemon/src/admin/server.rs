@@ -23,7 +23,7 @@ use super::api::{Access, Api, Handler};
 use super::caller::{PeerCredentials, Process};
 use super::limits::{Connection, Kind, Limits, Peer};
 pub use super::routes::router;
-use super::routes::{remote_routes, routes, watching};
+use super::routes::{not_on_this_port, remote_routes, routes, watching};
 use super::sockets::AdminSockets;
 use super::{FIRST_BYTE_TIMEOUT, ServerCertificate, UNREAD_TIMEOUT, fast_path};
 
@@ -43,7 +43,7 @@ pub async fn serve(sockets: AdminSockets, handler: Arc<dyn Handler>) {
     let status = UnixListener::from_std(sockets.status).map(Listener::Public);
     let http = async {
         if let Some(listener) = sockets.http {
-            let router = watching().with_state(api(Access::ReadOnly));
+            let router = watching().fallback(not_on_this_port).with_state(api(Access::ReadOnly));
             serve_socket(TcpListener::from_std(listener).map(Listener::Network), router, &limits).await;
         }
     };
