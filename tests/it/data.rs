@@ -22,6 +22,10 @@ fn what_is_set_on_one_member_is_read_on_every_other() {
         assert_eq!(site.ok(&["node", "list"]), "n1\nn2\nn3\n");
     }
 
+    assert_eq!(sites[0].ok(&["attrib", "n1", "owner"]), "n1: custom.owner: anna\n");
+    let without_equals = sites[0].run(&["attrib", "n1", "custom.owner", "4"]);
+    assert!(without_equals.stderr.contains("custom.4 is not set; to set a value"), "{without_equals:?}");
+
     sites[2].ok(&["attrib", "n1", "-c", "custom.owner"]);
     sites[2].ok(&["node", "remove", "n3"]);
     for site in &sites {

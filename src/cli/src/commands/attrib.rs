@@ -209,18 +209,29 @@ fn meant_otherwise(
     if !names.iter().any(|name| !name.contains(['.', '*'])) {
         return Err(refusal.into());
     }
+    let mut guesses = Vec::new();
     // The short names of defined attributes mean these.
     for name in names.iter_mut().filter(|name| !name.contains(['.', '*']) && !schema::is_known(schema::resolve(name))) {
         *name = format!("custom.{name}");
+        guesses.push(name.clone());
     }
     match cx.request(&again, usual) {
         Ok(Response::Attributes(found))
             if found.nodes.iter().any(|entity| entity.attributes.values().any(|one| one.value.is_some())) =>
         {
+            // `n1 rack 4`, with a forgotten =, is a valid read of custom.4.
+            if let Some(guess) = guesses.iter().find(|guess| is_unset(&found, guess)) {
+                cx.note(&format!("{guess} is not set; to set a value, write NAME=VALUE without spaces"))?;
+            }
             Ok(Response::Attributes(found))
         }
         _ => Err(refusal.into()),
     }
+}
+
+fn is_unset(found: &Attributes, name: &str) -> bool {
+    let mut values = found.nodes.iter().flat_map(|entity| &entity.attributes);
+    !values.any(|(attribute, one)| attribute.as_str().starts_with(name) && one.value.is_some())
 }
 
 /// Sets and clears attributes. Asks for confirmation first if very many nodes are affected.
