@@ -8,7 +8,7 @@ use collective_api::{ErrorCode, Refusal};
 
 use crate::hints::shell_word;
 
-/// Words that people try as subcommands or operations: the command before them, the words, and the hint.
+/// Words that people try as subcommands, operations or rights: the command before them, the words, and the hint.
 #[rustfmt::skip]
 const WORDS: &[(&str, &str, &str)] = &[
     (",node", "reboot,restart,reset", "to reboot nodes: collective power NODES reset"),
@@ -39,6 +39,9 @@ const WORDS: &[(&str, &str, &str)] = &[
     ("site", "delete,remove,rm", "to remove a site and keep its nodes: collective site end SITE"),
     ("power", "reboot,restart", "to reboot, use reset (immediate) or cycle (off, then on)"),
     ("power", "pdu_on,pdu_off,pdu_status", "the built-in action only uses BMCs; a PDU needs a custom action: collective help actions"),
+    ("rights grant,rights revoke,token create", "power,reboot", "the right to control power is called switch"),
+    ("rights grant,rights revoke,token create", "read,view", "the right to read is called look"),
+    ("rights grant,rights revoke,token create", "write,admin", "the right to change nodes is called edit, and all is every right"),
     ("config", "set,edit", "edit /etc/collective/collective.toml, then restart collectived"),
 ];
 
@@ -108,7 +111,7 @@ fn has(list: &str, word: &str) -> bool {
     list.split(',').any(|entry| entry == word)
 }
 
-/// Returns the hint for a word that is no subcommand or operation of `command`, which is empty at the top level.
+/// Returns the hint for a word that `command` does not know. That is empty at the top level.
 pub(super) fn for_unknown_word(command: &str, word: &str) -> Option<String> {
     let (.., hint) = WORDS.iter().find(|(commands, words, _)| has(commands, command) && has(words, word))?;
     Some(hint.replace("WORD", word))
@@ -175,7 +178,10 @@ fn for_stray_word(command: &str, message: &str) -> Option<String> {
             Some(format!("for the node's address, write {attribute}={word}; for that of its BMC, bmc={word}"))
         }
         "node define" => Some("separate several nodes with commas: collective node define n1,n2 NAME=VALUE".to_owned()),
-        "group define" => Some("to add nodes to a group: collective attrib NODES groups,=GROUP".to_owned()),
+        "group define" => Some(format!(
+            "this command defines a group; to add nodes to one: collective attrib {} groups,=GROUP",
+            shell_word(word)
+        )),
         _ => None,
     }
 }

@@ -64,7 +64,9 @@ pub(super) fn explain(error: &clap::Error, args: &[OsString]) -> Refusal {
             meant.or_else(|| order_hint(&word, args)).unwrap_or_else(|| subcommands_hint(&command))
         }
         ErrorKind::InvalidValue | ErrorKind::ValueValidation => {
-            tip.or_else(|| order_hint(&context(ContextKind::InvalidValue), args)).unwrap_or(usage)
+            let word = context(ContextKind::InvalidValue);
+            let meant = tip.or_else(|| order_hint(&word, args));
+            meant.or_else(|| suggestions::for_unknown_word(&command.name, &word)).unwrap_or(usage)
         }
         // A number is neither an option nor a name.
         ErrorKind::UnknownArgument if argument.parse::<i64>().is_ok() && command.name != "voters" => usage,

@@ -110,7 +110,7 @@ const EXIT_CODES: &str = "  0  success, or yes
 108  already exists
 109  outcome unknown: a majority did not confirm the write, or it conflicted with another change
 110  the invitation has expired or was already used
-111  `attrib --if` or `attrib undo` found other values and changed nothing, or a batch was skipped
+111  `attrib --if`, `attrib undo` or `jobs` found another state and changed nothing, or a batch was skipped
 124  timed out
 130  interrupted with Ctrl-C
 

@@ -88,6 +88,7 @@ fn a_wrong_word_leads_to_the_command_that_was_meant() {
         "backup restore c.tar",
         "site remove north",
         "undo",
+        "rights grant adm power",
         "member join 127.0.0.1:1 -i Cargo.toml",
     ];
     assert_data_eq!(
@@ -115,11 +116,12 @@ member role nonvoting mgt1 => the order is: collective member role mgt1 nonvotin
 rights grant switch adm => the order is: collective rights grant adm switch
 group remove n1 => n1 is a node: collective node remove n1
 attrib custom.a=3 n1 => put the noderange first: collective attrib n1 custom.a=3
-os import compute missing.tar => nothing was changed
+os import compute missing.tar => the name comes first: collective os import NAME SOURCE
 os add debian12 => name a directory with a profile.toml, such as one in /usr/share/doc/collective/examples/profiles
 backup restore c.tar => its only argument is the file to write; to restore a backup: collective restore c.tar
 site remove north => to remove a site and keep its nodes: collective site end SITE
 undo => name a node, --group GROUP or --change ID; for recent changes and their IDs: collective log
+rights grant adm power => the right to control power is called switch
 member join 127.0.0.1:1 -i Cargo.toml => to read the token from it: -i @Cargo.toml
 
 "#]]

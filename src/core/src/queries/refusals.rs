@@ -163,7 +163,11 @@ pub(crate) fn refuse_attribute(error: &AttributeError) -> Refusal {
         Problem::NoSuchGroup { group, nearest: None } if GroupName::new(group).is_ok() => {
             (ErrorCode::BadData, format!("create the group first: collective group define {group}"))
         }
-        Problem::Expression(_) => (ErrorCode::BadData, "to store the text literally, write NAME:=TEXT".to_owned()),
+        Problem::Expression(_) => {
+            let hint = "correct the expression, as in 10.0.0.{n1} (see collective help expressions); if the value is plain \
+                        text, write NAME:=TEXT";
+            (ErrorCode::BadData, hint.to_owned())
+        }
         Problem::Exists => (ErrorCode::Exists, format!("to change it: collective attrib {target} NAME=VALUE")),
         _ => (ErrorCode::BadData, "nothing was changed; correct the command and try again".to_owned()),
     };

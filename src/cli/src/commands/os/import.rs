@@ -44,7 +44,8 @@ pub(crate) struct ImportArgs {
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Failure> {
     // Reaching the boot services may take seconds. A source with a colon may name a registry or a tag.
     if !args.source.contains(':') && !PathBuf::from(&args.source).exists() {
-        return Err(refuse(ErrorCode::BadData, format!("{} does not exist", args.source), "nothing was changed"));
+        let message = format!("the source {} does not exist", args.source);
+        return Err(refuse(ErrorCode::BadData, message, "the name comes first: collective os import NAME SOURCE"));
     }
     let mut profile = OsProfile {
         name: args.name.clone(),
