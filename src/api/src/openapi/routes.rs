@@ -260,8 +260,13 @@ struct Operation<'a>(&'a mut Value);
 
 impl Operation<'_> {
     fn parameter(self, place: &str, name: &str, schema: Value, about: &str) -> Self {
-        let parameter =
+        let is_flag = place == "query" && schema["type"] == "boolean";
+        let mut parameter =
             json!({ "in": place, "name": name, "required": place == "path", "schema": schema, "description": about });
+        // `?stale` means `?stale=true`.
+        if is_flag {
+            parameter["allowEmptyValue"] = true.into();
+        }
         self.0["parameters"].as_array_mut().expect("`add` has made a list").push(parameter);
         self
     }
