@@ -115,7 +115,7 @@ pub(crate) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, 
         (folder, write_dump(folder, &fleet, password.as_ref().map(|password| password.as_str()), args.mode()))
     } else {
         let text = match args.format {
-            ExportFormat::Confluent => confluent::dump(&fleet, None).main,
+            ExportFormat::Confluent => formats::pretty(&confluent::dump(&fleet, None).main),
             ExportFormat::Ansible => ansible::ansible(&fleet, args.exact_names),
             ExportFormat::Csv => formats::csv(&fleet),
             ExportFormat::Prometheus => formats::prometheus(&fleet, &managers(cx, args)?),
@@ -177,7 +177,7 @@ fn write_dump(folder: &Path, fleet: &Fleet, password: Option<&str>, mode: u32) -
     let key = DumpKey::new(key);
     let dump = confluent::dump(fleet, password.map(|_| &key));
     let keys = password.map_or_else(|| key.to_file(), |password| key.to_protected_file(password, &salt));
-    let files = [("keys.json", keys), ("globals.json", dump.globals), ("main.json", dump.main)];
+    let files = [("keys.json", keys), ("globals.json", dump.globals), ("main.json", formats::pretty(&dump.main))];
     fs::create_dir_all(folder)?;
     let mut notes = dump.notes;
     for (name, text) in files {

@@ -214,7 +214,9 @@ fn import_of(fleet: &Fleet, noderange: Option<&str>, dry_run: bool) -> Request {
     let replace = if noderange.is_some() { Replace::Nodes } else { Replace::All };
     let reading = Reading { file: Some("main.json".to_owned()), replace, ..Reading::of(FileFormat::Confluent) };
     let format = ImportFormat::As(Box::new(reading));
-    Request::Import(Import { format, document: confluent::dump(fleet, None).main, dry_run })
+    // Indentation would double the size of the request, and the memory that the daemon needs for it.
+    let document = confluent::dump(fleet, None).main.to_string();
+    Request::Import(Import { format, document, dry_run })
 }
 
 /// Returns the own attributes of all nodes and groups, as they were typed. Secrets are decrypted if there is a key. The others

@@ -26,7 +26,7 @@ const NAMES_MAX: usize = 5;
 #[derive(Debug)]
 pub(crate) struct Dump {
     /// The content of main.json.
-    pub(crate) main: String,
+    pub(crate) main: Json,
     /// The content of globals.json. Without it, a new node could get the index of another one.
     pub(crate) globals: String,
     /// Notes for users about what is different in Confluent.
@@ -104,7 +104,7 @@ pub(crate) fn dump(fleet: &Fleet, key: Option<&DumpKey>) -> Dump {
     // An import trusts the names in a dump that has this section, even if it is empty.
     let ours = json!({"nodegroups": our_groups, "nodes": our_nodes});
     let main = json!({"nodegroups": groups, "nodes": nodes, "usergroups": {}, "users": {}, OUR_SECTION: ours});
-    Dump { main: pretty(&main), globals: pretty(&json!({"max_node_index": next_index})), notes: writer.notes() }
+    Dump { main, globals: pretty(&json!({"max_node_index": next_index})), notes: writer.notes() }
 }
 
 /// An attribute in the form for Confluent.
@@ -249,7 +249,7 @@ mod tests {
 
     fn written(fleet: &Fleet) -> (Json, Dump) {
         let dump = dump(fleet, None);
-        (serde_json::from_str(&dump.main).expect("JSON"), dump)
+        (dump.main.clone(), dump)
     }
 
     #[test]

@@ -226,7 +226,7 @@ mod tests {
 
     #[test]
     fn a_dump_keeps_everything_and_has_only_what_confluent_knows_where_it_looks() {
-        let text = confluent::dump(&fleet(), None).main;
+        let text = pretty(&confluent::dump(&fleet(), None).main);
         assert_eq!(read_back(&text, "main.json"), everything());
 
         let dump: Json = serde_json::from_str(&text).expect("JSON");
