@@ -293,7 +293,7 @@ pub fn check_name(typed: &str) -> Result<AttributeName, AttributeError> {
     if name.ends_with('+') {
         return Err(AttributeError::of(
             name,
-            Problem::Misplaced("to add an item to a list, write ,= as in groups,=gpu"),
+            Problem::Misplaced("+= is not supported; to add an item to a list, write NAME,=ITEM"),
         ));
     }
     let checked = AttributeName::new(name).map_err(|error| AttributeError::of(name, error.into()))?;

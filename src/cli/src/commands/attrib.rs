@@ -221,7 +221,10 @@ fn meant_otherwise(
         {
             // `n1 rack 4`, with a forgotten =, is a valid read of custom.4.
             if let Some(guess) = guesses.iter().find(|guess| is_unset(&found, guess)) {
-                cx.note(&format!("{guess} is not set; to set a value, write NAME=VALUE without spaces"))?;
+                let word = guess.trim_start_matches("custom.");
+                cx.note(&format!(
+                    "nothing was set: {word} was read as an attribute name; to set a value, write NAME={word}"
+                ))?;
             }
             Ok(Response::Attributes(found))
         }

@@ -302,7 +302,7 @@ fn print(cx: &mut Context<'_, '_>, found: Deployments) -> Result<(), Failure> {
         cx.note_stale(None, OWN_COPY)?;
     }
     if found.nodes.is_empty() {
-        cx.note("nothing was deployed; see collective deploy --help")?;
+        cx.note("there are no deployments to show; to start one: collective deploy NODES PROFILE")?;
     }
     cx.print(&Response::Deployments(found), Form::Plain)
 }

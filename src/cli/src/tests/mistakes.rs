@@ -88,6 +88,7 @@ fn a_wrong_word_leads_to_the_command_that_was_meant() {
         "backup restore c.tar",
         "site remove north",
         "undo",
+        "restore n1 Cargo.toml",
         "rights grant adm power",
         "member join 127.0.0.1:1 -i Cargo.toml",
     ];
@@ -121,6 +122,7 @@ os add debian12 => name a directory with a profile.toml, such as one in /usr/sha
 backup restore c.tar => its only argument is the file to write; to restore a backup: collective restore c.tar
 site remove north => to remove a site and keep its nodes: collective site end SITE
 undo => name a node, --group GROUP or --change ID; for recent changes and their IDs: collective log
+restore n1 Cargo.toml => the file comes first: collective restore Cargo.toml n1
 rights grant adm power => the right to control power is called switch
 member join 127.0.0.1:1 -i Cargo.toml => to read the token from it: -i @Cargo.toml
 

@@ -464,13 +464,10 @@ pub(crate) fn refuse_change(change: &Change, error: &RosterError) -> Refusal {
         (_, RosterError::SiteExists(_)) => {
             "to change its members or nodes: collective site change NAME --nodes NODERANGE"
         }
-        (
-            _,
-            RosterError::NoSuchSite
-            | RosterError::SiteChanging(_)
-            | RosterError::NodeInSite(..)
-            | RosterError::MemberInSite(..),
-        ) => "list the sites: collective site list",
+        (_, RosterError::NodeInSite(..) | RosterError::MemberInSite(..)) => {
+            "first take it out of that site with `collective site change`, or end the site with `collective site end`"
+        }
+        (_, RosterError::NoSuchSite | RosterError::SiteChanging(_)) => "list the sites: collective site list",
         (Change::Add { .. }, _) => "list the invitations: collective invites",
         _ => "list the members: collective members",
     };

@@ -4,7 +4,7 @@
 //! a whole. Settings, such as shared actions and hooks, follow as a separate change.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
@@ -25,6 +25,7 @@ use crate::commands::export::formats::{Fleet, Group, Node, NodeValue};
 use crate::commands::node::import::note_undo;
 use crate::commands::node::import::summary::{shorten, summary};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::hints::shell_word;
 use crate::prompts::{Question, is_interactive};
 use crate::text::Text;
 use crate::timeouts::MANY_TIMEOUT;
@@ -55,6 +56,17 @@ pub(crate) struct RestoreArgs {
 /// Restores nodes and groups, and with all of them the settings.
 pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8, Failure> {
     let path = args.file.display();
+    if let Some(second) = &args.noderange
+        && !args.file.exists()
+        && Path::new(second).is_file()
+    {
+        let hint = format!(
+            "the file comes first: collective restore {} {}",
+            shell_word(second),
+            shell_word(&path.to_string())
+        );
+        return Err(refuse(ErrorCode::BadData, format!("there is no file {path}"), hint));
+    }
     let backup = Backup::read(&cx.read_bytes(&args.file, DATABASE_BYTES_MAX)?).map_err(|what| {
         let hint = "nothing was changed; specify a file written by `collective backup`";
         refuse(ErrorCode::BadData, format!("{path}: {what}"), hint)
