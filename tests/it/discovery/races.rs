@@ -34,7 +34,10 @@ fn exactly_one_of_three_adoptions_wins() {
         sites.iter().for_each(|site| saw(site, round, ""));
         let winners = race(&sites, round, || ());
         assert_eq!(winners.len(), 1, "round {round}: {winners:?}");
-        assert_eq!(holders(&sites[round as usize % 3], round), winners);
+        // A majority has the adoption, which need not include this member.
+        let reader = &sites[round as usize % 3];
+        reader.ok(&["wait", "--converged"]);
+        assert_eq!(holders(reader, round), winners);
     }
 }
 
