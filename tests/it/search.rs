@@ -80,7 +80,7 @@ fn a_mistyped_word_gets_a_suggestion() {
     let defined = site.run(&["node", "define", "n1", "hardwaremanagement.method=redfsh"]);
     assert!(defined.code == 0 && defined.stderr.contains("did you mean redfish?"), "{defined:?}");
     assert!(site.run(&["node", "list", "--state", "health=critcal"]).stderr.contains("did you mean critical?"));
-    assert!(site.refuses(&["attrib", "n1", "groups+=gpu"], 65).contains("groups,=gpu"));
+    assert!(site.refuses(&["attrib", "n1", "groups+=gpu"], 65).contains("write NAME,=ITEM"));
 }
 
 #[test]
