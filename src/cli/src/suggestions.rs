@@ -111,7 +111,7 @@ fn has(list: &str, word: &str) -> bool {
     list.split(',').any(|entry| entry == word)
 }
 
-/// Returns the hint for a word that `command` does not know. That is empty at the top level.
+/// Returns the hint for a word that `command` does not know. At the top level, `command` is empty.
 pub(super) fn for_unknown_word(command: &str, word: &str) -> Option<String> {
     let (.., hint) = WORDS.iter().find(|(commands, words, _)| has(commands, command) && has(words, word))?;
     Some(hint.replace("WORD", word))
