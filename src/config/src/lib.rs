@@ -6,6 +6,7 @@
 //! This crate must never know the database or the state of a running member.
 
 mod address;
+mod allocator;
 mod boot;
 mod file;
 mod host;
@@ -21,6 +22,7 @@ use collective_types::name::MemberName;
 use collective_types::roster::Timing;
 use serde::{Deserialize, Serialize};
 
+pub use allocator::restart_with_allocator_settings;
 pub use host::HostName;
 pub use levels::{LevelError, LogFilter};
 

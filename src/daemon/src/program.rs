@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
-use std::os::unix::process::CommandExt;
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Parser;
-use collective_config::{Config, DaemonArgs, KEYS};
+use collective_config::{Config, DaemonArgs, KEYS, restart_with_allocator_settings};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{Level, Metadata};
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -18,12 +17,6 @@ use tracing_subscriber::{Registry, reload};
 
 use crate::Options;
 use crate::actions;
-
-/// Makes the C library's allocator return free memory to the system at once: one arena, and a mapping of its own for
-/// every block of 128 KiB or more. By default these thresholds grow with the largest block ever freed, and an import
-/// would leave tens of megabytes unused.
-const ALLOCATOR_SETTINGS: [(&str, &str); 3] =
-    [("MALLOC_ARENA_MAX", "1"), ("MALLOC_TRIM_THRESHOLD_", "131072"), ("MALLOC_MMAP_THRESHOLD_", "131072")];
 
 /// The parts of the program that the configuration key `log` names, and the module paths that `tracing` knows them by.
 /// The last row covers the parts that are crates.
@@ -223,21 +216,4 @@ impl MakeWriter<'_> for Journal {
 fn argument_after(flag: &str) -> Option<String> {
     let mut arguments = std::env::args().skip(1);
     (arguments.next()? == flag).then(|| arguments.next())?
-}
-
-/// Restarts this program with the allocator's settings in its environment, unless the environment has some already. The
-/// allocator reads them before `main`, and there is no safe way to change them later.
-fn restart_with_allocator_settings() {
-    if std::env::vars_os().any(|(name, _)| name.as_encoded_bytes().starts_with(b"MALLOC_")) {
-        return;
-    }
-    let Ok(program) = std::env::current_exe() else { return };
-    let mut again = Command::new(program);
-    again.args(std::env::args_os().skip(1)).envs(ALLOCATOR_SETTINGS);
-    if let Some(name) = std::env::args_os().next() {
-        again.arg0(name);
-    }
-    // `exec` returns only if it failed. The daemon then runs all the same, with more memory.
-    let error = again.exec();
-    eprintln!("collectived: cannot apply the allocator settings, so memory usage will be higher: {error}");
 }
