@@ -64,7 +64,8 @@ def exchanges_per_second(lab: Lab, name: str, server: str, pid: int) -> float:
     best = 0.0
     for load in (250, 1_000, 4_000, 16_000, 64_000):
         before = cpu_seconds(pid)
-        options = f"-4 -l br0 -R {NODES} -b mac={hwaddr(0)} -r {load} -p {DHCP_SECONDS} {server}"
+        # With its default of two threads, perfdhcp drops most responses at high rates, and would measure itself.
+        options = f"-g single -4 -l br0 -R {NODES} -b mac={hwaddr(0)} -r {load} -p {DHCP_SECONDS} {server}"
         found = re.search(r"Rate: (\S+) 4-way", lab.switch.run("perfdhcp", *options.split(), check=False))
         rate = float(found[1]) if found else 0.0
         cost = (cpu_seconds(pid) - before) / max(rate * float(DHCP_SECONDS), 1) * 1e6
