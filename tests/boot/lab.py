@@ -30,7 +30,7 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 from bmcs import PASSWORD, RMCP_IPMI, USER, FactoryBmc, IpmiBmc, RedfishBmc
-from mirror import serve_mirror
+from mirror import require_installer_packages, serve_mirror
 from network import NETWORK, Failure, Host, Lab, Member, stop, until
 
 MAC = "52:54:00:00:58:01"
@@ -296,6 +296,7 @@ def stale(lab: Lab) -> None:
 
 
 def debian(lab: Lab) -> None:
+    require_installer_packages()
     first, *others = lab.start_members(3)
     serve_mirror(lab.switch)
     attributes = [

@@ -1,6 +1,7 @@
 """A Debian mirror inside a network namespace, which fetches each file as the host's apt would."""
 
 import ctypes
+import lzma
 import shutil
 import urllib.error
 import urllib.request
@@ -8,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
-from network import Host
+from network import Failure, Host
 
 UPSTREAM = "http://deb.debian.org"
 CLONE_NEWNET = 0x4000_0000
@@ -31,6 +32,18 @@ class Handler(BaseHTTPRequestHandler):
 
     def log_message(self, format: str, *args: object) -> None:
         pass
+
+
+def require_installer_packages() -> None:
+    """Some package caches serve only .deb files. The installer would then wait for an answer at its console."""
+    url = f"{UPSTREAM}/debian/dists/bookworm/main/debian-installer/binary-amd64/Packages.xz"
+    try:
+        with urllib.request.urlopen(url, timeout=60) as index:
+            first_file = lzma.decompress(index.read()).decode().split("Filename: ", 1)[1].split()[0]
+        url = f"{UPSTREAM}/debian/{first_file}"
+        urllib.request.urlopen(url, timeout=60).close()
+    except OSError as error:
+        raise Failure(f"the mirror does not serve the installer's packages: {url}: {error}") from error
 
 
 def serve_mirror(host: Host) -> None:
