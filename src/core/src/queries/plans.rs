@@ -42,7 +42,7 @@ use crate::queries::planner::Planner;
 use crate::queries::refusals::{member_named, refuse_attribute};
 use crate::queries::rights::review::{Compared, ReviewContext, review};
 use crate::queries::{boot, footprint};
-use advice::notes_on_change;
+use advice::{notes_on_change, notes_on_expressions};
 use credentials::Replay;
 use names::{note_on_case, note_on_dashes, owners_of, refuse_shared_name, spelt_names};
 use overridden::notes_on_overrides;
@@ -253,9 +253,10 @@ impl Planner {
             Target::Group(group) => format!("group {group}"),
             Target::Nodes(_) => count(owners.len(), "node"),
         };
-        let overrides = notes_on_overrides(stored, &owners, &parsed, &changes);
+        let mut notes = notes_on_overrides(stored, &owners, &parsed, &changes);
+        notes.extend(notes_on_expressions(stored, &owners, &parsed, &changes));
         let mut plan = self.plan_of(changes, ask.describe(&what, "set"))?;
-        plan.notes.extend(overrides);
+        plan.notes.extend(notes);
         plan.notes.extend(notes_on_change(stored, target, &owners, &parsed));
         Ok(PlannedWrite { unchanged: self.unchanged_values(&owners, &parsed, &plan.puts), ..plan })
     }
@@ -273,9 +274,10 @@ impl Planner {
         self.memory.spend(footprint::of_assignments(stored, &owners, &assignments))?;
         let changes = self.draft().plan_define(&owners, &assignments).map_err(|error| refuse_attribute(&error))?;
         let what = count(owners.len(), if nodes { "node" } else { "group" });
-        let overrides = notes_on_overrides(stored, &owners, &assignments, &changes);
+        let mut notes = notes_on_overrides(stored, &owners, &assignments, &changes);
+        notes.extend(notes_on_expressions(stored, &owners, &assignments, &changes));
         let mut plan = self.plan_of(changes, format!("{what} defined"))?;
-        plan.notes.extend(overrides);
+        plan.notes.extend(notes);
         plan.notes.extend(note_on_dashes(names, &spelt));
         plan.notes.extend(note_on_case(stored, &owners));
         Ok(plan)
@@ -328,6 +330,9 @@ impl Planner {
             if let Some(record) = self.record(&entity).filter(|record| record.despite.is_some()) {
                 plan.puts.push(put_record(&entity, &ManagerRecord { despite: None, to: None, ..record }));
             }
+        }
+        if self.values.get(&Entity::Settings, &format!("{DRAIN_PREFIX}{target}")).is_some() {
+            plan.notes.push(format!("{to} is draining, and takes no nodes until: collective member undrain {to}"));
         }
         if self.down.contains(&target) {
             let it = if ask.dry_run { "the nodes would move" } else { "its nodes move" };
