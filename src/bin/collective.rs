@@ -93,5 +93,6 @@ fn recover(arguments: RecoverArgs, environment: &Environment) -> Response {
 }
 
 fn misconfigured(error: &ConfigError) -> Response {
-    Refusal::new(ErrorCode::Configuration, error.to_string(), "check the configuration: collective config check").into()
+    Refusal::new(ErrorCode::Configuration, error.to_string(), "correct the configuration, then repeat the command")
+        .into()
 }

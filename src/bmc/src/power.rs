@@ -47,7 +47,7 @@ impl<'a> PowerControl<'a> {
             (Power::Off | Power::ShutDown, _) => self.reach(power, state).map(|()| "off"),
             (Power::On, _) => self.reach(power, state).map(|()| "on"),
             (Power::Reset | Power::Diagnose, PowerState::Off) => {
-                Err(BmcError::Refused("the node is powered off".to_owned()))
+                Err(BmcError::Refused("the node is powered off; power it on instead".to_owned()))
             }
             (Power::Reset, _) => self.reset(state),
             (Power::Diagnose, _) => self.controller.switch(power).map(|()| "on->diag"),

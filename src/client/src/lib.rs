@@ -133,6 +133,9 @@ impl From<ClientError> for Refusal {
             "start the daemon with systemctl start collectived, or select another socket with --socket PATH";
         const OTHER: &str = "specify the daemon's socket with --socket PATH or COLLECTIVE_SOCKET";
         let (code, hint) = match &error {
+            ClientError::Missing(path) if path.to_str().is_some_and(|it| it.contains(':') && !it.contains('/')) => {
+                (ErrorCode::Unreachable, "--socket takes a path; for the address of a member, use --host")
+            }
             ClientError::Missing(_) | ClientError::Refused(_) => (ErrorCode::Unreachable, START),
             ClientError::NotASocket { .. } | ClientError::TooLong(_) | ClientError::Foreign { .. } => {
                 (ErrorCode::Unreachable, OTHER)
@@ -154,8 +157,8 @@ impl From<ClientError> for Refusal {
             }
             ClientError::Hosts(_) => (
                 ErrorCode::Unreachable,
-                "for the members' addresses and fingerprints, run `collective token hosts` on one of them, and save \
-                 the output here as ~/.config/collective/client.toml",
+                "on a member, `collective token hosts` prints the HTTPS addresses and fingerprints; save its output \
+                 here as ~/.config/collective/client.toml",
             ),
             ClientError::Indeterminate { .. } => (
                 ErrorCode::Indeterminate,

@@ -19,8 +19,8 @@ pub(super) fn parse(text: &str) -> Result<SocketAddr, String> {
         Ok((Ipv6Addr::UNSPECIFIED, port).into())
     } else {
         Err(format!(
-            "invalid listen address {text:?}; use a local address such as 10.0.0.1 or 10.0.0.1:{QUIC_PORT}, or \
-             [::]:{QUIC_PORT} for all addresses"
+            "invalid listen address {text:?}; use a local IP address without a scheme, such as 10.0.0.1:PORT, or \
+             [::]:PORT for all addresses"
         ))
     }
 }

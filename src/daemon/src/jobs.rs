@@ -460,8 +460,8 @@ pub(super) fn refusal_of(member: &MemberName, error: &ActionError) -> Refusal {
     let here = format!("on {member}: {error}");
     let (code, message, hint) = match error {
         ActionError::Unknown { .. } => {
-            let hint = "every member needs the action's file; list the actions of a node's manager: collective run \
-                 --list NODE";
+            let hint = "to run a program on nodes: collective shell NODES COMMAND; to add an action to all members: \
+                 collective action add FILE";
             (ErrorCode::NotFound, here, hint.to_owned())
         }
         ActionError::MissingAttribute { .. } => {

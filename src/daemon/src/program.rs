@@ -54,6 +54,11 @@ pub fn main() -> ExitCode {
         Ok(arguments) => arguments,
         Err(error) => {
             let _ = error.print();
+            if error.kind() == clap::error::ErrorKind::UnknownArgument {
+                eprintln!(
+                    "hint: collectived takes only options, and runs in the foreground; for commands, use collective"
+                );
+            }
             return ExitCode::from(if error.use_stderr() { 64 } else { 0 });
         }
     };
@@ -70,7 +75,8 @@ pub fn main() -> ExitCode {
         Ok((config, _)) => config,
         Err(error) => {
             complain(&error.to_string());
-            eprintln!("hint: check the configuration: collective config check");
+            let file = for_signals.config.map(|file| format!(" {}", file.display())).unwrap_or_default();
+            eprintln!("hint: correct the configuration, then check it: collective config check{file}");
             return ExitCode::from(78);
         }
     };

@@ -296,7 +296,11 @@ pub fn check_name(typed: &str) -> Result<AttributeName, AttributeError> {
             Problem::Misplaced("+= is not supported; to add an item to a list, write NAME,=ITEM"),
         ));
     }
-    let checked = AttributeName::new(name).map_err(|error| AttributeError::of(name, error.into()))?;
+    let checked = AttributeName::new(name).map_err(|error| AttributeError {
+        entity: None,
+        attribute: None,
+        problem: error.into(),
+    })?;
     if !matches!(name, NODERANGE | NODES) && !schema::is_known(name) {
         return Err(AttributeError::of(name, Problem::NoSuchAttribute { nearest: schema::meant_attribute(name) }));
     }

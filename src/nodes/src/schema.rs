@@ -338,7 +338,7 @@ pub fn meant_attribute(name: &str) -> Option<String> {
         "ip" | "ipaddr" | "ipaddress" | "ipv4" => return Some("net.ipv4_address".to_owned()),
         "mac" | "macaddr" | "macaddress" => return Some("net.hwaddr".to_owned()),
         "gateway" => return Some("net.ipv4_gateway".to_owned()),
-        "method" | "bmcmethod" | "bmcprotocol" => return Some("hardwaremanagement.method".to_owned()),
+        "method" | "mgt" | "bmcmethod" | "bmcprotocol" => return Some("hardwaremanagement.method".to_owned()),
         _ => {}
     }
     let last_words = DEFINITIONS.iter().filter_map(|definition| definition.name.rsplit('.').next());

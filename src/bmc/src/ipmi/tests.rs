@@ -260,7 +260,10 @@ fn power_is_switched_with_either_cipher_suite_and_any_password() {
             assert_eq!(ask(port, line), said(answer), "{line}");
         }
         ask(port, "power shutdown").expect("it is on");
-        assert_eq!(ask(port, "power reset"), Err(BmcError::Refused("the node is powered off".to_owned())));
+        assert_eq!(
+            ask(port, "power reset"),
+            Err(BmcError::Refused("the node is powered off; power it on instead".to_owned()))
+        );
         assert!(fake.lock().expect("whole").got.contains(&(0x06, 0x3c)), "sessions are closed");
     }
 }

@@ -51,7 +51,8 @@ impl Membership {
         if let Some(id) = present.filter(|id| *id == cx.me || leases.keeps_its_place(cx, peers, *id)) {
             let name = cx.name_of(id);
             let message = format!("{name} is already a member and is running");
-            let hint = format!("to replace it, stop its daemon first; to remove it: collective delete {name} --force");
+            let hint =
+                format!("invite the new server under a name of its own; to replace {name}, stop its daemon first");
             cx.reply(request, Refusal::new(ErrorCode::Exists, message, hint));
             return;
         }

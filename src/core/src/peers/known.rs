@@ -135,7 +135,9 @@ impl Peers {
             }
             given.push(place);
         }
-        let message = if given.is_empty() {
+        let message = if given.is_empty() && record.given.is_empty() {
+            format!("{name} has no manual addresses, so there is nothing to remove")
+        } else if given.is_empty() {
             format!("removed the manual addresses of {name}; its advertised addresses are used again")
         } else {
             format!("{name} will be contacted at {}", given.join(" and "))

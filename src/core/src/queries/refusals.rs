@@ -148,16 +148,8 @@ pub(crate) fn refuse_attribute(error: &AttributeError) -> Refusal {
             (ErrorCode::NotFound, "list the groups: collective group list".to_owned())
         }
         Problem::NoSuchEntity { .. } => (ErrorCode::NotFound, "list the nodes: collective node list".to_owned()),
-        Problem::NoSuchAttribute { nearest } => {
-            let own = || format!("custom.{}", error.attribute.as_deref().unwrap_or("NAME"));
-            let name = nearest.clone().unwrap_or_else(own);
-            (
-                ErrorCode::NotFound,
-                format!(
-                    "for valid names: collective help attributes; to set a value: collective attrib {target} \
-             {name}=VALUE"
-                ),
-            )
+        Problem::NoSuchAttribute { .. } => {
+            (ErrorCode::NotFound, "list the attributes: collective help attributes".to_owned())
         }
         Problem::NoSuchMember { .. } => (ErrorCode::NotFound, "list the members: collective members".to_owned()),
         Problem::NoSuchGroup { group, nearest: None } if GroupName::new(group).is_ok() => {
@@ -168,7 +160,9 @@ pub(crate) fn refuse_attribute(error: &AttributeError) -> Refusal {
                         text, write NAME:=TEXT";
             (ErrorCode::BadData, hint.to_owned())
         }
-        Problem::Exists => (ErrorCode::Exists, format!("to change it: collective attrib {target} NAME=VALUE")),
+        Problem::Exists => {
+            (ErrorCode::Exists, format!("nothing was defined; to change it: collective attrib {target} NAME=VALUE"))
+        }
         _ => (ErrorCode::BadData, "nothing was changed; correct the command and try again".to_owned()),
     };
     Refusal::new(code, error.to_string(), hint)
@@ -188,21 +182,14 @@ mod tests {
         for (entity, problem, exit, hint) in [
             (&node, Problem::NoSuchEntity { nearest: None }, 105, "list the nodes: collective node list"),
             (&group, Problem::NoSuchEntity { nearest: None }, 105, "list the groups: collective group list"),
-            (
-                &node,
-                Problem::NoSuchAttribute { nearest: None },
-                105,
-                "for valid names: collective help attributes; to set a value: collective attrib n1 custom.owner=VALUE",
-            ),
+            (&node, Problem::NoSuchAttribute { nearest: None }, 105, "list the attributes: collective help attributes"),
+            (&node, Problem::Exists, 108, "nothing was defined; to change it: collective attrib n1 NAME=VALUE"),
             (
                 &group,
-                Problem::NoSuchAttribute { nearest: Some("location.rack".to_owned()) },
-                105,
-                "for valid names: collective help attributes; to set a value: collective attrib --group rack1 \
-                 location.rack=VALUE",
+                Problem::Exists,
+                108,
+                "nothing was defined; to change it: collective attrib --group rack1 NAME=VALUE",
             ),
-            (&node, Problem::Exists, 108, "to change it: collective attrib n1 NAME=VALUE"),
-            (&group, Problem::Exists, 108, "to change it: collective attrib --group rack1 NAME=VALUE"),
             (&node, no_group(), 65, "create the group first: collective group define rack1"),
             (&group, Problem::Everything, 65, "nothing was changed; correct the command and try again"),
         ] {

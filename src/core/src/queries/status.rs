@@ -69,7 +69,7 @@ impl CoreView<'_> {
         let asked = name.filter(|name| **name != me);
         let notes = asked.map(|name| match self.cx.roster.rival(&me, name) {
             Some(rival) => format!("it cannot be renamed to {name}: a member named {} already exists", rival.name),
-            None => format!("to rename it: collective rename {me} {name}"),
+            None => format!("the name {name} is ignored; to rename {me}: collective rename {me} {name}"),
         });
         Response::Done(Done { message, notes: notes.into_iter().collect(), ..Done::default() })
     }

@@ -368,7 +368,8 @@ fn insert_key(object: &mut Vec<u8>, key: &str, value: &impl Serialize) {
 }
 
 fn invalid_request(cause: impl Display) -> Refusal {
-    let hint = "POST /v1/requests expects a JSON document such as {\"request\":\"status\"}";
+    let hint = "POST /v1/requests expects a JSON document such as {\"request\":\"status\"}; for all requests and \
+                their keys: GET /v1/openapi.json";
     Refusal::new(ErrorCode::Usage, format!("invalid request: {cause}"), hint)
 }
 
@@ -455,7 +456,7 @@ async fn unknown_route(uri: Uri) -> HttpResponse {
     let end = uri.path().match_indices('/').nth(2).map_or(uri.path().len(), |(at, _)| at);
     let hint = match nearest(&uri.path()[..end], routes.iter().copied()) {
         Some(meant) if meant != &uri.path()[..end] => format!("did you mean {meant}?"),
-        _ => format!("routes: {}", routes.join(" ")),
+        _ => format!("routes: {}; to run an action such as power: POST /v1/jobs", routes.join(" ")),
     };
     answer(Refusal::new(ErrorCode::NotFound, message, hint))
 }
@@ -470,6 +471,7 @@ pub(super) async fn not_on_this_port() -> HttpResponse {
 async fn wrong_method(uri: Uri) -> HttpResponse {
     let hint = match uri.path() {
         path @ ("/v1/nodes" | "/v1/groups") => format!("to define one: PUT {path}/NAME"),
+        path if path.starts_with("/v1/requests") => "use POST".to_owned(),
         _ => "the header Allow lists the methods of this route".to_owned(),
     };
     let message = format!("method not allowed for {}", uri.path());

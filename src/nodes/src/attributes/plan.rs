@@ -580,7 +580,7 @@ mod tests {
             ("location.rak=1", "location.rak: unknown attribute; did you mean location.rack?"),
             (
                 "!present=1",
-                "!present: \"!present\" is not a valid attribute name: it must be words of letters, digits, dashes and underscores joined by dots, such as custom.owner, at most 128 bytes",
+                "\"!present\" is not a valid attribute name: it must be words of letters, digits, dashes and underscores joined by dots, such as custom.owner, at most 128 bytes",
             ),
         ] {
             assert_eq!(parse_assignment(text).expect_err(text).to_string(), message);

@@ -82,7 +82,10 @@ impl Comparison {
         }
         let is_known = if is_wild { schema::is_pattern_known(attribute) } else { schema::is_known(attribute) };
         if !is_known {
-            let own = || format!("; for a custom attribute, write custom.{name}");
+            let own = || match name {
+                "name" | "node" => "; write the name of a node without it".to_owned(),
+                _ => format!("; for a custom attribute, write custom.{name}"),
+            };
             let advice = schema::meant_attribute(name).map_or_else(own, |near| format!("; did you mean {near}?"));
             return Err((false, format!("unknown attribute {name}{advice}")));
         }

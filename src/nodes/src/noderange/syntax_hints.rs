@@ -33,7 +33,7 @@ pub(super) fn misfit(term: &str, rest: &str) -> String {
         Some('^') if before.is_empty() => format!("a regular expression must begin with ~, as in '~^n1$'; {NO_FILE}"),
         Some('^' | '$') => "a regular expression must begin with ~, as in '~^n1$'".to_owned(),
         Some('|' | ';') => "separate names with commas".to_owned(),
-        Some('{') => "write ranges in brackets: n[1-3]".to_owned(),
+        Some('{') => "write ranges in brackets, as in n[1-3]".to_owned(),
         Some('/') => "a name cannot contain /; write a step in brackets: n[1-9:2]".to_owned(),
         _ => "invalid character in a name".to_owned(),
     }

@@ -160,7 +160,10 @@ fn check_each(value: &str) -> Result<(), String> {
     match words(value).find(|word| looks_like_one(word) && read(word).is_none()) {
         None => Ok(()),
         Some(word) if word.matches(':').count() > 1 => Err("is not a valid IPv6 address".to_owned()),
-        Some(_) => Err("is not a valid IPv4 address (four numbers from 0 to 255, without leading zeros)".to_owned()),
+        Some(_) => {
+            Err("is not a valid IPv4 address (four numbers from 0 to 255 without leading zeros, and at most /32)"
+                .to_owned())
+        }
     }
 }
 

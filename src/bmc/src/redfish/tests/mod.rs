@@ -85,7 +85,10 @@ fn the_words_and_answers_are_those_of_ipmi() {
     ] {
         assert_eq!(ask(&fake, line), said(answer), "{line}");
     }
-    assert_eq!(ask(&fake, "power reset"), Err(BmcError::Refused("the node is powered off".to_owned())));
+    assert_eq!(
+        ask(&fake, "power reset"),
+        Err(BmcError::Refused("the node is powered off; power it on instead".to_owned()))
+    );
     assert_eq!(
         resets(&fake),
         ["On", "ForceRestart", "ForceRestart", "Nmi", "ForceOff", "On", "GracefulShutdown", "ForceRestart"]

@@ -65,7 +65,8 @@ impl<'a> BootData<'a> {
             }
             let profiles = self.profiles();
             let nearest = schema::nearest(name, profiles.iter().map(|profile| profile.name.as_str()));
-            let hint = nearest.map_or_else(|| "collective os list".to_owned(), |it| format!("did you mean {it}?"));
+            let hint = nearest
+                .map_or_else(|| "list the profiles: collective os list".to_owned(), |it| format!("did you mean {it}?"));
             Refusal::new(ErrorCode::NotFound, format!("profile {name} not found"), hint)
         })
     }

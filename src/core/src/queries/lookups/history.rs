@@ -15,6 +15,8 @@ use collective_types::time::WallTime;
 
 use crate::queries::lookups::fold;
 
+const TARGETS_HINT: &str = "name one node, or a group with --group GROUP; for a whole change, find its ID with `collective log`, and undo it with --change ID";
+
 /// Everything that was written to one node or group. Entries come after those that their author had seen.
 pub(super) struct EntityHistory {
     pub(super) entity: Entity,
@@ -130,8 +132,8 @@ impl EntityHistory {
             Target::Group(group) => (Entity::Group(group.clone()), group.to_string()),
             Target::Nodes(name) => {
                 let node = NodeName::new(name).map_err(|_| {
-                    let message = format!("{name} is not a single node; the history is shown for one node at a time");
-                    Refusal::new(ErrorCode::BadData, message, "list the changes: collective attrib history NODE")
+                    let message = format!("{name} is not a single node");
+                    Refusal::new(ErrorCode::BadData, message, TARGETS_HINT)
                 })?;
                 (Entity::Node(node), name.clone())
             }
@@ -146,12 +148,11 @@ impl EntityHistory {
         let names = former.iter().chain([&entity]).map(|name| (name.clone(), Self::of(name, &written, now)));
         let history = Self::join(&entity, names.collect());
         if history.entries.is_empty() {
-            let message = format!("no history found for {name}");
-            return Err(Refusal::new(
-                ErrorCode::NotFound,
-                message,
-                "list the names: collective node list; collective group list",
-            ));
+            let message = format!(
+                "no history found for {} {name}",
+                if matches!(target, Target::Group(_)) { "group" } else { "node" }
+            );
+            return Err(Refusal::new(ErrorCode::NotFound, message, TARGETS_HINT));
         }
         Ok(history.with_names(asked, now))
     }

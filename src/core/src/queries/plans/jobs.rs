@@ -175,6 +175,9 @@ impl Planner {
         match order {
             JobOrder::Pause | JobOrder::Cancel if is_cancelled || has_ended => return Ok(Plan::Reply(response(&job))),
             _ if is_cancelled => return refuse("it is cancelled"),
+            JobOrder::Resume if has_ended && counts.failed > 0 => {
+                return refuse("it has ended; to repeat its failed nodes, use retry");
+            }
             JobOrder::Resume if has_ended => return refuse("it has ended"),
             JobOrder::Resume if job.status.state() == JobState::Running && pending.is_none() => {
                 return Ok(Plan::Reply(response(&job)));

@@ -56,7 +56,7 @@ pub(crate) fn refuse_shared_name(source: &impl Source, owner: &Owner) -> Result<
         ),
         Owner::Group(group) if NodeName::new(group.as_str()).is_ok_and(|node| source.node_exists(&node)) => (
             format!("a node named {group} already exists; nodes and groups need different names"),
-            format!("choose another name, or rename the node: collective node rename {group} NAME"),
+            format!("choose another name; to add the node to a group: collective attrib {group} groups,=GROUP"),
         ),
         _ => return Ok(()),
     };

@@ -164,9 +164,14 @@ pub(crate) fn lifetimes(values: &Values) -> Vec<Lifetime> {
 /// [`ErrorCode::Unauthenticated`] if it is unknown, revoked or expired.
 pub(crate) fn check(values: &Values, text: &TokenText, now: WallTime) -> Result<Tokens, Refusal> {
     let refuse = |message: String| {
-        Refusal::new(ErrorCode::Unauthenticated, message, "create a new one on a member: collective token create")
+        Refusal::new(
+            ErrorCode::Unauthenticated,
+            message,
+            "create a new one on a member: collective token create NAME RIGHT",
+        )
     };
-    let name = token_name(&text.0).unwrap_or_default();
+    let name =
+        token_name(&text.0).ok_or_else(|| refuse(format!("not an API token, which begins with {TOKEN_PREFIX:?}")))?;
     let stored = read(values, name).filter(|(record, _)| record.hash == hash(&text.0));
     let token = describe(name, stored.ok_or_else(|| refuse("the API token is unknown or revoked".to_owned()))?, now);
     if token.expired {
@@ -217,7 +222,8 @@ impl Planner {
 
     fn check_new_token(&self, name: &str, ttl_ms: u64) -> Result<(), Refusal> {
         if let Err(error) = GroupName::new(name) {
-            return Err(Refusal::new(ErrorCode::BadData, format!("invalid token name: {}", error.rule), ""));
+            let hint = "the name comes before the rights: collective token create NAME RIGHT...";
+            return Err(Refusal::new(ErrorCode::BadData, format!("invalid token name: {}", error.rule), hint));
         }
         if !(1..=TTL_MS_MAX).contains(&ttl_ms) {
             return Err(Refusal::new(
