@@ -34,7 +34,7 @@ pub(crate) enum ConfigAction {
 
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
-        refuse(ErrorCode::Configuration, error.to_string(), "fix the error, then check again: collective config check")
+        refuse(ErrorCode::Configuration, error.to_string(), "correct the configuration, then repeat the command")
     }
 }
 
@@ -66,6 +66,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: ConfigAction) -> Result<u8, 
                     return Err(refuse(ErrorCode::Configuration, message, "use CIDR notation, such as 10.1.0.0/24"));
                 }
             }
+            check_listeners(cx, &config)?;
             if config.is_profile_set {
                 compare_profile(cx, &config, &origins)?;
             }
@@ -82,6 +83,23 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: ConfigAction) -> Result<u8, 
         }
     }
     Ok(0)
+}
+
+/// Finds the settings of the dashboard and the HTTPS API with which the daemon does not start.
+fn check_listeners(cx: &mut Context<'_, '_>, config: &Config) -> Result<(), Failure> {
+    let Some(https) = config.https else { return Ok(()) };
+    // Port 0 gives each a port of its own.
+    if config.http == Some(https) && https.port() != 0 {
+        let message = format!("http and https both use {https}");
+        return Err(refuse(ErrorCode::Configuration, message, "give them different ports"));
+    }
+    // This is no error, because a configuration may be checked before its files are installed.
+    for file in [&config.https_certificate, &config.https_key].into_iter().flatten() {
+        if file.try_exists().is_ok_and(|exists| !exists) {
+            cx.note(&format!("! the daemon will not start until {} exists", file.display()))?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the profile in force if a daemon answers, and warns if the configuration sets another one.

@@ -89,6 +89,20 @@ the configuration is valid
 }
 
 #[test]
+fn the_check_finds_listeners_with_which_the_daemon_does_not_start() {
+    let file = tempfile::NamedTempFile::new().expect("writable");
+    let check = |text: &str| {
+        std::fs::write(file.path(), format!("name = 'mgt1'\n{text}")).expect("writable");
+        Call::new("collective config check").with(&file.path().to_string_lossy()).run()
+    };
+    let same_port = check("http = '127.0.0.1:80'\nhttps = '127.0.0.1:80'");
+    assert!(same_port.code == 78 && same_port.err.contains("both use 127.0.0.1:80"), "{same_port:?}");
+    assert_eq!(check("http = '127.0.0.1:0'\nhttps = '127.0.0.1:0'").code, 0);
+    let missing = check("https = '127.0.0.1:443'\nhttps_certificate = '/missing.pem'");
+    assert!(missing.code == 0 && missing.err.contains("until /missing.pem exists"), "{missing:?}");
+}
+
+#[test]
 fn hooks_are_listed_with_what_keeps_them_from_running() {
     use std::os::unix::fs::PermissionsExt;
     let dir = tempfile::tempdir().expect("writable");
