@@ -24,7 +24,7 @@ fn what_is_set_on_one_member_is_read_on_every_other() {
 
     assert_eq!(sites[0].ok(&["attrib", "n1", "owner"]), "n1: custom.owner: anna\n");
     let without_equals = sites[0].run(&["attrib", "n1", "custom.owner", "4"]);
-    assert!(without_equals.stderr.contains("nothing was set: 4 was read as"), "{without_equals:?}");
+    assert!(without_equals.stderr.contains("nothing was set: without =, 4 is"), "{without_equals:?}");
 
     sites[2].ok(&["attrib", "n1", "-c", "custom.owner"]);
     sites[2].ok(&["node", "remove", "n3"]);

@@ -5,6 +5,7 @@
 
 mod abuse;
 mod actions;
+mod advice;
 mod answers;
 mod audit_log;
 mod bmc_passwords;

@@ -44,11 +44,15 @@ pub(super) fn with_search(refusal: Refusal) -> Refusal {
         |text: &&str| text.parse::<Ipv6Addr>().is_ok() || text.contains(':') && hardware_address(text).is_some();
     let hint = match (lines.next().map(str::trim).filter(is_address), unknown) {
         (Some(address), _) => format!("to find the node with this address: collective node find {address}"),
-        (None, Some(word)) if refusal.hint.contains("collective node list") => format!(
-            "to search by address or serial number: collective node find {}; {}",
-            shell_word(word),
-            refusal.hint
-        ),
+        (None, Some(word))
+            if refusal.hint.starts_with("list the names") && word.contains(|it: char| it.is_ascii_digit()) =>
+        {
+            format!(
+                "to search by address or serial number: collective node find {}; {}",
+                shell_word(word),
+                refusal.hint
+            )
+        }
         (None, _) => return refusal,
     };
     Refusal { hint, ..refusal }

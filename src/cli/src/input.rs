@@ -114,6 +114,9 @@ pub(super) fn read_definition(file: &Path) -> Result<String, Failure> {
     if std::fs::metadata(file).is_ok_and(|found| found.is_file() && found.len() > DEFINITION_BYTES_MAX) {
         return Err(unreadable(format!("the file is larger than {DEFINITION_BYTES_MAX} bytes")));
     }
-    let bytes = std::fs::read(file).map_err(|error| unreadable(error.to_string()))?;
+    let bytes = std::fs::read(file).map_err(|error| {
+        let hint = "give the path of a file, such as one in /usr/share/doc/collective/examples";
+        refuse(ErrorCode::BadData, format!("cannot read {}: {error}", file.display()), hint)
+    })?;
     String::from_utf8(bytes).map_err(|_| unreadable("the file is not valid UTF-8; save it as UTF-8".to_owned()))
 }

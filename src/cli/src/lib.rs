@@ -18,9 +18,11 @@ mod health;
 mod hints;
 mod input;
 mod membership;
+mod misplaced;
 mod noderanges;
 mod offline;
 mod options;
+mod output_file;
 mod overview;
 mod permissions;
 mod polling;
@@ -33,6 +35,7 @@ mod stranded;
 mod suggestions;
 mod text;
 mod timeouts;
+mod typed_command;
 mod unreachable;
 mod usage;
 mod warnings;
@@ -58,9 +61,10 @@ use self::commands::{
     rights, run, show, site, status, token, wait, what_if,
 };
 use self::context::{ANSWER_TIMEOUT, Context, refuse};
+use self::misplaced::Named;
 use self::options::Format;
-use self::suggestions::Named;
 use self::text::EscapingWriter;
+use self::typed_command::TypedCommand;
 pub use commands::backup;
 pub use context::{Failure, Io};
 pub use offline::{DemoArgs, InitArgs, Offline, RecoverArgs};
@@ -131,10 +135,8 @@ pub fn run(
         }
         command(&mut cx, cli.command).map_err(|failure| match failure {
             Failure::Refused(refusal) => {
-                let command = cx.command.clone();
-                let typed = cx.typed.clone();
-                let refusal =
-                    suggestions::with_meaning(refusal, &command, &typed, |kind, name| is_named(&mut cx, kind, name));
+                let command = TypedCommand::find(&args);
+                let refusal = misplaced::explain(refusal, &command, &mut |kind, name| is_named(&mut cx, kind, name));
                 let refusal = hints::with_search(refusal);
                 Refusal { hint: cx.hint(&refusal.hint), ..refusal }.into()
             }

@@ -67,5 +67,5 @@ pub(super) enum Color {
 
 /// Parses a duration such as `5s` or `1h30m`.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text).map_err(|_| "expected a duration such as 5s, 10m or 1h30m".to_owned())
+    humantime::parse_duration(text).map_err(|_| "expected a duration such as 5s, 10m, 1h30m or 90d".to_owned())
 }

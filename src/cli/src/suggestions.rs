@@ -1,10 +1,7 @@
-//! Hints for command lines that are wrong in a way that people often are. They follow the meaning, not the spelling.
+//! The words that people try in place of commands, options and arguments, and what they mean here.
 //!
 //! In the tables, commands and words are separated by commas, and `WORD` in a hint stands for the word that was typed.
-
-use std::net::IpAddr;
-
-use collective_api::{ErrorCode, Refusal};
+//! A hint must work whatever the word is: a wrong guess misleads more than the usage, which is shown otherwise.
 
 use crate::hints::shell_word;
 
@@ -12,80 +9,133 @@ use crate::hints::shell_word;
 #[rustfmt::skip]
 const WORDS: &[(&str, &str, &str)] = &[
     (",node", "reboot,restart,reset", "to reboot nodes: collective power NODES reset"),
-    (",node", "on,poweron,start,boot", "to power nodes on: collective power NODES on"),
-    (",node", "off,poweroff,stop,shutdown", "to power nodes off: collective power NODES shutdown, or off"),
-    (",node", "install,provision,reinstall,image", "to install an OS: collective deploy NODES PROFILE"),
-    (",node", "set,get,edit,update,modify", "to read or set attributes: collective attrib NODES [NAME=VALUE]"),
-    (",node", "ssh,exec", "to run a command on nodes: collective shell NODES COMMAND"),
+    (",node", "on,poweron,boot", "to power nodes on: collective power NODES on"),
+    (",node", "off,poweroff,shutdown", "to power nodes off: collective power NODES shutdown, or off"),
+    (",node", "start,stop", "for nodes: collective power NODES on, or shutdown; for the daemon: systemctl WORD collectived"),
+    (",node,os", "install,provision,reinstall,nodeset,rinstall", "to install an OS: collective deploy NODES PROFILE"),
+    (",node", "set,edit,update,modify,label,annotate,chdef", "to set attributes: collective attrib NODES NAME=VALUE"),
+    (",node", "get,lsdef", "to list nodes: collective node list; to read attributes: collective attrib NODES [NAME]"),
+    (",node", "ssh,exec,pdsh,xdsh", "to run a command on nodes: collective shell NODES COMMAND"),
     (",node", "history,logs,audit", "for the audit log: collective log; for a node's values: collective attrib history NODE"),
     (",node", "info,describe,inspect", "for a node: collective node show NODE; for the collective: collective status"),
-    ("", "list,ls", "to list nodes: collective node list; members: collective member list"),
-    ("", "add,create,define,new", "to add nodes: collective node define NAMES; a member: collective member invite NAME"),
-    ("", "remove,rm", "to remove nodes: collective node remove NODES; a member: collective member delete MEMBER"),
-    ("", "find,search", "to find a node: collective node find TEXT"),
-    ("", "export", "to export the nodes: collective node export"),
+    (",node", "cordon,standby,maintenance", "for a member: collective member drain MEMBER; for nodes: collective reserve NODES --for 2h REASON"),
+    ("", "list,ls,nodels", "to list nodes: collective node list; members: collective member list"),
+    ("", "add,create,define,new,mkdef", "to add nodes: collective node define NAMES; a member: collective member invite NAME"),
+    ("", "remove,rm,rmdef", "to remove nodes: collective node remove NODES; a member: collective member delete MEMBER"),
+    ("", "search", "to find a node: collective node find TEXT"),
+    ("", "apply,load", "to define nodes from a file: collective import FILE"),
+    ("", "rollback,revert,redo", "to undo a change: collective undo --change ID; for an image: collective os rollback PROFILE"),
+    ("", "unreserve", "to end a reservation: collective release NODES"),
+    ("", "secret,secrets,password", "secrets are attributes: collective attrib NODES -p bmcpass; to read one, use --reveal"),
     ("", "version", "for the version: collective --version"),
-    ("", "profile,profiles,images", "to list the OS profiles: collective os list"),
-    ("", "user,users", "to list who may do what: collective rights list"),
-    ("", "cluster,server,servers", "to list the members: collective member list"),
-    ("node", "power,console,health,sensors,deploy,attrib,reserve,move", "omit `node`: collective WORD NODES"),
+    ("", "profile,profiles,image,images,osdeploy,copycds", "to list the OS profiles: collective os list; to add one: collective os import, or os add"),
+    ("", "user,users,auth", "to list who may do what: collective rights list"),
+    ("", "login", "for remote access, set COLLECTIVE_API_TOKEN and use --host; see: collective help environment"),
+    ("", "cluster,server,servers,endpoint", "to list the members: collective member list; to check them: collective check"),
+    ("", "settings", "to show the configuration: collective config show"),
+    ("", "service,services,vip,resource", "services and virtual IPs are attributes: collective attrib NODE collective.service.HOOK=VALUE"),
+    ("", "rollout", "a rollout is a command with --at-once or --canary, such as power or deploy; to list them: collective jobs"),
+    ("", "chassis,ipmi,ipmitool,bmc", "for the power: collective power NODES [OPERATION]; for the other BMC commands: collective help all"),
+    ("", "bootdev,rsetboot", "for the boot device: collective setboot NODES [DEVICE]"),
+    ("", "led,locate,rbeacon", "for the identify LED: collective identify NODES on"),
+    ("", "sdr,rvitals", "to read the sensors: collective sensors NODES"),
+    ("", "fru,rinv", "for the hardware inventory: collective inventory NODES"),
+    ("", "sel,reventlog", "for the BMC event log: collective eventlog NODES"),
+    ("", "sol,rcons", "for the serial console: collective console NODE"),
+    ("", "rflash,rspconfig,nodeconfig,nodeapply,nodereseat,nodestorage,nodelicense,nodersync", "this is not built in, but an action can run another tool: collective help actions"),
+    (",gen", "completion,bash,zsh,fish", "for shell completion: collective gen completions SHELL"),
+    ("node,os", "power,console,health,sensors,deploy,attrib,reserve,move", "it is a command of its own: collective WORD NODES"),
     ("node", "status", "for the last known states: collective node list -l; to query the BMCs: collective power NODES"),
     ("group", "show,get,info,set,edit", "for its attributes: collective attrib --group GROUP; for its nodes: collective node list GROUP"),
-    ("member", "add,create,define,new", "to add a member: collective member invite NAME"),
-    ("member", "remove,rm", "to remove a member: collective member delete MEMBER"),
-    ("member", "show,status,info,ls", "to show members: collective member list [MEMBERS] -o wide"),
-    ("jobs", "kill,stop,abort,delete,rm", "to end a job: collective jobs cancel JOB"),
-    ("token", "delete,remove,rm", "to revoke a token: collective token revoke NAME"),
+    ("member", "promote,demote", "to change a member's role: collective member role MEMBER ROLE"),
     ("site", "delete,remove,rm", "to remove a site and keep its nodes: collective site end SITE"),
+    ("discover", "assign", "to adopt a machine: collective discover adopt ADDRESS --as NODE"),
+    ("os", "disable", "remove /etc/collective/conf.d/boot.toml, then: systemctl stop collective-boot"),
+    ("config", "set,edit,reload", "edit /etc/collective/collective.toml, then restart collectived"),
     ("power", "reboot,restart", "to reboot, use reset (immediate) or cycle (off, then on)"),
     ("power", "pdu_on,pdu_off,pdu_status", "the built-in action only uses BMCs; a PDU needs a custom action: collective help actions"),
+    ("eventlog,setboot", "list,show,get,status,stat", "to show it, omit WORD"),
+    ("identify", "show,get,status,stat", "the LED can only be set, not read"),
     ("rights grant,rights revoke,token create", "power,reboot", "the right to control power is called switch"),
     ("rights grant,rights revoke,token create", "read,view", "the right to read is called look"),
     ("rights grant,rights revoke,token create", "write,admin", "the right to change nodes is called edit, and all is every right"),
-    ("config", "set,edit", "edit /etc/collective/collective.toml, then restart collectived"),
 ];
 
 /// Options that people try: the commands, the options, and the hint. `*` is any command.
 #[rustfmt::skip]
 const OPTIONS: &[(&str, &str, &str)] = &[
     ("*", "--json", "for JSON, use -o json"),
+    ("*", "--endpoints,--server", "to use other members, name them with --host"),
+    ("", "--token,--insecure", "set COLLECTIVE_API_TOKEN and COLLECTIVE_FINGERPRINT; see: collective help environment"),
     ("node define", "--group,--groups,-g", "groups are an attribute: collective node define NAMES groups=GROUP"),
-    ("node list", "--group,--groups,-g", "a group is a noderange: collective node list GROUP"),
+    ("node list,restore,node export", "--group,--groups,-g", "a group is a noderange, so write its name without WORD"),
     ("attrib", "--unset,--delete,--remove", "to clear an attribute: collective attrib NODES -c NAME"),
     ("power,setboot,health,sensors,inventory,firmware,alive,deploy", "--all,-a", "the noderange for all nodes is `everything`"),
+    ("power,setboot,health,sensors,inventory,eventlog", "-H,-U,-P,-I", "name a node, whose attributes bmc, bmcuser and bmcpass are used"),
+    ("reserve", "--cancel,--release", "to end a reservation: collective release NODES"),
     ("log", "-f,--follow", "to follow events as they happen: collective member events -f"),
-    ("token create", "--rights,--right", "the rights follow the name: collective token create NAME RIGHT..."),
 ];
 
 /// Options that mean about the same. A command has one of them, and people try the others.
-const SYNONYMS: [&str; 4] = [
+const OPTION_SYNONYMS: [&str; 11] = [
     "--limit,--lines,--last,--tail,-n,-l",
     "--at-once,--at-a-time,--parallel,--batch,--batch-size",
     "--dry-run,--dryrun,--noop,--preview",
-    "--yes,--force,--assume-yes,--no-confirm",
+    "--yes,--take,--force,--assume-yes,--no-confirm",
+    "--ttl,--expires,--for,--until,--duration",
+    "--since,--timeframe",
+    "--watch,--follow",
+    "--reveal,--secrets,--show",
+    "--invitation,--token",
+    "--login,--user,-u",
+    "--now,--reboot",
 ];
+
+/// Subcommands that mean about the same, the most fitting first.
+const VERB_SYNONYMS: [&str; 5] = [
+    "add,create,define,invite,grant,new",
+    "remove,delete,revoke,cancel,rm,del,kill,stop,abort",
+    "list,ls",
+    "show,list,ls,get,info,describe,inspect,status,log,logs",
+    "find,search",
+];
+
+/// The subcommand that people leave out before its argument, as in `jobs 4f2a`.
+const IMPLIED_VERBS: [(&str, &str); 6] = [
+    ("", "node show"),
+    ("node", "node show"),
+    ("member", "member list"),
+    ("jobs", "jobs show"),
+    ("discover", "discover scan"),
+    ("range", "range expand"),
+];
+
+/// Words that people add to a command line that is complete without them.
+const FILLERS: &str = "to,as,set,create,save,chassis,node,nodes";
 
 /// Commands after which people put an argument that they do not take there, and the hint.
 #[rustfmt::skip]
-const ARGUMENTS: &[(&str, &str)] = &[
-    ("status,show,check", "for a node: collective node show WORD; for a member's view: collective @WORD status"),
-    ("leave", "to remove another member: collective member delete WORD"),
+const EXTRA_ARGUMENTS: &[(&str, &str)] = &[
+    ("status,show", "it describes the collective; for a node: collective node show NODE; for a member's view: collective @MEMBER status"),
+    ("check", "it checks the collective; for nodes: collective health NODES; for a member's view: collective @MEMBER check"),
+    ("events", "for the BMC event log of nodes: collective eventlog NODES; for a member's events: collective @MEMBER events"),
+    ("leave", "run it on WORD itself; if that is gone for good: collective member delete WORD"),
     ("voters", "to change their number: collective member voters --ideal N"),
     ("move", "the member is an option: collective move NODES --to MEMBER"),
-    ("what-if", "to predict the loss of a member: collective what-if --lose WORD"),
     ("group list", "to list the nodes of a group: collective node list WORD"),
-    ("backup", "its only argument is the file to write; to restore a backup: collective restore WORD"),
+    ("group remove", "this removes whole groups; to take nodes out of one: collective attrib NODES groups^=GROUP"),
+    ("backup", "it saves everything: collective backup FILE; to read a backup: collective restore FILE --dry-run"),
     ("os list", "to show one profile: collective os show WORD"),
+    ("os add", "for a profile directory: collective os add DIR; for an image: collective os import NAME SOURCE"),
 ];
 
-/// Commands for members, with their counterparts for nodes.
-const COUNTERPARTS: [(&str, &str); 6] = [
-    ("delete", "node remove"),
-    ("rename", "node rename"),
-    ("ping", "alive"),
-    ("drain", "reserve"),
-    ("undrain", "release"),
-    ("members", "node show"),
+/// Commands whose usage does not explain a missing argument, and the hint.
+#[rustfmt::skip]
+const MISSING_ARGUMENTS: &[(&str, &str)] = &[
+    ("undo,attrib undo", "name a node, --group GROUP or --change ID; for recent changes and their IDs: collective log"),
+    ("wait", "name a condition, as in: collective wait --quorum"),
+    ("health", "name nodes, or everything for all of them; for the collective itself: collective check"),
+    ("bmcpassword", "for random passwords: collective bmcpassword n1,n2; for your own: collective bmcpassword NODES USER PASSWORD"),
 ];
 
 /// The commands whose operation follows the nodes, with their operations.
@@ -95,20 +145,16 @@ const OPERATIONS: [(&str, &[&str]); 3] = [
     ("identify", &["on", "off", "blink"]),
 ];
 
-/// The commands that take the nodes and then one word, which people swap.
-const NODES_FIRST: &str = "power,setboot,identify,deploy,monitor,sensors,inventory,eventlog,media";
-
-/// What a name stands for in the collective.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Named {
-    Node,
-    /// A node, a group or any other valid noderange.
-    Nodes,
-    Member,
+/// Returns whether a list with commas has an entry.
+pub(super) fn has(list: &str, word: &str) -> bool {
+    list.split(',').any(|entry| entry == word)
 }
 
-fn has(list: &str, word: &str) -> bool {
-    list.split(',').any(|entry| entry == word)
+/// Returns whether a word looks like numbered nodes or members, such as `n1` or `n[1-4]`, and not like a keyword.
+pub(super) fn is_numbered_name(word: &str) -> bool {
+    word.starts_with(|first: char| first.is_ascii_alphabetic())
+        && word.ends_with(|last: char| last.is_ascii_digit() || last == ']')
+        && !word.contains(['=', '/'])
 }
 
 /// Returns the hint for a word that `command` does not know. At the top level, `command` is empty.
@@ -117,134 +163,54 @@ pub(super) fn for_unknown_word(command: &str, word: &str) -> Option<String> {
     Some(hint.replace("WORD", word))
 }
 
-/// Returns the hint for an option that a command does not have. `options` are its long options, without dashes.
-pub(super) fn for_unknown_option(command: &str, option: &str, options: &[&str]) -> Option<String> {
-    for (commands, tried, hint) in OPTIONS {
-        if (*commands == "*" || has(commands, command)) && has(tried, option) {
-            return Some((*hint).to_owned());
-        }
-    }
-    let synonyms = SYNONYMS.iter().find(|synonyms| has(synonyms, option))?;
-    let meant = options.iter().find(|name| has(synonyms, &format!("--{name}")))?;
-    Some(format!("did you mean --{meant}?"))
+/// Returns the hint for an option that a command does not have.
+pub(super) fn for_unknown_option(command: &str, option: &str) -> Option<String> {
+    let is_for_command = |commands: &str| commands == "*" || has(commands, command);
+    let (.., hint) = OPTIONS.iter().find(|(commands, tried, _)| is_for_command(commands) && has(tried, option))?;
+    Some(hint.replace("WORD", option))
+}
+
+/// Returns the options that mean about the same as this one, with their dashes.
+pub(super) fn options_like(option: &str) -> impl Iterator<Item = &'static str> {
+    synonyms(&OPTION_SYNONYMS, option)
+}
+
+/// Returns the subcommands that mean about the same as this one.
+pub(super) fn verbs_like(verb: &str) -> impl Iterator<Item = &'static str> {
+    synonyms(&VERB_SYNONYMS, verb)
+}
+
+fn synonyms(table: &'static [&'static str], word: &str) -> impl Iterator<Item = &'static str> {
+    table.iter().filter(move |row| has(row, word)).flat_map(|row| row.split(','))
+}
+
+/// Returns the hint for a name, an ID or an address in the place of a subcommand.
+pub(super) fn for_omitted_verb(command: &str, word: &str) -> Option<String> {
+    let (_, meant) = IMPLIED_VERBS.iter().find(|(parent, _)| *parent == command)?;
+    let is_argument = word.contains(|letter: char| letter.is_ascii_digit());
+    is_argument.then(|| format!("did you mean: collective {meant} {}", shell_word(word)))
+}
+
+/// Returns whether a word adds nothing to a command line.
+pub(super) fn is_filler(word: &str) -> bool {
+    has(FILLERS, word)
 }
 
 /// Returns the hint for one argument too many.
 pub(super) fn for_extra_argument(command: &str, word: &str) -> Option<String> {
-    let (_, hint) = ARGUMENTS.iter().find(|(commands, _)| has(commands, command))?;
+    let (_, hint) = EXTRA_ARGUMENTS.iter().find(|(commands, _)| has(commands, command))?;
     Some(hint.replace("WORD", &shell_word(word)))
+}
+
+/// Returns the hint for a missing argument.
+pub(super) fn for_missing_argument(command: &str) -> Option<String> {
+    let (_, hint) = MISSING_ARGUMENTS.iter().find(|(commands, _)| has(commands, command))?;
+    Some((*hint).to_owned())
 }
 
 /// Returns the operations of a hardware command.
 pub(super) fn operations_of(command: &str) -> &'static [&'static str] {
     OPERATIONS.iter().find(|(name, _)| *name == command).map_or(&[], |(_, operations)| operations)
-}
-
-/// Corrects the hint of a refusal whose cause is a word in the wrong place, such as a node in that of a member.
-///
-/// `typed` is the command line, and `is` looks a name up.
-pub(super) fn with_meaning(
-    refusal: Refusal,
-    command: &str,
-    typed: &[String],
-    mut is: impl FnMut(Named, &str) -> bool,
-) -> Refusal {
-    let first_line = refusal.message.lines().next().unwrap_or_default();
-    let unknown_member = first_line.strip_prefix("member ").and_then(|rest| rest.strip_suffix(" not found"));
-    let hint = if refusal.code == ErrorCode::BadData {
-        for_stray_word(command, first_line)
-    } else if refusal.code != ErrorCode::NotFound {
-        None
-    } else if let Some((word, _)) = first_line.split_once(" is not a node or group") {
-        for_unknown_node(command, word, typed, &mut is)
-    } else if let Some(name) = unknown_member.or(first_line.strip_suffix(" is not a member")) {
-        for_unknown_member(command, name, &mut is)
-    } else {
-        for_other_kind(command, first_line, &mut is)
-    };
-    match hint {
-        Some(hint) => Refusal { hint, ..refusal },
-        None => refusal,
-    }
-}
-
-/// Explains a name or an address among the assignments of a definition.
-fn for_stray_word(command: &str, message: &str) -> Option<String> {
-    let (quoted, _) = message.split_once(" is not an assignment")?;
-    let word = quoted.trim_matches('"');
-    match command {
-        "node define" if word.parse::<IpAddr>().is_ok() => {
-            let attribute = if word.contains(':') { "net.ipv6_address" } else { "net.ipv4_address" };
-            Some(format!("for the node's address, write {attribute}={word}; for that of its BMC, bmc={word}"))
-        }
-        "node define" => Some("separate several nodes with commas: collective node define n1,n2 NAME=VALUE".to_owned()),
-        "group define" => Some(format!(
-            "this command defines a group; to add nodes to one: collective attrib {} groups,=GROUP",
-            shell_word(word)
-        )),
-        _ => None,
-    }
-}
-
-fn for_unknown_node(
-    command: &str,
-    word: &str,
-    typed: &[String],
-    is: &mut impl FnMut(Named, &str) -> bool,
-) -> Option<String> {
-    let next = typed.iter().skip_while(|typed| *typed != word).nth(1);
-    if has(NODES_FIRST, command)
-        && let Some(nodes) = next
-        && is(Named::Nodes, nodes)
-    {
-        return Some(format!("the nodes come first: collective {command} {} {}", shell_word(nodes), shell_word(word)));
-    }
-    if operations_of(command).contains(&word) {
-        return Some(format!("the nodes come first: collective {command} NODES {word}"));
-    }
-    if command == "node export" && word.contains('.') {
-        return Some(format!("to write a file: collective node export --format FORMAT --to {}", shell_word(word)));
-    }
-    if !is(Named::Member, word) {
-        return None;
-    }
-    let way = match COUNTERPARTS.iter().find(|(_, for_nodes)| *for_nodes == command) {
-        None if command == "managers" => "managers --by-member".to_owned(),
-        Some(("members", _)) | None => format!("member list {word}"),
-        Some((for_members, _)) => format!("member {for_members} {word}"),
-    };
-    Some(format!("{word} is a member; for members, use: collective {way}"))
-}
-
-/// Explains a node in the place of a group, or a group in the place of the node to rename.
-fn for_other_kind(command: &str, message: &str, is: &mut impl FnMut(Named, &str) -> bool) -> Option<String> {
-    let subject = message.strip_suffix(" not found").or(message.split_once(": not defined").map(|(start, _)| start))?;
-    match subject.split_once(' ')? {
-        ("group", name) if command == "group remove" && is(Named::Node, name) => {
-            Some(format!("{name} is a node: collective node remove {name}"))
-        }
-        ("node", name) if command == "node rename" && is(Named::Nodes, name) => {
-            Some(format!("if {name} is a group: collective group rename {name} NAME"))
-        }
-        ("group", name) if command == "group rename" && is(Named::Node, name) => {
-            Some(format!("{name} is a node: collective node rename {name} NAME"))
-        }
-        ("group", name) if command == "attrib" && is(Named::Node, name) => {
-            Some(format!("{name} is a node; omit --group"))
-        }
-        _ => None,
-    }
-}
-
-fn for_unknown_member(command: &str, name: &str, is: &mut impl FnMut(Named, &str) -> bool) -> Option<String> {
-    if command == "members" && name == "list" {
-        return Some("to list the members: collective member list".to_owned());
-    }
-    if command == "move" && is(Named::Node, name) {
-        return Some(format!("{name} is a node, but --to takes a member: collective move NODES --to MEMBER"));
-    }
-    let (_, for_nodes) = COUNTERPARTS.iter().find(|(for_members, _)| *for_members == command)?;
-    is(Named::Node, name).then(|| format!("{name} is a node; for nodes, use: collective {for_nodes} {name}"))
 }
 
 #[cfg(test)]
@@ -253,34 +219,6 @@ mod tests {
 
     use super::*;
     use crate::args::Cli;
-
-    #[test]
-    fn hints_follow_what_was_meant() {
-        for (command, words, message, hint) in [
-            ("power", "off", "off is not a node or group", "the nodes come first: collective power NODES off"),
-            ("deploy", "os1 n1", "os1 is not a node or group", "the nodes come first: collective deploy n1 os1"),
-            ("power", "n9 on", "n9 is not a node or group; did you mean n1?", "usual"),
-            ("node rename", "n9 n1", "n9 is not a node or group", "usual"),
-            ("delete", "n1", "member n1 not found", "n1 is a node; for nodes, use: collective node remove n1"),
-            ("group rename", "n1 x", "group n1 not found", "n1 is a node: collective node rename n1 NAME"),
-            ("group rename", "g9 x", "group g9 not found", "usual"),
-            ("delete", "mgt9", "member mgt9 not found", "usual"),
-            ("alive", "m1", "m1 is not a node or group", "m1 is a member; for members, use: collective member ping m1"),
-            ("power", "m1", "m1 is not a node or group", "m1 is a member; for members, use: collective member list m1"),
-        ] {
-            let refusal = Refusal::new(ErrorCode::NotFound, message, "usual");
-            let typed: Vec<_> = words.split(' ').map(str::to_owned).collect();
-            let is = |kind, name: &str| name == if kind == Named::Member { "m1" } else { "n1" };
-            assert_eq!(with_meaning(refusal, command, &typed, is).hint, hint);
-        }
-    }
-
-    #[test]
-    fn an_address_among_assignments_is_not_taken_for_a_node() {
-        let hint = |word| for_stray_word("node define", &format!("{word:?} is not an assignment")).expect("a hint");
-        assert!(hint("10.0.0.7").contains("net.ipv4_address=10.0.0.7"));
-        assert!(hint("n2").contains("commas"));
-    }
 
     fn find<'a>(root: &'a clap::Command, path: &str) -> &'a clap::Command {
         let found = path.split_whitespace().try_fold(root, |command, name| command.find_subcommand(name));
@@ -295,8 +233,9 @@ mod tests {
                 assert!(words.split(',').all(|word| command.find_subcommand(word).is_none()), "{commands}: {words}");
             }
         }
-        let commands =
-            OPTIONS.iter().map(|(commands, ..)| commands).chain(ARGUMENTS.iter().map(|(commands, _)| commands));
+        let with_arguments = EXTRA_ARGUMENTS.iter().chain(MISSING_ARGUMENTS).map(|(commands, _)| commands);
+        let implied = IMPLIED_VERBS.iter().map(|(_, meant)| meant);
+        let commands = OPTIONS.iter().map(|(commands, ..)| commands).chain(with_arguments).chain(implied);
         for path in commands.flat_map(|commands| commands.split(',')).filter(|path| *path != "*") {
             find(&root, path);
         }

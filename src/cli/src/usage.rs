@@ -1,49 +1,20 @@
 //! Turns an error of the argument parser into a message and a hint about the command that was typed.
+//!
+//! The parser's own suggestions of commands and options are not used: it finds `led` similar to `delete`.
 
 use std::ffi::OsString;
 
 use clap::error::{ContextKind, ErrorKind};
-use clap::{Arg, Command, CommandFactory};
+use clap::{Arg, Command};
 use collective_api::{ErrorCode, Refusal};
 use collective_nodes::schema;
 
-use crate::args::{Cli, name_of, path_of};
-use crate::hints::shell_word;
-use crate::suggestions;
+use crate::aliases;
+use crate::suggestions::{self, has, is_numbered_name};
+use crate::typed_command::{TypedCommand, command_line, parse, synopsis};
 
-/// The command at which the parser failed.
-struct TypedCommand {
-    /// Its words after `collective`; empty if there is no command.
-    path: String,
-    /// Its name in the tables of suggestions.
-    name: String,
-    definition: Command,
-}
-
-impl TypedCommand {
-    fn find(args: &[OsString]) -> Self {
-        let words = Cli::command().ignore_errors(true).try_get_matches_from(args).unwrap_or_default();
-        let path = path_of(&words);
-        let mut root = Cli::command();
-        root.build();
-        let definition = path.iter().try_fold(&root, |command, name| command.find_subcommand(name)).unwrap_or(&root);
-        Self { path: path.join(" "), name: name_of(&words), definition: definition.clone() }
-    }
-
-    fn help(&self) -> String {
-        format!("collective help {}", if self.path.is_empty() { "all" } else { &self.path })
-    }
-
-    /// Returns whether its first argument is a noderange.
-    fn starts_with_nodes(&self) -> bool {
-        self.definition.get_positionals().next().is_some_and(|first| first.get_id() == "noderange")
-    }
-
-    /// Returns whether it passes its last arguments on to another program.
-    fn passes_arguments_on(&self) -> bool {
-        matches!(self.name.as_str(), "run" | "shell")
-    }
-}
+/// The IDs of the arguments that take several names with commas.
+const LISTS: &str = "noderange,nodes,groups,members,expression,lose,cut,keep";
 
 /// Explains why the parser rejected a command line.
 pub(super) fn explain(error: &clap::Error, args: &[OsString]) -> Refusal {
@@ -51,8 +22,6 @@ pub(super) fn explain(error: &clap::Error, args: &[OsString]) -> Refusal {
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let text = error.render().to_string();
     let tip = text.lines().find_map(|line| line.trim().strip_prefix("tip: ").map(str::to_owned));
-    let usage = context(ContextKind::Usage).trim().strip_prefix("Usage: ").map(|usage| format!("usage: {usage}"));
-    let usage = usage.unwrap_or_else(|| format!("for usage: {}", command.help()));
     let argument = context(ContextKind::InvalidArg);
     let hint = match error.kind() {
         ErrorKind::MissingSubcommand => {
@@ -60,42 +29,70 @@ pub(super) fn explain(error: &clap::Error, args: &[OsString]) -> Refusal {
         }
         ErrorKind::InvalidSubcommand => {
             let word = context(ContextKind::InvalidSubcommand);
-            let meant = suggestions::for_unknown_word(&command.name, &word).or(tip);
-            meant.or_else(|| order_hint(&word, args)).unwrap_or_else(|| subcommands_hint(&command))
+            Some(unknown_command_hint(&command, &word).unwrap_or_else(|| subcommands_hint(&command)))
         }
         ErrorKind::InvalidValue | ErrorKind::ValueValidation => {
-            let word = context(ContextKind::InvalidValue);
-            let meant = tip.or_else(|| order_hint(&word, args));
-            meant.or_else(|| suggestions::for_unknown_word(&command.name, &word)).unwrap_or(usage)
+            invalid_value_hint(&command, &argument, &context(ContextKind::InvalidValue)).or(tip)
         }
         // A number is neither an option nor a name.
-        ErrorKind::UnknownArgument if argument.parse::<i64>().is_ok() && command.name != "voters" => usage,
-        ErrorKind::UnknownArgument if argument.starts_with('-') => unknown_option_hint(&command, &argument),
-        ErrorKind::UnknownArgument => extra_argument_hint(&command, &argument, args).unwrap_or(usage),
-        ErrorKind::MissingRequiredArgument if command.name.ends_with("undo") => {
-            "name a node, --group GROUP or --change ID; for recent changes and their IDs: collective log".to_owned()
-        }
-        _ => tip.unwrap_or(usage),
+        ErrorKind::UnknownArgument if argument.parse::<i64>().is_ok() && command.name != "voters" => None,
+        ErrorKind::UnknownArgument if argument.starts_with('-') => Some(unknown_option_hint(&command, &argument)),
+        ErrorKind::UnknownArgument => extra_argument_hint(&command, &argument),
+        ErrorKind::MissingRequiredArgument => missing_argument_hint(&command),
+        _ => tip,
     };
     let message = text.split("\n\n").next().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
     let message = message.replace("invalid digit found in string", "expected a whole number");
-    Refusal::new(ErrorCode::Usage, message.strip_prefix("error: ").unwrap_or(&message), hint)
+    let message = message.strip_prefix("error: ").unwrap_or(&message);
+    Refusal::new(ErrorCode::Usage, message, hint.unwrap_or_else(|| command.usage()))
+}
+
+fn unknown_command_hint(command: &TypedCommand, word: &str) -> Option<String> {
+    if let Some(hint) = suggestions::for_unknown_word(&command.name, word) {
+        return Some(hint);
+    }
+    if aliases::NAMES.contains(&word) {
+        let ours = TypedCommand::find(&aliases::translate(vec![word.into()])).path;
+        return Some(format!("use collective {ours}, or create Confluent's commands: collective gen links DIR"));
+    }
+    if let Some(meant) = meant_subcommand(command, word) {
+        return Some(format!("did you mean: {}", synopsis(meant)));
+    }
+    order_hint(command, word).or_else(|| suggestions::for_omitted_verb(&command.name, word))
+}
+
+/// Returns the subcommand that a word means or resembles.
+fn meant_subcommand<'a>(command: &'a TypedCommand, word: &str) -> Option<&'a Command> {
+    let parent = &command.definition;
+    let by_meaning = if command.path.is_empty() {
+        // `scan` is `discover scan`, unless several commands have it.
+        let mut nested = parent.get_subcommands().filter_map(|child| child.find_subcommand(word));
+        nested.next().filter(|_| nested.next().is_none())
+    } else {
+        suggestions::verbs_like(word).find_map(|verb| parent.find_subcommand(verb))
+    };
+    by_meaning.or_else(|| {
+        let names = || parent.get_subcommands().map(Command::get_name);
+        parent.find_subcommand(resembling(word, &names().collect::<Vec<_>>())?)
+    })
+}
+
+/// Returns the name that a word begins or misspells.
+fn resembling<'a>(word: &str, names: &[&'a str]) -> Option<&'a str> {
+    let completed = names.iter().copied().find(|name| word.len() > 2 && name.starts_with(word));
+    completed.or_else(|| schema::nearest(word, names.iter().copied()))
 }
 
 /// Returns the command line with a rejected word and its neighbor swapped, if the parser accepts that.
-fn order_hint(word: &str, args: &[OsString]) -> Option<String> {
-    let words: Vec<_> = args.iter().map(|arg| arg.to_string_lossy()).collect();
-    // The first word is the program.
-    for second in 2..words.len() {
-        let pair = &words[second - 1..=second];
+fn order_hint(command: &TypedCommand, word: &str) -> Option<String> {
+    for (first, pair) in command.words.windows(2).enumerate() {
         if !pair.iter().any(|it| it == word) || pair.iter().any(|it| it.starts_with('-')) {
             continue;
         }
-        let mut swapped = words.clone();
-        swapped.swap(second - 1, second);
-        if Cli::command().try_get_matches_from(swapped.iter().map(AsRef::<str>::as_ref)).is_ok() {
-            let line: Vec<_> = swapped[1..].iter().map(|it| shell_word(it)).collect();
-            return Some(format!("the order is: collective {}", line.join(" ")));
+        let mut swapped = command.words.clone();
+        swapped.swap(first, first + 1);
+        if parse(&swapped).is_some() {
+            return Some(format!("the order is: {}", command_line(&swapped)));
         }
     }
     None
@@ -103,42 +100,109 @@ fn order_hint(word: &str, args: &[OsString]) -> Option<String> {
 
 fn subcommands_hint(command: &TypedCommand) -> String {
     if command.path.is_empty() {
-        "list the commands: collective help all".to_owned()
-    } else {
-        format!("list the subcommands: collective {} --help", command.path)
+        return "list the commands: collective help all".to_owned();
     }
+    let visible = command.definition.get_subcommands().filter(|child| !child.is_hide_set());
+    let names: Vec<_> = visible.map(Command::get_name).filter(|name| *name != "help").collect();
+    format!("the subcommands of `{}` are: {}", command.path, names.join(", "))
 }
 
-/// The parser's own tips are not used: it finds `--before` similar to `--force`.
+fn invalid_value_hint(command: &TypedCommand, argument: &str, value: &str) -> Option<String> {
+    if argument.starts_with("--output") && command.name.starts_with("node ") && has("csv,yaml,xlsx", value) {
+        return Some("for other formats: collective node export --format FORMAT".to_owned());
+    }
+    if argument.starts_with("--output") && value.contains('.') {
+        let file_option = if command.option("to").is_some() { "use --to FILE".to_owned() } else { command.usage() };
+        return Some(format!("-o takes a format, not a file; {file_option}"));
+    }
+    order_hint(command, value).or_else(|| suggestions::for_unknown_word(&command.name, value))
+}
+
 fn unknown_option_hint(command: &TypedCommand, option: &str) -> String {
-    let visible = command.definition.get_arguments().filter(|argument| !argument.is_hide_set());
-    let names: Vec<_> = visible.filter_map(Arg::get_long).collect();
-    if let Some(hint) = suggestions::for_unknown_option(&command.name, option, &names) {
+    if let Some(hint) = suggestions::for_unknown_option(&command.name, option) {
         return hint;
     }
     let typed = option.trim_start_matches('-');
-    let completed = names.iter().copied().find(|name| typed.len() > 2 && name.starts_with(typed));
-    match completed.or_else(|| schema::nearest(typed, names.iter().copied())) {
-        Some(name) => format!("did you mean --{name}?"),
-        None if command.passes_arguments_on() => format!("to pass {option} on as an argument, put -- before it"),
-        None => format!("list the options: {}", command.help()),
+    if is_positional(command, typed) {
+        return format!("{typed} is an argument, not an option; {}", command.usage());
     }
+    let visible = command.definition.get_arguments().filter(|argument| !argument.is_hide_set());
+    let names: Vec<_> = visible.filter_map(Arg::get_long).collect();
+    let synonym = suggestions::options_like(option).map(|it| it.trim_start_matches('-')).find(|it| names.contains(it));
+    if let Some(meant) = synonym.or_else(|| resembling(typed, &names)) {
+        return format!("did you mean --{meant}?");
+    }
+    let usage = command.usage();
+    if usage.contains("[OPTIONS]") { format!("{usage}; list the options: {}", command.help()) } else { usage }
 }
 
-fn extra_argument_hint(command: &TypedCommand, word: &str, args: &[OsString]) -> Option<String> {
-    if let Some(hint) = suggestions::for_extra_argument(&command.name, word) {
-        return Some(hint);
+/// Returns whether a word names a positional argument of the command, or one of its operations.
+fn is_positional(command: &TypedCommand, word: &str) -> bool {
+    let mut names = command.definition.get_positionals().flat_map(|it| it.get_value_names().unwrap_or_default());
+    names.any(|name| name.eq_ignore_ascii_case(word)) || suggestions::operations_of(&command.name).contains(&word)
+}
+
+fn extra_argument_hint(command: &TypedCommand, word: &str) -> Option<String> {
+    if word.starts_with('@') {
+        return Some(format!("the member comes first: collective {word} {}", command.path));
+    }
+    let before = command.word_before(word).unwrap_or_default();
+    if let Some(option) = before.strip_prefix("--").and_then(|name| command.option(name)) {
+        if option.is_require_equals_set() {
+            return Some(format!("write {before}={word}"));
+        }
+        if !option.get_action().takes_values() && command.definition.get_positionals().next().is_some() {
+            return Some(format!("{before} takes no value; {}", command.usage()));
+        }
     }
     // `members` lists them, so a word before a name was meant as a subcommand of `member`.
-    if command.name == "members" {
-        let verb = args.windows(2).find(|pair| pair[1] == word)?[0].to_str()?;
-        return suggestions::for_unknown_word("member", verb);
+    if command.path == "members" && !is_numbered_name(before) {
+        return unknown_command_hint(&TypedCommand::find(&["collective".into(), "member".into()]), before);
     }
-    // In `power n1 on off`, the extra word is not caused by a second node.
-    let operations = suggestions::operations_of(&command.name);
-    let follows_operation = args.windows(2).any(|pair| pair[1] == word && operations.iter().any(|it| pair[0] == *it));
-    if command.starts_with_nodes() && !follows_operation {
-        return Some(format!("separate several nodes with commas, as in n1,n2; for usage: {}", command.help()));
+    commas_hint(command)
+        .or_else(|| dashes_hint(command))
+        .or_else(|| filler_hint(command))
+        .or_else(|| suggestions::for_extra_argument(&command.name, word))
+}
+
+fn missing_argument_hint(command: &TypedCommand) -> Option<String> {
+    dashes_hint(command).or_else(|| suggestions::for_missing_argument(&command.name))
+}
+
+/// Returns the command line with a comma in place of the spaces between names, if they then form a list of names.
+fn commas_hint(command: &TypedCommand) -> Option<String> {
+    let mut words: Vec<String> = Vec::new();
+    let mut list = None;
+    for word in &command.words {
+        match words.last_mut() {
+            Some(last) if is_numbered_name(last) && is_numbered_name(word) => {
+                *last = format!("{last},{word}");
+                list = Some(last.clone());
+            }
+            _ => words.push(word.clone()),
+        }
     }
-    None
+    let (list, all) = (list?, parse(&words)?);
+    let mut matches = &all;
+    while let Some((_, inner)) = matches.subcommand() {
+        matches = inner;
+    }
+    let has_list = |id| matches.try_get_raw(id).ok().flatten().is_some_and(|mut values| values.any(|it| it == &*list));
+    LISTS.split(',').any(has_list).then(|| format!("separate the names with commas: {}", command_line(&words)))
+}
+
+/// Points to an option that was typed without its dashes.
+fn dashes_hint(command: &TypedCommand) -> Option<String> {
+    let mut arguments = command.words.iter().filter(|word| !command.path.split(' ').any(|name| name == *word));
+    let option = arguments.find_map(|word| command.option(word))?;
+    Some(format!("did you mean {option}?"))
+}
+
+/// Returns the command line without a word that adds nothing, if the parser accepts that.
+fn filler_hint(command: &TypedCommand) -> Option<String> {
+    let filler = command.words.iter().rposition(|word| suggestions::is_filler(word))?;
+    let mut words = command.words.clone();
+    let word = words.remove(filler);
+    let is_in_path = command.path.split(' ').any(|name| name == word);
+    (!is_in_path && parse(&words).is_some()).then(|| format!("omit `{word}`: {}", command_line(&words)))
 }

@@ -4,16 +4,17 @@ pub(crate) mod args;
 mod batch;
 mod conflicts;
 mod history;
+mod syntax_hints;
 pub(crate) mod undo;
 mod watch;
 
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use collective_api::{Attributes, ErrorCode, Refusal, Request, Response, Target, call};
+use collective_api::{Attributes, ErrorCode, Refusal, Request, Response, Target};
 use collective_nodes::attributes::assigned_name;
 use collective_nodes::schema;
-use collective_types::name::{GroupName, NodeName};
+use collective_types::name::GroupName;
 use collective_types::time::millis;
 
 use self::args::{AttribAction, AttribArgs, WaitArg};
@@ -21,7 +22,6 @@ use crate::aliases::{self, answers};
 use crate::attribute_names::expand_short_names;
 use crate::changes::change_many;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, parse_time, refuse, refuse_unused};
-use crate::hints::shell_word;
 use crate::prompts::confirm_node_limit;
 use crate::render::Form;
 use crate::timeouts::HISTORY_TIMEOUT;
@@ -30,6 +30,8 @@ use crate::warnings::confirm_warnings;
 
 /// The maximum size of a file of assignments in bytes.
 const SET_BYTES_MAX: u64 = 512 << 10;
+/// What follows an unknown name in the error of a noderange.
+const UNKNOWN_NODE: &str = " is not a node or group";
 
 /// Runs a subcommand, or reads, sets or clears attributes.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: AttribArgs) -> Result<u8, Failure> {
@@ -41,7 +43,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: AttribArgs) -> Result<u8, Fail
     }
     let words = if args.group.is_none() { args.words.clone() } else { Vec::new() };
     match execute(cx, args) {
-        Err(Failure::Refused(refusal)) => Err(with_syntax_hint(cx, &words, refusal).into()),
+        Err(Failure::Refused(refusal)) => Err(syntax_hints::explain(cx, &words, refusal).into()),
         done => done,
     }
 }
@@ -79,7 +81,7 @@ fn execute(cx: &mut Context<'_, '_>, mut args: AttribArgs) -> Result<u8, Failure
     if args.prompt || args.environment {
         if names.is_empty() {
             let hint = "usage: collective attrib NODERANGE -p ATTR...";
-            return Err(refuse(ErrorCode::Usage, "at least one attribute name is required", hint));
+            return Err(refuse(ErrorCode::Usage, "-p and -e require an attribute name without a value", hint));
         }
         for name in &names {
             let value = if args.prompt { prompt(cx, name)? } else { variable(cx, name)? };
@@ -157,6 +159,10 @@ fn read(cx: &mut Context<'_, '_>, args: &AttribArgs, target: Target, names: Vec<
         return watch::watch(cx, &request, form);
     }
     let response = match cx.request(&request, usual) {
+        Err(Failure::Refused(refusal)) if args.at.is_some() && refusal.message.contains(UNKNOWN_NODE) => {
+            let message = refusal.message.replacen(UNKNOWN_NODE, " was not a node or group at that time", 1);
+            return Err(refuse(refusal.code, message, "for a node's changes: collective attrib history NODE"));
+        }
         Err(Failure::Refused(refusal)) if !cx.is_confluent => meant_otherwise(cx, &request, usual, refusal)?,
         answer => answer?,
     };
@@ -176,8 +182,8 @@ fn read(cx: &mut Context<'_, '_>, args: &AttribArgs, target: Target, names: Vec<
     Ok(0)
 }
 
-/// Answers a question with a name that is no attribute: `Owner` is `custom.Owner`, if a node has that. A node among the
-/// names is told as such.
+/// Answers a question with a name that is no attribute: `Owner` is `custom.Owner`, if a node has that, unless a node
+/// is among the names.
 fn meant_otherwise(
     cx: &mut Context<'_, '_>,
     request: &Request,
@@ -191,20 +197,8 @@ fn meant_otherwise(
     else {
         return Err(refusal.into());
     };
-    if let Target::Nodes(nodes) = target {
-        for (index, name) in names.iter().enumerate().filter(|(_, name)| NodeName::new(name).is_ok()) {
-            let expand = call::Expand { expression: name.clone(), stale: true };
-            if cx.call(expand, ANSWER_TIMEOUT).is_ok_and(|found| found.nodes.iter().any(|node| node.as_str() == name)) {
-                let rest = names[index + 1..].join(" ");
-                // An assignment in the first place is taken for a condition that selects nodes.
-                let hint = if nodes.contains('=') {
-                    format!("put the noderange first: collective attrib {name} {} {rest}", shell_word(nodes))
-                } else {
-                    format!("separate nodes with commas: collective attrib {nodes},{name} {rest}")
-                };
-                return Err(refuse(ErrorCode::Usage, format!("{name} is a node, not an attribute"), hint.trim_end()));
-            }
-        }
+    if matches!(target, Target::Nodes(_)) && names.iter().any(|name| syntax_hints::is_node(cx, name)) {
+        return Err(refuse(ErrorCode::Usage, refusal.message, refusal.hint));
     }
     if !names.iter().any(|name| !name.contains(['.', '*'])) {
         return Err(refusal.into());
@@ -223,7 +217,7 @@ fn meant_otherwise(
             if let Some(guess) = guesses.iter().find(|guess| is_unset(&found, guess)) {
                 let word = guess.trim_start_matches("custom.");
                 cx.note(&format!(
-                    "nothing was set: {word} was read as an attribute name; to set a value, write NAME={word}"
+                    "nothing was set: without =, {word} is an attribute to read; to set one, write NAME=VALUE"
                 ))?;
             }
             Ok(Response::Attributes(found))
@@ -314,6 +308,10 @@ fn variable(cx: &Context<'_, '_>, name: &str) -> Result<String, Failure> {
 /// Reads a file of assignments. Blank lines and lines that begin with `#` are skipped. Confluent's commands end every
 /// line at a `#`, wherever it is; in the commands of Collective it may be part of a value.
 fn read_assignments(cx: &mut Context<'_, '_>, file: &Path) -> Result<Vec<String>, Failure> {
+    if !file.exists() && file.to_string_lossy().contains('=') {
+        let message = format!("--set takes a file, and there is none named {}", file.display());
+        return Err(refuse(ErrorCode::BadData, message, "to set a value: collective attrib NODERANGE NAME=VALUE"));
+    }
     let text = cx.read_file(file, SET_BYTES_MAX)?;
     let is_cut = aliases::NAMES.contains(&cx.command.as_str());
     let end = |line: &'_ str| -> usize { if is_cut { line.find('#').unwrap_or(line.len()) } else { line.len() } };
@@ -328,49 +326,4 @@ fn read_assignments(cx: &mut Context<'_, '_>, file: &Path) -> Result<Vec<String>
         })?);
     }
     Ok(assignments)
-}
-
-/// Returns whether a refusal says that a word is no attribute, and knows none that it resembles.
-fn is_taken_for_attribute(word: &str, refusal: &Refusal) -> bool {
-    refusal.message.starts_with(&format!("{word}: unknown attribute; custom"))
-        || refusal.message.contains(&format!("{word:?} is not a valid attribute name"))
-}
-
-/// Corrects the refusal if the words follow the syntax of other tools: `set NODES ...`, or `NODES NAME VALUE`.
-fn with_syntax_hint(cx: &mut Context<'_, '_>, words: &[String], refusal: Refusal) -> Refusal {
-    if !matches!(refusal.code, ErrorCode::Usage | ErrorCode::NotFound | ErrorCode::BadData) {
-        return refusal;
-    }
-    if let [verb, _, ..] = words
-        && matches!(verb.as_str(), "get" | "set" | "show" | "list")
-        && cx.call_optional(call::Expand { expression: verb.clone(), stale: true }, ANSWER_TIMEOUT).is_none()
-    {
-        let hint = "to read: collective attrib NODES [NAME]; to set: collective attrib NODES NAME=VALUE".to_owned();
-        return Refusal { message: format!("attrib has no subcommand {verb}"), hint, ..refusal };
-    }
-    if let [nodes, name, value, ..] = words
-        && schema::is_known(schema::resolve(name))
-        && (value == "=" || is_taken_for_attribute(value, &refusal))
-    {
-        let hint =
-            format!("to set a value, use = without spaces: collective attrib {} {name}=VALUE", shell_word(nodes));
-        return Refusal { hint, ..refusal };
-    }
-    with_order_hint(cx, words, refusal)
-}
-
-/// Adds a hint to the refusal if the nodes were given after the attributes.
-fn with_order_hint(cx: &mut Context<'_, '_>, words: &[String], refusal: Refusal) -> Refusal {
-    let Some((last, others)) = words.split_last().filter(|(_, others)| !others.is_empty()) else { return refusal };
-    let are_attributes = others.iter().all(|word| schema::is_known(schema::resolve(assigned_name(word))));
-    if refusal.code != ErrorCode::NotFound || !are_attributes || last.contains('=') {
-        return refusal;
-    }
-    match cx.call(call::Expand { expression: last.clone(), stale: true }, ANSWER_TIMEOUT) {
-        Ok(_) => Refusal {
-            hint: format!("put the noderange first: collective attrib {last} {}", others.join(" ")),
-            ..refusal
-        },
-        _ => refusal,
-    }
 }

@@ -30,8 +30,8 @@ use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::restore::{RestoreArgs, restore};
-use super::export::write_file;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::output_file::{missing_folder, write_file};
 
 /// How long saving all documents may take. The longest history takes half a minute, and on a busy member several times as long.
 const SAVED_WITHIN: Duration = Duration::from_secs(600);
@@ -115,12 +115,6 @@ pub(crate) fn backup(cx: &mut Context<'_, '_>, args: &BackupArgs) -> Result<u8, 
         )?;
     }
     Ok(0)
-}
-
-/// Returns the command that creates the missing folder of a file; empty if the folder exists.
-fn missing_folder(file: &Path) -> String {
-    let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty() && !folder.exists());
-    folder.map(|folder| format!("create the directory: mkdir -p {}", folder.display())).unwrap_or_default()
 }
 
 /// The options of a backup.

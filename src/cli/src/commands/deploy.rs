@@ -114,7 +114,13 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         (Some(nodes), _) if log => return print_logs(cx, nodes),
         (Some(noderange), Some(profile)) if disk => (noderange, profile + DISK_SUFFIX),
         (Some(noderange), Some(profile)) => (noderange, profile),
-        _ if network => return Err(refuse(ErrorCode::Usage, "a profile name is required", "collective os list")),
+        _ if network => {
+            return Err(refuse(
+                ErrorCode::Usage,
+                "a profile name is required",
+                "list the profiles: collective os list",
+            ));
+        }
         (Some(noderange), None) if cx.is_confluent && !wait => return show_as_confluent(cx, noderange),
         (nodes, _) => return if wait { follow(cx, nodes.as_deref(), 0) } else { show(cx, nodes) },
     };

@@ -2,7 +2,6 @@
 
 mod ansible;
 pub(crate) mod confluent;
-mod file;
 mod fleet;
 pub(crate) mod formats;
 mod render;
@@ -21,11 +20,11 @@ use collective_types::count::count;
 use ring::rand::{self, SystemRandom};
 use zeroize::Zeroizing;
 
-pub(crate) use self::file::write_file;
 use self::fleet::read_fleet;
 use self::formats::Fleet;
 pub(crate) use self::template::node as node_template;
 use crate::context::{Context, Failure, refuse, refuse_unused};
+use crate::output_file::{PRIVATE, PUBLIC, write_file};
 
 /// How long reading everything may take.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -85,7 +84,7 @@ impl ExportArgs {
 
     /// Returns the mode of a new output file.
     fn mode(&self) -> u32 {
-        if self.has_secrets() { file::PRIVATE } else { file::PUBLIC }
+        if self.has_secrets() { PRIVATE } else { PUBLIC }
     }
 
     /// Returns the output folder, if this is an export for Confluent into a folder.

@@ -12,6 +12,7 @@ use collective_config::DaemonArgs;
 
 use crate::commands::help;
 use crate::context::{Context, Failure, refuse};
+use crate::output_file::missing_folder;
 use crate::{aliases, completion, overview};
 
 #[derive(Debug, Subcommand)]
@@ -83,5 +84,5 @@ fn daemon_command() -> clap::Command {
 }
 
 fn cannot_write(path: &Path, error: &io::Error) -> Failure {
-    refuse(ErrorCode::Failure, format!("cannot write {}: {error}", path.display()), "")
+    refuse(ErrorCode::Failure, format!("cannot write {}: {error}", path.display()), missing_folder(path))
 }

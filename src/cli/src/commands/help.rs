@@ -6,7 +6,7 @@ use collective_nodes::schema;
 
 use crate::context::{Context, Failure, refuse};
 use crate::format::table;
-use crate::overview;
+use crate::{overview, suggestions};
 
 const TOPICS: [&str; 7] = ["actions", "attributes", "exit-codes", "noderange", "expressions", "environment", "files"];
 
@@ -54,10 +54,10 @@ fn command_help(mut command: clap::Command, words: &[String]) -> Result<String, 
 /// Refuses a word that is neither a subcommand of `command` nor a topic.
 fn unknown_word(command: &clap::Command, word: &str) -> Failure {
     let known = command.get_subcommands().map(clap::Command::get_name).chain(TOPICS);
-    let hint = match schema::nearest(word, known) {
+    let hint = suggestions::for_unknown_word("", word).unwrap_or_else(|| match schema::nearest(word, known) {
         Some(meant) => format!("did you mean {meant}?"),
         None => format!("list the commands: collective help all; topics: {}", TOPICS.join(", ")),
-    };
+    });
     refuse(ErrorCode::Usage, format!("unknown command or help topic {word:?}"), hint)
 }
 

@@ -115,10 +115,13 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failur
         summary::print(cx, table, (&log, since_ms), args.noderange.clone(), notes.len())?;
     } else if is_text {
         cx.print_text(&table.text(log.lines.iter().flatten()))?;
-        if let Some(since) = since
-            && log.lines.as_ref().is_some_and(Vec::is_empty)
-        {
-            notes.push(format!("no records since {}", clock.words(since)));
+        if log.lines.as_ref().is_some_and(Vec::is_empty) {
+            notes.push(
+                since.map_or_else(
+                    || "no records match".to_owned(),
+                    |it| format!("no records since {}", clock.words(it)),
+                ),
+            );
         }
     } else {
         cx.print(&Response::Log(log), Form::Plain)?;

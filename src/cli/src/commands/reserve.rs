@@ -42,9 +42,10 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: ReserveArgs) -> Result<u8, Fai
     if found.stale || (noderange.is_none() && cx.unreachable_sites().is_some()) {
         cx.note_stale(None, "newer reservations may be missing")?;
     }
-    let reserved = [found.summary.reserved, running_changes(cx, noderange)?].concat();
+    let reserved = [found.summary.reserved, running_changes(cx, noderange.clone())?].concat();
     if reserved.is_empty() && matches!(cx.format, Format::Table | Format::Wide) {
-        cx.note("no nodes are reserved; to reserve some: collective reserve NODES --for 2h REASON")?;
+        let among = noderange.map(|nodes| format!(" of {nodes}")).unwrap_or_default();
+        cx.note(&format!("no nodes{among} are reserved; to reserve some: collective reserve NODES --for 2h REASON"))?;
     }
     let summary = MachineSummary { reserved, ..MachineSummary::default() };
     cx.print(&Response::Machines(Machines { summary, ..found }), Form::Plain)?;

@@ -18,8 +18,8 @@ use std::time::{Duration, Instant};
 
 use clap::{Arg, Args};
 use collective_api::{
-    ActionResult, ActionSummary, Actions, ErrorCode, JobAction, JobSpec, LIST_ACTIONS, Ran, Refusal, Request, Response,
-    call, only_read,
+    ActionResult, ActionSummary, Actions, ErrorCode, JobAction, JobSpec, LIST_ACTIONS, Ran, Request, Response, call,
+    only_read,
 };
 use collective_types::name::NodeName;
 
@@ -346,9 +346,6 @@ impl Run {
             None => cx.request(&request, RUN_TIMEOUT),
         };
         let mut ran = match answer {
-            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound => {
-                return Err(with_order_hint(cx, &request, refusal).into());
-            }
             // This member's daemon ended meanwhile. Other managers go on.
             Err(Failure::Refused(refusal))
                 if refusal.code == ErrorCode::Unreachable && start.elapsed() > ANSWERS_AT_ONCE =>
@@ -436,14 +433,8 @@ impl Run {
                 Some(meant) if error.code == ErrorCode::Usage => {
                     format!("put options before the action: {meant}")
                 }
-                // Who typed `power` has never heard of `run`.
-                _ if error.code == ErrorCode::Usage
-                    && cx.command != "run"
-                    && error.hint.starts_with("collective run ") =>
-                {
-                    let ActionCall { action, arguments, .. } = &self.order;
-                    let meant = arguments.first().and_then(|word| suggestions::for_unknown_word(action, word));
-                    meant.unwrap_or_else(|| format!("for usage: collective help {action}"))
+                _ if error.code == ErrorCode::Usage && error.hint.starts_with("collective run ") => {
+                    arguments_hint(&self.order, cx.command == "run")
                 }
                 _ => error.hint.clone(),
             });
@@ -480,6 +471,19 @@ impl Run {
     }
 }
 
+/// Returns the hint for an action that has rejected its arguments.
+fn arguments_hint(order: &ActionCall, is_typed_as_run: bool) -> String {
+    let ActionCall { nodes, action, arguments } = order;
+    if is_typed_as_run {
+        return format!("for its arguments: collective action show {action}");
+    }
+    let first = arguments.first().map_or("", String::as_str);
+    if suggestions::is_numbered_name(first) {
+        return format!("separate nodes with commas: {nodes},{first}");
+    }
+    suggestions::for_unknown_word(action, first).unwrap_or_else(|| format!("for usage: collective help {action}"))
+}
+
 /// Returns the worst verdict on the machines. One that is critical counts more than others that do not say.
 fn verdict(ran: &Ran) -> u8 {
     let statuses = || ran.results.iter().filter_map(|result| result.status);
@@ -509,15 +513,6 @@ fn with_options_first(nodes: &str, action: &str, arguments: &[String]) -> Option
     let words = words.chain(arguments[..at].iter().chain(&arguments[end..]).map(String::as_str));
     let quoted = words.map(|word| if word.contains(' ') { format!("'{word}'") } else { word.to_owned() });
     Some(format!("collective run {}", quoted.collect::<Vec<_>>().join(" ")))
-}
-
-/// Adds a hint to the refusal if the action was given before the nodes.
-fn with_order_hint(cx: &mut Context<'_, '_>, request: &Request, refusal: Refusal) -> Refusal {
-    let Request::Run { nodes, action, .. } = request else { return refusal };
-    match cx.call(call::Expand { expression: action.clone(), stale: true }, ANSWER_TIMEOUT) {
-        Ok(_) => Refusal { hint: format!("put the noderange first: collective run {action} {nodes}"), ..refusal },
-        _ => refusal,
-    }
 }
 
 /// Returns what went wrong on a node, if anything.
@@ -617,6 +612,8 @@ fn interrupted_message(cx: &Context<'_, '_>, action: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use collective_api::Refusal;
+
     use super::*;
 
     fn result(status: Option<i32>, error: Option<ErrorCode>) -> ActionResult {

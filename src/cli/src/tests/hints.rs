@@ -77,7 +77,7 @@ fn an_action_in_front_of_the_nodes_is_recognised() {
         &answer.err,
         str![[r#"
 collective: power is not a node or group
-hint: put the noderange first: collective run n1 power
+hint: the nodes come first: collective run n1 power
 
 "#]]
     );
@@ -86,7 +86,7 @@ hint: put the noderange first: collective run n1 power
         &answer.err,
         str![[r#"
 collective: power is not a node or group
-hint: collective help noderange
+hint: usage: collective run [OPTIONS] [NODERANGE] [ACTION] [ARGUMENTS]...; for the names: collective node list; collective group list
 
 "#]]
     );
@@ -102,7 +102,7 @@ fn attributes_in_front_of_the_nodes_are_recognised() {
     assert_data_eq!(
         &answer.err,
         str![[r#"
-collective: n1: unknown attribute
+collective: the attributes must follow the nodes
 hint: put the noderange first: collective attrib n1 location.rack=r7
 
 "#]]
@@ -170,8 +170,8 @@ collective: n1: the new name sw1 is already in use
 hint: nothing was changed; use another name or expression
 collective: n1: the name n1 has no number 2, only 1
 hint: nothing was changed; use another name or expression
-collective: "n[1-2]" is not a valid node name: it must be 1 to 253 letters, digits, dots, dashes or underscores and start with a letter or digit
-hint: list the nodes: collective node list
+collective: n[1-2] names several nodes, but only one can be given here
+hint: usage: collective node rename [--yes] <NODE> <TO>
 
 "#]]
     );
@@ -283,7 +283,7 @@ fn words_of_other_tools_lead_to_ours() {
         &answer.err,
         str![[r#"
 collective: unrecognized subcommand 'frobnicate'
-hint: list the subcommands: collective node --help
+hint: the subcommands of `node` are: list, show, find, define, remove, rename, import, export
 
 "#]]
     );

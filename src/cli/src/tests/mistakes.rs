@@ -40,19 +40,39 @@ fn a_wrong_option_leads_to_the_one_that_was_meant() {
         "rebalance --at-once 2",
         "eventlog n1 -t 5",
         "member delete --bogus",
+        "power n1 --off",
+        "deploy n1 --profile compute",
+        "shell -u admin n1 id",
+        "token create ci look --ttl 30d",
+        "deploy n1 compute --disk /dev/sda",
+        "import a.csv --prune rack1",
+        "setboot n1 network uefi",
+        "wait quorum",
+        "node list -o csv",
+        "backup -o b.tar",
     ];
     assert_data_eq!(
         hints(&lines),
         str![[r#"
 power n1 off --force => did you mean --yes?
 power n1 off --dry => did you mean --dry-run?
-power n1 --bogus => list the options: collective help power
+power n1 --bogus => usage: collective power [OPTIONS] <NODERANGE> [OPERATION]; list the options: collective help power
 node list --json => for JSON, use -o json
 eventlog n1 -n 5 => did you mean --lines?
 log --last 5 => did you mean --limit?
 rebalance --at-once 2 => did you mean --at-a-time?
-eventlog n1 -t 5 => for usage: collective help eventlog
-member delete --bogus => list the options: collective help member delete
+eventlog n1 -t 5 => usage: collective eventlog [OPTIONS] <NODERANGE> [OPERATION]
+member delete --bogus => usage: collective member delete [--force] [--dry-run] <MEMBER>
+power n1 --off => off is an argument, not an option; usage: collective power [OPTIONS] <NODERANGE> [OPERATION]
+deploy n1 --profile compute => profile is an argument, not an option; usage: collective deploy [OPTIONS] [NODERANGE] [PROFILE]
+shell -u admin n1 id => did you mean --login?
+token create ci look --ttl 30d => did you mean --expires?
+deploy n1 compute --disk /dev/sda => --disk takes no value; usage: collective deploy [OPTIONS] [NODERANGE] [PROFILE]
+import a.csv --prune rack1 => write --prune=rack1
+setboot n1 network uefi => did you mean --uefi?
+wait quorum => did you mean --quorum?
+node list -o csv => for other formats: collective node export --format FORMAT
+backup -o b.tar => -o takes a format, not a file; usage: collective backup [--secrets] [--stale] <FILE>
 
 "#]]
     );
@@ -91,40 +111,70 @@ fn a_wrong_word_leads_to_the_command_that_was_meant() {
         "restore n1 Cargo.toml",
         "rights grant adm power",
         "member join 127.0.0.1:1 -i Cargo.toml",
+        "pwoer n1",
+        "frobnicate",
+        "scan",
+        "nodepower n1",
+        "site create north",
+        "jobs status 5",
+        "what-if --lose mgt1 mgt2",
+        "node rename n1 n2 n3",
+        "node rename n1 to web1",
+        "backup create b.tar",
+        "status @mgt2",
+        "attrib n2 n1 rack=r7",
+        "attrib n1 history",
+        "attrib n1 name=web1",
+        "attrib n1 info.note=disk broken",
     ];
     assert_data_eq!(
         hints(&lines),
         str![[r#"
 version => for the version: collective --version
 -v => list the commands: collective help all
-member add mgt2 => to add a member: collective member invite NAME
-member leave mgt2 => to remove another member: collective member delete mgt2
-member bogus => list the subcommands: collective member --help
-node power n1 => omit `node`: collective power NODES
-jobs 5 => list the subcommands: collective jobs --help
-power n1 n2 on => separate several nodes with commas, as in n1,n2; for usage: collective help power
+member add mgt2 => did you mean: collective member invite [--nonvoting] [--witness] [--ttl <TIME>] [--reusable <N>] <NAME>
+member leave mgt2 => run it on mgt2 itself; if that is gone for good: collective member delete mgt2
+member bogus => the subcommands of `member` are: list, invite, invites, join, leave, delete, drain, undrain, rename, address, role, voters, timing, quorum, view, ping, events, recover, init, gencert
+node power n1 => it is a command of its own: collective power NODES
+jobs 5 => did you mean: collective jobs show 5
+power n1 n2 on => separate the names with commas: collective power n1,n2 on
 power n1 on off => usage: collective power [OPTIONS] <NODERANGE> [OPERATION]
 help powr => did you mean power?
-status --watch 5 => usage: collective status [OPTIONS]
+status --watch 5 => usage: collective status [--watch]
 voters 3 => to change their number: collective member voters --ideal N
 attrib set n1 rack=r7 => to read: collective attrib NODES [NAME]; to set: collective attrib NODES NAME=VALUE
-attrib n1 rack r7 => to set a value, use = without spaces: collective attrib n1 rack=VALUE
-attrib n1 rack = r7 => to set a value, use = without spaces: collective attrib n1 rack=VALUE
-attrib n1 location.u 4 => to set a value, use = without spaces: collective attrib n1 location.u=VALUE
-members add mgt2 => to add a member: collective member invite NAME
+attrib n1 rack r7 => use = without spaces: collective attrib n1 rack=VALUE
+attrib n1 rack = r7 => use = without spaces: collective attrib n1 rack=VALUE
+attrib n1 location.u 4 => use = without spaces: collective attrib n1 location.u=VALUE
+members add mgt2 => did you mean: collective member invite [--nonvoting] [--witness] [--ttl <TIME>] [--reusable <N>] <NAME>
 member mgt1 drain => the order is: collective member drain mgt1
 member role nonvoting mgt1 => the order is: collective member role mgt1 nonvoting
 rights grant switch adm => the order is: collective rights grant adm switch
 group remove n1 => n1 is a node: collective node remove n1
 attrib custom.a=3 n1 => put the noderange first: collective attrib n1 custom.a=3
-os import compute missing.tar => the name comes first: collective os import NAME SOURCE
-os add debian12 => name a directory with a profile.toml, such as one in /usr/share/doc/collective/examples/profiles
-backup restore c.tar => its only argument is the file to write; to restore a backup: collective restore c.tar
+os import compute missing.tar => usage: collective os import NAME SOURCE, where SOURCE is a tar file, a directory or a registry image
+os add debian12 => name a directory with a profile.toml, such as one in /usr/share/doc/collective/examples/profiles; for a tar file or a container image: collective os import NAME SOURCE
+backup restore c.tar => it saves everything: collective backup FILE; to read a backup: collective restore FILE --dry-run
 site remove north => to remove a site and keep its nodes: collective site end SITE
 undo => name a node, --group GROUP or --change ID; for recent changes and their IDs: collective log
 restore n1 Cargo.toml => the file comes first: collective restore Cargo.toml n1
 rights grant adm power => the right to control power is called switch
 member join 127.0.0.1:1 -i Cargo.toml => to read the token from it: -i @Cargo.toml
+pwoer n1 => did you mean: collective power [OPTIONS] <NODERANGE> [OPERATION]
+frobnicate => list the commands: collective help all
+scan => did you mean: collective discover scan [NETWORK]
+nodepower n1 => use collective power, or create Confluent's commands: collective gen links DIR
+site create north => did you mean: collective site add [--yes] [--dry-run] --members <MEMBERS> --nodes <NODERANGE> <NAME>
+jobs status 5 => did you mean: collective jobs show <JOB>
+what-if --lose mgt1 mgt2 => separate the names with commas: collective what-if --lose mgt1,mgt2
+node rename n1 n2 n3 => usage: collective node rename [--yes] <NODE> <TO>
+node rename n1 to web1 => omit `to`: collective node rename n1 web1
+backup create b.tar => omit `create`: collective backup b.tar
+status @mgt2 => the member comes first: collective @mgt2 status
+attrib n2 n1 rack=r7 => separate nodes with commas: n2,n1
+attrib n1 history => the order is: collective attrib history n1
+attrib n1 name=web1 => use: collective node rename n1 web1
+attrib n1 info.note=disk broken => quote a value with spaces, as in 'info.note=disk is broken'; write each other one as NAME=VALUE
 
 "#]]
     );

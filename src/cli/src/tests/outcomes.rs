@@ -236,7 +236,7 @@ fn an_option_behind_the_action_that_does_not_fit_is_told_where_it_belongs() {
         ("anna --timeout=3s", "collective run --timeout=3s n1 where anna"),
         ("anna -m 5 x", "collective run -m 5 n1 where anna x"),
         ("anna -v", "collective run -v n1 where anna"),
-        ("anna --hard", "hint: collective run NODERANGE ACTION"),
+        ("anna --hard", "hint: for its arguments: collective action show where"),
     ] {
         let answer = daemon.run(&format!("collective run n1 where {typed}"));
         assert!(answer.code == 64 && answer.err.ends_with(&format!("{hint}\n")), "{typed}: {answer:?}");

@@ -52,7 +52,7 @@ fn a_wrong_command_line_exits_64_and_help_exits_0() {
         &answer.err,
         str![[r#"
 collective: the following required arguments were not provided: <MEMBER>
-hint: usage: collective delete <MEMBER>
+hint: usage: collective delete [--force] [--dry-run] <MEMBER>
 
 "#]]
     );

@@ -178,7 +178,7 @@ fn select(found: &[DiscoveredMachine], address: &str, node: Option<&str>) -> Res
         refuse(
             ErrorCode::NotFound,
             message,
-            format!("to adopt it as a new node: collective discover adopt {address} --as NAME"),
+            format!("name a new or existing node: collective discover adopt {address} --as NODE"),
         )
     })?;
     Ok(machine.adoption_as(node))

@@ -166,7 +166,8 @@ fn refusal_of(name: &str, error: &Error) -> Refusal {
     }
     let line = error.line().map(|line| format!(", line {line}")).unwrap_or_default();
     let cause = error.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
-    let hint = "if some nodes lack a value, guard it with {% if ... %} or | default(...); nothing was written";
+    let hint = "nothing was written; check the name, as in {% for node in nodes %}{{ node.name }}; if only some \
+                nodes lack the value, add | default(...)";
     Refusal::new(ErrorCode::BadData, format!("{name}{line}: {}{cause}", error.kind()), hint)
 }
 

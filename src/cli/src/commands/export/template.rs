@@ -14,11 +14,11 @@ use collective_nodes::interfaces::{self, Interface};
 use collective_nodes::schema;
 use minijinja::value::{Enumerator, Object, Value};
 
-use super::file::{is_up_to_date, write_file};
 use super::formats::Fleet;
 use super::render::{RENDER_TIMEOUT, render};
 use super::{EXPORT_TIMEOUT, ExportArgs, cannot_write, read_fleet};
 use crate::context::{Context, Failure};
+use crate::output_file::{is_up_to_date, write_file};
 
 const PENDING_PROFILE: &str = "deployment.pendingprofile";
 

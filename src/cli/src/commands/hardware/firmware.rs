@@ -33,9 +33,10 @@ pub(crate) struct FirmwareArgs {
 /// Lists firmware versions.
 pub(crate) fn firmware(cx: &mut Context<'_, '_>, args: FirmwareArgs) -> Result<u8, Failure> {
     let FirmwareArgs { options, noderange, words } = args;
-    if let Some(word) = words.iter().find(|word| !matches!(word.as_str(), "list" | "all")) {
-        let message = format!("unsupported argument {word:?}: firmware only lists versions");
-        let hint = "for updates, use an action such as /usr/share/doc/collective/examples/firmware-update.toml";
+    if words.iter().any(|word| !matches!(word.as_str(), "list" | "all")) {
+        let message = "firmware takes only a noderange, and lists the versions of all components";
+        let hint = "to filter them, use grep; to update them, use an action such as \
+                    /usr/share/doc/collective/examples/firmware-update.toml";
         return Err(refuse(ErrorCode::Usage, message, hint));
     }
     if !options.fold || !matches!(cx.format, Format::Table | Format::Wide) {

@@ -77,7 +77,11 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: FindArgs) -> Result<u8, Failur
         cx.note_stale(all.stale_for_ms, OWN_COPY)?;
     }
     if found.is_empty() {
-        let hint = "to collect serial numbers and MAC addresses from the BMCs: collective inventory NODERANGE --store";
+        let hint = if text.contains(['=', '*', '[']) {
+            "this searches for plain text; to select by attribute or pattern: collective node list NODERANGE"
+        } else {
+            "to collect serial numbers and MAC addresses from the BMCs: collective inventory NODERANGE --store"
+        };
         return Err(refuse(ErrorCode::NotFound, format!("no node has {text} in its name or attributes"), hint));
     }
     if !exact {

@@ -28,6 +28,9 @@ use crate::timeouts::BULK_TIMEOUT;
 use crate::unreachable::with_skip_hint;
 use crate::warnings::confirm_warnings;
 
+const TAR_MAGIC_AT: usize = 257;
+const GNU_TAR_MAGIC: &[u8] = b"ustar  \0";
+
 /// How long the requests that prepare an import may take.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(120);
 /// The maximum size of an inventory in bytes: what the daemon accepts, minus the quoting.
@@ -148,6 +151,11 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     let file = if args.file.is_dir() { dump_file(&args.file)? } else { args.file.clone() };
     let key = if args.file.is_dir() { dump_key(cx, args)? } else { None };
     let bytes = includes::resolve(&file, cx.read_bytes(&file, IMPORT_BYTES_MAX)?);
+    if bytes.get(TAR_MAGIC_AT..).is_some_and(|rest| rest.starts_with(GNU_TAR_MAGIC)) {
+        let message = format!("{} is a tar file, not an inventory", file.display());
+        let hint = "for a backup: collective restore FILE; for an OS image: collective os import NAME FILE";
+        return Err(refuse(ErrorCode::BadData, message, hint));
+    }
     // Text is sent as it is, unless its quotes and line ends would take more space than base64.
     let quoting = bytes.iter().filter(|byte| matches!(byte, b'"' | b'\\' | b'\n' | b'\r' | b'\t')).count();
     let text = if quoting > bytes.len() / 4 {

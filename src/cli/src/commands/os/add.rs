@@ -65,8 +65,10 @@ fn invalid(message: String) -> Failure {
 /// Returns the manifest with the user's replacements, and the profile without its files.
 fn read_directory(args: &AddArgs) -> Result<(Manifest, OsProfile), Failure> {
     if !args.dir.is_dir() {
-        let message = format!("{} is not a directory", args.dir.display());
-        let hint = "name a directory with a profile.toml, such as one in /usr/share/doc/collective/examples/profiles";
+        let problem = if args.dir.exists() { "is not a directory" } else { "does not exist" };
+        let message = format!("{} {problem}", args.dir.display());
+        let hint = "name a directory with a profile.toml, such as one in /usr/share/doc/collective/examples/profiles; \
+                    for a tar file or a container image: collective os import NAME SOURCE";
         return Err(refuse(ErrorCode::BadData, message, hint));
     }
     let mut manifest = Manifest::read(&args.dir).map_err(invalid)?;
@@ -76,7 +78,7 @@ fn read_directory(args: &AddArgs) -> Result<(Manifest, OsProfile), Failure> {
         let (name, path) = replacement.split_once('=').unwrap_or(("", ""));
         let Some(source) = manifest.files.get_mut(name) else {
             let names = manifest.files.keys().cloned().collect::<Vec<_>>().join(", ");
-            let hint = format!("write --file NAME=PATH with one of these names: {names}");
+            let hint = format!("write --file NAME=PATH, with a name from the table `files` of profile.toml: [{names}]");
             return Err(refuse(ErrorCode::Usage, format!("the profile has no file for --file {replacement}"), hint));
         };
         source.path = Some(path.into());

@@ -45,7 +45,11 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     // Reaching the boot services may take seconds. A source with a colon may name a registry or a tag.
     if !args.source.contains(':') && !PathBuf::from(&args.source).exists() {
         let message = format!("the source {} does not exist", args.source);
-        return Err(refuse(ErrorCode::BadData, message, "the name comes first: collective os import NAME SOURCE"));
+        return Err(refuse(
+            ErrorCode::BadData,
+            message,
+            "usage: collective os import NAME SOURCE, where SOURCE is a tar file, a directory or a registry image",
+        ));
     }
     let mut profile = OsProfile {
         name: args.name.clone(),

@@ -9,14 +9,17 @@ use crate::prompts::is_interactive;
 
 const HELP: &str = "--help";
 const DRY_RUN: &str = "--dry-run";
+/// Options whose loss makes a command affect more nodes than intended.
+const SAFEGUARDS: [&str; 4] = [DRY_RUN, "--at-once", "--canary", "--max-failures"];
 /// Before such an option, it passes the option on.
 const PASS_ON: &str = "--";
 
 /// Checks the last words of a command line for these options. Returns false if help was printed and nothing is left to do.
 pub(crate) fn may_be_sent(cx: &mut Context<'_, '_>, command: &str, words: &[String]) -> Result<bool, Failure> {
+    let typed = cx.typed.clone();
     let is_asked = |option: &str| {
         words.iter().any(|word| word == option)
-            && cx.typed.iter().find(|word| *word == option || *word == PASS_ON).is_some_and(|word| word == option)
+            && typed.iter().find(|word| *word == option || *word == PASS_ON).is_some_and(|word| word == option)
     };
     if is_asked(HELP) {
         help::run(cx, &help::HelpArgs { words: vec![command.to_owned()] })?;
@@ -30,6 +33,11 @@ pub(crate) fn may_be_sent(cx: &mut Context<'_, '_>, command: &str, words: &[Stri
             format!("nothing was done: in this position, {DRY_RUN} would be passed to the nodes, which may ignore it");
         let hint = "for a preview, put it before the noderange; to pass it to the nodes, put -- before the command";
         return Err(refuse(ErrorCode::Usage, message, hint));
+    }
+    for option in SAFEGUARDS.into_iter().filter(|option| is_asked(option)) {
+        cx.note(&format!(
+            "! {option} is passed to the nodes; to apply it to this command, put it before the noderange"
+        ))?;
     }
     Ok(true)
 }

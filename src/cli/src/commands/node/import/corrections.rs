@@ -8,8 +8,8 @@ use collective_inventory::{ColumnReading, Inventory, NODE, destination};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{ImportArg, ImportArgs};
-use crate::commands::export::write_file;
 use crate::context::{Context, Failure, refuse};
+use crate::output_file::write_file;
 
 /// The options that a reading file has, under the names of their flags.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

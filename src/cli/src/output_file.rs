@@ -10,14 +10,20 @@ use rustix::fs::{XattrFlags, fremovexattr, fsetxattr, getxattr};
 use rustix::io::Errno;
 
 /// The mode of a new file with secrets.
-pub(super) const PRIVATE: u32 = 0o600;
+pub(crate) const PRIVATE: u32 = 0o600;
 /// The mode of any other new file, before the umask.
-pub(super) const PUBLIC: u32 = 0o666;
+pub(crate) const PUBLIC: u32 = 0o666;
 
 const GROUP_BITS: u32 = 0o070;
 const OTHER_BITS: u32 = 0o007;
 const ACL: &str = "system.posix_acl_access";
 const SELINUX_LABEL: &str = "security.selinux";
+
+/// Returns the command that creates the missing folder of a file; empty if the folder exists.
+pub(crate) fn missing_folder(file: &Path) -> String {
+    let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty() && !folder.exists());
+    folder.map(|folder| format!("create the directory: mkdir -p {}", folder.display())).unwrap_or_default()
+}
 
 /// Writes a file, following a symbolic link. `mode` is the mode of a new file, and [`PRIVATE`] marks the content as
 /// secret. Returns a note for the user if an existing file could not keep its owner or group.
@@ -34,6 +40,9 @@ pub(crate) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<O
     }
     let target = if path.is_symlink() { fs::canonicalize(path)? } else { path.to_owned() };
     let directory = target.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    // Otherwise the error would name the temporary file.
+    fs::metadata(directory)
+        .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", directory.display())))?;
     let old = old.filter(|old| !may_be_planted(old, directory));
 
     let initial_mode = if old.is_some() { PRIVATE } else { mode };
@@ -69,7 +78,7 @@ pub(crate) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<O
 }
 
 /// Returns whether [`write_file`] would change neither the content nor the mode.
-pub(super) fn is_up_to_date(path: &Path, content: &[u8], mode: u32) -> bool {
+pub(crate) fn is_up_to_date(path: &Path, content: &[u8], mode: u32) -> bool {
     fs::metadata(path).is_ok_and(|old| old.is_file() && !exposes_secrets(&old, mode))
         && fs::read(path).is_ok_and(|old| old == content)
 }

@@ -1,0 +1,233 @@
+//! Hints for a command line that parses, but has a word in the wrong place, such as a node in that of a member.
+
+use std::net::IpAddr;
+
+use collective_api::{ErrorCode, Refusal};
+use collective_nodes::schema;
+
+use crate::hints::shell_word;
+use crate::suggestions::{has, operations_of};
+use crate::typed_command::TypedCommand;
+
+/// Commands for members, with their counterparts for nodes.
+const COUNTERPARTS: [(&str, &str); 7] = [
+    ("delete", "node remove"),
+    ("rename", "node rename"),
+    ("ping", "alive"),
+    ("drain", "reserve"),
+    ("drain", "move"),
+    ("undrain", "release"),
+    ("members", "node show"),
+];
+
+/// The commands that take the nodes and then one word, which people swap.
+const NODES_FIRST: &str = "power,setboot,identify,deploy,monitor,sensors,inventory,eventlog,media,shell,run";
+
+/// What a name stands for in the collective.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Named {
+    Node,
+    /// A node, a group or any other valid noderange.
+    Nodes,
+    Member,
+}
+
+/// Tells whether a name stands for a kind of thing.
+type Lookup<'a> = &'a mut dyn FnMut(Named, &str) -> bool;
+
+/// Corrects a refusal whose cause is a word in the wrong place.
+pub(super) fn explain(refusal: Refusal, command: &TypedCommand, is: Lookup<'_>) -> Refusal {
+    let first_line = refusal.message.lines().next().unwrap_or_default();
+    let hint = match refusal.code {
+        ErrorCode::BadData => {
+            if let Some(message) = several_names(first_line) {
+                return Refusal { message, hint: command.usage(), ..refusal };
+            }
+            for_stray_word(command, first_line, is)
+        }
+        ErrorCode::NotFound => for_unknown_name(command, first_line, is),
+        _ => None,
+    };
+    match hint {
+        Some(hint) => Refusal { hint, ..refusal },
+        None => refusal,
+    }
+}
+
+/// Rewords the error for a list or a range in the place of one name.
+fn several_names(message: &str) -> Option<String> {
+    let (text, rest) = message.strip_prefix('"')?.split_once("\" is not a valid ")?;
+    let (kind, _) = rest.split_once(" name")?;
+    text.contains([',', '[']).then(|| format!("{text} names several {kind}s, but only one can be given here"))
+}
+
+/// Explains a name or an address among the assignments of a definition.
+fn for_stray_word(command: &TypedCommand, message: &str, is: Lookup<'_>) -> Option<String> {
+    let (quoted, _) = message.split_once(" is not an assignment")?;
+    let word = quoted.trim_matches('"');
+    match command.name.as_str() {
+        "node define" if word.parse::<IpAddr>().is_ok() => {
+            let attribute = if word.contains(':') { "net.ipv6_address" } else { "net.ipv4_address" };
+            Some(format!("for the node's address, write {attribute}={word}; for that of its BMC, bmc={word}"))
+        }
+        "node define" if is(Named::Nodes, word) && !is(Named::Node, word) => {
+            Some(format!("to put the node into this group, write groups={word}"))
+        }
+        "node define" => Some("separate several nodes with commas: collective node define n1,n2 NAME=VALUE".to_owned()),
+        "group define" => {
+            let (group, nodes) = (command.word_before(word)?, shell_word(word));
+            Some(if is(Named::Nodes, group) {
+                format!("to add nodes to {group}: collective attrib {nodes} groups,={group}")
+            } else {
+                format!("to define it with nodes: collective group define {group} nodes={nodes}")
+            })
+        }
+        _ => None,
+    }
+}
+
+fn for_unknown_name(command: &TypedCommand, message: &str, is: Lookup<'_>) -> Option<String> {
+    if let Some((word, rest)) = message.split_once(" is not a node or group") {
+        let is_misspelled = !rest.is_empty();
+        return for_unknown_node(command, word, is).or_else(|| for_keyword(command, word).filter(|_| !is_misspelled));
+    }
+    if let Some(name) = message.strip_suffix(" is not a member") {
+        return for_other_kind(command, "member", name, is);
+    }
+    let subject = message.strip_suffix(" not found").or(message.split_once(": not defined").map(|(start, _)| start))?;
+    let (kind, name) = subject.split_once(' ')?;
+    for_other_kind(command, kind, name, is)
+}
+
+fn for_unknown_node(command: &TypedCommand, word: &str, is: Lookup<'_>) -> Option<String> {
+    let name = command.name.as_str();
+    if let Some(option) = command.option(word) {
+        return Some(format!("did you mean {option}?"));
+    }
+    if has(NODES_FIRST, name)
+        && let Some(nodes) = command.word_after(word)
+        && is(Named::Nodes, nodes)
+    {
+        return Some(format!("the nodes come first: collective {name} {} {}", shell_word(nodes), shell_word(word)));
+    }
+    if operations_of(name).contains(&word) {
+        return Some(format!("the nodes come first: collective {name} NODES {word}"));
+    }
+    if word.contains('.') && schema::is_known(word) {
+        return Some(format!("to select nodes by an attribute, write {word}=VALUE, or {word}=~PATTERN"));
+    }
+    if name == "node export" && (word.contains('.') || has("csv,json,yaml,ansible,hosts", word)) {
+        return Some(
+            "the format and the file are options: collective node export --format FORMAT --to FILE".to_owned(),
+        );
+    }
+    if !is(Named::Member, word) {
+        return None;
+    }
+    Some(match COUNTERPARTS.iter().find(|(_, for_nodes)| *for_nodes == name) {
+        Some(("members", _)) => format!("{word} is a member; for members, use: collective member list {word}"),
+        Some((verb, _)) => format!("{word} is a member; for members, use: collective member {verb} {word}"),
+        None => format!("{word} is a member, but this takes nodes; for its nodes: collective managers --by-member"),
+    })
+}
+
+/// Explains a word such as `list`, which was probably meant as a subcommand or as another argument.
+fn for_keyword(command: &TypedCommand, word: &str) -> Option<String> {
+    let is_keyword =
+        word.chars().all(|letter| letter.is_ascii_alphabetic()) && command.words.iter().any(|it| it == word);
+    is_keyword.then(|| format!("{}; for the names: collective node list; collective group list", command.usage()))
+}
+
+/// Explains a name in the place of a member, a group, a profile or the like.
+fn for_other_kind(command: &TypedCommand, kind: &str, name: &str, is: Lookup<'_>) -> Option<String> {
+    if let Some(option) = command.option(name) {
+        return Some(format!("did you mean {option}?"));
+    }
+    match (kind, command.name.as_str()) {
+        ("member", "members") if name == "list" => Some("to list the members: collective member list".to_owned()),
+        ("node", "node rename") if is(Named::Nodes, name) => {
+            Some(format!("if {name} is a group: collective group rename {name} NAME"))
+        }
+        _ if kind == "node" || !is(Named::Node, name) => None,
+        ("group", "group remove") => Some(format!("{name} is a node: collective node remove {name}")),
+        ("group", "group rename") => Some(format!("{name} is a node: collective node rename {name} NAME")),
+        ("group", "attrib") => Some(format!("{name} is a node; omit --group")),
+        (_, verb) => Some(match COUNTERPARTS.iter().find(|(for_members, _)| *for_members == verb) {
+            Some((_, for_nodes)) => format!("{name} is a node; for nodes, use: collective {for_nodes} {name}"),
+            None => format!("{name} is a node, not a {kind}; {}", command.usage()),
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fmt::Write as _;
+
+    use snapbox::{assert_data_eq, str};
+
+    use super::*;
+
+    #[test]
+    fn hints_follow_what_was_meant() {
+        let mut text = String::new();
+        for (line, code, message) in [
+            ("power off", ErrorCode::NotFound, "off is not a node or group"),
+            ("deploy os1 n1", ErrorCode::NotFound, "os1 is not a node or group"),
+            ("power n9 on", ErrorCode::NotFound, "n9 is not a node or group; did you mean n1?"),
+            ("power rakc on", ErrorCode::NotFound, "rakc is not a node or group; did you mean rack?"),
+            ("node rename n9 n1", ErrorCode::NotFound, "n9 is not a node or group"),
+            ("reserve list", ErrorCode::NotFound, "list is not a node or group"),
+            ("node list location.u>3", ErrorCode::NotFound, "location.u is not a node or group"),
+            ("delete n1", ErrorCode::NotFound, "member n1 not found"),
+            ("delete m9", ErrorCode::NotFound, "member m9 not found"),
+            ("group rename n1 x", ErrorCode::NotFound, "group n1 not found"),
+            ("group rename g9 x", ErrorCode::NotFound, "group g9 not found"),
+            ("os render n1 os1", ErrorCode::NotFound, "profile n1 not found"),
+            ("deploy n1 cancel", ErrorCode::NotFound, "profile cancel not found"),
+            ("alive m1", ErrorCode::NotFound, "m1 is not a node or group"),
+            ("power m1", ErrorCode::NotFound, "m1 is not a node or group"),
+            ("node define n2 10.0.0.7", ErrorCode::BadData, "\"10.0.0.7\" is not an assignment"),
+            ("node define n2 n3", ErrorCode::BadData, "\"n3\" is not an assignment"),
+            ("node define n2 rack", ErrorCode::BadData, "\"rack\" is not an assignment"),
+            ("group define rack n1", ErrorCode::BadData, "\"n1\" is not an assignment"),
+            ("group define new n1", ErrorCode::BadData, "\"n1\" is not an assignment"),
+            ("node show n1,n2", ErrorCode::BadData, "\"n1,n2\" is not a valid node name: it must be short"),
+        ] {
+            let args: Vec<_> = format!("collective {line}").split(' ').map(Into::into).collect();
+            let mut is = |kind, name: &str| match kind {
+                Named::Member => name == "m1",
+                Named::Node => name == "n1",
+                Named::Nodes => has("n1,rack", name),
+            };
+            let refusal = explain(Refusal::new(code, message, "usual"), &TypedCommand::find(&args), &mut is);
+            let _ = writeln!(text, "{line} => {}", refusal.hint);
+        }
+        assert_data_eq!(
+            text,
+            str![[r#"
+power off => the nodes come first: collective power NODES off
+deploy os1 n1 => the nodes come first: collective deploy n1 os1
+power n9 on => usual
+power rakc on => usual
+node rename n9 n1 => usual
+reserve list => usage: collective reserve [--for <TIME>] [NODERANGE] [REASON]...; for the names: collective node list; collective group list
+node list location.u>3 => to select nodes by an attribute, write location.u=VALUE, or location.u=~PATTERN
+delete n1 => n1 is a node; for nodes, use: collective node remove n1
+delete m9 => usual
+group rename n1 x => n1 is a node: collective node rename n1 NAME
+group rename g9 x => usual
+os render n1 os1 => n1 is a node, not a profile; usage: collective os render <PROFILE> <NODE> [FILE]
+deploy n1 cancel => did you mean --cancel?
+alive m1 => m1 is a member; for members, use: collective member ping m1
+power m1 => m1 is a member, but this takes nodes; for its nodes: collective managers --by-member
+node define n2 10.0.0.7 => for the node's address, write net.ipv4_address=10.0.0.7; for that of its BMC, bmc=10.0.0.7
+node define n2 n3 => separate several nodes with commas: collective node define n1,n2 NAME=VALUE
+node define n2 rack => to put the node into this group, write groups=rack
+group define rack n1 => to add nodes to rack: collective attrib n1 groups,=rack
+group define new n1 => to define it with nodes: collective group define new nodes=n1
+node show n1,n2 => usage: collective node show <NODE>
+
+"#]]
+        );
+    }
+}

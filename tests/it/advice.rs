@@ -1,0 +1,65 @@
+//! Tests the notes on commands that are valid, but probably do not do what was meant.
+
+use crate::test_member::{Plan, TestMember};
+
+/// Runs a command that must succeed, and returns its notes.
+fn notes(member: &TestMember, line: &str) -> String {
+    let output = member.run(&Vec::from_iter(line.split(' ')));
+    assert_eq!(output.code, 0, "{line}: {}", output.stderr);
+    output.stderr
+}
+
+#[test]
+fn an_expression_without_a_value_is_reported_when_it_is_set() {
+    let member = Plan::new("mgt1").wan().start();
+    member.ok(&["group", "define", "rack"]);
+    member.ok(&["node", "define", "r1n1,n2", "groups=rack"]);
+    for line in [
+        "attrib r1n1,n2 custom.a={n2} --dry-run",
+        "attrib r1n1,n2 custom.a={n2}",
+        "attrib --group rack custom.b={n2}",
+        "node define n3 custom.c={n2}",
+    ] {
+        let notes = notes(&member, line);
+        assert_eq!(notes.matches("has no value for n").count(), 1, "{line}: {notes}");
+    }
+    for line in ["attrib r1n1 custom.d={n2}", "attrib n2 custom.e={custom.f} custom.f=1", "attrib n2 custom.g:={n2}"] {
+        assert_eq!(notes(&member, line), "", "{line}");
+    }
+}
+
+#[test]
+fn replacing_the_groups_names_one_that_is_left() {
+    let member = Plan::new("mgt1").wan().start();
+    member.ok(&["group", "define", "a,b,c"]);
+    member.ok(&["node", "define", "n1", "groups=a"]);
+    assert!(!notes(&member, "attrib n1 groups=b,a").contains("leaves"));
+    assert!(notes(&member, "attrib n1 groups=c,a").contains("n1 leaves b"));
+}
+
+#[test]
+fn a_move_to_a_draining_member_says_that_it_waits() {
+    let member = Plan::new("mgt1").wan().start();
+    member.ok(&["node", "define", "n1"]);
+    assert!(!notes(&member, "move n1 --to mgt1").contains("draining"));
+    member.ok(&["drain", "mgt1"]);
+    assert!(notes(&member, "move n1 --to mgt1").contains("mgt1 is draining"));
+}
+
+#[test]
+fn a_safeguard_after_the_remote_command_is_reported() {
+    let member = Plan::new("mgt1").wan().start();
+    member.ok(&["node", "define", "n1"]);
+    assert!(notes(&member, "shell --dry-run n1 reboot --at-once 1").contains("--at-once is passed to the nodes"));
+    assert!(!notes(&member, "shell --dry-run n1 -- reboot --at-once 1").contains("is passed to the nodes"));
+}
+
+#[test]
+fn a_backup_is_not_called_a_damaged_inventory_nor_a_new_node_unknown() {
+    let member = Plan::new("mgt1").wan().start();
+    member.ok(&["node", "define", "n1"]);
+    let file = member.in_clear("backup").display().to_string();
+    member.ok(&["backup", &file]);
+    assert!(member.refuses(&["import", &file], 65).contains("restore FILE"));
+    assert!(member.refuses(&["attrib", "n1", "--at", "1h"], 105).contains("n1 was not a node or group at that time"));
+}
