@@ -27,7 +27,7 @@ fn every_request_that_names_what_is_not_there_says_so() {
     ] {
         site.refuses(words, 105);
     }
-    let text = site.refuses(&["ping", "mgt11"], 105);
+    let text = site.refuses(&["ping", "mtg1"], 105);
     assert!(text.contains("did you mean mgt1?"), "{text}");
 }
 

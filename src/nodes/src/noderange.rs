@@ -187,7 +187,7 @@ impl Universe for BTreeSet<MemberName> {
     }
 
     fn nearest(&self, name: &str) -> Option<String> {
-        schema::nearest(name, self.iter().map(MemberName::as_str)).map(str::to_owned)
+        schema::nearest_name(name, self.iter().map(MemberName::as_str)).map(str::to_owned)
     }
 
     fn kind(&self) -> &'static str {

@@ -377,6 +377,16 @@ pub fn nearest<'a>(name: &str, among: impl IntoIterator<Item = &'a str>) -> Opti
     found
 }
 
+/// Like [`nearest`], for the names of nodes, groups and members. Another number means another machine, not a typing error:
+/// `n4` is never suggested for `n49`, but `n1` is for `n01`.
+pub fn nearest_name<'a>(name: &str, among: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    fn numbers(name: &str) -> impl Iterator<Item = &str> {
+        let digits = name.split(|letter: char| !letter.is_ascii_digit()).filter(|digits| !digits.is_empty());
+        digits.map(|digits| digits.trim_start_matches('0'))
+    }
+    nearest(name, among.into_iter().filter(|other| numbers(other).eq(numbers(name))))
+}
+
 /// The last rows of a table of edits. They are reused, so that a hundred thousand names need no new allocations.
 #[derive(Default)]
 struct Rows {
@@ -545,6 +555,8 @@ mod tests {
         }
         assert_eq!((meant_attribute("owner"), meant_attribute("ou")), (None, None));
         assert_eq!(nearest("rack9", ["rack1", "rack10", "storage"]), Some("rack1"));
+        assert_eq!(nearest_name("rack9", ["rack1", "rack10"]), None, "another number is another thing");
+        assert_eq!(nearest_name("n01", ["n11", "n1"]), Some("n1"));
         assert_eq!(nearest("MGT2", ["mgt1", "mgt2"]), Some("mgt2"), "letter case is no difference");
         assert_eq!(nearest("rakc1", ["rock3", "rack1"]), Some("rack1"), "two letters were swapped");
     }

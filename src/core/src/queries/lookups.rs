@@ -257,9 +257,9 @@ pub(crate) fn owners(source: &impl Source, target: &Target) -> Result<Vec<Owner>
         Target::Nodes(expression) => Ok(nodes_of(source, expression)?.into_iter().map(Owner::Node).collect()),
         Target::Group(group) if attributes::group_exists(source, group) => Ok(vec![Owner::Group(group.clone())]),
         Target::Group(group) => {
-            let nearest = schema::nearest(group.as_str(), source.groups().map(GroupName::as_str));
+            let nearest = schema::nearest_name(group.as_str(), source.groups().map(GroupName::as_str));
             let hint = nearest.map_or_else(
-                || "list the groups: collective group list".to_owned(),
+                || format!("list the groups: collective group list; to create it: collective group define {group}"),
                 |name| format!("did you mean {name}?"),
             );
             Err(Refusal::new(ErrorCode::NotFound, format!("group {group} not found"), hint))

@@ -114,7 +114,7 @@ impl CoreView<'_> {
 pub(crate) fn member_named(roster: &Roster, name: &MemberName) -> Result<MemberId, Refusal> {
     roster.by_name(name).map(|member| member.id).ok_or_else(|| {
         let names: Vec<_> = roster.members().map(|member| member.name.to_string()).collect();
-        let nearest = schema::nearest(name.as_str(), names.iter().map(String::as_str));
+        let nearest = schema::nearest_name(name.as_str(), names.iter().map(String::as_str));
         let hint = nearest.map_or_else(
             || "list the members: collective members".to_owned(),
             |nearest| format!("did you mean {nearest}?"),
@@ -152,8 +152,8 @@ pub(crate) fn refuse_attribute(error: &AttributeError) -> Refusal {
             (ErrorCode::NotFound, "list the attributes: collective help attributes".to_owned())
         }
         Problem::NoSuchMember { .. } => (ErrorCode::NotFound, "list the members: collective members".to_owned()),
-        Problem::NoSuchGroup { group, nearest: None } if GroupName::new(group).is_ok() => {
-            (ErrorCode::BadData, format!("create the group first: collective group define {group}"))
+        Problem::NoSuchGroup { group, .. } if GroupName::new(group).is_ok() => {
+            (ErrorCode::BadData, format!("if it is a new group, create it first: collective group define {group}"))
         }
         Problem::Expression(_) => {
             let hint = "correct the expression, as in 10.0.0.{n1} (see collective help expressions); if the value is plain \
@@ -190,7 +190,7 @@ mod tests {
                 108,
                 "nothing was defined; to change it: collective attrib --group rack1 NAME=VALUE",
             ),
-            (&node, no_group(), 65, "create the group first: collective group define rack1"),
+            (&node, no_group(), 65, "if it is a new group, create it first: collective group define rack1"),
             (&group, Problem::Everything, 65, "nothing was changed; correct the command and try again"),
         ] {
             let (entity, attribute) = (Some(entity.clone()), Some("owner".to_owned()));

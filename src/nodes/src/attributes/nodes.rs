@@ -383,7 +383,7 @@ impl<S: Source> Universe for Nodes<'_, S> {
     fn nearest(&self, name: &str) -> Option<String> {
         let nodes = self.rows().iter().map(|(node, _)| node.as_str());
         let others = self.source.groups().map(GroupName::as_str).chain(nodes).filter(|other| *other != name);
-        schema::nearest(name, others).map(str::to_owned)
+        schema::nearest_name(name, others).map(str::to_owned)
     }
 
     fn kind(&self) -> &'static str {

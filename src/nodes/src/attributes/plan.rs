@@ -256,7 +256,7 @@ pub fn check_managers(changes: &[Change], members: &BTreeSet<MemberName>) -> Res
         let Some(value) = value.as_deref().filter(|value| !value.is_empty()) else { continue };
         if &**attribute == MANAGER {
             if !MemberName::new(value).is_ok_and(|name| members.contains(&name)) {
-                let nearest = schema::nearest(value, members.iter().map(MemberName::as_str)).map(str::to_owned);
+                let nearest = schema::nearest_name(value, members.iter().map(MemberName::as_str)).map(str::to_owned);
                 let problem = Problem::NoSuchMember { member: excerpt(value), nearest };
                 return Err(AttributeError::at(entity, attribute, problem));
             }
@@ -497,8 +497,8 @@ impl<'a, S: Source> Draft<'a, S> {
             return Ok(());
         }
         let nearest = match entity {
-            Owner::Node(node) => schema::nearest(node.as_str(), self.source.nodes().map(|node| node.as_str())),
-            Owner::Group(group) => schema::nearest(group.as_str(), self.source.groups().map(GroupName::as_str)),
+            Owner::Node(node) => schema::nearest_name(node.as_str(), self.source.nodes().map(|node| node.as_str())),
+            Owner::Group(group) => schema::nearest_name(group.as_str(), self.source.groups().map(GroupName::as_str)),
         };
         Err(AttributeError::on(entity, Problem::NoSuchEntity { nearest: nearest.map(str::to_owned) }))
     }
@@ -520,7 +520,7 @@ impl<'a, S: Source> Draft<'a, S> {
         if is_defined {
             return Ok(());
         }
-        let nearest = schema::nearest(word, self.source.groups().map(GroupName::as_str)).map(str::to_owned);
+        let nearest = schema::nearest_name(word, self.source.groups().map(GroupName::as_str)).map(str::to_owned);
         Err(AttributeError::at(entity, GROUPS, Problem::NoSuchGroup { group: excerpt(word), nearest }))
     }
 }
@@ -649,7 +649,7 @@ mod tests {
         for text in ["groups=rack1,rack3", "groups,=rack3", "groups^=rack3"] {
             assert_eq!(
                 refusal(plan(&memory, &[node("n1")], &parsed(&[text]))),
-                "node n1, groups: group rack3 not found; did you mean rack1?"
+                "node n1, groups: group rack3 not found"
             );
         }
         assert_eq!(
@@ -707,7 +707,7 @@ mod tests {
         assert_eq!(memory.nodes.len(), 1);
         assert_eq!(memory.groups.len(), 2);
         assert!(changes.contains(&change(node("n2"), GROUPS, None)), "a new n2 must not inherit the old one's groups");
-        assert_eq!(refusal(plan_remove(&memory, &[group("rack1")])), "group rack1: not defined; did you mean rack2?");
+        assert_eq!(refusal(plan_remove(&memory, &[group("rack1")])), "group rack1: not defined");
         assert_eq!(
             refusal(plan_remove(&memory, &[group(EVERYTHING)])),
             "group everything: this built-in group cannot be removed or renamed"
@@ -725,7 +725,7 @@ mod tests {
         assert_eq!(check("collective.manager="), Ok(vec![]));
         assert_eq!(
             check("collective.manager=mgt3").expect_err("no member").to_string(),
-            "node n1, collective.manager: member mgt3 not found; did you mean mgt1?"
+            "node n1, collective.manager: member mgt3 not found"
         );
         assert_eq!(
             check("collective.managercandidates=mgt[1-3]"),

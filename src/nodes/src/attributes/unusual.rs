@@ -7,7 +7,7 @@ use crate::schema::nearest;
 
 /// Attributes with their usual values, and what another value means.
 const USUAL: [(&str, &[&str], &str); 2] = [
-    ("hardwaremanagement.method", &["ipmi", "redfish"], "is not supported by the built-in actions"),
+    ("hardwaremanagement.method", &["ipmi", "redfish"], "is accepted, but the built-in actions do not support it"),
     ("snmp.privacyprotocol", &["aes", "des"], "is not a known protocol"),
 ];
 /// An import may have another wrong value in each row.

@@ -358,7 +358,7 @@ fn candidates_that_are_no_members_are_told_apart() {
     assert_eq!(found.names, ["mgt2", "mgt1"]);
     assert_eq!(found.unknown, ["mgt3", "mgt4", "rack1"]);
     let strict = expand(&parse("mgt3").expect("a noderange"), &members).expect_err("no member");
-    assert_data_eq!(strict.problem.to_string(), str!["mgt3 is not a member; did you mean mgt1?"]);
+    assert_data_eq!(strict.problem.to_string(), str!["mgt3 is not a member"]);
 }
 
 proptest! {

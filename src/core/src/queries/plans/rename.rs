@@ -20,7 +20,7 @@ impl Planner {
     pub(super) fn plan_rename(&self, node: &NodeName, to: &NodeName) -> Result<PlannedWrite, Refusal> {
         let stored = &self.values;
         if !stored.node_exists(node) {
-            let nearest = schema::nearest(node.as_str(), stored.nodes().map(NodeName::as_str));
+            let nearest = schema::nearest_name(node.as_str(), stored.nodes().map(NodeName::as_str));
             let hint =
                 nearest.map_or_else(|| "collective node list".to_owned(), |name| format!("did you mean {name}?"));
             return Err(Refusal::new(ErrorCode::NotFound, format!("node {node} not found"), hint));

@@ -150,7 +150,7 @@ mod tests {
         assert_data_eq!(
             errors.join("\n"),
             str![[r#"
-group gpu, nodes: n4 is not a node or group; did you mean n1?
+group gpu, nodes: n4 is not a node or group
   n4
   ^
 group everything, nodes: this built-in group always contains all nodes
