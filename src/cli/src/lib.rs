@@ -107,7 +107,7 @@ pub fn run(
     let parsed = parser.try_get_matches_from(&args).and_then(|words| Ok((Cli::from_arg_matches(&words)?, words)));
     let (cli, words) = match parsed {
         Ok(parsed) => parsed,
-        Err(error) => return report_usage(&error, &args, wants_json(&args, environment), io),
+        Err(error) => return report_usage(&error, &args, confluents.as_deref(), wants_json(&args, environment), io),
     };
     // The arguments of an action may look like options, so only parsed options count.
     let json = cli
@@ -339,7 +339,7 @@ fn indented(message: &str) -> String {
 }
 
 /// Handles a command line that clap did not accept. Help and version are no errors; the rest is a usage error.
-fn report_usage(error: &clap::Error, args: &[OsString], json: bool, io: &mut Io<'_>) -> u8 {
+fn report_usage(error: &clap::Error, args: &[OsString], alias: Option<&str>, json: bool, io: &mut Io<'_>) -> u8 {
     let text = error.render();
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
@@ -350,7 +350,7 @@ fn report_usage(error: &clap::Error, args: &[OsString], json: bool, io: &mut Io<
             let _ = write!(io.stderr, "{text}");
             ErrorCode::Usage.exit()
         }
-        _ => report(&usage::explain(error, args), json, io),
+        _ => report(&usage::explain(error, args, alias), json, io),
     }
 }
 

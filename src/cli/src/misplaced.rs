@@ -40,8 +40,8 @@ pub(super) fn explain(refusal: Refusal, command: &TypedCommand, is: Lookup<'_>) 
     let first_line = refusal.message.lines().next().unwrap_or_default();
     let hint = match refusal.code {
         ErrorCode::BadData => {
-            if let Some(message) = several_names(first_line) {
-                return Refusal { message, hint: command.usage(), ..refusal };
+            if let Some((message, hint)) = for_invalid_name(command, first_line) {
+                return Refusal { message, hint, ..refusal };
             }
             for_stray_word(command, first_line, is)
         }
@@ -54,11 +54,17 @@ pub(super) fn explain(refusal: Refusal, command: &TypedCommand, is: Lookup<'_>) 
     }
 }
 
-/// Rewords the error for a list or a range in the place of one name.
-fn several_names(message: &str) -> Option<String> {
+/// Returns the message and the hint for a list, a range or an assignment in the place of one name.
+fn for_invalid_name(command: &TypedCommand, message: &str) -> Option<(String, String)> {
     let (text, rest) = message.strip_prefix('"')?.split_once("\" is not a valid ")?;
-    let (kind, _) = rest.split_once(" name")?;
-    text.contains([',', '[']).then(|| format!("{text} names several {kind}s, but only one can be given here"))
+    let (kind, _) = rest.split_once(" name").filter(|(kind, _)| *kind != "attribute")?;
+    if text.contains('=') {
+        let option = command.word_before(text).filter(|word| word.starts_with('-'));
+        let hint = option.map_or_else(|| command.usage(), |option| format!("put the {kind} directly after {option}"));
+        return Some((format!("expected the name of a {kind}, but found {text}"), hint));
+    }
+    let message = format!("{text} names several {kind}s, but only one can be given here");
+    text.contains([',', '[']).then(|| (message, command.usage()))
 }
 
 /// Explains a name or an address among the assignments of a definition.
@@ -90,6 +96,10 @@ fn for_unknown_name(command: &TypedCommand, message: &str, is: Lookup<'_>) -> Op
     if let Some((word, rest)) = message.split_once(" is not a node or group") {
         let is_misspelled = !rest.is_empty();
         return for_unknown_node(command, word, is).or_else(|| for_keyword(command, word).filter(|_| !is_misspelled));
+    }
+    if let Some(name) = message.strip_prefix("no history found for node ") {
+        let is_group = is(Named::Nodes, name) && !is(Named::Node, name);
+        return is_group.then(|| format!("{name} is a group: collective {} --group {name}", command.path));
     }
     if let Some(name) = message.strip_suffix(" is not a member") {
         return for_other_kind(command, "member", name, is);
@@ -127,15 +137,19 @@ fn for_unknown_node(command: &TypedCommand, word: &str, is: Lookup<'_>) -> Optio
     Some(match COUNTERPARTS.iter().find(|(_, for_nodes)| *for_nodes == name) {
         Some(("members", _)) => format!("{word} is a member; for members, use: collective member list {word}"),
         Some((verb, _)) => format!("{word} is a member; for members, use: collective member {verb} {word}"),
+        None if name == "log" => format!("{word} is a member; for records about it: collective log --grep {word}"),
         None => format!("{word} is a member, but this takes nodes; for its nodes: collective managers --by-member"),
     })
 }
 
 /// Explains a word such as `list`, which was probably meant as a subcommand or as another argument.
 fn for_keyword(command: &TypedCommand, word: &str) -> Option<String> {
-    let is_keyword =
-        word.chars().all(|letter| letter.is_ascii_alphabetic()) && command.words.iter().any(|it| it == word);
-    is_keyword.then(|| format!("{}; for the names: collective node list; collective group list", command.usage()))
+    let before = command.word_before(word).filter(|_| word.chars().all(|letter| letter.is_ascii_alphabetic()))?;
+    let option = command.word_before(before).and_then(|option| command.option(option.strip_prefix("--")?));
+    Some(match option.filter(|option| option.get_action().takes_values()) {
+        Some(option) => format!("if it belongs to {option}, quote both words; for the nodes: collective node list"),
+        None => format!("name nodes, a group or everything here (see collective node list); {}", command.usage()),
+    })
 }
 
 /// Explains a name in the place of a member, a group, a profile or the like.
@@ -145,13 +159,14 @@ fn for_other_kind(command: &TypedCommand, kind: &str, name: &str, is: Lookup<'_>
     }
     match (kind, command.name.as_str()) {
         ("member", "members") if name == "list" => Some("to list the members: collective member list".to_owned()),
+        ("member", "what-if") => Some("list the members: collective member list; a site follows --cut".to_owned()),
         ("node", "node rename") if is(Named::Nodes, name) => {
             Some(format!("if {name} is a group: collective group rename {name} NAME"))
         }
         _ if kind == "node" || !is(Named::Node, name) => None,
         ("group", "group remove") => Some(format!("{name} is a node: collective node remove {name}")),
         ("group", "group rename") => Some(format!("{name} is a node: collective node rename {name} NAME")),
-        ("group", "attrib") => Some(format!("{name} is a node; omit --group")),
+        ("group", "attrib") => Some(format!("{name} is a node: collective attrib {name}")),
         (_, verb) => Some(match COUNTERPARTS.iter().find(|(for_members, _)| *for_members == verb) {
             Some((_, for_nodes)) => format!("{name} is a node; for nodes, use: collective {for_nodes} {name}"),
             None => format!("{name} is a node, not a {kind}; {}", command.usage()),
@@ -173,7 +188,7 @@ mod tests {
         for (line, code, message) in [
             ("power off", ErrorCode::NotFound, "off is not a node or group"),
             ("deploy os1 n1", ErrorCode::NotFound, "os1 is not a node or group"),
-            ("power n9 on", ErrorCode::NotFound, "n9 is not a node or group; did you mean n1?"),
+            ("power n9 on", ErrorCode::NotFound, "n9 is not a node or group; did you mean m9?"),
             ("power rakc on", ErrorCode::NotFound, "rakc is not a node or group; did you mean rack?"),
             ("node rename n9 n1", ErrorCode::NotFound, "n9 is not a node or group"),
             ("reserve list", ErrorCode::NotFound, "list is not a node or group"),
@@ -191,6 +206,9 @@ mod tests {
             ("node define n2 rack", ErrorCode::BadData, "\"rack\" is not an assignment"),
             ("group define rack n1", ErrorCode::BadData, "\"n1\" is not an assignment"),
             ("group define new n1", ErrorCode::BadData, "\"n1\" is not an assignment"),
+            ("undo rack", ErrorCode::NotFound, "no history found for node rack"),
+            ("log --grep power off", ErrorCode::NotFound, "off is not a node or group"),
+            ("attrib rack --group a=b", ErrorCode::BadData, "\"a=b\" is not a valid group name: it must be short"),
             ("node show n1,n2", ErrorCode::BadData, "\"n1,n2\" is not a valid node name: it must be short"),
         ] {
             let args: Vec<_> = format!("collective {line}").split(' ').map(Into::into).collect();
@@ -210,7 +228,7 @@ deploy os1 n1 => the nodes come first: collective deploy n1 os1
 power n9 on => usual
 power rakc on => usual
 node rename n9 n1 => usual
-reserve list => usage: collective reserve [--for <TIME>] [NODERANGE] [REASON]...; for the names: collective node list; collective group list
+reserve list => name nodes, a group or everything here (see collective node list); usage: collective reserve [--for <TIME>] [NODERANGE] [REASON]...
 node list location.u>3 => to select nodes by an attribute, write location.u=VALUE, or location.u=~PATTERN
 delete n1 => n1 is a node; for nodes, use: collective node remove n1
 delete m9 => usual
@@ -225,6 +243,9 @@ node define n2 n3 => separate several nodes with commas: collective node define 
 node define n2 rack => to put the node into this group, write groups=rack
 group define rack n1 => to add nodes to rack: collective attrib n1 groups,=rack
 group define new n1 => to define it with nodes: collective group define new nodes=n1
+undo rack => rack is a group: collective undo --group rack
+log --grep power off => if it belongs to --grep <TEXT>, quote both words; for the nodes: collective node list
+attrib rack --group a=b => put the group directly after --group
 node show n1,n2 => usage: collective node show <NODE>
 
 "#]]

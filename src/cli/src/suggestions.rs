@@ -1,6 +1,6 @@
 //! The words that people try in place of commands, options and arguments, and what they mean here.
 //!
-//! In the tables, commands and words are separated by commas, and `WORD` in a hint stands for the word that was typed.
+//! In the tables, commands and words are separated by commas, and `$WORD` in a hint stands for the word that was typed.
 //! A hint must work whatever the word is: a wrong guess misleads more than the usage, which is shown otherwise.
 
 use crate::hints::shell_word;
@@ -11,7 +11,7 @@ const WORDS: &[(&str, &str, &str)] = &[
     (",node", "reboot,restart,reset", "to reboot nodes: collective power NODES reset"),
     (",node", "on,poweron,boot", "to power nodes on: collective power NODES on"),
     (",node", "off,poweroff,shutdown", "to power nodes off: collective power NODES shutdown, or off"),
-    (",node", "start,stop", "for nodes: collective power NODES on, or shutdown; for the daemon: systemctl WORD collectived"),
+    (",node", "start,stop", "for nodes: collective power NODES on, or shutdown; for the daemon: systemctl $WORD collectived"),
     (",node,os", "install,provision,reinstall,nodeset,rinstall", "to install an OS: collective deploy NODES PROFILE"),
     (",node", "set,edit,update,modify,label,annotate,chdef", "to set attributes: collective attrib NODES NAME=VALUE"),
     (",node", "get,lsdef", "to list nodes: collective node list; to read attributes: collective attrib NODES [NAME]"),
@@ -44,7 +44,8 @@ const WORDS: &[(&str, &str, &str)] = &[
     ("", "sol,rcons", "for the serial console: collective console NODE"),
     ("", "rflash,rspconfig,nodeconfig,nodeapply,nodereseat,nodestorage,nodelicense,nodersync", "this is not built in, but an action can run another tool: collective help actions"),
     (",gen", "completion,bash,zsh,fish", "for shell completion: collective gen completions SHELL"),
-    ("node,os", "power,console,health,sensors,deploy,attrib,reserve,move", "it is a command of its own: collective WORD NODES"),
+    ("node,os", "power,console,health,sensors,deploy,attrib,reserve,move", "it is a command of its own: collective $WORD NODES"),
+    ("action", "run", "to run an action: collective run NODES ACTION"),
     ("node", "status", "for the last known states: collective node list -l; to query the BMCs: collective power NODES"),
     ("group", "show,get,info,set,edit", "for its attributes: collective attrib --group GROUP; for its nodes: collective node list GROUP"),
     ("member", "promote,demote", "to change a member's role: collective member role MEMBER ROLE"),
@@ -54,7 +55,7 @@ const WORDS: &[(&str, &str, &str)] = &[
     ("config", "set,edit,reload", "edit /etc/collective/collective.toml, then restart collectived"),
     ("power", "reboot,restart", "to reboot, use reset (immediate) or cycle (off, then on)"),
     ("power", "pdu_on,pdu_off,pdu_status", "the built-in action only uses BMCs; a PDU needs a custom action: collective help actions"),
-    ("eventlog,setboot", "list,show,get,status,stat", "to show it, omit WORD"),
+    ("eventlog,setboot", "list,show,get,status,stat", "to show it, omit $WORD"),
     ("identify", "show,get,status,stat", "the LED can only be set, not read"),
     ("rights grant,rights revoke,token create", "power,reboot", "the right to control power is called switch"),
     ("rights grant,rights revoke,token create", "read,view", "the right to read is called look"),
@@ -68,10 +69,11 @@ const OPTIONS: &[(&str, &str, &str)] = &[
     ("*", "--endpoints,--server", "to use other members, name them with --host"),
     ("", "--token,--insecure", "set COLLECTIVE_API_TOKEN and COLLECTIVE_FINGERPRINT; see: collective help environment"),
     ("node define", "--group,--groups,-g", "groups are an attribute: collective node define NAMES groups=GROUP"),
-    ("node list,restore,node export", "--group,--groups,-g", "a group is a noderange, so write its name without WORD"),
+    ("node list,restore,node export", "--group,--groups,-g", "a group is a noderange, so write its name without $WORD"),
     ("attrib", "--unset,--delete,--remove", "to clear an attribute: collective attrib NODES -c NAME"),
     ("power,setboot,health,sensors,inventory,firmware,alive,deploy", "--all,-a", "the noderange for all nodes is `everything`"),
     ("power,setboot,health,sensors,inventory,eventlog", "-H,-U,-P,-I", "name a node, whose attributes bmc, bmcuser and bmcpass are used"),
+    ("leave,drain", "--dry-run", "it has no preview; to predict the effect: collective what-if --lose MEMBER"),
     ("reserve", "--cancel,--release", "to end a reservation: collective release NODES"),
     ("log", "-f,--follow", "to follow events as they happen: collective member events -f"),
 ];
@@ -119,13 +121,14 @@ const EXTRA_ARGUMENTS: &[(&str, &str)] = &[
     ("status,show", "it describes the collective; for a node: collective node show NODE; for a member's view: collective @MEMBER status"),
     ("check", "it checks the collective; for nodes: collective health NODES; for a member's view: collective @MEMBER check"),
     ("events", "for the BMC event log of nodes: collective eventlog NODES; for a member's events: collective @MEMBER events"),
-    ("leave", "run it on WORD itself; if that is gone for good: collective member delete WORD"),
+    ("leave", "run it on $WORD itself; if that is gone for good: collective member delete $WORD"),
     ("voters", "to change their number: collective member voters --ideal N"),
     ("move", "the member is an option: collective move NODES --to MEMBER"),
-    ("group list", "to list the nodes of a group: collective node list WORD"),
+    ("what-if", "members follow --lose, and a site follows --cut, as in: collective what-if --lose mgt1,mgt2"),
+    ("group list", "to list the nodes of a group: collective node list $WORD"),
     ("group remove", "this removes whole groups; to take nodes out of one: collective attrib NODES groups^=GROUP"),
     ("backup", "it saves everything: collective backup FILE; to read a backup: collective restore FILE --dry-run"),
-    ("os list", "to show one profile: collective os show WORD"),
+    ("os list", "to show one profile: collective os show $WORD"),
     ("os add", "for a profile directory: collective os add DIR; for an image: collective os import NAME SOURCE"),
 ];
 
@@ -135,14 +138,23 @@ const MISSING_ARGUMENTS: &[(&str, &str)] = &[
     ("undo,attrib undo", "name a node, --group GROUP or --change ID; for recent changes and their IDs: collective log"),
     ("wait", "name a condition, as in: collective wait --quorum"),
     ("health", "name nodes, or everything for all of them; for the collective itself: collective check"),
-    ("bmcpassword", "for random passwords: collective bmcpassword n1,n2; for your own: collective bmcpassword NODES USER PASSWORD"),
+    ("bmcpassword", "your own password needs the user, too: collective bmcpassword NODES USER PASSWORD; for random ones, give only the nodes, as in n1,n2"),
+    ("site change", "give the complete new list with either option or both, as in: collective site change SITE --nodes 'n[1-9]'"),
+];
+
+/// Commands that take rights, and what people put among these.
+#[rustfmt::skip]
+const STRAY_RIGHTS: &[(&str, &str)] = &[
+    ("rights grant,rights revoke,token create", "if $WORD names nodes, write --nodes $WORD"),
+    ("rights check", "if $WORD is a user, write --user $WORD; nodes follow the right"),
 ];
 
 /// The commands whose operation follows the nodes, with their operations.
-const OPERATIONS: [(&str, &[&str]); 3] = [
+const OPERATIONS: [(&str, &[&str]); 4] = [
     ("power", &["status", "on", "off", "shutdown", "reset", "cycle", "boot", "diag"]),
     ("setboot", &["default", "network", "hd", "cd", "usb", "http", "setup", "floppy"]),
     ("identify", &["on", "off", "blink"]),
+    ("eventlog", &["clear"]),
 ];
 
 /// Returns whether a list with commas has an entry.
@@ -160,14 +172,14 @@ pub(super) fn is_numbered_name(word: &str) -> bool {
 /// Returns the hint for a word that `command` does not know. At the top level, `command` is empty.
 pub(super) fn for_unknown_word(command: &str, word: &str) -> Option<String> {
     let (.., hint) = WORDS.iter().find(|(commands, words, _)| has(commands, command) && has(words, word))?;
-    Some(hint.replace("WORD", word))
+    Some(hint.replace("$WORD", word))
 }
 
 /// Returns the hint for an option that a command does not have.
 pub(super) fn for_unknown_option(command: &str, option: &str) -> Option<String> {
     let is_for_command = |commands: &str| commands == "*" || has(commands, command);
     let (.., hint) = OPTIONS.iter().find(|(commands, tried, _)| is_for_command(commands) && has(tried, option))?;
-    Some(hint.replace("WORD", option))
+    Some(hint.replace("$WORD", option))
 }
 
 /// Returns the options that mean about the same as this one, with their dashes.
@@ -198,14 +210,22 @@ pub(super) fn is_filler(word: &str) -> bool {
 
 /// Returns the hint for one argument too many.
 pub(super) fn for_extra_argument(command: &str, word: &str) -> Option<String> {
-    let (_, hint) = EXTRA_ARGUMENTS.iter().find(|(commands, _)| has(commands, command))?;
-    Some(hint.replace("WORD", &shell_word(word)))
+    hint_of(EXTRA_ARGUMENTS, command, word)
 }
 
 /// Returns the hint for a missing argument.
 pub(super) fn for_missing_argument(command: &str) -> Option<String> {
-    let (_, hint) = MISSING_ARGUMENTS.iter().find(|(commands, _)| has(commands, command))?;
-    Some((*hint).to_owned())
+    hint_of(MISSING_ARGUMENTS, command, "")
+}
+
+/// Returns the hint for a word that is no right.
+pub(super) fn for_stray_right(command: &str, word: &str) -> Option<String> {
+    hint_of(STRAY_RIGHTS, command, word)
+}
+
+fn hint_of(table: &[(&str, &str)], command: &str, word: &str) -> Option<String> {
+    let (_, hint) = table.iter().find(|(commands, _)| has(commands, command))?;
+    Some(hint.replace("$WORD", &shell_word(word)))
 }
 
 /// Returns the operations of a hardware command.
@@ -233,7 +253,8 @@ mod tests {
                 assert!(words.split(',').all(|word| command.find_subcommand(word).is_none()), "{commands}: {words}");
             }
         }
-        let with_arguments = EXTRA_ARGUMENTS.iter().chain(MISSING_ARGUMENTS).map(|(commands, _)| commands);
+        let with_arguments =
+            EXTRA_ARGUMENTS.iter().chain(MISSING_ARGUMENTS).chain(STRAY_RIGHTS).map(|(commands, _)| commands);
         let implied = IMPLIED_VERBS.iter().map(|(_, meant)| meant);
         let commands = OPTIONS.iter().map(|(commands, ..)| commands).chain(with_arguments).chain(implied);
         for path in commands.flat_map(|commands| commands.split(',')).filter(|path| *path != "*") {

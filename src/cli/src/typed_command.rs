@@ -55,6 +55,11 @@ impl TypedCommand {
         self.options().find(|option| option.get_long() == Some(name))
     }
 
+    /// Returns whether a word is the name of the command or of one of its parents.
+    pub(super) fn is_in_path(&self, word: &str) -> bool {
+        self.path.split(' ').any(|name| name == word)
+    }
+
     pub(super) fn word_before(&self, word: &str) -> Option<&str> {
         self.words.windows(2).find(|pair| pair[1] == word).map(|pair| pair[0].as_str())
     }

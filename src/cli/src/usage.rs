@@ -16,8 +16,8 @@ use crate::typed_command::{TypedCommand, command_line, parse, synopsis};
 /// The IDs of the arguments that take several names with commas.
 const LISTS: &str = "noderange,nodes,groups,members,expression,lose,cut,keep";
 
-/// Explains why the parser rejected a command line.
-pub(super) fn explain(error: &clap::Error, args: &[OsString]) -> Refusal {
+/// Explains why the parser rejected a command line. `alias` is the command of Confluent that it was typed as.
+pub(super) fn explain(error: &clap::Error, args: &[OsString], alias: Option<&str>) -> Refusal {
     let command = TypedCommand::find(args);
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let text = error.render().to_string();
@@ -41,10 +41,22 @@ pub(super) fn explain(error: &clap::Error, args: &[OsString]) -> Refusal {
         ErrorKind::MissingRequiredArgument => missing_argument_hint(&command),
         _ => tip,
     };
+    let mut hint = hint.unwrap_or_else(|| command.usage());
+    if let Some(alias) = alias {
+        hint = hint.replace(&format!("usage: collective {}", command.path), &format!("usage: {alias}"));
+    }
+    Refusal::new(ErrorCode::Usage, message_of(&text, &argument), hint)
+}
+
+/// Returns the parser's message in one line. `argument` is what it is about.
+fn message_of(text: &str, argument: &str) -> String {
+    // The parser writes a choice of required options as <--a <A>|--b <B>>.
+    if argument.starts_with("<--") {
+        let options: Vec<_> = argument.split(['<', '>', '|', ' ']).filter(|word| word.starts_with("--")).collect();
+        return format!("one of these options is required: {}", options.join(", "));
+    }
     let message = text.split("\n\n").next().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
-    let message = message.replace("invalid digit found in string", "expected a whole number");
-    let message = message.strip_prefix("error: ").unwrap_or(&message);
-    Refusal::new(ErrorCode::Usage, message, hint.unwrap_or_else(|| command.usage()))
+    message.trim_start_matches("error: ").replace("invalid digit found in string", "expected a whole number")
 }
 
 fn unknown_command_hint(command: &TypedCommand, word: &str) -> Option<String> {
@@ -86,7 +98,7 @@ fn resembling<'a>(word: &str, names: &[&'a str]) -> Option<&'a str> {
 /// Returns the command line with a rejected word and its neighbor swapped, if the parser accepts that.
 fn order_hint(command: &TypedCommand, word: &str) -> Option<String> {
     for (first, pair) in command.words.windows(2).enumerate() {
-        if !pair.iter().any(|it| it == word) || pair.iter().any(|it| it.starts_with('-')) {
+        if !pair.iter().any(|it| it == word) || pair.iter().any(|it| it.starts_with('-') || command.is_in_path(it)) {
             continue;
         }
         let mut swapped = command.words.clone();
@@ -115,7 +127,8 @@ fn invalid_value_hint(command: &TypedCommand, argument: &str, value: &str) -> Op
         let file_option = if command.option("to").is_some() { "use --to FILE".to_owned() } else { command.usage() };
         return Some(format!("-o takes a format, not a file; {file_option}"));
     }
-    order_hint(command, value).or_else(|| suggestions::for_unknown_word(&command.name, value))
+    let stray_right = || suggestions::for_stray_right(&command.name, value).filter(|_| argument.contains("RIGHT"));
+    order_hint(command, value).or_else(|| suggestions::for_unknown_word(&command.name, value)).or_else(stray_right)
 }
 
 fn unknown_option_hint(command: &TypedCommand, option: &str) -> String {
@@ -131,6 +144,10 @@ fn unknown_option_hint(command: &TypedCommand, option: &str) -> String {
     let synonym = suggestions::options_like(option).map(|it| it.trim_start_matches('-')).find(|it| names.contains(it));
     if let Some(meant) = synonym.or_else(|| resembling(typed, &names)) {
         return format!("did you mean --{meant}?");
+    }
+    // The usage would invite the user to run the command for real.
+    if suggestions::options_like(option).any(|synonym| synonym == "--dry-run") {
+        return format!("nothing was done; this command has no preview. For its effect, see: {}", command.help());
     }
     let usage = command.usage();
     if usage.contains("[OPTIONS]") { format!("{usage}; list the options: {}", command.help()) } else { usage }
@@ -193,7 +210,7 @@ fn commas_hint(command: &TypedCommand) -> Option<String> {
 
 /// Points to an option that was typed without its dashes.
 fn dashes_hint(command: &TypedCommand) -> Option<String> {
-    let mut arguments = command.words.iter().filter(|word| !command.path.split(' ').any(|name| name == *word));
+    let mut arguments = command.words.iter().filter(|word| !command.is_in_path(word));
     let option = arguments.find_map(|word| command.option(word))?;
     Some(format!("did you mean {option}?"))
 }
@@ -203,6 +220,5 @@ fn filler_hint(command: &TypedCommand) -> Option<String> {
     let filler = command.words.iter().rposition(|word| suggestions::is_filler(word))?;
     let mut words = command.words.clone();
     let word = words.remove(filler);
-    let is_in_path = command.path.split(' ').any(|name| name == word);
-    (!is_in_path && parse(&words).is_some()).then(|| format!("omit `{word}`: {}", command_line(&words)))
+    (!command.is_in_path(&word) && parse(&words).is_some()).then(|| format!("omit `{word}`: {}", command_line(&words)))
 }

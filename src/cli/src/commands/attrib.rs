@@ -41,9 +41,9 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: AttribArgs) -> Result<u8, Fail
         Some(AttribAction::Undo(args)) => return undo::run(cx, &args),
         None => {}
     }
-    let words = if args.group.is_none() { args.words.clone() } else { Vec::new() };
+    let (group, words) = (args.group.clone(), args.words.clone());
     match execute(cx, args) {
-        Err(Failure::Refused(refusal)) => Err(syntax_hints::explain(cx, &words, refusal).into()),
+        Err(Failure::Refused(refusal)) => Err(syntax_hints::explain(cx, group.as_deref(), &words, refusal).into()),
         done => done,
     }
 }

@@ -86,7 +86,7 @@ hint: the nodes come first: collective run n1 power
         &answer.err,
         str![[r#"
 collective: power is not a node or group
-hint: usage: collective run [OPTIONS] [NODERANGE] [ACTION] [ARGUMENTS]...; for the names: collective node list; collective group list
+hint: name nodes, a group or everything here (see collective node list); usage: collective run [OPTIONS] [NODERANGE] [ACTION] [ARGUMENTS]...
 
 "#]]
     );

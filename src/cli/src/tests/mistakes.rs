@@ -50,6 +50,8 @@ fn a_wrong_option_leads_to_the_one_that_was_meant() {
         "wait quorum",
         "node list -o csv",
         "backup -o b.tar",
+        "group rename a b --dry-run",
+        "site change north",
     ];
     assert_data_eq!(
         hints(&lines),
@@ -73,6 +75,8 @@ setboot n1 network uefi => did you mean --uefi?
 wait quorum => did you mean --quorum?
 node list -o csv => for other formats: collective node export --format FORMAT
 backup -o b.tar => -o takes a format, not a file; usage: collective backup [--secrets] [--stale] <FILE>
+group rename a b --dry-run => nothing was done; this command has no preview. For its effect, see: collective help group rename
+site change north => give the complete new list with either option or both, as in: collective site change SITE --nodes 'n[1-9]'
 
 "#]]
     );
@@ -124,6 +128,11 @@ fn a_wrong_word_leads_to_the_command_that_was_meant() {
         "status @mgt2",
         "attrib n2 n1 rack=r7",
         "attrib n1 history",
+        "attrib --group rack rack r7",
+        "action run where n1",
+        "rights grant adm switch rack1",
+        "bmcpassword n1 secret",
+        "os import Cargo.toml compute",
         "attrib n1 name=web1",
         "attrib n1 info.note=disk broken",
     ];
@@ -173,8 +182,13 @@ backup create b.tar => omit `create`: collective backup b.tar
 status @mgt2 => the member comes first: collective @mgt2 status
 attrib n2 n1 rack=r7 => separate nodes with commas: n2,n1
 attrib n1 history => the order is: collective attrib history n1
+attrib --group rack rack r7 => use = without spaces: collective attrib --group rack rack=VALUE
+action run where n1 => to run an action: collective run NODES ACTION
+rights grant adm switch rack1 => if rack1 names nodes, write --nodes rack1
+bmcpassword n1 secret => your own password needs the user, too: collective bmcpassword NODES USER PASSWORD; for random ones, give only the nodes, as in n1,n2
+os import Cargo.toml compute => the name comes first: collective os import compute Cargo.toml
 attrib n1 name=web1 => use: collective node rename n1 web1
-attrib n1 info.note=disk broken => quote a value with spaces, as in 'info.note=disk is broken'; write each other one as NAME=VALUE
+attrib n1 info.note=disk broken => quote a value with spaces, as in 'info.note=disk is broken'; separate the items of a list with commas
 
 "#]]
     );

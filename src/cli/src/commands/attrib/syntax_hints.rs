@@ -12,40 +12,69 @@ use crate::suggestions::has;
 const VERBS: &str = "get,set,show,list";
 const SUBCOMMANDS: &str = "history,undo,conflicts";
 
-/// Corrects a refusal. `words` are the arguments of the command, of which the first is taken for the noderange.
-pub(super) fn explain(cx: &mut Context<'_, '_>, words: &[String], refusal: Refusal) -> Refusal {
-    let is_about_words = matches!(refusal.code, ErrorCode::Usage | ErrorCode::NotFound | ErrorCode::BadData);
-    let Some((first, rest)) = words.split_first().filter(|(_, rest)| is_about_words && !rest.is_empty()) else {
+/// A message and its hint.
+type Explanation = (String, String);
+
+/// Corrects a refusal. `words` are the arguments of the command. Without a group, the first is taken for the noderange.
+pub(super) fn explain(cx: &mut Context<'_, '_>, group: Option<&str>, words: &[String], refusal: Refusal) -> Refusal {
+    if !matches!(refusal.code, ErrorCode::Usage | ErrorCode::NotFound | ErrorCode::BadData) {
         return refusal;
+    }
+    let explanation = match (group, words) {
+        (Some(group), _) => for_assignment(&format!("--group {}", shell_word(group)), words, &refusal),
+        (None, [nodes, rest @ ..]) => {
+            for_order(cx, words, &refusal).or_else(|| for_assignment(&shell_word(nodes), rest, &refusal))
+        }
+        (None, []) => None,
     };
-    let (nodes, second) = (shell_word(first), rest[0].as_str());
-    let is_about_reading = refusal.message.starts_with("cannot read `");
-    let is_about_name = is_about_reading || refusal.message.contains("unknown attribute");
-    let verb = [first.as_str(), second].into_iter().find(|word| has(VERBS, word) && !is_noderange(cx, word));
-    let (message, hint) = if let Some(verb) = verb {
+    match explanation {
+        Some((message, hint)) => Refusal { message, hint, ..refusal },
+        None => refusal,
+    }
+}
+
+/// Explains a verb or a node in the wrong place.
+fn for_order(cx: &mut Context<'_, '_>, words: &[String], refusal: &Refusal) -> Option<Explanation> {
+    let [first, second, ..] = words else { return None };
+    let nodes = shell_word(first);
+    if let Some(verb) = [first, second].into_iter().find(|word| has(VERBS, word) && !is_noderange(cx, word)) {
         let hint = "to read: collective attrib NODES [NAME]; to set: collective attrib NODES NAME=VALUE";
-        (format!("attrib has no subcommand {verb}"), hint.to_owned())
-    } else if has(SUBCOMMANDS, second) {
-        (format!("{second} is not an attribute"), format!("the order is: collective attrib {second} {nodes}"))
-    } else if let Some(hint) = nodes_last_hint(cx, words) {
-        ("the attributes must follow the nodes".to_owned(), hint)
-    } else if is_about_name
-        && !lacks_equals_sign(rest)
-        && let Some(node) = rest.iter().find(|word| is_node(cx, word))
-    {
-        (format!("{node} is a node, not an attribute"), format!("separate nodes with commas: {first},{node}"))
-    } else if lacks_equals_sign(rest) && is_taken_for_name(&refusal, &rest[1]) {
-        let name = second.trim_end_matches(':');
-        (format!("expected = after {name}"), format!("use = without spaces: collective attrib {nodes} {name}=VALUE"))
-    } else if let Some(name) = second.strip_prefix("name=") {
-        ("the name of a node is not an attribute".to_owned(), format!("use: collective node rename {nodes} {name}"))
-    } else if is_about_reading && second.contains('=') {
-        let hint = "quote a value with spaces, as in 'info.note=disk is broken'; write each other one as NAME=VALUE";
-        (refusal.message.clone(), hint.to_owned())
-    } else {
-        return refusal;
-    };
-    Refusal { message, hint, ..refusal }
+        return Some((format!("attrib has no subcommand {verb}"), hint.to_owned()));
+    }
+    if has(SUBCOMMANDS, second) {
+        let hint = format!("the order is: collective attrib {second} {nodes}");
+        return Some((format!("{second} is not an attribute"), hint));
+    }
+    if let Some(name) = second.strip_prefix("name=") {
+        let hint = format!("use: collective node rename {nodes} {}", shell_word(name));
+        return Some(("the name of a node is not an attribute".to_owned(), hint));
+    }
+    if let Some(hint) = nodes_last_hint(cx, words) {
+        return Some(("the attributes must follow the nodes".to_owned(), hint));
+    }
+    let is_about_name = mixes_reading_and_setting(refusal) || refusal.message.contains("unknown attribute");
+    let node = words[1..].iter().find(|word| is_about_name && is_node(cx, word))?;
+    Some((format!("{node} is a node, not an attribute"), format!("separate nodes with commas: {first},{node}")))
+}
+
+/// Explains an assignment that the shell has split into several words.
+fn for_assignment(target: &str, words: &[String], refusal: &Refusal) -> Option<Explanation> {
+    let [first, second, ..] = words else { return None };
+    let name = first.trim_end_matches(':');
+    if is_attribute(name) && is_taken_for_name(refusal, second) {
+        let hint = format!("use = without spaces: collective attrib {target} {name}=VALUE");
+        return Some((format!("expected = after {name}"), hint));
+    }
+    let stray = words.iter().find(|word| !word.contains('='))?;
+    (mixes_reading_and_setting(refusal) && first.contains('=')).then(|| {
+        let hint =
+            "quote a value with spaces, as in 'info.note=disk is broken'; separate the items of a list with commas";
+        (format!("{stray} is not an assignment"), hint.to_owned())
+    })
+}
+
+fn mixes_reading_and_setting(refusal: &Refusal) -> bool {
+    refusal.message.starts_with("cannot read `")
 }
 
 fn expand(cx: &mut Context<'_, '_>, word: &str) -> Option<Vec<String>> {
@@ -66,17 +95,11 @@ fn is_attribute(name: &str) -> bool {
     schema::is_known(schema::resolve(name))
 }
 
-/// Returns whether the words begin like `rack 4`, `rack = 4` or `rack: 4`.
-fn lacks_equals_sign(words: &[String]) -> bool {
-    let [name, value, ..] = words else { return false };
-    is_attribute(name.trim_end_matches(':')) && (value == "=" || !value.contains('=') && !is_attribute(value))
-}
-
 /// Returns whether a refusal is that of a value which was taken for a name, and not that of a misspelled attribute.
 fn is_taken_for_name(refusal: &Refusal, value: &str) -> bool {
     value == "="
         || refusal.message.starts_with(&format!("{value}: unknown attribute; custom"))
-        || refusal.message.contains("is not a valid attribute name")
+        || refusal.message.contains(" is not a valid attribute name") && !is_attribute(value)
 }
 
 /// Returns the corrected command if the nodes were given after the attributes.
