@@ -193,7 +193,11 @@ pub struct Adoption {
 /// It is neither, or it has more than [`SCAN_ADDRESSES_MAX`] addresses.
 pub fn scan_range(text: &str) -> Result<Subnet, Refusal> {
     let invalid = |why: String| {
-        Refusal::new(ErrorCode::BadData, format!("cannot scan {text:?}: {why}"), "scan a network from /20 to /32")
+        Refusal::new(
+            ErrorCode::BadData,
+            format!("cannot scan {text:?}: {why}"),
+            "name the network that contains the addresses, of at most 4,096",
+        )
     };
     let network = text.parse().map(|address| Subnet::of(address, 32)).or_else(|_| text.parse::<Subnet>());
     let network = network.map_err(|error| invalid(error.to_string()))?;

@@ -30,7 +30,7 @@ impl Context<'_, '_> {
             self.note(note)?;
         }
         if done.changed == Some(false) && !done.message.contains("nothing") {
-            self.note("nothing changed")?;
+            self.note("nothing changed, because the following was already the case:")?;
         }
         if self.format != Format::Table && self.format != Format::Wide {
             self.print(response, Form::Plain)?;

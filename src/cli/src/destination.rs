@@ -126,7 +126,10 @@ fn read_token(path: &Path) -> Result<String, Refusal> {
     let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
     match lines.filter(|line| !line.is_empty() && !line.starts_with('#')).collect::<Vec<_>>()[..] {
         [token] if token_name(token).is_some() => Ok(token.to_owned()),
-        _ => Err(misconfigured(path, "it must contain exactly one API token")),
+        _ => Err(misconfigured(
+            path,
+            "it must contain exactly one API token, as printed by `collective token create` on a member",
+        )),
     }
 }
 

@@ -76,7 +76,13 @@ impl Trust {
         };
         let result = tokio::time::timeout(CONNECT_WITHIN, connect).await;
         let result = result.unwrap_or_else(|_| Err(io::Error::other("timed out while connecting")));
-        result.map_err(|error| verifier.rejection.get().map_or(error, |why| io::Error::other(why.clone())))
+        result.map_err(|error| match verifier.rejection.get() {
+            Some(why) => io::Error::other(why.clone()),
+            None if matches!(error.get_ref().and_then(|it| it.downcast_ref()), Some(TlsError::InvalidMessage(_))) => {
+                io::Error::other("this port does not speak HTTPS; use the one that is configured as `https`")
+            }
+            None => error,
+        })
     }
 
     fn verifier(&self) -> io::Result<Verifier> {

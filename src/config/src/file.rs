@@ -44,6 +44,9 @@ pub(super) fn read(path: &Path) -> Result<Layer, ConfigError> {
         let (line, column) = place(before);
         let message = match text.lines().nth(line - 1).and_then(without_quotes) {
             Some((key, value)) => format!("strings must be quoted: {key} = \"{value}\""),
+            None if error.message().ends_with("expected a string") => {
+                format!("{}; use quotes, and write an address as \"IP:PORT\"", error.message())
+            }
             None => error.message().replace('\n', ", "),
         };
         ConfigError::Parse { path: path.to_owned(), line, column, message }

@@ -14,6 +14,7 @@ use collective_client::transport::ADMIN_SOCKET;
 use collective_config::Config;
 use collective_core::event::{Job, JobId, Service, Work};
 use collective_core::hooks::Source;
+use collective_nodes::schema;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Roster;
 use collective_types::time::{Instant, millis};
@@ -459,13 +460,26 @@ fn refused(job: Job, member: MemberName, error: &ActionError) -> ActionResult {
 pub(super) fn refusal_of(member: &MemberName, error: &ActionError) -> Refusal {
     let here = format!("on {member}: {error}");
     let (code, message, hint) = match error {
-        ActionError::Unknown { .. } => {
-            let hint = "to run a program on nodes: collective shell NODES COMMAND; to add an action to all members: \
-                 collective action add FILE";
-            (ErrorCode::NotFound, here, hint.to_owned())
+        ActionError::Unknown { name, known } => {
+            let hint = match schema::nearest(name.trim_end_matches(".toml"), known.split(", ")) {
+                Some(meant) => format!("did you mean {meant}?"),
+                None => "to run a program on nodes: collective shell NODES COMMAND; to add an action to all members: \
+                         collective action add FILE"
+                    .to_owned(),
+            };
+            (ErrorCode::NotFound, here, hint)
         }
-        ActionError::MissingAttribute { .. } => {
-            (ErrorCode::NotFound, error.to_string(), "set the attribute, then try again".to_owned())
+        ActionError::MissingAttribute { node, attribute, .. } => {
+            let hint = if schema::is_known(attribute.as_str()) {
+                format!("if it is an expression, see why it has no value: collective attrib {node} {attribute}")
+            } else {
+                "correct the placeholder in the definition of the action".to_owned()
+            };
+            (ErrorCode::NotFound, error.to_string(), hint)
+        }
+        ActionError::Program { .. } => {
+            let hint = format!("install or repair the program on {member}, or correct `command` in the action");
+            (ErrorCode::Configuration, here, hint)
         }
         ActionError::Arguments { .. } | ActionError::Choice { .. } => {
             (ErrorCode::Usage, error.to_string(), "collective run NODERANGE ACTION [ARG...]".to_owned())

@@ -60,7 +60,10 @@ impl Values {
             }
         }
         let reserved = reserved.into_iter().map(|((by, reason), nodes)| {
-            format!("not restored: the reservation of {} by {by}: {reason}", noderange::fold(nodes))
+            format!(
+                "not restored: the reservation of {} by {by} ({reason}); current reservations stay",
+                noderange::fold(nodes)
+            )
         });
         voters.into_iter().chain(reserved).collect()
     }

@@ -56,7 +56,7 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
 
 fn guess(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
     let Some((_, first)) = lists::lines(text).find(|(_, line)| !line.starts_with("//")) else {
-        return Err(refuse("", "the file contains only whitespace and comments"));
+        return Err(refuse("", "the input is empty, or contains only comments"));
     };
     // A line of `<` begins a part that git could not merge.
     if first.starts_with('<') && !first.starts_with("<<") {
@@ -430,7 +430,7 @@ line 3: this line is not a name, unlike the others; correct it, or skip it with 
     #[test]
     fn what_is_no_inventory_says_what_would_be_one() {
         for text in ["", "\n# nothing\n"] {
-            assert_data_eq!(refusal(text), str!["the file contains only whitespace and comments"]);
+            assert_data_eq!(refusal(text), str!["the input is empty, or contains only comments"]);
         }
         assert_data_eq!(
             refusal("Dear Ann, here are the servers that we spoke of\n"),

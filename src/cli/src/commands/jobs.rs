@@ -177,7 +177,15 @@ fn control(cx: &mut Context<'_, '_>, id: String, order: JobOrder) -> Result<u8, 
         cx.note(&format!("the job has already finished, so there is nothing to {}", order.word()))?;
     }
     if matches!(cx.format, Format::Table | Format::Wide) {
-        cx.print_text(&format!("job {id} is {}: {}\n", job.state.word(), job.counts.words()))?;
+        let counts = job.counts.words();
+        cx.print_text(&match job.state {
+            JobState::Failed => format!("job {id} has failed: {counts}\n"),
+            JobState::Cancelled => format!("job {id} is cancelled: {}\n", counts.replace("waiting", "not started")),
+            state => format!("job {id} is {}: {counts}\n", state.word()),
+        })?;
+        if matches!(order, JobOrder::Retry | JobOrder::RetryUnknown) {
+            cx.note(&format!("the nodes were queued again; for their results: collective jobs show {id}"))?;
+        }
     } else {
         cx.print(&Response::Jobs(StoredJobs { jobs: vec![job], ..StoredJobs::default() }), Form::Plain)?;
     }

@@ -278,20 +278,22 @@ impl Core {
             let voters = count(voters, "voter");
             let mut changes =
                 vec![format!("{name} would be permanently removed from the collective; {voters} would remain")];
-            if self.view().is_live(member) && !force {
-                changes.push(format!("{name} is alive, so deleting it requires --force"));
-            }
             changes.extend(site.map(|site| match self.view().site_without(member) {
                 Some(_) => format!("site {site} would continue without it"),
                 None => format!("site {site} would end first, and hand its nodes back"),
             }));
-            let message = format!("{name} would be deleted");
+            let mut message = format!("{name} would be deleted");
+            if self.view().is_live(member) && !force {
+                message += ", but only with --force, because it is alive";
+            }
             return Ok(Some(Response::Done(Done { message, changes, dry_run: true, ..Done::default() })));
         }
         if self.view().is_live(member) && !force {
             let message =
                 format!("{name} is alive; deleting it is permanent, and it would need a new invitation to rejoin");
-            return Err(Refusal::new(ErrorCode::NeedsForce, message, format!("collective delete {name} --force")));
+            let hint =
+                format!("on {name}, run collective leave; to delete it anyway: collective delete {name} --force");
+            return Err(Refusal::new(ErrorCode::NeedsForce, message, hint));
         }
         if !self.leave_site_first(id, member, Request::Delete { member: name.clone(), force, dry_run }, within)? {
             self.membership.want_change(&self.cx, change, Origin::Request(id, format!("{name} is deleted")));

@@ -208,7 +208,7 @@ impl<'a> Held<'a> {
                 format!("{user} has `{right}` only for {ranges}{problem}")
             }
         } else if others.is_empty() {
-            format!("this requires the right `{right}`, but {user} has no rights")
+            format!("this requires the right `{right}`, but this user has no rights")
         } else {
             let others: Vec<_> = others.iter().map(|right| format!("`{right}`")).collect();
             format!("this requires the right `{right}`, but {user} only has {}", others.join(", "))
@@ -216,7 +216,7 @@ impl<'a> Held<'a> {
         let hint = if user.starts_with(TOKEN_USER_PREFIX) {
             format!("use another token; on a member: collective token create NAME {right}")
         } else {
-            format!("use sudo, or ask an administrator for: collective rights grant user:{user} {right}")
+            format!("an administrator can grant it: collective rights grant user:{user} {right}")
         };
         Refusal::new(ErrorCode::Permission, format!("{user} may not {what}: {why}"), hint)
     }

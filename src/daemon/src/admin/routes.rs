@@ -207,7 +207,12 @@ fn on(flag: &Option<String>) -> bool {
 }
 
 fn read_filter(filter: Result<Query<Filter>, QueryRejection>) -> Result<Filter, Refusal> {
-    filter.map(|Query(filter)| filter).map_err(|error| Refusal::new(ErrorCode::Usage, error.body_text(), ""))
+    filter.map(|Query(filter)| filter).map_err(|error| {
+        let message = error.body_text().replace("Failed to deserialize query string", "invalid query");
+        let hint =
+            "to select nodes or a group: ?nodes=NODERANGE; for the parameters of each route: GET /v1/openapi.json";
+        Refusal::new(ErrorCode::Usage, message, hint)
+    })
 }
 
 /// Returns the names of the query parameters of a URL.
@@ -368,9 +373,18 @@ fn insert_key(object: &mut Vec<u8>, key: &str, value: &impl Serialize) {
 }
 
 fn invalid_request(cause: impl Display) -> Refusal {
-    let hint = "POST /v1/requests expects a JSON document such as {\"request\":\"status\"}; for all requests and \
-                their keys: GET /v1/openapi.json";
-    Refusal::new(ErrorCode::Usage, format!("invalid request: {cause}"), hint)
+    const EXAMPLE: &str = r#"{"request":"run","nodes":"n1","action":"power","arguments":["status"]}"#;
+    let cause = cause.to_string();
+    // The parser would list about a hundred requests.
+    let unknown = cause.split_once(", expected one of `show`").and_then(|(it, _)| it.strip_prefix("unknown variant "));
+    let message = unknown.map_or_else(
+        || format!("invalid request: {cause}"),
+        |name| format!("invalid request: there is none named {name}"),
+    );
+    let hint = format!(
+        "POST /v1/requests expects a JSON document such as {EXAMPLE}; for all requests and their keys: GET /v1/openapi.json"
+    );
+    Refusal::new(ErrorCode::Usage, message, hint)
 }
 
 /// Collects a body of at most `limit` bytes, from a client that sends fast enough.

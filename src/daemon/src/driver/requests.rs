@@ -146,9 +146,10 @@ impl Driver {
     /// Checks the text of a shared action or hook. Returns the response, unless the core has to store or preview it.
     fn check_shared(&self, request: &Request) -> Option<Response> {
         let (checked, hint) = match request.previewed() {
-            Request::ShareAction { action, definition: Some(text), .. } => {
-                (self.jobs.check(action, text), "for the file format: collective help actions")
-            }
+            Request::ShareAction { action, definition: Some(text), .. } => (
+                self.jobs.check(action, text),
+                "an action is a TOML file that names a command or contains a script: collective help actions",
+            ),
             Request::ShareHook { hook, script: Some(text) } => {
                 (check_script(hook, text), "nothing was changed; correct the script and try again")
             }

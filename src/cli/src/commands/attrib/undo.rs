@@ -61,7 +61,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
     }
     let removes = |request: &&Request| matches!(request, Request::RemoveNodes { .. } | Request::RemoveGroups { .. });
     if !args.yes && plan.requests.iter().any(|request| removes(&request)) {
-        return Err(refuse(ErrorCode::NeedsForce, plan.message, "preview with --dry-run, or confirm with --yes"));
+        let message = format!("undoing this change needs confirmation: {}", plan.message);
+        return Err(refuse(ErrorCode::NeedsForce, message, "preview with --dry-run, or confirm with --yes"));
     }
     let is_of_other = plan.undone.as_ref().is_some_and(|it| owner_of(&author(it)) != owner_of(&cx.signature()));
     let mut reasons = Vec::new();

@@ -71,7 +71,11 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &AdoptArgs) -> Result<u8, Fail
         args.addresses.iter().map(|address| select(&found, address, args.node.as_deref())).collect::<Result<_, _>>()?
     };
     if machines.is_empty() {
-        cx.note("to adopt a machine that matches no node: collective discover adopt ADDRESS --as NAME")?;
+        cx.note(if found.is_empty() {
+            "no machines were discovered; to search for BMCs: collective discover scan NETWORK"
+        } else {
+            "to adopt a machine that matches no node: collective discover adopt ADDRESS --as NAME"
+        })?;
         return cx.print_change(&Response::unchanged("nothing to adopt"));
     }
     let request = |dry_run| call::Adopt { machines: machines.clone(), replace: args.replace, dry_run };

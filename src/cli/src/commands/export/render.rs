@@ -166,8 +166,12 @@ fn refusal_of(name: &str, error: &Error) -> Refusal {
     }
     let line = error.line().map(|line| format!(", line {line}")).unwrap_or_default();
     let cause = error.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
-    let hint = "nothing was written; check the name, as in {% for node in nodes %}{{ node.name }}; if only some \
-                nodes lack the value, add | default(...)";
+    let hint = match error.kind() {
+        ErrorKind::UndefinedError => {
+            "nothing was written; check the name, or if only some nodes lack the value, append | default(\"\") to it"
+        }
+        _ => "nothing was written; correct the template and try again",
+    };
     Refusal::new(ErrorCode::BadData, format!("{name}{line}: {}{cause}", error.kind()), hint)
 }
 

@@ -70,9 +70,9 @@ pub(super) fn store(cx: &mut Context<'_, '_>, ran: &Ran, dry_run: bool) -> Resul
         _ => stored.text(nodes.len()),
     };
     cx.print_document(&stored, &text)?;
-    if !stored.unanswered.is_empty() {
+    if let Some(Remark { node, message }) = stored.unanswered.first() {
         let nodes = fold_for_people(stored.unanswered.iter().map(|remark| remark.node));
-        cx.note(&format!("nothing was stored for nodes that returned no inventory: {nodes}"))?;
+        cx.note(&format!("nothing was stored for nodes that returned no inventory: {nodes} ({node}: {message})"))?;
     }
     stored
         .change

@@ -80,7 +80,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: FindArgs) -> Result<u8, Failur
         let hint = if text.contains(['=', '*', '[']) {
             "this searches for plain text; to select by attribute or pattern: collective node list NODERANGE"
         } else {
-            "to collect serial numbers and MAC addresses from the BMCs: collective inventory NODERANGE --store"
+            "list the names: collective node list; if it is a serial number or a MAC address, collect those from the \
+             BMCs first: collective inventory NODERANGE --store"
         };
         return Err(refuse(ErrorCode::NotFound, format!("no node has {text} in its name or attributes"), hint));
     }

@@ -221,6 +221,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     let answer = cx.request(&request, BULK_TIMEOUT).map_err(|failure| with_skip_hint(cx, failure));
     drop(progress);
     let mut done = Done::try_from(answer?)?;
+    let has_skipped = done.notes.iter().any(|note| note.contains(": skipped: "));
     if is_shown {
         let is_told = |note: &String| {
             ["read as ", "guessed: ", SKIPPED_PREFIX].iter().any(|start| note.starts_with(start)) || told.contains(note)
@@ -245,6 +246,9 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     }
     // What was imported is told, also if the removal failed.
     cx.print_change(&Response::Done(done))?;
+    if has_skipped && is_shown {
+        cx.note("! the skipped values are left out; to refuse such a file instead, add --strict")?;
+    }
     removed.map(|_| u8::from(args.check && differs))
 }
 

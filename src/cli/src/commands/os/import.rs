@@ -45,11 +45,13 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     // Reaching the boot services may take seconds. A source with a colon may name a registry or a tag.
     if !args.source.contains(':') && !PathBuf::from(&args.source).exists() {
         let message = format!("the source {} does not exist", args.source);
-        return Err(refuse(
-            ErrorCode::BadData,
-            message,
-            "usage: collective os import NAME SOURCE, where SOURCE is a tar file, a directory or a registry image",
-        ));
+        let hint = if PathBuf::from(&args.name).is_file() {
+            format!("the name comes first: collective os import {} {}", args.source, args.name)
+        } else {
+            "usage: collective os import NAME SOURCE, where SOURCE is a tar file, a directory or a registry image"
+                .to_owned()
+        };
+        return Err(refuse(ErrorCode::BadData, message, hint));
     }
     let mut profile = OsProfile {
         name: args.name.clone(),

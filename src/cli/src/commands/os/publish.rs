@@ -100,8 +100,12 @@ fn own_service(cx: &mut Context<'_, '_>) -> Result<SocketAddr, Failure> {
             return Ok(address);
         }
         if began.elapsed() > SERVICE_WITHIN {
-            let message = format!("cannot store the profile's files: the boot service of {me} does not respond");
-            let hint = "name the boot network on each member: collective os enable NETWORK; then: systemctl status collective-boot";
+            let (state, hint) = if servers.contains_key(&me) {
+                ("does not respond", "check it: systemctl status collective-boot")
+            } else {
+                ("is not enabled", "on each member, name the boot network: collective os enable NETWORK")
+            };
+            let message = format!("the boot service of {me}, which stores the files of profiles, {state}");
             return Err(refuse(ErrorCode::Unreachable, message, hint));
         }
         sleep(POLL_EVERY);

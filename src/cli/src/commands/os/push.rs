@@ -38,7 +38,11 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &PushArgs) -> Result<u8, Failu
     let request = call::ProfileSettings { profile: None, version: None, nodes: Some(args.node.clone()) };
     let node = cx.call(request, ANSWER_TIMEOUT)?.nodes.pop().ok_or_else(call::unexpected_response)?;
     let Some(host_key) = node.settings.attributes.get(HOST_KEY).filter(|key| key.contains(' ')) else {
-        return Err(refuse(ErrorCode::NotFound, format!("the node has reported no host key to {HOST_KEY}"), ""));
+        return Err(refuse(
+            ErrorCode::NotFound,
+            format!("the node has reported no host key to {HOST_KEY}; deploy an image to it first"),
+            "",
+        ));
     };
     let secrets = reveal(cx, &args.node)?;
     let Some((authority, public_key)) = secrets.get(SSH_AUTHORITY).zip(node.settings.ssh_authority.as_ref()) else {

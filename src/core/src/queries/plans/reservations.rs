@@ -57,8 +57,8 @@ impl Planner {
         let mut notes: Vec<_> = others.into_iter().map(also).collect();
         if owner_of(&new.by) == new.by {
             notes.push(format!(
-                "this reservation does not block anyone logged in as {}; use sudo from your own account to make \
-                 it personal",
+                "anyone logged in as {} can still change these nodes; to block them too, use sudo from your own \
+                 account",
                 new.by
             ));
         }

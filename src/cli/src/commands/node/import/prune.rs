@@ -97,7 +97,7 @@ fn keep_reserved(cx: &mut Context<'_, '_>, args: &ImportArgs, gone: &mut Vec<Nod
 /// Returns the nodes that are listed in groups of the inventory.
 fn in_groups(cx: &mut Context<'_, '_>, inventory: &Inventory) -> Result<Vec<NodeName>, Failure> {
     if inventory.groups.is_empty() {
-        let hint = "specify the scope with --prune=NODERANGE or --prune=everything, or create groups with --group-by";
+        let hint = "--prune=NODERANGE removes those of these nodes that are not in the file; preview it with --dry-run";
         return Err(refuse(
             ErrorCode::Usage,
             "--prune applies to the groups in the file, but the file defines none",
