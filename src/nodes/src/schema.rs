@@ -337,6 +337,8 @@ pub fn meant_attribute(name: &str) -> Option<String> {
     match letters.as_str() {
         "ip" | "ipaddr" | "ipaddress" | "ipv4" => return Some("net.ipv4_address".to_owned()),
         "mac" | "macaddr" | "macaddress" => return Some("net.hwaddr".to_owned()),
+        "password" | "passwd" => return Some(bmc_password::CURRENT.to_owned()),
+        "user" | "username" => return Some(resolve("bmcuser").to_owned()),
         "gateway" => return Some("net.ipv4_gateway".to_owned()),
         "method" | "mgt" | "bmcmethod" | "bmcprotocol" => return Some("hardwaremanagement.method".to_owned()),
         _ => {}
@@ -378,13 +380,19 @@ pub fn nearest<'a>(name: &str, among: impl IntoIterator<Item = &'a str>) -> Opti
 }
 
 /// Like [`nearest`], for the names of nodes, groups and members. Another number means another machine, not a typing error:
-/// `n4` is never suggested for `n49`, but `n1` is for `n01`.
+/// `n4` is never suggested for `n49`, but `n1` is for `n01`. Nor is `n1` for `x1`, which has too few letters to judge by.
 pub fn nearest_name<'a>(name: &str, among: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     fn numbers(name: &str) -> impl Iterator<Item = &str> {
         let digits = name.split(|letter: char| !letter.is_ascii_digit()).filter(|digits| !digits.is_empty());
         digits.map(|digits| digits.trim_start_matches('0'))
     }
-    nearest(name, among.into_iter().filter(|other| numbers(other).eq(numbers(name))))
+    fn letters(name: &str) -> impl Iterator<Item = char> {
+        name.chars().filter(char::is_ascii_alphabetic).map(|letter| letter.to_ascii_lowercase())
+    }
+    let is_short = letters(name).count() < 3;
+    let may_be_meant =
+        |other: &&str| numbers(other).eq(numbers(name)) && (!is_short || letters(other).eq(letters(name)));
+    nearest(name, among.into_iter().filter(may_be_meant))
 }
 
 /// The last rows of a table of edits. They are reused, so that a hundred thousand names need no new allocations.
@@ -556,6 +564,7 @@ mod tests {
         assert_eq!((meant_attribute("owner"), meant_attribute("ou")), (None, None));
         assert_eq!(nearest("rack9", ["rack1", "rack10", "storage"]), Some("rack1"));
         assert_eq!(nearest_name("rack9", ["rack1", "rack10"]), None, "another number is another thing");
+        assert_eq!(nearest_name("x1", ["n1"]), None);
         assert_eq!(nearest_name("n01", ["n11", "n1"]), Some("n1"));
         assert_eq!(nearest("MGT2", ["mgt1", "mgt2"]), Some("mgt2"), "letter case is no difference");
         assert_eq!(nearest("rakc1", ["rock3", "rack1"]), Some("rack1"), "two letters were swapped");

@@ -622,7 +622,7 @@ mod tests {
             "node n1, console.logging: \"loud\" must be one of full, memory, interactive, none"
         );
         let fine = parsed(&["location.u=1"]);
-        assert_eq!(refusal(plan(&memory, &[node("n1"), node("m2")], &fine)), "node m2: not defined; did you mean n2?");
+        assert_eq!(refusal(plan(&memory, &[node("n1"), node("m2")], &fine)), "node m2: not defined");
         assert!(plan(&memory, &[group(EVERYTHING)], &fine).is_ok());
     }
 

@@ -202,7 +202,7 @@ fn a_group_can_be_named_where_a_node_has_its_name() {
     assert_data_eq!(
         refusal("n1,@n2"),
         str![[r#"
-n2 is not a group; did you mean r2?
+n2 is not a group
   n1,@n2
      ^
 "#]]
