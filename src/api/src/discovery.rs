@@ -196,7 +196,7 @@ pub fn scan_range(text: &str) -> Result<Subnet, Refusal> {
         Refusal::new(
             ErrorCode::BadData,
             format!("cannot scan {text:?}: {why}"),
-            "name the network that contains the addresses, of at most 4,096",
+            "name one address, or a network of at most 4,096 addresses (/20), such as 10.0.0.0/24",
         )
     };
     let network = text.parse().map(|address| Subnet::of(address, 32)).or_else(|_| text.parse::<Subnet>());

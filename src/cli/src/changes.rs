@@ -29,14 +29,15 @@ impl Context<'_, '_> {
         for note in &done.notes {
             self.note(note)?;
         }
-        if done.changed == Some(false) && !done.message.contains("nothing") {
-            self.note("nothing changed, because the following was already the case:")?;
-        }
         if self.format != Format::Table && self.format != Format::Wide {
             self.print(response, Form::Plain)?;
         } else if !self.quiet || done.dry_run {
             // What would happen is all that a dry run is for.
             self.io.stdout.write_all(render::done_text(done).as_bytes())?;
+        }
+        // A message such as `1 node set` is the same whether or not the command had an effect.
+        if done.changed == Some(false) && !done.message.contains("nothing") && !done.message.starts_with("0 ") {
+            self.note("it was like this already, so nothing changed")?;
         }
         Ok(0)
     }

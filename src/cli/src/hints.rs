@@ -42,15 +42,16 @@ pub(super) fn with_search(refusal: Refusal) -> Refusal {
     // The second line is the noderange. With its colons, such an address reads as a range that is wrong.
     let is_address =
         |text: &&str| text.parse::<Ipv6Addr>().is_ok() || text.contains(':') && hardware_address(text).is_some();
-    let hint = match (lines.next().map(str::trim).filter(is_address), unknown) {
+    let noderange = lines.next().map(str::trim);
+    // A name within a range was not typed, and a word without digits is no address.
+    let may_be_found = |word: &str| noderange == Some(word) && word.contains(|it: char| it.is_ascii_digit());
+    let hint = match (noderange.filter(is_address), unknown) {
         (Some(address), _) => format!("to find the node with this address: collective node find {address}"),
-        (None, Some(word))
-            if refusal.hint.starts_with("list the names") && word.contains(|it: char| it.is_ascii_digit()) =>
-        {
+        (None, Some(word)) if may_be_found(word) && refusal.hint.starts_with("list the names") => {
             format!(
-                "to search by address or serial number: collective node find {}; {}",
-                shell_word(word),
-                refusal.hint
+                "{}; if it is an address or a serial number: collective node find {}",
+                refusal.hint,
+                shell_word(word)
             )
         }
         (None, _) => return refusal,

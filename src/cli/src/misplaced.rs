@@ -148,6 +148,9 @@ fn for_keyword(command: &TypedCommand, word: &str) -> Option<String> {
     let option = command.word_before(before).and_then(|option| command.option(option.strip_prefix("--")?));
     Some(match option.filter(|option| option.get_action().takes_values()) {
         Some(option) => format!("if it belongs to {option}, quote both words; for the nodes: collective node list"),
+        None if !command.usage().contains("NODERANGE") => {
+            format!("list the nodes: collective node list; {}", command.usage())
+        }
         None => format!("name nodes, a group or everything here (see collective node list); {}", command.usage()),
     })
 }
@@ -159,9 +162,14 @@ fn for_other_kind(command: &TypedCommand, kind: &str, name: &str, is: Lookup<'_>
     }
     match (kind, command.name.as_str()) {
         ("member", "members") if name == "list" => Some("to list the members: collective member list".to_owned()),
-        ("member", "what-if") => Some("list the members: collective member list; a site follows --cut".to_owned()),
+        ("member", "what-if") => Some(
+            "--lose takes members: collective member list; --cut also takes a site: collective site list".to_owned(),
+        ),
         ("node", "node rename") if is(Named::Nodes, name) => {
             Some(format!("if {name} is a group: collective group rename {name} NAME"))
+        }
+        ("group", "group rename") if !is(Named::Node, name) => {
+            Some("list the groups: collective group list".to_owned())
         }
         _ if kind == "node" || !is(Named::Node, name) => None,
         ("group", "group remove") => Some(format!("{name} is a node: collective node remove {name}")),
@@ -188,7 +196,7 @@ mod tests {
         for (line, code, message) in [
             ("power off", ErrorCode::NotFound, "off is not a node or group"),
             ("deploy os1 n1", ErrorCode::NotFound, "os1 is not a node or group"),
-            ("power n9 on", ErrorCode::NotFound, "n9 is not a node or group; did you mean m9?"),
+            ("power n9 on", ErrorCode::NotFound, "n9 is not a node or group"),
             ("power rakc on", ErrorCode::NotFound, "rakc is not a node or group; did you mean rack?"),
             ("node rename n9 n1", ErrorCode::NotFound, "n9 is not a node or group"),
             ("reserve list", ErrorCode::NotFound, "list is not a node or group"),
@@ -233,7 +241,7 @@ node list location.u>3 => to select nodes by an attribute, write location.u=VALU
 delete n1 => n1 is a node; for nodes, use: collective node remove n1
 delete m9 => usual
 group rename n1 x => n1 is a node: collective node rename n1 NAME
-group rename g9 x => usual
+group rename g9 x => list the groups: collective group list
 os render n1 os1 => n1 is a node, not a profile; usage: collective os render <PROFILE> <NODE> [FILE]
 deploy n1 cancel => did you mean --cancel?
 alive m1 => m1 is a member; for members, use: collective member ping m1

@@ -138,7 +138,11 @@ const MISSING_ARGUMENTS: &[(&str, &str)] = &[
     ("undo,attrib undo", "name a node, --group GROUP or --change ID; for recent changes and their IDs: collective log"),
     ("wait", "name a condition, as in: collective wait --quorum"),
     ("health", "name nodes, or everything for all of them; for the collective itself: collective check"),
-    ("bmcpassword", "your own password needs the user, too: collective bmcpassword NODES USER PASSWORD; for random ones, give only the nodes, as in n1,n2"),
+    ("bmcpassword", "give the nodes, separated by commas, and then either nothing for random passwords, or both USER and PASSWORD"),
+    ("reserve", "a reservation needs a duration and a reason, as in: collective reserve n1 --for 2h 'disk repair'"),
+    ("attrib", "to read: collective attrib NODES [NAME]; to set: collective attrib NODES NAME=VALUE"),
+    ("run", "give the nodes and an action, as in: collective run n1 alive; to list the actions: collective action list"),
+    ("recover", "only if quorum is lost for good, name the members that remain, as in --keep mgt1"),
     ("site change", "give the complete new list with either option or both, as in: collective site change SITE --nodes 'n[1-9]'"),
 ];
 

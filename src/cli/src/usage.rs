@@ -1,6 +1,6 @@
 //! Turns an error of the argument parser into a message and a hint about the command that was typed.
 //!
-//! The parser's own suggestions of commands and options are not used: it finds `led` similar to `delete`.
+//! The parser's own suggestions are not used: it finds `led` similar to `delete`, and `voting` to `nonvoting`.
 
 use std::ffi::OsString;
 
@@ -21,7 +21,6 @@ pub(super) fn explain(error: &clap::Error, args: &[OsString], alias: Option<&str
     let command = TypedCommand::find(args);
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let text = error.render().to_string();
-    let tip = text.lines().find_map(|line| line.trim().strip_prefix("tip: ").map(str::to_owned));
     let argument = context(ContextKind::InvalidArg);
     let hint = match error.kind() {
         ErrorKind::MissingSubcommand => {
@@ -32,14 +31,14 @@ pub(super) fn explain(error: &clap::Error, args: &[OsString], alias: Option<&str
             Some(unknown_command_hint(&command, &word).unwrap_or_else(|| subcommands_hint(&command)))
         }
         ErrorKind::InvalidValue | ErrorKind::ValueValidation => {
-            invalid_value_hint(&command, &argument, &context(ContextKind::InvalidValue)).or(tip)
+            invalid_value_hint(&command, &argument, &context(ContextKind::InvalidValue))
         }
         // A number is neither an option nor a name.
         ErrorKind::UnknownArgument if argument.parse::<i64>().is_ok() && command.name != "voters" => None,
         ErrorKind::UnknownArgument if argument.starts_with('-') => Some(unknown_option_hint(&command, &argument)),
         ErrorKind::UnknownArgument => extra_argument_hint(&command, &argument),
         ErrorKind::MissingRequiredArgument => missing_argument_hint(&command),
-        _ => tip,
+        _ => None,
     };
     let mut hint = hint.unwrap_or_else(|| command.usage());
     if let Some(alias) = alias {

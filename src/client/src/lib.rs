@@ -130,7 +130,7 @@ pub enum ClientError {
 impl From<ClientError> for Refusal {
     fn from(error: ClientError) -> Self {
         const START: &str =
-            "start the daemon with systemctl start collectived, or select another socket with --socket PATH";
+            "check the path, which --socket selects; if it is right, start the daemon: systemctl start collectived";
         const OTHER: &str = "specify the daemon's socket with --socket PATH or COLLECTIVE_SOCKET";
         let (code, hint) = match &error {
             ClientError::Missing(path) if path.to_str().is_some_and(|it| it.contains(':') && !it.contains('/')) => {

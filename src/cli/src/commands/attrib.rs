@@ -139,6 +139,7 @@ fn read(cx: &mut Context<'_, '_>, args: &AttribArgs, target: Target, names: Vec<
         Some((first, rest)) if first == "all" => rest.to_vec(),
         _ => names,
     };
+    let is_condition = matches!(&target, Target::Nodes(nodes) if nodes.contains('=')) && names.is_empty();
     let asked = if cx.is_confluent { names.clone() } else { Vec::new() };
     let (request, usual) = match &args.at {
         Some(time) => {
@@ -177,6 +178,10 @@ fn read(cx: &mut Context<'_, '_>, args: &AttribArgs, target: Target, names: Vec<
     }
     if found.stale {
         cx.note_stale(found.stale_for_ms, OWN_COPY)?;
+    }
+    // An assignment without nodes before it is a condition that selects nodes.
+    if found.nodes.is_empty() && is_condition {
+        cx.note("no node matches this condition; to set a value: collective attrib NODES NAME=VALUE")?;
     }
     cx.print(&Response::Attributes(found), form)?;
     Ok(0)

@@ -34,7 +34,11 @@ pub(crate) enum ConfigAction {
 
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
-        refuse(ErrorCode::Configuration, error.to_string(), "correct the configuration, then repeat the command")
+        let hint = match error {
+            ConfigError::Read { .. } => "check the path and the permissions of the file",
+            _ => "correct the configuration, then repeat the command",
+        };
+        refuse(ErrorCode::Configuration, error.to_string(), hint)
     }
 }
 

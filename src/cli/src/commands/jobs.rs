@@ -183,8 +183,9 @@ fn control(cx: &mut Context<'_, '_>, id: String, order: JobOrder) -> Result<u8, 
             JobState::Cancelled => format!("job {id} is cancelled: {}\n", counts.replace("waiting", "not started")),
             state => format!("job {id} is {}: {counts}\n", state.word()),
         })?;
-        if matches!(order, JobOrder::Retry | JobOrder::RetryUnknown) {
-            cx.note(&format!("the nodes were queued again; for their results: collective jobs show {id}"))?;
+        let has_failed_again = matches!(job.state, JobState::Failed | JobState::Paused);
+        if matches!(order, JobOrder::Retry | JobOrder::RetryUnknown) && has_failed_again {
+            cx.note(&format!("the retry has not succeeded; for the causes: collective jobs show {id}"))?;
         }
     } else {
         cx.print(&Response::Jobs(StoredJobs { jobs: vec![job], ..StoredJobs::default() }), Form::Plain)?;

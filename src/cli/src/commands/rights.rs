@@ -161,7 +161,8 @@ fn if_unknown(grantee: &Grantee) -> Option<String> {
             Some(format!("group {name} does not exist on this host; for the user, write user:{name}"))
         }
         Grantee::Group(name) => Some(format!(
-            "group {name} does not exist on this host; to create it: groupadd {name}; for a user, write user:{name}"
+            "group {name} does not exist on this host; if that is a typing error: collective rights revoke {name}; otherwise \
+             create it with groupadd, or write user:{name} for a user"
         )),
     }
 }

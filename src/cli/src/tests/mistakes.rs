@@ -103,6 +103,8 @@ fn a_wrong_word_leads_to_the_command_that_was_meant() {
         "attrib n1 location.u 4",
         "members add mgt2",
         "member mgt1 drain",
+        "member role mgt1 voting",
+        "reserve n1 --for 2h",
         "member role nonvoting mgt1",
         "rights grant switch adm",
         "group remove n1",
@@ -157,6 +159,8 @@ attrib n1 rack = r7 => use = without spaces: collective attrib n1 rack=VALUE
 attrib n1 location.u 4 => use = without spaces: collective attrib n1 location.u=VALUE
 members add mgt2 => did you mean: collective member invite [--nonvoting] [--witness] [--ttl <TIME>] [--reusable <N>] <NAME>
 member mgt1 drain => the order is: collective member drain mgt1
+member role mgt1 voting => usage: collective member role <MEMBER> <ROLE>
+reserve n1 --for 2h => a reservation needs a duration and a reason, as in: collective reserve n1 --for 2h 'disk repair'
 member role nonvoting mgt1 => the order is: collective member role mgt1 nonvoting
 rights grant switch adm => the order is: collective rights grant adm switch
 group remove n1 => n1 is a node: collective node remove n1
@@ -185,7 +189,7 @@ attrib n1 history => the order is: collective attrib history n1
 attrib --group rack rack r7 => use = without spaces: collective attrib --group rack rack=VALUE
 action run where n1 => to run an action: collective run NODES ACTION
 rights grant adm switch rack1 => if rack1 names nodes, write --nodes rack1
-bmcpassword n1 secret => your own password needs the user, too: collective bmcpassword NODES USER PASSWORD; for random ones, give only the nodes, as in n1,n2
+bmcpassword n1 secret => give the nodes, separated by commas, and then either nothing for random passwords, or both USER and PASSWORD
 os import Cargo.toml compute => the name comes first: collective os import compute Cargo.toml
 attrib n1 name=web1 => use: collective node rename n1 web1
 attrib n1 info.note=disk broken => quote a value with spaces, as in 'info.note=disk is broken'; separate the items of a list with commas

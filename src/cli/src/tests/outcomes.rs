@@ -142,7 +142,7 @@ fn a_wait_for_a_daemon_that_does_not_run_says_so_once() {
     let answer = Call::new("collective wait --quorum --timeout 350ms -s /nowhere/x").run();
     assert_eq!(answer.code, 124);
     let told = answer.err.matches("waiting for collectived: socket /nowhere/x not found").count();
-    assert!(told == 1 && answer.err.contains("\nhint: start the daemon"), "{answer:?}");
+    assert!(told == 1 && answer.err.contains("\nhint: check the path"), "{answer:?}");
     let quiet = Call::new("collective wait -q --quorum --timeout 150ms -s /nowhere/x").run();
     assert!(!quiet.err.contains("waiting for"), "{quiet:?}");
 }

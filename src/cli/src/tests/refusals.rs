@@ -122,13 +122,13 @@ fn a_daemon_that_is_not_there_is_told_in_one_line() {
         errors.concat(),
         str![[r#"
 collective: socket PATH not found: the daemon is not running, or uses another runtime directory
-hint: start the daemon with systemctl start collectived, or select another socket with --socket PATH
+hint: check the path, which --socket selects; if it is right, start the daemon: systemctl start collectived
 collective: PATH is a directory, not a socket
 hint: specify the daemon's socket with --socket PATH or COLLECTIVE_SOCKET
 collective: PATH is a file, not a socket
 hint: specify the daemon's socket with --socket PATH or COLLECTIVE_SOCKET
 collective: connection to PATH refused: the daemon is not running
-hint: start the daemon with systemctl start collectived, or select another socket with --socket PATH
+hint: check the path, which --socket selects; if it is right, start the daemon: systemctl start collectived
 collective: the socket path PATH is longer than 107 bytes
 hint: specify the daemon's socket with --socket PATH or COLLECTIVE_SOCKET
 

@@ -242,7 +242,7 @@ impl Core {
     fn ask_leave(&mut self, id: RequestId, within: Duration) -> Result<Option<Response>, Refusal> {
         if self.cx.roster.len() == 1 {
             let message = "cannot leave: this is the only member of the collective";
-            return Err(Refusal::new(ErrorCode::Usage, message, "collective show"));
+            return Err(Refusal::new(ErrorCode::Usage, message, "to retire the collective, stop collectived"));
         }
         if self.leave_site_first(id, self.cx.me, Request::Leave, within)? {
             return Ok(None);
@@ -276,8 +276,7 @@ impl Core {
         if dry_run {
             let voters = self.cx.roster.voters().len() - usize::from(self.cx.roster.voters().contains(&member));
             let voters = count(voters, "voter");
-            let mut changes =
-                vec![format!("{name} would be permanently removed from the collective; {voters} would remain")];
+            let mut changes = vec![format!("deleting {name} is permanent; {voters} would remain")];
             changes.extend(site.map(|site| match self.view().site_without(member) {
                 Some(_) => format!("site {site} would continue without it"),
                 None => format!("site {site} would end first, and hand its nodes back"),

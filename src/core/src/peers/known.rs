@@ -150,7 +150,10 @@ impl Peers {
         // A link to a member that fell silent may lead nowhere.
         let is_alive = matches!(self.state_of(id), Some(Liveness::Alive));
         match cx.links.get(&id) {
-            Some(link) if is_alive => notes.push(format!("{name} is already connected at {}", link.address)),
+            Some(link) if is_alive => notes.push(format!(
+                "{name} is connected at {}; other addresses are tried only when that connection ends",
+                link.address
+            )),
             _ => {
                 let keys = cx.roster.member(id).map(|member| member.fingerprints.clone()).unwrap_or_default();
                 keys.into_iter().for_each(|key| cx.out.push(Effect::DialNow(key)));

@@ -259,7 +259,7 @@ pub(crate) fn owners(source: &impl Source, target: &Target) -> Result<Vec<Owner>
         Target::Group(group) => {
             let nearest = schema::nearest_name(group.as_str(), source.groups().map(GroupName::as_str));
             let hint = nearest.map_or_else(
-                || format!("list the groups: collective group list; to create it: collective group define {group}"),
+                || format!("list the groups: collective group list; if it is new, create it: collective group define {group}"),
                 |name| format!("did you mean {name}?"),
             );
             Err(Refusal::new(ErrorCode::NotFound, format!("group {group} not found"), hint))

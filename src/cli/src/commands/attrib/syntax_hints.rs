@@ -65,12 +65,13 @@ fn for_assignment(target: &str, words: &[String], refusal: &Refusal) -> Option<E
         let hint = format!("use = without spaces: collective attrib {target} {name}=VALUE");
         return Some((format!("expected = after {name}"), hint));
     }
-    let stray = words.iter().find(|word| !word.contains('='))?;
-    (mixes_reading_and_setting(refusal) && first.contains('=')).then(|| {
-        let hint =
-            "quote a value with spaces, as in 'info.note=disk is broken'; separate the items of a list with commas";
-        (format!("{stray} is not an assignment"), hint.to_owned())
-    })
+    let stray = words.iter().find(|word| !word.contains('=') && !is_attribute(word))?;
+    let hint = if first.contains('=') {
+        "quote a value with spaces, as in 'info.note=disk is broken'; separate the items of a list with commas"
+    } else {
+        "for nodes: collective attrib NODES NAME=VALUE; for a group: collective attrib --group GROUP NAME=VALUE"
+    };
+    mixes_reading_and_setting(refusal).then(|| (format!("expected NAME=VALUE, but found {stray}"), hint.to_owned()))
 }
 
 fn mixes_reading_and_setting(refusal: &Refusal) -> bool {

@@ -15,7 +15,7 @@ use collective_types::time::WallTime;
 
 use crate::queries::lookups::fold;
 
-const TARGETS_HINT: &str = "name one node, or a group with --group GROUP; for a whole change, find its ID with `collective log`, and undo it with --change ID";
+const TARGETS_HINT: &str = "list the nodes: collective node list; a group follows --group; to undo a change of several nodes, use --change with its ID from collective log";
 
 /// Everything that was written to one node or group. Entries come after those that their author had seen.
 pub(super) struct EntityHistory {

@@ -57,8 +57,8 @@ impl Planner {
         let mut notes: Vec<_> = others.into_iter().map(also).collect();
         if owner_of(&new.by) == new.by {
             notes.push(format!(
-                "anyone logged in as {} can still change these nodes; to block them too, use sudo from your own \
-                 account",
+                "this reservation belongs to the login {}, and does not block others who share it; for a personal one, \
+                 use sudo from your own account",
                 new.by
             ));
         }
