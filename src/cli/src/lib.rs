@@ -159,12 +159,14 @@ pub fn run(
 
 /// Returns whether a name stands for this kind of thing, as far as the daemon tells.
 fn is_named(cx: &mut Context<'_, '_>, kind: Named, name: &str) -> bool {
-    if kind == Named::Member {
-        let found = cx.call_optional(call::Members { expression: None }, ANSWER_TIMEOUT);
-        return found.is_some_and(|found| found.members.iter().any(|member| member.name.as_str() == name));
+    match kind {
+        Named::Node => noderanges::is_node(cx, name),
+        Named::Nodes => noderanges::is_noderange(cx, name),
+        Named::Member => {
+            let found = cx.call_optional(call::Members { expression: None }, ANSWER_TIMEOUT);
+            found.is_some_and(|found| found.members.iter().any(|member| member.name.as_str() == name))
+        }
     }
-    let found = cx.call_optional(call::Expand { expression: name.to_owned(), stale: true }, ANSWER_TIMEOUT);
-    found.is_some_and(|found| kind == Named::Nodes || found.nodes.iter().any(|node| node.as_str() == name))
 }
 
 /// Inserts `--` before a rollout option that follows the action of `run`. Actions take such options, too.

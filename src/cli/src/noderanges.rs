@@ -17,6 +17,24 @@ pub(crate) fn expand(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Nodes,
     cx.call(call::Expand { expression: noderange.to_owned(), stale: false }, ANSWER_TIMEOUT)
 }
 
+/// Returns whether a word is a valid noderange, as far as the daemon tells. This is for hints.
+pub(crate) fn is_noderange(cx: &mut Context<'_, '_>, word: &str) -> bool {
+    look_up(cx, word).is_some()
+}
+
+/// Returns whether a word is the name of a node, as far as the daemon tells. This is for hints.
+pub(crate) fn is_node(cx: &mut Context<'_, '_>, word: &str) -> bool {
+    look_up(cx, word).is_some_and(|found| found.nodes.iter().any(|node| node.as_str() == word))
+}
+
+fn look_up(cx: &mut Context<'_, '_>, word: &str) -> Option<Nodes> {
+    // An assignment may hold a secret, and would pass for a condition.
+    if word.contains('=') {
+        return None;
+    }
+    cx.call_optional(call::Expand { expression: word.to_owned(), stale: true }, ANSWER_TIMEOUT)
+}
+
 /// Like [`expand`], without the nodes that actions and deployments skip.
 pub(crate) fn expand_machines(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Nodes, Failure> {
     expand(cx, noderange).map(only_machines)

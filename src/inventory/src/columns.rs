@@ -130,7 +130,6 @@ pub(super) fn naming(table: &mut Table<'_>, builder: &mut InventoryBuilder) -> R
         (Some(other), _) => (format!("its values are valid names, while those of {} are not", names[*other]), true),
         _ if !named.contains(&best) => ("its values are unique names".to_owned(), true),
         (_, Some((_, other))) => (format!("by its header; {} could also contain the node names", names[*other]), true),
-        _ if !has_own(best) => ("by its header, but some names appear twice".to_owned(), true),
         _ => ("by its header".to_owned(), false),
     };
     builder.explain(&names[best], why, is_guess);

@@ -22,6 +22,7 @@ use crate::aliases::{self, answers};
 use crate::attribute_names::expand_short_names;
 use crate::changes::change_many;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, parse_time, refuse, refuse_unused};
+use crate::noderanges::is_node;
 use crate::prompts::confirm_node_limit;
 use crate::render::Form;
 use crate::timeouts::HISTORY_TIMEOUT;
@@ -202,7 +203,7 @@ fn meant_otherwise(
     else {
         return Err(refusal.into());
     };
-    if matches!(target, Target::Nodes(_)) && names.iter().any(|name| syntax_hints::is_node(cx, name)) {
+    if matches!(target, Target::Nodes(_)) && names.iter().any(|name| is_node(cx, name)) {
         return Err(refuse(ErrorCode::Usage, refusal.message, refusal.hint));
     }
     if !names.iter().any(|name| !name.contains(['.', '*'])) {

@@ -156,14 +156,17 @@ fn if_unknown(grantee: &Grantee) -> Option<String> {
     let is_user = |name: &str| id_of(&Grantee::User(name.to_owned())).is_some();
     match grantee {
         _ if id_of(grantee).is_some() => None,
-        Grantee::User(name) => Some(format!("user {name} does not exist on this host")),
-        Grantee::Group(name) if is_user(name) => {
-            Some(format!("group {name} does not exist on this host; for the user, write user:{name}"))
+        Grantee::User(name) => Some(format!("! granted, but this host has no user {name}")),
+        Grantee::Group(name) => {
+            let remedy = if is_user(name) {
+                format!("for the user, write user:{name}")
+            } else {
+                "create it with groupadd".to_owned()
+            };
+            Some(format!(
+                "! granted, but this host has no group {name}; {remedy}; to take it back: collective rights revoke {name}"
+            ))
         }
-        Grantee::Group(name) => Some(format!(
-            "group {name} does not exist on this host; if that is a typing error: collective rights revoke {name}; otherwise \
-             create it with groupadd, or write user:{name} for a user"
-        )),
     }
 }
 

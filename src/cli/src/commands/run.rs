@@ -32,7 +32,7 @@ use self::rollout::AtOnce;
 pub(crate) use self::rollout::RolloutOptions;
 pub(crate) use self::trailing::may_be_sent;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
-use crate::noderanges::expand_machines;
+use crate::noderanges::{expand_machines, is_node};
 use crate::options::{Format, Global, duration};
 use crate::permissions::check_permission;
 use crate::render::{self, Form};
@@ -416,6 +416,7 @@ impl Run {
         // A daemon that has ended cannot say what the action does.
         let is_in_doubt = || ran.results.iter().any(failures::is_in_doubt);
         let changes = has_trouble && self.order.changes(&known_actions(cx)).unwrap_or_else(is_in_doubt);
+        let mut for_arguments = None;
         for result in &ran.results {
             // The one line of an action that has failed is its cause. What a command of the user prints stays as it is.
             let has_failed = result.status.is_some_and(|status| status != 0) && self.order.action != "shell";
@@ -434,7 +435,7 @@ impl Run {
                     format!("put options before the action: {meant}")
                 }
                 _ if error.code == ErrorCode::Usage && error.hint.starts_with("collective run ") => {
-                    arguments_hint(&self.order, cx.command == "run")
+                    for_arguments.get_or_insert_with(|| arguments_hint(cx, &self.order)).clone()
                 }
                 _ => error.hint.clone(),
             });
@@ -472,13 +473,13 @@ impl Run {
 }
 
 /// Returns the hint for an action that has rejected its arguments.
-fn arguments_hint(order: &ActionCall, is_typed_as_run: bool) -> String {
+fn arguments_hint(cx: &mut Context<'_, '_>, order: &ActionCall) -> String {
     let ActionCall { nodes, action, arguments } = order;
-    if is_typed_as_run {
+    if cx.command == "run" {
         return format!("for its arguments: collective action show {action}");
     }
     let first = arguments.first().map_or("", String::as_str);
-    if suggestions::is_numbered_name(first) {
+    if is_node(cx, first) {
         return format!("separate nodes with commas: {nodes},{first}");
     }
     suggestions::for_unknown_word(action, first).unwrap_or_else(|| format!("for usage: collective help {action}"))

@@ -1,11 +1,12 @@
 //! Explains a failed `attrib` whose words follow the syntax of another tool, or are in the wrong order.
 
-use collective_api::{ErrorCode, Refusal, call};
+use collective_api::{ErrorCode, Refusal};
 use collective_nodes::attributes::assigned_name;
 use collective_nodes::schema;
 
-use crate::context::{ANSWER_TIMEOUT, Context};
+use crate::context::Context;
 use crate::hints::shell_word;
+use crate::noderanges::{is_node, is_noderange};
 use crate::suggestions::has;
 
 /// Verbs that other tools need, and `attrib` does not.
@@ -76,20 +77,6 @@ fn for_assignment(target: &str, words: &[String], refusal: &Refusal) -> Option<E
 
 fn mixes_reading_and_setting(refusal: &Refusal) -> bool {
     refusal.message.starts_with("cannot read `")
-}
-
-fn expand(cx: &mut Context<'_, '_>, word: &str) -> Option<Vec<String>> {
-    let found = cx.call_optional(call::Expand { expression: word.to_owned(), stale: true }, ANSWER_TIMEOUT)?;
-    Some(found.nodes.iter().map(ToString::to_string).collect())
-}
-
-fn is_noderange(cx: &mut Context<'_, '_>, word: &str) -> bool {
-    !word.contains('=') && expand(cx, word).is_some()
-}
-
-/// Returns whether a word is the name of a node. An assignment is not sent to the daemon, because it may hold a secret.
-pub(super) fn is_node(cx: &mut Context<'_, '_>, word: &str) -> bool {
-    !word.contains('=') && !is_attribute(word) && expand(cx, word).is_some_and(|nodes| nodes == [word])
 }
 
 fn is_attribute(name: &str) -> bool {

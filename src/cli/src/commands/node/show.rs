@@ -58,7 +58,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: ShowArgs) -> Result<u8, Failur
     let attributes = settings.attributes.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     let found = interfaces(node.as_str(), attributes, &mut problems);
     if !found.iter().any(|it| it.is_bootable() && it.ethernet_addresses().next().is_some()) {
-        problems.push("no bootable interface has an Ethernet address, so DHCP cannot recognize the node".to_owned());
+        problems.push("DHCP cannot recognize the node until a bootable interface has a MAC address; set net.hwaddr, or use collective discover".to_owned());
     }
     let rows: Vec<_> = found.iter().map(InterfaceRow::of).collect();
     let boot = ask_boot_services(cx, node.as_str(), &settings.candidates)?;

@@ -71,7 +71,13 @@ impl Deployer<'_> {
 
     /// Checks that a profile is valid and may replace the one of its name. Returns its stored form.
     fn check_replacement(&self, profile: &OsProfile) -> Result<String, Refusal> {
-        let text = stored_form(profile).map_err(|why| Refusal::new(ErrorCode::BadData, why, "collective help os"))?;
+        let text = stored_form(profile).map_err(|why| {
+            Refusal::new(
+                ErrorCode::BadData,
+                why,
+                "compare it with the examples in /usr/share/doc/collective/examples/profiles",
+            )
+        })?;
         if let Some(old) = self.data.profile(&profile.name).filter(|old| old != profile) {
             self.refuse_in_use(&profile.name, old.kind != profile.kind)?;
         }
@@ -131,7 +137,7 @@ fn stored_form(profile: &OsProfile) -> Result<String, String> {
         }
     }
     if !profile.templates.contains_key(BOOT_SCRIPT) {
-        return Err(format!("the profile has no {BOOT_SCRIPT}"));
+        return Err(format!("the profile has no {BOOT_SCRIPT}, the template of its iPXE script"));
     }
     if let Some((name, _)) = profile.files.iter().find(|(_, file)| !is_sha256(&file.sha256)) {
         return Err(format!("the hash of {name} is not 64 lowercase hexadecimal digits"));
