@@ -35,6 +35,7 @@ fn replacing_the_groups_names_one_that_is_left() {
     member.ok(&["node", "define", "n1", "groups=a"]);
     assert!(!notes(&member, "attrib n1 groups=b,a").contains("leaves"));
     assert!(notes(&member, "attrib n1 groups=c,a").contains("n1 leaves b"));
+    assert!(!notes(&member, "undo n1").contains("leaves"));
 }
 
 #[test]

@@ -257,7 +257,10 @@ impl Planner {
         notes.extend(notes_on_expressions(stored, &owners, &parsed, &changes));
         let mut plan = self.plan_of(changes, ask.describe(&what, "set"))?;
         plan.notes.extend(notes);
-        plan.notes.extend(notes_on_change(stored, target, &owners, &parsed));
+        // The assignments of an undo were not typed, so they contain no mistakes to point out.
+        if !self.is_undo() {
+            plan.notes.extend(notes_on_change(stored, target, &owners, &parsed));
+        }
         Ok(PlannedWrite { unchanged: self.unchanged_values(&owners, &parsed, &plan.puts), ..plan })
     }
 
