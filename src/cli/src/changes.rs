@@ -11,6 +11,8 @@ use crate::options::Format;
 use crate::render::{self, Form};
 use crate::timeouts::{BULK_TIMEOUT, WRITE_TIMEOUT};
 
+const CHANGES_AT_A_GLANCE: usize = 20;
+
 impl Context<'_, '_> {
     /// Requests a change and prints what was done: the changes to stdout, and notes to stderr.
     pub(crate) fn change(&mut self, request: &Request, usual: Duration) -> Result<u8, Failure> {
@@ -26,6 +28,10 @@ impl Context<'_, '_> {
     /// Prints what was done.
     pub(crate) fn print_change(&mut self, response: &Response) -> Result<u8, Failure> {
         let Response::Done(done) = response else { return Err(call::unexpected_response().into()) };
+        // The last line says so too, but a long list of changes hides it.
+        if done.dry_run && done.changes.len() > CHANGES_AT_A_GLANCE {
+            self.note("dry run: nothing is changed")?;
+        }
         for note in &done.notes {
             self.note(note)?;
         }

@@ -20,7 +20,10 @@ pub(super) fn read(import: &Import, stored: &Stored, machine: &dyn Machine) -> R
         let hint = match error.problem {
             InventoryProblem::Memory(shortage) => return shortage.into(),
             InventoryProblem::Misfits(_) if import.format.reading().strict => {
-                "nothing was changed; correct the invalid entries; an import without --strict or --check skips them"
+                let message = error.to_string().replace(": skipped: ", ": ");
+                let hint =
+                    "nothing was changed; correct these entries, or import the file without them by omitting --strict";
+                return Refusal::new(ErrorCode::BadData, message, hint);
             }
             _ => "nothing was changed; correct the inventory and try again",
         };

@@ -355,7 +355,8 @@ impl Jobs for Commands {
     }
 
     fn check(&self, action: &str, definition: &str) -> Result<(), String> {
-        actions::of_text(Path::new(action), action, definition).map(drop).map_err(|problem| problem.to_string())
+        let file = format!("{action}.toml");
+        actions::of_text(Path::new(&file), action, definition).map(drop).map_err(|problem| problem.to_string())
     }
 
     fn consoles(&self) -> Option<Arc<Consoles>> {

@@ -434,7 +434,8 @@ pub fn of_text(path: &Path, name: &str, text: &str) -> Result<Action, Problem> {
 pub(super) fn parse(name: &str, text: &str) -> Result<Action, (Option<usize>, String)> {
     let definition: Definition = toml::from_str(text).map_err(|error| {
         let found = error.span().and_then(|span| text.get(span)).unwrap_or_default();
-        (error.span().map(|span| span.start), format!("{}{}", error.message(), correction(error.message(), found)))
+        let message = error.message().replace("a sequence", "a list");
+        (error.span().map(|span| span.start), format!("{message}{}", correction(error.message(), found)))
     })?;
     let (program, command) = match (definition.command, definition.script) {
         (Some(command), None) => program_of(command)?,
@@ -642,7 +643,7 @@ mod tests {
     fn mistakes_are_named_with_their_line() {
         let bad = [
             ("command = [\"a\"]\n\nshell = true", 3, "unknown field `shell`"),
-            ("\ncommand = \"a b\"", 2, "expected a sequence"),
+            ("\ncommand = \"a b\"", 2, "expected a list"),
             ("quorum = true", 1, "one of command and script"),
             ("command = []", 1, "the command is empty"),
             ("command = [\n\"a\",\n\"{x\"]", 3, "unmatched {"),

@@ -34,9 +34,17 @@ pub(crate) struct FirmwareArgs {
 pub(crate) fn firmware(cx: &mut Context<'_, '_>, args: FirmwareArgs) -> Result<u8, Failure> {
     let FirmwareArgs { options, noderange, words } = args;
     if words.iter().any(|word| !matches!(word.as_str(), "list" | "all")) {
-        let message = "firmware takes only a noderange, and lists the versions of all components";
-        let hint = "to filter them, use grep; to update them, use an action such as \
-                    /usr/share/doc/collective/examples/firmware-update.toml";
+        let (message, hint) = if words.iter().any(|word| word == "update") {
+            (
+                "firmware updates are not built in",
+                "run the vendor's tool as an action, as in /usr/share/doc/collective/examples/firmware-update.toml",
+            )
+        } else {
+            (
+                "only the versions of all components can be listed",
+                "give only the noderange, and filter the output with grep",
+            )
+        };
         return Err(refuse(ErrorCode::Usage, message, hint));
     }
     if !options.fold || !matches!(cx.format, Format::Table | Format::Wide) {

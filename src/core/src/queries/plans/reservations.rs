@@ -110,7 +110,10 @@ impl Planner {
             }
         }
         let note = |((by, reason), nodes): (_, Vec<_>)| {
-            format!("! the reservation of {} by {by} ends, and undo will not restore it: {reason}", some_of(&nodes))
+            format!(
+                "! removal ends the reservation of {} by {by}, and undo does not restore it: {reason}",
+                some_of(&nodes)
+            )
         };
         ended.into_iter().map(note).collect()
     }

@@ -103,13 +103,13 @@ impl Planner {
         let place = nodes.map(|nodes| format!(" for {nodes}")).unwrap_or_default();
         let missing = rights.iter().find(|right| !revoked.contains(right));
         if revoked.is_empty() || missing.is_some() {
-            let right = missing.map_or_else(|| "no right".to_owned(), |right| format!("no `{right}`"));
+            let right = missing.map_or_else(|| "no rights".to_owned(), |right| format!("no grant of `{right}`"));
             let all = if held.contains(&Right::All) { ", only `all`, which includes it" } else { "" };
-            let message = format!("{from} was granted {right}{place}{all}; nothing was revoked");
+            let message = format!("{from} has {right}{place}{all}; nothing was revoked");
             return Err(Refusal::new(
                 ErrorCode::NotFound,
                 message,
-                "specify the right and noderange exactly as listed by: collective rights",
+                "for the rights and noderanges that can be revoked: collective rights",
             ));
         }
         let others = held.iter().filter(|right| !revoked.contains(right));

@@ -25,7 +25,7 @@ use crate::admin::api::Api;
 use crate::admin::caller::Caller;
 use crate::admin::routes::read_json;
 
-const EDIT_EXAMPLE: &str = r#"{"attributes": {"location.rack": "4"}}"#;
+const EDIT_EXAMPLE: &str = r#"{"attributes": {"custom.owner": "anna"}}"#;
 
 type PathSegment = Result<Path<String>, PathRejection>;
 
