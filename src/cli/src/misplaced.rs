@@ -94,8 +94,12 @@ fn for_stray_word(command: &TypedCommand, message: &str, is: Lookup<'_>) -> Opti
 
 fn for_unknown_name(command: &TypedCommand, message: &str, is: Lookup<'_>) -> Option<String> {
     if let Some((word, rest)) = message.split_once(" is not a node or group") {
-        let is_misspelled = !rest.is_empty();
-        return for_unknown_node(command, word, is).or_else(|| for_keyword(command, word).filter(|_| !is_misspelled));
+        let hint = for_unknown_node(command, word, is);
+        // The rest of the message suggests a similar name, which is more likely meant than a keyword.
+        if hint.is_some() || !rest.is_empty() {
+            return hint;
+        }
+        return for_keyword(command, word);
     }
     if let Some(name) = message.strip_prefix("no history found for node ") {
         let is_group = is(Named::Nodes, name) && !is(Named::Node, name);
@@ -144,7 +148,10 @@ fn for_unknown_node(command: &TypedCommand, word: &str, is: Lookup<'_>) -> Optio
 
 /// Explains a word such as `list`, which was probably meant as a subcommand or as another argument.
 fn for_keyword(command: &TypedCommand, word: &str) -> Option<String> {
-    let before = command.word_before(word).filter(|_| word.chars().all(|letter| letter.is_ascii_alphabetic()))?;
+    if !word.chars().all(|letter| letter.is_ascii_alphabetic()) {
+        return None;
+    }
+    let before = command.word_before(word)?;
     let option = command.word_before(before).and_then(|option| command.option(option.strip_prefix("--")?));
     Some(match option.filter(|option| option.get_action().takes_values()) {
         Some(option) => format!("if it belongs to {option}, quote both words; for the nodes: collective node list"),

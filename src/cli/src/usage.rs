@@ -75,17 +75,17 @@ fn unknown_command_hint(command: &TypedCommand, word: &str) -> Option<String> {
 /// Returns the subcommand that a word means or resembles.
 fn meant_subcommand<'a>(command: &'a TypedCommand, word: &str) -> Option<&'a Command> {
     let parent = &command.definition;
-    let by_meaning = if command.path.is_empty() {
+    if command.path.is_empty() {
         // `scan` is `discover scan`, unless several commands have it.
-        let mut nested = parent.get_subcommands().filter_map(|child| child.find_subcommand(word));
-        nested.next().filter(|_| nested.next().is_none())
-    } else {
-        suggestions::verbs_like(word).find_map(|verb| parent.find_subcommand(verb))
-    };
-    by_meaning.or_else(|| {
-        let names = || parent.get_subcommands().map(Command::get_name);
-        parent.find_subcommand(resembling(word, &names().collect::<Vec<_>>())?)
-    })
+        let nested: Vec<_> = parent.get_subcommands().filter_map(|child| child.find_subcommand(word)).collect();
+        if let [only] = nested[..] {
+            return Some(only);
+        }
+    } else if let Some(synonym) = suggestions::verbs_like(word).find_map(|verb| parent.find_subcommand(verb)) {
+        return Some(synonym);
+    }
+    let names: Vec<_> = parent.get_subcommands().map(Command::get_name).collect();
+    parent.find_subcommand(resembling(word, &names)?)
 }
 
 /// Returns the name that a word begins or misspells.
@@ -126,8 +126,11 @@ fn invalid_value_hint(command: &TypedCommand, argument: &str, value: &str) -> Op
         let file_option = if command.option("to").is_some() { "use --to FILE".to_owned() } else { command.usage() };
         return Some(format!("-o takes a format, not a file; {file_option}"));
     }
-    let stray_right = || suggestions::for_stray_right(&command.name, value).filter(|_| argument.contains("RIGHT"));
-    order_hint(command, value).or_else(|| suggestions::for_unknown_word(&command.name, value)).or_else(stray_right)
+    let hint = order_hint(command, value).or_else(|| suggestions::for_unknown_word(&command.name, value));
+    if hint.is_none() && argument.contains("RIGHT") {
+        return suggestions::for_stray_right(&command.name, value);
+    }
+    hint
 }
 
 fn unknown_option_hint(command: &TypedCommand, option: &str) -> String {

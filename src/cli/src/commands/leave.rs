@@ -12,7 +12,9 @@ pub(crate) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     let mut warning = None;
     let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
     // The last member is refused, so there is nothing to warn about.
-    if let Some(me) = status.me.as_ref().filter(|_| status.members.len() > 1) {
+    if let Some(me) = &status.me
+        && status.members.len() > 1
+    {
         note_stranded(cx, me)?;
         // Afterwards this member knows nothing of the others.
         warning = even_votes(cx, Some(me.to_string()));

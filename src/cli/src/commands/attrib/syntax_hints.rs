@@ -54,7 +54,10 @@ fn for_order(cx: &mut Context<'_, '_>, words: &[String], refusal: &Refusal) -> O
         return Some(("the attributes must follow the nodes".to_owned(), hint));
     }
     let is_about_name = mixes_reading_and_setting(refusal) || refusal.message.contains("unknown attribute");
-    let node = words[1..].iter().find(|word| is_about_name && is_node(cx, word))?;
+    if !is_about_name {
+        return None;
+    }
+    let node = words[1..].iter().find(|word| is_node(cx, word))?;
     Some((format!("{node} is a node, not an attribute"), format!("separate nodes with commas: {first},{node}")))
 }
 
