@@ -13,7 +13,10 @@ fn s12_a_member_deleted_while_it_was_away_is_told_stops_and_explains() {
     wait_until("it is missed", PATIENCE, || sites[0].run(&["show"]).stdout.contains("Offline collective members:"));
 
     let dry = sites[0].ok(&["delete", "mgt3", "--dry-run"]);
-    assert!(dry.contains("would be deleted"), "{dry}");
+    assert!(dry.contains("mgt3 would be permanently removed from the collective; 2 voters would remain\n"), "{dry}");
+    assert!(!dry.contains("--force"), "{dry}");
+    let dry = sites[0].ok(&["delete", "mgt2", "--dry-run"]);
+    assert!(dry.contains("mgt2 is alive, so deleting it requires --force\n"), "{dry}");
     sites[0].ok(&["delete", "mgt3"]);
     for site in &sites[..2] {
         site.shows("Quorum: True\nLeader: mgt1\nActive collective members:\n    mgt2\n");

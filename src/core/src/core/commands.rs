@@ -276,15 +276,16 @@ impl Core {
         if dry_run {
             let voters = self.cx.roster.voters().len() - usize::from(self.cx.roster.voters().contains(&member));
             let voters = count(voters, "voter");
-            let mut changes = vec![format!("deleting {name} is permanent; {voters} would remain")];
+            let mut changes =
+                vec![format!("{name} would be permanently removed from the collective; {voters} would remain")];
+            if self.view().is_live(member) && !force {
+                changes.push(format!("{name} is alive, so deleting it requires --force"));
+            }
             changes.extend(site.map(|site| match self.view().site_without(member) {
                 Some(_) => format!("site {site} would continue without it"),
                 None => format!("site {site} would end first, and hand its nodes back"),
             }));
-            let mut message = format!("{name} would be deleted");
-            if self.view().is_live(member) && !force {
-                message += ", but only with --force, because it is alive";
-            }
+            let message = format!("{name} would be deleted");
             return Ok(Some(Response::Done(Done { message, changes, dry_run: true, ..Done::default() })));
         }
         if self.view().is_live(member) && !force {
