@@ -131,7 +131,8 @@ pub(super) fn prepare(
     let is_replaced = core.view().removed().is_some() || core.view().has_old_disk();
     if core.view().roster().len() > 1 && !is_replaced {
         let message = "this member already belongs to a collective";
-        let hint = "if it has joined already, nothing is left to do: collective status; only to join another collective, leave first: collective leave";
+        let hint = "if it has joined already, nothing is left to do: collective status; only to join another \
+            collective, leave first: collective leave";
         return Err(Refusal::new(ErrorCode::Exists, message, hint));
     }
     // The member would admit itself and then give up its identity, which has the only vote.

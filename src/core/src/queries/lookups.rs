@@ -258,10 +258,12 @@ pub(crate) fn owners(source: &impl Source, target: &Target) -> Result<Vec<Owner>
         Target::Group(group) if attributes::group_exists(source, group) => Ok(vec![Owner::Group(group.clone())]),
         Target::Group(group) => {
             let nearest = schema::nearest_name(group.as_str(), source.groups().map(GroupName::as_str));
-            let hint = nearest.map_or_else(
-                || format!("list the groups: collective group list; if it is new, create it: collective group define {group}"),
-                |name| format!("did you mean {name}?"),
-            );
+            let hint = match nearest {
+                Some(name) => format!("did you mean {name}?"),
+                None => format!(
+                    "list the groups: collective group list; if it is new, create it: collective group define {group}"
+                ),
+            };
             Err(Refusal::new(ErrorCode::NotFound, format!("group {group} not found"), hint))
         }
     }

@@ -15,7 +15,8 @@ use collective_types::time::WallTime;
 
 use crate::queries::lookups::fold;
 
-const TARGETS_HINT: &str = "list the nodes: collective node list; a group follows --group; to undo a change of several nodes, use --change with its ID from collective log";
+const TARGETS_HINT: &str = "list the nodes: collective node list; a group follows --group; to undo a change of \
+    several nodes, use --change with its ID from collective log";
 
 /// Everything that was written to one node or group. Entries come after those that their author had seen.
 pub(super) struct EntityHistory {
@@ -148,10 +149,8 @@ impl EntityHistory {
         let names = former.iter().chain([&entity]).map(|name| (name.clone(), Self::of(name, &written, now)));
         let history = Self::join(&entity, names.collect());
         if history.entries.is_empty() {
-            let message = format!(
-                "no history found for {} {name}",
-                if matches!(target, Target::Group(_)) { "group" } else { "node" }
-            );
+            let kind = if matches!(target, Target::Group(_)) { "group" } else { "node" };
+            let message = format!("no history found for {kind} {name}");
             return Err(Refusal::new(ErrorCode::NotFound, message, TARGETS_HINT));
         }
         Ok(history.with_names(asked, now))
