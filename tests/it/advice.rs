@@ -1,10 +1,15 @@
 //! Tests the notes on commands that are valid, but probably do not do what was meant.
 
-use crate::test_member::{Plan, TestMember};
+use std::os::unix::process::CommandExt;
+
+use nix::unistd::Uid;
+
+use crate::rights::{define_racks, words};
+use crate::test_member::{Plan, TestMember, assemble, clean, run};
 
 /// Runs a command that must succeed, and returns its notes.
 fn notes(member: &TestMember, line: &str) -> String {
-    let output = member.run(&Vec::from_iter(line.split(' ')));
+    let output = member.run(&words(line));
     assert_eq!(output.code, 0, "{line}: {}", output.stderr);
     output.stderr
 }
@@ -26,6 +31,28 @@ fn an_expression_without_a_value_is_reported_when_it_is_set() {
     for line in ["attrib r1n1 custom.d={n2}", "attrib n2 custom.e={custom.f} custom.f=1", "attrib n2 custom.g:={n2}"] {
         assert_eq!(notes(&member, line), "", "{line}");
     }
+}
+
+#[test]
+fn a_user_of_one_rack_gets_notes_on_any_member_and_only_for_that_rack() {
+    if !Uid::effective().is_root() {
+        return test_support::skip("only root can run commands as other users");
+    }
+    let members = ["mgt1", "mgt2"].map(|name| Plan::new(name).wan().start());
+    assemble(&members);
+    define_racks(&members[0]);
+    members[0].ok(&words("rights grant 61003 edit --nodes rack1"));
+    members[1].ok(&["wait", "--converged"]);
+    let program = members[1].open_up();
+    let as_user = |line: &str| {
+        let mut command = clean(&program.to_string_lossy());
+        run(command.uid(61_003).gid(61_003).arg("-s").arg(members[1].socket()).args(words(line)))
+    };
+
+    let own = as_user("attrib n1 info.note={n2}");
+    assert!(own.code == 0 && own.stderr.contains("has no value for n1"), "{own:?}");
+    let other = as_user("attrib n3 info.note={n2}");
+    assert!(other.code == 77 && !other.stderr.contains("has no value"), "{other:?}");
 }
 
 #[test]
