@@ -13,6 +13,7 @@ fn s12_a_member_deleted_while_it_was_away_is_told_stops_and_explains() {
     wait_until("it is missed", PATIENCE, || sites[0].run(&["show"]).stdout.contains("Offline collective members:"));
 
     let dry = sites[0].ok(&["delete", "mgt3", "--dry-run"]);
+    assert!(dry.contains("would be deleted"), "{dry}");
     assert!(dry.contains("mgt3 would be permanently removed from the collective; 2 voters would remain\n"), "{dry}");
     assert!(!dry.contains("--force"), "{dry}");
     let dry = sites[0].ok(&["delete", "mgt2", "--dry-run"]);
