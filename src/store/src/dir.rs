@@ -117,7 +117,14 @@ impl DirError {
 pub struct StateDir {
     path: PathBuf,
     /// The kernel releases the lock with the file, however the process ends.
-    _lock: File,
+    lock: File,
+}
+
+impl Drop for StateDir {
+    fn drop(&mut self) {
+        // Closing is not enough: a child process that another thread is starting shares the file until it calls exec.
+        let _ = flock(&self.lock, FlockOperation::Unlock);
+    }
 }
 
 impl StateDir {
@@ -127,7 +134,7 @@ impl StateDir {
     /// [`DirError`] when other users can access it, it belongs to another user, or another daemon uses it.
     pub fn open(path: &Path) -> Result<Self, DirError> {
         make_dir(path, rustix::process::geteuid().as_raw())?;
-        Ok(Self { path: path.to_owned(), _lock: lock(path)? })
+        Ok(Self { path: path.to_owned(), lock: lock(path)? })
     }
 
     /// Opens a state directory like [`StateDir::open`], for an administrator who works on it while the daemon is
@@ -137,7 +144,7 @@ impl StateDir {
     /// As [`StateDir::open`].
     pub fn open_for_owner(path: &Path) -> Result<Self, DirError> {
         make_dir(path, owner_in(path))?;
-        Ok(Self { path: path.to_owned(), _lock: lock(path)? })
+        Ok(Self { path: path.to_owned(), lock: lock(path)? })
     }
 
     /// Returns the path of the directory.
@@ -317,6 +324,17 @@ mod tests {
         let dir = StateDir::open(&path).expect("can be made");
         assert_eq!(dir.path(), path);
         assert_eq!((mode(&path), mode(&path.join("lock"))), (0o700, 0o600));
+    }
+
+    #[test]
+    fn the_lock_is_released_while_a_child_process_still_shares_its_file() {
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let path = temporary.path().join("state");
+        let dir = StateDir::open(&path).expect("can be made");
+        let _inherited = dir.lock.try_clone().expect("a free descriptor");
+        assert!(matches!(StateDir::open(&path), Err(DirError::InUse { .. })));
+        drop(dir);
+        StateDir::open(&path).expect("the lock is free");
     }
 
     #[test]
