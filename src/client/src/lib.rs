@@ -38,6 +38,9 @@ use crate::transport::{
     SERVER_PREFIX, SOCKET_PATH_BYTES_MAX, STATUS_SOCKET, UNDOES_HEADER, USER_HEADER, USERS_SOCKET,
 };
 
+/// How far the logical clocks of two members may differ: T/8 of `wan`, the timing profile with the longest lease.
+pub const CLOCK_LAG_MAX: Duration = Duration::from_millis(750);
+
 /// How long an idle connection is reused. The daemon closes it after 10 s, and a request must not cross that moment: its
 /// outcome would be unknown, so it could not be repeated.
 const REUSE_WITHIN: Duration = Duration::from_secs(5);
@@ -272,10 +275,12 @@ impl Client {
 
     /// Sends a request and waits for the answer. A refusal is an answer, too.
     ///
+    /// An indeterminate write is reported after [`CLOCK_LAG_MAX`], so that it cannot overwrite the caller's next write.
+    ///
     /// # Errors
     /// [`ClientError`] when there is no answer that this client can read.
     pub async fn request(&mut self, request: &Request, limit: Duration) -> Result<Response, ClientError> {
-        match self.remote.clone() {
+        let result = match self.remote.clone() {
             Some(remote) => self.request_with_failover(&remote, request, limit).await,
             None => match self.request_once(request, limit).await {
                 Err(cause @ (ClientError::Broken(_) | ClientError::Silent)) if !request.is_repeatable() => {
@@ -283,7 +288,12 @@ impl Client {
                 }
                 result => result,
             },
+        };
+        // R18: the next member may not have heard of this write, so only its clock can give the next one a later time.
+        if request.is_write() && is_indeterminate(&result) {
+            sleep(CLOCK_LAG_MAX).await;
         }
+        result
     }
 
     async fn request_once(&mut self, request: &Request, limit: Duration) -> Result<Response, ClientError> {
@@ -397,6 +407,15 @@ impl Client {
             Some(_) => ClientError::Broken(format!("cannot parse its response: {error}")),
             None => ClientError::Foreign { path: self.path.clone(), what: format!("it responded with HTTP {status}") },
         })
+    }
+}
+
+/// Returns whether a request ended with exit code 109, by the member's response or for lack of one.
+fn is_indeterminate(result: &Result<Response, ClientError>) -> bool {
+    match result {
+        Ok(Response::Error(refused)) => refused.error.code == ErrorCode::Indeterminate,
+        Ok(_) => false,
+        Err(error) => matches!(error, ClientError::Indeterminate { .. }),
     }
 }
 

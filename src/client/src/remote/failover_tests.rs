@@ -1,7 +1,7 @@
 //! Tests that count how many members receive a request when the first one refuses it, hangs or fails.
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use collective_api::{ActionResult, ErrorCode, Ran, Refusal, Request, Response, TokenText};
 use rustls::ServerConfig;
@@ -12,8 +12,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
 use super::{Host, Remote};
-use crate::Client;
 use crate::tls::{Trust, fingerprint};
+use crate::{CLOCK_LAG_MAX, Client};
 
 /// How long a client waits for a member that hangs, and for any other.
 const HANG_LIMIT: Duration = Duration::from_secs(2);
@@ -133,6 +133,15 @@ async fn a_change_without_a_response_is_indeterminate_and_only_a_read_goes_to_th
         let (action, write, read) = tokio::join!(attempt(&reset), attempt(&write), attempt(&Request::Status));
         assert_eq!([action, write], [(Some(ErrorCode::Indeterminate), [1, 0]); 2], "{failure:?}");
         assert_eq!(read, (None, [1, 1]), "{failure:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_indeterminate_write_is_reported_once_the_clocks_of_other_members_have_passed_it() {
+    for failure in [Reaction::Close, refuse(ErrorCode::Indeterminate)] {
+        let began = Instant::now();
+        assert_eq!(send(&write(), [failure.clone(), succeed()]).await, (Some(ErrorCode::Indeterminate), [1, 0]));
+        assert!(began.elapsed() >= CLOCK_LAG_MAX, "{failure:?}");
     }
 }
 
