@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use collective_api::Request;
+use collective_client::CLOCK_LAG_MAX;
 use collective_db::{Documents, Entity};
 use collective_types::name::NodeName;
 
@@ -121,14 +123,23 @@ impl<P: Platform> Runner<P> {
             state.unanswered += 1;
             state.life(member)
         };
+        let may_be_plain_write = matches!(request.request, Request::SetAttributes { .. });
         let response = self.ask(member, request, WITHIN, GRACE).await;
-        let mut state = self.lock();
-        state.unanswered -= 1;
-        match response {
-            Some(response) => Answer::Response(Box::new(response)),
-            None if state.is_up(member) && state.life(member) == life => Answer::Silent,
-            None => Answer::Crashed,
+        let answer = {
+            let state = self.lock();
+            match response {
+                Some(response) => Answer::Response(Box::new(response)),
+                None if state.is_up(member) && state.life(member) == life => Answer::Silent,
+                None => Answer::Crashed,
+            }
+        };
+        // R18: the client library waits after every indeterminate write. This client waits only where nothing else
+        // protects it, so that the checker still tests the waits of write locks and of members that respond.
+        if may_be_plain_write && matches!(answer, Answer::Crashed) {
+            self.sleep(CLOCK_LAG_MAX).await;
         }
+        self.lock().unanswered -= 1;
+        answer
     }
 
     /// I8, I9, I12 to I14: reads the state of these members, and checks the histories of all clients against it.

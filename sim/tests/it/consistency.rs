@@ -1,6 +1,9 @@
 //! Sweeps in which clients issue colliding commands of all kinds, and the work budget of events. The sweeps are a
 //! quick sample; `.ci/nightly` runs many seeds.
 
+use collective_client::CLOCK_LAG_MAX;
+use collective_types::roster::Timing;
+
 use super::sim;
 
 fn file(scenario: &str) -> String {
@@ -27,6 +30,18 @@ fn concurrent_commands_are_serialisable_under_partitions_and_crashes() {
 fn a_late_write_overrules_no_later_command() {
     sweep("unconfirmed-write", "0..2");
     sweep("late-writes", "0..3");
+}
+
+#[test]
+fn the_last_write_of_a_crashed_member_does_not_overrule_the_next_one_of_its_client() {
+    sweep("crash-after-write", "0..8");
+}
+
+#[test]
+fn a_client_waits_out_the_clock_lag_of_every_timing_profile() {
+    for (name, timing) in Timing::PROFILES {
+        assert!(timing.lease() / 8 <= CLOCK_LAG_MAX, "{name}");
+    }
 }
 
 #[test]
