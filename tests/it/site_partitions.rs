@@ -347,6 +347,8 @@ fn no_bmc_has_two_managers_whatever_happens_to_its_site() {
                 members[lost[0] - 1].kill();
                 assert!(switch(&members[rest[0] - 1]) < two_leases);
                 members[lost[0] - 1].start();
+                // The next write may go to this member, which needs a moment to regain the quorum of its site.
+                switch(&members[lost[0] - 1]);
             }
             ok(&members[first], &format!("attrib {name} custom.round=site"));
             if name == "one" {
