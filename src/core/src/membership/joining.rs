@@ -188,16 +188,21 @@ impl Membership {
     pub(crate) fn on_join_decided(&mut self, cx: &mut Context, peers: &Peers, id: JoinId, outcome: JoinOutcome) {
         let Some(joining) = self.joins.get(&id) else { return };
         let spent = joining.invite;
+        let key = joining.proven.as_ref().map(|proven| proven.key);
+        let roster = if let JoinOutcome::Decided(roster) = &outcome {
+            self.invites.consumed(spent, roster.uses(spent));
+            self.save_invites(cx, Vec::new());
+            Roster::clone(roster)
+        } else {
+            cx.roster.clone()
+        };
+        // The roster counts, not the outcome: the change of a retry fails if the joiner's earlier attempt was decided first.
+        if let Some(member) = key.and_then(|key| invite::enrolled(&roster, spent, key)) {
+            self.welcome_to(cx, peers, id, member, &roster);
+            return;
+        }
         match outcome {
-            JoinOutcome::Decided(roster) => {
-                let key = joining.proven.as_ref().map(|proven| proven.key);
-                self.invites.consumed(spent, roster.uses(spent));
-                self.save_invites(cx, Vec::new());
-                match key.and_then(|key| invite::enrolled(&roster, spent, key)) {
-                    Some(member) => self.welcome_to(cx, peers, id, member, &roster),
-                    None => self.refuse_join(cx, id, JoinRefusal::Used),
-                }
-            }
+            JoinOutcome::Decided(_) => self.refuse_join(cx, id, JoinRefusal::Used),
             JoinOutcome::Impossible(RosterError::NameInUse(name)) => {
                 self.turn_away_as(cx, id, JoinRefusal::Exists, self.is_taken(&name));
             }
