@@ -75,10 +75,11 @@ impl World {
         joined
     }
 
-    /// Carries a frame between a joiner and its host, unless they are cut apart.
+    /// Carries a frame between a joiner and its host, unless they are cut apart or the joiner has given this attempt up.
+    /// A real joiner closes the connection then, and never reads a late welcome.
     fn carry(&mut self, id: JoinId, arrive: impl FnOnce(&mut Self) + Send + 'static) {
         self.then(FRAME_TAKES, move |world| match world.joins.get(&id) {
-            Some(Join { joiner, via, .. }) if world.passes_both(*joiner, *via) => arrive(world),
+            Some(join) if !join.outcome.is_closed() && world.passes_both(join.joiner, join.via) => arrive(world),
             _ => world.end_join(id, Err(CUT.to_owned())),
         });
     }
