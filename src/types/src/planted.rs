@@ -204,6 +204,14 @@ bugs! {
     ArmedRecordWins = "armed-record-wins",
     /// A node gets its installer although somebody else has reserved it since.
     ReservedIsInstalled = "reserved-is-installed",
+    /// A rollout takes a reset that the BMC has accepted for a new boot.
+    BootNotAwaited = "boot-not-awaited",
+    /// Nodes that wait in a manager's queue begin although their job has stopped.
+    QueuedNodesGoOn = "queued-nodes-go-on",
+    /// A node that a rollout has not reached boots the new version of its profile.
+    VersionSpreads = "version-spreads",
+    /// A job goes on although its profile or one of its actions was replaced.
+    JobChangesVersion = "job-changes-version",
 }
 
 impl Planted {

@@ -120,6 +120,14 @@ safeguards! {
     JOB_STOPS = StoppedJobGoesOn,
     /// I20: a new driver of a job continues the nodes that have begun.
     BEGUN_NODES_FINISH = BegunNodesDropped,
+    /// I21, I22: in a rollout, a reboot ends when the new boot has been seen.
+    BOOT_IS_AWAITED = BootNotAwaited,
+    /// I22: a node that a rollout has not reached boots what it last ran.
+    UNREACHED_KEEP_VERSION = VersionSpreads,
+    /// I23: a job that stops withdraws the nodes on which no action has started.
+    QUEUED_NODES_STOP = QueuedNodesGoOn,
+    /// I24: a job pauses when its profile or one of its actions is replaced.
+    JOB_KEEPS_VERSION = JobChangesVersion,
     /// I3: a write is acknowledged when a majority has it on disk.
     ACK_BY_MAJORITY = AckedOnOneDisk,
     /// I3: a majority is counted among all voters, linked or not.
