@@ -137,6 +137,17 @@ tests:
               summary: One of the networks between the members is down, and they use another one
               action: Run `collective status` on the members, whose last lines name the network or the cable
   - interval: 1m
+    name: a job that nobody attends to has left a node drained
+    input_series:
+      - { series: 'collective_finding{job="collective", code="nodes-left-drained", severity="warning"}', values: "1x20" }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="CollectiveJobStalled", alertstate="firing"})
+        eval_time: 10m
+      - expr: count(ALERTS{alertname="CollectiveJobStalled", alertstate="firing"})
+        eval_time: 18m
+        exp_samples:
+          - { labels: "{}", value: 1 }
+  - interval: 1m
     name: the local setup of a member differs for longer than a rollout of it takes
     input_series:
       - { series: 'collective_finding{job="collective", code="setup-differs", severity="warning"}', values: "1x40" }

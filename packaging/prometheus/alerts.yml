@@ -96,6 +96,13 @@ groups:
         annotations:
           summary: An API token expires within 14 days, or has expired
           action: Run `collective token list`, then replace or revoke the token
+      - alert: CollectiveJobStalled
+        expr: max by (job, code) (collective_finding{code=~"job-stalled|job-failed|nodes-left-drained"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: A job is paused or has failed, and may have left nodes out of service
+          action: Run `collective status`, which names the job; then retry, resume or cancel it
       - alert: CollectiveNetworkDown
         expr: max by (job) (collective_finding{code="network-down"}) == 1
         for: 5m

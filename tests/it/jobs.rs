@@ -15,6 +15,7 @@ use crate::rights::words;
 use crate::test_member::{PATIENCE, TestMember, clean, run, three, wait_for, wait_until};
 
 /// The BMCs of all nodes, and the actions `before`, `check` and `after`. They note each call, and wait or fail on demand.
+/// After a reset or power-on, a node answers once more with its old boot ID, and then has a new one unless it is `stuck`.
 pub(crate) struct Machines(PathBuf);
 
 impl Machines {
@@ -24,12 +25,20 @@ impl Machines {
         let program = format!(
             "cd {}; call=$(echo $COLLECTIVE_NODE $*); echo \"$call\" >>calls\n\
              while [ -e \"hold $call\" ]; do sleep 0.05; done\n\
-             [ -e \"fail $call\" ] && {{ echo broken >&2; exit 3; }}; echo ok",
+             [ -e \"fail $call\" ] && {{ echo broken >&2; exit 3; }}\n\
+             case $* in 'power reset' | 'power on') [ -e \"stuck $COLLECTIVE_NODE\" ] || touch \"reset $COLLECTIVE_NODE\" ;; esac\n\
+             echo ok",
+            dir.display()
+        );
+        let boot_id = format!(
+            "cd {}; [ \"$1\" != -G ] || exit 0; node=$COLLECTIVE_NODE; cat \"boot $node\" 2>/dev/null || echo first\n\
+             if rm \"reset $node\" 2>/dev/null; then echo $$ >\"boot $node\"; fi",
             dir.display()
         );
         for site in sites {
             fs::create_dir(site.home().join("bin")).expect("our own directory");
             script(&site.home().join("bin/bmc"), &program);
+            script(&site.home().join("bin/ssh"), &boot_id);
         }
         for name in ["before", "check", "after"] {
             action(sites, name, &program, &format!(", \"{name}\""));
@@ -58,7 +67,7 @@ impl Machines {
 }
 
 /// Starts one member that manages n1 to n4.
-fn one_member() -> (TestMember, Machines) {
+pub(crate) fn one_member() -> (TestMember, Machines) {
     let sites = [TestMember::on_loopback("mgt1")];
     let machines = Machines::install(&sites);
     let [site] = sites;
@@ -67,7 +76,7 @@ fn one_member() -> (TestMember, Machines) {
 }
 
 /// Starts three members, of which mgt2 manages n1 to n3, with mgt3 as the standby.
-fn three_members() -> ([TestMember; 3], Machines) {
+pub(crate) fn three_members() -> ([TestMember; 3], Machines) {
     let sites = three();
     let machines = Machines::install(&sites);
     let managers = ["collective.managercandidates=mgt2,mgt3", "collective.managerpolicy=ordered"];
@@ -82,7 +91,7 @@ pub(crate) fn detach(site: &TestMember, line: &str) -> String {
     submitted["jobs"][0]["id"].as_str().expect("an ID").to_owned()
 }
 
-fn last_job(site: &TestMember) -> String {
+pub(crate) fn last_job(site: &TestMember) -> String {
     site.ok(&words("jobs list -o names")).lines().last().expect("a job").to_owned()
 }
 
@@ -107,19 +116,19 @@ pub(crate) fn interrupt(client: Child) -> String {
 #[test]
 fn another_member_continues_a_job_and_learns_the_outcome_of_the_running_step() {
     let (mut sites, machines) = three_members();
-    machines.set("hold n2 power cycle");
-    let id = detach(&sites[0], "power n[1-3] cycle --at-once 1");
-    machines.wait_for("n2 power cycle");
+    machines.set("hold n2 power reset");
+    let id = detach(&sites[0], "power n[1-3] reset --at-once 1");
+    machines.wait_for("n2 power reset");
     let driver = |site: &TestMember| site.json(&["jobs", "show", &id])["jobs"][0]["member"].clone();
     assert_eq!(driver(&sites[0]), "mgt1");
 
     sites[0].kill();
     wait_until("another member drives the job", PATIENCE, || driver(&sites[2]) != "mgt1");
     assert_eq!(machines.calls().len(), 2, "the running node still counts for the pace");
-    machines.clear("hold n2 power cycle");
+    machines.clear("hold n2 power reset");
 
     assert_eq!(outcome(&sites[2], &id), "done: done done done");
-    assert_eq!(machines.calls(), ["n1 power cycle", "n2 power cycle", "n3 power cycle"]);
+    assert_eq!(machines.calls(), ["n1 power reset", "n2 power reset", "n3 power reset"]);
 }
 
 #[test]
@@ -168,7 +177,7 @@ fn a_rollout_pauses_at_a_failed_check_and_a_retry_repeats_only_the_check() {
     let first = ["n1 before", "n1 power reset", "n1 check", "n1 after", "n2 before", "n2 power reset", "n2 check"];
     assert_eq!(machines.calls(), first);
 
-    assert!(site.ok(&["jobs", "show", &id]).contains("check: check: broken"));
+    assert!(site.ok(&["jobs", "show", &id]).contains("check: check (--after is outstanding): broken"));
     assert!(site.ok(&["jobs"]).contains(&id));
     assert!(site.ok(&["status"]).contains(&format!("{id} power reset, paused: 1 done, 1 failed, 1 waiting")));
     let metrics = get(&site, "/metrics");
@@ -212,26 +221,26 @@ fn a_single_step_and_a_query_store_no_job() {
 #[test]
 fn an_interrupted_or_killed_client_pauses_its_job_after_the_running_node() {
     let (site, machines) = one_member();
-    machines.set("hold n1 power cycle");
-    let client = in_background(&site, &words("power n[1-2] cycle --at-once 1"));
-    machines.wait_for("n1 power cycle");
+    machines.set("hold n1 power reset");
+    let client = in_background(&site, &words("power n[1-2] reset --at-once 1"));
+    machines.wait_for("n1 power reset");
     let said = interrupt(client);
     let id = last_job(&site);
     assert!(said.contains(&format!("jobs resume {id}")), "{said}");
-    machines.clear("hold n1 power cycle");
+    machines.clear("hold n1 power reset");
     assert_eq!(outcome(&site, &id), "paused: done waiting");
     site.ok(&["jobs", "resume", &id]);
     assert_eq!(outcome(&site, &id), "done: done done");
 
-    machines.set("hold n3 power cycle");
-    let mut client = in_background(&site, &words("power n[3-4] cycle --at-once 1"));
-    machines.wait_for("n3 power cycle");
+    machines.set("hold n3 power reset");
+    let mut client = in_background(&site, &words("power n[3-4] reset --at-once 1"));
+    machines.wait_for("n3 power reset");
     client.kill().and_then(|()| client.wait()).expect("our own child");
     let id = last_job(&site);
     wait_until("it pauses", PATIENCE, || site.run(&["jobs", "show", &id]).stderr.contains("client has disappeared"));
-    machines.clear("hold n3 power cycle");
+    machines.clear("hold n3 power reset");
     assert_eq!(outcome(&site, &id), "paused: done waiting");
-    assert_eq!(machines.calls(), ["n1 power cycle", "n2 power cycle", "n3 power cycle"]);
+    assert_eq!(machines.calls(), ["n1 power reset", "n2 power reset", "n3 power reset"]);
 }
 
 #[test]
@@ -352,7 +361,11 @@ fn a_partitioned_site_continues_its_job_and_starts_new_ones() {
     });
     assert_eq!(outcome(branch, &new), "done: done done");
     branch.refuses(&words("power fra1,hq1 cycle --detach"), 106);
-    assert!(machines.calls().ends_with(&["fra1 power cycle".to_owned(), "fra2 power cycle".to_owned()]));
+    assert!(
+        machines
+            .calls()
+            .ends_with(&["fra1 power off", "fra1 power on", "fra2 power off", "fra2 power on"].map(String::from))
+    );
 
     office.start();
     second.start();

@@ -50,6 +50,7 @@ mod remote;
 mod restoring;
 mod rights;
 mod rolling;
+mod rollouts;
 mod search;
 mod second_opinion;
 mod secret_leaks;

@@ -140,6 +140,8 @@ calls! {
     Jobs(crate::StoredJobs) <= [
         SubmitJob { job: Box<crate::JobSpec>, idempotency_key: Option<String> },
         ControlJob { job: String, order: crate::JobOrder },
+        AbortJob { job: String },
+        RetryJobNodes { job: String, nodes: Option<String>, skip_step: bool },
         Jobs { job: Option<String>, nodes: bool, stale: bool },
     ];
     JobOutput(crate::JobOutput) <= [JobOutput { job: String, after: u64 }];

@@ -8,10 +8,23 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::responses::schema;
-use crate::{ActionResult, ErrorCode};
+use crate::{ActionResult, ErrorCode, Refusal};
 
 /// How long a job goes on after its attached client has last asked for output, in milliseconds.
 pub const JOB_CLIENT_GRACE_MS: u64 = 10_000;
+
+/// The argument of `power` that only a job carries out: shut down, power on, and wait for the new boot.
+#[doc(hidden)]
+pub const REBOOT: &str = "reboot";
+/// The built-in action that prints the boot ID of a node's running OS.
+#[doc(hidden)]
+pub const BOOT_ID_ACTION: &str = "boot-id";
+/// The built-in action that prints the boot progress which a node's BMC reports.
+#[doc(hidden)]
+pub const BOOT_PROGRESS_ACTION: &str = "boot-progress";
+/// The beginning of the name under which a job's failures appear among the states of a node. The job's ID follows.
+#[doc(hidden)]
+pub const JOB_STATE: &str = "job.";
 
 schema!(StoredJobsSchema, "collective.stored-jobs/1");
 schema!(JobOutputSchema, "collective.job-output/1");
@@ -25,7 +38,8 @@ pub struct JobSpec {
     /// The key `named_at` of an earlier `expand` response. The job is refused if a name has passed to another node since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub named_at: Option<u64>,
-    /// The action to run.
+    /// The action to run. For `power`, the first argument may also be `reboot`, followed by any of `force`,
+    /// `shutdown-timeout=TIME` and `boot-timeout=TIME`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<JobAction>,
     /// For the action `shell`: the arguments of single nodes, in place of those in `run`.
@@ -43,7 +57,8 @@ pub struct JobSpec {
     /// An action that must succeed after the operation. It must be safe to repeat.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check: Option<JobAction>,
-    /// For how long a failing check is repeated, in milliseconds; by default it runs once.
+    /// For how long a failing check is repeated, in milliseconds; by default it runs once. It also limits the wait
+    /// for a new boot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check_timeout_ms: Option<u64>,
     /// An action to run last on each node that has succeeded so far.
@@ -61,7 +76,8 @@ pub struct JobSpec {
     /// The pause between batches, in milliseconds. Without a limit of their own, batches have one node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub every_ms: Option<u64>,
-    /// The number of failed nodes at which the job pauses; 0 is the same as 1. By default, it never pauses.
+    /// The number of failed nodes at which the job pauses; 0 is the same as 1. The default is 1 with `before`, `check`
+    /// or `after`, and if a paced job waits for boots; otherwise the job never pauses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_failures: Option<usize>,
     /// Whether it runs on reserved nodes, too.
@@ -78,6 +94,32 @@ impl JobSpec {
         let share = self.at_once_percent.map(|percent| (nodes * usize::from(percent) / 100).max(1));
         let limit = self.at_once.map(NonZeroUsize::get).into_iter().chain(share).min();
         limit.unwrap_or(if self.every_ms.is_some() { 1 } else { nodes })
+    }
+
+    /// Returns whether it limits the number of nodes at a time.
+    #[doc(hidden)]
+    pub const fn is_paced(&self) -> bool {
+        self.at_once.is_some() || self.at_once_percent.is_some() || self.every_ms.is_some()
+    }
+
+    /// Returns whether something depends on the effect of its operation: further steps, or the turn of other nodes.
+    #[doc(hidden)]
+    pub fn is_rollout(&self) -> bool {
+        self.canary.is_some() || self.failure_limit().is_some()
+    }
+
+    /// Returns whether its operation is `power reboot`.
+    #[doc(hidden)]
+    pub fn is_reboot(&self) -> bool {
+        self.run.as_ref().is_some_and(JobAction::is_reboot)
+    }
+
+    /// Returns the number of failed nodes at which it pauses.
+    #[doc(hidden)]
+    pub fn failure_limit(&self) -> Option<usize> {
+        let has_steps = self.before.is_some() || self.check.is_some() || self.after.is_some();
+        let awaits_reports = self.deploy.as_ref().is_some_and(|it| it.install_timeout_ms.is_some());
+        self.max_failures.or((has_steps || awaits_reports || (self.is_reboot() && self.is_paced())).then_some(1))
     }
 
     /// Returns the operation in words, such as `power cycle` or `deploy debian12`.
@@ -107,10 +149,34 @@ impl JobAction {
         Self { action: action.to_owned(), arguments: arguments.iter().map(|&word| word.to_owned()).collect() }
     }
 
+    /// Returns whether it is `power reboot`.
+    #[doc(hidden)]
+    pub fn is_reboot(&self) -> bool {
+        self.action == "power" && self.arguments.first().is_some_and(|word| word == REBOOT)
+    }
+
     /// Returns the action with its arguments, separated by spaces.
     pub fn words(&self) -> String {
         [std::slice::from_ref(&self.action), &self.arguments].concat().join(" ")
     }
+}
+
+/// What the daemon of a member knows about an action that a submitted job names.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ActionDescription {
+    /// The action with its arguments.
+    pub call: JobAction,
+    /// Why its definition does not allow that call.
+    pub problem: Option<Refusal>,
+    /// Why its program cannot run on this member.
+    pub program_problem: Option<Refusal>,
+    /// The attributes that it needs of each node.
+    pub needs: Vec<String>,
+    /// Whether it is safe to repeat.
+    pub is_repeatable: bool,
+    /// Whether no custom action overrides the built-in one.
+    pub is_built_in: bool,
 }
 
 /// An OS deployment: each node is armed, set to boot the profile, and rebooted.
@@ -125,12 +191,13 @@ pub struct JobDeployment {
     /// Whether the nodes keep booting from the network. The collective sets this for a diskless profile.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub persistent: bool,
-    /// How long to wait for each node's report, in milliseconds. If omitted, a node is done once it is rebooted.
+    /// How long to wait for each node's report, in milliseconds. The default is 2 hours with a canary, a failure limit
+    /// or further actions; otherwise a node is done once it is rebooted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub install_timeout_ms: Option<u64>,
 }
 
-/// What a user can tell a job to do. Nodes that have begun always finish.
+/// What a user can tell a job to do. Nodes on which an action has started finish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum JobOrder {
@@ -142,7 +209,7 @@ pub enum JobOrder {
     Retry,
     /// Like `retry`, and also repeat the nodes whose outcome is unknown.
     RetryUnknown,
-    /// Never begin another node.
+    /// Never begin another node, and close the job if no node is in progress.
     Cancel,
 }
 
@@ -332,7 +399,7 @@ pub struct JobNode {
     pub message: Option<String>,
 }
 
-/// The progress of an unfinished job, as every user may see it.
+/// The progress of an unfinished job, or of a failed rollout that is not closed, as every user may see it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JobProgress {
     /// Its ID.

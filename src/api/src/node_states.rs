@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::consoles::CONSOLE_ACTION;
 use super::deployments::{BOOT_MONITOR, STATE_UNTRUSTED};
+use super::jobs::JOB_STATE;
 use super::refusal::{ErrorCode, Refusal};
 use super::responses::{Health, MachinesSchema};
 
@@ -109,7 +110,8 @@ pub struct MachineSummary {
     /// The nodes whose next network boot starts an installer, if there are any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub armed: Option<ArmedNodes>,
-    /// The running and paused jobs, the oldest first. They are listed only in the summary of all nodes.
+    /// The running and paused jobs, and failed rollouts that are not closed, the oldest first.
+    /// They are listed only in the summary of all nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub jobs: Vec<crate::JobProgress>,
 }
@@ -204,6 +206,10 @@ impl NodesInState {
     pub fn sentence(&self) -> String {
         let (machines, monitor) = (count(self.nodes, "node"), &self.monitor);
         let (is, does) = if self.nodes == 1 { ("is", "does") } else { ("are", "do") };
+        if let Some(job) = monitor.strip_prefix(JOB_STATE) {
+            let outcome = if self.state == STATE_UNKNOWN { "has an unknown outcome" } else { "has failed" };
+            return format!("job {job} {outcome} on {machines}");
+        }
         match (&**monitor, &*self.state) {
             ("power", "on" | "off") => format!("{machines} {is} {}", self.state),
             ("health", "critical") => format!("{machines} {is} in critical health"),
@@ -232,6 +238,9 @@ impl NodesInState {
     pub fn command(&self) -> String {
         if self.monitor == BOOT_MONITOR {
             return "collective deploy".to_owned();
+        }
+        if let Some(job) = self.monitor.strip_prefix(JOB_STATE) {
+            return format!("collective jobs show {job}");
         }
         format!("collective node list -l --state {}={}", self.monitor, self.state)
     }

@@ -2,7 +2,7 @@
 
 use collective_types::memory::Shortage;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The message for a node whose action had not begun when the time of the request was over.
 pub const NOT_BEGUN_IN_TIME: &str = "the time ran out before the action could start";
@@ -15,7 +15,7 @@ pub struct Refused {
 }
 
 /// Why a request was refused.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, JsonSchema, thiserror::Error)]
 #[error("{message}")]
 pub struct Refusal {
     /// The kind of error, for scripts.
@@ -29,6 +29,44 @@ pub struct Refusal {
     /// Whether only the flag in the hint can override the refusal, and not a confirmation on the terminal.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_flag: bool,
+}
+
+/// The JSON form of a [`Refusal`]. A cause travels beside its general code, which is all that release 0.5 reads.
+#[derive(Serialize, Deserialize)]
+struct WireRefusal<Text> {
+    code: ErrorCode,
+    exit: u8,
+    message: Text,
+    hint: Text,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    needs_flag: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    cause: Option<WireCause>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum WireCause {
+    Known(ErrorCode),
+    /// A cause of a later release, for which the general code stands.
+    Unknown(String),
+}
+
+impl Serialize for Refusal {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let code = self.code.general();
+        let cause = (code != self.code).then_some(WireCause::Known(self.code));
+        let Self { exit, message, hint, needs_flag, .. } = self;
+        WireRefusal { code, exit: *exit, message, hint, needs_flag: *needs_flag, cause }.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Refusal {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let WireRefusal { code, exit, message, hint, needs_flag, cause } = WireRefusal::deserialize(deserializer)?;
+        let code = if let Some(WireCause::Known(cause)) = cause { cause } else { code };
+        Ok(Self { code, exit, message, hint, needs_flag })
+    }
 }
 
 impl From<Shortage> for Refusal {
@@ -93,9 +131,38 @@ pub enum ErrorCode {
     ConditionFailed,
     /// The API token is missing, expired or revoked.
     Unauthenticated,
+    // The causes by which members decide what follows the step of a job. Clients get only their general codes.
+    /// The step has not started, and never will.
+    #[doc(hidden)]
+    #[schemars(skip)]
+    Withdrawn,
+    /// The node's manager knows nothing about the step.
+    #[doc(hidden)]
+    #[schemars(skip)]
+    NoRecord,
+    /// The step must wait for another action or job that changes its node.
+    #[doc(hidden)]
+    #[schemars(skip)]
+    NodeBusy,
+    /// The BMC did not answer the login, so nothing was done.
+    #[doc(hidden)]
+    #[schemars(skip)]
+    BmcUnreached,
 }
 
 impl ErrorCode {
+    /// Returns the documented code that stands for a cause, and any other code itself.
+    #[doc(hidden)]
+    pub const fn general(self) -> Self {
+        match self {
+            Self::Withdrawn => Self::ConditionFailed,
+            Self::NoRecord => Self::Indeterminate,
+            Self::NodeBusy => Self::NeedsForce,
+            Self::BmcUnreached => Self::Unreachable,
+            code => code,
+        }
+    }
+
     /// Returns the exit code of the command line; `collective help exit-codes` lists them.
     pub const fn exit(self) -> u8 {
         match self {
@@ -117,6 +184,7 @@ impl ErrorCode {
             Self::InviteSpent => 110,
             Self::ConditionFailed => 111,
             Self::TimedOut => 124,
+            Self::Withdrawn | Self::NoRecord | Self::NodeBusy | Self::BmcUnreached => self.general().exit(),
         }
     }
 }
@@ -136,5 +204,28 @@ pub const fn http_status(code: ErrorCode) -> u16 {
         ErrorCode::Unreachable => 502,
         ErrorCode::NoQuorum | ErrorCode::TryAgain => 503,
         ErrorCode::Indeterminate | ErrorCode::TimedOut => 504,
+        ErrorCode::Withdrawn | ErrorCode::NoRecord | ErrorCode::NodeBusy | ErrorCode::BmcUnreached => {
+            http_status(code.general())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_cause_travels_beside_the_code_that_older_members_read() {
+        let refusal = Refusal::new(ErrorCode::Withdrawn, "no", "");
+        let mut wire = json!(refusal);
+        assert_eq!(
+            wire,
+            json!({"code": "condition_failed", "exit": 111, "message": "no", "hint": "", "cause": "withdrawn"})
+        );
+        assert_eq!(serde_json::from_value::<Refusal>(wire.clone()).ok(), Some(refusal));
+        wire["cause"] = json!("of_a_later_release");
+        assert_eq!(serde_json::from_value::<Refusal>(wire).ok().map(|it| it.code), Some(ErrorCode::ConditionFailed));
     }
 }

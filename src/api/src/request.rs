@@ -637,6 +637,17 @@ pub enum Request {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         idempotency_key: Option<String>,
     },
+    /// A [`Request::SubmitJob`] whose actions the daemon has looked up. Needs quorum. Clients cannot send it.
+    #[doc(hidden)]
+    #[serde(skip)]
+    SubmitDescribedJob {
+        /// What to do.
+        job: Box<crate::JobSpec>,
+        /// The key of the submission.
+        idempotency_key: Option<String>,
+        /// The actions that it names, and `power`.
+        actions: Vec<crate::ActionDescription>,
+    },
     /// Lists the stored jobs. Without `look` for all nodes, it lists only the requester's. Needs quorum unless `stale` is set.
     Jobs {
         /// The ID of one job; all if omitted.
@@ -655,6 +666,22 @@ pub enum Request {
         job: String,
         /// What it is to do.
         order: crate::JobOrder,
+    },
+    /// Cancels a job, and also ends its nodes in progress before their next step. Needs quorum.
+    AbortJob {
+        /// The ID of the job.
+        job: String,
+    },
+    /// Takes up nodes of a job that have failed or have an unknown outcome, and resumes the job. Needs quorum.
+    RetryJobNodes {
+        /// The ID of the job.
+        job: String,
+        /// The nodes; if omitted, those with an unknown outcome.
+        #[serde(default)]
+        nodes: Option<String>,
+        /// Whether the step that did not succeed counts as done, so that the nodes continue after it. A check is never skipped.
+        #[serde(default)]
+        skip_step: bool,
     },
     /// Returns the results of an attached job from the member that drives it, and keeps the job from pausing.
     JobOutput {
@@ -732,6 +759,11 @@ pub enum Request {
     /// Adds an OS profile, or replaces the one of that name. Needs quorum.
     AddProfile {
         /// The profile, with `name`, `kind`, `files` and `templates`.
+        profile: OsProfile,
+    },
+    /// Like `add-profile`, but nodes keep booting what they last ran until the profile is deployed to them. Needs quorum.
+    AddProfileForDeployment {
+        /// The profile.
         profile: OsProfile,
     },
     /// Announces the next version of an OS profile, so that the boot services accept and replicate its files. Needs quorum.

@@ -194,7 +194,15 @@ impl Right {
         let words: Vec<_> = arguments.iter().map(String::as_str).collect();
         match (action, &words[..]) {
             (
-                "alive" | "certificate" | "firmware-versions" | "health" | "inventory" | "sensors" | CONSOLE_ACTION
+                "alive"
+                | "certificate"
+                | "firmware-versions"
+                | "health"
+                | "inventory"
+                | "sensors"
+                | CONSOLE_ACTION
+                | crate::BOOT_ID_ACTION
+                | crate::BOOT_PROGRESS_ACTION
                 | LIST_ACTIONS,
                 _,
             )

@@ -288,14 +288,18 @@ table! {
     ConsoleLog { .. }                  => "console-log",          Nothing,      Daemon,    Admin,  Whole,  Asked,  Reads,   Open,     Never,   Brief;
     Configuration                      => "configuration",        Nothing,      Daemon,    Admin,  Whole,  Asked,  Reads,   Private,  Never,   Brief;
     // Jobs.
-    SubmitJob { .. }                   => "submit-job",           Seat,         SETTINGS,  Admin,  Site,   Any,    Writes,  Open,     Never,   Large;
+    SubmitJob { .. }                   => "submit-job",           Seat,         SETTINGS,  Admin,  Site,   Any,    Writes,  Open,     Plan,    Large;
+    SubmitDescribedJob { .. }          => "submit-job",           Seat,         SETTINGS,  Admin,  Site,   Any,    Writes,  Open,     Plan,    Large;
     Jobs { stale, .. }                 => "jobs",                 read(*stale), Snapshot,  Admin,  Site,   Any,    Reads,   Filtered, Never,   Poll;
     ControlJob { .. }                  => "control-job",          Seat,         SETTINGS,  Admin,  Site,   Any,    Writes,  Open,     Never,   Brief;
+    AbortJob { .. }                    => "abort-job",            Seat,         SETTINGS,  Admin,  Site,   Any,    Writes,  Open,     Never,   Brief;
+    RetryJobNodes { .. }               => "retry-job-nodes",      Seat,         SETTINGS,  Admin,  Site,   Any,    Writes,  Open,     Never,   Brief;
     JobOutput { .. }                   => "job-output",           Nothing,      SKIP,      Admin,  Whole,  Asked,  Notes,   Open,     Never,   Poll;
     // OS deployment.
     Renames                            => "renames",              Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
     Profiles                           => "profiles",             Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
     AddProfile { .. }                  => "add-profile",          Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    AddProfileForDeployment { .. }     => "add-profile-for-deployment", Seat,   NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
     StageProfile { .. }                => "stage-profile",        Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
     ProfileSettings { .. }             => "profile-settings",     Quorum,       Snapshot,  Admin,  Site,   Any,    Reads,   Open,     Never,   Brief;
     RemoveProfile { .. }               => "remove-profile",       Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
@@ -478,6 +482,10 @@ macro_rules! fields {
             | SubmitJob { .. }
             | Jobs { .. }
             | ControlJob { .. }
+            | SubmitDescribedJob { .. }
+            | AbortJob { .. }
+            | RetryJobNodes { .. }
+            | AddProfileForDeployment { .. }
             | JobOutput { .. }
             | ShareHook { .. }
             | Monitor { .. }

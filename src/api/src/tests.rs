@@ -91,6 +91,7 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"profiles"}
 {"request":"renames"}
 {"request":"add-profile","profile":{"name":"debian12","kind":"install"}}
+{"request":"add-profile-for-deployment","profile":{"name":"debian12","kind":"install"}}
 {"request":"stage-profile","profile":{"name":"debian12","kind":"install"}}
 {"request":"profile-settings","nodes":"n1"}
 {"request":"trust-host-keys","nodes":"n1"}
@@ -153,6 +154,8 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"submit-job","job":{"nodes":"rack1","run":{"action":"power","arguments":["cycle"]},"at_once":10}}
 {"request":"jobs"}
 {"request":"control-job","job":"7f3a09c2","order":"pause"}
+{"request":"abort-job","job":"7f3a09c2"}
+{"request":"retry-job-nodes","job":"7f3a09c2","nodes":"n1"}
 {"request":"job-output","job":"7f3a09c2"}
 {"request":"machines"}
 {"request":"changing"}

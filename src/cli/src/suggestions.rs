@@ -8,7 +8,7 @@ use crate::hints::shell_word;
 /// Words that people try as subcommands, operations or rights: the command before them, the words, and the hint.
 #[rustfmt::skip]
 const WORDS: &[(&str, &str, &str)] = &[
-    (",node", "reboot,restart,reset", "to reboot nodes: collective power NODES reset"),
+    (",node", "reboot,restart,reset", "to reboot nodes: collective power NODES reboot"),
     (",node", "on,poweron,boot", "to power nodes on: collective power NODES on"),
     (",node", "off,poweroff,shutdown", "to power nodes off: collective power NODES shutdown, or off"),
     (",node", "start,stop", "for nodes: collective power NODES on, or shutdown; for the daemon: systemctl $WORD collectived"),
@@ -53,7 +53,7 @@ const WORDS: &[(&str, &str, &str)] = &[
     ("discover", "assign", "to adopt a machine: collective discover adopt ADDRESS --as NODE"),
     ("os", "disable", "remove /etc/collective/conf.d/boot.toml, then: systemctl stop collective-boot"),
     ("config", "set,edit,reload", "edit /etc/collective/collective.toml, then restart collectived"),
-    ("power", "reboot,restart", "to reboot, use reset (immediate) or cycle (off, then on)"),
+    ("power", "restart", "use reboot (clean), reset (immediate) or cycle (off, then on)"),
     ("power", "pdu_on,pdu_off,pdu_status", "the built-in action only uses BMCs; a PDU needs a custom action: collective help actions"),
     ("eventlog,setboot", "list,show,get,status,stat", "to show it, omit $WORD"),
     ("identify", "show,get,status,stat", "the LED can only be set, not read"),
@@ -155,7 +155,7 @@ const STRAY_RIGHTS: &[(&str, &str)] = &[
 
 /// The commands whose operation follows the nodes, with their operations.
 const OPERATIONS: [(&str, &[&str]); 4] = [
-    ("power", &["status", "on", "off", "shutdown", "reset", "cycle", "boot", "diag"]),
+    ("power", &["status", "on", "off", "shutdown", "reboot", "reset", "cycle", "boot", "diag"]),
     ("setboot", &["default", "network", "hd", "cd", "usb", "http", "setup", "floppy"]),
     ("identify", &["on", "off", "blink"]),
     ("eventlog", &["clear"]),

@@ -481,7 +481,7 @@ impl Work {
     pub const LIGHT: &str = "light";
     /// The answer to [`Work::Classify`] for a graceful shutdown, behind which no forced operation may wait.
     pub const SHUTDOWN: &str = "shutdown";
-    /// The error in the result of an action whose BMC did not answer the login, so that nothing was done. The core removes it.
+    /// The message in the result of an action whose BMC did not answer the login, so that nothing was done. The core removes it.
     pub const BMC_UNREACHED: &str = "the BMC was not reached";
 
     /// Returns whether it is done for a node. Otherwise the job names the member itself.

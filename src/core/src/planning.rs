@@ -14,7 +14,7 @@ use collective_types::name::{MemberName, NodeName, SiteName};
 use collective_types::roster::Site;
 
 use crate::event::RequestId;
-use crate::jobs::record::Definition;
+use crate::jobs::record::{Definition, JobName};
 use crate::queries::independence::Claims;
 
 type Work = Box<dyn FnOnce(Allowance) -> PlanResult + Send>;
@@ -115,8 +115,9 @@ pub(crate) enum Subject {
         from: MemberName,
         to: MemberName,
     },
-    /// The check that the owner of a job has the rights for the nodes with these IDs.
-    JobRights {
+    /// The check whether a job may start steps on the nodes with these IDs.
+    JobClearance {
+        name: JobName,
         definition: Box<Definition>,
         ids: Vec<NodeName>,
     },

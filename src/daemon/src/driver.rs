@@ -55,6 +55,7 @@ use super::handler::PendingRequest;
 use super::join_handshake::Enrolled;
 use super::machine::{Jobs, Machine, Storage, random};
 use super::state::{self, PendingJoin, State};
+use crate::shutdown_timer;
 
 /// How many network events may wait for the loop, and how many frames for gossip.
 const QUEUE_MAX: usize = 4_096;
@@ -62,6 +63,8 @@ const QUEUE_MAX: usize = 4_096;
 const SAVE_AGAIN: Duration = Duration::from_secs(1);
 /// After how much work the loop lets the network send and receive, although more events wait.
 const YIELD_AFTER: Duration = Duration::from_millis(10);
+/// How long the result of a last step may take to reach the job's driver.
+const LAST_RESULTS_WITHIN: Duration = Duration::from_millis(100);
 /// How long a stopping daemon waits for its last frames to be sent.
 const CLOSE_AFTER: Duration = Duration::from_millis(150);
 
@@ -229,7 +232,7 @@ impl Driver {
             intent: Intent { ideal_voters: config.ideal_voters, volunteer: config.volunteer, timing: config.timing() },
         };
         let now = machine.now();
-        let (core, effects) = Core::start(initial, now);
+        let (mut core, effects) = Core::start(initial, now);
         machine.session_started(&core);
         machine.after(&core, &effects, now);
 
@@ -265,6 +268,9 @@ impl Driver {
         let publisher = tokio::spawn(publish(gossip.clone(), facts_out));
 
         let (jobs, past) = (machine.jobs(config), machine.past(config));
+        if let Some(at) = machine.restored_at(config) {
+            core.note_restored(at);
+        }
         let mut driver = Self {
             core,
             machine,
@@ -336,6 +342,8 @@ impl Driver {
         mut stop: Pin<&mut impl Future<Output = ()>>,
     ) -> anyhow::Result<Ended> {
         let mut stopping = false;
+        // When the core stops, while it still waits for the steps of jobs.
+        let mut stop_at = None;
         let (mut was_asked, mut has_job_ended) = (false, false);
         loop {
             // Requests and network events take turns: an overloaded member still answers, and requests delay no peer.
@@ -346,6 +354,10 @@ impl Driver {
                 biased;
                 () = &mut stop, if !stopping => {
                     stopping = true;
+                    stop_at = self.begin_stop();
+                }
+                () = sleep_until_some(stop_at) => {
+                    stop_at = None;
                     self.stop_core();
                 }
                 Some(event) = self.loop_events.recv(), if is_own_turn => {
@@ -377,6 +389,9 @@ impl Driver {
                 self.worked = Duration::ZERO;
                 tokio::task::yield_now().await;
             }
+            if stop_at.is_some() && !self.core.has_unfinished_steps() {
+                stop_at = stop_at.min(Some(tokio::time::Instant::now() + LAST_RESULTS_WITHIN));
+            }
             self.answer_pending_join();
             self.follow_timing();
             self.start_gossip_again().await;
@@ -393,6 +408,19 @@ impl Driver {
                 return Ok(Ended::Stopped);
             }
         }
+    }
+
+    /// Stops the core, or returns until when it may first finish the steps of jobs. Killing one would leave its outcome unknown.
+    fn begin_stop(&mut self) -> Option<tokio::time::Instant> {
+        if !self.core.has_unfinished_steps() {
+            self.stop_core();
+            return None;
+        }
+        tracing::info!("waiting for the running steps of jobs before stopping");
+        shutdown_timer::allow_for_steps();
+        self.core.wind_down_jobs();
+        self.handle(Event::Wake);
+        Some(tokio::time::Instant::now() + shutdown_timer::STEPS_WITHIN)
     }
 
     /// Lets the core hand over everything before this session ends.

@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use collective_api::{
-    ActionResult, ActionSummary, AuditRecord, CONSOLE_ACTION, ErrorCode, EventKind, LoggedEvent, Refusal,
+    ActionDescription, ActionResult, ActionSummary, AuditRecord, CONSOLE_ACTION, ErrorCode, EventKind, JobAction,
+    LoggedEvent, Refusal,
 };
 use collective_client::transport::ADMIN_SOCKET;
 use collective_config::Config;
@@ -305,7 +306,7 @@ impl Jobs for Commands {
                 monitors.look_again(&action, node);
             }
             if may_be_repeated && result.error.is_none() && login.as_ref().is_some_and(Login::is_unanswered) {
-                result.error = Some(Refusal::new(ErrorCode::Unreachable, Work::BMC_UNREACHED, ""));
+                result.error = Some(Refusal::new(ErrorCode::BmcUnreached, Work::BMC_UNREACHED, ""));
             }
             done(result);
         });
@@ -357,6 +358,17 @@ impl Jobs for Commands {
     fn check(&self, action: &str, definition: &str) -> Result<(), String> {
         let file = format!("{action}.toml");
         actions::of_text(Path::new(&file), action, definition).map(drop).map_err(|problem| problem.to_string())
+    }
+
+    fn describe(&self, member: &MemberName, call: &JobAction) -> Option<ActionDescription> {
+        let refusal = |error: &ActionError| match error {
+            ActionError::Arguments { action, .. } | ActionError::Choice { action, .. } => Refusal {
+                hint: format!("for its arguments: collective action show {action}"),
+                ..refusal_of(member, error)
+            },
+            _ => refusal_of(member, error),
+        };
+        Some(actions::describe(&self.actions_dir, &self.shared, call, refusal))
     }
 
     fn consoles(&self) -> Option<Arc<Consoles>> {

@@ -27,7 +27,7 @@ use collective_store::{
     AuditLog, AuditRetention, History, HistoryLimits, OnDamage, RedbStore, Report, Saver, StateDir, Store, StoreThread,
 };
 use collective_types::name::{MemberName, NodeName};
-use collective_types::time::{Instant, Now};
+use collective_types::time::{Instant, Now, WallTime};
 use futures_util::future::BoxFuture;
 use ring::rand::{SecureRandom, SystemRandom};
 
@@ -89,6 +89,12 @@ pub trait Machine: fmt::Debug + Send + Sync {
 
     /// Returns whether hooks may add IP addresses to its interfaces; none if it is not a real host.
     fn may_add_addresses(&self) -> Option<bool> {
+        None
+    }
+
+    /// Returns when the daemon first started from this copy of its state directory; none if it is the original.
+    #[doc(hidden)]
+    fn restored_at(&self, _config: &Config) -> Option<WallTime> {
         None
     }
 
@@ -210,6 +216,16 @@ pub trait Jobs: fmt::Debug + Send + Sync {
     /// What is wrong, with the line.
     fn check(&self, _action: &str, _definition: &str) -> Result<(), String> {
         Ok(())
+    }
+
+    /// Returns what this member knows about a call of an action; none if it has no definitions.
+    #[doc(hidden)]
+    fn describe(
+        &self,
+        _member: &MemberName,
+        _call: &collective_api::JobAction,
+    ) -> Option<collective_api::ActionDescription> {
+        None
     }
 
     /// Returns the open consoles of nodes, if this machine has any.
@@ -388,6 +404,10 @@ impl Machine for Host {
 
     fn may_add_addresses(&self) -> Option<bool> {
         Some(*virtual_ips::IS_PERMITTED)
+    }
+
+    fn restored_at(&self, config: &Config) -> Option<WallTime> {
+        crate::state::copies::restored_at(&config.state_dir, self.now().wall)
     }
 
     fn found(&self) -> Found {

@@ -4,12 +4,22 @@
 //! has its own timeout, but an unresponsive disk or name server can block a thread forever.
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::signal::unix::{SignalKind, signal};
 
 /// How long stopping may take.
 const STOP_WITHIN: Duration = Duration::from_millis(1_800);
+/// How long a daemon may wait for the running steps of jobs before that. The unit's `TimeoutStopSec` covers both.
+pub(crate) const STEPS_WITHIN: Duration = Duration::from_secs(10);
+
+static WAITS_FOR_STEPS: AtomicBool = AtomicBool::new(false);
+
+/// Extends the deadline by [`STEPS_WITHIN`].
+pub(crate) fn allow_for_steps() {
+    WAITS_FOR_STEPS.store(true, Ordering::Relaxed);
+}
 
 /// Watches for SIGTERM and SIGINT on a thread of its own, because the other threads may hang.
 ///
@@ -28,6 +38,9 @@ pub fn end_in_time() -> io::Result<()> {
                 _ = interrupt.recv() => {}
             }
             tokio::time::sleep(STOP_WITHIN).await;
+            if WAITS_FOR_STEPS.load(Ordering::Relaxed) {
+                tokio::time::sleep(STEPS_WITHIN).await;
+            }
         });
         tracing::warn!("shutdown timed out; exiting now");
         std::process::exit(0);

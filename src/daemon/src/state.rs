@@ -1,6 +1,7 @@
 //! Opens and locks the member's storage, founds a collective on the first start, reloads or replaces the state at each
 //! restart or join, and rotates the member's key.
 
+pub(crate) mod copies;
 mod loss;
 
 use std::collections::BTreeMap;

@@ -21,6 +21,7 @@
 //! | [`BOOT_STARTED`], [`TRUSTED_HOST_KEY`] | node | milliseconds since 1970; a public SSH key |
 //! | `!job`, `!job/...` | a name that begins with [`JOB_PREFIX`](super::JOB_PREFIX) | JSON; see `jobs/record.rs` in the core |
 //! | [`PROFILE_VERSION_PREFIX`], [`LEASE_PREFIX`] | settings | JSON |
+//! | `!profile-before-staging/NAME` | settings | a version of the profile |
 //! | [`PROFILE_PREFIX`], [`BOOT_SERVER_PREFIX`] | settings | JSON; addresses, separated by spaces |
 //! | [`REQUESTER`] | beside the values of a change | see [`Requester`](super::Requester) |
 //! | [`ACTION_PREFIX`], [`HOOK_PREFIX`] | settings | the text of the file |
@@ -84,6 +85,9 @@ pub const HOOK_PREFIX: &str = "!hook/";
 pub const PROFILE_PREFIX: &str = "!profile/";
 /// The prefix of the other versions of OS profiles. The name of the profile, a slash and the version or `staged` follow.
 pub const PROFILE_VERSION_PREFIX: &str = "!profile-version/";
+/// The prefix of the version that nodes boot until a staged one is deployed to them. The name of the profile follows.
+#[doc(hidden)]
+pub const PROFILE_BEFORE_STAGING_PREFIX: &str = "!profile-before-staging/";
 /// The prefix of the reservations of temporary addresses. The address follows.
 pub const LEASE_PREFIX: &str = "!lease/";
 /// The prefix of the addresses of boot services. The ID of the member follows, and `/networks` for its networks and pools.

@@ -325,7 +325,7 @@ fn a_partitioned_site_serves_only_its_own_nodes() {
         } else if example.request.is_write() {
             let preview = post(branch, &json!({ "request": "preview", "question": example.body }));
             assert!(reply.status != 200 && reply.status != 500, "{}: {reply:?}", example.body);
-            let has_no_preview = ["submit-job", "control-job"].contains(&example.request.kind());
+            let has_no_preview = ["control-job", "abort-job", "retry-job-nodes"].contains(&example.request.kind());
             assert_eq!(
                 preview.status,
                 if has_no_preview { 400 } else { reply.status },

@@ -164,6 +164,11 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     let is_paced = run_options.is_paced() || rollout.is_set();
     let awaits_installers = rollout.is_set() || install_timeout.is_some() || (wait && is_paced);
     let install_timeout_ms = awaits_installers.then(|| millis(install_timeout.unwrap_or(INSTALL_TIMEOUT)));
+    let is_plain = !is_paced && !awaits_installers && media_url.is_none();
+    let deploy =
+        Some(JobDeployment { profile: profile.clone(), media_url, install_timeout_ms, ..JobDeployment::default() });
+    let operation = JobSpec { nodes: noderange.clone(), deploy, ..JobSpec::default() };
+    run_options.operation = Some(operation.clone());
     let run_options = run_options.with_rollout(rollout).preceded_by(Some(first));
     let Some(mut run) = Run::allow(cx, run_options, &ActionCall::new(&noderange, "power", ["boot"]))? else {
         return Ok(0);
@@ -176,11 +181,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     let verb = if is_installer { "install" } else { "run" };
     let started =
         Response::done(format!("{} will {verb} {profile} at the next network boot", count(agreed.len(), "node")));
-    let is_plain = !is_paced && !awaits_installers && media_url.is_none();
-    let deploy =
-        Some(JobDeployment { profile: profile.clone(), media_url, install_timeout_ms, ..JobDeployment::default() });
     let prints_start = matches!(cx.format, Format::Table | Format::Wide) && !cx.is_confluent;
-    let ran = match run.submit(cx, JobSpec { nodes: noderange, deploy, ..JobSpec::default() }) {
+    let ran = match run.submit(cx, operation) {
         Ok(job) => {
             if job.spec.attached && prints_start {
                 cx.print_change(&started)?;
@@ -192,6 +194,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         }
         // A member of release 0.4 stores no jobs.
         Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::VersionMismatch && is_plain => {
+            run.job_refusal = Some(refusal.message);
             let nodes = fold(&agreed);
             cx.request(&request(&nodes, false), MANY_TIMEOUT)?;
             if prints_start {

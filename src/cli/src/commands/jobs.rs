@@ -24,9 +24,9 @@ const ORDER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The arguments of `collective jobs`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-`deploy`, `power cycle`, and commands that change nodes with --at-once, --every or a rollout option
-are stored as jobs. If the member that drives a job fails, another one continues it. A node that has
-begun always finishes; pausing and cancelling only keep further nodes from starting.
+`deploy`, `power reboot`, `power cycle`, and commands that change nodes with --at-once, --every or a
+rollout option are stored as jobs. If the member that drives a job fails, another one continues it.
+Pausing and cancelling withdraw the nodes on which no action has started; the others finish.
 
 Without a subcommand, this lists the running actions and the unfinished jobs.")]
 pub(crate) struct JobsArgs {
@@ -65,9 +65,21 @@ enum JobsAction {
         unknown: bool,
         /// The ID of the job
         job: String,
+        /// Only these nodes, whether they have failed or their outcome is unknown
+        noderange: Option<String>,
     },
-    /// End a job without its waiting nodes
+    /// Take the step at which nodes have ended for done, and continue them at the check
+    Continue {
+        /// The ID of the job
+        job: String,
+        /// The nodes [default: those whose outcome is unknown]
+        noderange: Option<String>,
+    },
+    /// End a job without its waiting nodes, or close one that has failed
     Cancel {
+        /// Also end the nodes in progress before their next step; a power cycle is completed
+        #[arg(long)]
+        now: bool,
         /// The ID of the job
         job: String,
     },
@@ -101,9 +113,22 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: JobsArgs) -> Result<u8, Failur
         Some(JobsAction::Watch { job }) => watch(cx, job),
         Some(JobsAction::Pause { job }) => control(cx, job, JobOrder::Pause),
         Some(JobsAction::Resume { job }) => control(cx, job, JobOrder::Resume),
-        Some(JobsAction::Retry { job, unknown: false }) => control(cx, job, JobOrder::Retry),
-        Some(JobsAction::Retry { job, unknown: true }) => control(cx, job, JobOrder::RetryUnknown),
-        Some(JobsAction::Cancel { job }) => control(cx, job, JobOrder::Cancel),
+        Some(JobsAction::Retry { job, noderange: None, unknown }) => {
+            control(cx, job, if unknown { JobOrder::RetryUnknown } else { JobOrder::Retry })
+        }
+        Some(JobsAction::Retry { job, noderange: nodes, .. }) => {
+            cx.call(call::RetryJobNodes { job: job.clone(), nodes, skip_step: false }, WRITE_TIMEOUT)?;
+            await_order(cx, job, JobOrder::Retry)
+        }
+        Some(JobsAction::Continue { job, noderange: nodes }) => {
+            cx.call(call::RetryJobNodes { job: job.clone(), nodes, skip_step: true }, WRITE_TIMEOUT)?;
+            await_order(cx, job, JobOrder::Retry)
+        }
+        Some(JobsAction::Cancel { job, now: false }) => control(cx, job, JobOrder::Cancel),
+        Some(JobsAction::Cancel { job, now: true }) => {
+            cx.call(call::AbortJob { job: job.clone() }, WRITE_TIMEOUT)?;
+            await_order(cx, job, JobOrder::Cancel)
+        }
     }
 }
 
@@ -169,11 +194,24 @@ fn watch(cx: &mut Context<'_, '_>, id: String) -> Result<u8, Failure> {
 /// Gives a job an order, and waits until its driver has applied it.
 fn control(cx: &mut Context<'_, '_>, id: String, order: JobOrder) -> Result<u8, Failure> {
     cx.call(call::ControlJob { job: id.clone(), order }, WRITE_TIMEOUT)?;
+    await_order(cx, id, order)
+}
+
+/// Waits until the driver of a job has applied an order, and prints the job.
+fn await_order(cx: &mut Context<'_, '_>, id: String, order: JobOrder) -> Result<u8, Failure> {
     let Some(job) = poll(cx, &id, cx.timeout.or(Some(ORDER_TIMEOUT)), |job| job.pending.is_none())? else {
         let message = "the order is stored, and takes effect once a member drives the job";
         return Err(refuse(ErrorCode::Indeterminate, message, "check the members: collective status"));
     };
-    if matches!(order, JobOrder::Pause | JobOrder::Cancel) && matches!(job.state, JobState::Done | JobState::Failed) {
+    let has_failures = job.counts.failed + job.counts.unknown > 0;
+    if order == JobOrder::Cancel && has_failures && job.spec.before.is_some() && job.spec.after.is_some() {
+        cx.note(&format!("! the job does not run --after on the nodes that have not succeeded; to list them: collective jobs show {id}"))?;
+    }
+    if order == JobOrder::Cancel && job.state == JobState::Failed {
+        cx.note("the job had already ended; it is closed now, and cannot be retried")?;
+    } else if matches!(order, JobOrder::Pause | JobOrder::Cancel)
+        && matches!(job.state, JobState::Done | JobState::Failed)
+    {
         cx.note(&format!("the job has already finished, so there is nothing to {}", order.word()))?;
     }
     if matches!(cx.format, Format::Table | Format::Wide) {
@@ -196,7 +234,9 @@ fn control(cx: &mut Context<'_, '_>, id: String, order: JobOrder) -> Result<u8, 
 /// Prints the unfinished jobs, and the running actions of each member.
 fn overview(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     // A member of release 0.4 has no stored jobs.
-    let all = cx.call_optional(call::Jobs { job: None, nodes: false, stale: true }, ANSWER_TIMEOUT).unwrap_or_default();
+    let all = cx.call_optional(call::Jobs { job: None, nodes: false, stale: true }, ANSWER_TIMEOUT);
+    let may_list_jobs = all.is_some();
+    let all = all.unwrap_or_default();
     let (stored, finished): (Vec<_>, Vec<_>) =
         all.jobs.into_iter().partition(|job| !job.is_at_rest() || job.state == JobState::Paused);
     let found = cx.call(call::Members { expression: None }, ANSWER_TIMEOUT)?;
@@ -213,7 +253,7 @@ fn overview(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
                 jobs.extend(lines.map(|under_way| Job { member: member.name.clone(), under_way }));
             }
             // A user with rights for some nodes sees only their own jobs.
-            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission && !stored.is_empty() => break,
+            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission && may_list_jobs => break,
             // Who may not ask about one member may ask about none.
             Err(Failure::Refused(refusal)) if refusal.code != ErrorCode::Permission => {
                 cx.note(&format!("{}: {}", member.name, refusal.message))?;

@@ -86,6 +86,9 @@ pub(crate) struct RunOptions {
     pub(crate) erases: Option<String>,
     #[arg(skip)]
     rollout: RolloutOptions,
+    /// The operation of the command's job, if that is not just the action which the user confirms.
+    #[arg(skip)]
+    pub(crate) operation: Option<JobSpec>,
 }
 
 impl RunOptions {
@@ -101,6 +104,9 @@ impl RunOptions {
     /// Returns what the user sees before the question, or in a dry run.
     fn describe(&self, order: &ActionCall, preview: &Preview) -> String {
         let mut text = Text::default();
+        if let Some(pace) = job::pace_of(&self.job_of(order), preview.nodes.len()) {
+            text.line(format!("  pace      {pace}"));
+        }
         for (option, action) in self.rollout.actions() {
             text.line(format!("  {option:<9} {}", action.words()));
         }
@@ -235,6 +241,8 @@ pub(crate) struct Run {
     pub(crate) is_detached: bool,
     /// How to go on with a job that has not succeeded. It replaces the command line for a retry.
     next_step: Option<String>,
+    /// Why the command runs without the job that it should have.
+    pub(crate) job_refusal: Option<String>,
 }
 
 impl Run {
@@ -247,6 +255,7 @@ impl Run {
         for (option, step) in run_options.rollout.actions() {
             require_action(cx, &order.nodes, option, &step.action)?;
         }
+        job::check(cx, &run_options, order)?;
         if run_options.dry_run {
             order.check_rights(cx)?;
             let (nodes, known) = (expand_machines(cx, &order.nodes)?, known_actions(cx));
@@ -275,6 +284,7 @@ impl Run {
             interrupt,
             is_detached: false,
             next_step: None,
+            job_refusal: None,
         }))
     }
 
@@ -403,6 +413,16 @@ impl Run {
                 "to test a noderange: collective range expand NODERANGE",
             ));
         }
+        if let Some(why) = &self.job_refusal
+            && ran.results.iter().any(|result| result.token.is_some())
+        {
+            // Also with --quiet: a script relies on what a job guarantees.
+            writeln!(
+                cx.io.stderr,
+                "! this ran without a job, so no other member would have completed it after a failure: {}",
+                shown(why)
+            )?;
+        }
         if ran.results.iter().any(ActionResult::is_without_quorum) {
             cx.note_stale(None, "this member queried the nodes directly, using attributes that may be out of date")?;
         }
@@ -434,7 +454,8 @@ impl Run {
                 Some(meant) if error.code == ErrorCode::Usage => {
                     format!("put options before the action: {meant}")
                 }
-                _ if error.code == ErrorCode::Usage && error.hint.starts_with("collective run ") => {
+                // Only an action that a manager has tried to start can have rejected its arguments.
+                _ if error.code == ErrorCode::Usage && result.token.is_some() => {
                     for_arguments.get_or_insert_with(|| arguments_hint(cx, &self.order)).clone()
                 }
                 _ => error.hint.clone(),

@@ -17,7 +17,8 @@ const HAND_OVER: &str = "--hand-over";
 const ANSWER: &str = "--answer";
 const MAY_BEGIN: &str = "--may-begin";
 const PING_BMC: &str = "--ping-bmc";
-pub(crate) const OUTCOME: &str = "--outcome";
+const OUTCOME: &str = "--outcome";
+const WITHDRAW: &str = "--withdraw";
 const PROBE: &str = "--probe";
 const KEEP: &str = "--keep";
 const LIST_RUNNING: &str = "--running";
@@ -35,6 +36,8 @@ pub(crate) enum Task {
     Run { action: String, arguments: Vec<String> },
     /// Report what became of this attempt of a job's step on each node.
     Outcome { attempt: u64 },
+    /// Start this attempt on none of the nodes any more, and report at once where it has started.
+    Withdraw { attempt: u64 },
     /// List the actions that there are for each node.
     ListActions,
     /// Hand each node over to another member, except those with an action under way.
@@ -113,7 +116,7 @@ impl Task {
         match self {
             Self::Run { action, arguments } => Some(Work::Run { action: action.clone(), arguments: arguments.clone() }),
             Self::ListActions => Some(Work::ListActions),
-            Self::HandOver { .. } | Self::Outcome { .. } => None,
+            Self::HandOver { .. } | Self::Outcome { .. } | Self::Withdraw { .. } => None,
         }
     }
 }
@@ -123,6 +126,7 @@ impl ActionRequest {
         let (action, arguments) = match self.task {
             Task::Run { action, arguments } => (action, arguments),
             Task::Outcome { attempt } => (OUTCOME.to_owned(), vec![attempt.to_string()]),
+            Task::Withdraw { attempt } => (WITHDRAW.to_owned(), vec![attempt.to_string()]),
             Task::ListActions => (LIST_ACTIONS.to_owned(), Vec::new()),
             Task::HandOver { to, when_idle } => {
                 let when_idle = when_idle.then(|| WHEN_IDLE.to_owned());
@@ -220,6 +224,7 @@ impl From<RemoteCommand> for RemoteCall {
             (PROBE, Ok(call), _) => return Self::Probe(call),
             (MAY_BEGIN, Ok(call), _) => return Self::MayBegin(call, nodes),
             (OUTCOME, Ok(attempt), _) => Task::Outcome { attempt },
+            (WITHDRAW, Ok(attempt), _) => Task::Withdraw { attempt },
             (LIST_ACTIONS, ..) => Task::ListActions,
             (HAND_OVER, _, Ok(to)) => Task::HandOver { to, when_idle: arguments.iter().any(|word| word == WHEN_IDLE) },
             _ => Task::Run { action, arguments },
@@ -267,6 +272,7 @@ mod tests {
         for ((command, order), words) in [
             (begin(Task::Run { action: "power".to_owned(), arguments: vec!["off".to_owned()] }), "n1 power off"),
             (begin(Task::Outcome { attempt: 7 }), "n1 --outcome 7"),
+            (begin(Task::Withdraw { attempt: 7 }), "n1 --withdraw 7"),
             (begin(Task::ListActions), "n1 --list"),
             (begin(Task::HandOver { to: to.clone(), when_idle: false }), "n1 --hand-over mgt2"),
             (begin(Task::HandOver { to: to.clone(), when_idle: true }), "n1 --hand-over mgt2 when-idle"),

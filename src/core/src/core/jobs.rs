@@ -3,25 +3,30 @@
 //! ```text
 //!   candidate ─> lease ─> read barrier ─> driver ─> at rest, or lease lost ─> candidate
 //! ```
-//! A driver's decisions are in `jobs/rollout.rs`, and `jobs/tasks.rs` carries them out.
+//! A driver's decisions are in `jobs/rollout.rs`, and the files in `jobs/` here carry them out.
 
+mod boots;
+mod clearance;
+mod results;
 mod tasks;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use collective_api::{ActionResult, ErrorCode, JobOutput, JobState, Refusal, Standing, Wait};
-use collective_db::{LogicalTime, WriteOptions};
+use collective_db::{Entity, LogicalTime, WriteOptions};
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
-use collective_types::time::Instant;
+use collective_types::time::{Instant, WallTime};
 
 use self::tasks::Pending;
 use crate::context::{Context, Scope};
 use crate::core::Core;
+use crate::data::manager_records::record_by_id;
 use crate::data::read_barrier::Round;
 use crate::data::writes::{NewWrite, OnConfirmed, requested_by};
 use crate::event::RequestId;
+use crate::jobs::holds::held_nodes;
 use crate::jobs::lease::JobLease;
 use crate::jobs::output::OutputQueue;
 use crate::jobs::record::{Definition, JobName, Status, StoredJob, Target};
@@ -36,6 +41,12 @@ pub(crate) struct Jobs {
     outputs: BTreeMap<String, OutputQueue>,
     /// When to update, although no event concerns a job.
     due: Option<Instant>,
+    /// Whether the actions of this member know which nodes jobs have in progress.
+    are_holds_current: bool,
+    /// When this member first started from a copy of its state directory.
+    restored_at: Option<WallTime>,
+    /// Whether this member is about to stop.
+    is_winding_down: bool,
 }
 
 /// This member's part in one job.
@@ -62,10 +73,14 @@ struct Driver {
     pending: BTreeMap<RequestId, Pending>,
     /// The results of the operation on the nodes that have further steps.
     results: BTreeMap<usize, ActionResult>,
-    /// After a write or a check of rights has failed, none is tried until then.
+    /// After a write has failed, none is tried until then.
     retry_at: Instant,
+    /// After nodes were not cleared, no further ones are selected until then.
+    admit_at: Instant,
     /// The state that the audit log has.
     logged: JobState,
+    /// When to compare the job's profile and actions with the stored ones again.
+    compare_at: Instant,
 }
 
 impl Jobs {
@@ -103,6 +118,14 @@ impl Jobs {
 }
 
 impl Driver {
+    /// Returns whether it is leaving, and has stored all that the next driver cannot find out by asking the managers.
+    fn has_handed_over(&self) -> bool {
+        self.rollout.is_leaving()
+            && self.rollout.is_stored()
+            && !self.rollout.has_due_tasks()
+            && !self.pending.values().any(|pending| matches!(pending, Pending::Clear(_)))
+    }
+
     fn on_stored(&mut self, cx: &Context, is_confirmed: bool) {
         self.rollout.on_stored(is_confirmed, cx.now.boot);
         if !is_confirmed {
@@ -112,9 +135,39 @@ impl Driver {
 }
 
 impl Core {
+    /// Notes that this member's state directory is a copy, from which it first started at that time.
+    #[doc(hidden)]
+    pub const fn note_restored(&mut self, at: WallTime) {
+        self.jobs.restored_at = Some(at);
+    }
+
+    /// Starts no further step of a job, because this member is about to stop.
+    #[doc(hidden)]
+    pub const fn wind_down_jobs(&mut self) {
+        self.jobs.is_winding_down = true;
+        self.actions.hold_steps();
+    }
+
+    /// Returns whether a stop at this moment could leave the outcome of a job's step unknown.
+    #[doc(hidden)]
+    pub fn has_unfinished_steps(&self) -> bool {
+        let mut drivers = self.jobs.candidacies.values().filter_map(|candidacy| candidacy.driver.as_ref());
+        self.actions.has_unfinished_steps() || drivers.any(|driver| !driver.has_handed_over())
+    }
+
+    /// Tells the actions of this member which nodes jobs have in progress, if they need to know.
+    pub(super) fn update_job_holds(&mut self) {
+        self.jobs.are_holds_current &= self.cx.out.changed_jobs.is_empty();
+        if !self.jobs.are_holds_current && self.actions.needs_job_holds() {
+            self.actions.job_holds = held_nodes(self.data.documents.values(), self.cx.roster.version.generation, None);
+            self.jobs.are_holds_current = true;
+        }
+    }
+
     /// Advances all jobs as far as they can go now.
     pub(super) fn update_jobs(&mut self) {
         for name in std::mem::take(&mut self.cx.out.changed_jobs) {
+            self.jobs.are_holds_current = false;
             self.on_job_changed(&name);
         }
         let now = self.cx.now.boot;
@@ -135,12 +188,13 @@ impl Core {
                 self.on_answers(driver, &replies, &results);
                 // R5: the lease is checked at the moment of each write and each start.
                 if self.leases.holder.acts(&self.cx.roster, name.as_claim(), now) {
+                    self.leave_if_due(driver);
                     self.perform_tasks(driver);
                     self.store_progress(driver);
                     due = driver.rollout.next_due(now).map_or(due, |next| next.min(due));
                 }
             }
-            if candidacy.driver.as_ref().is_some_and(|driver| driver.rollout.is_at_rest()) {
+            if candidacy.driver.as_ref().is_some_and(|driver| self.is_finished_with(driver)) {
                 self.resign(&name, &mut candidacy);
                 // An order may have arrived in the meantime.
                 self.cx.out.changed_jobs.insert(name.as_claim().clone());
@@ -149,6 +203,20 @@ impl Core {
             }
         }
         self.jobs.due = Some(due);
+    }
+
+    /// Begins to hand a job over if this member is about to stop, or is drained.
+    fn leave_if_due(&mut self, driver: &mut Driver) {
+        if !driver.rollout.is_leaving() && (self.jobs.is_winding_down || self.view().leaves_to_others(&driver.name)) {
+            driver.rollout.leave();
+            driver.pending.keys().for_each(|id| self.actions.recall(&mut self.cx, *id));
+        }
+    }
+
+    /// Returns whether a driver has nothing left to do. One that leaves first stores the results of the actions that run here.
+    fn is_finished_with(&self, driver: &Driver) -> bool {
+        driver.rollout.is_at_rest()
+            || (driver.has_handed_over() && !self.actions.has_unfinished_steps() && self.cx.out.job_results.is_empty())
     }
 
     /// Reads a job again of which a value has changed.
@@ -166,10 +234,9 @@ impl Core {
         let Some(mut candidacy) = candidacy else { return };
         candidacy.is_needed = job.as_ref().is_some_and(StoredJob::needs_driver);
         if let Some(driver) = &mut candidacy.driver {
-            let Status { term, order: applied, .. } = *driver.rollout.status();
             match job {
-                Some(job) if job.status.term <= term => {
-                    job.order.iter().filter(|order| order.term > applied).for_each(|order| driver.rollout.apply(order));
+                Some(job) if job.status.term <= driver.rollout.status().term => {
+                    job.order.iter().for_each(|order| driver.rollout.apply(order, self.cx.now));
                 }
                 _ => self.resign(&name, &mut candidacy),
             }
@@ -183,6 +250,9 @@ impl Core {
             return self.resign(name, candidacy);
         }
         let Some(delay) = self.view().claim_delay(name, candidacy.origin) else { return self.resign(name, candidacy) };
+        if candidacy.driver.is_none() && (self.jobs.is_winding_down || self.view().leaves_to_others(name)) {
+            return self.resign(name, candidacy);
+        }
         let was_held = candidacy.lease.is_held();
         candidacy.lease.update(&mut self.cx, &mut self.leases, name, delay);
         if was_held && !candidacy.lease.is_held() {
@@ -207,6 +277,7 @@ impl Core {
         let values = self.data.documents.values();
         let job = StoredJob::read(values, name.clone(), self.cx.roster.version.generation)?;
         let (targets, progress) = (job.targets(values)?, job.progress(values));
+        let loss = self.why_progress_may_be_lost(&job);
         let StoredJob { definition, status, order, .. } = job;
         let now = self.cx.now;
         self.cx.clock.observe(LogicalTime(status.term), now.boot);
@@ -214,13 +285,47 @@ impl Core {
         let logged = status.state();
         let status = Status { term, driver: self.cx.name.clone(), ..status };
         let lease = self.cx.roster.timing.lease();
-        let mut rollout = Rollout::new(&definition.spec, definition.submitted_ms, status, progress, lease, now);
-        order.iter().for_each(|order| rollout.apply(order));
+        let mut rollout = Rollout::new(&definition, status, progress, lease, now);
+        match loss {
+            Some(reason) => rollout.on_progress_lost(reason, order.as_ref(), now),
+            None => order.iter().for_each(|order| rollout.apply(order, now)),
+        }
         if rollout.status().is_attached {
             self.jobs.outputs.entry(name.id().to_owned()).or_insert_with(|| OutputQueue::new(term, now.boot));
         }
         let (pending, results) = Default::default();
-        Some(Driver { name: name.clone(), definition, targets, rollout, pending, results, retry_at: now.boot, logged })
+        Some(Driver {
+            name: name.clone(),
+            definition,
+            targets,
+            rollout,
+            pending,
+            results,
+            retry_at: now.boot,
+            admit_at: now.boot,
+            logged,
+            compare_at: now.boot,
+        })
+    }
+
+    /// Returns why steps may have run of which the stored job knows nothing; none if it is complete.
+    fn why_progress_may_be_lost(&self, job: &StoredJob) -> Option<&'static str> {
+        let roster = &self.cx.roster;
+        let site = job.name.site().map(|site| roster.sites().get(&site));
+        // A site that ends in order hands its data back, and its members stay.
+        let has_lost_driver = job.status.driver.as_ref().is_none_or(|driver| roster.by_name(driver).is_none());
+        if site == Some(None) && has_lost_driver {
+            return Some("its site was taken back");
+        }
+        // With other voters, the read barrier has brought what the copy lacks.
+        let is_only_voter = site.flatten().map_or(roster.voters(), |site| &site.members).len() == 1;
+        let written_ms = if job.status.has_work() {
+            job.status.updated_ms.max(job.definition.submitted_ms)
+        } else {
+            job.name.written_ms(self.data.documents.values())
+        };
+        let is_from_copy = self.jobs.restored_at.is_some_and(|at| written_ms < at.0);
+        (is_only_voter && is_from_copy).then_some("its member started from a copy of its state directory")
     }
 
     /// Begins to store what has changed, and notes in the audit log when the job has stopped or ended.
@@ -230,7 +335,10 @@ impl Core {
             return;
         }
         let time = self.cx.clock.tick(now.boot);
-        let Some(Changes { status, pages }) = driver.rollout.take_changes(time.0, now) else { return };
+        let values = self.data.documents.values();
+        let token_of =
+            |node: usize| Some(record_by_id(values, &Entity::Node(driver.targets[node].0.clone()))?.token.to_string());
+        let Some(Changes { status, pages }) = driver.rollout.take_changes(time.0, now, token_of) else { return };
         let pages = pages.into_iter().map(|(number, nodes)| driver.name.put_page(number, status.term, nodes));
         let puts = pages.chain([driver.name.put_status(&status)]).collect();
         let options = WriteOptions { time: self.data.in_format(time), ..WriteOptions::default() };
@@ -271,6 +379,15 @@ impl Core {
 }
 
 impl CoreView<'_> {
+    /// Returns whether this member is drained, and another one that is not can drive a job.
+    fn leaves_to_others(&self, name: &JobName) -> bool {
+        let roster = &self.cx.roster;
+        let grantors =
+            name.site().and_then(|site| roster.sites().get(&site)).map_or(roster.voters(), |site| &site.members);
+        let can_take_over = |id: &MemberId| !self.is_draining(*id) && self.is_live(*id) && self.peers.is_seated(*id);
+        self.is_draining(self.cx.me) && grantors.iter().any(can_take_over)
+    }
+
     /// Returns how long this member waits before it claims a job that has no driver; none if it must not drive the job.
     fn claim_delay(&self, name: &JobName, origin: MemberId) -> Option<Duration> {
         let cx = self.cx;

@@ -73,6 +73,7 @@ impl Core {
         self.data.compact(&mut self.cx);
         self.ownership.update_services(&mut self.cx, &mut self.leases, &mut self.data, &mut self.states);
         self.actions.hand_over(&mut self.cx, &self.leases, &mut self.data, &mut self.ownership);
+        self.update_job_holds();
         let inputs =
             ActionInputs { peers: &self.peers, leases: &self.leases, data: &self.data, ownership: &self.ownership };
         self.actions.update(&mut self.cx, inputs);

@@ -5,13 +5,17 @@
 //!
 //! | key | value | written by |
 //! |---|---|---|
-//! | `!job` | [`Definition`] | the submission |
+//! | `!job` or `!job/2` | [`Definition`] | the submission |
 //! | `!job/nodes/N` | a piece of the JSON list of [`Target`]s | the submission |
 //! | `!job/order` | [`Order`] | pause, resume, retry and cancel, under a write lock |
 //! | `!job/progress/N` | the [`Progress`] of [`PAGE_NODES`] nodes | the lease holder |
 //! | `!job/status` | [`Status`] | the lease holder |
 //!
 //! An unconfirmed write of a former holder may arrive late. The last three therefore carry a term, and the highest counts.
+//!
+//! A job with steps that release 0.5 does not know has its definition under `!job/2`, so that no such member drives it.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ErrorCode, JobCounts, JobNodeState, JobOrder, JobSpec, JobState, Person};
 use collective_db::{Entity, JOB_PREFIX, Put, Values};
@@ -20,7 +24,10 @@ use collective_types::name::{MemberName, NodeName, SiteName};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::steps::{Layout, POWER, Step, steps_of};
+
 const DEFINITION: &str = "!job";
+const DEFINITION_2: &str = "!job/2";
 const NODES: &str = "!job/nodes/";
 const ORDER: &str = "!job/order";
 const PROGRESS: &str = "!job/progress/";
@@ -57,6 +64,29 @@ pub(crate) struct Definition {
     pub(crate) nodes: usize,
     /// The number of values that hold the node list.
     pub(crate) pieces: usize,
+    #[serde(default)]
+    pub(crate) layout: Layout,
+    /// The custom actions of the job that are safe to repeat.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) repeatable: BTreeSet<String>,
+    /// What its profile and actions were at the submission; none for a job of release 0.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) versions: Option<Versions>,
+}
+
+impl Definition {
+    pub(crate) fn steps(&self) -> Vec<Step> {
+        steps_of(&self.spec, self.layout)
+    }
+}
+
+/// What a job rolls out.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Versions {
+    /// The version of the profile that it deploys.
+    pub(crate) profile: Option<String>,
+    /// The hash of the shared definition of each of its actions that has one.
+    pub(crate) actions: BTreeMap<String, String>,
 }
 
 fn write_member<S: Serializer>(member: &MemberId, serializer: S) -> Result<S::Ok, S::Error> {
@@ -76,8 +106,37 @@ pub(crate) struct Target(pub(crate) NodeName, pub(crate) Option<Vec<String>>);
 pub(crate) struct Order {
     /// It rises with each order.
     pub(crate) term: u64,
+    /// All that a driver of release 0.5 reads. With `selected`, it is a pause, so that such a driver repeats no other node.
     pub(crate) order: JobOrder,
     pub(crate) user: String,
+    /// For a cancellation: whether the nodes in progress end, too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_abort: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) selected: Option<Selected>,
+    /// The versions with which the job goes on, if the order accepts changed ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) versions: Option<Versions>,
+}
+
+/// The nodes that an order takes up again.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Selected {
+    /// Their indices.
+    pub(crate) nodes: Vec<usize>,
+    /// Whether the step that did not succeed counts as done.
+    pub(crate) skips_step: bool,
+}
+
+impl Order {
+    pub(crate) const fn new(term: u64, order: JobOrder, user: String) -> Self {
+        Self { term, order, user, is_abort: false, selected: None, versions: None }
+    }
+
+    /// Returns the order as the API shows it.
+    pub(crate) const fn kind(&self) -> JobOrder {
+        if self.selected.is_some() { JobOrder::Retry } else { self.order }
+    }
 }
 
 /// The state of a job as a whole.
@@ -98,6 +157,18 @@ pub(crate) struct Status {
     /// When a node last ended.
     pub(crate) last_end_ms: Option<u64>,
     pub(crate) updated_ms: u64,
+    /// Whether the nodes in progress end before their next step.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_aborted: bool,
+    /// Whether it was cancelled while no node was in progress, so that a person has seen how it ended.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_closed: bool,
+    /// The number of nodes that have ended after `before`, and without `after`.
+    #[serde(default)]
+    pub(crate) left_behind: usize,
+    /// The versions that an order has accepted in place of those of the definition.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) versions: Option<Versions>,
 }
 
 impl Status {
@@ -117,6 +188,11 @@ impl Status {
     /// Returns whether a node is in progress or may begin.
     pub(crate) fn has_work(&self) -> bool {
         self.counts.running > 0 || self.state() == JobState::Running
+    }
+
+    /// Returns whether a node has not succeeded, and nobody has closed the job.
+    pub(crate) const fn has_open_failures(&self) -> bool {
+        self.counts.failed + self.counts.unknown > 0 && !self.is_closed
     }
 
     /// Returns whether the job has work, or may be resumed.
@@ -152,16 +228,43 @@ impl Progress {
 }
 
 /// A step that may have been started. It is stored on a quorum before it is.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RunningStep {
     pub(crate) step: usize,
-    /// Identifies this attempt to the node's manager.
+    /// Identifies this attempt to the node's manager; [`NO_ATTEMPT`] if none may have been sent.
     pub(crate) attempt: u64,
     /// When the first attempt began.
     pub(crate) since_ms: u64,
     /// Why the step was interrupted, if the attempt is that of powering the node on again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) interrupted: Option<Failure>,
+    /// Whether an earlier attempt may have changed the node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_tried: bool,
+    /// The fencing token of the node's manager before the attempt was sent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) token: Option<String>,
+    /// What identified the node's boot before the job rebooted it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) old_boot: Option<BootMark>,
+    /// Whether the outcome of that reboot is unknown, so that only a new boot can show it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_doubtful: bool,
+}
+
+/// The number of an attempt that is stored only to hand the node over to the next driver.
+pub(crate) const NO_ATTEMPT: u64 = 0;
+
+/// A short hash that differs from one boot to the next, by its source.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum BootMark {
+    /// The ticket of the boot that the node has reported.
+    Report(String),
+    /// The boot ID of its OS.
+    Id(String),
+    /// The boot progress that its BMC reports.
+    Bmc(String),
 }
 
 /// Why a step did not succeed.
@@ -178,7 +281,7 @@ pub(crate) struct Failure {
 impl Failure {
     /// Creates a failure without an exit status.
     pub(crate) fn new(step: usize, code: ErrorCode, message: &str) -> Self {
-        Self { step, status: None, code: Some(code), message: one_line(message) }
+        Self { step, status: None, code: Some(code.general()), message: one_line(message) }
     }
 }
 
@@ -251,7 +354,9 @@ impl JobName {
         }
         definition.nodes = targets.len();
         definition.pieces = puts.len();
-        puts.push(self.put(DEFINITION, Some(to_json(definition))));
+        let is_for_all =
+            definition.steps() == steps_of(&definition.spec, Layout::default()) && !definition.spec.is_reboot();
+        puts.push(self.put(if is_for_all { DEFINITION } else { DEFINITION_2 }, Some(to_json(definition))));
         puts
     }
 
@@ -276,11 +381,11 @@ impl JobName {
     pub(crate) fn written_ms(&self, values: &Values) -> u64 {
         let entity = self.entity();
         let written = |key| values.author(&entity, key).map(|(_, time)| time.0);
-        [DEFINITION, ORDER, STATUS].into_iter().filter_map(written).max().unwrap_or_default()
+        [DEFINITION, DEFINITION_2, ORDER, STATUS].into_iter().filter_map(written).max().unwrap_or_default()
     }
 
     pub(crate) fn definition(&self, values: &Values) -> Option<Definition> {
-        serde_json::from_str(&self.text(values, DEFINITION)?).ok()
+        serde_json::from_str(&self.text(values, DEFINITION_2).or_else(|| self.text(values, DEFINITION))?).ok()
     }
 
     /// Returns the order that the driver has not applied yet, if there is one.
@@ -341,6 +446,8 @@ impl StoredJob {
             // The recovery may have lost the record of steps that ran, so no member may continue.
             job.status.is_cancelled = true;
             job.status.stopped = Some("the collective was recovered".to_owned());
+            // No driver could store that a person has closed it.
+            job.status.is_closed = true;
             job.status.counts.unknown += std::mem::take(&mut job.status.counts.running);
         }
         Some(job)
@@ -355,10 +462,45 @@ impl StoredJob {
         self.order.is_some() || self.status.has_work()
     }
 
+    /// Returns its operation without the arguments that may be secret.
+    pub(crate) fn public_operation(&self) -> String {
+        match &self.definition.spec.run {
+            Some(run) if run.action != POWER => one_line(&run.action),
+            _ => one_line(&self.definition.spec.operation()),
+        }
+    }
+
+    /// Returns what it rolls out; none for a job of release 0.5.
+    pub(crate) fn versions(&self) -> Option<&Versions> {
+        self.status.versions.as_ref().or(self.definition.versions.as_ref())
+    }
+
+    /// Returns whether it is a rollout on which nodes have not succeeded, and nobody has closed it.
+    pub(crate) fn is_failed_rollout(&self) -> bool {
+        self.status.has_open_failures() && self.definition.spec.is_rollout()
+    }
+
+    /// Returns whether it has the node with this ID. That is much faster than reading all of [`Self::targets`].
+    pub(crate) fn has_target(&self, values: &Values, id: &NodeName) -> bool {
+        let quoted = format!("[\"{id}\",");
+        // The arguments of a node may look like a target, too.
+        self.node_list(values)
+            .is_some_and(|list| list.contains(&format!("{quoted}null]")) || list.contains(&format!("{quoted}[")))
+    }
+
+    fn node_list(&self, values: &Values) -> Option<String> {
+        (0..self.definition.pieces).map(|number| self.name.text(values, &format!("{NODES}{number}"))).collect()
+    }
+
+    /// Returns the ID of each node with its progress.
+    pub(crate) fn nodes(&self, values: &Values) -> impl Iterator<Item = (NodeName, Progress)> + use<> {
+        let ids = self.targets(values).unwrap_or_default().into_iter().map(|Target(id, _)| id);
+        ids.zip(self.progress(values))
+    }
+
     /// Returns its nodes; none unless the whole list has arrived.
     pub(crate) fn targets(&self, values: &Values) -> Option<Vec<Target>> {
-        let pieces = (0..self.definition.pieces).map(|number| self.name.text(values, &format!("{NODES}{number}")));
-        let targets: Vec<Target> = serde_json::from_str(&pieces.collect::<Option<String>>()?).ok()?;
+        let targets: Vec<Target> = serde_json::from_str(&self.node_list(values)?).ok()?;
         (targets.len() == self.definition.nodes).then_some(targets)
     }
 
@@ -390,7 +532,16 @@ mod tests {
     #[test]
     fn a_page_of_the_longest_failures_fits_into_a_value() {
         let failure = Failure::new(9, ErrorCode::Indeterminate, &"\"".repeat(5_000));
-        let step = RunningStep { step: 9, attempt: u64::MAX, since_ms: u64::MAX, interrupted: Some(failure) };
+        let step = RunningStep {
+            step: 9,
+            attempt: u64::MAX,
+            since_ms: u64::MAX,
+            interrupted: Some(failure),
+            was_tried: true,
+            token: Some(format!("{0}.{0}.{0}", u64::MAX)),
+            old_boot: Some(BootMark::Report("f".repeat(32))),
+            is_doubtful: true,
+        };
         let put = JobName::new("7f3a", None).put_page(0, u64::MAX, vec![Progress::Running(step); PAGE_NODES]);
         assert!(put.value.expect("a page").len() <= VALUE_BYTES_MAX);
     }

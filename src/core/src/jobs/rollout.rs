@@ -1,38 +1,39 @@
-//! Decides which nodes of a job begin, and what follows each step. It is a pure state machine: the time, orders and
-//! outcomes go in, and changes to store and tasks to perform come out.
+//! Decides which nodes of a job begin, and which tasks are due. It is a pure state machine: the time, orders and outcomes
+//! go in, and changes to store and tasks to perform come out.
 //!
 //! ```text
-//!   waiting ─> step is recorded ─> stored on a quorum ─> started ─┬─ succeeded ─> next step, or done
-//!                    ^                                            ├─ failed
-//!                    └──── not started, or safe to repeat ────────┴─ lost ─> ask the manager ─> unknown
+//!   waiting ─> step is recorded ─> stored on a quorum ─> cleared ─> started ─┬─ succeeded ─> next step, or done
+//!      ^             ^                                                       ├─ failed
+//!      └─ stopped ───┴──────────── not started, or safe to repeat ───────────┴─ lost ─> ask the manager ─> unknown
 //! ```
 //! A new driver treats every recorded step as lost. So no step that is unsafe to repeat runs twice, and a node counts as
-//! in progress for as long as its action may run.
+//! in progress for as long as its action may run. A node has *begun* only once an action has started on it; until then, a job
+//! that stops takes it back.
 
+mod orders;
+mod outcomes;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{ErrorCode, JOB_CLIENT_GRACE_MS, JobCounts, JobOrder, JobSpec};
+use collective_api::{ErrorCode, JOB_CLIENT_GRACE_MS, JobCounts};
 use collective_types::count::count;
-use collective_types::safeguards::{BEGUN_NODES_FINISH, JOB_PACE, JOB_STOPS, STEP_RUNS_ONCE};
+use collective_types::safeguards::{BEGUN_NODES_FINISH, JOB_PACE, JOB_STOPS, QUEUED_NODES_STOP, STEP_RUNS_ONCE};
 use collective_types::time::{Instant, Now};
 
-use super::record::{Failure, Order, PAGE_NODES, Progress, RunningStep, Status, one_line};
-use super::steps::{Outcome, Role, Step, steps_of};
+pub(crate) use self::outcomes::{BootState, RESET_WITHIN};
+use super::record::{Definition, Failure, NO_ATTEMPT, PAGE_NODES, Progress, RunningStep, Status};
+use super::steps::{Role, Step};
 
-/// How many nodes may be at a step other than an installation, and how many tasks are returned at a time. It bounds the work
-/// per event, and the number of nodes that a failure can leave unknown.
+/// How many nodes may be at a step other than a wait for their boot, and how many tasks are returned at a time. It bounds the
+/// work per event, and the number of nodes that a failure can leave unknown.
 pub(crate) const BUSY_MAX: usize = 500;
-/// How often a driver repeats a step with an unknown outcome.
-const REPEATS_MAX: u32 = 5;
-/// For how many leases a step is tried that does not reach the node's manager: the first action, and later ones.
-const PATIENCE_LEASES: (u32, u32) = (2, 60);
 /// The pause before a blocked step or a question is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// How long changes gather before they are stored, for each busy node. Each write costs the same whatever its size.
+const GATHER_PER_NODE: Duration = Duration::from_micros(600);
 const CLIENT_GRACE: Duration = Duration::from_millis(JOB_CLIENT_GRACE_MS);
 /// A job that finds its first driver later than this may come from a submission that its owner took for failed.
 const START_WITHIN_MS: u64 = 600_000;
@@ -41,6 +42,8 @@ const START_WITHIN_MS: u64 = 600_000;
 #[derive(Debug, Default)]
 pub(crate) struct Rollout {
     pub(crate) steps: Vec<Step>,
+    /// The custom actions that are safe to repeat.
+    repeatable: BTreeSet<String>,
     at_once: usize,
     canary: usize,
     every: Option<Duration>,
@@ -51,8 +54,8 @@ pub(crate) struct Rollout {
     nodes: Vec<Progress>,
     waiting: BTreeSet<usize>,
     running: BTreeMap<usize, Attempt>,
-    /// How many of the running nodes wait for their installers.
-    installing: usize,
+    /// How many of the running nodes wait for their boot.
+    booting: usize,
     /// The nodes whose steps are still to be stored, and those whose steps are being stored.
     unstored: Vec<usize>,
     storing: Vec<usize>,
@@ -60,25 +63,38 @@ pub(crate) struct Rollout {
     /// The write in progress, and the last status that was confirmed.
     writing: Option<(Status, BTreeSet<usize>)>,
     stored: Option<Status>,
+    next_write_at: Instant,
     /// The nodes whose tasks are to be performed, by the time.
     due: BTreeSet<(Instant, usize)>,
+    /// When to withdraw the steps that were sent and may not have started.
+    withdraw_at: Option<Instant>,
+    /// The term of the last order that was applied, and until when its acknowledgement waits for withdrawals.
+    applied: u64,
+    acknowledge_by: Instant,
     next_batch_at: Instant,
     /// When the attached client was last seen, or else when this driver began.
     client_seen_at: Instant,
     has_seen_client: bool,
+    /// Whether this driver is about to hand the job over, and so starts nothing.
+    is_leaving: bool,
 }
 
 /// What only the present driver knows about a running step.
 #[derive(Debug, Default)]
 struct Attempt {
     is_lost: bool,
+    is_cleared: bool,
+    /// When its action was sent, while the outcome is awaited.
+    sent_at: Option<Instant>,
+    /// Whether its manager has answered a withdrawal, and whether the action had started by then.
+    had_started: Option<bool>,
     blocked_since: Option<Instant>,
     repeats: u32,
     /// How long to wait once it is stored.
     delay: Duration,
 }
 
-/// Something to do for a node. Its outcome must be reported to [`Rollout::on_outcome`].
+/// Something to do for a node. Its result must be reported to the method that its kind names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Task {
     pub(crate) node: usize,
@@ -89,11 +105,18 @@ pub(crate) struct Task {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TaskKind {
+    /// Check that the step may start: [`Rollout::on_cleared`], or else [`Rollout::on_outcome`].
+    Clear,
+    /// [`Rollout::on_outcome`], or for a wait that goes on [`Rollout::on_still_booting`].
     Perform,
-    /// Power the node on, because the step was interrupted.
+    /// Power the node on, because the step was interrupted: [`Rollout::on_outcome`].
     PowerOn,
-    /// Ask the node's manager what became of the attempt.
+    /// Ask the node's manager what became of the attempt: [`Rollout::on_outcome`].
     Inquire,
+    /// Tell the node's manager not to start the attempt any more: [`Rollout::on_withdrawn`].
+    Withdraw,
+    /// Cancel the deployment that the job has armed: [`Rollout::on_disarmed`].
+    Disarm,
 }
 
 /// What to store. The result must be reported to [`Rollout::on_stored`].
@@ -106,27 +129,30 @@ pub(crate) struct Changes {
 impl Rollout {
     /// Continues a job from what is stored. `status` has the term and the name of the new driver.
     pub(crate) fn new(
-        spec: &JobSpec,
-        submitted_ms: u64,
+        definition: &Definition,
         status: Status,
         nodes: Vec<Progress>,
         lease: Duration,
         now: Now,
     ) -> Self {
+        let spec = &definition.spec;
         let is_new = status.updated_ms == 0;
-        let age_ms = now.wall.0.saturating_sub(submitted_ms);
+        let age_ms = now.wall.0.saturating_sub(definition.submitted_ms);
         let every = spec.every_ms.map(Duration::from_millis);
         let rest_of_pause = every.zip(status.last_end_ms).map(|(every, last_end_ms)| {
             every.saturating_sub(Duration::from_millis(now.wall.0.saturating_sub(last_end_ms)))
         });
         let mut rollout = Self {
-            steps: steps_of(spec),
+            steps: definition.steps(),
+            repeatable: definition.repeatable.clone(),
             at_once: spec.nodes_at_once(nodes.len()),
             canary: spec.canary.map_or(0, usize::from),
             every,
-            max_failures: spec.max_failures,
+            max_failures: spec.failure_limit(),
             lease,
-            status: Status { counts: JobCounts::default(), ..status },
+            applied: status.order,
+            withdraw_at: status.stopped.is_some().then_some(now.boot),
+            status: Status { counts: JobCounts::default(), left_behind: 0, ..status },
             // Any page may have an unconfirmed write of the former driver, which the new term overrules.
             changed_pages: if is_new { BTreeSet::new() } else { (0..nodes.len().div_ceil(PAGE_NODES)).collect() },
             next_batch_at: now.boot + rest_of_pause.unwrap_or_default(),
@@ -139,7 +165,7 @@ impl Rollout {
             rollout.count_in(node);
             if let Progress::Running(running) = &rollout.nodes[node] {
                 let is_action = rollout.steps.get(running.step).is_some_and(Step::is_action);
-                let is_lost = STEP_RUNS_ONCE.forbids(is_action);
+                let is_lost = STEP_RUNS_ONCE.forbids(is_action && running.attempt != NO_ATTEMPT);
                 rollout.running.insert(node, Attempt { is_lost, ..Attempt::default() });
                 if BEGUN_NODES_FINISH.prefers(true, || false) {
                     rollout.unstored.push(node);
@@ -160,51 +186,30 @@ impl Rollout {
         &self.nodes[node]
     }
 
+    /// Returns the step that a node is at; none unless it is in progress.
+    pub(crate) fn running_step(&self, node: usize) -> Option<&RunningStep> {
+        if let Progress::Running(running) = &self.nodes[node] { Some(running) } else { None }
+    }
+
     /// Returns whether there is nothing to do, and a quorum has stored that.
     pub(crate) fn is_at_rest(&self) -> bool {
-        !self.status.has_work() && self.writing.is_none() && !self.has_changes()
+        !self.status.has_work() && self.is_stored() && self.status.order == self.applied
     }
 
-    /// Applies a user's order.
-    pub(crate) fn apply(&mut self, Order { term, order, user }: &Order) {
-        self.status.order = *term;
-        if self.status.is_cancelled {
-            return;
-        }
-        match order {
-            JobOrder::Pause => self.pause(&format!("paused by {user}")),
-            JobOrder::Cancel => {
-                self.status.is_cancelled = true;
-                self.status.stopped = Some(format!("cancelled by {user}"));
-            }
-            JobOrder::Resume | JobOrder::Retry | JobOrder::RetryUnknown => {
-                // The client of a job ends when the job stops.
-                self.status.is_attached &= self.status.has_work();
-                self.status.stopped = None;
-                self.status.failures = 0;
-                if *order != JobOrder::Resume {
-                    self.retry(*order == JobOrder::RetryUnknown);
-                }
-            }
-        }
+    /// Returns whether a quorum has all that this driver knows.
+    pub(crate) fn is_stored(&self) -> bool {
+        self.writing.is_none() && !self.has_changes()
     }
 
-    fn retry(&mut self, with_unknown: bool) {
-        let check = self.steps.iter().position(Step::follows_operation).unwrap_or(self.steps.len());
-        for node in 0..self.nodes.len() {
-            let step = match &self.nodes[node] {
-                Progress::Failed(failure) => failure.step,
-                Progress::Unknown(failure) if with_unknown => failure.step,
-                _ => continue,
-            };
-            // A failed check must not cause a second installation.
-            self.set(node, if step >= check { Progress::Retrying(check) } else { Progress::Waiting });
-        }
+    pub(crate) fn has_due_tasks(&self) -> bool {
+        !self.due.is_empty()
     }
 
-    /// Lets no further node begin. The first reason stays.
-    pub(crate) fn pause(&mut self, reason: &str) {
-        self.status.stopped.get_or_insert_with(|| one_line(reason));
+    /// Returns whether an action has, or may have, run on a node in progress.
+    pub(crate) fn has_begun(&self, node: usize) -> bool {
+        self.running_step(node).is_some_and(|running| {
+            running.was_tried || running.interrupted.is_some() || self.steps[..running.step].iter().any(Step::is_action)
+        })
     }
 
     pub(crate) const fn on_client_seen(&mut self, now: Instant) {
@@ -212,23 +217,42 @@ impl Rollout {
         self.has_seen_client = true;
     }
 
-    /// Returns the nodes that may begin now. They begin once their rights are checked, with [`Self::begin`].
+    /// Returns the nodes that may begin now. They begin once they are cleared, with [`Self::begin`].
     pub(crate) fn select(&mut self, now: Instant) -> Vec<usize> {
-        if self.status.is_attached && !self.waiting.is_empty() && now.since(self.client_seen_at) >= CLIENT_GRACE {
+        if self.status.is_attached
+            && self.stored.is_some()
+            && now.since(self.client_seen_at) >= CLIENT_GRACE
+            && self.has_unbegun_nodes()
+        {
             self.pause("its client has disappeared");
         }
         let awaits_client = self.status.is_attached && !self.has_seen_client;
         let awaits_batch = self.every.is_some() && (!self.running.is_empty() || now < self.next_batch_at);
-        if JOB_STOPS.forbids(self.status.stopped.is_some()) || self.stored.is_none() || awaits_client || awaits_batch {
+        let is_stopped = JOB_STOPS.forbids(self.status.stopped.is_some()) || self.is_leaving;
+        if is_stopped || self.stored.is_none() || awaits_client || awaits_batch {
             return Vec::new();
         }
         let in_progress =
             JOB_PACE.prefers(self.running.len(), || self.running.values().filter(|it| !it.is_lost).count());
-        let busy = self.running.len() - self.installing;
-        let room = self.at_once.saturating_sub(in_progress).min(BUSY_MAX.saturating_sub(busy));
-        let first_unfinished = self.waiting.first().into_iter().chain(self.running.keys().next()).min();
-        let end = if first_unfinished.is_some_and(|node| *node < self.canary) { self.canary } else { self.nodes.len() };
-        self.waiting.range(..end).take(room).copied().collect()
+        // A bad change must reach only the canaries, so the others wait until enough nodes have succeeded.
+        let at_once = match self.missing_canaries() {
+            0 => self.at_once,
+            missing => missing.min(self.at_once),
+        };
+        let room = at_once.saturating_sub(in_progress).min(BUSY_MAX.saturating_sub(self.busy()));
+        self.waiting.iter().take(room).copied().collect()
+    }
+
+    fn has_unbegun_nodes(&self) -> bool {
+        !self.waiting.is_empty() || (self.running.len() > 1 && self.running.keys().any(|node| !self.has_begun(*node)))
+    }
+
+    const fn missing_canaries(&self) -> usize {
+        self.canary.saturating_sub(self.status.counts.done)
+    }
+
+    fn busy(&self) -> usize {
+        self.running.len() - self.booting
     }
 
     /// Begins those of the selected nodes that still may.
@@ -245,18 +269,27 @@ impl Rollout {
         !self.changed_pages.is_empty() || self.stored.as_ref() != Some(&self.status)
     }
 
-    /// Returns what to store next; none while a write is in progress. `attempt` is a number that no other write has had.
-    pub(crate) fn take_changes(&mut self, attempt: u64, now: Now) -> Option<Changes> {
-        if self.writing.is_some() || !self.has_changes() {
+    /// Returns what to store next; none while a write is in progress. `attempt` is a number that no other write has had, and
+    /// `token_of` returns the fencing token of a node's manager.
+    pub(crate) fn take_changes(
+        &mut self,
+        attempt: u64,
+        now: Now,
+        token_of: impl Fn(usize) -> Option<String>,
+    ) -> Option<Changes> {
+        self.acknowledge_order(now.boot);
+        if self.writing.is_some() || !self.has_changes() || now.boot < self.next_write_at {
             return None;
         }
+        self.next_write_at = now.boot + GATHER_PER_NODE * self.busy().saturating_sub(1) as u32;
         self.storing = std::mem::take(&mut self.unstored);
         for node in &self.storing {
             // The manager is asked about a lost attempt by the number that it has.
             if let Progress::Running(running) = &mut self.nodes[*node]
                 && !self.running[node].is_lost
             {
-                running.attempt = attempt;
+                running.attempt = if self.is_leaving { NO_ATTEMPT } else { attempt };
+                running.token = token_of(*node);
                 self.changed_pages.insert(node / PAGE_NODES);
             }
         }
@@ -281,120 +314,102 @@ impl Rollout {
         }
         self.stored = Some(status);
         for node in std::mem::take(&mut self.storing) {
-            self.due.insert((now + self.running[&node].delay, node));
+            let delay = if self.is_leaving { Duration::ZERO } else { self.running[&node].delay };
+            self.due.insert((now + delay, node));
         }
     }
 
     /// Returns the tasks to perform now.
-    pub(crate) fn take_tasks(&mut self, now: Instant) -> Vec<Task> {
-        let mut tasks = Vec::new();
+    pub(crate) fn take_tasks(&mut self, now: Now) -> Vec<Task> {
+        let mut tasks = self.take_withdrawals(now.boot);
         while let Some(&(at, node)) = self.due.first()
-            && at <= now
+            && (at <= now.boot || self.is_leaving)
             && tasks.len() < BUSY_MAX
         {
             self.due.pop_first();
-            let Progress::Running(running) = &self.nodes[node] else { continue };
-            let kind = match (self.running[&node].is_lost, &running.interrupted) {
-                (true, _) => TaskKind::Inquire,
-                (false, Some(_)) => TaskKind::PowerOn,
-                (false, None) => TaskKind::Perform,
-            };
-            tasks.push(Task { node, step: running.step, attempt: running.attempt, kind });
+            if let Some(kind) = self.next_task(node, now) {
+                tasks.extend(self.task(node, kind));
+            }
         }
         tasks
     }
 
-    /// Returns when the next task or batch is due.
-    pub(crate) fn next_due(&self, now: Instant) -> Option<Instant> {
-        let batch = (self.next_batch_at > now).then_some(self.next_batch_at);
-        self.due.first().map(|(at, _)| *at).into_iter().chain(batch).min()
+    fn task(&self, node: usize, kind: TaskKind) -> Option<Task> {
+        let running = self.running_step(node)?;
+        Some(Task { node, step: running.step, attempt: running.attempt, kind })
     }
 
-    /// Handles a task that found an installation still in progress.
-    pub(crate) fn on_still_installing(&mut self, node: usize, now: Now) {
-        let Progress::Running(running) = &self.nodes[node] else { return };
-        if matches!(self.steps[running.step], Step::Install(limit) if has_expired(running, limit, now)) {
-            let failure = Failure::new(running.step, ErrorCode::TimedOut, "the node did not report in time");
-            return self.end(node, Progress::Failed(failure), now);
-        }
-        // About a thousand nodes are polled per second, however many there are.
-        let interval = RETRY_PAUSE.max(Duration::from_millis(self.installing as u64));
-        self.due.insert((now.boot + interval, node));
-    }
-
-    /// Handles the outcome of a node's task.
-    pub(crate) fn on_outcome(&mut self, node: usize, outcome: Outcome, now: Now) {
-        let Progress::Running(running) = self.nodes[node].clone() else { return };
+    /// Decides what to do for a node that is due; none if that needs no task.
+    fn next_task(&mut self, node: usize, now: Now) -> Option<TaskKind> {
+        let running = self.running_step(node)?.clone();
         let step = &self.steps[running.step];
-        let may_repeat = running.interrupted.is_some() || step.is_repeatable();
-        match outcome {
-            Outcome::Succeeded if running.interrupted.is_none() => self.enter(node, running.step + 1, now),
-            Outcome::Succeeded => self.on_powered_on(node, running, now),
-            Outcome::Blocked(failure) => self.on_blocked(node, running, failure, now),
-            Outcome::Lost => {
-                self.attempt(node).is_lost = true;
-                self.due.insert((now.boot + RETRY_PAUSE, node));
-            }
-            Outcome::Withdrawn => self.record(node, running, Duration::ZERO),
-            Outcome::Unknown(_) if may_repeat && self.running[&node].repeats < REPEATS_MAX => {
-                self.attempt(node).repeats += 1;
-                self.record(node, running, RETRY_PAUSE);
-            }
-            Outcome::Failed(_) if matches!(step, Step::Run(Role::Check(limit), _) if !has_expired(&running, *limit, now)) =>
-            {
-                self.record(node, running, CHECK_INTERVAL);
-            }
-            Outcome::Failed(_) if matches!(step, Step::Run(Role::Optional, _)) => {
-                self.enter(node, running.step + 1, now);
-            }
-            Outcome::Failed(failure) | Outcome::Unknown(failure) => self.on_failure(node, running, failure, now),
+        if self.running[&node].is_lost {
+            return (!self.is_leaving).then_some(TaskKind::Inquire);
         }
+        if self.is_leaving {
+            // The next driver could not tell that this attempt was never sent.
+            if running.attempt != NO_ATTEMPT {
+                self.record(node, running, Duration::ZERO);
+            }
+            return None;
+        }
+        let must_finish =
+            running.interrupted.is_some() || step.completes_reboot() || (step.is_first_half() && running.was_tried);
+        let is_unwanted =
+            if self.has_begun(node) { self.status.is_aborted && !must_finish } else { self.withdraws_nodes() };
+        if is_unwanted && self.may_be_armed(running.step) {
+            return Some(TaskKind::Disarm);
+        }
+        if is_unwanted {
+            self.stop_node(node, now);
+            return None;
+        }
+        if step.needs_clearance() && !must_finish && !self.running[&node].is_cleared {
+            return Some(TaskKind::Clear);
+        }
+        self.attempt(node).sent_at = step.is_action().then_some(now.boot);
+        Some(if running.interrupted.is_some() { TaskKind::PowerOn } else { TaskKind::Perform })
     }
 
-    fn on_blocked(&mut self, node: usize, running: RunningStep, failure: Failure, now: Now) {
-        let is_lost = self.running[&node].is_lost;
-        let has_acted = self.steps[..running.step].iter().any(Step::is_action)
-            || running.interrupted.is_some()
-            || self.running[&node].repeats > 0;
-        let patience = self.lease * if has_acted || is_lost { PATIENCE_LEASES.1 } else { PATIENCE_LEASES.0 };
-        if now.boot.since(*self.attempt(node).blocked_since.get_or_insert(now.boot)) < patience {
-            self.due.insert((now.boot + RETRY_PAUSE, node));
-        } else if is_lost {
-            self.on_failure(node, running, Failure { code: Some(ErrorCode::Indeterminate), ..failure }, now);
+    /// Returns whether the nodes that have not begun are taken back.
+    fn withdraws_nodes(&self) -> bool {
+        QUEUED_NODES_STOP.forbids(JOB_STOPS.forbids(self.status.stopped.is_some()))
+    }
+
+    /// Returns whether the job has armed a node that it has not rebooted yet.
+    pub(crate) fn is_armed(&self, node: usize) -> bool {
+        self.running_step(node).is_some_and(|running| running.step > 0 && self.may_be_armed(running.step - 1))
+    }
+
+    /// Returns whether a node at this step may be armed, and has not been rebooted.
+    fn may_be_armed(&self, step: usize) -> bool {
+        let is_past_reboot = self.steps[step].is_wait() || self.steps[step].follows_operation();
+        !is_past_reboot && self.steps[..=step].iter().any(|step| matches!(step, Step::Arm(_)))
+    }
+
+    /// Ends a node before its step. One that has not begun is untouched, and waits again.
+    fn stop_node(&mut self, node: usize, now: Now) {
+        let Some(running) = self.running_step(node) else { return };
+        if self.has_begun(node) {
+            let failure = Failure::new(running.step, ErrorCode::Failure, "the job was cancelled at this step");
+            self.end(node, Progress::Failed(failure), now);
         } else {
-            self.give_up(node, running, failure, now);
+            self.take_back(node);
         }
     }
 
-    /// Handles a step that has failed or has an unknown outcome.
-    fn on_failure(&mut self, node: usize, running: RunningStep, failure: Failure, now: Now) {
-        let was_interrupted = matches!(failure.code, Some(ErrorCode::Indeterminate | ErrorCode::TimedOut));
-        if was_interrupted && running.interrupted.is_none() && self.steps[running.step].may_leave_off() {
-            self.record(node, RunningStep { interrupted: Some(failure), ..running }, Duration::ZERO);
-        } else {
-            self.give_up(node, running, failure, now);
-        }
+    /// Lets a node that has not begun wait again.
+    pub(crate) fn take_back(&mut self, node: usize) {
+        debug_assert!(!self.has_begun(node), "a node that has begun is not untouched");
+        self.set(node, Progress::Waiting);
+        self.running.remove(&node);
     }
 
-    fn give_up(&mut self, node: usize, running: RunningStep, failure: Failure, now: Now) {
-        match running.interrupted {
-            Some(cause) => {
-                let message =
-                    format!("the node may be off: `power on` failed ({}) after: {}", failure.message, cause.message);
-                self.end(node, Progress::Failed(Failure::new(running.step, ErrorCode::Indeterminate, &message)), now);
-            }
-            None => self.end(node, unsuccessful(failure), now),
-        }
-    }
-
-    fn on_powered_on(&mut self, node: usize, running: RunningStep, now: Now) {
-        let Some(cause) = running.interrupted else { return };
-        // The installer's report shows whether the node was rebooted.
-        if matches!(self.steps.get(running.step + 1), Some(Step::Install(_))) {
-            return self.enter(node, running.step + 1, now);
-        }
-        let message = one_line(&format!("{}; the node is powered on", cause.message));
-        self.end(node, unsuccessful(Failure { message, ..cause }), now);
+    /// Returns when the next task, write or batch is due.
+    pub(crate) fn next_due(&self, now: Instant) -> Option<Instant> {
+        let write = self.has_changes().then_some(self.next_write_at);
+        let later = [Some(self.next_batch_at), write].into_iter().flatten().filter(|at| *at > now);
+        self.due.first().map(|(at, _)| *at).into_iter().chain(self.withdraw_at).chain(later).min()
     }
 
     fn attempt(&mut self, node: usize) -> &mut Attempt {
@@ -407,7 +422,10 @@ impl Rollout {
             return self.end(node, Progress::Done, now);
         }
         self.attempt(node).repeats = 0;
-        self.record(node, RunningStep { step, attempt: 0, since_ms: now.wall.0, interrupted: None }, Duration::ZERO);
+        let old_boot = self.running_step(node).and_then(|running| running.old_boot.clone());
+        // IPMI asks for a second without power.
+        let delay = if self.steps[step].completes_reboot() { Duration::from_secs(1) } else { Duration::ZERO };
+        self.record(node, RunningStep { step, since_ms: now.wall.0, old_boot, ..RunningStep::default() }, delay);
     }
 
     /// Records a new attempt. It starts `delay` after a quorum has stored it.
@@ -419,14 +437,18 @@ impl Rollout {
     }
 
     /// Ends a node, and pauses the job if that reaches a limit.
-    fn end(&mut self, node: usize, progress: Progress, now: Now) {
-        // An unknown outcome means that a member failed, and says nothing about the change that is rolled out.
-        let has_failed = matches!(progress, Progress::Failed(_));
-        self.status.failures += usize::from(has_failed);
-        if node < self.canary && progress != Progress::Done {
-            self.pause("a canary did not succeed");
-        } else if has_failed && self.max_failures.is_some_and(|limit| self.status.failures >= limit) {
-            self.pause(&format!("{} failed, which is the limit", count(self.status.failures, "node")));
+    pub(crate) fn end(&mut self, node: usize, progress: Progress, now: Now) {
+        // An unknown outcome says nothing about the change that is rolled out, but it may leave the node drained or down.
+        let is_out_of_service = |step: &Step| step.is_wait() || step.follows_operation() || is_before(step);
+        let is_failure = match progress {
+            Progress::Unknown(_) => self.steps.iter().any(is_out_of_service),
+            _ => matches!(progress, Progress::Failed(_)),
+        };
+        self.status.failures += usize::from(is_failure);
+        if self.missing_canaries() > 0 && progress != Progress::Done {
+            self.pause_after_failure("a canary did not succeed");
+        } else if is_failure && self.max_failures.is_some_and(|limit| self.status.failures >= limit) {
+            self.pause_after_failure(&format!("{} failed, which is the limit", count(self.status.failures, "node")));
         }
         self.set(node, progress);
         self.running.remove(&node);
@@ -436,7 +458,8 @@ impl Rollout {
 
     fn set(&mut self, node: usize, progress: Progress) {
         *self.status.counts.of_mut(self.nodes[node].state()) -= 1;
-        self.installing -= usize::from(self.is_installing(node));
+        self.booting -= usize::from(self.is_booting(node));
+        self.status.left_behind -= usize::from(is_left_behind(&self.steps, &self.nodes[node]));
         self.waiting.remove(&node);
         self.nodes[node] = progress;
         self.count_in(node);
@@ -445,22 +468,30 @@ impl Rollout {
 
     fn count_in(&mut self, node: usize) {
         *self.status.counts.of_mut(self.nodes[node].state()) += 1;
-        self.installing += usize::from(self.is_installing(node));
+        self.booting += usize::from(self.is_booting(node));
+        self.status.left_behind += usize::from(is_left_behind(&self.steps, &self.nodes[node]));
         if matches!(self.nodes[node], Progress::Waiting | Progress::Retrying(_)) {
             self.waiting.insert(node);
         }
     }
 
-    fn is_installing(&self, node: usize) -> bool {
-        let Progress::Running(running) = &self.nodes[node] else { return false };
-        matches!(self.steps.get(running.step), Some(Step::Install(_)))
+    fn is_booting(&self, node: usize) -> bool {
+        self.running_step(node).and_then(|running| self.steps.get(running.step)).is_some_and(Step::is_wait)
     }
 }
 
-fn unsuccessful(failure: Failure) -> Progress {
-    if failure.code == Some(ErrorCode::Indeterminate) { Progress::Unknown(failure) } else { Progress::Failed(failure) }
+const fn is_before(step: &Step) -> bool {
+    matches!(step, Step::Run(Role::Before, _))
 }
 
-fn has_expired(running: &RunningStep, limit: Duration, now: Now) -> bool {
-    Duration::from_millis(now.wall.0.saturating_sub(running.since_ms)) >= limit
+/// Returns whether a node has ended in a job with `before` and `after`, without completing the latter. A `before` that has
+/// failed may have done half of its work.
+pub(crate) fn is_left_behind(steps: &[Step], progress: &Progress) -> bool {
+    let has_pair = steps.first().is_some_and(is_before) && matches!(steps.last(), Some(Step::Run(Role::After, _)));
+    match progress {
+        // Without an exit status or a timeout, the action was refused before it ran.
+        Progress::Failed(Failure { step: 0, status: None, code, .. }) if *code != Some(ErrorCode::TimedOut) => false,
+        Progress::Failed(_) | Progress::Unknown(_) => has_pair,
+        Progress::Waiting | Progress::Retrying(_) | Progress::Running(_) | Progress::Done => false,
+    }
 }

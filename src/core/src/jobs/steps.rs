@@ -1,16 +1,20 @@
-//! The steps that a job performs on each node, which of them may be repeated, and what their results mean.
+//! The steps that a job performs on each node, and which of them may be repeated.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use collective_api::{ActionResult, ErrorCode, JobAction, JobSpec, Request, Right};
+use collective_api::{BOOT_ID_ACTION, BOOT_PROGRESS_ACTION, JobAction, JobSpec, Request, Right};
+use collective_nodes::schema;
 use collective_types::name::NodeName;
+use serde::{Deserialize, Serialize};
 
-use super::record::{Failure, Target, one_line};
-use crate::calls::encoding::OUTCOME;
-use crate::ownership::actions::attempts::{NO_RECORD, WITHDRAWN};
+use super::record::{Target, one_line};
 
-const POWER: &str = "power";
+pub(crate) const POWER: &str = "power";
 const MEDIA: &str = "virtual-media";
+/// How long a node may take to shut down, and to boot, unless the job says otherwise.
+const SHUTDOWN_WITHIN: Duration = Duration::from_secs(3 * 60);
+const BOOT_WITHIN: Duration = Duration::from_secs(30 * 60);
 
 /// One step for a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +26,22 @@ pub(crate) enum Step {
     Arm(String),
     /// Wait so long for the installer's report.
     Install(Duration),
+    /// Note what identifies the node's present boot, unless a better source has done so.
+    NoteBoot(BootSource),
+    /// Wait for another boot than the noted one.
+    AwaitBoot {
+        within: Duration,
+        /// Whether the BMC has shown the node off and then on, which is evidence already.
+        was_off: bool,
+    },
+}
+
+/// Who is asked for the present boot of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BootSource {
+    /// Its OS, by a boot report or over SSH.
+    Os,
+    Bmc,
 }
 
 /// What an action is for.
@@ -34,17 +54,62 @@ pub(crate) enum Role {
     Optional,
     /// Its output is the result of the node.
     Operation,
+    /// It reads the power state before a power cycle, whose output depends on that.
+    PowerQuery,
+    /// It is the first half of a reboot, and is repeated for so long while the OS takes its time.
+    Shutdown(Duration),
+    /// It is the first half of a power cycle. After a shutdown, it runs only if that has failed.
+    PowerOff,
+    /// It is the second half of either, and nothing may keep it from running.
+    PowerOn,
     /// It is repeated for so long until it succeeds.
     Check(Duration),
     After,
 }
 
+/// How the operation of a job becomes steps. It is stored, because progress refers to steps by their numbers. The default is
+/// that of release 0.5.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Layout {
+    /// Whether a reboot ends only when the new boot has been seen.
+    pub(crate) awaits_boot: bool,
+    /// Whether a power cycle is two steps. Both are safe to repeat, so the failure of a manager leaves no doubt.
+    pub(crate) splits_cycle: bool,
+    /// Whether `power` is the built-in action, which waits until the BMC shows the requested state.
+    pub(crate) has_built_in_power: bool,
+}
+
+/// The arguments of `power reboot`.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RebootOptions {
+    is_forced: bool,
+    shutdown_within: Option<Duration>,
+    boot_within: Option<Duration>,
+}
+
+impl RebootOptions {
+    /// Reads the words after `reboot`. The error is the first word that is not valid.
+    pub(crate) fn parse(reboot: &JobAction) -> Result<Self, &str> {
+        let mut options = Self::default();
+        for word in reboot.arguments.iter().skip(1) {
+            match word.split_once('=').map(|(name, time)| (name, schema::time(time))) {
+                None if word == "force" => options.is_forced = true,
+                Some(("shutdown-timeout", Some(time))) => options.shutdown_within = Some(time),
+                Some(("boot-timeout", Some(time))) => options.boot_within = Some(time),
+                _ => return Err(word),
+            }
+        }
+        Ok(options)
+    }
+}
+
 /// Returns the steps of a job, in their order.
-pub(crate) fn steps_of(spec: &JobSpec) -> Vec<Step> {
+pub(crate) fn steps_of(spec: &JobSpec, layout: Layout) -> Vec<Step> {
     let prepare = |action, argument| Step::Run(Role::Preparation, JobAction::new(action, &[argument]));
     let mut steps = Vec::new();
     steps.extend(spec.before.clone().map(|action| Step::Run(Role::Before, action)));
-    steps.extend(spec.run.clone().map(|action| Step::Run(Role::Operation, action)));
+    steps.extend(spec.run.iter().flat_map(|action| operation_steps(spec, action, layout)));
     if let Some(deployment) = &spec.deploy {
         let arm = Step::Arm(deployment.profile.clone());
         match &deployment.media_url {
@@ -58,16 +123,49 @@ pub(crate) fn steps_of(spec: &JobSpec) -> Vec<Step> {
             // Some BMCs can only set the device of the next boot.
             steps.push(Step::Run(Role::Optional, JobAction::new("setboot", &["network", "persistent"])));
         }
+        steps.push(power(Role::Operation, "boot"));
+        steps.extend(deployment.install_timeout_ms.map(|ms| Step::Install(Duration::from_millis(ms))));
+    } else if spec.boot {
+        steps.extend(operation_steps(spec, &JobAction::new(POWER, &["boot"]), layout));
     }
-    if spec.boot || spec.deploy.is_some() {
-        steps.push(Step::Run(Role::Operation, JobAction::new(POWER, &["boot"])));
-    }
-    let install_timeout_ms = spec.deploy.as_ref().and_then(|deployment| deployment.install_timeout_ms);
-    steps.extend(install_timeout_ms.map(|ms| Step::Install(Duration::from_millis(ms))));
     let check = Role::Check(Duration::from_millis(spec.check_timeout_ms.unwrap_or_default()));
     steps.extend(spec.check.clone().map(|action| Step::Run(check, action)));
     steps.extend(spec.after.clone().map(|action| Step::Run(Role::After, action)));
     steps
+}
+
+/// Returns the steps that carry out an action and, if it reboots the node, wait for its effect.
+fn operation_steps(spec: &JobSpec, action: &JobAction, layout: Layout) -> Vec<Step> {
+    let whole = Step::Run(Role::Operation, action.clone());
+    let is_cycle = whole.is_power(&["cycle"]);
+    let mut boot_within = spec.check_timeout_ms.map(Duration::from_millis);
+    let mut steps = if action.is_reboot() {
+        // The submission has refused invalid words.
+        let options = RebootOptions::parse(action).unwrap_or_default();
+        boot_within = options.boot_within.or(boot_within);
+        let shutdown = power(Role::Shutdown(options.shutdown_within.unwrap_or(SHUTDOWN_WITHIN)), "shutdown");
+        let power_off = options.is_forced.then(|| power(Role::PowerOff, "off"));
+        [shutdown].into_iter().chain(power_off).chain([power(Role::PowerOn, "on")]).collect()
+    } else if is_cycle && layout.splits_cycle {
+        vec![power(Role::PowerQuery, "status"), power(Role::PowerOff, "off"), power(Role::PowerOn, "on")]
+    } else if whole.may_leave_off() {
+        vec![whole]
+    } else {
+        return vec![whole];
+    };
+    if layout.awaits_boot {
+        let was_off = layout.has_built_in_power && (is_cycle || action.is_reboot());
+        if layout.has_built_in_power && !was_off {
+            steps.insert(0, Step::NoteBoot(BootSource::Bmc));
+        }
+        steps.insert(0, Step::NoteBoot(BootSource::Os));
+        steps.push(Step::AwaitBoot { within: boot_within.unwrap_or(BOOT_WITHIN), was_off });
+    }
+    steps
+}
+
+fn power(role: Role, argument: &str) -> Step {
+    Step::Run(role, JobAction::new(POWER, &[argument]))
 }
 
 /// Returns the requests whose rights a job needs for the nodes of a noderange.
@@ -75,10 +173,17 @@ pub(crate) fn requests_of(spec: &JobSpec, nodes: &str) -> Vec<Request> {
     let request = |step| match step {
         Step::Run(_, JobAction { action, arguments }) => Some(Request::run(nodes, action, arguments)),
         Step::Arm(profile) => Some(Request::Deploy { nodes: nodes.to_owned(), profile, anyway: false, dry_run: false }),
-        // The right to deploy covers these.
-        Step::Attach(_) | Step::Install(_) => None,
+        // The right to deploy or to reboot covers these.
+        Step::Attach(_) | Step::Install(_) | Step::NoteBoot(_) | Step::AwaitBoot { .. } => None,
     };
-    steps_of(spec).into_iter().filter_map(request).collect()
+    steps_of(spec, Layout::default()).into_iter().filter_map(request).collect()
+}
+
+impl BootSource {
+    /// Returns the action that asks this source.
+    pub(crate) fn action(self) -> JobAction {
+        JobAction::new(if self == Self::Os { BOOT_ID_ACTION } else { BOOT_PROGRESS_ACTION }, &[])
+    }
 }
 
 /// Returns the action that completes an interrupted reboot.
@@ -95,21 +200,39 @@ impl Step {
             }
             (Self::Run(_, action), _) => Some(action.clone()),
             (Self::Attach(url), _) => Some(JobAction::new(MEDIA, &["attach", &format!("{url}/{node}.iso")])),
-            (Self::Arm(_) | Self::Install(_), _) => None,
+            (Self::Arm(_) | Self::Install(_) | Self::NoteBoot(_) | Self::AwaitBoot { .. }, _) => None,
         }
     }
 
-    pub(crate) const fn is_action(&self) -> bool {
-        matches!(self, Self::Run(..) | Self::Attach(_))
+    /// Returns whether it is an action that counts as touching the node.
+    pub(crate) fn is_action(&self) -> bool {
+        matches!(self, Self::Run(role, _) if *role != Role::PowerQuery) || matches!(self, Self::Attach(_))
     }
 
-    /// Returns whether it does no harm to run it again, because it only reads or only ensures a state.
-    pub(crate) fn is_repeatable(&self) -> bool {
+    /// Returns whether it only waits for the node to come up.
+    pub(crate) const fn is_wait(&self) -> bool {
+        matches!(self, Self::Install(_) | Self::AwaitBoot { .. })
+    }
+
+    /// Returns whether the owner's rights are checked first. Queries need no check, and a power cycle is always completed.
+    pub(crate) fn needs_clearance(&self) -> bool {
+        matches!(self, Self::Arm(_)) || (self.is_action() && !self.completes_reboot())
+    }
+
+    pub(crate) const fn completes_reboot(&self) -> bool {
+        matches!(self, Self::Run(Role::PowerOn, _))
+    }
+
+    /// Returns whether it does no harm to run it again, because it only reads or only ensures a state. `declared` are the
+    /// custom actions that say so of themselves.
+    pub(crate) fn is_repeatable(&self, declared: &BTreeSet<String>) -> bool {
         match self {
-            Self::Arm(_) | Self::Install(_) | Self::Run(Role::Check(_) | Role::Preparation | Role::Optional, _) => true,
+            Self::Arm(_) | Self::Install(_) | Self::NoteBoot(_) | Self::AwaitBoot { .. } => true,
+            Self::Run(Role::Check(_) | Role::Preparation | Role::Optional, _) => true,
             Self::Attach(_) => false,
             Self::Run(_, JobAction { action, arguments }) => {
-                Right::of_action(action, arguments) == Right::Look
+                declared.contains(action)
+                    || Right::of_action(action, arguments) == Right::Look
                     || matches!(action.as_str(), "setboot" | "identify")
                     || self.is_power(&["on", "off", "shutdown"])
             }
@@ -118,7 +241,12 @@ impl Step {
 
     /// Returns whether the node may be off if the step is interrupted. A BMC without a reset is powered off and on instead.
     pub(crate) fn may_leave_off(&self) -> bool {
-        self.is_power(&["cycle", "reset", "boot"])
+        self.is_first_half() || self.is_power(&["cycle", "reset", "boot"])
+    }
+
+    /// Returns whether it powers the node off, so that a later step can power it on.
+    pub(crate) const fn is_first_half(&self) -> bool {
+        matches!(self, Self::Run(Role::Shutdown(_) | Role::PowerOff, _))
     }
 
     fn is_power(&self, operations: &[&str]) -> bool {
@@ -142,61 +270,8 @@ impl Step {
             Self::Attach(_) => format!("{MEDIA} attach"),
             Self::Arm(_) => "arm".to_owned(),
             Self::Install(_) => "install".to_owned(),
+            Self::NoteBoot(_) => "identify the present boot".to_owned(),
+            Self::AwaitBoot { .. } => "wait for the new boot".to_owned(),
         }
     }
-}
-
-/// What became of an attempt to perform a step.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
-    Succeeded,
-    Failed(Failure),
-    /// The request did not get through. It may be sent again.
-    Blocked(Failure),
-    /// The answer was lost. The node's manager may know it.
-    Lost,
-    /// The manager says that the attempt has not started, and never will.
-    Withdrawn,
-    /// The attempt runs no longer, and nobody knows what it has done.
-    Unknown(Failure),
-}
-
-impl Outcome {
-    /// Interprets the result of a step's action, or the answer to the question for it.
-    pub(crate) fn of_action(step: usize, result: &ActionResult) -> Self {
-        let unknown = |message: &str| Self::Unknown(Failure::new(step, ErrorCode::Indeterminate, message));
-        let Some(error) = &result.error else {
-            return match result.status {
-                Some(0) => Self::Succeeded,
-                Some(status) => {
-                    let cause = result.lines(true).filter(|line| !line.trim().is_empty()).last();
-                    let message = one_line(cause.unwrap_or_default());
-                    Self::Failed(Failure { step, status: Some(status), code: None, message })
-                }
-                None => unknown("the action did not complete"),
-            };
-        };
-        let failure = Failure::new(step, error.code, &error.message);
-        // Only the daemon that was to run an action sets the token.
-        let is_from_runner = result.token.is_some();
-        match error.code {
-            _ if error.message == WITHDRAWN => Self::Withdrawn,
-            _ if error.message == NO_RECORD => unknown(NO_RECORD),
-            // A manager of release 0.4 takes the question for an action.
-            ErrorCode::NotFound if error.message.contains(OUTCOME) => unknown(NO_RECORD),
-            ErrorCode::Indeterminate | ErrorCode::NoQuorum if is_from_runner => unknown(&error.message),
-            // That is how such a manager reports an action that it has cancelled.
-            ErrorCode::Failure if is_from_runner && is_cancellation(&error.message) => unknown(&error.message),
-            ErrorCode::TryAgain => Self::Blocked(failure),
-            _ if is_from_runner => Self::Failed(failure),
-            ErrorCode::Indeterminate | ErrorCode::TimedOut => Self::Lost,
-            // The node may have been renamed.
-            ErrorCode::NoQuorum | ErrorCode::Unreachable | ErrorCode::NotFound => Self::Blocked(failure),
-            _ => Self::Failed(failure),
-        }
-    }
-}
-
-fn is_cancellation(message: &str) -> bool {
-    message.starts_with("the action was cancelled") || message.ends_with("was stopped while the action ran")
 }

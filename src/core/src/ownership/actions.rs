@@ -20,7 +20,7 @@ mod starting;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{ActionResult, CONSOLE_ACTION, ErrorCode, NOT_BEGUN_IN_TIME, Ran, Refusal, Response};
+use collective_api::{ActionResult, CONSOLE_ACTION, ErrorCode, NOT_BEGUN_IN_TIME, Ran, Refusal, Reservation, Response};
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
 use collective_types::time::Instant;
@@ -30,7 +30,7 @@ use crate::calls::encoding::{self, ActionRequest, RequestedBy, Task};
 use crate::calls::{self, Asker, Call, Calls, Unsent};
 use crate::context::Context;
 use crate::data::Data;
-use crate::event::{Effect, JobId, RequestId, Work};
+use crate::event::{Effect, JobId, RequestId};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
 use crate::ownership::actions::attempts::Attempts;
@@ -67,6 +67,10 @@ pub(crate) struct Actions {
     second_opinions: SecondOpinions,
     unsent: Unsent,
     attempts: Attempts,
+    /// Whether no further step of a job starts here.
+    are_steps_held: bool,
+    /// The nodes that jobs have in progress, by their IDs. It is current while [`Self::needs_job_holds`].
+    pub(crate) job_holds: BTreeMap<NodeName, Reservation>,
     /// The nodes that a power action has started since the last update.
     powered_on: Vec<NodeName>,
     /// When the ends are written down at the latest.
@@ -111,6 +115,8 @@ struct Batch {
     early: PartialResults,
     /// The number by which an administrator finds the results so far.
     number: Option<u64>,
+    /// Whether the driver of a job wants no further node to start.
+    is_recalled: bool,
 }
 
 impl Batch {
@@ -264,6 +270,7 @@ impl Actions {
     fn open_batch(&mut self, cx: &mut Context, asker: Asker, order: ActionRequest) -> u64 {
         let key = cx.next_number();
         let is_console = matches!(&order.task, Task::Run { action, .. } if action == CONSOLE_ACTION);
+        let early = PartialResults::new(cx.now.boot, order.by.attempt.is_some());
         let batch = Batch {
             asker,
             task: order.task,
@@ -280,8 +287,9 @@ impl Actions {
             strays: Unrouted::default(),
             results: ActionResults::default(),
             until: cx.now.boot + order.within,
-            early: PartialResults::new(cx.now.boot),
+            early,
             number: None,
+            is_recalled: false,
         };
         self.batches.insert(key, batch);
         key
@@ -292,7 +300,7 @@ impl Actions {
             self.on_duty_done(cx, duty, result);
             return;
         }
-        let is_unreached = result.error.take_if(|error| error.message == Work::BMC_UNREACHED).is_some();
+        let is_unreached = result.error.take_if(|error| error.code == ErrorCode::BmcUnreached).is_some();
         self.note_power_on(id, &mut result);
         self.note_end(cx, id, &result);
         if is_unreached {
@@ -370,7 +378,6 @@ impl Actions {
             } else {
                 self.dispatch_next(cx, inputs, key);
                 self.dispatch_strays(cx, inputs, key);
-                self.note_attempts(cx, inputs, key);
                 self.start_queued(cx, inputs, key);
                 self.answer_outcomes(cx, inputs, key);
             }

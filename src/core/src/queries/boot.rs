@@ -4,6 +4,7 @@
 //! runs. So a late write about a start or a note can never arm a deployment again. A [`BootRecord`] follows the OS itself, and
 //! arms nothing.
 
+mod held_back;
 mod interfaces;
 pub(crate) mod networks;
 pub(crate) mod profiles;
@@ -11,7 +12,7 @@ mod status;
 
 use std::collections::BTreeSet;
 
-use collective_api::{DeploymentState, Phase};
+use collective_api::{DeploymentState, Phase, ProfileKind};
 use collective_db::internal_keys::{
     BOOT_SERVER_PREFIX, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, LEASE_PREFIX, TRUSTED_HOST_KEY,
 };
@@ -54,7 +55,7 @@ pub(crate) struct DeploymentRecord {
     /// The start times of the reservations that the node had when it was armed; none from releases before 0.5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) reservations: Option<Vec<u64>>,
-    /// The version of an installer.
+    /// The version of the profile; none for a diskless deployment of release 0.5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) version: Option<String>,
     /// Only for a diskless deployment: the node's own `deployment.profile` before, which a cancellation brings back.
@@ -159,8 +160,19 @@ impl BootData<'_> {
 
     /// Returns the last boot of a node, unless a deployment is newer.
     pub(crate) fn last_boot(self, node: &NodeName) -> Option<BootRecord> {
-        let boot: BootRecord = serde_json::from_str(self.values.node_attribute(node, LAST_BOOT)?).ok()?;
-        (boot.follows_ms == self.deployed_ms(node)).then_some(boot)
+        self.stored_boot(node).filter(|boot| boot.follows_ms == self.deployed_ms(node))
+    }
+
+    /// Like [`Self::last_boot`], even if a deployment is newer.
+    pub(crate) fn stored_boot(self, node: &NodeName) -> Option<BootRecord> {
+        serde_json::from_str(self.values.node_attribute(node, LAST_BOOT)?).ok()
+    }
+
+    /// Returns the last boot of a node, if the next one is going to report, too.
+    pub(crate) fn reporting_boot(self, node: &NodeName) -> Option<BootRecord> {
+        let profile = self.profile(&self.boots(node, |_| true)?)?;
+        let reports = profile.kind == ProfileKind::Diskless && profile.reports();
+        self.stored_boot(node).filter(|boot| reports && boot.is_diskless)
     }
 
     /// Returns the boot that a ticket belongs to.

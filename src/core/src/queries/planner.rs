@@ -35,6 +35,7 @@ use crate::queries::lookups::history::command_label;
 use crate::queries::lookups::members_of;
 use crate::queries::lookups::undo::as_typed;
 use crate::queries::plain_writes::PlainWrite;
+use crate::queries::plans::jobs::{OtherMembers, is_job_request};
 use crate::queries::plans::site_access::{SiteAccess, is_revocation, needs_collective, refuse_alone};
 use crate::queries::plans::{PlannedWrite, describe};
 use crate::queries::rights::needs::check_rights;
@@ -61,7 +62,9 @@ pub(crate) struct Planner {
     pub(super) addresses: AddressCache,
     /// The addresses at which the members reach each other. Plain writes change no address, and need none.
     pub(super) member_addresses: BTreeMap<MemberId, Vec<SocketAddr>>,
-    id: RequestId,
+    pub(super) id: RequestId,
+    /// What the jobs that it plans must know about the other members.
+    pub(super) others: OtherMembers,
     actor: Actor,
     pub(super) requester: Option<Requester>,
     /// The logical time of the write, and whether documents already have such times.
@@ -87,6 +90,7 @@ impl CoreView<'_> {
             extras: Some((election, entropy)),
             sites: self.site_access(locked),
             member_addresses,
+            others: self.other_members(),
             ..self.planner_from(self.data.documents.values().clone(), id, time)
         }
     }
@@ -114,6 +118,7 @@ impl CoreView<'_> {
             addresses: data.addresses.clone(),
             member_addresses: BTreeMap::new(),
             id,
+            others: OtherMembers::default(),
             actor: data.actor(),
             requester: cx.requesters.get(&id).cloned(),
             time,
@@ -146,9 +151,8 @@ impl Planner {
     fn try_run(&self, subject: Subject) -> Result<Plan, Refusal> {
         match subject {
             Subject::Request(request) => self.plan_request(request),
-            Subject::JobRights { definition, ids } => {
-                self.check_job_rights(&definition, &ids)?;
-                Ok(Plan::Reply(Response::done("permission granted")))
+            Subject::JobClearance { name, definition, ids } => {
+                Ok(Plan::Reply(self.clear_job_nodes(&name, &definition, ids)))
             }
             Subject::MemberRename { from, to } => {
                 let plan = self.plan_member_name(&from, &to);
@@ -174,7 +178,7 @@ impl Planner {
         if !is_write && !matches!(request, Request::Preview { .. }) {
             return self.resolve(&request).map(|resolved| Plan::Execute(request, resolved));
         }
-        if matches!(request, Request::SubmitJob { .. } | Request::ControlJob { .. }) {
+        if is_job_request(request.previewed()) {
             return self.plan_job_request(request);
         }
         if request.lock() == Some(Lock::Nodes) && self.is_migration_due(&request)? {

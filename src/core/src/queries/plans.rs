@@ -10,7 +10,7 @@ mod group_membership;
 mod import;
 mod import_scope;
 mod indexes;
-mod jobs;
+pub(super) mod jobs;
 pub(crate) mod leases;
 mod member_name;
 pub(crate) mod names;
@@ -212,6 +212,7 @@ impl Planner {
             Request::RevokeToken { name } => self.plan_token_revocation(name),
             Request::LeaseAddress { hwaddr, address, declined } => self.plan_lease(*hwaddr, *address, *declined),
             Request::AddProfile { .. }
+            | Request::AddProfileForDeployment { .. }
             | Request::StageProfile { .. }
             | Request::RemoveProfile { .. }
             | Request::TrustHostKeys { .. }

@@ -6,6 +6,7 @@ pub(crate) mod duplicate_addresses;
 mod even_votes;
 mod health;
 mod imbalance;
+mod jobs;
 mod networks;
 mod setup;
 mod sites;
@@ -95,7 +96,8 @@ impl CoreView<'_> {
         let (unmanaged, of_nodes) = self.unmanaged(managed + unknown_managers, &sites);
         let lifetimes = lifetimes(self.data.documents.values());
         let of_tokens = tokens::findings(&lifetimes, self.cx.now.wall);
-        let others = of_nodes.into_iter().chain(self.health_of_sites(&sites)).chain(of_tokens);
+        let others =
+            of_nodes.into_iter().chain(self.health_of_sites(&sites)).chain(of_tokens).chain(self.health_of_jobs());
         let mut health = self.health(&members, others.collect());
         health.extend(self.not_joined());
         health.extend(self.nodes_without_standby());

@@ -29,7 +29,7 @@ impl Queue {
         let words: Vec<_> = arguments.into_iter().filter(|word| !word.is_empty()).collect();
         match words[..] {
             ["inventory" | "sensors" | "health" | "firmware", ..] | ["events"] => Self::Surveys,
-            ["power" | "bootdev" | "certificate" | "media"] | ["media", "list"] => Self::Questions,
+            ["power" | "bootdev" | "bootprogress" | "certificate" | "media"] | ["media", "list"] => Self::Questions,
             ["power", word] if POWER_QUERIES.contains(&word) => Self::Questions,
             ["power", "shutdown" | "soft" | "softoff"] => Self::Shutdowns,
             _ => Self::Changes,

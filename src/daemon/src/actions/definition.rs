@@ -145,13 +145,15 @@ pub struct Action {
     pub monitor: Option<Duration>,
     /// Whether people talk to it, as they do with a terminal. It then runs until nobody does any more.
     pub terminal: bool,
+    /// Whether a job may run it again when its outcome is unknown.
+    pub(super) is_repeatable: bool,
     /// What the first argument may be; anything if empty.
     choices: Vec<String>,
     /// What stands for attributes and arguments that are missing, by the name or number in a placeholder.
-    defaults: BTreeMap<String, String>,
+    pub(super) defaults: BTreeMap<String, String>,
     program: String,
-    command: Vec<Template>,
-    env: BTreeMap<String, Template>,
+    pub(super) command: Vec<Template>,
+    pub(super) env: BTreeMap<String, Template>,
 }
 
 /// The keys of a definition file.
@@ -181,6 +183,8 @@ struct Definition {
     reads: Vec<String>,
     #[serde(default)]
     terminal: bool,
+    #[serde(default)]
+    repeatable: bool,
     #[serde(default)]
     defaults: BTreeMap<String, String>,
 }
@@ -326,7 +330,7 @@ impl Action {
     ///
     /// # Errors
     /// [`ActionError`] if there are too few or too many, or the first one is none that the action takes.
-    fn complete(&self, arguments: &[String]) -> Result<Vec<String>, ActionError> {
+    pub(super) fn complete(&self, arguments: &[String]) -> Result<Vec<String>, ActionError> {
         let missing = (arguments.len()..self.arguments).map(|number| self.defaults.get(&number.to_string()).cloned());
         let missing: Option<Vec<_>> = if arguments.len() <= self.arguments { missing.collect() } else { None };
         let Some(missing) = missing else {
@@ -396,7 +400,7 @@ impl Action {
     }
 
     /// Finds the program and checks that no other user can change it.
-    fn find_program(&self) -> Result<String, ActionError> {
+    pub(super) fn find_program(&self) -> Result<String, ActionError> {
         let fails = |reason| ActionError::Program { action: self.name.clone(), program: self.program.clone(), reason };
         permissions::program(&self.program).map_err(fails)
     }
@@ -467,6 +471,7 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Action, (Option<usize>, St
             None => TIMEOUT,
         },
         terminal: definition.terminal,
+        is_repeatable: definition.repeatable,
         monitor: definition.monitor.as_ref().map(|value| time("monitor", value)).transpose()?,
         arguments,
         changes: definition.changes,

@@ -5,10 +5,12 @@ use std::sync::LazyLock;
 use super::definition::{Action, parse};
 
 /// The definitions, by name. A file of the same name in the directory of actions replaces one.
-const SHIPPED: [(&str, &str); 16] = [
+const SHIPPED: [(&str, &str); 18] = [
     ("alive", include_str!("shipped/alive.toml")),
     ("bmcpassword", include_str!("shipped/bmcpassword.toml")),
     ("bmcreset", include_str!("shipped/bmcreset.toml")),
+    ("boot-id", concat!(include_str!("shipped/ssh-script.toml"), include_str!("shipped/boot-id.toml"))),
+    ("boot-progress", include_str!("shipped/boot-progress.toml")),
     ("certificate", include_str!("shipped/certificate.toml")),
     ("console", include_str!("shipped/console.toml")),
     ("eventlog", include_str!("shipped/eventlog.toml")),
@@ -20,7 +22,7 @@ const SHIPPED: [(&str, &str); 16] = [
     ("power", include_str!("shipped/power.toml")),
     ("sensors", include_str!("shipped/sensors.toml")),
     ("setboot", include_str!("shipped/setboot.toml")),
-    ("shell", include_str!("shipped/shell.toml")),
+    ("shell", concat!(include_str!("shipped/ssh-script.toml"), include_str!("shipped/shell.toml"))),
     ("virtual-media", include_str!("shipped/virtual-media.toml")),
 ];
 

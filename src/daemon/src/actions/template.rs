@@ -83,10 +83,12 @@ impl Template {
 
     /// Returns the secret attributes that the template uses.
     pub(super) fn secrets(&self) -> impl Iterator<Item = &AttributeName> {
-        self.0.iter().filter_map(|part| match part {
-            Part::Attribute(name) if schema::is_sealed(name.as_str()) => Some(name),
-            _ => None,
-        })
+        self.attributes().filter(|name| schema::is_sealed(name.as_str()))
+    }
+
+    /// Returns the attributes that it uses.
+    pub(super) fn attributes(&self) -> impl Iterator<Item = &AttributeName> {
+        self.0.iter().filter_map(|part| if let Part::Attribute(name) = part { Some(name) } else { None })
     }
 
     /// Returns how many positional arguments it needs.

@@ -8,7 +8,7 @@ mod counts;
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
 
-use collective_api::{JobNodeState, JobState, STATE_UNKNOWN, SiteState, SiteStatus, Standing, Status};
+use collective_api::{JobNodeState, JobProgress, JobState, STATE_UNKNOWN, SiteState, SiteStatus, Standing, Status};
 use prometheus_client::encoding::prometheus_text::encode;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -111,7 +111,9 @@ pub(super) fn text(status: &Status, counts: &Counts) -> String {
     families.one("reservations", "Number of node reservations made by users", reserved as f64);
     let armed = status.machines.armed.as_ref().map_or(0, |armed| armed.nodes);
     families.one("nodes_armed", "Number of nodes whose next network boot starts an installer", armed as f64);
-    let jobs = &status.machines.jobs;
+    let is_unfinished =
+        |job: &&JobProgress| matches!(job.state, JobState::Running | JobState::Paused) || job.counts.running > 0;
+    let jobs: Vec<_> = status.machines.jobs.iter().filter(is_unfinished).collect();
     let by_state = [JobState::Running, JobState::Paused].map(|state| {
         (vec![("state", state.word().to_owned())], jobs.iter().filter(|job| job.state == state).count() as f64)
     });

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use collective_api::{ActionResult, Done, ErrorCode, LIST_ACTIONS, Ran, Refusal, Request, Response, Target};
+use collective_api::{ActionResult, Done, ErrorCode, JobAction, LIST_ACTIONS, Ran, Refusal, Request, Response, Target};
 use collective_core::core::Answer;
 use collective_core::event::{Event, Job, JobId, MachineTrouble, RequestId, Work};
 use collective_core::planning::PlanJob;
@@ -112,6 +112,10 @@ impl Driver {
                     None => self.pass_on(PendingRequest { request, by, within, answer }),
                 }
             }
+            request if matches!(request.previewed(), Request::SubmitJob { .. }) => {
+                let request = self.describe_job(request);
+                self.pass_on(PendingRequest { request, by, within, answer });
+            }
             Request::Actions => drop(answer.send(Response::Actions(self.jobs.actions()).into())),
             Request::Configuration => {
                 let done = Done { changes: self.configuration_in_force(), ..Done::default() };
@@ -140,6 +144,22 @@ impl Driver {
                 }
             }
             request => self.pass_on(PendingRequest { request, by, within, answer }),
+        }
+    }
+
+    /// Adds what this member knows about the actions of a job to its submission, or to the preview of that.
+    fn describe_job(&mut self, request: Request) -> Request {
+        match (request, self.core.view().name()) {
+            (Request::Preview { question }, _) => Request::Preview { question: Box::new(self.describe_job(*question)) },
+            (Request::SubmitJob { job, idempotency_key }, Some(me)) => {
+                // The core compares this member's files with those of the others.
+                self.note_machine_trouble();
+                let power = Some(JobAction::new("power", &[]));
+                let calls = [&job.before, &job.run, &job.check, &job.after, &power].into_iter().flatten();
+                let actions = calls.filter_map(|call| self.jobs.describe(&me, call)).collect();
+                Request::SubmitDescribedJob { job, idempotency_key, actions }
+            }
+            (request, _) => request,
         }
     }
 

@@ -4,20 +4,21 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use collective_api::{Ran, call};
+use collective_api::{ErrorCode, REBOOT, Ran, call};
 use collective_types::power::POWER_QUERIES;
 
 use super::{MachineArgs, run_with_synonyms};
 use crate::commands::run::{ActionCall, RolloutOptions, Run, trouble};
-use crate::context::{Context, Failure};
+use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::hints::shell_word;
+use crate::options::duration;
 use crate::render::shortened;
 
 /// How long the warning about armed nodes may delay a power command.
 const WARNING_TIMEOUT: Duration = Duration::from_secs(1);
 
-const OPERATIONS_SHORT: &str = "status, on, off, shutdown, reset, cycle, boot or diag [default: status]";
+const OPERATIONS_SHORT: &str = "status, on, off, shutdown, reboot, reset, cycle, boot or diag [default: status]";
 /// Each operation is a paragraph, because a man page joins other lines.
 const OPERATIONS: &str = "\
 status: Show whether the node is on or off (the default)
@@ -27,6 +28,8 @@ on: Power on
 off: Cut the power immediately, without shutting down the operating system
 
 shutdown: Ask the operating system to shut down; the node is never forced off
+
+reboot: Shut down, power on, and wait for the new boot
 
 reset: Restart immediately, like the reset button
 
@@ -45,15 +48,38 @@ pub(crate) struct PowerArgs {
     /// Also show the previous state, as in off->on
     #[arg(short = 'p', long)]
     showprevious: bool,
+    /// With reboot: cut the power of a node that does not shut down in time
+    #[arg(long)]
+    force: bool,
+    /// With reboot: wait this long for a node to shut down [default: 3m]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    shutdown_timeout: Option<Duration>,
+    /// With reboot: wait this long for a node to come up [default: --check-timeout, or 30m]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    boot_timeout: Option<Duration>,
     #[command(flatten)]
     rollout: RolloutOptions,
 }
 
 /// Controls or shows the power of nodes.
 pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Failure> {
-    let PowerArgs { machines: MachineArgs { run_options, noderange, word }, showprevious, rollout } = args;
+    let PowerArgs {
+        machines: MachineArgs { run_options, noderange, word },
+        showprevious,
+        force,
+        shutdown_timeout,
+        boot_timeout,
+        rollout,
+    } = args;
     let switches = word.as_deref().is_some_and(|word| !POWER_QUERIES.contains(&word));
-    let order = ActionCall::new(&noderange, "power", word);
+    let mut options = Vec::from_iter(force.then(|| "force".to_owned()));
+    options.extend(shutdown_timeout.map(|time| format!("shutdown-timeout={}s", time.as_secs())));
+    options.extend(boot_timeout.map(|time| format!("boot-timeout={}s", time.as_secs())));
+    if !options.is_empty() && word.as_deref() != Some(REBOOT) {
+        let message = "--force, --shutdown-timeout and --boot-timeout apply only to reboot; nothing was done";
+        return Err(refuse(ErrorCode::Usage, message, "to override reservations, use --anyway"));
+    }
+    let order = ActionCall::new(&noderange, "power", word.into_iter().chain(options));
     if switches {
         warn_of_armed_nodes(cx, &noderange)?;
     }

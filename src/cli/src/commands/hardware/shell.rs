@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
 use clap::Args;
-use collective_api::{EntityAttributes, Target, call};
+use collective_api::{EntityAttributes, JobSpec, Target, call};
 
 use self::command::Command;
 use crate::commands::run::{ActionCall, RolloutOptions, Run, RunOptions, may_be_sent};
@@ -61,7 +61,7 @@ pub(crate) struct ShellArgs {
 /// Runs a command on machines.
 pub(crate) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Failure> {
     let ShellArgs {
-        run_options,
+        mut run_options,
         login,
         count,
         nonodeprefix,
@@ -80,6 +80,7 @@ pub(crate) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Fai
     let arguments =
         |text| Vec::from_iter([login.clone(), text].into_iter().chain(connect_within.map(|it| it.to_string())));
     let order = ActionCall::new(&noderange, "shell", arguments(text));
+    run_options.operation = Some(JobSpec { at_once: count, ..order.to_job() });
     let Some(mut run) = Run::allow(cx, run_options.with_rollout(rollout), &order)? else { return Ok(0) };
     let is_bare = nonodeprefix && matches!(cx.format, Format::Table | Format::Wide);
     if is_bare {

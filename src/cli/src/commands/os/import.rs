@@ -39,6 +39,9 @@ pub(crate) struct ImportArgs {
     /// Switch to the new version without waiting until the other members have its files
     #[arg(long)]
     no_wait: bool,
+    /// Let nodes boot what they last ran until the new version is deployed to them
+    #[arg(long)]
+    stage: bool,
 }
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Failure> {
@@ -59,7 +62,8 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         files: BTreeMap::new(),
         templates: [(BOOT_SCRIPT.to_owned(), String::new())].into(),
     };
-    let publisher = Publisher::prepare(cx, &profile.name, true)?;
+    let mut publisher = Publisher::prepare(cx, &profile.name, true)?;
+    publisher.only_for_deployments = args.stage;
     require_upgraded_members(cx)?;
     // A wrong name or a profile in use shows before the slow work.
     cx.call(

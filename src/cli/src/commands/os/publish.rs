@@ -37,13 +37,15 @@ pub(super) fn temporary_dir(cx: &Context<'_, '_>) -> PathBuf {
 pub(super) struct Publisher {
     /// The boot service of this member; none for a profile without files.
     service: Option<SocketAddr>,
+    /// Whether nodes get the new version only when it is deployed to them.
+    pub(super) only_for_deployments: bool,
 }
 
 impl Publisher {
     /// Fails early if the user may not change profiles, or if there is nowhere to store files.
     pub(super) fn prepare(cx: &mut Context<'_, '_>, name: &str, has_files: bool) -> Result<Self, Failure> {
         check_permission(cx, Request::RemoveProfile { profile: name.to_owned() })?;
-        Ok(Self { service: if has_files { Some(own_service(cx)?) } else { None } })
+        Ok(Self { service: if has_files { Some(own_service(cx)?) } else { None }, only_for_deployments: false })
     }
 
     /// Publishes a profile. `paths` has the local copies of its new files, by their names.
@@ -54,7 +56,7 @@ impl Publisher {
         paths: &BTreeMap<String, PathBuf>,
         waits: bool,
     ) -> Result<u8, Failure> {
-        let Some(service) = self.service else { return switch(cx, profile) };
+        let Some(service) = self.service else { return self.switch(cx, profile) };
         let is_new = cx.call(call::Profiles, ANSWER_TIMEOUT)?.profiles.iter().all(|old| old.name != profile.name);
         let is_staged = match cx.call(call::StageProfile { profile: profile.clone() }, MANY_TIMEOUT) {
             // A member of release 0.4 accepts only the files of a current version.
@@ -64,28 +66,34 @@ impl Publisher {
             staged => staged.map(|_| true)?,
         };
         if !is_staged {
-            switch(cx, profile)?;
+            self.switch(cx, profile)?;
         }
         upload(cx, service, profile, paths)?;
         // A new profile has no working version to protect.
         let switches_first = is_new || !waits;
         if is_staged && switches_first {
-            switch(cx, profile)?;
+            self.switch(cx, profile)?;
         }
         let is_current = !is_staged || switches_first;
         if waits {
             wait_for_members(cx, profile, is_current)?;
         }
-        if is_current { Ok(0) } else { switch(cx, profile) }
+        if is_current { Ok(0) } else { self.switch(cx, profile) }
     }
-}
 
-fn switch(cx: &mut Context<'_, '_>, profile: &OsProfile) -> Result<u8, Failure> {
-    let added = cx.request(&Request::AddProfile { profile: profile.clone() }, MANY_TIMEOUT)?;
-    if let Err(Failure::Refused(refusal)) = authority::create(cx) {
-        cx.note(&format!("! no SSH certificate authority was created: {refusal}"))?;
+    fn switch(&self, cx: &mut Context<'_, '_>, profile: &OsProfile) -> Result<u8, Failure> {
+        let profile = profile.clone();
+        let request = if self.only_for_deployments {
+            Request::AddProfileForDeployment { profile }
+        } else {
+            Request::AddProfile { profile }
+        };
+        let added = cx.request(&request, MANY_TIMEOUT)?;
+        if let Err(Failure::Refused(refusal)) = authority::create(cx) {
+            cx.note(&format!("! no SSH certificate authority was created: {refusal}"))?;
+        }
+        cx.print_change(&added)
     }
-    cx.print_change(&added)
 }
 
 /// Returns the address of this member's boot service.

@@ -6,8 +6,8 @@ use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
 use collective_api::{
-    ActionResult, ErrorCode, JobNode, JobNodeState, JobOrder, JobReport, JobSpec, JobState, NOT_BEGUN_IN_TIME, Ran,
-    Refusal, Response, RunSoFar, StoredJobs, call,
+    ActionResult, BOOT_ID_ACTION, ErrorCode, JobNode, JobNodeState, JobOrder, JobReport, JobSpec, JobState,
+    NOT_BEGUN_IN_TIME, Ran, Refusal, Response, RunSoFar, StoredJobs, call,
 };
 use collective_types::count::count;
 use collective_types::name::{MemberName, NodeName};
@@ -15,7 +15,7 @@ use collective_types::time::millis;
 
 use super::batches::NodeArguments;
 use super::rollout::AtOnce;
-use super::{ActionCall, Run, failover, interrupt, known_actions};
+use super::{ActionCall, Run, RunOptions, failover, interrupt, known_actions};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unique_number};
 use crate::options::Format;
 use crate::polling::is_transient;
@@ -33,10 +33,70 @@ enum Abort {
     Lost(String),
 }
 
+impl RunOptions {
+    /// Adds these options to the operation of a job.
+    fn apply(&self, operation: JobSpec) -> JobSpec {
+        let mut spec = self.rollout.apply(operation);
+        match self.at_once {
+            Some(AtOnce::Nodes(nodes)) => spec.at_once = Some(spec.at_once.map_or(nodes, |own| own.min(nodes))),
+            Some(AtOnce::Percent(percent)) => spec.at_once_percent = Some(percent),
+            None => {}
+        }
+        spec.every_ms = self.every.map(millis);
+        spec.anyway = self.anyway;
+        // A member of release 0.5 has no default.
+        spec.max_failures = spec.failure_limit();
+        spec
+    }
+
+    /// Returns the job that the command would submit.
+    pub(super) fn job_of(&self, order: &ActionCall) -> JobSpec {
+        self.apply(self.operation.clone().unwrap_or_else(|| order.to_job()))
+    }
+}
+
+/// Has the member validate the job of a command before anybody is asked, and prints its notes.
+pub(super) fn check(cx: &mut Context<'_, '_>, options: &RunOptions, order: &ActionCall) -> Result<(), Failure> {
+    let job = options.job_of(order);
+    if !(job.is_paced() || job.is_reboot() || job.deploy.is_some() || options.rollout.is_set()) {
+        return Ok(());
+    }
+    let known = known_actions(cx);
+    // A query runs without a job. A member that lacks this action has release 0.5, which has no preview of jobs.
+    let is_query = order.changes(&known) == Some(false) && !options.rollout.is_set();
+    if is_query || !known.iter().any(|known| known.action == BOOT_ID_ACTION) {
+        return Ok(());
+    }
+    let question = Box::new(call::SubmitJob { job: Box::new(job), idempotency_key: None }.into());
+    match cx.call(call::Preview { question }, MANY_TIMEOUT) {
+        Ok(done) => done.notes.iter().try_for_each(|note| cx.note(note)),
+        // The submission waits for these to pass, or reports them.
+        Err(Failure::Refused(refusal)) if is_transient(&refusal) || refusal.code == ErrorCode::NoQuorum => Ok(()),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Returns how a job goes through so many nodes; none if it takes them all at once and never pauses.
+pub(super) fn pace_of(job: &JobSpec, nodes: usize) -> Option<String> {
+    if !job.is_paced() && !job.is_rollout() {
+        return None;
+    }
+    let mut parts = Vec::from_iter(job.canary.map(|canary| format!("{} first", count(canary.get(), "node"))));
+    parts.push(match job.nodes_at_once(nodes) {
+        at_once if at_once >= nodes => "all at once".to_owned(),
+        at_once => format!("{at_once} at a time"),
+    });
+    parts.extend(
+        job.every_ms.map(|ms| format!("{} between batches", humantime::format_duration(Duration::from_millis(ms)))),
+    );
+    parts.extend(job.failure_limit().map(|limit| format!("pause after {}", count(limit.max(1), "failure"))));
+    Some(parts.join(", "))
+}
+
 impl Run {
     /// Returns whether an order runs as a job: it is a rollout, or it changes nodes in several batches or steps.
     pub(crate) fn needs_job(&self, cx: &mut Context<'_, '_>, order: &ActionCall, is_batched: bool) -> bool {
-        if self.run_options.rollout.is_set() {
+        if self.run_options.rollout.is_set() || order.to_job().is_reboot() {
             return true;
         }
         // The steps of an action end with that action.
@@ -50,15 +110,20 @@ impl Run {
 
     /// Runs an operation as a job. Returns none if no job was stored, and the command can do without one.
     pub(crate) fn try_job(&mut self, cx: &mut Context<'_, '_>, operation: JobSpec) -> Result<Option<Ran>, Failure> {
+        let is_optional = !(self.run_options.rollout.is_set() || operation.is_reboot());
         let is_batched = self.run_options.is_paced() || operation.at_once.is_some();
         match self.submit(cx, operation) {
             Ok(job) => self.attach(cx, job).map(Some),
-            Err(Failure::Refused(refusal)) if !self.run_options.rollout.is_set() => {
+            Err(Failure::Refused(refusal)) if is_optional => {
                 let may_be_stored = refusal.code == ErrorCode::Indeterminate;
                 // A single power cycle must work whenever other power commands do.
-                let is_optional = refusal.code == ErrorCode::VersionMismatch
+                let goes_on = refusal.code == ErrorCode::VersionMismatch
                     || !(is_batched || may_be_stored || refusal.code == ErrorCode::ConditionFailed);
-                if is_optional { Ok(None) } else { Err(refusal.into()) }
+                if !goes_on {
+                    return Err(refusal.into());
+                }
+                self.job_refusal = Some(refusal.message);
+                Ok(None)
             }
             Err(failure) => Err(failure),
         }
@@ -105,17 +170,10 @@ impl Run {
 
     /// Stores a job with the command's options. Call [`Self::attach`] next.
     pub(crate) fn submit(&mut self, cx: &mut Context<'_, '_>, operation: JobSpec) -> Result<JobReport, Failure> {
-        let mut spec = self.run_options.rollout.apply(operation);
+        let mut spec = self.run_options.apply(operation);
         if let Some(agreed) = self.agreed_nodes(&spec.nodes) {
             spec.nodes = failover::fold(agreed);
         }
-        match self.run_options.at_once {
-            Some(AtOnce::Nodes(nodes)) => spec.at_once = Some(spec.at_once.map_or(nodes, |own| own.min(nodes))),
-            Some(AtOnce::Percent(percent)) => spec.at_once_percent = Some(percent),
-            None => {}
-        }
-        spec.every_ms = self.run_options.every.map(millis);
-        spec.anyway = self.run_options.anyway;
         spec.named_at = self.named_at;
         self.interrupt.defer(true);
         let submitted = submit_once(cx, spec);
@@ -154,9 +212,7 @@ impl Run {
             self.next_step = next_step(&job, abort.as_ref());
         }
         if self.next_step.is_none() && self.run_options.rollout.is_set() && job.state == JobState::Failed {
-            let unknown = if job.counts.failed == 0 { " --unknown" } else { "" };
-            let (id, counts) = (&job.id, job.counts.words());
-            self.next_step = Some(format!("job {id}: {counts}; to try again: collective jobs retry {id}{unknown}"));
+            self.next_step = Some(format!("job {}: {}; {}", job.id, job.counts.words(), way_forward(&job)));
         }
         results.sort_by(|a, b| a.node.cmp(&b.node));
         Ok(self.with_left_out(Ran { results, ..Ran::default() }))
@@ -341,11 +397,22 @@ fn next_step(job: &JobReport, abort: Option<&Abort>) -> Option<String> {
         (Some(Abort::Lost(_)), _) => Some(format!(
             "job {id} finishes the nodes that have begun, and then pauses; check on another member: collective jobs show {id}"
         )),
-        (None, JobState::Paused) => {
-            let order = if job.counts.failed > 0 { "retry" } else { "resume" };
-            Some(format!("job {id} is paused: {reason}; to continue: collective jobs {order} {id}"))
-        }
+        (None, JobState::Paused) => Some(format!("job {id} is paused: {reason}; {}", way_forward(job))),
         (None, JobState::Cancelled) => Some(format!("job {id} was {reason}")),
         _ => None,
+    }
+}
+
+/// Returns the command with which a job that has stopped goes on.
+fn way_forward(job: &JobReport) -> String {
+    let id = &job.id;
+    if job.counts.failed > 0 {
+        format!("to try again: collective jobs retry {id}")
+    } else if job.counts.unknown > 0 {
+        format!(
+            "if the step has worked: collective jobs continue {id}; to repeat it: collective jobs retry {id} --unknown"
+        )
+    } else {
+        format!("to continue: collective jobs resume {id}")
     }
 }

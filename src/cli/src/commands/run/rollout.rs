@@ -33,7 +33,7 @@ pub(crate) struct RolloutOptions {
     /// Begin with N nodes, and pause unless all of them succeed
     #[arg(long, value_name = "N")]
     canary: Option<NonZeroUsize>,
-    /// Pause once N nodes have failed [default: no limit; 1 with --check, or when waiting for installations]
+    /// Pause once N nodes have failed [default: no limit; 1 with --before, --check or --after, or when waiting for boots]
     #[arg(long, value_name = "N")]
     max_failures: Option<usize>,
     /// Run this action first on each node; quote it with its arguments
@@ -42,7 +42,7 @@ pub(crate) struct RolloutOptions {
     /// Run this action after the operation; the node fails unless it succeeds
     #[arg(long, value_name = "ACTION", value_parser = action)]
     check: Option<JobAction>,
-    /// Repeat a failing check for this long, such as 10m while the node boots
+    /// Wait this long for a rebooted node, and repeat a failing check for as long
     #[arg(long, value_name = "TIME", value_parser = duration, requires = "check")]
     check_timeout: Option<Duration>,
     /// Run this action last on each node that has succeeded
@@ -66,14 +66,13 @@ impl RolloutOptions {
 
     /// Adds these options to the operation of a job.
     pub(super) fn apply(&self, operation: JobSpec) -> JobSpec {
-        let awaits_installers = operation.deploy.as_ref().is_some_and(|it| it.install_timeout_ms.is_some());
         JobSpec {
             before: self.before.clone(),
             check: self.check.clone(),
             check_timeout_ms: self.check_timeout.map(millis),
             after: self.after.clone(),
             canary: self.canary,
-            max_failures: self.max_failures.or((self.check.is_some() || awaits_installers).then_some(1)),
+            max_failures: self.max_failures,
             attached: !self.detach,
             ..operation
         }

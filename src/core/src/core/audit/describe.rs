@@ -54,8 +54,16 @@ pub(super) fn of(request: &Request, me: &MemberName, command: &str) -> (String, 
         Request::Deploy { nodes, profile, anyway, .. } => {
             (nodes.clone(), [vec![profile.clone()], flag(*anyway, "--anyway")].concat())
         }
-        Request::SubmitJob { job, .. } => (job.nodes.clone(), beyond_command(&job.operation())),
+        Request::SubmitJob { job, .. } | Request::SubmitDescribedJob { job, .. } => {
+            (job.nodes.clone(), beyond_command(&job.operation()))
+        }
         Request::ControlJob { job, order } => (job.clone(), beyond_command(order.word())),
+        Request::AbortJob { job } => (job.clone(), flag(true, "--now")),
+        Request::RetryJobNodes { job, nodes, skip_step } => {
+            let order = beyond_command(if *skip_step { "continue" } else { "retry" });
+            (job.clone(), order.into_iter().chain(nodes.clone()).collect())
+        }
+        Request::AddProfileForDeployment { profile } => (profile.name.clone(), flag(true, "--stage")),
         Request::CancelDeployment { nodes } => (nodes.clone(), flag(true, "--cancel")),
         Request::StartInstallation { node, client, .. } | Request::StartBoot { node, client, .. } => {
             (node.to_string(), vec![format!("from {}", client.address)])

@@ -92,7 +92,7 @@ impl Core {
         let (needs, works_at_site, lock) = match &subject {
             Subject::Request(request) => (request.needs(), request.works_at_site(), request.lock()),
             Subject::MemberRename { .. } => (Needs::Seat, false, Some(Lock::Nodes)),
-            Subject::JobRights { .. } => (Needs::Seat, true, None),
+            Subject::JobClearance { .. } => (Needs::Seat, true, None),
         };
         let arrived = self.cx.clock.tick(self.cx.now.boot);
         let command = Command { id, needs, works_at_site, lock, arrived, until, entropy };

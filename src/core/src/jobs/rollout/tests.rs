@@ -2,15 +2,19 @@
 
 use std::num::NonZeroUsize;
 
-use collective_api::{JobAction, JobDeployment, JobNodeState, JobState};
+use collective_api::{JobAction, JobDeployment, JobNodeState, JobOrder, JobSpec, JobState};
+use collective_types::identity::MemberId;
 use collective_types::time::WallTime;
 
 use super::*;
+use crate::jobs::outcome::Outcome;
+use crate::jobs::record::{BootMark, Order, Selected};
+use crate::jobs::steps::Layout;
 
 const LEASE: Duration = Duration::from_secs(2);
 
 struct Harness {
-    spec: JobSpec,
+    definition: Definition,
     rollout: Rollout,
     now: Now,
     /// What a quorum has stored.
@@ -22,21 +26,48 @@ struct Harness {
 
 impl Harness {
     fn new(nodes: usize, spec: JobSpec) -> Self {
+        Self::with_layout(nodes, spec, Layout::default())
+    }
+
+    /// Creates a job that waits for new boots, with the built-in `power`.
+    fn rollout(nodes: usize, spec: JobSpec) -> Self {
+        Self::with_layout(nodes, spec, Layout { awaits_boot: true, splits_cycle: true, has_built_in_power: true })
+    }
+
+    fn with_layout(nodes: usize, spec: JobSpec, layout: Layout) -> Self {
         let now = Now { boot: Instant::ZERO, wall: WallTime(1_000) };
         let status = Status { is_attached: spec.attached, ..Status::default() };
         let progress = vec![Progress::Waiting; nodes];
-        let rollout = Rollout::new(&spec, 1_000, status.clone(), progress.clone(), LEASE, now);
-        Self { spec, rollout, now, status, progress, number: 0 }
+        let definition = Definition {
+            spec,
+            digest: String::new(),
+            owner: "ann".to_owned(),
+            limited_by: None,
+            origin: MemberId([1; 16]),
+            submitted_ms: 1_000,
+            logical_time: 0,
+            generation: 0,
+            nodes,
+            pieces: 1,
+            layout,
+            repeatable: ["drain".to_owned()].into(),
+            versions: None,
+        };
+        let rollout = Rollout::new(&definition, status.clone(), progress.clone(), LEASE, now);
+        Self { definition, rollout, now, status, progress, number: 0 }
     }
 
     /// Replaces the driver by one that knows only what is stored.
     fn fail_over(&mut self) {
-        self.rollout = Rollout::new(&self.spec, 1_000, self.status.clone(), self.progress.clone(), LEASE, self.now);
+        self.rollout = Rollout::new(&self.definition, self.status.clone(), self.progress.clone(), LEASE, self.now);
     }
 
     fn store(&mut self) {
         self.number += 1;
-        let Some(Changes { status, pages }) = self.rollout.take_changes(self.number, self.now) else { return };
+        self.rollout.next_write_at = Instant::ZERO;
+        let Some(Changes { status, pages }) = self.rollout.take_changes(self.number, self.now, |_| None) else {
+            return;
+        };
         self.status = status;
         for (number, nodes) in pages {
             self.progress[number * PAGE_NODES..][..nodes.len()].clone_from_slice(&nodes);
@@ -51,11 +82,19 @@ impl Harness {
         let selected = self.rollout.select(self.now.boot);
         self.rollout.begin(&selected, self.now);
         self.store();
-        let tasks = self.rollout.take_tasks(self.now.boot);
+        let mut tasks = self.rollout.take_tasks(self.now);
+        for task in tasks.extract_if(.., |task| task.kind == TaskKind::Clear) {
+            self.rollout.on_cleared(task.node, self.now);
+        }
+        tasks.extend(self.rollout.take_tasks(self.now));
+        self.store();
         let words = |task: &Task| match task.kind {
             TaskKind::Perform => format!("{} {}", task.node, self.rollout.steps[task.step].label()),
             TaskKind::PowerOn => format!("{} power on", task.node),
             TaskKind::Inquire => format!("{} outcome?", task.node),
+            TaskKind::Withdraw => format!("{} withdraw", task.node),
+            TaskKind::Disarm => format!("{} disarm", task.node),
+            TaskKind::Clear => unreachable!("it was cleared"),
         };
         tasks.iter().map(words).collect()
     }
@@ -88,9 +127,35 @@ impl Harness {
     }
 
     fn order(&mut self, order: JobOrder) -> Vec<String> {
+        self.give(Order::new(0, order, "ann".to_owned()))
+    }
+
+    fn give(&mut self, order: Order) -> Vec<String> {
         self.number += 1;
-        self.rollout.apply(&Order { term: self.number, order, user: "ann".to_owned() });
+        self.rollout.apply(&Order { term: self.number, ..order }, self.now);
         self.tasks()
+    }
+
+    fn take_up(&mut self, node: usize, skips_step: bool) -> Vec<String> {
+        let selected = Some(Selected { nodes: vec![node], skips_step });
+        self.give(Order { selected, ..Order::new(0, JobOrder::Pause, "ann".to_owned()) })
+    }
+
+    /// Answers the withdrawal of a node's step.
+    fn answer_withdrawal(&mut self, node: usize, had_started: bool) {
+        let task = self.rollout.task(node, TaskKind::Withdraw).expect("it runs");
+        self.rollout.on_withdrawn(task, Some(had_started), self.now.boot);
+        self.store();
+    }
+
+    fn is_acknowledged(&self) -> bool {
+        self.status.order == self.rollout.applied
+    }
+
+    /// Reports a poll that has not found the node up, and lets time pass.
+    fn poll(&mut self, node: usize, state: BootState, then: Duration) -> Vec<String> {
+        self.rollout.on_still_booting(node, state, self.now);
+        self.after(then)
     }
 
     fn states(&self) -> Vec<&'static str> {
@@ -119,10 +184,10 @@ fn a_step_starts_only_once_it_is_stored() {
     let mut job = Harness::new(1, paced("flash", "bios", 1));
     job.store();
     job.rollout.begin(&[0], job.now);
-    assert!(job.rollout.take_changes(7, job.now).is_some());
-    assert_eq!(job.rollout.take_tasks(job.now.boot), []);
+    assert!(job.rollout.take_changes(7, job.now, |_| None).is_some());
+    assert_eq!(job.rollout.take_tasks(job.now), []);
     job.rollout.on_stored(false, job.now.boot);
-    assert_eq!(job.rollout.take_tasks(job.now.boot), []);
+    assert_eq!(job.rollout.take_tasks(job.now), []);
     assert_eq!(job.tasks(), ["0 flash bios"]);
 }
 
@@ -144,9 +209,9 @@ fn an_installer_that_never_reports_fails_its_node() {
     for _ in 0..3 {
         job.succeed(0);
     }
-    job.rollout.on_still_installing(0, job.now);
+    job.rollout.on_still_booting(0, BootState::Begun, job.now);
     assert_eq!(job.after(Duration::from_secs(60)), ["0 install"]);
-    job.rollout.on_still_installing(0, job.now);
+    job.rollout.on_still_booting(0, BootState::Begun, job.now);
     assert_eq!(job.tasks(), NONE);
     assert_eq!(job.status.state(), JobState::Failed);
 }
@@ -171,7 +236,7 @@ fn at_the_failure_limit_begun_nodes_finish_and_the_others_stay_untouched() {
     let mut job = Harness::new(5, JobSpec { max_failures: Some(2), ..paced("flash", "bios", 2) });
     job.tasks();
     assert_eq!(job.fail(0), ["2 flash bios"]);
-    assert_eq!(job.fail(1), NONE);
+    assert_eq!(job.fail(1), ["2 withdraw"]);
     assert_eq!(job.succeed(2), NONE);
     assert_eq!(job.states(), ["failed", "failed", "done", "waiting", "waiting"]);
     assert!(job.rollout.is_at_rest());
@@ -229,12 +294,13 @@ fn an_interrupted_cycle_ends_with_the_node_on_whoever_fails_next() {
     assert_eq!(job.succeed(0), ["1 power cycle"], "an unknown outcome is no failure");
     job.lose(1);
     job.fail(1);
-    assert_eq!(job.states(), ["unknown", "failed"]);
+    assert_eq!(job.states(), ["unknown", "unknown"], "a retry must not repeat a cycle that may have happened");
 }
 
 #[test]
 fn a_node_without_a_manager_is_given_up_sooner_if_nothing_has_touched_it() {
-    let mut job = Harness::new(2, JobSpec { before: Some(JobAction::new("drain", &[])), ..paced("power", "off", 2) });
+    let before = Some(JobAction::new("drain", &[]));
+    let mut job = Harness::new(2, JobSpec { before, max_failures: Some(9), ..paced("power", "off", 2) });
     job.tasks();
     job.succeed(1);
     for _ in 0..10 {
@@ -249,13 +315,16 @@ fn a_node_without_a_manager_is_given_up_sooner_if_nothing_has_touched_it() {
 #[test]
 fn a_retry_repeats_neither_a_successful_operation_nor_an_unknown_one() {
     let check = Some(JobAction::new("probe", &[]));
-    let mut job = Harness::new(3, JobSpec { check, check_timeout_ms: Some(3_000), ..paced("flash", "bios", 3) });
+    let mut job = Harness::new(
+        3,
+        JobSpec { check, check_timeout_ms: Some(3_000), max_failures: Some(9), ..paced("flash", "bios", 3) },
+    );
     job.tasks();
     job.fail(0);
     job.lose(1);
     job.succeed(2);
     job.fail(2);
-    assert_eq!(job.after(CHECK_INTERVAL), ["2 check: probe"]);
+    assert_eq!(job.after(Duration::from_secs(2)), ["2 check: probe"]);
     job.fail(2);
     assert_eq!(job.states(), ["failed", "unknown", "failed"]);
 
@@ -284,6 +353,7 @@ fn an_attached_job_needs_its_client() {
     job.rollout.on_client_seen(job.now.boot);
     assert_eq!(job.tasks(), ["1 power on"]);
     job.after(CLIENT_GRACE);
+    job.tasks();
     assert_eq!(job.succeed(1), NONE);
     assert_eq!(job.status.state(), JobState::Paused);
     assert_eq!(job.order(JobOrder::Resume), ["2 power on"]);
@@ -307,4 +377,193 @@ fn a_large_job_has_a_bounded_number_of_busy_nodes_but_any_number_of_installers()
         job.tasks();
     }
     assert_eq!(job.status.counts.running, 2 * BUSY_MAX);
+}
+
+fn with_check(spec: JobSpec) -> JobSpec {
+    JobSpec { check: Some(JobAction::new("probe", &[])), ..spec }
+}
+
+fn with_drain(spec: JobSpec) -> JobSpec {
+    JobSpec { before: Some(JobAction::new("drain", &[])), after: Some(JobAction::new("undrain", &[])), ..spec }
+}
+
+const AWAIT: [&str; 1] = ["0 wait for the new boot"];
+
+#[test]
+fn a_check_never_sees_the_system_before_a_reset() {
+    let mut job = Harness::rollout(1, with_check(paced("power", "reset", 1)));
+    job.tasks();
+    job.succeed(0);
+    assert_eq!(job.succeed(0), ["0 power reset"]);
+    assert_eq!(job.succeed(0), AWAIT);
+    assert_eq!(job.poll(0, BootState::Unseen, RESET_WITHIN), AWAIT);
+    assert_eq!(job.poll(0, BootState::Unseen, Duration::ZERO), ["0 check: probe"]);
+}
+
+#[test]
+fn a_node_that_offers_a_boot_id_fails_unless_that_changes() {
+    let mut job =
+        Harness::rollout(2, JobSpec { check_timeout_ms: Some(60_000), ..with_check(paced("power", "reset", 1)) });
+    job.tasks();
+    job.rollout.note_boot(0, BootMark::Id("old".to_owned()));
+    job.succeed(0);
+    job.succeed(0);
+    job.succeed(0);
+    job.fail_over();
+    assert_eq!(job.tasks(), AWAIT);
+    assert_eq!(job.poll(0, BootState::OldBootRuns, RESET_WITHIN * 2), AWAIT);
+    assert_eq!(job.poll(0, BootState::Unseen, RESET_WITHIN), AWAIT);
+    assert_eq!(job.poll(0, BootState::Unseen, Duration::ZERO), NONE);
+    assert_eq!((job.status.state(), job.states()), (JobState::Paused, vec!["failed", "waiting"]));
+}
+
+#[test]
+fn a_reboot_cuts_the_power_only_if_that_is_allowed() {
+    let timed_out =
+        |step| Outcome::Failed(Failure { step, status: Some(1), code: None, message: "still on".to_owned() });
+    for (arguments, next) in [(&["reboot"][..], "0 power on"), (&["reboot", "force"], "0 power off")] {
+        let mut job =
+            Harness::rollout(1, JobSpec { run: Some(JobAction::new("power", arguments)), ..JobSpec::default() });
+        job.tasks();
+        assert_eq!(job.succeed(0), ["0 power shutdown"]);
+        for _ in 0..2 {
+            job.after(Duration::from_secs(60));
+            assert_eq!(job.report(0, timed_out(1)), ["0 power shutdown"]);
+        }
+        job.after(Duration::from_secs(60));
+        assert_eq!(job.report(0, timed_out(1)), [next]);
+        job.succeed(0);
+        assert_eq!(job.states(), [if arguments.len() == 1 { "failed" } else { "running" }]);
+    }
+    let mut job =
+        Harness::rollout(1, JobSpec { run: Some(JobAction::new("power", &["reboot", "force"])), ..JobSpec::default() });
+    job.tasks();
+    job.succeed(0);
+    assert_eq!(job.succeed(0), ["0 power on"], "a node that has shut down is not forced");
+}
+
+#[test]
+fn a_cycle_in_two_steps_is_never_unknown_and_ends_with_the_node_on() {
+    let layout = Layout { splits_cycle: true, has_built_in_power: true, ..Layout::default() };
+    let mut job = Harness::with_layout(1, paced("power", "cycle", 1), layout);
+    job.tasks();
+    assert_eq!(job.succeed(0), ["0 power off"]);
+    assert_eq!(job.lose(0), ["0 power off"]);
+    job.fail_over();
+    job.give(Order { is_abort: true, ..Order::new(0, JobOrder::Cancel, "ann".to_owned()) });
+    assert_eq!(job.report(0, Outcome::Withdrawn), ["0 power off"], "the node may be off already");
+    assert_eq!(job.succeed(0), ["0 power on"]);
+    let busy = Failure { step: 2, status: Some(1), code: None, message: "busy".to_owned() };
+    job.report(0, Outcome::Failed(busy));
+    assert_eq!(job.after(Duration::from_secs(1)), ["0 power on"]);
+    job.succeed(0);
+    assert_eq!(job.states(), ["done"]);
+}
+
+#[test]
+fn a_reset_that_has_timed_out_is_followed_by_power_on() {
+    let mut job = Harness::new(1, paced("power", "reset", 1));
+    job.tasks();
+    assert_eq!(job.report(0, Outcome::Failed(job.failure(0, ErrorCode::TimedOut))), ["0 power on"]);
+}
+
+#[test]
+fn a_stop_is_acknowledged_once_no_queued_node_can_start() {
+    let mut job = Harness::new(3, paced("flash", "bios", 2));
+    job.tasks();
+    assert_eq!(job.order(JobOrder::Pause), ["0 withdraw", "1 withdraw"]);
+    job.answer_withdrawal(0, true);
+    job.answer_withdrawal(1, false);
+    assert!(!job.is_acknowledged());
+    assert_eq!(job.report(1, Outcome::Withdrawn), NONE);
+    assert!(job.is_acknowledged());
+    assert_eq!(job.states(), ["running", "waiting", "waiting"]);
+}
+
+#[test]
+fn a_node_that_is_only_armed_is_disarmed_when_the_job_stops() {
+    let mut job = Harness::new(1, deployment(1));
+    job.tasks();
+    assert_eq!(job.succeed(0), ["0 setboot network"]);
+    job.order(JobOrder::Pause);
+    assert_eq!(job.report(0, Outcome::Withdrawn), ["0 disarm"]);
+    job.rollout.on_disarmed(0, Outcome::Succeeded, job.now);
+    job.tasks();
+    assert_eq!(job.states(), ["waiting"]);
+    assert_eq!(job.order(JobOrder::Resume), ["0 arm"]);
+}
+
+#[test]
+fn an_aborted_job_leaves_its_node_behind_until_it_is_closed() {
+    let mut job = Harness::new(1, with_drain(paced("flash", "bios", 1)));
+    job.tasks();
+    job.succeed(0);
+    job.give(Order { is_abort: true, ..Order::new(0, JobOrder::Cancel, "ann".to_owned()) });
+    assert_eq!(job.succeed(0), NONE);
+    assert_eq!((job.status.left_behind, job.status.has_open_failures()), (1, true));
+    job.order(JobOrder::Cancel);
+    assert!(!job.status.has_open_failures());
+}
+
+#[test]
+fn a_drain_pair_pauses_at_the_first_node_that_stays_drained() {
+    let mut job = Harness::new(2, with_drain(paced("flash", "bios", 1)));
+    job.tasks();
+    assert_eq!(job.lose(0), ["0 before: drain"], "it declares itself safe to repeat");
+    job.succeed(0);
+    assert_eq!(job.lose(0), NONE);
+    assert_eq!((job.status.state(), job.status.left_behind), (JobState::Paused, 1));
+    assert_eq!(job.take_up(0, true), ["0 after: undrain"]);
+}
+
+#[test]
+fn a_retry_of_one_node_leaves_the_others_alone() {
+    let mut job = Harness::new(2, paced("flash", "bios", 2));
+    job.tasks();
+    job.lose(0);
+    job.lose(1);
+    assert_eq!(job.take_up(1, false), ["1 flash bios"]);
+    assert_eq!(job.states(), ["unknown", "running"]);
+}
+
+#[test]
+fn a_pause_hides_no_failed_canary_and_the_next_node_is_a_canary_again() {
+    let mut job = Harness::new(4, JobSpec { canary: NonZeroUsize::new(1), ..paced("flash", "bios", 3) });
+    job.tasks();
+    job.order(JobOrder::Pause);
+    job.fail(0);
+    assert_eq!(job.status.stopped.as_deref(), Some("a canary did not succeed"));
+    assert_eq!(job.order(JobOrder::Resume), ["1 flash bios"]);
+}
+
+#[test]
+fn a_resumed_job_does_not_wait_for_the_client_that_has_paused_it() {
+    let mut job = Harness::new(2, JobSpec { attached: true, ..paced("power", "on", 1) });
+    job.tasks();
+    job.order(JobOrder::Pause);
+    job.order(JobOrder::Resume);
+    job.after(CLIENT_GRACE * 2);
+    assert_eq!(job.succeed(0), ["1 power on"]);
+}
+
+#[test]
+fn an_old_copy_of_a_job_continues_nothing() {
+    let mut job = Harness::new(2, paced("power", "off", 1));
+    job.tasks();
+    job.fail_over();
+    let stale_order = Order::new(9, JobOrder::Resume, "ann".to_owned());
+    job.rollout.on_progress_lost("it is a copy", Some(&stale_order), job.now);
+    job.rollout.apply(&stale_order, job.now);
+    assert_eq!(job.tasks(), NONE);
+    assert_eq!((job.status.state(), job.states()), (JobState::Paused, vec!["unknown", "waiting"]));
+}
+
+#[test]
+fn a_driver_that_leaves_stores_which_steps_were_never_sent() {
+    let mut job = Harness::new(1, with_drain(paced("flash", "bios", 1)));
+    job.tasks();
+    job.rollout.leave();
+    assert_eq!(job.succeed(0), NONE);
+    job.fail_over();
+    assert_eq!(job.tasks(), ["0 flash bios"]);
 }

@@ -16,6 +16,8 @@ use crate::event::RequestId;
 
 /// How often results are sent before all are there.
 const EVERY: Duration = Duration::from_millis(500);
+/// The same for the step of a job. A result that this member takes with it when it fails leaves the node unknown.
+const STEPS_EVERY: Duration = Duration::from_millis(30);
 
 /// How far another member has the results of a batch.
 #[derive(Debug)]
@@ -24,11 +26,13 @@ pub(super) struct PartialResults {
     is_awaited: bool,
     /// When it may get one that is not the last.
     at: Instant,
+    every: Duration,
 }
 
 impl PartialResults {
-    pub(super) fn new(now: Instant) -> Self {
-        Self { is_awaited: true, at: now + EVERY }
+    pub(super) fn new(now: Instant, is_step: bool) -> Self {
+        let every = if is_step { STEPS_EVERY } else { EVERY };
+        Self { is_awaited: true, at: now + every, every }
     }
 
     pub(super) const fn is_awaited(&self) -> bool {
@@ -53,7 +57,8 @@ impl Actions {
             return;
         }
         calls::send_part(cx, (from, id), &mut batch.results, batch.open.len());
-        batch.early = PartialResults { is_awaited: false, at: cx.now.boot + EVERY };
+        batch.early.is_awaited = false;
+        batch.early.at = cx.now.boot + batch.early.every;
     }
 
     /// Notes that another member waits for the next results of a batch. Returns false if the batch has ended.

@@ -1,17 +1,18 @@
-//! Blocks an action that would change a node while another such action runs on it, or while the node is reserved.
+//! Blocks an action that would change a node while another such action runs on it, a job has it in progress, or it is reserved.
 //!
 //! Only the manager knows the running actions. That is sufficient, because no action outlives the claim on its node
 //! (R5).
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{MachineSummary, Machines, Refusal, Reservation, ReservedNodes};
+use collective_api::{ErrorCode, MachineSummary, Machines, Refusal, Reservation, ReservedNodes, SYNC_ACTION};
 use collective_db::ReservationRecord;
 use collective_nodes::noderange;
 use collective_types::name::NodeName;
 use collective_types::safeguards::ONE_CHANGE;
 
 use super::{Actions, AuditStage, Batch};
+use crate::calls::encoding::Task;
 use crate::context::Context;
 use crate::data::Data;
 use crate::data::node_states::reservation_of;
@@ -21,21 +22,53 @@ impl Batch {
     fn heeds_reservations(&self) -> bool {
         !(self.by.anyway || self.is_console())
     }
+
+    /// Returns whether a person or a fence agent cuts the power. No job may keep them from that.
+    fn is_power_off(&self) -> bool {
+        self.by.attempt.is_none()
+            && matches!(&self.task, Task::Run { action, arguments } if action == "power" && *arguments == ["off"])
+    }
+
+    /// Returns whether it keeps off the nodes that jobs have in progress. Drivers see to that for their own steps, and a node
+    /// that a job has booted needs its secrets.
+    fn heeds_jobs(&self) -> bool {
+        let is_sync = matches!(&self.task, Task::Run { action, .. } if action == SYNC_ACTION);
+        self.heeds_reservations() && self.by.attempt.is_none() && !is_sync && !self.is_power_off()
+    }
 }
 
 impl Actions {
+    /// Returns whether an action may start in the next update for which it matters what jobs have in progress.
+    pub(crate) fn needs_job_holds(&self) -> bool {
+        self.batches.values().any(|batch| {
+            matches!(batch.audit_stage, AuditStage::Writing { .. } | AuditStage::Kept(_))
+                && !batch.queue.is_empty()
+                && batch.heeds_jobs()
+        })
+    }
+
     /// Returns why the action of a batch must not begin on a node, if there is a reason.
     pub(super) fn hindrance(&self, cx: &Context, data: &Data, key: u64, node: &NodeName) -> Option<Refusal> {
         let changes = |batch: &&Batch| matches!(batch.audit_stage, AuditStage::Kept(_)) && batch.heeds_reservations();
         let batch = self.batches.get(&key).filter(changes)?;
-        let under_way = self.changes().find(|(on, _)| *on == node).map(|(_, reservation)| reservation);
-        if under_way.is_some() && batch.by.part_of.as_ref() == Some(node) {
+        let under_way = self.begun.iter().find(|(_, begun)| begun.name == *node && begun.reservation.is_some());
+        let is_own_step = batch.by.part_of.as_ref() == Some(node);
+        if under_way.is_some() && is_own_step {
             return None;
         }
-        if let Some(under_way) = under_way
-            && ONE_CHANGE.forbids(true)
+        if batch.heeds_jobs()
+            && !is_own_step
+            && let Some(job) = self.job_holds.get(data.documents.values().node_id(node))
         {
-            return Some(under_way.refusal());
+            return Some(job.refusal());
+        }
+        if let Some((id, begun)) = under_way
+            && let Some(reservation) = &begun.reservation
+            && ONE_CHANGE.forbids(!(batch.is_power_off() && self.jobs.get(id).is_some_and(|job| job.attempt.is_some())))
+        {
+            // A job waits for the node.
+            let code = if batch.by.attempt.is_some() { ErrorCode::NodeBusy } else { ErrorCode::NeedsForce };
+            return Some(Refusal { code, ..reservation.refusal() });
         }
         let user = cx.signature(batch.by.user.as_deref(), batch.asked_on(cx));
         let mut in_force = ReservationRecord::in_force(data.documents.values(), node, cx.now.wall);

@@ -185,7 +185,7 @@ impl Actions {
         let is_patient = matches!(batch.task, Task::Run { .. }) && !batch.is_console();
         let is_over = known.is_some_and(|(since, _)| !is_patient || now.since(*since) >= lease * PATIENCE);
         let is_asked_here = matches!(batch.asker, Asker::Request(_)) && batch.lane != Lane::Monitors;
-        if is_over || !is_asked_here || cx.stopping.is_some() {
+        if is_over || !is_asked_here || batch.is_recalled || cx.stopping.is_some() {
             return self.close(key, result);
         }
         let since = known.map_or(now, |(since, _)| *since);
@@ -208,10 +208,12 @@ impl Actions {
     /// Answers a manager that is about to begin on some nodes of a call: with no result if it may.
     pub(crate) fn on_may_begin(&mut self, cx: &mut Context, from: MemberId, id: u64, call: u64, nodes: Vec<NodeName>) {
         // After an objection, the manager returns all nodes, and they are dispatched again.
-        let has_vacated =
-            |key| self.batches.get(key).is_some_and(|batch| nodes.iter().any(|node| batch.vacated.contains(node)));
+        let objects = |key| {
+            let has_vacated = |batch: &Batch| nodes.iter().any(|node| batch.vacated.contains(node));
+            self.batches.get(key).is_some_and(|batch| batch.is_recalled || has_vacated(batch))
+        };
         let results = match self.elsewhere.purpose_mut(call, from) {
-            Some(RemoteBatch { batch, permitted, .. }) if !has_vacated(&*batch) => {
+            Some(RemoteBatch { batch, permitted, .. }) if !objects(&*batch) => {
                 permitted.iter_mut().for_each(|permitted| permitted.extend(nodes.iter().cloned()));
                 Vec::new()
             }

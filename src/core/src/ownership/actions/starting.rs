@@ -13,7 +13,7 @@ use collective_types::name::NodeName;
 use collective_types::safeguards::ASK_EACH_TIME;
 use collective_types::time::Instant;
 
-use super::attempts::AttemptId;
+use super::attempts::{AttemptId, withdrawn};
 use super::power_on::starts_node;
 use super::{ActionInputs, Actions, Batch};
 use crate::calls::encoding::{self, Task};
@@ -174,6 +174,14 @@ impl Actions {
         let batch = &self.batches[&key];
         if batch.vacated.contains(node) {
             return Readiness::Refused(vacated(node));
+        }
+        if let Some(attempt) = batch.by.attempt {
+            if self.attempts.is_closed(&(attempt, inputs.data.documents.values().node_id(node).clone())) {
+                return Readiness::Refused(withdrawn());
+            }
+            if self.are_steps_held && cx.stopping.is_none() {
+                return Readiness::Changing;
+            }
         }
         let ownership = inputs.ownership;
         if ownership.is_about_to_act(node)

@@ -50,7 +50,7 @@ impl CoreView<'_> {
         let candidates = self.candidates_with_me(node)?;
         let profile = match ticket {
             Some(ticket) => profile_of_ticket(data, node, &ticket.0)?,
-            None => data.boots(node, |name| data.is_diskless(name)).and_then(|name| data.profile(&name)),
+            None => data.boots(node, |name| data.is_diskless(name)).and_then(|name| data.profile_for(node, &name)),
         };
         let stale = self.leases.standing_for(self.cx, data.values.node_id(node)) != Standing::Seated;
         let nothing = BootSettings { stale, candidates, ..BootSettings::default() };

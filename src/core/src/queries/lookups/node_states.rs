@@ -48,7 +48,7 @@ impl ReadSnapshot {
             Some(nodes) => nodes.iter().for_each(|node| add(node, scan.read(node, self.values.node_attributes(node)))),
             None => self.values.rows().for_each(|(node, row)| add(node, scan.read(node, row.iter()))),
         }
-        let jobs = if nodes.is_none() && !each { self.unfinished_jobs() } else { Vec::new() };
+        let jobs = if nodes.is_none() && !each { self.open_jobs() } else { Vec::new() };
         Ok(Machines { summary: MachineSummary { jobs, ..summary.finish(Named::All) }, ..machines })
     }
 
@@ -102,11 +102,13 @@ pub(super) struct StateReader<'a> {
     snapshot: &'a ReadSnapshot,
     /// The nodes with concurrent records, by key. Listing them only pays if all nodes are read.
     contested: Option<BTreeMap<&'a str, BTreeSet<&'a NodeName>>>,
+    /// The states that failed rollouts give to nodes, until these are read.
+    of_jobs: BTreeMap<NodeName, Vec<(String, StateRecord)>>,
 }
 
 impl<'a> StateReader<'a> {
     pub(super) fn new(snapshot: &'a ReadSnapshot, reads_all_nodes: bool) -> Self {
-        Self { snapshot, contested: reads_all_nodes.then(BTreeMap::new) }
+        Self { snapshot, contested: reads_all_nodes.then(BTreeMap::new), of_jobs: snapshot.job_states() }
     }
 
     /// Returns whether the scan must select an attribute.
@@ -153,6 +155,8 @@ impl<'a> StateReader<'a> {
             let record = StateRecord { token: String::new(), since_ms, state, detail: String::new() };
             known.states.push((BOOT_MONITOR.into(), Some(record)));
         }
+        let of_jobs = self.of_jobs.remove(node).into_iter().flatten();
+        known.states.extend(of_jobs.map(|(job, record)| (job.into(), Some(record))));
         known.is_armed = values.iter().any(|(attribute, _)| *attribute == DEPLOYMENT)
             && self.snapshot.boot_data().armed(node).is_some();
         known

@@ -71,7 +71,7 @@ impl ReadSnapshot {
             natural_cmp(&a.room, &b.room).then(natural_cmp(&a.row, &b.row)).then(natural_cmp(&a.name, &b.name))
         });
         let groups = self.values.groups().cloned().chain(GroupName::new(EVERYTHING)).collect();
-        let summary = MachineSummary { jobs: self.unfinished_jobs(), ..summary.finish(Named::Problems) };
+        let summary = MachineSummary { jobs: self.open_jobs(), ..summary.finish(Named::Problems) };
         Overview { racks, summary, groups, deployments }
     }
 

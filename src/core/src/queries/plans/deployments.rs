@@ -64,19 +64,35 @@ impl CoreView<'_> {
 impl Planner {
     /// Computes what a deployment request would write.
     pub(super) fn plan_deployment(&self, request: &Request) -> Result<PlannedWrite, Refusal> {
-        let (election, entropy) = self.extras.as_ref().ok_or_else(unserved)?;
-        let deployer = Deployer { data: self.boot_data(), me: &self.name, by: self.signature(), entropy: &entropy[..] };
+        let (election, _) = self.extras.as_ref().ok_or_else(unserved)?;
+        let deployer = self.deployer()?;
         match request {
-            Request::AddProfile { profile } => deployer.add_profile(profile),
+            Request::AddProfile { profile } => deployer.add_profile(profile, false),
+            Request::AddProfileForDeployment { profile } if self.others.has_older_release => {
+                let message = format!(
+                    "profile {} cannot be staged: a member of an older release would serve it at once",
+                    profile.name
+                );
+                Err(Refusal::new(ErrorCode::VersionMismatch, message, "upgrade all members first"))
+            }
+            Request::AddProfileForDeployment { profile } => deployer.add_profile(profile, true),
             Request::StageProfile { profile } => deployer.stage_profile(profile),
             Request::RemoveProfile { profile } => deployer.remove_profile(profile),
             Request::Deploy { nodes, profile, anyway, dry_run } => {
-                deployer.arm(&self.some_machines(nodes)?, profile, *anyway, *dry_run)
+                let nodes = self.some_machines(nodes)?;
+                // A job has cleared its own nodes, and a dry run may be that of a job which waits for them.
+                if !(*anyway || *dry_run || self.id.is_of_job()) {
+                    self.refuse_held(&nodes)?;
+                }
+                deployer.arm(&nodes, profile, *anyway, *dry_run)
             }
             Request::CancelDeployment { nodes } => {
                 let nodes = self.some_nodes(nodes)?;
                 let mut plan = deployer.cancel(&nodes);
-                self.withdraw_from_jobs(&nodes, &mut plan);
+                // A job that disarms its nodes arms them again when it is resumed.
+                if !self.id.is_of_job() {
+                    self.withdraw_from_jobs(&nodes, &mut plan);
+                }
                 Ok(plan)
             }
             Request::TrustHostKeys { nodes } => deployer.trust_host_keys(&self.some_nodes(nodes)?),
@@ -101,6 +117,16 @@ impl Planner {
             Request::RegisterBootServer { addresses } => register_server(self.me, addresses),
             _ => Err(unserved()),
         }
+    }
+
+    /// Refuses the deployment of a job unless all of its nodes can be armed.
+    pub(super) fn check_arming(&self, nodes: &[NodeName], profile: &str, anyway: bool) -> Result<(), Refusal> {
+        self.deployer()?.arm(nodes, profile, anyway, true).map(drop)
+    }
+
+    fn deployer(&self) -> Result<Deployer<'_>, Refusal> {
+        let (_, entropy) = self.extras.as_ref().ok_or_else(unserved)?;
+        Ok(Deployer { data: self.boot_data(), me: &self.name, by: self.signature(), entropy: &entropy[..] })
     }
 
     pub(crate) const fn boot_data(&self) -> BootData<'_> {
@@ -141,8 +167,12 @@ impl Deployer<'_> {
         let (digest, version) = (self.data.digest_of(name), profile.version());
         let mut puts = Vec::new();
         for node in nodes {
-            let mut record =
-                DeploymentRecord { profile: name.to_owned(), digest: digest.clone(), ..self.blank_record(node) };
+            let mut record = DeploymentRecord {
+                profile: name.to_owned(),
+                digest: digest.clone(),
+                version: Some(version.clone()),
+                ..self.blank_record(node)
+            };
             if profile.kind == ProfileKind::Diskless {
                 record.state = DeploymentState::Done;
                 record.former_profile = Some(self.profile_before_waiting(node));
@@ -151,7 +181,6 @@ impl Deployer<'_> {
                 let known = ReservationRecord::all_of(self.data.values, node);
                 record.state = DeploymentState::Waiting;
                 record.reservations = Some(known.iter().map(|reservation| reservation.since_ms).collect());
-                record.version = Some(version.clone());
                 puts.push(put(node, PENDING_PROFILE, Some(name)));
             }
             // A boot record would take a deployment with the same time for its own.

@@ -1,47 +1,86 @@
-//! Plans the submission of a job and the orders to it, and checks the rights of its owner.
+//! Plans the submission of a job. The orders to it are in `orders.rs`.
+
+mod clearance;
+mod orders;
+mod validation;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{
-    Done, ErrorCode, JobOrder, JobSpec, JobState, Refusal, Request, Response, StoredJobs, TOKEN_USER_PREFIX, Wait,
-};
+use collective_api::{ActionDescription, Done, ErrorCode, JobSpec, Refusal, Request, Response, StoredJobs, Wait};
 use collective_db::{Entity, Put, WriteOptions};
 use collective_types::count::count;
 use collective_types::name::{NodeName, SiteName};
 
+use self::validation::validate;
 use crate::data::writes::refuse_write;
-use crate::jobs::record::{CANCELLED_JOBS, Definition, JobName, Order, Progress, StoredJob, Target, one_line};
-use crate::jobs::steps::{Step, requests_of, steps_of};
+use crate::jobs::record::{CANCELLED_JOBS, Definition, JobName, Progress, StoredJob, Target, one_line};
+use crate::jobs::steps::{Layout, POWER};
 use crate::planning::{Audited, Owners, Plan, PreparedWrite, Subject};
 use crate::queries::boot::short_hash;
 use crate::queries::capacity::check_capacity;
 use crate::queries::independence::Claims;
 use crate::queries::lookups::jobs::{find_job, is_expired, report};
-use crate::queries::lookups::{fold, unserved};
+use crate::queries::lookups::unserved;
 use crate::queries::planner::Planner;
 use crate::queries::plans::PlannedWrite;
-use crate::queries::rights::needs::check_rights;
-use crate::queries::rights::tokens;
+use crate::view::CoreView;
 
 const ID_CHARS: usize = 8;
-const KEY_BYTES_MAX: usize = 255;
-/// The maximum size of a job's actions with their arguments, as JSON.
-const SPEC_BYTES_MAX: usize = 48 << 10;
-/// The longest pause or timeout: a week.
-const DURATION_MS_MAX: u64 = 7 * 86_400_000;
+/// How long a rollout waits for the report of a deployment, unless it says otherwise.
+const INSTALL_WITHIN_MS: u64 = 2 * 3_600_000;
 /// How many running and paused jobs one user may have, and all users together.
 const UNFINISHED_MAX: (usize, usize) = (200, 1_000);
 /// How many finished jobs are kept for the collective, and for each site.
 const FINISHED_MAX: usize = 200;
 
+/// How the other members differ from this one.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct OtherMembers {
+    /// Whether one runs a release that does not know all steps of this one.
+    pub(super) has_older_release: bool,
+    /// Whether one may have other files of actions.
+    has_other_files: bool,
+}
+
+impl CoreView<'_> {
+    pub(crate) fn other_members(&self) -> OtherMembers {
+        let mut others = OtherMembers::default();
+        for id in self.cx.roster.ids().filter(|id| *id != self.cx.me) {
+            let facts = self.peers.facts.get(&id).map(|(facts, _)| facts);
+            let is_older = |software: &str| ["0.4.", "0.5."].iter().any(|release| software.starts_with(release));
+            others.has_older_release |=
+                facts.map_or(self.cx.links.contains_key(&id), |facts| is_older(&facts.software));
+            others.has_other_files |= facts.is_none_or(|facts| facts.files != self.cx.files);
+        }
+        others
+    }
+}
+
+/// Returns whether a request writes the values of a job.
+pub(crate) const fn is_job_request(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::SubmitJob { .. }
+            | Request::SubmitDescribedJob { .. }
+            | Request::ControlJob { .. }
+            | Request::AbortJob { .. }
+            | Request::RetryJobNodes { .. }
+    )
+}
+
 impl Planner {
     /// Plans a request that writes the values of a job. Those belong to no node, so it needs no review.
     pub(crate) fn plan_job_request(&self, request: Request) -> Result<Plan, Refusal> {
-        match &request {
+        match request.previewed() {
             Request::SubmitJob { job, idempotency_key } => {
-                self.plan_submission(&request, job, idempotency_key.as_deref())
+                self.plan_submission(&request, job, idempotency_key.as_deref(), &[])
             }
-            Request::ControlJob { job, order } => self.plan_order(&request, job, *order),
+            Request::SubmitDescribedJob { job, idempotency_key, actions } => {
+                self.plan_submission(&request, job, idempotency_key.as_deref(), actions)
+            }
+            Request::ControlJob { job, .. } | Request::AbortJob { job } | Request::RetryJobNodes { job, .. } => {
+                self.plan_order(&request, job)
+            }
             _ => Err(unserved()),
         }
     }
@@ -49,8 +88,10 @@ impl Planner {
     /// Returns the owner of the job that a request submits or controls, if this snapshot can tell.
     pub(super) fn owner_of_job_request(&self, request: &Request) -> Option<Result<Owners, Refusal>> {
         match request {
-            Request::SubmitJob { job, .. } => Some(self.owner_of_new_job(&self.some_machines(&job.nodes).ok()?)),
-            Request::ControlJob { job, .. } => {
+            Request::SubmitJob { job, .. } | Request::SubmitDescribedJob { job, .. } => {
+                Some(self.owner_of_new_job(&self.some_machines(&job.nodes).ok()?))
+            }
+            Request::ControlJob { job, .. } | Request::AbortJob { job } | Request::RetryJobNodes { job, .. } => {
                 let job = find_job(&self.values, job, self.roster.version.generation, self.now).ok()?;
                 Some(self.owner_of_job(job.name.site()))
             }
@@ -68,8 +109,14 @@ impl Planner {
         Ok(Owners::only(site))
     }
 
-    fn plan_submission(&self, request: &Request, spec: &JobSpec, key: Option<&str>) -> Result<Plan, Refusal> {
-        validate(spec, key).map_err(|why| Refusal::new(ErrorCode::Usage, why, "collective help jobs"))?;
+    fn plan_submission(
+        &self,
+        request: &Request,
+        spec: &JobSpec,
+        key: Option<&str>,
+        actions: &[ActionDescription],
+    ) -> Result<Plan, Refusal> {
+        validate(spec, key)?;
         let (owner, generation) = (self.user(), self.roster.version.generation);
         let digest = short_hash(&serde_json::to_vec(spec).unwrap_or_default());
         // With a key, a repeated request writes the same job even if the first write is still on its way.
@@ -80,7 +127,9 @@ impl Planner {
             None => self.extras.as_ref().ok_or_else(unserved)?.1.to_vec(),
         };
         let id = &short_hash(&seed)[..ID_CHARS];
-        if let Ok(job) = find_job(&self.values, id, generation, self.now) {
+        if !request.is_dry_run()
+            && let Ok(job) = find_job(&self.values, id, generation, self.now)
+        {
             if job.definition.digest != digest {
                 let message = format!("the idempotency key belongs to another job, {id}");
                 return Err(Refusal::new(ErrorCode::Exists, message, "use a new key for each job"));
@@ -97,12 +146,32 @@ impl Planner {
             return Ok(Plan::Queue(owners, Subject::Request(request.clone())));
         }
         let site = owners.sites.first();
+        self.check_actions(spec, actions, &nodes)?;
         let mut stored_spec = stored_form(spec);
         if let Some(deployment) = &mut stored_spec.deploy {
             deployment.persistent = self.boot_data().is_diskless(&deployment.profile);
+            if spec.is_rollout() {
+                deployment.install_timeout_ms.get_or_insert(INSTALL_WITHIN_MS);
+            }
             // Nothing is deployed if any node would be refused.
-            let (nodes, profile) = (spec.nodes.clone(), deployment.profile.clone());
-            self.plan_deployment(&Request::Deploy { nodes, profile, anyway: spec.anyway, dry_run: true })?;
+            if !waits_for_other_jobs(spec) && !spec.anyway {
+                self.refuse_held(&nodes)?;
+            }
+            self.check_arming(&nodes, &deployment.profile, spec.anyway)?;
+        }
+        stored_spec.max_failures = spec.failure_limit();
+        let layout = self.layout_of(spec, actions);
+        if request.is_dry_run() {
+            let message = format!("a job would start: {}", count(nodes.len(), "node"));
+            let notes = self.notes_on_job(&stored_spec, layout, &nodes);
+            return Ok(Plan::Reply(Response::Done(Done {
+                changes: vec![message.clone()],
+                changed: Some(true),
+                message,
+                notes,
+                dry_run: true,
+                ..Done::default()
+            })));
         }
         let mut puts = self.make_room(&owner, site)?;
         let target = |node| Target(self.values.node_id(node).clone(), spec.node_arguments.get(node).cloned());
@@ -118,12 +187,23 @@ impl Planner {
             generation,
             nodes: 0,
             pieces: 0,
+            layout,
+            repeatable: actions.iter().filter(|it| it.is_repeatable).map(|it| it.call.action.clone()).collect(),
+            versions: Some(self.boot_data().versions_for(spec)),
         };
         let name = JobName::new(id, site);
         puts.extend(name.put_new(&mut definition, &targets));
         check_capacity(&self.values, &puts)?;
         let message = format!("job {id} started: {}", count(nodes.len(), "node"));
         self.write_job(puts, nodes, message, &StoredJob::new(name, definition))
+    }
+
+    fn layout_of(&self, spec: &JobSpec, actions: &[ActionDescription]) -> Layout {
+        let has_built_in_power = actions.iter().any(|it| it.call.action == POWER && it.is_built_in);
+        let awaits_boot = spec.is_rollout() || spec.is_reboot();
+        // A plain cycle stays a job that older members can take over.
+        let splits_cycle = has_built_in_power && (awaits_boot || (spec.is_paced() && !self.others.has_older_release));
+        Layout { awaits_boot, splits_cycle, has_built_in_power }
     }
 
     /// Returns the writes that delete old jobs, or a refusal if there are too many unfinished ones.
@@ -137,12 +217,18 @@ impl Planner {
             let job = StoredJob::read(&self.values, name.clone(), self.roster.version.generation);
             let has_work = job.as_ref().is_some_and(StoredJob::needs_driver);
             match job {
-                _ if !has_work && is_expired(&self.values, &name, self.now) => removed.extend(is_local.then_some(name)),
+                _ if is_expired(&self.values, &name, job.as_ref(), self.now) => {
+                    removed.extend(is_local.then_some(name))
+                }
                 Some(job) if has_work || job.status.is_unfinished() => {
                     own += usize::from(job.definition.owner == owner);
                     all += 1;
                 }
-                Some(job) if is_local => finished.push((job.status.updated_ms, name)),
+                // Those that still need a person, or keep nodes on their old version, go last.
+                Some(job) if is_local => {
+                    let is_needed = job.is_failed_rollout() || self.boot_data().is_holding_back(&job);
+                    finished.push(((is_needed, job.status.updated_ms), name));
+                }
                 _ => {}
             }
         }
@@ -156,45 +242,6 @@ impl Planner {
         finished.truncate(finished.len().saturating_sub(FINISHED_MAX));
         removed.extend(finished.into_iter().map(|(_, name)| name));
         Ok(removed.iter().flat_map(|name| name.put_removal(&self.values)).collect())
-    }
-
-    fn plan_order(&self, request: &Request, id: &str, order: JobOrder) -> Result<Plan, Refusal> {
-        let mut job = find_job(&self.values, id, self.roster.version.generation, self.now)?;
-        let owners = self.owner_of_job(job.name.site())?;
-        if self.lacks_locks_of(&owners) {
-            return Ok(Plan::Queue(owners, Subject::Request(request.clone())));
-        }
-        let pending = job.order.as_ref().map(|pending| pending.order);
-        let is_cancelled = job.status.is_cancelled || pending == Some(JobOrder::Cancel);
-        let has_ended = !job.status.is_unfinished() && pending.is_none();
-        let refuse = |why: &str| {
-            let message = format!("cannot {} job {id}: {why}", order.word().trim_end_matches("-unknown"));
-            Err(Refusal::new(ErrorCode::ConditionFailed, message, format!("collective jobs show {id}")))
-        };
-        let counts = job.status.counts;
-        match order {
-            JobOrder::Pause | JobOrder::Cancel if is_cancelled || has_ended => return Ok(Plan::Reply(response(&job))),
-            _ if is_cancelled => return refuse("it is cancelled"),
-            JobOrder::Resume if has_ended && counts.failed > 0 => {
-                return refuse("it has ended; to repeat its failed nodes, use retry");
-            }
-            JobOrder::Resume if has_ended => return refuse("it has ended"),
-            JobOrder::Resume if job.status.state() == JobState::Running && pending.is_none() => {
-                return Ok(Plan::Reply(response(&job)));
-            }
-            JobOrder::Retry if counts.failed == 0 && counts.unknown > 0 => {
-                return refuse("no node has failed; to repeat those with an unknown outcome, add --unknown");
-            }
-            JobOrder::Retry | JobOrder::RetryUnknown if counts.failed + counts.unknown == 0 => {
-                return refuse("no node has failed");
-            }
-            _ => {}
-        }
-        let last_term = job.order.as_ref().map_or(job.status.order, |pending| pending.term);
-        let new = Order { term: self.time.0.max(last_term + 1), order, user: self.user() };
-        let puts = vec![job.name.put_order(&new)];
-        job.order = Some(new);
-        self.write_job(puts, Vec::new(), format!("job {id} was told to {}", order.word()), &job)
     }
 
     fn write_job(
@@ -220,17 +267,20 @@ impl Planner {
         }))
     }
 
-    /// Extends the cancellation of deployments, so that no unfinished job arms or reboots these nodes later.
+    /// Extends the cancellation of deployments, so that no job arms or reboots these nodes later, even on a retry.
     pub(super) fn withdraw_from_jobs(&self, nodes: &[NodeName], plan: &mut PlannedWrite) {
         let by_id: BTreeMap<_, _> = nodes.iter().map(|node| (self.values.node_id(node), node)).collect();
         let mut jobs_of: BTreeMap<&NodeName, Vec<String>> = BTreeMap::new();
         for name in JobName::all(&self.values) {
             let Some(job) = StoredJob::read(&self.values, name, self.roster.version.generation) else { continue };
-            if job.definition.spec.deploy.is_none() || !(job.needs_driver() || job.status.is_unfinished()) {
+            let may_be_retried = job.status.has_open_failures() && !job.status.is_cancelled;
+            if job.definition.spec.deploy.is_none()
+                || !(job.needs_driver() || job.status.is_unfinished() || may_be_retried)
+            {
                 continue;
             }
-            let targets = job.targets(&self.values).unwrap_or_default();
-            let selected: Vec<_> = targets.iter().filter_map(|Target(id, _)| by_id.get(id).copied()).collect();
+            let unfinished = job.nodes(&self.values).filter(|(_, progress)| *progress != Progress::Done);
+            let selected: Vec<_> = unfinished.filter_map(|(id, _)| by_id.get(&id).copied()).collect();
             for node in &selected {
                 jobs_of.entry(node).or_default().push(job.name.id().to_owned());
             }
@@ -250,12 +300,11 @@ impl Planner {
         let generation = self.roster.version.generation;
         let jobs = JobName::all(&self.values).filter_map(|name| StoredJob::read(&self.values, name, generation));
         for job in jobs.filter(|job| job.status.counts.running > 0) {
-            let steps = steps_of(&job.definition.spec);
-            let targets = job.targets(&self.values).unwrap_or_default();
-            for (Target(id, _), progress) in targets.iter().zip(job.progress(&self.values)) {
+            let steps = job.definition.steps();
+            for (id, progress) in job.nodes(&self.values) {
                 if let Progress::Running(running) = progress
-                    && steps.get(running.step).is_some_and(Step::may_leave_off)
-                    && let Some(node) = self.values.node_name(id).filter(|node| nodes.contains(node))
+                    && steps.get(running.step).is_some_and(|step| step.may_leave_off() || step.completes_reboot())
+                    && let Some(node) = self.values.node_name(&id).filter(|node| nodes.contains(node))
                 {
                     let message = format!("nothing was removed: job {} is rebooting {node}", job.name.id());
                     let hint = format!("try again in a moment; to follow it: collective jobs watch {}", job.name.id());
@@ -264,23 +313,6 @@ impl Planner {
             }
         }
         Ok(())
-    }
-
-    /// Checks that the owner of a job still has the rights for all its steps, on the nodes with these IDs.
-    pub(crate) fn check_job_rights(&self, definition: &Definition, ids: &[NodeName]) -> Result<(), Refusal> {
-        if let Some(token) = definition.owner.strip_prefix(TOKEN_USER_PREFIX)
-            && !tokens::is_valid(&self.values, &definition.owner, self.now)
-        {
-            let message = format!("the API token {token} was revoked or has expired");
-            return Err(Refusal::new(ErrorCode::Permission, message, ""));
-        }
-        let Some(person) = &definition.limited_by else { return Ok(()) };
-        let names: Vec<_> = ids.iter().filter_map(|id| self.values.node_name(id)).cloned().collect();
-        if names.is_empty() {
-            return Ok(());
-        }
-        let requests = requests_of(&definition.spec, &fold(&names));
-        requests.iter().try_for_each(|request| check_rights(&self.values, person, request))
     }
 
     fn user(&self) -> String {
@@ -297,34 +329,7 @@ fn stored_form(spec: &JobSpec) -> JobSpec {
     JobSpec { nodes: one_line(&spec.nodes), named_at: None, node_arguments: Default::default(), ..spec.clone() }
 }
 
-fn validate(spec: &JobSpec, key: Option<&str>) -> Result<(), String> {
-    if spec.run.is_some() == spec.deploy.is_some() {
-        return Err("a job needs either `run` or `deploy`".to_owned());
-    }
-    let mut actions = [&spec.before, &spec.run, &spec.check, &spec.after].into_iter().flatten();
-    // Between members, words that begin with a dash have other meanings.
-    if let Some(invalid) = actions.find(|it| !it.action.starts_with(|letter: char| letter.is_ascii_alphanumeric())) {
-        return Err(format!(
-            "invalid action name {:?}: it must begin with a letter or digit",
-            one_line(&invalid.action)
-        ));
-    }
-    // The rights for other actions depend on their arguments.
-    if !spec.node_arguments.is_empty() && spec.run.as_ref().is_none_or(|run| run.action != "shell") {
-        return Err("only the action `shell` takes `node_arguments`".to_owned());
-    }
-    if spec.at_once_percent.is_some_and(|percent| !(1..=100).contains(&percent)) {
-        return Err("the share of nodes at a time must be between 1% and 100%".to_owned());
-    }
-    let install_timeout_ms = spec.deploy.as_ref().and_then(|deployment| deployment.install_timeout_ms);
-    if [spec.every_ms, spec.check_timeout_ms, install_timeout_ms].into_iter().flatten().any(|ms| ms > DURATION_MS_MAX) {
-        return Err("the pauses and timeouts of a job must not exceed a week".to_owned());
-    }
-    if key.is_some_and(|key| !(1..=KEY_BYTES_MAX).contains(&key.len())) {
-        return Err(format!("an idempotency key must have between 1 and {KEY_BYTES_MAX} bytes"));
-    }
-    if serde_json::to_vec(&stored_form(spec)).unwrap_or_default().len() > SPEC_BYTES_MAX {
-        return Err(format!("the actions and arguments of a job must not exceed {} KiB", SPEC_BYTES_MAX >> 10));
-    }
-    Ok(())
+/// Returns whether a job waits for nodes that another one has in progress. A single command is refused there instead.
+fn waits_for_other_jobs(spec: &JobSpec) -> bool {
+    spec.is_paced() || spec.is_rollout()
 }

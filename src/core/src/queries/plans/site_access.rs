@@ -67,7 +67,7 @@ impl Planner {
             Subject::Request(request) => {
                 self.owner_of_job_request(request).unwrap_or_else(|| self.owners_named_by(request))
             }
-            Subject::MemberRename { .. } | Subject::JobRights { .. } => Ok(Owners::default()),
+            Subject::MemberRename { .. } | Subject::JobClearance { .. } => Ok(Owners::default()),
         };
         match owners {
             Ok(owners) => Plan::Queue(owners, subject),

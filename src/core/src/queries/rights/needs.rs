@@ -113,12 +113,15 @@ impl Held<'_> {
                 on(right, &what, nodes).or_else(|refusal| on(Right::Run(action.clone()), "", nodes).or(Err(refusal)))
             }
             // Jobs.
-            Request::SubmitJob { job, .. } => {
+            Request::SubmitJob { job, .. } | Request::SubmitDescribedJob { job, .. } => {
                 somewhere(Look, "submit jobs")?;
                 requests_of(job, &job.nodes).iter().try_for_each(|step| self.check_request(values, step))
             }
             Request::Jobs { .. } => somewhere(Look, "list jobs"),
-            Request::ControlJob { job, .. } | Request::JobOutput { job, .. } => {
+            Request::ControlJob { job, .. }
+            | Request::AbortJob { job }
+            | Request::RetryJobNodes { job, .. }
+            | Request::JobOutput { job, .. } => {
                 match JobName::find(values, job).and_then(|job| job.definition(values)) {
                     Some(job) if job.owner != self.person.user => everywhere(All, "control the jobs of other users"),
                     _ => Ok(()),
@@ -128,9 +131,10 @@ impl Held<'_> {
             Request::Release { nodes, .. } => on(Switch, "release", nodes),
             // OS deployment.
             Request::Deploy { nodes, .. } | Request::CancelDeployment { nodes } => on(Right::Deploy, "deploy", nodes),
-            Request::AddProfile { .. } | Request::StageProfile { .. } | Request::RemoveProfile { .. } => {
-                everywhere(Programs, "change OS profiles")
-            }
+            Request::AddProfile { .. }
+            | Request::AddProfileForDeployment { .. }
+            | Request::StageProfile { .. }
+            | Request::RemoveProfile { .. } => everywhere(Programs, "change OS profiles"),
             Request::ProfileSettings { profile: None, nodes: None, .. } => somewhere(Look, "read the SSH authority"),
             Request::ProfileSettings { .. } if self.has_everywhere(&Programs) => Ok(()),
             Request::ProfileSettings { profile: None, nodes: Some(nodes), .. } => on(Look, "show", nodes),

@@ -143,7 +143,7 @@ fn change_title(line: &LogLine) -> Option<&'static str> {
         "release" => "Reservation release",
         "add-profile" | "remove-profile" => "OS profile change",
         "submit-job" => "Job submission",
-        "control-job" => "Job control",
+        "control-job" | "abort-job" | "retry-job-nodes" => "Job control",
         "job" => "Job result",
         "deploy" => "OS deployment",
         "cancel-deployment" => "OS deployment cancellation",

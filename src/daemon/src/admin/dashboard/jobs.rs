@@ -1,6 +1,7 @@
-//! The dashboard's progress of running and paused jobs.
+//! The dashboard's progress of running and paused jobs, and of failed rollouts that are not closed.
 
-use collective_api::{JobNodeState, JobState, Status};
+use collective_api::{JOB_STATE, JobNodeState, JobProgress, JobState, NodesInState, Status};
+use collective_nodes::noderange::with_dashes;
 use maud::{Markup, html};
 
 use super::text;
@@ -21,11 +22,25 @@ pub(super) fn progress(status: &Status) -> Markup {
                         td .state.(if job.state == JobState::Running { "busy" } else { "warning" }) { (job.state.word()) }
                         td .nodes { (job.operation) " " span .whole { "(" (job.id) "):" } " " (job.counts.words()) }
                     }
+                    @for nodes in failures(status, job) {
+                        tr {
+                            td .state.critical { (nodes.state) }
+                            td .nodes {
+                                (with_dashes(&nodes.folded))
+                                @for reason in &nodes.details { br; small { (reason) } }
+                            }
+                        }
+                    }
                 }
                 (text::bar(&JobNodeState::ALL.map(|state| (class(state), job.counts.of(state)))))
             }
         }
     }
+}
+
+/// Returns the nodes that have not succeeded in a job, with the first reasons.
+fn failures<'a>(status: &'a Status, job: &'a JobProgress) -> impl Iterator<Item = &'a NodesInState> {
+    status.machines.states.iter().filter(|nodes| nodes.monitor.strip_prefix(JOB_STATE) == Some(&job.id))
 }
 
 const fn class(state: JobNodeState) -> &'static str {

@@ -391,3 +391,44 @@ fn a_node_that_is_defined_again_has_no_deployment() {
     bench.prepare(&["define n1 net.ipv4_address=10.0.0.1 deployment.pendingprofile=os"]);
     bench.assert_disarmed();
 }
+
+impl Bench {
+    /// Boots a node from the network, and returns the script of the version that it gets.
+    fn boots(&mut self, name: &str) -> String {
+        let found = self.ask(ADMIN, &format!("boot-settings {name}"));
+        let client = format!(r#"{{"address":"10.0.0.{}","hwaddr":null}}"#, &name[1..]);
+        self.prepare(&[&format!(r#"start-boot {{"node":"{name}","client":{client},"ticket":"t"}}"#)]);
+        found["profile"]["templates"]["boot.ipxe"].as_str().expect("a script").to_owned()
+    }
+
+    fn stage(&mut self, script: &str) {
+        let profile = format!(r#"{{"name":"live","kind":"diskless","templates":{{"boot.ipxe":"{script}"}}}}"#);
+        self.prepare(&[&format!(r#"add-profile-for-deployment {{"profile":{profile}}}"#)]);
+    }
+}
+
+#[test]
+fn a_staged_version_reaches_only_the_nodes_to_which_it_is_deployed() {
+    let mut bench = deployable();
+    bench.prepare(&["deploy n[1-3] live", "set n4 deployment.profile=live"]);
+    assert_eq!(["n1", "n2"].map(|name| bench.boots(name)), ["LIVE"; 2]);
+    bench.stage("V2");
+    bench.prepare(&["deploy n1 live"]);
+    assert_eq!(["n1", "n2", "n3"].map(|name| bench.boots(name)), ["V2", "LIVE", "LIVE"]);
+    bench.stage("V3");
+    assert_eq!(["n1", "n2", "n4"].map(|name| bench.boots(name)), ["V2", "LIVE", "LIVE"]);
+    bench.prepare(&["add-profile live diskless V4"]);
+    assert_eq!(["n1", "n2"].map(|name| bench.boots(name)), ["V4"; 2]);
+}
+
+#[test]
+fn an_unfinished_rollout_keeps_only_its_own_nodes_on_their_version() {
+    let mut bench = deployable();
+    bench.prepare(&["deploy n[1-3] live"]);
+    assert_eq!(["n2", "n3"].map(|name| bench.boots(name)), ["LIVE"; 2]);
+    bench.prepare(&[
+        "add-profile live diskless V2",
+        r#"submit-job {"job":{"nodes":"n1,n2","deploy":{"profile":"live"},"canary":1}}"#,
+    ]);
+    assert_eq!(["n2", "n3"].map(|name| bench.boots(name)), ["LIVE", "V2"]);
+}

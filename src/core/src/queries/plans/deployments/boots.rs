@@ -35,8 +35,9 @@ impl Deployer<'_> {
         let refuse =
             |why: &str| Refusal::new(ErrorCode::NotFound, format!("cannot record a boot of {node}: {why}"), "");
         let name = self.data.boots(node, |_| true).filter(|name| self.data.is_diskless(name));
-        let profile =
-            name.and_then(|name| self.data.profile(&name)).ok_or_else(|| refuse("it has no diskless profile"))?;
+        let profile = name
+            .and_then(|name| self.data.profile_for(node, &name))
+            .ok_or_else(|| refuse("it has no diskless profile"))?;
         self.check_client(node, client).map_err(refuse)?;
         let mut puts = Vec::new();
         if self.data.deployment(node).is_some_and(|found| found.diskless && found.phase() == Phase::Waiting) {

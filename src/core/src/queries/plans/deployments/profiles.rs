@@ -5,9 +5,11 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{BOOT_SCRIPT, ErrorCode, OsProfile, ProfileKind, Refusal, WARNING_PREFIX, is_sha256};
+use collective_api::{
+    BOOT_SCRIPT, ErrorCode, OsProfile, ProfileKind, Refusal, WARNING_PREFIX, is_same_system, is_sha256,
+};
 use collective_db::Put;
-use collective_db::internal_keys::PROFILE_PREFIX;
+use collective_db::internal_keys::{PROFILE_BEFORE_STAGING_PREFIX, PROFILE_PREFIX};
 use collective_types::name::NodeName;
 
 use super::{Deployer, plan, select};
@@ -28,18 +30,29 @@ impl Deployer<'_> {
         Ok(plan(vec![staged], format!("version {} of profile {} is staged", profile.version(), profile.name)))
     }
 
-    pub(super) fn add_profile(&self, profile: &OsProfile) -> Result<PlannedWrite, Refusal> {
+    /// Makes a version the current one. With `only_for_deployments`, nodes get it only when it is deployed to them.
+    pub(super) fn add_profile(&self, profile: &OsProfile, only_for_deployments: bool) -> Result<PlannedWrite, Refusal> {
         let text = self.check_replacement(profile)?;
         let name = &profile.name;
         let mut puts = vec![Put::setting(format!("{PROFILE_PREFIX}{name}"), Some(text))];
         let (staged, former): (Vec<_>, Vec<_>) =
             self.data.stored_versions(&version_key(name, "")).into_iter().partition(|(key, _)| key.ends_with(STAGED));
         puts.extend(staged.iter().filter(|(_, it)| it.profile == *profile).map(|(key, _)| Put::setting(*key, None)));
+        let before_staging = self.version_before_staging(profile, only_for_deployments);
+        if before_staging.as_deref() != self.data.version_before_staging(name) {
+            puts.push(Put::setting(format!("{PROFILE_BEFORE_STAGING_PREFIX}{name}"), before_staging.clone()));
+        }
         let message = match self.data.profile(name) {
             None => format!("profile {name} added"),
             Some(old) if old == *profile => format!("profile {name} is unchanged"),
             Some(old) => {
                 let mut kept = self.versions_in_use(name);
+                kept.extend(before_staging.clone());
+                // A new overlay must not push out the system that a rollback returns to.
+                if is_same_system(&old.version(), &profile.version()) {
+                    let others = former.iter().filter(|(_, it)| !is_same_system(&it.profile.version(), &old.version()));
+                    kept.extend(others.max_by_key(|(_, it)| it.order).map(|(_, it)| it.profile.version()));
+                }
                 kept.remove(&profile.version());
                 // Its key is written below.
                 kept.insert(old.version());
@@ -50,7 +63,25 @@ impl Deployer<'_> {
                 format!("profile {name} replaced")
             }
         };
-        Ok(PlannedWrite { notes: note_on_reports(profile).into_iter().collect(), ..plan(puts, message) })
+        let mut notes = Vec::from_iter(note_on_reports(profile));
+        if before_staging.is_some() {
+            notes.push(format!(
+                "version {} is staged: nodes boot what they last ran until: collective deploy NODES {name}",
+                profile.version()
+            ));
+        }
+        Ok(PlannedWrite { notes, ..plan(puts, message) })
+    }
+
+    /// Returns the version for nodes that have never booted a profile, if it is staged after it has become `new`.
+    fn version_before_staging(&self, new: &OsProfile, only_for_deployments: bool) -> Option<String> {
+        let old = self.data.profile(&new.name)?;
+        let known = self.data.version_before_staging(&new.name).map(str::to_owned);
+        if is_same_system(&old.version(), &new.version()) {
+            // A new overlay releases no staged version.
+            return known;
+        }
+        only_for_deployments.then(|| known.unwrap_or_else(|| old.version()))
     }
 
     pub(super) fn remove_profile(&self, name: &str) -> Result<PlannedWrite, Refusal> {
@@ -66,6 +97,9 @@ impl Deployer<'_> {
         }
         let mut puts = vec![Put::setting(format!("{PROFILE_PREFIX}{name}"), None)];
         puts.extend(versions.iter().map(|(key, _)| Put::setting(*key, None)));
+        if self.data.version_before_staging(name).is_some() {
+            puts.push(Put::setting(format!("{PROFILE_BEFORE_STAGING_PREFIX}{name}"), None));
+        }
         Ok(plan(puts, format!("profile {name} removed")))
     }
 
@@ -86,7 +120,7 @@ impl Deployer<'_> {
 
     /// Returns the versions of a profile that nodes have booted from the network.
     fn versions_in_use(&self, name: &str) -> BTreeSet<String> {
-        let boots = self.data.values.nodes().filter_map(|node| self.data.last_boot(node));
+        let boots = self.data.values.nodes().filter_map(|node| self.data.stored_boot(node));
         boots.filter(|boot| boot.profile == name).map(|boot| boot.version).collect()
     }
 

@@ -1,0 +1,109 @@
+//! Passes the outcomes of tasks to the rollout, and collects the result of each node for an attached client.
+
+use collective_api::{ActionResult, ErrorCode, Refusal};
+use collective_types::name::NodeName;
+
+use super::Driver;
+use crate::core::Core;
+use crate::jobs::outcome::Outcome;
+use crate::jobs::record::{Failure, Progress};
+use crate::jobs::rollout::Task;
+use crate::jobs::steps::{Role, Step};
+
+impl Core {
+    pub(super) fn on_refused(&mut self, driver: &mut Driver, task: Task, name: NodeName, refusal: Refusal) {
+        let failure = Failure::new(task.step, refusal.code, &refusal.message);
+        driver.rollout.end(task.node, Progress::Failed(failure), self.cx.now);
+        self.note_result(driver, task.node, ActionResult::not_run(name, None, refusal));
+    }
+
+    pub(super) fn on_outcome(&mut self, driver: &mut Driver, task: Task, outcome: Outcome, result: ActionResult) {
+        let is_recovery = driver.rollout.running_step(task.node).is_some_and(|it| it.interrupted.is_some());
+        if outcome == Outcome::Succeeded && !is_recovery {
+            self.note_reported_boot(driver, task, &result.node);
+            if self.jobs.outputs.contains_key(driver.name.id()) {
+                driver.keep_output(task, &result);
+            }
+        }
+        driver.rollout.on_outcome(task.node, outcome, self.cx.now);
+        self.note_result(driver, task.node, result);
+    }
+
+    /// Queues the result of a node for the attached client, if the node has ended. `last` is that of its last task.
+    pub(super) fn note_result(&mut self, driver: &mut Driver, node: usize, last: ActionResult) {
+        let result = match driver.rollout.progress(node) {
+            // If a former driver has run the operation, the client falls back on the stored state.
+            Progress::Done => driver.results.remove(&node),
+            Progress::Failed(failure) | Progress::Unknown(failure) => {
+                let step = &driver.rollout.steps[failure.step];
+                // The line of a reboot in several steps was kept in advance.
+                let is_unfinished = step.is_first_half() || step.completes_reboot();
+                let earlier = driver.results.remove(&node);
+                Some(with_earlier_output(
+                    failed_result(step, failure, last),
+                    if is_unfinished { None } else { earlier },
+                ))
+            }
+            Progress::Waiting => return drop(driver.results.remove(&node)),
+            Progress::Retrying(_) | Progress::Running(_) => None,
+        };
+        if let Some(result) = result
+            && let Some(queue) = self.jobs.outputs.get_mut(driver.name.id())
+        {
+            queue.push(result);
+        }
+    }
+}
+
+impl Driver {
+    /// Keeps what a step that has succeeded contributes to the output of its node.
+    fn keep_output(&mut self, task: Task, result: &ActionResult) {
+        let line = |text: &str| ActionResult { output: vec![text.to_owned()], stderr: Vec::new(), ..result.clone() };
+        let kept = match &self.rollout.steps[task.step] {
+            Step::Run(Role::Operation, _) => with_earlier_output(result.clone(), self.results.remove(&task.node)),
+            // These are the lines of a power cycle in one step.
+            Step::Run(Role::PowerQuery, _) if result.lines(false).eq(["off"]) => line("on"),
+            Step::Run(Role::PowerQuery, _) => line("on->cycle"),
+            Step::Run(Role::PowerOn, _) if self.definition.spec.is_reboot() => line("rebooted"),
+            _ => return,
+        };
+        self.results.insert(task.node, kept);
+    }
+}
+
+/// Returns the result of a node whose step did not succeed.
+fn failed_result(step: &Step, failure: &Failure, last: ActionResult) -> ActionResult {
+    let refusal = |code, message| Refusal::new(code, message, "");
+    if matches!(step, Step::Run(Role::Before | Role::Check(_) | Role::After, _)) {
+        let status = failure.status.map(|status| format!("exit status {status}"));
+        let cause = if failure.message.is_empty() { status.unwrap_or_default() } else { failure.message.clone() };
+        let code = failure.code.unwrap_or(ErrorCode::Failure);
+        return ActionResult::not_run(
+            last.node,
+            last.manager,
+            refusal(code, format!("{} failed: {cause}", step.label())),
+        );
+    }
+    match failure.code {
+        // The stored message also says whether the node may be off.
+        None if step.is_first_half() || step.completes_reboot() => ActionResult {
+            status: failure.status,
+            output: vec![failure.message.clone()],
+            stderr: vec![0],
+            error: None,
+            ..last
+        },
+        Some(code) if last.error.as_ref().is_none_or(|error| error.code != code) => {
+            ActionResult::not_run(last.node, last.manager, refusal(code, failure.message.clone()))
+        }
+        _ => last,
+    }
+}
+
+/// Puts the standard output of an earlier step before that of a result.
+fn with_earlier_output(mut result: ActionResult, earlier: Option<ActionResult>) -> ActionResult {
+    let lines: Vec<_> = earlier.iter().flat_map(|earlier| earlier.lines(false)).map(str::to_owned).collect();
+    result.stderr.iter_mut().for_each(|index| *index += lines.len());
+    result.output.splice(..0, lines);
+    result
+}

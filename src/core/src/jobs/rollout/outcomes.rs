@@ -1,0 +1,282 @@
+//! Decides what follows the outcome of a node's task.
+
+use std::time::Duration;
+
+use collective_api::ErrorCode;
+use collective_types::safeguards::BOOT_IS_AWAITED;
+use collective_types::time::Now;
+
+use super::{RETRY_PAUSE, Rollout};
+use crate::jobs::outcome::Outcome;
+use crate::jobs::record::{BootMark, Failure, Progress, RunningStep, one_line};
+use crate::jobs::steps::{Role, Step};
+
+/// How often a driver repeats a step with an unknown outcome, or a `power on` that completes a reboot.
+const REPEATS_MAX: u32 = 5;
+/// For how many leases a step is tried that does not reach the node's manager: the first action, and later ones.
+const PATIENCE_LEASES: (u32, u32) = (2, 60);
+/// How long a step waits for another action on its node. No action may run longer.
+const BUSY_WITHIN: Duration = Duration::from_secs(3_600);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// A shutdown that fails sooner than this was rejected. One that fails later has waited for the OS.
+const SHUTDOWN_WAITS: Duration = Duration::from_secs(45);
+/// The exit statuses with which `bmc` says that it has sent no command: a usage error, and a rejected login.
+const NOT_SENT: [i32; 2] = [64, 104];
+/// How long the old system may still run after a BMC has accepted a reset, if the node offers no evidence of a new boot.
+pub(crate) const RESET_WITHIN: Duration = Duration::from_secs(20);
+/// The same for a BMC that reports boot progress. Some never update it, so the wait ends all the same.
+const BOOT_PROGRESS_WITHIN: Duration = Duration::from_secs(120);
+/// After this time, a node that shows no new boot was probably not rebooted by a step whose outcome is unknown.
+const DOUBT_ENDS_AFTER: Duration = Duration::from_secs(15 * 60);
+
+/// What a poll has found of a node that is not up yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BootState {
+    /// A new boot has begun.
+    Begun,
+    /// The OS of the old boot still answers.
+    OldBootRuns,
+    Unseen,
+}
+
+impl Rollout {
+    /// Lets a step start that has been cleared.
+    pub(crate) fn on_cleared(&mut self, node: usize, now: Now) {
+        self.attempt(node).is_cleared = true;
+        self.due.insert((now.boot, node));
+    }
+
+    /// Has the task of a node decided again after a pause.
+    pub(crate) fn postpone(&mut self, node: usize, now: Now) {
+        self.due.insert((now.boot + RETRY_PAUSE, node));
+    }
+
+    /// Notes what identifies a node's boot before it is rebooted. It is stored with the next step.
+    pub(crate) fn note_boot(&mut self, node: usize, mark: BootMark) {
+        if let Progress::Running(running) = &mut self.nodes[node] {
+            running.old_boot = Some(mark);
+        }
+    }
+
+    /// Handles the outcome of cancelling the deployment of a node whose job has stopped.
+    pub(crate) fn on_disarmed(&mut self, node: usize, outcome: Outcome, now: Now) {
+        match outcome {
+            Outcome::Succeeded => self.stop_node(node, now),
+            Outcome::Failed(failure) => {
+                let message =
+                    one_line(&format!("the job has stopped, but the node is still armed: {}", failure.message));
+                self.end(node, Progress::Failed(Failure { message, ..failure }), now);
+            }
+            // The node may be disarmed now, so it has to be armed again if the job goes on.
+            Outcome::Unknown(_) if !self.has_begun(node) => self.enter(node, 0, now),
+            _ => self.postpone(node, now),
+        }
+    }
+
+    /// Handles a poll that has found the node not up yet.
+    pub(crate) fn on_still_booting(&mut self, node: usize, state: BootState, now: Now) {
+        let Some(running) = self.running_step(node).cloned() else { return };
+        let (within, was_off) = match self.steps[running.step] {
+            Step::Install(within) => (within, false),
+            Step::AwaitBoot { within, was_off } => (within, was_off),
+            _ => unreachable!("only waits are polled"),
+        };
+        // Nothing can show that such a node is up, so the wait ends when its old system is certainly gone.
+        let blind_wait = match (&self.steps[running.step], &running.old_boot) {
+            (Step::Install(_), _) | (_, Some(BootMark::Report(_) | BootMark::Id(_))) => None,
+            (_, Some(BootMark::Bmc(_))) => Some(BOOT_PROGRESS_WITHIN),
+            (_, None) if was_off => Some(Duration::ZERO),
+            (_, None) => Some(RESET_WITHIN),
+        };
+        let is_blind_wait_over = blind_wait.is_some_and(|wait| has_expired(&running, wait, now));
+        let has_timed_out = blind_wait.is_none() && has_expired(&running, within, now);
+        let is_unexplained = match state {
+            BootState::Begun => false,
+            BootState::OldBootRuns => has_expired(&running, BOOT_PROGRESS_WITHIN, now) || has_timed_out,
+            BootState::Unseen => has_expired(&running, DOUBT_ENDS_AFTER, now) || has_timed_out || is_blind_wait_over,
+        };
+        if running.is_doubtful && is_unexplained {
+            let message = "the node's manager failed during the reboot, and no new boot has been seen";
+            self.end(node, Progress::Unknown(Failure::new(running.step, ErrorCode::Indeterminate, message)), now);
+        } else if is_blind_wait_over {
+            self.enter(node, running.step + 1, now);
+        } else if has_timed_out {
+            let message = match (state, &running.old_boot) {
+                (BootState::OldBootRuns, _) => "the node did not reboot: it still has the same boot ID",
+                (_, Some(BootMark::Id(_))) => "the node did not answer over SSH in time",
+                _ => "the node did not report in time",
+            };
+            self.end(node, Progress::Failed(Failure::new(running.step, ErrorCode::TimedOut, message)), now);
+        } else {
+            // A poll that runs an action costs far more than one that reads a report.
+            let interval = match running.old_boot {
+                Some(BootMark::Id(_) | BootMark::Bmc(_)) => {
+                    CHECK_INTERVAL.max(Duration::from_millis(20) * self.booting as u32)
+                }
+                _ => RETRY_PAUSE.max(Duration::from_millis(self.booting as u64)),
+            };
+            self.due.insert((now.boot + interval, node));
+        }
+    }
+
+    /// Handles the outcome of a node's task.
+    pub(crate) fn on_outcome(&mut self, node: usize, outcome: Outcome, now: Now) {
+        let Some(running) = self.running_step(node).cloned() else { return };
+        let sent_at = self.attempt(node).sent_at.take();
+        match outcome {
+            Outcome::Succeeded if running.interrupted.is_some() => self.on_powered_on(node, running, now),
+            Outcome::Succeeded => self.enter(node, self.step_after(running.step), now),
+            Outcome::Blocked(failure) => self.on_blocked(node, running, failure, now),
+            Outcome::Busy(failure) => {
+                self.retry_within(node, BUSY_WITHIN, now).unwrap_or_else(|| self.give_up(node, running, failure, now))
+            }
+            Outcome::Lost => {
+                self.attempt(node).is_lost = true;
+                self.postpone(node, now);
+            }
+            Outcome::Withdrawn => self.record(node, running, Duration::ZERO),
+            Outcome::Unknown(failure) => self.on_unknown(node, running, failure, now),
+            Outcome::Failed(failure) => {
+                // After a failover, it is not known when the action began.
+                let was_slow = sent_at.is_none_or(|sent_at| now.boot.since(sent_at) >= SHUTDOWN_WAITS);
+                self.on_failed(node, running, failure, was_slow, now);
+            }
+        }
+    }
+
+    /// Returns the step that follows one which has succeeded.
+    fn step_after(&self, step: usize) -> usize {
+        match &self.steps[step..] {
+            [Step::Run(Role::Shutdown(_), _), Step::Run(Role::PowerOff, _), ..] => step + 2,
+            [_, Step::AwaitBoot { .. }, ..] => BOOT_IS_AWAITED.prefers(step + 1, || step + 2),
+            _ => step + 1,
+        }
+    }
+
+    fn on_unknown(&mut self, node: usize, mut running: RunningStep, failure: Failure, now: Now) {
+        let step = &self.steps[running.step];
+        running.was_tried |= step.is_action();
+        let may_repeat = running.interrupted.is_some() || step.is_repeatable(&self.repeatable);
+        if !(may_repeat && self.repeat(node, &running, RETRY_PAUSE)) {
+            self.on_failure(node, running, failure, now);
+        }
+    }
+
+    fn on_failed(&mut self, node: usize, running: RunningStep, failure: Failure, was_slow: bool, now: Now) {
+        let Step::Run(role, _) = self.steps[running.step] else { return self.on_failure(node, running, failure, now) };
+        let has_run = may_have_acted(&failure);
+        if running.interrupted.is_some() || role == Role::PowerOn {
+            if !(has_run && self.repeat(node, &running, CHECK_INTERVAL)) {
+                self.give_up(node, running, failure, now);
+            }
+            return;
+        }
+        let is_forced = matches!(self.steps.get(running.step + 1), Some(Step::Run(Role::PowerOff, _)));
+        match role {
+            Role::Check(within) if !has_expired(&running, within, now) => self.record(node, running, CHECK_INTERVAL),
+            Role::Optional => self.enter(node, running.step + 1, now),
+            Role::Shutdown(within) if has_run && was_slow && !has_expired(&running, within, now) => {
+                self.record(node, RunningStep { was_tried: true, ..running }, Duration::ZERO);
+            }
+            Role::Shutdown(_) if has_run && is_forced => self.enter(node, running.step + 1, now),
+            _ => self.on_failure(node, running, failure, now),
+        }
+    }
+
+    /// Records another attempt of a step, and returns whether one was left.
+    fn repeat(&mut self, node: usize, running: &RunningStep, delay: Duration) -> bool {
+        let may_repeat = self.running[&node].repeats < REPEATS_MAX;
+        if may_repeat {
+            self.attempt(node).repeats += 1;
+            self.record(node, running.clone(), delay);
+        }
+        may_repeat
+    }
+
+    /// Has an attempt that did not start sent again; none if that has been tried for so long.
+    fn retry_within(&mut self, node: usize, patience: Duration, now: Now) -> Option<()> {
+        let attempt = self.attempt(node);
+        attempt.is_cleared = false;
+        let waited = now.boot.since(*attempt.blocked_since.get_or_insert(now.boot));
+        (waited < patience).then(|| self.postpone(node, now))
+    }
+
+    fn on_blocked(&mut self, node: usize, running: RunningStep, failure: Failure, now: Now) {
+        let is_lost = self.running[&node].is_lost;
+        let leases = if self.has_begun(node) || is_lost { PATIENCE_LEASES.1 } else { PATIENCE_LEASES.0 };
+        if self.retry_within(node, self.lease * leases, now).is_some() {
+            return;
+        }
+        if is_lost {
+            self.on_failure(node, running, Failure { code: Some(ErrorCode::Indeterminate), ..failure }, now);
+        } else {
+            self.give_up(node, running, failure, now);
+        }
+    }
+
+    /// Handles a step that has failed for good, or has an unknown outcome.
+    fn on_failure(&mut self, node: usize, running: RunningStep, failure: Failure, now: Now) {
+        let step = &self.steps[running.step];
+        // A whole power cycle that ends by itself has done what it could to power the node on.
+        let may_be_off = if step.is_first_half() {
+            may_have_acted(&failure)
+        } else {
+            step.may_leave_off() && was_interrupted(&failure)
+        };
+        if may_be_off && running.interrupted.is_none() {
+            self.attempt(node).repeats = 0;
+            self.record(node, RunningStep { interrupted: Some(failure), ..running }, Duration::ZERO);
+        } else {
+            self.give_up(node, running, failure, now);
+        }
+    }
+
+    /// Ends a node whose step did not succeed.
+    fn give_up(&mut self, node: usize, running: RunningStep, failure: Failure, now: Now) {
+        let failure = match running.interrupted {
+            Some(cause) => {
+                let message =
+                    format!("{}; the node may be off, because `power on` failed: {}", cause.message, failure.message);
+                Failure { message: one_line(&message), ..cause }
+            }
+            None if self.steps[running.step].completes_reboot() => {
+                Failure { message: one_line(&format!("the node may be off: {}", failure.message)), ..failure }
+            }
+            None => failure,
+        };
+        self.end(node, unsuccessful(failure), now);
+    }
+
+    fn on_powered_on(&mut self, node: usize, running: RunningStep, now: Now) {
+        let Some(cause) = running.interrupted else { return };
+        // The new boot shows whether the node was rebooted.
+        let is_observable = match self.steps.get(running.step + 1) {
+            Some(Step::AwaitBoot { .. }) => running.old_boot.is_some(),
+            next => matches!(next, Some(Step::Install(_))),
+        };
+        if is_observable {
+            let (step, since_ms, old_boot) = (running.step + 1, now.wall.0, running.old_boot);
+            let wait = RunningStep { step, since_ms, old_boot, is_doubtful: true, ..RunningStep::default() };
+            return self.record(node, wait, Duration::ZERO);
+        }
+        let message = one_line(&format!("{}; the node is powered on", cause.message));
+        self.end(node, unsuccessful(Failure { message, ..cause }), now);
+    }
+}
+
+fn was_interrupted(failure: &Failure) -> bool {
+    matches!(failure.code, Some(ErrorCode::Indeterminate | ErrorCode::TimedOut))
+}
+
+/// Returns whether a power action that did not succeed may have reached the BMC.
+fn may_have_acted(failure: &Failure) -> bool {
+    was_interrupted(failure) || failure.status.is_some_and(|status| !NOT_SENT.contains(&status))
+}
+
+fn unsuccessful(failure: Failure) -> Progress {
+    if failure.code == Some(ErrorCode::Indeterminate) { Progress::Unknown(failure) } else { Progress::Failed(failure) }
+}
+
+fn has_expired(running: &RunningStep, limit: Duration, now: Now) -> bool {
+    Duration::from_millis(now.wall.0.saturating_sub(running.since_ms)) >= limit
+}

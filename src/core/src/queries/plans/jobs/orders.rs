@@ -1,0 +1,124 @@
+//! Plans the orders that users give to a job.
+
+use std::collections::BTreeSet;
+
+use collective_api::{ErrorCode, JobOrder, JobState, Refusal, Request};
+
+use super::response;
+use crate::jobs::record::{Order, Progress, Selected, StoredJob};
+use crate::planning::{Plan, Subject};
+use crate::queries::lookups::jobs::find_job;
+use crate::queries::planner::Planner;
+
+/// How many nodes one order may name. Their numbers must fit into one value.
+const SELECTED_MAX: usize = 5_000;
+
+impl Planner {
+    pub(super) fn plan_order(&self, request: &Request, id: &str) -> Result<Plan, Refusal> {
+        let mut job = find_job(&self.values, id, self.roster.version.generation, self.now)?;
+        let owners = self.owner_of_job(job.name.site())?;
+        if self.lacks_locks_of(&owners) {
+            return Ok(Plan::Queue(owners, Subject::Request(request.clone())));
+        }
+        let last_term = job.order.as_ref().map_or(job.status.order, |pending| pending.term);
+        let mut order = Order::new(self.time.0.max(last_term + 1), JobOrder::Pause, self.user());
+        let mut word = "retry";
+        match request {
+            Request::RetryJobNodes { nodes, skip_step, .. } => {
+                word = if *skip_step { "continue" } else { word };
+                order.selected =
+                    Some(Selected { nodes: self.select_for_retry(&job, nodes.as_deref())?, skips_step: *skip_step });
+            }
+            Request::ControlJob { order: kind, .. } => {
+                order.order = *kind;
+                word = kind.word().trim_end_matches("-unknown");
+            }
+            _ => {
+                order.order = JobOrder::Cancel;
+                order.is_abort = true;
+                word = "cancel";
+            }
+        }
+        let refuse = |why: &str| {
+            Refusal::new(
+                ErrorCode::ConditionFailed,
+                format!("cannot {word} job {id}: {why}"),
+                format!("collective jobs show {id}"),
+            )
+        };
+        if !has_effect(&job, &order).map_err(refuse)? {
+            return Ok(Plan::Reply(response(&job)));
+        }
+        if !matches!(order.kind(), JobOrder::Pause | JobOrder::Cancel) {
+            let present = self.boot_data().versions_for(&job.definition.spec);
+            let replacement = job.versions().and_then(|own| own.replacement(&present, &job.definition.spec));
+            if let Some(replacement) = replacement {
+                // The other nodes would get a version that no canary has tested.
+                if replacement.is_operation && job.status.counts.done + job.status.counts.running > 0 {
+                    let why = format!("{} was replaced, and nodes have the former version already", replacement.what);
+                    let hint = format!("start a new job, and end this one: collective jobs cancel {id}");
+                    return Err(Refusal { hint, ..refuse(&why) });
+                }
+                order.versions = Some(present);
+            }
+        }
+        let puts = vec![job.name.put_order(&order)];
+        job.order = Some(order);
+        self.write_job(puts, Vec::new(), format!("job {id} was told to {word}"), &job)
+    }
+
+    /// Returns the numbers of the nodes in a noderange that have not succeeded, or without one those with an unknown outcome.
+    fn select_for_retry(&self, job: &StoredJob, range: Option<&str>) -> Result<Vec<usize>, Refusal> {
+        let named = range.map(|range| self.some_nodes(range)).transpose()?;
+        let ids: Option<BTreeSet<_>> =
+            named.map(|nodes| nodes.iter().map(|node| self.values.node_id(node).clone()).collect());
+        let mut selected = Vec::new();
+        for (number, (id, progress)) in job.nodes(&self.values).enumerate() {
+            let is_selected = match (progress, &ids) {
+                (Progress::Failed(_) | Progress::Unknown(_), Some(ids)) => ids.contains(&id),
+                (progress, _) => matches!(progress, Progress::Unknown(_)),
+            };
+            selected.extend(is_selected.then_some(number));
+        }
+        let id = job.name.id();
+        if selected.len() > SELECTED_MAX {
+            let message =
+                format!("one order may take up at most {SELECTED_MAX} nodes, and this one has {}", selected.len());
+            return Err(Refusal::new(ErrorCode::Usage, message, "name fewer nodes"));
+        }
+        if selected.is_empty() {
+            let message = match range {
+                Some(_) => format!("none of these nodes has failed or has an unknown outcome in job {id}"),
+                None => format!("no node of job {id} has an unknown outcome; a node that has failed must be named"),
+            };
+            return Err(Refusal::new(ErrorCode::ConditionFailed, message, format!("collective jobs show {id}")));
+        }
+        Ok(selected)
+    }
+}
+
+/// Returns whether an order would change a job, or why it cannot be given.
+fn has_effect(job: &StoredJob, order: &Order) -> Result<bool, &'static str> {
+    let StoredJob { status, .. } = job;
+    let pending = job.order.as_ref().map(Order::kind);
+    let is_cancelled = status.is_cancelled || pending == Some(JobOrder::Cancel);
+    let has_ended = !status.is_unfinished() && pending.is_none();
+    let counts = status.counts;
+    match order.kind() {
+        JobOrder::Cancel if order.is_abort && counts.running > 0 => Ok(!status.is_aborted),
+        // This closes it.
+        JobOrder::Cancel if has_ended => Ok(status.has_open_failures()),
+        JobOrder::Pause | JobOrder::Cancel => Ok(!is_cancelled && !has_ended),
+        _ if is_cancelled => Err("it is cancelled"),
+        JobOrder::Resume if has_ended && counts.failed > 0 => {
+            Err("it has ended; to repeat its failed nodes, use retry")
+        }
+        JobOrder::Resume if has_ended => Err("it has ended"),
+        JobOrder::Resume => Ok(status.state() != JobState::Running || pending.is_some()),
+        JobOrder::Retry if order.selected.is_none() && counts.failed == 0 && counts.unknown > 0 => {
+            Err("no node has failed; to repeat those with an unknown outcome, add --unknown")
+        }
+        JobOrder::Retry | JobOrder::RetryUnknown if counts.failed + counts.unknown == 0 => Err("no node has failed"),
+        JobOrder::Retry | JobOrder::RetryUnknown => Ok(true),
+    }
+}

@@ -1,0 +1,51 @@
+//! The health checks for jobs that wait for a person.
+
+use collective_api::{Health, JobState};
+use collective_types::count::count;
+
+use super::health::{WARNING, finding};
+use crate::jobs::record::StoredJob;
+use crate::queries::lookups::jobs::open_jobs;
+use crate::view::CoreView;
+
+/// How many jobs get a health check of their own.
+const NAMED_MAX: usize = 5;
+
+impl CoreView<'_> {
+    /// Returns a health check for each of the latest jobs that are paused, or have failed and are not closed.
+    pub(super) fn health_of_jobs(&self) -> Vec<Health> {
+        let jobs = open_jobs(self.data.documents.values(), self.cx.roster.version.generation, self.cx.now.wall);
+        let mut health: Vec<_> = jobs.iter().rev().filter_map(check_of).collect();
+        // Nodes that are out of service matter most.
+        health.sort_by_key(|check| check.code != "nodes-left-drained");
+        if health.len() > NAMED_MAX {
+            let message = format!("{} paused or failed, too", count(health.len() - NAMED_MAX, "older job"));
+            health.truncate(NAMED_MAX);
+            health.push(finding("job-stalled", WARNING, message, "collective jobs list"));
+        }
+        health
+    }
+}
+
+fn check_of(job: &StoredJob) -> Option<Health> {
+    let (id, status) = (job.name.id(), &job.status);
+    let subject = format!("job {id} ({})", job.public_operation());
+    let (code, message) = if status.has_open_failures() && status.left_behind > 0 {
+        (
+            "nodes-left-drained",
+            format!("{subject} has run --before, but not --after, on {}", count(status.left_behind, "node")),
+        )
+    } else if status.state() == JobState::Paused {
+        ("job-stalled", format!("{subject} is paused: {}", status.counts.words()))
+    } else if job.is_failed_rollout() && !status.has_work() {
+        ("job-failed", format!("{subject} has not succeeded: {}", status.counts.words()))
+    } else {
+        return None;
+    };
+    Some(finding(
+        code,
+        WARNING,
+        message,
+        format!("See its nodes with `collective jobs show {id}`; then retry, resume or cancel it"),
+    ))
+}
