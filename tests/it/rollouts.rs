@@ -120,7 +120,8 @@ fn a_job_has_its_node_to_itself_between_its_steps() {
     let first = detach(&site, "power n1 on --check check --check-timeout 10m");
     machines.wait_for("n1 check");
     for line in ["power n1 reset", "power n1 cycle"] {
-        assert!(site.refuses(&words(line), 107).contains(&first), "{line}");
+        let refused = site.run(&words(line));
+        assert!(refused.code == 107 && refused.stderr.contains(&first), "{line}: {refused:?}");
     }
     site.ok(&words("power n1 off"));
     let second = site.run(&words("power n1,n2 diag --at-once 2 --detach"));

@@ -199,6 +199,7 @@ calls! {
         Reserve { nodes: String, for_ms: u64, reason: String },
         Release { nodes: String, anyway: bool },
         AddProfile { profile: crate::OsProfile },
+        AddProfileForDeployment { profile: crate::OsProfile },
         StageProfile { profile: crate::OsProfile },
         RemoveProfile { profile: String },
         Deploy { nodes: String, profile: String, anyway: bool, dry_run: bool },

@@ -22,7 +22,7 @@ pub(crate) const PASSWORD: &str = "hush-manual";
 const CHASSIS: &str = r#"cd "$(dirname "$0")"
 case $1 in
 get) echo "$2:$(cat "$2")" ;;
-set) echo "$3" >"$2" ;;
+set) if [ "$2" = shutdown ]; then echo 0 >power; else echo "$3" >"$2"; fi ;;
 esac"#;
 
 /// The `ipmi_sim` processes. They end when this is dropped.
@@ -46,6 +46,8 @@ impl Bmcs {
             env!("CARGO_BIN_EXE_bmc")
         );
         script(&directory.join("bmc"), &wrapper);
+        // A rollout asks each node for its boot ID.
+        script(&directory.join("ssh"), "echo 'the simulated nodes have no OS' >&2; exit 255");
         bmcs
     }
 

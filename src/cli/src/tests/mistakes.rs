@@ -56,7 +56,7 @@ fn a_wrong_option_leads_to_the_one_that_was_meant() {
     assert_data_eq!(
         hints(&lines),
         str![[r#"
-power n1 off --force => did you mean --yes?
+power n1 off --force => to override reservations, use --anyway
 power n1 off --dry => did you mean --dry-run?
 power n1 --bogus => usage: collective power [OPTIONS] <NODERANGE> [OPERATION]; list the options: collective help power
 node list --json => for JSON, use -o json

@@ -223,7 +223,7 @@ fn an_option_behind_the_action_that_does_not_fit_is_told_where_it_belongs() {
         let result = ActionResult {
             node: node("n1"),
             manager: None,
-            token: None,
+            token: Some("0.1.7".to_owned()),
             status: None,
             output: Vec::new(),
             stderr: Vec::new(),

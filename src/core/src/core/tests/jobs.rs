@@ -40,11 +40,11 @@ impl Lone {
     }
 }
 
-/// Starts a member with the node n1, which no member may manage.
-fn with_unmanaged_node() -> Lone {
+/// Starts a member with the nodes n1 to n200, which no member may manage.
+fn with_unmanaged_nodes() -> Lone {
     let mut lone = Lone::start();
     let assignments = vec!["collective.managercandidates=mgt9".to_owned()];
-    let defined = lone.response_to(Request::DefineNodes { nodes: "n1".to_owned(), assignments });
+    let defined = lone.response_to(Request::DefineNodes { nodes: "n[1-200]".to_owned(), assignments });
     assert!(matches!(defined, Response::Done(_)), "{defined:?}");
     lone
 }
@@ -62,7 +62,7 @@ fn wait_until_all_have_failed(lone: &mut Lone) {
 
 #[test]
 fn a_finished_job_expires_after_a_week_and_the_next_submission_deletes_it() {
-    let mut lone = with_unmanaged_node();
+    let mut lone = with_unmanaged_nodes();
     lone.submit("n1");
     wait_until_all_have_failed(&mut lone);
     lone.wall.0 += 6 * DAY_MS;
@@ -75,9 +75,9 @@ fn a_finished_job_expires_after_a_week_and_the_next_submission_deletes_it() {
 
 #[test]
 fn unfinished_jobs_are_limited_and_the_oldest_finished_ones_are_deleted() {
-    let mut lone = with_unmanaged_node();
-    for _ in 0..200 {
-        assert!(matches!(lone.submit("n1"), Response::Jobs(_)));
+    let mut lone = with_unmanaged_nodes();
+    for number in 1..=200 {
+        assert!(matches!(lone.submit(&format!("n{number}")), Response::Jobs(_)));
     }
     let refused = lone.submit("n1");
     assert!(matches!(&refused, Response::Error(it) if it.error.code == ErrorCode::TryAgain), "{refused:?}");

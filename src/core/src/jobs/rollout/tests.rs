@@ -83,10 +83,10 @@ impl Harness {
         self.rollout.begin(&selected, self.now);
         self.store();
         let mut tasks = self.rollout.take_tasks(self.now);
-        for task in tasks.extract_if(.., |task| task.kind == TaskKind::Clear) {
-            self.rollout.on_cleared(task.node, self.now);
+        while let Some(index) = tasks.iter().position(|task| task.kind == TaskKind::Clear) {
+            self.rollout.on_cleared(tasks.remove(index).node, self.now);
+            tasks.extend(self.rollout.take_tasks(self.now));
         }
-        tasks.extend(self.rollout.take_tasks(self.now));
         self.store();
         let words = |task: &Task| match task.kind {
             TaskKind::Perform => format!("{} {}", task.node, self.rollout.steps[task.step].label()),
