@@ -389,7 +389,7 @@ impl Driver {
                 self.worked = Duration::ZERO;
                 tokio::task::yield_now().await;
             }
-            if stop_at.is_some() && !self.core.has_unfinished_steps() {
+            if stop_at.is_some() && !self.core.wind_down_jobs() {
                 stop_at = stop_at.min(Some(tokio::time::Instant::now() + LAST_RESULTS_WITHIN));
             }
             self.answer_pending_join();
@@ -412,13 +412,12 @@ impl Driver {
 
     /// Stops the core, or returns until when it may first finish the steps of jobs. Killing one would leave its outcome unknown.
     fn begin_stop(&mut self) -> Option<tokio::time::Instant> {
-        if !self.core.has_unfinished_steps() {
+        if !self.core.wind_down_jobs() {
             self.stop_core();
             return None;
         }
         tracing::info!("waiting for the running steps of jobs before stopping");
         shutdown_timer::allow_for_steps();
-        self.core.wind_down_jobs();
         self.handle(Event::Wake);
         Some(tokio::time::Instant::now() + shutdown_timer::STEPS_WITHIN)
     }

@@ -31,6 +31,7 @@ use crate::jobs::lease::JobLease;
 use crate::jobs::output::OutputQueue;
 use crate::jobs::record::{Definition, JobName, Status, StoredJob, Target};
 use crate::jobs::rollout::{Changes, Rollout};
+use crate::ownership::actions::Actions;
 use crate::view::CoreView;
 
 /// The jobs that need a driver, as far as this member is concerned.
@@ -126,6 +127,12 @@ impl Driver {
             && !self.pending.values().any(|pending| matches!(pending, Pending::Clear(_)))
     }
 
+    /// Returns whether it has nothing left to do. One that leaves first stores the results of the actions that run here.
+    fn is_finished(&self, cx: &Context, actions: &Actions) -> bool {
+        self.rollout.is_at_rest()
+            || (self.has_handed_over() && !actions.has_unfinished_steps() && cx.out.job_results.is_empty())
+    }
+
     fn on_stored(&mut self, cx: &Context, is_confirmed: bool) {
         self.rollout.on_stored(is_confirmed, cx.now.boot);
         if !is_confirmed {
@@ -141,16 +148,12 @@ impl Core {
         self.jobs.restored_at = Some(at);
     }
 
-    /// Starts no further step of a job, because this member is about to stop.
+    /// Starts no further step of a job, because this member is about to stop. Returns whether a stop at this moment could
+    /// leave the outcome of a step unknown.
     #[doc(hidden)]
-    pub const fn wind_down_jobs(&mut self) {
+    pub fn wind_down_jobs(&mut self) -> bool {
         self.jobs.is_winding_down = true;
         self.actions.hold_steps();
-    }
-
-    /// Returns whether a stop at this moment could leave the outcome of a job's step unknown.
-    #[doc(hidden)]
-    pub fn has_unfinished_steps(&self) -> bool {
         let mut drivers = self.jobs.candidacies.values().filter_map(|candidacy| candidacy.driver.as_ref());
         self.actions.has_unfinished_steps() || drivers.any(|driver| !driver.has_handed_over())
     }
@@ -194,7 +197,7 @@ impl Core {
                     due = driver.rollout.next_due(now).map_or(due, |next| next.min(due));
                 }
             }
-            if candidacy.driver.as_ref().is_some_and(|driver| self.is_finished_with(driver)) {
+            if candidacy.driver.as_ref().is_some_and(|driver| driver.is_finished(&self.cx, &self.actions)) {
                 self.resign(&name, &mut candidacy);
                 // An order may have arrived in the meantime.
                 self.cx.out.changed_jobs.insert(name.as_claim().clone());
@@ -211,12 +214,6 @@ impl Core {
             driver.rollout.leave();
             driver.pending.keys().for_each(|id| self.actions.recall(&mut self.cx, *id));
         }
-    }
-
-    /// Returns whether a driver has nothing left to do. One that leaves first stores the results of the actions that run here.
-    fn is_finished_with(&self, driver: &Driver) -> bool {
-        driver.rollout.is_at_rest()
-            || (driver.has_handed_over() && !self.actions.has_unfinished_steps() && self.cx.out.job_results.is_empty())
     }
 
     /// Reads a job again of which a value has changed.
@@ -277,7 +274,7 @@ impl Core {
         let values = self.data.documents.values();
         let job = StoredJob::read(values, name.clone(), self.cx.roster.version.generation)?;
         let (targets, progress) = (job.targets(values)?, job.progress(values));
-        let loss = self.why_progress_may_be_lost(&job);
+        let loss = self.view().why_progress_may_be_lost(&job, self.jobs.restored_at);
         let StoredJob { definition, status, order, .. } = job;
         let now = self.cx.now;
         self.cx.clock.observe(LogicalTime(status.term), now.boot);
@@ -306,26 +303,6 @@ impl Core {
             logged,
             compare_at: now.boot,
         })
-    }
-
-    /// Returns why steps may have run of which the stored job knows nothing; none if it is complete.
-    fn why_progress_may_be_lost(&self, job: &StoredJob) -> Option<&'static str> {
-        let roster = &self.cx.roster;
-        let site = job.name.site().map(|site| roster.sites().get(&site));
-        // A site that ends in order hands its data back, and its members stay.
-        let has_lost_driver = job.status.driver.as_ref().is_none_or(|driver| roster.by_name(driver).is_none());
-        if site == Some(None) && has_lost_driver {
-            return Some("its site was taken back");
-        }
-        // With other voters, the read barrier has brought what the copy lacks.
-        let is_only_voter = site.flatten().map_or(roster.voters(), |site| &site.members).len() == 1;
-        let written_ms = if job.status.has_work() {
-            job.status.updated_ms.max(job.definition.submitted_ms)
-        } else {
-            job.name.written_ms(self.data.documents.values())
-        };
-        let is_from_copy = self.jobs.restored_at.is_some_and(|at| written_ms < at.0);
-        (is_only_voter && is_from_copy).then_some("its member started from a copy of its state directory")
     }
 
     /// Begins to store what has changed, and notes in the audit log when the job has stopped or ended.
@@ -379,6 +356,26 @@ impl Core {
 }
 
 impl CoreView<'_> {
+    /// Returns why steps may have run of which the stored job knows nothing; none if it is complete.
+    fn why_progress_may_be_lost(&self, job: &StoredJob, restored_at: Option<WallTime>) -> Option<&'static str> {
+        let roster = &self.cx.roster;
+        let site = job.name.site().map(|site| roster.sites().get(&site));
+        // A site that ends in order hands its data back, and its members stay.
+        let has_lost_driver = job.status.driver.as_ref().is_none_or(|driver| roster.by_name(driver).is_none());
+        if site == Some(None) && has_lost_driver {
+            return Some("its site was taken back");
+        }
+        // With other voters, the read barrier has brought what the copy lacks.
+        let is_only_voter = site.flatten().map_or(roster.voters(), |site| &site.members).len() == 1;
+        let written_ms = if job.status.has_work() {
+            job.status.updated_ms.max(job.definition.submitted_ms)
+        } else {
+            job.name.written_ms(self.data.documents.values())
+        };
+        let is_from_copy = restored_at.is_some_and(|at| written_ms < at.0);
+        (is_only_voter && is_from_copy).then_some("its member started from a copy of its state directory")
+    }
+
     /// Returns whether this member is drained, and another one that is not can drive a job.
     fn leaves_to_others(&self, name: &JobName) -> bool {
         let roster = &self.cx.roster;

@@ -11,6 +11,7 @@ use crate::jobs::record::BootMark;
 use crate::jobs::rollout::{BootState, Task};
 use crate::jobs::steps::{BootSource, Step};
 use crate::queries::boot::{BootRecord, short_hash};
+use crate::view::CoreView;
 
 /// How much of a hash identifies a boot.
 const MARK_CHARS: usize = 16;
@@ -36,8 +37,8 @@ impl Core {
             (Step::AwaitBoot { .. }, Some(BootMark::Id(_))) => return Some(BootSource::Os.action()),
             (Step::AwaitBoot { .. }, Some(BootMark::Bmc(_))) => return Some(BootSource::Bmc.action()),
             (Step::AwaitBoot { .. }, None) => Report::Pending(BootState::Unseen),
-            (Step::AwaitBoot { .. }, Some(old_boot)) => self.report_of_reboot(name, &old_boot),
-            (_, old_boot) => self.report_of_deployment(driver, name, old_boot.as_ref()),
+            (Step::AwaitBoot { .. }, Some(old_boot)) => self.view().report_of_reboot(name, &old_boot),
+            (_, old_boot) => self.view().report_of_deployment(driver, name, old_boot.as_ref()),
         };
         self.on_report(driver, task, name.clone(), report);
         None
@@ -68,15 +69,6 @@ impl Core {
         self.on_report(driver, task, result.node.clone(), report);
     }
 
-    /// Notes the boot of a node before the reboot of its deployment. It may have booted by itself since it was armed.
-    pub(super) fn note_reported_boot(&self, driver: &mut Driver, task: Task, name: &NodeName) {
-        if matches!(driver.rollout.steps.get(task.step + 2), Some(Step::Install(_)))
-            && let Some(boot) = self.view().boot_data().last_boot(name).filter(|boot| boot.is_diskless)
-        {
-            driver.rollout.note_boot(task.node, mark_of(&boot));
-        }
-    }
-
     fn on_report(&mut self, driver: &mut Driver, task: Task, name: NodeName, report: Report) {
         match report {
             Report::Up => self.on_outcome(driver, task, Outcome::Succeeded, ActionResult::new(name, None)),
@@ -90,10 +82,20 @@ impl Core {
             }
         }
     }
+}
+
+impl CoreView<'_> {
+    /// Notes the boot of a node before the reboot of its deployment. It may have booted by itself since it was armed.
+    pub(super) fn note_reported_boot(&self, driver: &mut Driver, task: Task, name: &NodeName) {
+        if matches!(driver.rollout.steps.get(task.step + 2), Some(Step::Install(_)))
+            && let Some(boot) = self.boot_data().last_boot(name).filter(|boot| boot.is_diskless)
+        {
+            driver.rollout.note_boot(task.node, mark_of(&boot));
+        }
+    }
 
     fn report_of_reboot(&self, name: &NodeName, old_boot: &BootMark) -> Report {
-        let view = self.view();
-        let data = view.boot_data();
+        let data = self.boot_data();
         let Some(boot) = data.last_boot(name).filter(|boot| mark_of(boot) != *old_boot) else {
             return Report::Pending(BootState::Unseen);
         };
@@ -109,8 +111,7 @@ impl Core {
 
     /// Returns what the node reports of the job's own deployment. Another profile or version is a failure.
     fn report_of_deployment(&self, driver: &Driver, name: &NodeName, old_boot: Option<&BootMark>) -> Report {
-        let view = self.view();
-        let data = view.boot_data();
+        let data = self.boot_data();
         let Some(found) = data.deployment(name).filter(|found| found.state != DeploymentState::Cancelled) else {
             return Report::Failed("the deployment was cancelled".to_owned());
         };

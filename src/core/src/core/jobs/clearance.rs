@@ -11,12 +11,14 @@ use collective_types::safeguards::JOB_KEEPS_VERSION;
 
 use super::tasks::{COMMAND_TIMEOUT, Pending};
 use super::{Driver, check_interval};
+use crate::context::Context;
 use crate::core::Core;
 use crate::event::RequestId;
 use crate::jobs::rollout::Task;
 use crate::jobs::steps::{Role, Step};
 use crate::jobs::versions::Replacement;
 use crate::planning::Subject;
+use crate::view::CoreView;
 
 /// Why nodes are not cleared, by their IDs; none if the check itself has failed.
 type Objections = Option<BTreeMap<NodeName, Refusal>>;
@@ -27,7 +29,7 @@ impl Core {
         let now = self.cx.now.boot;
         // Nodes in a manager's queue need no further clearance, so they are withdrawn when something is replaced.
         if now >= driver.compare_at {
-            self.pause_if_replaced(driver);
+            driver.pause_if_replaced(self.view());
         }
         if now < driver.admit_at || driver.pending.values().any(|pending| matches!(pending, Pending::Admit(_))) {
             return;
@@ -56,29 +58,13 @@ impl Core {
         id
     }
 
-    /// Begins the selected nodes that are cleared.
-    pub(super) fn on_admitted(&mut self, driver: &mut Driver, mut selected: Vec<usize>, response: &Response) {
-        let Some(mut objections) = objections_in(response) else { return self.back_off(driver) };
-        self.pause_if_replaced(driver);
-        if let Some(denied) = objections.values().find(|refusal| refusal.code == ErrorCode::Permission) {
-            return driver.rollout.pause(&denied.message);
-        }
-        // Such a node fails when its first step is cleared.
-        objections.retain(|_, refusal| refusal.code == ErrorCode::NodeBusy);
-        if !objections.is_empty() {
-            selected.retain(|node| !objections.contains_key(&driver.targets[*node].0));
-            self.back_off(driver);
-        }
-        driver.rollout.begin(&selected, self.cx.now);
-    }
-
     /// Lets the steps start that are cleared.
     pub(super) fn on_steps_cleared(&mut self, driver: &mut Driver, tasks: Vec<Task>, response: &Response) {
         let now = self.cx.now;
         let Some(mut objections) = objections_in(response) else {
             return tasks.iter().for_each(|task| driver.rollout.postpone(task.node, now));
         };
-        let replacement = self.pause_if_replaced(driver).filter(|replacement| replacement.is_operation);
+        let replacement = driver.pause_if_replaced(self.view()).filter(|replacement| replacement.is_operation);
         for task in tasks {
             let has_begun = driver.rollout.has_begun(task.node);
             let id = driver.targets[task.node].0.clone();
@@ -94,41 +80,59 @@ impl Core {
                 Some(denied) if denied.code == ErrorCode::Permission => {
                     driver.rollout.pause(&denied.message);
                     if has_begun {
-                        self.on_refused(driver, task, name, denied)
+                        self.on_refused(driver, task, name, denied);
                     } else {
-                        driver.rollout.postpone(task.node, now)
+                        driver.rollout.postpone(task.node, now);
                     }
                 }
                 Some(refusal) if refusal.code == ErrorCode::ConditionFailed => {
-                    self.on_refused(driver, task, name, refusal)
+                    self.on_refused(driver, task, name, refusal);
                 }
                 // The node is this job's already. The other job gives way when it clears its own first step.
                 Some(_) if has_begun || driver.rollout.is_armed(task.node) => driver.rollout.on_cleared(task.node, now),
                 Some(held) if held.code == ErrorCode::NodeBusy => {
                     driver.rollout.take_back(task.node);
-                    self.back_off(driver);
+                    driver.back_off(&self.cx);
                 }
                 Some(refusal) => self.on_refused(driver, task, name, refusal),
                 None => driver.rollout.on_cleared(task.node, now),
             }
         }
     }
+}
 
-    /// Admits no node for a while. The pause differs from job to job, so that two which want the same node take turns.
-    fn back_off(&self, driver: &mut Driver) {
-        let share = u32::from_str_radix(driver.name.id(), 16).unwrap_or_default() % 64;
-        driver.admit_at = self.cx.now.boot + check_interval(&self.cx) * (64 + share) / 64;
+impl Driver {
+    /// Begins the selected nodes that are cleared.
+    pub(super) fn on_admitted(&mut self, view: CoreView<'_>, mut selected: Vec<usize>, response: &Response) {
+        let Some(mut objections) = objections_in(response) else { return self.back_off(view.cx) };
+        self.pause_if_replaced(view);
+        if let Some(denied) = objections.values().find(|refusal| refusal.code == ErrorCode::Permission) {
+            return self.rollout.pause(&denied.message);
+        }
+        // Such a node fails when its first step is cleared.
+        objections.retain(|_, refusal| refusal.code == ErrorCode::NodeBusy);
+        if !objections.is_empty() {
+            selected.retain(|node| !objections.contains_key(&self.targets[*node].0));
+            self.back_off(view.cx);
+        }
+        self.rollout.begin(&selected, view.cx.now);
     }
 
-    /// Pauses a job if its profile or one of its actions was replaced, and returns which.
-    fn pause_if_replaced(&self, driver: &mut Driver) -> Option<Replacement> {
-        driver.compare_at = self.cx.now.boot + check_interval(&self.cx);
-        let spec = &driver.definition.spec;
-        let replacement = driver.versions()?.replacement(&self.view().boot_data().versions_for(spec), spec)?;
+    /// Admits no node for a while. The pause differs from job to job, so that two which want the same node take turns.
+    fn back_off(&mut self, cx: &Context) {
+        let share = u32::from_str_radix(self.name.id(), 16).unwrap_or_default() % 64;
+        self.admit_at = cx.now.boot + check_interval(cx) * (64 + share) / 64;
+    }
+
+    /// Pauses the job if its profile or one of its actions was replaced, and returns which.
+    fn pause_if_replaced(&mut self, view: CoreView<'_>) -> Option<Replacement> {
+        self.compare_at = view.cx.now.boot + check_interval(view.cx);
+        let spec = &self.definition.spec;
+        let replacement = self.versions()?.replacement(&view.boot_data().versions_for(spec), spec)?;
         if !JOB_KEEPS_VERSION.forbids(true) {
             return None;
         }
-        driver.rollout.pause(&format!("{} was replaced", replacement.what));
+        self.rollout.pause(&format!("{} was replaced", replacement.what));
         Some(replacement)
     }
 }

@@ -20,7 +20,7 @@ impl Core {
     pub(super) fn on_outcome(&mut self, driver: &mut Driver, task: Task, outcome: Outcome, result: ActionResult) {
         let is_recovery = driver.rollout.running_step(task.node).is_some_and(|it| it.interrupted.is_some());
         if outcome == Outcome::Succeeded && !is_recovery {
-            self.note_reported_boot(driver, task, &result.node);
+            self.view().note_reported_boot(driver, task, &result.node);
             if self.jobs.outputs.contains_key(driver.name.id()) {
                 driver.keep_output(task, &result);
             }

@@ -239,7 +239,7 @@ impl Core {
         }
         for (id, response) in replies {
             match driver.pending.remove(id) {
-                Some(Pending::Admit(selected)) => self.on_admitted(driver, selected, response),
+                Some(Pending::Admit(selected)) => driver.on_admitted(self.view(), selected, response),
                 Some(Pending::Clear(tasks)) => self.on_steps_cleared(driver, tasks, response),
                 Some(Pending::Deployment(tasks)) => self.on_deployment_changed(driver, tasks, response),
                 Some(Pending::Action(unanswered)) => debug_assert!(unanswered.is_empty(), "results come first"),

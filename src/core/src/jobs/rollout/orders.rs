@@ -71,9 +71,9 @@ impl Rollout {
             _ => return self.set(node, Progress::Waiting),
         };
         if step < self.steps.len() {
-            self.set(node, Progress::Retrying(step))
+            self.set(node, Progress::Retrying(step));
         } else {
-            self.end(node, Progress::Done, now)
+            self.end(node, Progress::Done, now);
         }
     }
 

@@ -128,7 +128,7 @@ impl Rollout {
             Outcome::Succeeded => self.enter(node, self.step_after(running.step), now),
             Outcome::Blocked(failure) => self.on_blocked(node, running, failure, now),
             Outcome::Busy(failure) => {
-                self.retry_within(node, BUSY_WITHIN, now).unwrap_or_else(|| self.give_up(node, running, failure, now))
+                self.retry_within(node, BUSY_WITHIN, now).unwrap_or_else(|| self.give_up(node, running, failure, now));
             }
             Outcome::Lost => {
                 self.attempt(node).is_lost = true;

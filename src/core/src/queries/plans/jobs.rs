@@ -218,7 +218,7 @@ impl Planner {
             let has_work = job.as_ref().is_some_and(StoredJob::needs_driver);
             match job {
                 _ if is_expired(&self.values, &name, job.as_ref(), self.now) => {
-                    removed.extend(is_local.then_some(name))
+                    removed.extend(is_local.then_some(name));
                 }
                 Some(job) if has_work || job.status.is_unfinished() => {
                     own += usize::from(job.definition.owner == owner);
