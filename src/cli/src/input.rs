@@ -57,6 +57,17 @@ impl Context<'_, '_> {
         Ok(if joined.len() < 1024 && InviteToken::parse(&joined).is_ok() { joined } else { text })
     }
 
+    /// Reads the text of an action or a hook that is to be shared.
+    pub(super) fn read_definition(&mut self, path: &Path) -> Result<String, Failure> {
+        if !path.exists() {
+            let hint = "give the path of a file, such as one in /usr/share/doc/collective/examples";
+            return Err(refuse(ErrorCode::BadData, format!("cannot read {}: no such file", path.display()), hint));
+        }
+        String::from_utf8(self.read_bytes(path, DEFINITION_BYTES_MAX)?).map_err(|_| {
+            refuse(ErrorCode::BadData, format!("{}: the file is not valid UTF-8; save it as UTF-8", path.display()), "")
+        })
+    }
+
     /// Reads a whole file of at most `limit` bytes; `-` is stdin.
     pub(super) fn read_bytes(&mut self, path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
         let shown = path.display();
@@ -106,17 +117,4 @@ impl Context<'_, '_> {
             }
         }
     }
-}
-
-/// Reads the text of an action or a hook that is to be shared.
-pub(super) fn read_definition(file: &Path) -> Result<String, Failure> {
-    let unreadable = |why: String| refuse(ErrorCode::BadData, format!("{}: {why}", file.display()), "");
-    if std::fs::metadata(file).is_ok_and(|found| found.is_file() && found.len() > DEFINITION_BYTES_MAX) {
-        return Err(unreadable(format!("the file is larger than {DEFINITION_BYTES_MAX} bytes")));
-    }
-    let bytes = std::fs::read(file).map_err(|error| {
-        let hint = "give the path of a file, such as one in /usr/share/doc/collective/examples";
-        refuse(ErrorCode::BadData, format!("cannot read {}: {error}", file.display()), hint)
-    })?;
-    String::from_utf8(bytes).map_err(|_| unreadable("the file is not valid UTF-8; save it as UTF-8".to_owned()))
 }

@@ -6,7 +6,6 @@ use clap::Subcommand;
 use collective_api::{ErrorCode, Request, call};
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
-use crate::input::read_definition;
 use crate::permissions::check_permission;
 use crate::render::Form;
 use crate::timeouts::WRITE_TIMEOUT;
@@ -43,7 +42,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: ActionAction) -> Result<u8, 
         ActionAction::List => cx.request_and_print(&Request::Actions, Form::Plain),
         ActionAction::Show { action } => show(cx, &action),
         ActionAction::Add { file } => {
-            let request = share(&file, false)?;
+            let request = share(cx, &file, false)?;
             let known = cx.call(call::Actions, ANSWER_TIMEOUT)?;
             if let Request::ShareAction { action, .. } = &request
                 && known.actions.iter().any(|known| known.action == *action && known.shared.is_none())
@@ -52,7 +51,10 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: ActionAction) -> Result<u8, 
             }
             cx.change(&request, WRITE_TIMEOUT)
         }
-        ActionAction::Check { file } => cx.change(&share(&file, true)?, WRITE_TIMEOUT),
+        ActionAction::Check { file } => {
+            let request = share(cx, &file, true)?;
+            cx.change(&request, WRITE_TIMEOUT)
+        }
         ActionAction::Remove { action } => {
             cx.change(&Request::ShareAction { action, definition: None, dry_run: false }, WRITE_TIMEOUT)
         }
@@ -77,7 +79,7 @@ fn show(cx: &mut Context<'_, '_>, action: &str) -> Result<u8, Failure> {
             ));
         }
         cx.note(&format!("{action} is defined in the local file {}", path.display()))?;
-        read_definition(&path)?
+        cx.read_definition(&path)?
     } else if let Some(text) = known.ok_or_else(|| missing(format!("action {action} not found")))?.shared {
         check_permission(cx, Request::ShareAction { action: action.to_owned(), definition: None, dry_run: true })?;
         text
@@ -94,7 +96,7 @@ fn show(cx: &mut Context<'_, '_>, action: &str) -> Result<u8, Failure> {
 }
 
 /// Returns the request that shares the action of a file.
-fn share(file: &Path, dry_run: bool) -> Result<Request, Failure> {
+fn share(cx: &mut Context<'_, '_>, file: &Path, dry_run: bool) -> Result<Request, Failure> {
     let action = file.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default().to_owned();
-    Ok(Request::ShareAction { action, definition: Some(read_definition(file)?), dry_run })
+    Ok(Request::ShareAction { action, definition: Some(cx.read_definition(file)?), dry_run })
 }

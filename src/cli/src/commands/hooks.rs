@@ -13,7 +13,6 @@ use serde::Serialize;
 use super::config::load;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::table;
-use crate::input::read_definition;
 use crate::permissions::check_permission;
 use crate::timeouts::WRITE_TIMEOUT;
 
@@ -108,7 +107,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: HooksAction) -> Result<u8, F
         }
         HooksAction::Add { file, batch, service } => {
             // Editors on Windows put a mark before the text, and end lines in a way that no shell reads.
-            let script = read_definition(&file)?.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+            let script = cx.read_definition(&file)?.trim_start_matches('\u{feff}').replace("\r\n", "\n");
             let whole = std::path::absolute(&file).unwrap_or_default();
             let is_in = |dir: &str| !(batch || service) && whole.parent().is_some_and(|parent| parent.ends_with(dir));
             let kinds = [(BATCH_DIR, batch), (SERVICE_DIR, service)];
