@@ -80,8 +80,9 @@ enum JobsAction {
         /// Also end the nodes in progress before their next step; a power cycle is completed
         #[arg(long)]
         now: bool,
-        /// The ID of the job
-        job: String,
+        /// The IDs of the jobs
+        #[arg(required = true, value_name = "JOB")]
+        job: Vec<String>,
     },
 }
 
@@ -124,12 +125,23 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: JobsArgs) -> Result<u8, Failur
             cx.call(call::RetryJobNodes { job: job.clone(), nodes, skip_step: true }, WRITE_TIMEOUT)?;
             await_order(cx, job, JobOrder::Retry)
         }
-        Some(JobsAction::Cancel { job, now: false }) => control(cx, job, JobOrder::Cancel),
-        Some(JobsAction::Cancel { job, now: true }) => {
-            cx.call(call::AbortJob { job: job.clone() }, WRITE_TIMEOUT)?;
-            await_order(cx, job, JobOrder::Cancel)
+        Some(JobsAction::Cancel { job, now }) => cancel(cx, job, now),
+    }
+}
+
+/// Cancels jobs. All orders are stored first, so that no job goes on while another one stops.
+fn cancel(cx: &mut Context<'_, '_>, jobs: Vec<String>, now: bool) -> Result<u8, Failure> {
+    for job in jobs.iter().cloned() {
+        if now {
+            cx.call(call::AbortJob { job }, WRITE_TIMEOUT)?;
+        } else {
+            cx.call(call::ControlJob { job, order: JobOrder::Cancel }, WRITE_TIMEOUT)?;
         }
     }
+    for job in jobs {
+        await_order(cx, job, JobOrder::Cancel)?;
+    }
+    Ok(0)
 }
 
 /// Prints all jobs, or one with its nodes.

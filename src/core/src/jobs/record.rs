@@ -72,9 +72,25 @@ pub(crate) struct Definition {
     /// What its profile and actions were at the submission; none for a job of release 0.5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) versions: Option<Versions>,
+    /// The user who has created the owner, if that is a token of a user with limited rights.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) token_creator: Option<String>,
+    /// Whether it was submitted with an idempotency key.
+    #[serde(default)]
+    pub(crate) has_key: bool,
 }
 
 impl Definition {
+    /// Returns the user whose quota the job counts against.
+    pub(crate) fn account(&self) -> &str {
+        self.token_creator.as_deref().unwrap_or(&self.owner)
+    }
+
+    /// Returns whether a user may see and control the job without further rights.
+    pub(crate) fn belongs_to(&self, user: &str) -> bool {
+        self.owner == user || self.account() == user
+    }
+
     pub(crate) fn steps(&self) -> Vec<Step> {
         steps_of(&self.spec, self.layout)
     }
@@ -375,6 +391,11 @@ impl JobName {
     /// Returns the writes that delete all values of the job.
     pub(crate) fn put_removal(&self, values: &Values) -> Vec<Put> {
         values.stored_attributes(&self.entity()).map(|(key, _)| self.put(key, None)).collect()
+    }
+
+    /// Returns the size of all values of the job.
+    pub(crate) fn stored_bytes(&self, values: &Values) -> usize {
+        values.stored_attributes(&self.entity()).map(|(_, value)| value.len()).sum()
     }
 
     /// Returns when a value of the job was last written, by its author's clock.

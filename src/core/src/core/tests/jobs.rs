@@ -85,5 +85,9 @@ fn unfinished_jobs_are_limited_and_the_oldest_finished_ones_are_deleted() {
         wait_until_all_have_failed(&mut lone);
         assert!(matches!(lone.submit("n1"), Response::Jobs(_)));
     }
+    assert_eq!(lone.stored_jobs(), 203, "their idempotency keys last for a day");
+    wait_until_all_have_failed(&mut lone);
+    lone.wall.0 += 2 * DAY_MS;
+    lone.submit("n1");
     assert_eq!(lone.stored_jobs(), 201);
 }

@@ -52,6 +52,8 @@ impl Harness {
             layout,
             repeatable: ["drain".to_owned()].into(),
             versions: None,
+            token_creator: None,
+            has_key: false,
         };
         let rollout = Rollout::new(&definition, status.clone(), progress.clone(), LEASE, now);
         Self { definition, rollout, now, status, progress, number: 0 }

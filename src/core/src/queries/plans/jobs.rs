@@ -2,6 +2,7 @@
 
 mod clearance;
 mod orders;
+mod quotas;
 mod validation;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use collective_api::{ActionDescription, Done, ErrorCode, JobSpec, Refusal, Request, Response, StoredJobs, Wait};
 use collective_db::{Entity, Put, WriteOptions};
 use collective_types::count::count;
-use collective_types::name::{NodeName, SiteName};
+use collective_types::name::NodeName;
 
 use self::validation::validate;
 use crate::data::writes::refuse_write;
@@ -19,19 +20,16 @@ use crate::planning::{Audited, Owners, Plan, PreparedWrite, Subject};
 use crate::queries::boot::short_hash;
 use crate::queries::capacity::check_capacity;
 use crate::queries::independence::Claims;
-use crate::queries::lookups::jobs::{find_job, is_expired, report};
+use crate::queries::lookups::jobs::{find_job, report};
 use crate::queries::lookups::unserved;
 use crate::queries::planner::Planner;
 use crate::queries::plans::PlannedWrite;
+use crate::queries::rights::tokens::creator_of;
 use crate::view::CoreView;
 
 const ID_CHARS: usize = 8;
 /// How long a rollout waits for the report of a deployment, unless it says otherwise.
 const INSTALL_WITHIN_MS: u64 = 2 * 3_600_000;
-/// How many running and paused jobs one user may have, and all users together.
-const UNFINISHED_MAX: (usize, usize) = (200, 1_000);
-/// How many finished jobs are kept for the collective, and for each site.
-const FINISHED_MAX: usize = 200;
 
 /// How the other members differ from this one.
 #[derive(Clone, Copy, Debug, Default)]
@@ -173,12 +171,13 @@ impl Planner {
                 ..Done::default()
             })));
         }
-        let mut puts = self.make_room(&owner, site)?;
         let target = |node| Target(self.values.node_id(node).clone(), spec.node_arguments.get(node).cloned());
         let targets: Vec<_> = nodes.iter().map(target).collect();
         let mut definition = Definition {
             spec: stored_spec,
             digest,
+            token_creator: creator_of(&self.values, &owner),
+            has_key: key.is_some(),
             owner,
             limited_by: self.person().cloned(),
             origin: self.me,
@@ -192,7 +191,9 @@ impl Planner {
             versions: Some(self.boot_data().versions_for(spec)),
         };
         let name = JobName::new(id, site);
-        puts.extend(name.put_new(&mut definition, &targets));
+        let new = name.put_new(&mut definition, &targets);
+        let mut puts = self.make_room(&definition, &new, site)?;
+        puts.extend(new);
         check_capacity(&self.values, &puts)?;
         let message = format!("job {id} started: {}", count(nodes.len(), "node"));
         self.write_job(puts, nodes, message, &StoredJob::new(name, definition))
@@ -204,44 +205,6 @@ impl Planner {
         // A plain cycle stays a job that older members can take over.
         let splits_cycle = has_built_in_power && (awaits_boot || (spec.is_paced() && !self.others.has_older_release));
         Layout { awaits_boot, splits_cycle, has_built_in_power }
-    }
-
-    /// Returns the writes that delete old jobs, or a refusal if there are too many unfinished ones.
-    fn make_room(&self, owner: &str, site: Option<&SiteName>) -> Result<Vec<Put>, Refusal> {
-        let mut removed = Vec::new();
-        let mut finished = Vec::new();
-        let (mut own, mut all) = (0, 0);
-        for name in JobName::all(&self.values) {
-            // A site's job may be deleted only under that site's lock.
-            let is_local = name.site().filter(|site| self.roster.sites().get(site).is_some()).as_ref() == site;
-            let job = StoredJob::read(&self.values, name.clone(), self.roster.version.generation);
-            let has_work = job.as_ref().is_some_and(StoredJob::needs_driver);
-            match job {
-                _ if is_expired(&self.values, &name, job.as_ref(), self.now) => {
-                    removed.extend(is_local.then_some(name));
-                }
-                Some(job) if has_work || job.status.is_unfinished() => {
-                    own += usize::from(job.definition.owner == owner);
-                    all += 1;
-                }
-                // Those that still need a person, or keep nodes on their old version, go last.
-                Some(job) if is_local => {
-                    let is_needed = job.is_failed_rollout() || self.boot_data().is_holding_back(&job);
-                    finished.push(((is_needed, job.status.updated_ms), name));
-                }
-                _ => {}
-            }
-        }
-        if own >= UNFINISHED_MAX.0 || all >= UNFINISHED_MAX.1 {
-            let (each, total) = UNFINISHED_MAX;
-            let message =
-                format!("too many running and paused jobs: the limit is {each} per user, and {total} in total");
-            return Err(Refusal::new(ErrorCode::TryAgain, message, "cancel paused ones: collective jobs cancel JOB"));
-        }
-        finished.sort();
-        finished.truncate(finished.len().saturating_sub(FINISHED_MAX));
-        removed.extend(finished.into_iter().map(|(_, name)| name));
-        Ok(removed.iter().flat_map(|name| name.put_removal(&self.values)).collect())
     }
 
     fn write_job(

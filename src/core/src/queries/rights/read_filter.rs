@@ -14,6 +14,7 @@ use collective_types::name::{GroupName, NodeName};
 use collective_types::time::{WallTime, time_text};
 
 use super::Held;
+use crate::jobs::record::JobName;
 use crate::ownership::placement::RosterPlacement;
 use crate::queries::discovery::KnownMachines;
 use crate::queries::lookups::nodes_of;
@@ -117,7 +118,10 @@ impl ReadFilter {
             // A user without any right gets the public view of the status socket.
             (Request::Machines { .. }, _) if held.giving(&Right::Look).next().is_none() => {}
             (_, Response::Machines(found)) => visible.trim_reservations(found),
-            (_, Response::Jobs(found)) => found.jobs.retain(|job| job.owner == self.person.user),
+            (_, Response::Jobs(found)) => found.jobs.retain(|job| {
+                let definition = JobName::find(&self.values, &job.id).and_then(|name| name.definition(&self.values));
+                job.owner == self.person.user || definition.is_some_and(|it| it.belongs_to(&self.person.user))
+            }),
             (_, Response::Discovered(found)) => {
                 let known =
                     KnownMachines::new(&self.values, &self.placement, found.machines.iter().map(|it| &it.sighting));

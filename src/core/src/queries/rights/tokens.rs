@@ -117,6 +117,20 @@ pub(crate) fn is_valid(values: &Values, user: &str, now: WallTime) -> bool {
     records(values).any(|(name, record)| record.user(name) == user && record.expires_ms > now.0)
 }
 
+/// Returns the user who has created a token, directly or through other tokens. None if `user` is no token, or an
+/// administrator has created it, for each of those may serve another tenant.
+pub(crate) fn creator_of(values: &Values, user: &str) -> Option<String> {
+    let mut creator = None;
+    // A token is younger than its creator, so no chain is longer than the list of tokens.
+    for _ in names(values) {
+        let user = creator.as_deref().unwrap_or(user);
+        let name = user.strip_prefix(TOKEN_USER_PREFIX).and_then(|rest| rest.split(TOKEN_ID_SEPARATOR).next());
+        let Some(owner) = name.and_then(|name| record(values, name)?.0.limited_by) else { break };
+        creator = Some(owner.user);
+    }
+    creator
+}
+
 /// Returns the rights of all tokens.
 pub(super) fn all_grants(values: &Values) -> impl Iterator<Item = Grant<'_>> {
     names(values).filter_map(|name| read(values, name)).flat_map(|(_, grants)| grants)
