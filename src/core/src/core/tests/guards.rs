@@ -8,6 +8,7 @@ mod effects;
 mod repetition;
 mod rights;
 mod sites;
+mod tenants;
 mod tokens;
 
 use std::sync::Arc;

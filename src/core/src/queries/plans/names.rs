@@ -21,6 +21,19 @@ pub(crate) fn spelt_names(typed: &str) -> Result<Vec<String>, Refusal> {
     Ok(names)
 }
 
+/// Returns whether a valid name, such as `n1-n4`, stands for other names in a noderange.
+pub(crate) fn is_range(name: &str) -> bool {
+    spelt_names(name).is_ok_and(|names| names != [name])
+}
+
+/// Refuses a new name that is a range. It would change what that range selects.
+pub(crate) fn refuse_range_as_name(name: &str) -> Result<(), Refusal> {
+    if is_range(name) {
+        return Err(Refusal::new(ErrorCode::BadData, format!("{name} is a range, not a name"), "choose another name"));
+    }
+    Ok(())
+}
+
 /// Converts texts to the names of nodes or groups. The refusal lists all invalid ones.
 pub(crate) fn owners_of<N>(
     names: &[String],

@@ -13,7 +13,7 @@ use crate::data::manager_records::{put_record, raised};
 use crate::queries::lookups::owners;
 use crate::queries::planner::Planner;
 use crate::queries::plans::PlannedWrite;
-use crate::queries::plans::names::{note_on_case, refuse_shared_name};
+use crate::queries::plans::names::{note_on_case, refuse_range_as_name, refuse_shared_name};
 use crate::queries::refusals::refuse_attribute;
 
 impl Planner {
@@ -28,6 +28,7 @@ impl Planner {
         if stored.node_exists(to) {
             return Err(name_in_use("node", node.as_str(), to.as_str()));
         }
+        refuse_range_as_name(to.as_str())?;
         refuse_shared_name(stored, &Owner::Node(to.clone()))?;
         let (old, new) = (Entity::Node(node.clone()), Entity::Node(to.clone()));
         let mut plan = self.plan_new_name(&old, &new);
@@ -55,6 +56,7 @@ impl Planner {
         if group_exists(stored, to) {
             return Err(name_in_use("group", group.as_str(), to.as_str()));
         }
+        refuse_range_as_name(to.as_str())?;
         refuse_shared_name(stored, &Owner::Group(to.clone()))?;
         let mut plan = self.plan_new_name(&Entity::Group(group.clone()), &Entity::Group(to.clone()));
         for (node, row) in stored.rows() {

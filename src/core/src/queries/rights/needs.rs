@@ -123,14 +123,20 @@ impl Held<'_> {
             | Request::RetryJobNodes { job, .. }
             | Request::JobOutput { job, .. } => {
                 match JobName::find(values, job).and_then(|job| job.definition(values)) {
-                    Some(job) if job.owner != self.person.user => everywhere(All, "control the jobs of other users"),
+                    Some(job) if !job.belongs_to(&self.person.user) => {
+                        everywhere(All, "control the jobs of other users")
+                    }
                     _ => Ok(()),
                 }
             }
             Request::Reserve { nodes, .. } => on(Switch, "reserve", nodes),
             Request::Release { nodes, .. } => on(Switch, "release", nodes),
             // OS deployment.
-            Request::Deploy { nodes, .. } | Request::CancelDeployment { nodes } => on(Right::Deploy, "deploy", nodes),
+            Request::Deploy { nodes, profile, .. } => {
+                on(Right::Deploy, "deploy", nodes)?;
+                super::private_files::check(self, values, &Right::Deploy, profile)
+            }
+            Request::CancelDeployment { nodes } => on(Right::Deploy, "deploy", nodes),
             Request::AddProfile { .. }
             | Request::AddProfileForDeployment { .. }
             | Request::StageProfile { .. }

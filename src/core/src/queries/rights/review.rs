@@ -22,7 +22,8 @@ use zeroize::Zeroizing;
 
 use super::effect::{AffectedNode, Effect};
 use super::{
-    Grant, Held, address_changes, all_grants, covered, identities, inherited_secrets, lost_leases, secret_routes,
+    Grant, Held, address_changes, all_grants, covered, identities, inherited_secrets, kernel_arguments, lost_leases,
+    names, private_files, secret_routes,
 };
 use crate::data::address_cache::AddressCache;
 use crate::ownership::placement::RosterPlacement;
@@ -87,13 +88,16 @@ pub(crate) fn review(before: &Values, puts: &[Put], context: ReviewContext<'_>) 
         held.check_assignments(&effect, context.is_undo)?;
         held.check_no_gain(&effect)?;
         held.check_unattended_trust(&effect, context.is_undo)?;
+        private_files::check_write(held, &effect)?;
+        kernel_arguments::check(held, &effect)?;
     }
     let resolver = Resolver::new(before);
     let attributes = effect.attributes();
     let mut nodes = Vec::from_iter(&effect.nodes);
     nodes.retain(|node| node.old.as_ref().is_none_or(|old| needs_full_review(&resolver, old, &attributes)));
+    let check_names = || held.as_ref().map_or(Ok(()), |held| names::check(held, &effect, context.roster));
     if nodes.is_empty() && effect.groups().next().is_none() {
-        return Ok(Review::default());
+        return check_names().map(|()| Review::default());
     }
     let placement = RosterPlacement::new(context.roster);
     let mut compares_identities = false;
@@ -108,6 +112,7 @@ pub(crate) fn review(before: &Values, puts: &[Put], context: ReviewContext<'_>) 
     }
     let members = MemberNetworks::all(before, context.roster, context.member_addresses);
     let mut review = address_changes::review(held.as_ref(), &effect, &nodes, &placement, &members, context)?;
+    check_names()?;
     review.warnings.splice(..0, lost_leases::warning(&effect, &nodes, &placement, &members));
     if compares_identities {
         review.compared = Compared::Everything;

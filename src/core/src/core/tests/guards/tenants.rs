@@ -1,0 +1,114 @@
+//! A right for one rack does not reach another rack through names, images or the job store.
+
+use collective_api::token_user;
+
+use super::*;
+
+fn tenants() -> Bench {
+    let mut bench = Bench::with_racks();
+    bench.prepare(&[
+        "set-group everything collective.managercandidates=mgt1",
+        "set n[1-4] net.ipv4_address=10.0.0.{n1} net.hwaddr=02:00:00:00:00:0{n1}",
+        "grant user:ann edit,deploy rack1",
+        "grant user:bob look rack2",
+    ]);
+    bench
+}
+
+/// Returns the request for a job that waits for a week after its first node.
+fn slow_job(nodes: &str) -> String {
+    let job = json!({"nodes": nodes, "run": {"action": "sensors"}, "at_once": 1, "every_ms": 7 * 24 * HOUR_MS});
+    format!("submit-job {}", json!({ "job": job }))
+}
+
+#[test]
+fn no_name_takes_over_a_range() {
+    let mut bench = tenants();
+    bench.expect(ADMIN, &[("rename n1 n3-n4", BAD_DATA), ("rename-group rack1 n3-n4", BAD_DATA)]);
+    bench.expect("ann", &[("define n[3]-n4 groups=rack1", DENIED), ("define n[3]-spare groups=rack1", OK)]);
+}
+
+#[test]
+fn the_host_names_of_another_rack_cannot_be_taken() {
+    let mut bench = tenants();
+    bench.prepare(&["set-group rack2 dns.domain=b.example", "set n3 net.ib0.ipv4_address=10.1.0.3"]);
+    bench.expect(
+        "ann",
+        &[
+            ("set n1 net.hostname=n3.b.example", DENIED),
+            ("set n1 net.hostname=N3-ib0", DENIED),
+            ("define N3 groups=rack1", DENIED),
+            ("define n4.b groups=rack1", OK),
+            ("set n4.b dns.domain=example", DENIED),
+            ("set n1 net.hostname=login dns.domain=b.example", OK),
+        ],
+    );
+}
+
+#[test]
+fn an_image_with_private_files_reaches_only_the_racks_that_were_given_it() {
+    let mut bench = tenants();
+    let file = json!({"sha256": "0".repeat(64), "bytes": 1});
+    let files = json!({"collective-overlay": file});
+    let profile = json!({"name": "finance", "kind": "diskless", "files": files, "templates": {"boot.ipxe": "boot"}});
+    bench.prepare(&[&format!("add-profile {}", json!({ "profile": profile }))]);
+    bench.expect("ann", &[("may deploy n1 finance", OK)]);
+    bench.prepare(&["set-group everything secret.overlaykey=00", "set-group rack2 deployment.profile=finance"]);
+    let ways =
+        ["deploy n1 finance", "set n2 deployment.profile=finance", "define n5 groups=rack1 deployment.profile=finance"];
+    bench.expect("ann", &ways.map(|way| (way, DENIED)));
+    bench.prepare(&["set n1 deployment.profile=finance"]);
+    bench.expect("ann", &ways.map(|way| (way, OK)));
+}
+
+#[test]
+fn kernel_arguments_that_are_code_need_the_right_programs() {
+    let mut bench = tenants();
+    bench.prepare(&[
+        "set-group rack1 custom.kernelargs=memmap=64K$0x18690000",
+        "set n2 custom.kernelargs={custom.more}",
+    ]);
+    bench.expect(
+        "ann",
+        &[
+            ("set n1 custom.kernelargs=collective.target=disk", DENIED),
+            ("set n1 custom.kernelargs=&&", DENIED),
+            ("set n1 custom.kernelargs=a$(id)", DENIED),
+            ("set n2 custom.more=collective.target=disk", DENIED),
+            ("set n1 custom.kernelargs=console=ttyS1,115200", OK),
+            ("define n5 groups=rack1", OK),
+        ],
+    );
+}
+
+#[test]
+fn the_jobs_of_a_token_are_those_of_its_creator() {
+    let mut bench = tenants();
+    let mut tokens = Vec::new();
+    for name in ["first", "second"] {
+        let created = bench.ask("ann", &format!("create-token {name} look rack1"));
+        tokens.push(token_user(created["token"].as_str().expect("a token")).expect("a token"));
+    }
+    let id = bench.ask(&tokens[0], &slow_job("rack1"))["jobs"][0]["id"].clone();
+    for _ in 1..200 {
+        bench.ask(&tokens[0], &slow_job("rack1"));
+    }
+    let full = Some(ErrorCode::TryAgain);
+    bench.expect(&tokens[1], &[(&slow_job("rack1"), full)]);
+    bench.expect("ann", &[(&slow_job("rack1"), full)]);
+    bench.expect("bob", &[(&slow_job("rack2"), OK)]);
+
+    let cancel = format!("control-job {}", json!({"job": id, "order": "cancel"}));
+    for (user, listed, outcome) in [("bob", 1, DENIED), (&tokens[1], 0, DENIED), ("ann", 200, OK)] {
+        assert_eq!(bench.ask(user, "jobs")["jobs"].as_array().map(Vec::len), Some(listed), "{user}");
+        bench.expect(user, &[(&cancel, outcome)]);
+    }
+}
+
+#[test]
+fn the_size_of_a_users_jobs_is_limited() {
+    let mut bench = tenants();
+    let arguments = json!({"n1": ["root", "x".repeat(33 << 20)]});
+    let job = json!({"nodes": "n1", "run": {"action": "shell"}, "node_arguments": arguments});
+    bench.expect(ADMIN, &[(&format!("submit-job {}", json!({ "job": job })), USAGE)]);
+}
