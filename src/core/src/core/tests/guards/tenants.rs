@@ -25,7 +25,7 @@ fn slow_job(nodes: &str) -> String {
 fn no_name_takes_over_a_range() {
     let mut bench = tenants();
     bench.expect(ADMIN, &[("rename n1 n3-n4", BAD_DATA), ("rename-group rack1 n3-n4", BAD_DATA)]);
-    bench.expect("ann", &[("define n[3]-n4 groups=rack1", DENIED), ("define n[3]-spare groups=rack1", OK)]);
+    bench.expect("ann", &[("claim n3-n4 groups=rack1", DENIED), ("claim n3-spare groups=rack1", OK)]);
 }
 
 #[test]
