@@ -58,6 +58,14 @@ pub(crate) enum Rule {
     JobStops,
     /// I20: at the end, every node of a job is finished, untouched, or reported as failed or unknown.
     JobEnds,
+    /// I21: a job never has more machines down than it allows.
+    MachinesDown,
+    /// I22: a change that breaks every machine reaches only the canaries.
+    CanariesOnly,
+    /// I23: no machine gets its first action after a pause or cancellation was acknowledged.
+    StopMeansStop,
+    /// I24: a node that is done has completed its reboot, and runs the version of its job.
+    DoneRunsVersion,
     /// An incarnation is durable before other members see it, and is never used twice.
     Incarnation,
     /// A time limit set by the scenario.
@@ -95,6 +103,10 @@ impl Rule {
             Self::JobPace => ("I18 job pace", 2),
             Self::JobStops => ("I19 job stops", 2),
             Self::JobEnds => ("I20 job ends", 4),
+            Self::MachinesDown => ("I21 machines down", 2),
+            Self::CanariesOnly => ("I22 canaries only", 2),
+            Self::StopMeansStop => ("I23 stop means stop", 2),
+            Self::DoneRunsVersion => ("I24 done runs version", 2),
             Self::Incarnation => ("incarnation", 2),
             Self::BoundedTime => ("bounded time", 3),
             Self::Convergence => ("I4 convergence", 4),

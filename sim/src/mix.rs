@@ -28,6 +28,7 @@ pub(crate) enum Purpose {
     Turn,
     Round,
     Branch,
+    Machine,
 }
 
 /// The source of all random draws of a run.

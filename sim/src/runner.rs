@@ -15,6 +15,7 @@ mod joins;
 mod load;
 mod manager_agreement;
 pub(crate) mod probes;
+mod rollouts;
 pub(crate) mod run;
 pub(crate) mod services;
 mod steps;
@@ -234,6 +235,7 @@ impl<P: Platform> Runner<P> {
             let _ = probing.await;
         }
         self.check_jobs().await;
+        self.await_rollouts().await;
         self.converge(scenario.expect.converge_ms, faults).await
     }
 

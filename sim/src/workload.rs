@@ -143,6 +143,9 @@ pub(crate) struct Load {
     /// The mean time between two stored jobs; zero for none.
     #[serde(rename = "jobs-every", with = "As::<Ms>")]
     pub(crate) jobs_every_ms: u64,
+    /// The mean time between two rollouts to machines that have a state; zero for none.
+    #[serde(rename = "rollouts-every", with = "As::<Ms>")]
+    pub(crate) rollouts_every_ms: u64,
     /// The mean time between two actions on nodes; zero for no actions.
     #[serde(rename = "actions-every", with = "As::<Ms>")]
     pub(crate) actions_every_ms: u64,
@@ -166,6 +169,7 @@ impl Default for Load {
             churn: false,
             deployments_every_ms: 0,
             jobs_every_ms: 0,
+            rollouts_every_ms: 0,
             actions_every_ms: 0,
             clients_every_ms: 0,
             commands_every_ms: 0,

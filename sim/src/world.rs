@@ -1,6 +1,7 @@
 //! Simulation level `core`: a discrete-event simulation that runs production cores in virtual time, and performs their
 //! effects in the order given.
 
+mod action_queue;
 mod answers;
 mod budget;
 mod gossip;
@@ -34,6 +35,7 @@ use crate::runner::Options;
 use crate::runner::run::Run;
 use crate::scenario::Scenario;
 use crate::world::notes::Trace;
+use action_queue::QueuedAction;
 use answers::PendingRequest;
 use budget::Budget;
 use gossip::Received;
@@ -104,6 +106,8 @@ pub(crate) struct World {
     past: BTreeMap<(usize, usize), (Disk, Fingerprint)>,
     /// The numbers of the actions that each process started.
     jobs: BTreeMap<(usize, JobId), u64>,
+    /// The actions that wait for their turn, by the member, the life of its process and their ID.
+    action_queue: BTreeMap<(usize, u64, JobId), QueuedAction>,
     received: Received,
     /// A cache of the site of each key, as long as no two sites share one.
     keys: BTreeMap<Fingerprint, usize>,

@@ -82,6 +82,12 @@ pub(super) fn at_this_level(scenario: &Scenario, seed: u64, text: &str) -> anyho
     if scenario.workload.churn {
         bail!("{}level netns does not delete and invite members at random", place(text, "churn"));
     }
+    if scenario.workload.rollouts_every_ms > 0 {
+        bail!(
+            "{}level netns does not simulate the machines of rollouts; level core does",
+            place(text, "rollouts-every")
+        );
+    }
     if scenario.expect.violates.is_some() {
         bail!("{}level netns breaks no assumption, so nothing has to be violated", place(text, "violates"));
     }
@@ -142,6 +148,7 @@ mod tests {
         assert!(refused("processors = 2\n").starts_with("5:1: "));
         assert!(refused("[clock]\ndrift-ppm = [1, 2, 3]\n").starts_with("6:1: "));
         assert!(refused("[expect]\nplanted = \"lying-disk\"\n").starts_with("6:1: "));
+        assert!(refused("[workload]\nrollouts-every = \"1s\"\n").starts_with("6:1: "));
         assert!(refused("[random]\nkinds = [\"stall\"]\n").starts_with("6:1: "));
     }
 

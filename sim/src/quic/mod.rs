@@ -117,6 +117,9 @@ fn at_this_level(scenario: &Scenario, seed: u64) -> anyhow::Result<Scenario> {
     if let Some(bug) = scenario.expect.planted.filter(|bug| !Planted::POSSIBLE || !BELOW_THE_CORE.contains(bug)) {
         bail!("level quic has no bug {} to plant in this build; level core has those of the core", bug.name());
     }
+    if scenario.workload.rollouts_every_ms > 0 {
+        bail!("level quic does not simulate the machines of rollouts; level core does");
+    }
     let mut scenario = scenario.expanded(seed);
     scenario.mesh.restored = None; // Here, all members join.
     Ok(scenario)

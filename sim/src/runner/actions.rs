@@ -13,6 +13,7 @@ use super::run::Run;
 use crate::check::{Rule, token_of};
 use crate::fault::MS;
 use crate::history::{ActionStart, SERIAL, VALUE};
+use crate::machine::{Command, Reply};
 use crate::mix::Purpose;
 use crate::workload::ANYWAY;
 
@@ -29,13 +30,25 @@ pub(crate) struct Action {
     insists: bool,
     /// Set if it is a step of a stored job.
     pub(super) step: Option<JobStep>,
+    /// What it asks of a machine with a state, and the answer.
+    command: Option<Command>,
+    pub(crate) reply: Option<Reply>,
+    /// The fencing token, if a job needs it to tell that the result comes from the daemon that ran the action.
+    pub(crate) token: Option<String>,
 }
 
 impl Action {
     pub(crate) fn new(member: usize, job: &Job, until: Instant) -> Self {
         let insists = matches!(&job.work, Work::Run { arguments, .. } if arguments.iter().any(|word| word == ANYWAY));
         let serial = job.attributes.get(SERIAL).cloned();
-        Self { member, node: job.node.clone(), serial, until, insists, step: JobStep::of(&job.work) }
+        let step = JobStep::of(&job.work);
+        let command = Command::of(&job.work);
+        let token = (step.is_some() || command.is_some()).then(|| job.token.clone());
+        Self { member, node: job.node.clone(), serial, until, insists, step, command, reply: None, token }
+    }
+
+    fn is_read_only(&self) -> bool {
+        self.command.is_some_and(Command::is_read_only)
     }
 }
 
@@ -73,7 +86,7 @@ impl Run {
     pub(crate) fn begin_action(
         &mut self,
         time: u64,
-        action: Action,
+        mut action: Action,
         now: &dyn Fn(usize) -> Instant,
     ) -> (u64, Duration) {
         self.count("action");
@@ -83,9 +96,9 @@ impl Run {
             None => other.node == action.node && other.serial.is_none(),
         };
         let others = self.actions.values().filter(|other| is_same_machine(other) && now(other.member) < other.until);
-        let others = others.map(|other| other.member);
-        let (own, mut acting): (Vec<_>, Vec<_>) = others.partition(|other| *other == action.member);
-        if !own.is_empty() && !action.insists {
+        let (own, others): (Vec<_>, Vec<_>) = others.partition(|other| other.member == action.member);
+        let mut acting: Vec<_> = others.iter().map(|other| other.member).collect();
+        if own.iter().any(|other| !other.is_read_only()) && !action.is_read_only() && !action.insists {
             let what = format!("member {} runs two actions on {} at once", action.member, action.node);
             self.checker.violate(time, Rule::Reserved, what);
         }
@@ -97,8 +110,13 @@ impl Run {
         }
         self.begun_actions += 1;
         let number = self.begun_actions;
+        action.reply = action.command.and_then(|command| self.execute_on_machine(time, &action.node, command));
+        let takes = match &action.reply {
+            Some(reply) => reply.takes,
+            None => Duration::from_nanos(self.mix.range(Purpose::Job, 1 << 40 | number, 20, 3_000) * MS),
+        };
         self.actions.insert(number, action);
-        (number, Duration::from_nanos(self.mix.range(Purpose::Job, 1 << 40 | number, 20, 3_000) * MS))
+        (number, takes)
     }
 
     /// Ends an action. Returns its exit code, or `None` if it was killed before.
@@ -108,6 +126,9 @@ impl Run {
             return None;
         };
         self.count("action done");
-        Some(action.step.map_or(0, |step| self.on_step_ended(&action.node, &step)))
+        Some(match action.step {
+            Some(step) => self.on_step_ended(&action.node, &step),
+            None => action.reply.map_or(0, |reply| reply.status),
+        })
     }
 }

@@ -182,7 +182,7 @@ impl<P: Platform> Runner<P> {
     }
 
     /// Sends a request to each member in turn, from `first` on. Returns none if no member acknowledges it before `end`.
-    async fn until_acknowledged(&self, first: usize, request: &Request, end: u64) -> Option<()> {
+    pub(super) async fn until_acknowledged(&self, first: usize, request: &Request, end: u64) -> Option<()> {
         let members = self.lock().members();
         let mut member = first % members;
         while !self.is_over() && self.lock().time() < end {

@@ -28,7 +28,7 @@ const BEFORE: &str = "before";
 const OPERATION: &str = "operation";
 const CHECK: &str = "check";
 /// How long the jobs may take after the last fault. A node without a manager is given up after 60 leases.
-const AT_REST_WITHIN: u64 = 900 * SECOND;
+pub(super) const AT_REST_WITHIN: u64 = 900 * SECOND;
 const POLL: Duration = Duration::from_millis(500);
 
 /// A step of a job, as the name of its action says: `job-TURN-STEP`.
@@ -213,7 +213,7 @@ impl<P: Platform> Runner<P> {
     }
 
     /// Sends a request to one member after the other, from `first` on, until one returns the job or `end` has come.
-    async fn ask_about_job(&self, first: usize, request: &Request, end: u64) -> Option<JobReport> {
+    pub(super) async fn ask_about_job(&self, first: usize, request: &Request, end: u64) -> Option<JobReport> {
         let members = self.lock().members();
         for member in (first..).map(|member| member % members) {
             if self.lock().time() >= end || self.is_over() {
@@ -268,6 +268,6 @@ impl<P: Platform> Runner<P> {
     }
 }
 
-fn report_request(id: &str) -> Request {
+pub(super) fn report_request(id: &str) -> Request {
     Request::Jobs { job: Some(id.to_owned()), nodes: true, stale: false }
 }

@@ -20,6 +20,7 @@ impl<P: Platform> Runner<P> {
     pub(super) fn start_load(&self, load: Load, end: u64) {
         self.start_deployments(load, end);
         self.start_jobs(load, end);
+        self.start_rollouts(load, end);
         if load.every_ms > 0 {
             let draw = move |mix: Mix, turn| mix.range(Purpose::Workload, turn << 8, 1, 2 * load.every_ms * MS);
             self.repeat(end, draw, move |runner, turn| runner.work(turn, load));

@@ -13,6 +13,7 @@ use super::jobs::TrackedJob;
 use super::joins::PendingCrash;
 use super::manager_agreement::Quiet;
 use super::probes::Probe;
+use super::rollouts::Fleet;
 use super::watch::Watched;
 use crate::check::{Checker, Rule, Violation};
 use crate::fault::{Active, Fault, MS, SECOND};
@@ -55,6 +56,8 @@ pub(crate) struct Run {
     pub(super) begun_actions: u64,
     /// The stored jobs, by the turn in which they were submitted.
     pub(super) jobs: BTreeMap<u64, TrackedJob>,
+    /// The machines of the rollouts in progress, by the turn in which they began.
+    pub(super) fleets: BTreeMap<u64, Fleet>,
     /// The services that may still run, by number.
     pub(crate) services: BTreeMap<u64, Served>,
     /// The reservations that were acknowledged, and that nobody has asked to end.

@@ -1,6 +1,6 @@
 //! Simulates the actions and services that the cores request.
 
-use collective_api::ActionResult;
+use collective_api::{ActionResult, ErrorCode, Refusal};
 use collective_core::event::{Event, Job, JobId, Service, ServiceNews, Work};
 use collective_types::name::NodeName;
 use collective_types::time::Instant;
@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 
 use super::World;
 use crate::fault::MS;
+use crate::machine::Command;
+use crate::runner::View;
 use crate::runner::actions::Action;
 use crate::runner::services::Served;
 use crate::trace::{Seen, seconds};
@@ -20,10 +22,14 @@ impl World {
     pub(super) fn run_job(&mut self, at: usize, id: JobId, job: Job, until: Instant) {
         let (time, sites) = (self.time, &self.sites);
         self.run.check_action_data(time, at, &job);
+        let command = Command::of(&job.work);
         let (action, node) = (Action::new(at, &job, until), job.node);
         let (number, takes) = self.run.begin_action(time, action, &|at| sites[at].now(time).boot);
         let (end, life) = (self.sites[at].clock.when(until), self.sites[at].life);
         self.note(Some(at), || Seen::Action { node: node.to_string(), id: id.0, until: seconds(end), token: None });
+        if let Some((command, reply)) = command.zip(self.actions[&number].reply.clone()) {
+            self.tell(|| format!("m{at} runs {command:?} on {node}: {reply:?}"));
+        }
         self.jobs.insert((at, id), number);
         self.then(takes.as_nanos() as u64, move |world| world.end_job(at, life, id));
     }
@@ -63,9 +69,10 @@ impl World {
         self.run.services.values_mut().filter(is_meant).for_each(|served| served.stop_at(now, now, lease_ms));
     }
 
-    /// Does what concerns the member itself. All actions here change machines, so each needs an audit record.
+    /// Does what concerns the member itself. An action needs an audit record unless machines know it as read-only.
     pub(super) fn do_duty(&mut self, at: usize, id: JobId, job: Job) {
-        let status = Some(i32::from(matches!(job.work, Work::Classify { .. })));
+        let is_read_only = Command::of(&job.work).is_some_and(Command::is_read_only);
+        let status = Some(i32::from(matches!(job.work, Work::Classify { .. }) && !is_read_only));
         let manager = Some(self.sites[at].name.clone());
         let result = ActionResult { status, ..ActionResult::new(job.node, manager) };
         self.handle_later(MS, at, Event::JobDone { id, result });
@@ -73,6 +80,9 @@ impl World {
 
     /// Changes the deadline of an action, because the core renewed or gave up its lease.
     pub(super) fn extend_job(&mut self, at: usize, id: JobId, until: Instant) {
+        if self.extend_queued(at, id, until) {
+            return;
+        }
         let lease_ms = self.run.lease_ms(at);
         if let Some(served) = self.jobs.get(&(at, id)).and_then(|number| self.run.services.get_mut(number)) {
             return served.stop_at(until, self.sites[at].now(self.time).boot, lease_ms);
@@ -91,18 +101,25 @@ impl World {
             return;
         }
         let Some(number) = self.jobs.remove(&(at, id)) else { return };
-        let Some(node) = self.actions.get(&number).map(|action| action.node.clone()) else { return };
+        let Some(action) = self.actions.get(&number) else { return };
+        let mut result = ActionResult::new(action.node.clone(), Some(self.sites[at].name.clone()));
+        result.token.clone_from(&action.token);
+        let output = action.reply.as_ref().map(|reply| reply.output.clone());
         let (time, sites) = (self.time, &self.sites);
-        let status = self.run.end_action(number, &|at| sites[at].now(time).boot);
+        result.status = self.run.end_action(number, &|at| sites[at].now(time).boot);
         self.note(Some(at), || Seen::ActionUntil { id: id.0, until: seconds(time) });
-        let manager = Some(self.sites[at].name.clone());
-        let result = ActionResult { status, ..ActionResult::new(node, manager) };
+        if result.status.is_some() {
+            result.output.extend(output);
+        } else if result.token.is_some() {
+            result.error = Some(Refusal::new(ErrorCode::Indeterminate, "the action was cancelled", ""));
+        }
         self.handle(at, Event::JobDone { id, result });
     }
 
     /// Kills all actions for a node that a core no longer acts for, and stops its services.
     pub(super) fn cease(&mut self, at: usize, node: &NodeName) {
         self.stop_services(at, Some(node));
+        self.withdraw_all_for(at, node);
         let life = self.sites[at].life;
         let is_for = |number: &u64| self.actions.get(number).is_some_and(|action| action.node == *node);
         let theirs = self.jobs.iter().filter(|((site, _), number)| *site == at && is_for(number));

@@ -288,7 +288,8 @@ impl World {
                     world.boot_later(EXCHANGE, at);
                 });
             }
-            Effect::Run { id, job, until } if job.work.is_for_node() => self.run_job(at, id, job, until),
+            Effect::Run { id, job, until } if job.work.is_for_node() => self.queue_or_run(at, id, job, until),
+            Effect::Withdraw { id } => self.withdraw(at, id),
             Effect::Serve { id, service, until } => self.serve(at, id, service, until),
             Effect::Run { id, job, .. } => self.do_duty(at, id, job),
             Effect::Extend { id, until } => self.extend_job(at, id, until),

@@ -101,6 +101,8 @@ fn every_encounter_ends_as_it_should() {
 fn what_this_level_cannot_do_is_said() {
     let output = sim(&["run", "no-such-scenario", "--level", "quic"]);
     assert_eq!(output.status.code(), Some(1));
+    let rollouts = concat!(env!("CARGO_MANIFEST_DIR"), "/planted/rollouts.toml");
+    assert_eq!(sim(&["run", rollouts, "--level", "quic"]).status.code(), Some(1));
 }
 
 #[test]
