@@ -62,7 +62,7 @@ pub(crate) enum Rule {
     MachinesDown,
     /// I22: a change that breaks every machine reaches only the canaries.
     CanariesOnly,
-    /// I23: no machine gets its first action after a pause or cancellation was acknowledged.
+    /// I23: no machine is first changed by an action after a pause or cancellation was acknowledged.
     StopMeansStop,
     /// I24: a node that is done has completed its reboot, and runs the version of its job.
     DoneRunsVersion,

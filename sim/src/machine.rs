@@ -98,14 +98,15 @@ pub(crate) struct Machine {
     /// The last boot whose report was acknowledged.
     pub(crate) reported_boot: u64,
     pub(crate) boots_from_network: bool,
-    /// Whether any action has started on it.
+    /// Whether any action has started on it, and whether one has that changes machines.
+    has_seen_action: bool,
     pub(crate) is_touched: bool,
     /// Whether an action has caused its last shutdown or boot.
     pub(crate) was_switched: bool,
     /// The state that an accepted command leads to, and when.
     pending: Option<(u64, State)>,
     busy_until: u64,
-    /// When it reboots by itself, unless an action has touched it by then.
+    /// When it reboots by itself, unless an action has started on it by then. No job could tell that boot from its own.
     own_reboot_at: Option<u64>,
 }
 
@@ -159,6 +160,7 @@ impl Machine {
             version: DISK.to_owned(),
             reported_boot: 0,
             boots_from_network: false,
+            has_seen_action: false,
             is_touched: false,
             was_switched: false,
             pending: None,
@@ -177,6 +179,11 @@ impl Machine {
         self.state == State::Running && self.pending.is_none()
     }
 
+    /// Returns whether its BMC has accepted a reset that has not taken effect.
+    pub(crate) const fn awaits_reset(&self) -> bool {
+        matches!(self.pending, Some((_, State::Starting)))
+    }
+
     /// Draws a number below `end`.
     pub(crate) const fn draw(&mut self, end: u64) -> u64 {
         self.draws += 1;
@@ -192,7 +199,7 @@ impl Machine {
         self.draw(times) == 0
     }
 
-    /// Lets it reboot by itself at that time, if it runs then and no action has touched it.
+    /// Lets it reboot by itself at that time, if it runs then and has seen no action.
     pub(crate) const fn reboot_at(&mut self, time: u64) {
         self.own_reboot_at = Some(time);
     }
@@ -202,7 +209,7 @@ impl Machine {
         if let Some((_, state)) = self.pending.take_if(|(at, _)| *at <= time) {
             self.switch(state);
         }
-        if self.own_reboot_at.take_if(|at| *at <= time).is_some() && !self.is_touched && self.is_settled() {
+        if self.own_reboot_at.take_if(|at| *at <= time).is_some() && !self.has_seen_action && self.is_settled() {
             self.enter(State::Starting);
         }
     }
@@ -210,7 +217,8 @@ impl Machine {
     /// Carries out an action that starts now. An accepted command takes effect even if the action is killed.
     pub(crate) fn execute(&mut self, time: u64, command: Command) -> Reply {
         self.advance(time);
-        self.is_touched = true;
+        self.has_seen_action = true;
+        self.is_touched |= !command.is_read_only();
         let takes = self.draw_time(20, 800);
         let is_busy = self.defect == Some(Defect::BusyBmc) && (time < self.busy_until || self.one_in(8));
         let is_off = self.state == State::Off;

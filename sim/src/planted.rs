@@ -131,7 +131,7 @@ const DIRECTED: &[(&str, &str)] = &scenarios! { "planted":
     "forgetful" "unsaved-promises" "half-told" "lonely-decision" "votes-in-a-row" "slow-to-learn" "left-behind"
     "deleted-while-away" "old-disk" "two-machines" "rush" "returning" "overtaken" "shortened-lease" "released-unseen"
     "site-manager-away" "site-cancelled" "site-behind" "site-two-writers" "name-overruled" "name-used-twice"
-    "renamed-unheard" "write-under-old-name" "deployed-before-recovery" "deployed-unconfirmed" "job-failovers"
+    "renamed-unheard" "write-under-old-name" "deployed-before-recovery" "deployed-unconfirmed" "job-failovers" "rollouts"
 };
 
 /// Scenarios with concurrent commands of all kinds.
@@ -217,6 +217,10 @@ const TABLE: &[Find] = &[
     Find::new(Bug::JobPaceForgotten, "job-failovers", 0..10, 0),
     Find::new(Bug::StoppedJobGoesOn, "job-failovers", 0..10, 0),
     Find::new(Bug::BegunNodesDropped, "job-failovers", 0..10, 0),
+    Find::new(Bug::BootNotAwaited, "rollouts", 0..10, 0),
+    Find::new(Bug::VersionSpreads, "rollouts", 0..10, 2),
+    Find::new(Bug::QueuedNodesGoOn, "rollouts", 0..10, 2),
+    Find::new(Bug::JobChangesVersion, "rollouts", 0..10, 0),
     Find::new(Bug::NoTurns, "two-networks", 0..15, 0),
 ];
 

@@ -2,7 +2,7 @@
 //!
 //! - I21: a job never has more machines down than it allows.
 //! - I22: a change that breaks every machine reaches only the canaries, even if other machines reboot by themselves.
-//! - I23: no machine gets its first action after a pause or cancellation was acknowledged.
+//! - I23: no machine is first changed by an action after a pause or cancellation was acknowledged.
 //! - I24: a node that is done has completed its reboot, and runs the version of its job.
 
 mod boots;
@@ -12,8 +12,8 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use collective_api::{
-    BOOT_SCRIPT, JobAction, JobDeployment, JobNodeState, JobOrder, JobReport, JobSpec, OsProfile, ProfileKind, Request,
-    Response,
+    ActionDescription, BOOT_SCRIPT, JobAction, JobDeployment, JobNodeState, JobOrder, JobReport, JobSpec, OsProfile,
+    ProfileKind, Request, Response,
 };
 use collective_types::name::NodeName;
 
@@ -39,8 +39,8 @@ const POLL: Duration = Duration::from_millis(200);
 /// What a job does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
-    /// Runs `power` with this argument.
-    Power(&'static str),
+    /// Runs `power` with these arguments.
+    Power(&'static [&'static str]),
     Deploy,
 }
 
@@ -71,6 +71,8 @@ struct Plan {
     at_once: usize,
     canaries: usize,
     is_broken: bool,
+    /// Whether the new version is added only for the nodes to which it is deployed.
+    is_staged: bool,
     /// The member that is asked first.
     member: usize,
     /// When the faults end, and when the job must be at rest.
@@ -81,10 +83,11 @@ struct Plan {
 impl Plan {
     fn draw(mix: Mix, turn: u64, end: u64) -> Self {
         let draw = |index, of: usize| mix.bits(Purpose::Client, index) as usize % of;
-        let change = match draw(1, 6) {
-            0 => Change::Power("reset"),
-            1 => Change::Power("cycle"),
-            2 => Change::Power("reboot"),
+        let change = match draw(1, 10) {
+            0 | 1 => Change::Power(&["reset"]),
+            2 => Change::Power(&["cycle"]),
+            3 => Change::Power(&["reboot", "shutdown-timeout=50s"]),
+            4 => Change::Power(&["reboot", "shutdown-timeout=50s", "force"]),
             _ => Change::Deploy,
         };
         let intervention = match draw(2, 4) {
@@ -102,6 +105,7 @@ impl Plan {
             at_once: 1 + draw(4, 2),
             canaries: draw(5, 2) + usize::from(is_broken),
             is_broken,
+            is_staged: change == Change::Deploy && draw(11, 2) == 0,
             member: draw(6, 64),
             end,
             deadline: end + AT_REST_WITHIN,
@@ -163,6 +167,14 @@ impl Plan {
         fleet
     }
 
+    /// Returns the request that the daemon passes to its core. One `power` action in four is a custom one.
+    fn submission(&self) -> Request {
+        let is_built_in = self.mix.chance(Purpose::Client, 12, 750);
+        let power = ActionDescription { call: JobAction::new("power", &[]), is_built_in, ..Default::default() };
+        let idempotency_key = Some(format!("rollout {}", self.turn));
+        Request::SubmitDescribedJob { job: Box::new(self.job()), idempotency_key, actions: vec![power] }
+    }
+
     fn job(&self) -> JobSpec {
         let nodes: Vec<_> = self.nodes().iter().map(NodeName::to_string).collect();
         let mut job = JobSpec {
@@ -177,9 +189,9 @@ impl Plan {
             ..JobSpec::default()
         };
         match self.change {
-            Change::Power(operation) => job.run = Some(JobAction::new("power", &[operation])),
+            Change::Power(arguments) => job.run = Some(JobAction::new("power", arguments)),
             Change::Deploy => {
-                let install_timeout_ms = self.mix.chance(Purpose::Client, 8, 500).then_some(BOOT_WITHIN_MS);
+                let install_timeout_ms = Some(BOOT_WITHIN_MS);
                 let profile = self.profile_name();
                 job.deploy = Some(JobDeployment { profile, install_timeout_ms, ..JobDeployment::default() });
             }
@@ -230,9 +242,8 @@ impl<P: Platform> Runner<P> {
 
     async fn roll_out(&self, plan: &Plan) -> Option<()> {
         self.prepare_machines(plan).await?;
-        let key = format!("rollout {}", plan.turn);
-        let submit = Request::SubmitJob { job: Box::new(plan.job()), idempotency_key: Some(key) };
-        let Some(JobReport { id, .. }) = self.ask_about_job(plan.member, &submit, plan.deadline).await else {
+        let Some(JobReport { id, .. }) = self.ask_about_job(plan.member, &plan.submission(), plan.deadline).await
+        else {
             self.fail(Rule::JobEnds, format!("rollout {} is not accepted", plan.turn));
             return None;
         };
@@ -273,6 +284,10 @@ impl<P: Platform> Runner<P> {
             self.boot_old_version(plan).await?;
             self.add_profile(plan, Release::Deployed).await?;
         }
+        if plan.is_staged {
+            self.schedule_own_reboots(plan, 1_000);
+            self.sleep(Duration::from_millis(plan.mix.range(Purpose::Client, 13, 0, 3_000))).await;
+        }
         Some(())
     }
 
@@ -294,7 +309,11 @@ impl<P: Platform> Runner<P> {
             if self.is_over() || self.lock().time() >= plan.deadline {
                 break;
             }
-            let request = Request::AddProfile { profile: plan.profile(release) };
+            let profile = plan.profile(release);
+            let request = match release {
+                Release::Deployed if plan.is_staged => Request::AddProfileForDeployment { profile },
+                _ => Request::AddProfile { profile },
+            };
             if self.lock().is_awake(member) && matches!(self.request(member, request, WITHIN).await?, Response::Done(_))
             {
                 return Some(());

@@ -31,8 +31,8 @@ impl Fleet {
     /// I23: carries out an action that starts now on one of the machines.
     pub(super) fn execute(&mut self, time: u64, node: &NodeName, command: Command) -> Option<Verdict<Reply>> {
         let machine = self.machines.get_mut(node)?;
-        if self.is_stopped && !machine.is_touched {
-            let what = format!("{command:?} is the first action on {node}, although its job was stopped");
+        if self.is_stopped && !machine.is_touched && !command.is_read_only() {
+            let what = format!("{command:?} is the first change of {node}, although its job was stopped");
             return Some(Err((Rule::StopMeansStop, what)));
         }
         Some(Ok(machine.execute(time, command)))
