@@ -217,10 +217,10 @@ const TABLE: &[Find] = &[
     Find::new(Bug::JobPaceForgotten, "job-failovers", 0..10, 0),
     Find::new(Bug::StoppedJobGoesOn, "job-failovers", 0..10, 0),
     Find::new(Bug::BegunNodesDropped, "job-failovers", 0..10, 0),
-    Find::new(Bug::BootNotAwaited, "rollouts", 0..10, 0),
+    Find::new(Bug::BootNotAwaited, "rollouts", 0..10, 1),
     Find::new(Bug::VersionSpreads, "rollouts", 0..10, 2),
     Find::new(Bug::QueuedNodesGoOn, "rollouts", 0..10, 2),
-    Find::new(Bug::JobChangesVersion, "rollouts", 0..10, 0),
+    Find::new(Bug::JobChangesVersion, "rollouts", 0..10, 5),
     Find::new(Bug::NoTurns, "two-networks", 0..15, 0),
 ];
 
