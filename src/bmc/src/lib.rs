@@ -51,6 +51,7 @@ use task::Task;
 const USAGE: &str = "\
 usage: bmc power [status|on|off|shutdown|reset|cycle|boot|diag]
        bmc bootdev [default|network|hd|cd|usb|http|setup|floppy] [persistent] [bios|uefi]
+       bmc bootprogress
        bmc identify on|off|blink
        bmc sensors [temperature|fans|power|energy|voltage|current|NAME]...
        bmc inventory [model|serial|uuid|mac|firmware]...
@@ -101,6 +102,12 @@ impl BmcError {
     /// The answer to a command that must not be repeated did not come.
     fn unknown_outcome() -> Self {
         Self::Silent("the BMC did not respond to the command, but may have executed it".to_owned())
+    }
+
+    /// Returns the error with its consequence before the message.
+    fn within(self, consequence: &str) -> Self {
+        let message = format!("{consequence}: {self}");
+        if matches!(self, Self::Silent(_)) { Self::Silent(message) } else { Self::Refused(message) }
     }
 
     /// Returns the error if nobody has said who logs in. Some BMCs accept that.
@@ -324,10 +331,24 @@ fn perform(words: &[&str], access: &Access) -> Result<Answer, BmcError> {
     if words == ["console"] {
         return log_in(access, next.as_ref(), console::relay).map(|()| (String::new(), 0));
     }
+    if words == ["bootprogress"] {
+        return match access.method {
+            Method::Redfish => log_in(access, next.as_ref(), redfish::boot_progress),
+            Method::Ipmi => Err(BmcError::Refused("IPMI does not report the boot progress".to_owned())),
+        };
+    }
     let task = Task::parse(words)?;
-    let mut controller = log_in(access, next.as_ref(), open)?;
-    access.report_login();
-    task.perform(&mut *controller, access)
+    let is_health = task == Task::Health;
+    let connect = || log_in(access, next.as_ref(), open);
+    let result = connect().and_then(|mut controller| {
+        access.report_login();
+        task.perform(&mut *controller, access, &connect)
+    });
+    match result {
+        // The exit code of a refusal would mean a hardware warning. Those of the other errors are no verdicts.
+        Err(BmcError::Refused(why)) if is_health => Ok(model::unknown(&why)),
+        result => result,
+    }
 }
 
 /// Logs in with `access`, and with `next` if that is rejected.

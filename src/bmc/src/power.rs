@@ -11,6 +11,11 @@ use super::{BmcError, Timeouts};
 /// How many further polls must show a node as off if its BMC does not report transitions. They outlast the second without
 /// power that IPMI requires in a cycle.
 const CONFIRMATIONS: u32 = 3;
+const LEFT_OFF: &str = "the node is off, and cannot be powered on";
+const PERHAPS_LEFT_OFF: &str = "the node may be off, and cannot be powered on";
+
+/// Logs in to the same BMC once more.
+pub(super) type Reopen<'a> = &'a dyn Fn() -> Result<Box<dyn Controller + 'a>, BmcError>;
 
 /// One power operation on a node.
 pub(super) struct PowerControl<'a> {
@@ -21,11 +26,20 @@ pub(super) struct PowerControl<'a> {
     /// Called before each wait for the node.
     on_wait: &'a dyn Fn(),
     was_on: bool,
+    /// Whether a poll has shown the node as off.
+    was_seen_off: bool,
 }
 
 impl<'a> PowerControl<'a> {
     pub(super) fn new(controller: &'a mut dyn Controller, timeouts: Timeouts, on_wait: &'a dyn Fn()) -> Self {
-        Self { controller, timeouts, until: Instant::now() + timeouts.machine, on_wait, was_on: false }
+        Self {
+            controller,
+            timeouts,
+            until: Instant::now() + timeouts.machine,
+            on_wait,
+            was_on: false,
+            was_seen_off: false,
+        }
     }
 
     /// Returns whether the node was on before [`Self::switch`].
@@ -39,62 +53,132 @@ impl<'a> PowerControl<'a> {
     }
 
     /// Carries out a command, and returns the word for its result.
-    pub(super) fn switch(&mut self, power: Power) -> Result<&'static str, BmcError> {
-        let state = self.controller.power_state()?;
+    pub(super) fn switch(&mut self, power: Power, reopen: Reopen<'_>) -> Result<&'static str, BmcError> {
+        let state = self.poll()?;
         self.was_on = state == PowerState::On;
         match (power, state) {
             (Power::Off, PowerState::Off) if !self.controller.reports_transitions() => self.keep_off().map(|()| "off"),
-            (Power::Off | Power::ShutDown, _) => self.reach(power, state).map(|()| "off"),
-            (Power::On, _) => self.reach(power, state).map(|()| "on"),
+            (Power::Off, _) => self.reach_despite(is_busy, power, state).map(|()| "off"),
+            (Power::ShutDown, _) => self.reach(power, state).map(|()| "off"),
+            (Power::On, _) => self.power_on(state),
             (Power::Reset | Power::Diagnose, PowerState::Off) => {
                 Err(BmcError::Refused("the node is powered off; power it on instead".to_owned()))
             }
-            (Power::Reset, _) => self.reset(state),
+            (Power::Reset, _) => self.reset(state, reopen),
             (Power::Diagnose, _) => self.controller.switch(power).map(|()| "on->diag"),
         }
     }
 
     /// Resets a node, or powers it on if it is off.
-    pub(super) fn boot(&mut self) -> Result<&'static str, BmcError> {
-        match self.controller.power_state()? {
-            PowerState::Off => self.reach(Power::On, PowerState::Off).map(|()| "on"),
-            state => self.reset(state),
+    pub(super) fn boot(&mut self, reopen: Reopen<'_>) -> Result<&'static str, BmcError> {
+        match self.poll()? {
+            PowerState::Off => self.power_on(PowerState::Off),
+            state => self.reset(state, reopen),
         }
     }
 
     /// Powers a node off unless it is, and then on.
-    pub(super) fn cycle(&mut self) -> Result<&'static str, BmcError> {
-        match self.controller.power_state()? {
-            PowerState::Off => self.reach(Power::On, PowerState::Off).map(|()| "on"),
-            state => self.off_and_on(state).map(|()| "on->cycle"),
+    pub(super) fn cycle(&mut self, reopen: Reopen<'_>) -> Result<&'static str, BmcError> {
+        match self.poll()? {
+            PowerState::Off => self.power_on(PowerState::Off),
+            state => self.off_and_on(state, reopen).map(|()| "on->cycle"),
         }
     }
 
-    fn reset(&mut self, state: PowerState) -> Result<&'static str, BmcError> {
+    fn poll(&mut self) -> Result<PowerState, BmcError> {
+        let state = self.controller.power_state()?;
+        self.was_seen_off |= state == PowerState::Off;
+        Ok(state)
+    }
+
+    fn power_on(&mut self, state: PowerState) -> Result<&'static str, BmcError> {
+        match self.reach_despite(is_busy, Power::On, state) {
+            Ok(()) => Ok("on"),
+            Err(error) if self.is_left_off(&error) => Err(error.within(LEFT_OFF)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns whether the node is known to be off after a power-on has failed with this error.
+    fn is_left_off(&self, error: &BmcError) -> bool {
+        self.was_seen_off && *error != BmcError::unknown_outcome()
+    }
+
+    fn reset(&mut self, state: PowerState, reopen: Reopen<'_>) -> Result<&'static str, BmcError> {
         // After a reset during a transition, the node might end up off.
         if state == PowerState::On && self.controller.can_reset()? {
             self.controller.switch(Power::Reset)?;
         } else {
-            self.off_and_on(state)?;
+            self.off_and_on(state, reopen)?;
         }
         Ok("on->reset")
     }
 
-    fn off_and_on(&mut self, state: PowerState) -> Result<(), BmcError> {
-        self.reach_despite_silence(Power::Off, state)?;
+    fn off_and_on(&mut self, state: PowerState, reopen: Reopen<'_>) -> Result<(), BmcError> {
+        // A BMC may power off and still report an error, so the power-on follows in any case.
+        let powered_off = self.reach_despite(is_silent, Power::Off, state);
         // IPMI asks for a second without power.
         sleep(self.timeouts.pause * 2);
-        self.reach_despite_silence(Power::On, PowerState::Off)
+        // A slow power-off must not use up the time for the power-on.
+        self.until = self.until.max(Instant::now() + self.timeouts.recovery);
+        match self.restore_power(reopen) {
+            Ok(()) if self.was_seen_off => Ok(()),
+            Ok(()) => powered_off,
+            Err(error) => {
+                let outcome = if self.is_left_off(&error) { LEFT_OFF } else { PERHAPS_LEFT_OFF };
+                Err(error.within(outcome))
+            }
+        }
     }
 
-    /// Like [`Self::reach`], but starts over when the BMC misses an answer. Giving up within a cycle would leave the node off.
-    fn reach_despite_silence(&mut self, power: Power, state: PowerState) -> Result<(), BmcError> {
+    /// Powers on within a cycle, and tries again after any error until the time is up.
+    fn restore_power(&mut self, reopen: Reopen<'_>) -> Result<(), BmcError> {
+        let mut may_log_in = true;
+        loop {
+            let Err(error) = self.poll_and_reach(Power::On) else { return Ok(()) };
+            // A BMC that has restarted no longer knows the session.
+            if may_log_in && Instant::now() < self.until {
+                match reopen().map(|mut controller| self.power_on_through(&mut *controller)) {
+                    Ok(Ok(())) => return Ok(()),
+                    // Each rejected login counts towards a lockout.
+                    Err(BmcError::Login) => may_log_in = false,
+                    Ok(Err(_)) | Err(_) => {}
+                }
+            }
+            if Instant::now() >= self.until {
+                return Err(error);
+            }
+            sleep(self.timeouts.pause * 2);
+        }
+    }
+
+    /// Powers on through another session.
+    fn power_on_through(&mut self, controller: &mut dyn Controller) -> Result<(), BmcError> {
+        let mut other =
+            PowerControl { until: self.until, ..PowerControl::new(controller, self.timeouts, self.on_wait) };
+        let result = other.poll_and_reach(Power::On);
+        self.was_seen_off |= other.was_seen_off;
+        result
+    }
+
+    /// Like [`Self::reach`], but starts over after a transient error. Only for commands that may arrive twice.
+    fn reach_despite(
+        &mut self,
+        is_transient: fn(&BmcError) -> bool,
+        power: Power,
+        state: PowerState,
+    ) -> Result<(), BmcError> {
         let mut result = self.reach(power, state);
-        while matches!(result, Err(BmcError::Silent(_))) && Instant::now() < self.until {
+        while result.as_ref().is_err_and(is_transient) && Instant::now() < self.until {
             sleep(self.timeouts.pause);
-            result = self.controller.power_state().and_then(|state| self.reach(power, state));
+            result = self.poll_and_reach(power);
         }
         result
+    }
+
+    fn poll_and_reach(&mut self, power: Power) -> Result<(), BmcError> {
+        let state = self.poll()?;
+        self.reach(power, state)
     }
 
     /// Brings a node from `state` to the state in which `power` ends.
@@ -116,7 +200,7 @@ impl<'a> PowerControl<'a> {
                 (self.on_wait)();
                 sleep(self.timeouts.pause);
             }
-            state = self.controller.power_state()?;
+            state = self.poll()?;
         }
         Ok(())
     }
@@ -141,6 +225,15 @@ impl<'a> PowerControl<'a> {
             result => result,
         }
     }
+}
+
+const fn is_silent(error: &BmcError) -> bool {
+    matches!(error, BmcError::Silent(_))
+}
+
+/// Like [`is_silent`], except for a command without an answer. Outside a cycle, that is reported as an unknown outcome.
+fn is_busy(error: &BmcError) -> bool {
+    is_silent(error) && *error != BmcError::unknown_outcome()
 }
 
 #[cfg(test)]
@@ -170,13 +263,14 @@ mod tests {
         fn run(&mut self, operation: &str) -> Result<&'static str, BmcError> {
             let timeouts = Timeouts { pause: Duration::ZERO, machine: Duration::from_secs(2), ..crate::TIMEOUTS };
             let mut control = PowerControl::new(self, timeouts, &|| {});
+            let reopen: Reopen<'_> = &|| Err(BmcError::silent());
             match operation {
                 "status" => control.status(),
-                "boot" => control.boot(),
-                "cycle" => control.cycle(),
-                "on" => control.switch(Power::On),
-                "off" => control.switch(Power::Off),
-                "shutdown" => control.switch(Power::ShutDown),
+                "boot" => control.boot(reopen),
+                "cycle" => control.cycle(reopen),
+                "on" => control.switch(Power::On, reopen),
+                "off" => control.switch(Power::Off, reopen),
+                "shutdown" => control.switch(Power::ShutDown, reopen),
                 other => panic!("no operation {other}"),
             }
         }

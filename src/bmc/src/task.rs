@@ -3,8 +3,7 @@
 use collective_types::power::POWER_QUERIES;
 
 use super::interface::{Boot, Controller, Device, Drive, Light, Mode, Power};
-use super::model;
-use super::power::PowerControl;
+use super::power::{PowerControl, Reopen};
 use super::selection::Selection;
 use super::{Access, Answer, BmcError, lines, usage};
 
@@ -83,21 +82,26 @@ impl Task {
         })
     }
 
-    pub(super) fn perform(self, controller: &mut dyn Controller, access: &Access) -> Result<Answer, BmcError> {
+    pub(super) fn perform(
+        self,
+        controller: &mut dyn Controller,
+        access: &Access,
+        reopen: Reopen<'_>,
+    ) -> Result<Answer, BmcError> {
         let done = |text: &str| Ok((format!("{text}\n"), 0));
         let on_wait = || access.report_waiting();
         let mut control = PowerControl::new(&mut *controller, access.timeouts, &on_wait);
         match self {
             Self::Status => done(control.status()?),
             Self::Switch(power) => {
-                let word = control.switch(power)?;
+                let word = control.switch(power, reopen)?;
                 if power == Power::On && control.was_on() {
                     access.report_already_on();
                 }
                 done(word)
             }
-            Self::Boot => done(control.boot()?),
-            Self::Cycle => done(control.cycle()?),
+            Self::Boot => done(control.boot(reopen)?),
+            Self::Cycle => done(control.cycle(reopen)?),
             Self::ShowDevice => done(controller.device()?.map_or("other", name_of)),
             Self::SetDevice(boot) => {
                 let is_doubtful = boot.mode != Mode::AsShown && !controller.has_modes()?;
@@ -110,10 +114,7 @@ impl Task {
                 let (found, is_complete) = choice.sensors(&controller.sensors()?);
                 Ok(listed(found, is_complete))
             }
-            Self::Health => match controller.health() {
-                Err(BmcError::Refused(why)) => Ok(model::unknown(&why)),
-                report => Ok(report?.health()),
-            },
+            Self::Health => Ok(controller.health()?.health()),
             Self::Events => Ok((lines(controller.events()?.lines()), 0)),
             Self::ClearEvents => {
                 Ok((lines(std::iter::once("cleared".to_owned()).chain(controller.clear_events()?)), 0))

@@ -41,7 +41,7 @@ use serde_json::{Value, json};
 
 use super::interface::{Boot, Controller, Device, Drive, Light, Power, PowerState};
 use super::model::{Fact, FirmwareReport, Inventory, Log, Part, SensorReport, Severity, State, Unread, not_read};
-use super::{Access, Answer, BmcError, printable};
+use super::{Access, Answer, BmcError, lines, printable};
 use document::{Document, Fields as _, id_of};
 use family::System;
 pub(super) use probe::probe;
@@ -54,6 +54,13 @@ const CLEAR_LOG: &str = "LogService.ClearLog";
 /// Returns the fingerprint of the BMC's certificate, as `collective node import` reads it behind a node's name.
 pub(super) fn certificate(access: &Access) -> Result<Answer, BmcError> {
     Ok((format!("pubkeys.tls_hardwaremanager: {}\n", connection::fingerprint_at(access)?), 0))
+}
+
+/// Returns one line with the power state, the boot progress and the time of the last reset.
+pub(super) fn boot_progress(access: &Access) -> Result<Answer, BmcError> {
+    let mut machine = Machine::open(access)?;
+    access.report_login();
+    Ok((lines([power::boot_progress(&mut machine)?]), 0))
 }
 
 /// Checks that the BMC with the expected certificate answers.

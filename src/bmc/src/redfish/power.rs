@@ -42,6 +42,20 @@ pub(super) fn state(machine: &mut Machine<'_>) -> Result<PowerState, BmcError> {
     }
 }
 
+/// Returns a line that changes with every boot of the system.
+pub(super) fn boot_progress(machine: &mut Machine<'_>) -> Result<String, BmcError> {
+    let system = machine.system()?;
+    let power = system.text("/PowerState");
+    let state = system.text("/BootProgress/LastState");
+    let since = system.text("/BootProgress/LastStateTime");
+    let reset = system.text("/LastResetTime");
+    if state.or(since).or(reset).is_none() {
+        return Err(BmcError::Refused("the BMC reports neither BootProgress nor LastResetTime".to_owned()));
+    }
+    let fields = [("power", power), ("state", state), ("since", since), ("reset", reset)];
+    Ok(fields.map(|(name, value)| format!("{name}={}", value.unwrap_or("-"))).join(" "))
+}
+
 pub(super) fn can_reset(machine: &mut Machine<'_>) -> Result<bool, BmcError> {
     let system = machine.system()?;
     let kinds = kinds(&mut machine.service, system.document(), "ComputerSystem.Reset")?;
@@ -64,6 +78,12 @@ pub(super) fn switch(machine: &mut Machine<'_>, power: Power) -> Result<(), BmcE
     let timeouts = machine.service.access.timeouts;
     loop {
         let reply = machine.service.post(&target, &body)?;
+        // The caller repeats these two. A reset must not arrive twice, and such a reply does not show that it had no effect.
+        if let Reply::Refused { status: 408 | 429 | 500 | 502..=504, reason } = &reply
+            && matches!(power, Power::On | Power::Off)
+        {
+            return Err(BmcError::Silent(reason.clone()));
+        }
         // It was not carried out: the machine is in that state already, or the last change is too fresh.
         if !matches!(reply, Reply::Refused { status: 400 | 409, .. }) {
             return reply.accepted();

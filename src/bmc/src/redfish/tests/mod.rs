@@ -9,6 +9,7 @@ mod keys;
 mod logs;
 mod machines;
 mod media;
+mod power;
 mod requests;
 
 use std::io::{ErrorKind, Read as _, Write as _};
@@ -327,7 +328,7 @@ fn a_refused_command_succeeds_if_the_state_is_reached_or_later() {
             if request.is("POST", RESET) { Some(Reply(409, Vec::new(), reason.clone())) } else { None }
         },
     );
-    assert_eq!(trouble(ask(&fake, "power on")), "the BMC rejected the request: not for ********");
+    assert!(trouble(ask(&fake, "power on")).ends_with(": the BMC rejected the request: not for ********"));
 }
 
 /// Quirk 9.
@@ -346,12 +347,10 @@ fn a_controller_that_starts_is_asked_again_but_gets_no_command_twice() {
     let error = ask(&fake, "power").expect_err("it never starts");
     assert!(error.exit_code() == 69 && error.to_string().starts_with("the BMC is starting"), "{error}");
 
-    for answer in [503, 0] {
-        let fake = Fake::start(move |request, _| if request.is("POST", RESET) { status(answer) } else { None });
-        let access = Access { timeouts: Timeouts { answer: Duration::from_secs(1), ..TIMEOUTS }, ..access(&fake) };
-        ask_as(&access, "power on").expect_err("nobody knows whether it was carried out");
-        assert_eq!(resets(&fake), ["On"]);
-    }
+    let fake = Fake::start(|request, _| if request.is("POST", RESET) { status(0) } else { None });
+    let timeouts = Timeouts { answer: Duration::from_secs(1), machine: Duration::from_secs(60), ..TIMEOUTS };
+    ask_as(&Access { timeouts, ..access(&fake) }, "power on").expect_err("nobody knows whether it was carried out");
+    assert_eq!(resets(&fake), ["On"]);
 }
 
 #[test]
