@@ -14,6 +14,7 @@ use ring::digest::{SHA256, digest};
 use rustix::process::{Pid, Signal, kill_process};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use serde_json::json;
 
 use crate::test_member::{PATIENCE, Plan, wait_until};
 
@@ -127,4 +128,50 @@ fn the_example_starts_a_firmware_update_only_on_the_pinned_bmc() {
         request.contains("Basic YWRtaW46c2VjcmV0") && request.ends_with(r#"{"ImageURI": "http://images/good.bin"}"#),
         "{request}"
     );
+}
+
+#[test]
+fn json_and_csv_keep_values_that_their_lines_make_ambiguous() {
+    let system = json!({
+        "PowerState": "On", "BiosVersion": "U1: 2.0", "PartNumber": "P7", "Links": {"Chassis": [{"@odata.id": "/chassis"}]},
+        "ProcessorSummary": {"Count": 2, "Model": "Z80, 4"}, "MemorySummary": {"TotalSystemMemoryGiB": 64},
+    });
+    let service = Service::serve(move |request| {
+        let document = match request.split(' ').nth(1)? {
+            "/redfish/v1/Systems" => json!({"Members": [{"@odata.id": "/system"}]}),
+            "/system" => system.clone(),
+            "/chassis" => json!({"Power": {"@odata.id": "/power"}}),
+            "/power" => json!({"Voltages": [{"Name": "PSU1: 12 V rail", "ReadingVolts": 11}, {"Name": "Cell: 3"}]}),
+            _ => return Some(("404 Not Found", String::new())),
+        };
+        Some(("200 OK", document.to_string()))
+    });
+    let site = Plan::new("mgt1").wan().start();
+    let bmc = format!("bmc=https://{}", service.address);
+    let pin = format!("pubkeys.tls_hardwaremanager={}", service.pin);
+    site.ok(&["node", "define", "n1", &bmc, "bmcuser=admin", "bmcpass=hush-secret", &pin]);
+    site.ok(&["wait", "--managed"]);
+    let result = |command| site.json(&[command, "n1"])["results"][0].clone();
+
+    let sensors = result("sensors");
+    let expected = json!([
+        {"name": "PSU1: 12 V rail", "value": 11, "unit": "V", "state": "ok", "detail": null},
+        {"name": "Cell: 3", "value": null, "unit": null, "state": "unavailable", "detail": null},
+    ]);
+    assert_eq!(sensors["sensors"], expected);
+    assert_eq!(sensors["output"], json!(["PSU1: 12 V rail: 11 V", "Cell: 3: no reading"]));
+    assert_eq!(site.ok(&["sensors", "n1", "--csv"]), "node,Cell: 3,PSU1: 12 V rail (V)\nn1,no reading,11\n");
+    assert_eq!(site.ok(&["sensors", "n1", "--csv", "--skipnumberless"]), "node,PSU1: 12 V rail (V)\nn1,11\n");
+    assert_eq!(site.ok(&["sensors", "n1"]), "n1: PSU1: 12 V rail: 11 V\nn1: Cell: 3: no reading\n");
+    assert_eq!(result("firmware")["firmware"], json!([{"component": "BIOS", "version": "U1: 2.0", "state": "active"}]));
+    let inventory = &result("inventory")["inventory"];
+    assert_eq!(inventory["processors"], json!([{"count": 2, "model": "Z80, 4"}]));
+    assert_eq!((&inventory["memory_gib"], &inventory["part_number"]), (&json!(64), &json!("P7")));
+
+    // Like the built-in action of 0.5, this one takes no second argument.
+    let custom = site.home().join("sensors.toml");
+    std::fs::write(&custom, "command = ['/bin/echo', '{0}: 7 V']\nchanges = false\ndefaults = { 0 = 'All' }\n")
+        .expect("written");
+    site.ok(&["action", "add", &custom.to_string_lossy()]);
+    assert_eq!(site.ok(&["sensors", "n1", "--csv"]), "node,All (V)\nn1,7\n");
 }

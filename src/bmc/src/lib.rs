@@ -16,6 +16,7 @@
 //! | `BMC_SYSTEM` | Redfish: the `Id` of the system, if the BMC manages several |
 //! | `BMC_CONSOLE` | the console protocol, `ipmi` (SOL) or `ssh`; the default is the one that the BMC offers |
 //! | `BMC_SSH_PIN` | the fingerprint of the BMC's SSH host key |
+//! | `BMC_OUTPUT` | `typed` adds a JSON value after each sensor, inventory item and firmware image |
 //! | `BMC_LOGIN_NOTICE` | a line to print on standard error after a successful login |
 //! | `BMC_WAIT_NOTICE` | a line to print on standard error while waiting for the node to change its power state |
 //!
@@ -188,6 +189,8 @@ struct Access {
     wait_notice: Option<String>,
     /// The line to print on standard error if `power on` finds the node on.
     on_notice: Option<String>,
+    /// Whether lists include their typed values.
+    prints_values: bool,
     timeouts: Timeouts,
     interrupt: Arc<Interrupt>,
 }
@@ -230,6 +233,7 @@ impl Access {
             login_notice: text("BMC_LOGIN_NOTICE"),
             wait_notice: text("BMC_WAIT_NOTICE"),
             on_notice: text("BMC_ON_NOTICE"),
+            prints_values: text("BMC_OUTPUT").as_deref() == Some("typed"),
             timeouts: TIMEOUTS,
             interrupt: Arc::default(),
         })

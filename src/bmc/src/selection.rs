@@ -1,7 +1,7 @@
 //! Filters sensors and inventory fields by the names given on the command line.
 
 use super::BmcError;
-use super::model::{Inventory, Part, Quantity, SensorReport, not_read};
+use super::model::{Inventory, Line, Part, Quantity, SensorReport, not_read};
 
 const KINDS: [(&[&str], Quantity); 6] = [
     (&["temperature", "temperatures", "temp"], Quantity::Temperature),
@@ -54,26 +54,26 @@ impl Selection {
     }
 
     /// Returns the lines of the chosen sensors, and whether each name has one. A machine may lack a whole kind.
-    pub(super) fn sensors(&self, report: &SensorReport) -> (Vec<String>, bool) {
+    pub(super) fn sensors(&self, report: &SensorReport) -> (Vec<Line>, bool) {
         if self.0.is_empty() && !report.shown().is_empty() {
             return (report.lines(), true);
         }
         let parts = report.shown();
         let chosen = parts.iter().filter(|part| self.0.iter().any(|name| means(name, part)));
-        let mut lines: Vec<_> = chosen.map(Part::line).collect();
+        let mut lines: Vec<_> = chosen.map(Part::item).collect();
         let unknown = self.0.iter().filter(|name| kind(name).is_none() && !parts.iter().any(|part| means(name, part)));
         let unknown: Vec<_> =
             unknown.map(|name| format!("not read: no sensor that was read is called {name}")).collect();
         let is_complete = unknown.is_empty();
-        lines.extend(unknown.into_iter().chain(not_read(&report.unread)));
+        lines.extend(unknown.into_iter().chain(not_read(&report.unread)).map(Line::Unread));
         if lines.is_empty() {
-            lines.push("no sensors".to_owned());
+            lines.push(Line::Note("no sensors".to_owned()));
         }
         (lines, is_complete)
     }
 
     /// Returns the lines of the chosen facts, and says which of them the BMC does not give.
-    pub(super) fn facts(&self, inventory: &Inventory) -> Vec<String> {
+    pub(super) fn facts(&self, inventory: &Inventory) -> Vec<Line> {
         if self.0.is_empty() {
             return inventory.lines();
         }
@@ -86,7 +86,7 @@ impl Selection {
             !missing.is_empty() || self.0.iter().any(|name| ["mac", "processors", "accelerators"].contains(&&**name));
         let gaps = if may_lack { not_read(&inventory.unread) } else { None };
         let missing = (!missing.is_empty()).then(|| format!("not read: the BMC gives no {}", missing.join(", ")));
-        chosen.map(|(name, value)| format!("{name}: {value}")).chain(missing).chain(gaps).collect()
+        chosen.map(|(_, line)| line.clone()).chain(missing.into_iter().chain(gaps).map(Line::Unread)).collect()
     }
 }
 
@@ -110,6 +110,10 @@ mod tests {
     use super::*;
     use crate::model::{Fact, Kind, State};
 
+    fn joined(lines: &[Line]) -> String {
+        lines.iter().map(Line::text).collect::<Vec<_>>().join("; ")
+    }
+
     #[test]
     fn sensors_are_chosen_by_kind_or_name() {
         let part = |(kind, name, unit): (_, _, &str)| Part {
@@ -131,14 +135,14 @@ mod tests {
             ("rear,cpu", "Rear: 7 %; not read: no sensor that was read is called cpu", false),
         ] {
             let found = Selection::of_sensors(&[words]).sensors(&report);
-            assert_eq!((found.0.join("; ").as_str(), found.1), (expected, is_complete));
+            assert_eq!((joined(&found.0).as_str(), found.1), (expected, is_complete));
         }
     }
 
     #[test]
     fn facts_are_chosen_by_name_and_missing_ones_are_named() {
         let inventory = Inventory { model: Fact::new("X1"), serial: Fact::new("S7"), ..Inventory::default() };
-        let lines = |words| Selection::of_facts(words).map(|choice| choice.facts(&inventory).join("; "));
+        let lines = |words| Selection::of_facts(words).map(|choice| joined(&choice.facts(&inventory)));
         assert_eq!(lines(&["model"]).as_deref(), Ok("model: X1"));
         assert_eq!(lines(&["serial,uuid"]).as_deref(), Ok("serial: S7; not read: the BMC gives no uuid"));
         assert!(lines(&["colour"]).is_err());

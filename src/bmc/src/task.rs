@@ -3,6 +3,7 @@
 use collective_types::power::POWER_QUERIES;
 
 use super::interface::{Boot, Controller, Device, Drive, Light, Mode, Power};
+use super::model::Line;
 use super::power::{PowerControl, Reopen};
 use super::selection::Selection;
 use super::{Access, Answer, BmcError, lines, usage};
@@ -112,7 +113,7 @@ impl Task {
             Self::Identify(light) => controller.identify(light).and_then(|()| done(word_for(light))),
             Self::Sensors(choice) => {
                 let (found, is_complete) = choice.sensors(&controller.sensors()?);
-                Ok(listed(found, is_complete))
+                Ok(listed(&found, is_complete, access))
             }
             Self::Health => Ok(controller.health()?.health()),
             Self::Events => Ok((lines(controller.events()?.lines()), 0)),
@@ -124,8 +125,8 @@ impl Task {
                 Err(error) if error != BmcError::unknown_outcome() => Err(error),
                 _ => done("restarting"),
             },
-            Self::Firmware => Ok(listed(controller.firmware()?.lines(), true)),
-            Self::Inventory(choice) => Ok(listed(choice.facts(&controller.inventory()?), true)),
+            Self::Firmware => Ok(listed(&controller.firmware()?.lines(), true, access)),
+            Self::Inventory(choice) => Ok(listed(&choice.facts(&controller.inventory()?), true, access)),
             Self::ListMedia => {
                 let line = |drive: Drive| format!("{}: {}", drive.name, drive.image.as_deref().unwrap_or("empty"));
                 Ok((lines(controller.drives()?.into_iter().map(line)), 0))
@@ -140,9 +141,13 @@ impl Task {
 }
 
 /// Returns the answer for a list. It is a failure if all that it says is what was not read.
-fn listed(found: Vec<String>, is_complete: bool) -> Answer {
-    let is_nothing = !found.is_empty() && found.iter().all(|line| line.starts_with("not read: "));
-    (lines(found), u8::from(is_nothing || !is_complete))
+fn listed(found: &[Line], is_complete: bool, access: &Access) -> Answer {
+    let is_nothing = !found.is_empty() && found.iter().all(|line| matches!(line, Line::Unread(_)));
+    let mut output = String::new();
+    for line in found {
+        line.print(&mut output, access.prints_values);
+    }
+    (output, u8::from(is_nothing || !is_complete))
 }
 
 fn image_url(url: &str) -> Result<String, BmcError> {

@@ -1,14 +1,17 @@
 //! Adds typed values to the JSON results of `sensors`, `inventory` and `firmware`.
 //!
-//! They are parsed from the output lines, so they do not depend on the manager's release or on the program behind the
-//! action. A line in another format yields no value.
+//! On request, the built-in actions follow each line with its value in JSON. A line without one, from a custom action or a
+//! manager of 0.5, is parsed instead. A line in another format yields no value.
 
 pub(crate) mod firmware;
 pub(crate) mod inventory;
 pub(crate) mod sensors;
 
+use std::borrow::Cow;
+
 use collective_api::ActionResult;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Number;
 
 use self::firmware::Firmware;
@@ -18,11 +21,74 @@ use self::sensors::Sensor;
 /// How the line begins in which `bmc` names what it could not read.
 pub(crate) const NOT_READ: &str = "not read: ";
 
+/// The second argument with which the built-in actions print values.
+pub(crate) const TYPED: &str = "typed";
+/// How a line with a value begins.
+const VALUE_MARK: char = '\u{1e}';
+
+/// A line of standard output, with the JSON that follows it.
+#[derive(Clone, Copy)]
+pub(crate) struct Entry<'a> {
+    pub(crate) line: &'a str,
+    json: Option<&'a str>,
+}
+
+impl<'a> Entry<'a> {
+    /// Returns the value; none if there is none, or if the masking of a secret has broken it.
+    fn value<T: DeserializeOwned>(self) -> Option<T> {
+        serde_json::from_str(self.json?).ok()
+    }
+
+    /// Returns what the BMC did not return, if the line names that.
+    pub(crate) fn unread(self) -> Option<&'a str> {
+        if self.json.is_some() { None } else { self.line.strip_prefix(NOT_READ) }
+    }
+}
+
+/// Returns the lines of standard output with their values.
+pub(crate) fn entries(result: &ActionResult) -> impl Iterator<Item = Entry<'_>> {
+    let mut entries: Vec<Entry<'_>> = Vec::new();
+    for line in result.lines(false) {
+        match (line.strip_prefix(VALUE_MARK), entries.last_mut()) {
+            (None, _) => entries.push(Entry { line, json: None }),
+            // Truncated output may have lost the line of a value.
+            (Some(json), Some(last)) if last.json.is_none() => last.json = Some(json),
+            (Some(_), _) => {}
+        }
+    }
+    entries.into_iter()
+}
+
+/// Keeps those lines of the standard output for which `keep` is true, and all of standard error.
+pub(crate) fn keep_lines(result: &mut ActionResult, mut keep: impl FnMut(&str) -> bool) {
+    let (lines, stderr) = (std::mem::take(&mut result.output), std::mem::take(&mut result.stderr));
+    for (at, line) in lines.into_iter().enumerate() {
+        if stderr.contains(&at) {
+            result.stderr.push(result.output.len());
+        } else if !keep(&line) {
+            continue;
+        }
+        result.output.push(line);
+    }
+}
+
+/// Removes the lines for which `keep` is false, and their values.
+pub(crate) fn keep_entries(result: &mut ActionResult, keep: impl Fn(Entry<'_>) -> bool) {
+    let mut verdicts = entries(result).map(keep).collect::<Vec<_>>().into_iter();
+    let mut is_kept = false;
+    keep_lines(result, |line| {
+        if !line.starts_with(VALUE_MARK) {
+            is_kept = verdicts.next() == Some(true);
+        }
+        is_kept
+    });
+}
+
 /// The result of an action as `-o json` prints it.
 #[derive(Serialize)]
 pub(crate) struct TypedResult<'a> {
     #[serde(flatten)]
-    result: &'a ActionResult,
+    result: Cow<'a, ActionResult>,
     #[serde(flatten)]
     report: Option<Report<'a>>,
 }
@@ -38,22 +104,24 @@ struct Report<'a> {
 #[derive(Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Values<'a> {
-    Sensors(Vec<Sensor<'a>>),
+    Sensors(Vec<Sensor>),
     Inventory(Box<Inventory<'a>>),
-    Firmware(Vec<Firmware<'a>>),
+    Firmware(Vec<Firmware>),
 }
 
 impl<'a> TypedResult<'a> {
-    /// Parses the output of an action, if it has a known format.
+    /// Separates the values from the output of an action, if it has a known format.
     pub(crate) fn new(action: &str, result: &'a ActionResult) -> Self {
         let values = match action {
-            sensors::ACTION => Values::Sensors(sensors::readings(result).map(Sensor::from).collect()),
-            inventory::ACTION => Values::Inventory(Box::new(Inventory::parse(result))),
-            firmware::ACTION => Values::Firmware(result.lines(false).filter_map(Firmware::parse).collect()),
-            _ => return Self { result, report: None },
+            sensors::ACTION => Values::Sensors(entries(result).filter_map(Sensor::of).collect()),
+            inventory::ACTION => Values::Inventory(Box::new(Inventory::of(result))),
+            firmware::ACTION => Values::Firmware(entries(result).filter_map(Firmware::of).collect()),
+            _ => return Self { result: Cow::Borrowed(result), report: None },
         };
-        let not_read = result.lines(false).filter_map(|line| line.strip_prefix(NOT_READ)).collect();
-        Self { result, report: Some(Report { values, not_read }) }
+        let not_read = entries(result).filter_map(Entry::unread).collect();
+        let mut plain = result.clone();
+        keep_lines(&mut plain, |line| !line.starts_with(VALUE_MARK));
+        Self { result: Cow::Owned(plain), report: Some(Report { values, not_read }) }
     }
 }
 
@@ -149,6 +217,19 @@ mod tests {
             {"component": "NIC - 52:54:00:00:00:01", "version": "U46 (02/2024)", "state": "pending"},
         ]);
         assert_eq!(typed("firmware-versions", &lines)["firmware"], expected);
+    }
+
+    #[test]
+    fn a_value_replaces_its_line_and_leaves_the_output() {
+        let value = r#"{"name":"not read: 12 V","value":11.4,"unit":"V","state":"ok","detail":null,"cell":"11.4"}"#;
+        let lines = ["not read: 12 V: 11.4 V", &format!("\u{1e}{value}"), "Fan: 7 RPM", "\u{1e}{********", "warning"];
+        let found = json!(TypedResult::new("sensors", &ActionResult { stderr: vec![4], ..result(&lines) }));
+        let sensors = json!([
+            {"name": "not read: 12 V", "value": 11.4, "unit": "V", "state": "ok", "detail": null},
+            {"name": "Fan", "value": 7, "unit": "RPM", "state": "ok", "detail": null},
+        ]);
+        assert_eq!((&found["sensors"], &found["not_read"]), (&sensors, &json!([])));
+        assert_eq!((&found["output"], &found["stderr"]), (&json!([lines[0], lines[2], lines[4]]), &json!([2])));
     }
 
     #[test]

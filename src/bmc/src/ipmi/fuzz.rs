@@ -39,9 +39,9 @@ pub fn ipmi_answers(bytes: &[u8]) {
     let Some((&first, rest)) = bytes.split_first() else { return };
     let mut script = Script { rest, width: usize::from(first >> 2 & 3) + 1 };
     let _ = match first & 3 {
-        0 => fru::read(&mut script).map(|inventory| inventory.lines()),
-        1 => sel::read_all(&mut script).map(|log| log.lines()),
-        _ => sensors::read_all(&mut script).map(|report| [report.lines(), vec![report.health().0]].concat()),
+        0 => fru::read(&mut script).map(|inventory| inventory.lines().len()),
+        1 => sel::read_all(&mut script).map(|log| log.lines().len()),
+        _ => sensors::read_all(&mut script).map(|report| report.lines().len() + report.health().0.len()),
     };
 }
 

@@ -1,6 +1,9 @@
 //! Firmware versions, and the output of `firmware`.
 
-use super::{Fact, Unread, not_read, one_line};
+use serde_json::json;
+
+use super::{Fact, Line, Unread, not_read, one_line};
+use crate::printable;
 
 /// One firmware image.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -9,6 +12,16 @@ pub(crate) struct Firmware {
     pub(crate) version: Fact,
     /// Why it is not the running image, if it is not.
     pub(crate) note: Option<&'static str>,
+}
+
+impl Firmware {
+    fn line(&self) -> Line {
+        let component = printable(&one_line(&self.name));
+        let version = printable(&self.version.to_string());
+        let note = self.note.map(|note| format!(" ({note})")).unwrap_or_default();
+        let value = json!({ "component": component, "version": version, "state": self.note.unwrap_or("active") });
+        Line::Item { text: format!("{component}: {version}{note}"), value }
+    }
 }
 
 /// The firmware of a node.
@@ -28,17 +41,13 @@ impl FirmwareReport {
     }
 
     /// Returns a line for each image, sorted by name, and one for what could not be read.
-    pub(crate) fn lines(&self) -> Vec<String> {
+    pub(crate) fn lines(&self) -> Vec<Line> {
         if self.images.is_empty() && self.unread.is_empty() {
-            return vec!["not read: the BMC reports no firmware version".to_owned()];
+            return vec![Line::Unread("not read: the BMC reports no firmware version".to_owned())];
         }
-        let line = |Firmware { name, version, note }: &Firmware| {
-            let note = note.map(|note| format!(" ({note})")).unwrap_or_default();
-            format!("{}: {version}{note}", one_line(name))
-        };
-        let mut lines: Vec<_> = self.images.iter().map(line).collect();
-        lines.sort();
-        lines.extend(not_read(&self.unread));
+        let mut lines: Vec<_> = self.images.iter().map(Firmware::line).collect();
+        lines.sort_by(|one, other| one.text().cmp(other.text()));
+        lines.extend(not_read(&self.unread).map(Line::Unread));
         lines
     }
 }

@@ -3,8 +3,11 @@
 use std::fmt;
 
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use serde_json::{Value, json};
 
-use super::{Unread, not_read, one_line, rounded};
+use super::line::number;
+use super::{Line, Unread, not_read, one_line, rounded};
+use crate::printable;
 
 /// Placeholders that factories leave in a field, in lower case and reduced to letters and digits.
 const PLACEHOLDERS: [&str; 14] = [
@@ -130,31 +133,39 @@ pub(crate) struct Inventory {
 }
 
 impl Inventory {
-    /// Returns what is known, as names and values. `mac` may come several times.
-    pub(crate) fn facts(&self) -> Vec<(&'static str, String)> {
-        let text = |fact: &Option<Fact>| fact.as_ref().map(ToString::to_string);
+    /// Returns the name and the line of each known fact. `mac` may come several times.
+    pub(crate) fn facts(&self) -> Vec<(&'static str, Line)> {
         let memory = self.memory_gib.map(|size| rounded(size, 1)).filter(|size| *size > 0.0);
         let facts = [
-            ("manufacturer", text(&self.manufacturer)),
-            ("model", text(&self.model)),
-            ("part number", text(&self.part_number)),
-            ("serial", text(&self.serial)),
-            ("uuid", self.uuid.map(|uuid| uuid.to_string())),
-            ("bmc", text(&self.bmc)),
-            ("bios", text(&self.bios)),
-            ("processors", counted(&self.processors)),
-            ("accelerators", counted(&self.accelerators)),
-            ("memory", memory.map(|size| format!("{size} GiB"))),
+            text_fact("manufacturer", self.manufacturer.as_ref()),
+            text_fact("model", self.model.as_ref()),
+            text_fact("part number", self.part_number.as_ref()),
+            text_fact("serial", self.serial.as_ref()),
+            text_fact("uuid", self.uuid),
+            text_fact("bmc", self.bmc.as_ref()),
+            text_fact("bios", self.bios.as_ref()),
+            counted("processors", &self.processors),
+            counted("accelerators", &self.accelerators),
+            memory.map(|size| fact("memory", &format!("{size} GiB"), json!({ "memory_gib": number(size) }))),
         ];
-        let macs = distinct(&self.macs).map(|mac| ("mac", mac.to_string()));
-        facts.into_iter().filter_map(|(name, value)| Some((name, value?))).chain(macs).collect()
+        let macs = distinct(&self.macs).map(|mac| text_fact("mac", Some(mac)));
+        facts.into_iter().chain(macs).flatten().collect()
     }
 
     /// Returns a line for each fact, and one for what could not be read.
-    pub(crate) fn lines(&self) -> Vec<String> {
-        let facts = self.facts().into_iter().map(|(name, value)| format!("{name}: {value}"));
-        facts.chain(not_read(&self.unread)).collect()
+    pub(crate) fn lines(&self) -> Vec<Line> {
+        let facts = self.facts().into_iter().map(|(_, line)| line);
+        facts.chain(not_read(&self.unread).map(Line::Unread)).collect()
     }
+}
+
+fn fact(name: &'static str, text: &str, value: Value) -> (&'static str, Line) {
+    (name, Line::Item { text: format!("{name}: {text}"), value })
+}
+
+fn text_fact(name: &'static str, value: Option<impl ToString>) -> Option<(&'static str, Line)> {
+    let text = printable(&value?.to_string());
+    Some(fact(name, &text, json!({ name.replace(' ', "_"): text })))
 }
 
 /// Returns each value where it comes first.
@@ -162,11 +173,15 @@ fn distinct<T: PartialEq>(values: &[T]) -> impl Iterator<Item = &T> {
     values.iter().enumerate().filter(|(at, value)| !values[..*at].contains(value)).map(|(_, value)| value)
 }
 
-/// Returns such as `2 x Z80, 1 x 6502`, or only the number if the model is not known.
-fn counted(models: &[Option<Fact>]) -> Option<String> {
-    let groups = distinct(models).map(|model| {
+/// Returns a fact such as `2 x Z80, 1 x 6502`, with only the number if the model is not known.
+fn counted(name: &'static str, models: &[Option<Fact>]) -> Option<(&'static str, Line)> {
+    let mut texts = Vec::new();
+    let mut values = Vec::new();
+    for model in distinct(models) {
         let count = models.iter().filter(|other| *other == model).count();
-        model.as_ref().map_or_else(|| count.to_string(), |model| format!("{count} x {model}"))
-    });
-    (!models.is_empty()).then(|| groups.collect::<Vec<_>>().join(", "))
+        let model = model.as_ref().map(|model| printable(&model.0));
+        texts.push(model.as_ref().map_or_else(|| count.to_string(), |model| format!("{count} x {model}")));
+        values.push(json!({ "count": count, "model": model }));
+    }
+    (!models.is_empty()).then(|| fact(name, &texts.join(", "), json!({ name: values })))
 }

@@ -3,6 +3,7 @@
 mod events;
 mod firmware;
 mod inventory;
+mod line;
 mod parts;
 #[cfg(test)]
 mod tests;
@@ -12,6 +13,7 @@ use std::fmt;
 pub(super) use events::{Event, Log, When};
 pub(super) use firmware::{Firmware, FirmwareReport};
 pub(super) use inventory::{Fact, Inventory, Mac, Uuid};
+pub(super) use line::Line;
 pub(super) use parts::{Kind, Limits, Part, Quantity, SensorReport, State, unknown};
 
 /// How bad a state or an event is. The number is the exit code of `health`.

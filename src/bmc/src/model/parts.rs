@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::{Fact, Severity, Unread, not_read, one_line, rounded};
-use crate::{Answer, lines};
+use serde_json::json;
+
+use super::line::number;
+use super::{Fact, Line, Severity, Unread, not_read, one_line, rounded};
+use crate::{Answer, lines, printable};
 
 /// The exit code of `health` if the BMC says nothing about it.
 const UNKNOWN: u8 = 3;
@@ -144,22 +147,67 @@ impl Part {
 
     /// Returns the line for it, such as `Inlet: 45 degrees C (warning)`.
     pub(crate) fn line(&self) -> String {
-        let severity = self.severity().unwrap_or(Severity::Good);
-        let mut said: Vec<_> = self.value().map(|value| format!("{value} {}", self.unit)).into_iter().collect();
-        if said.is_empty() || severity > Severity::Good {
-            said.extend(self.words.iter().cloned());
+        let mark = self.severity().map_or("", Severity::mark);
+        match self.summary() {
+            Some(summary) => format!("{}: {summary}{mark}", self.name),
+            None => format!("{}{mark}", self.name),
         }
-        let said: Vec<_> = said.iter().map(|words| one_line(words)).collect();
-        let said = match self.state {
+    }
+
+    /// Returns the line with its typed value.
+    pub(crate) fn item(&self) -> Line {
+        let reading = self.value();
+        let detail = self.detail();
+        let state = match (self.severity(), self.state) {
+            (Some(Severity::Critical), _) => Some("critical"),
+            (Some(Severity::Warning), _) => Some("warning"),
+            // Words such as `present` do not say whether it is well.
+            _ if detail.is_some() => None,
+            (Some(Severity::Good), _) | (None, State::Rated(_)) => Some("ok"),
+            (None, State::Unrated | State::Unreadable) => Some("unavailable"),
+            (None, State::Absent) => Some("absent"),
+            (None, State::Off) => Some("off"),
+            (None, State::NotInUse) => Some("unused"),
+        };
+        let has_unit = reading.is_some() && !self.unit.trim().is_empty();
+        let mark = self.severity().map_or("", Severity::mark);
+        let cell = match (reading, self.summary()) {
+            (Some(reading), _) => reading.to_string(),
+            (None, Some(summary)) => format!("{summary}{mark}"),
+            (None, None) => state.unwrap_or_default().to_owned(),
+        };
+        let value = json!({
+            "name": printable(&self.name),
+            "value": reading.map(number),
+            "unit": has_unit.then(|| printable(&one_line(&self.unit))),
+            "state": state,
+            "detail": detail.as_deref().map(printable),
+            "cell": printable(&cell),
+        });
+        Line::Item { text: self.line(), value }
+    }
+
+    /// Returns the words that are shown. Beside a reading, they matter only if the part is not well.
+    fn detail(&self) -> Option<String> {
+        let is_shown = self.value().is_none() || self.severity() > Some(Severity::Good);
+        let words: Vec<_> = self.words.iter().map(|words| one_line(words)).collect();
+        (is_shown && !words.is_empty()).then(|| words.join(", "))
+    }
+
+    /// Returns the reading and the words, or else the state; none if the mark says it all.
+    fn summary(&self) -> Option<String> {
+        let reading = self.value().map(|value| one_line(&format!("{value} {}", self.unit)));
+        let said: Vec<_> = reading.into_iter().chain(self.detail()).collect();
+        let summary = match self.state {
             _ if !said.is_empty() => &said.join(", "),
             State::Rated(Severity::Good) => "ok",
-            State::Rated(_) => return format!("{}{}", self.name, severity.mark()),
+            State::Rated(_) => return None,
             State::Unrated | State::Unreadable => "no reading",
             State::Absent => "absent",
             State::Off => "off",
             State::NotInUse => "not in use",
         };
-        format!("{}: {said}{}", self.name, severity.mark())
+        Some(summary.to_owned())
     }
 }
 
@@ -208,8 +256,8 @@ impl SensorReport {
     }
 
     /// Returns a line for each part, and one for what could not be read.
-    pub(crate) fn lines(&self) -> Vec<String> {
-        self.shown().iter().map(Part::line).chain(not_read(&self.unread)).collect()
+    pub(crate) fn lines(&self) -> Vec<Line> {
+        self.shown().iter().map(Part::item).chain(not_read(&self.unread).map(Line::Unread)).collect()
     }
 
     /// Returns the worst state, with the parts that cause it, the worst first, and what could not be read.

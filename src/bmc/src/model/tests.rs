@@ -41,7 +41,8 @@ fn limits_count_only_if_the_controller_does_not_judge() {
 fn an_empty_place_does_not_change_the_names_of_the_others() {
     let at = |place: &str, state| Part { place: Some(place.to_owned()), ..part("A", state) };
     let parts = vec![at("bay 1", State::Absent), at("bay 2", CRITICAL), part("B", State::Absent), part("B", CRITICAL)];
-    assert_eq!(SensorReport { parts, ..SensorReport::default() }.lines(), ["A (bay 2) (critical)", "B (2) (critical)"]);
+    let lines = SensorReport { parts, ..SensorReport::default() }.lines();
+    assert_eq!(lines.iter().map(Line::text).collect::<Vec<_>>(), ["A (bay 2) (critical)", "B (2) (critical)"]);
 }
 
 #[test]
@@ -84,5 +85,8 @@ fn what_nobody_has_filled_in_is_no_fact() {
     assert_eq!(Uuid::new([0xff; 16]), None);
     let macs = ["02-00-00-00-00-0A", "02000000000a"].into_iter().filter_map(Mac::parse).collect();
     let inventory = Inventory { processors: vec![None; 2], memory_gib: Some(0.0), macs, ..Inventory::default() };
-    assert_eq!(inventory.lines(), ["processors: 2", "mac: 02:00:00:00:00:0a"]);
+    assert_eq!(
+        inventory.lines().iter().map(Line::text).collect::<Vec<_>>(),
+        ["processors: 2", "mac: 02:00:00:00:00:0a"]
+    );
 }

@@ -31,7 +31,8 @@ pub(crate) use self::shell::{ShellArgs, shell};
 pub(crate) use self::store::{Identities, store_identities};
 use super::run::{ActionCall, Run, RunOptions};
 use crate::context::{Context, Failure};
-use crate::hardware_output::NOT_READ;
+use crate::hardware_output::{NOT_READ, TYPED, entries, keep_lines};
+use crate::options::Format;
 
 /// Which machines, and what to do with them.
 #[derive(Debug, Args)]
@@ -80,30 +81,33 @@ fn run_with_synonyms(cx: &mut Context<'_, '_>, run: &mut Run, order: &ActionCall
     });
     let usual: Vec<_> = usual.map(str::to_owned).collect();
     if usual != order.arguments && !usual.is_empty() {
-        let is_refused = |result: &ActionResult| result.error.as_ref().is_some_and(|it| it.code == ErrorCode::Usage);
-        run.ask_again(cx, &mut ran, is_refused, (&order.action, &usual))?;
+        run.ask_again(cx, &mut ran, has_rejected_arguments, (&order.action, &usual))?;
     }
     Ok(ran)
 }
 
-/// Keeps those lines of the standard output for which `keep` is true, and all of standard error.
-fn keep_lines(result: &mut ActionResult, mut keep: impl FnMut(&str) -> bool) {
-    let (lines, stderr) = (std::mem::take(&mut result.output), std::mem::take(&mut result.stderr));
-    for (at, line) in lines.into_iter().enumerate() {
-        if stderr.contains(&at) {
-            result.stderr.push(result.output.len());
-        } else if !keep(&line) {
-            continue;
-        }
-        result.output.push(line);
-    }
+/// Runs `sensors`, `inventory` or `firmware-versions`, with typed values if they are printed as JSON.
+fn run_listing(cx: &mut Context<'_, '_>, run: &mut Run, order: &ActionCall) -> Result<Ran, Failure> {
+    if matches!(cx.format, Format::Json | Format::Jsonl) { run_typed(cx, run, order) } else { run.ask(cx, order) }
+}
+
+/// Runs a listing with typed values. Where the action rejects that argument, it is run again without.
+fn run_typed(cx: &mut Context<'_, '_>, run: &mut Run, order: &ActionCall) -> Result<Ran, Failure> {
+    let selection = order.arguments.first().map_or("", String::as_str);
+    let mut ran = run.ask(cx, &ActionCall::new(&order.nodes, &order.action, [selection, TYPED]))?;
+    run.ask_again(cx, &mut ran, has_rejected_arguments, (&order.action, &order.arguments))?;
+    Ok(ran)
+}
+
+fn has_rejected_arguments(result: &ActionResult) -> bool {
+    result.error.as_ref().is_some_and(|error| error.code == ErrorCode::Usage)
 }
 
 /// Prints on stderr what BMCs could not read, when their lines are not printed.
 fn note_unread(cx: &mut Context<'_, '_>, ran: &Ran) -> Result<(), Failure> {
     for result in &ran.results {
-        for line in result.lines(false).filter(|line| line.starts_with(NOT_READ)) {
-            cx.note(&format!("{}: {line}", result.node))?;
+        for entry in entries(result).filter(|entry| entry.unread().is_some()) {
+            cx.note(&format!("{}: {}", result.node, entry.line))?;
         }
     }
     Ok(())

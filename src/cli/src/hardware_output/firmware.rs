@@ -1,29 +1,34 @@
-//! Parses the output of the action `firmware-versions`.
+//! Reads the output of the action `firmware-versions`.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::{NOT_READ, split_mark};
+use super::{Entry, NOT_READ, split_mark};
 
 /// Not `firmware`, because sites use that name for their own updates.
 pub(crate) const ACTION: &str = "firmware-versions";
 
-/// What a line such as `BIOS: 2.3 (backup)` says.
-#[derive(Serialize)]
-pub(crate) struct Firmware<'a> {
-    pub(crate) component: &'a str,
-    version: &'a str,
+/// One firmware image.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct Firmware {
+    pub(crate) component: String,
+    version: String,
     /// `active`, `backup` or `pending`.
-    state: &'static str,
+    state: String,
 }
 
-impl<'a> Firmware<'a> {
-    /// Reads a line; none if it has no version.
-    pub(crate) fn parse(line: &'a str) -> Option<Self> {
+impl Firmware {
+    pub(super) fn of(entry: Entry<'_>) -> Option<Self> {
+        entry.value().or_else(|| Self::parse(entry.line))
+    }
+
+    /// Reads a line such as `BIOS: 2.3 (backup)`; none if it has no version.
+    pub(crate) fn parse(line: &str) -> Option<Self> {
         if line.starts_with(NOT_READ) {
             return None;
         }
         let (bare, mark) = split_mark(line, &["backup", "pending"]);
         let (component, version) = bare.rsplit_once(": ")?;
-        Some(Self { component, version: version.trim(), state: mark.unwrap_or("active") })
+        let state = mark.unwrap_or("active").to_owned();
+        Some(Self { component: component.to_owned(), version: version.trim().to_owned(), state })
     }
 }

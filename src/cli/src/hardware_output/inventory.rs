@@ -1,40 +1,43 @@
-//! Parses the output of the action `inventory`.
+//! Reads the output of the action `inventory`.
 
 use collective_api::ActionResult;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Number;
 
-use super::{NOT_READ, number};
+use super::{NOT_READ, entries, number};
 
 pub(crate) const ACTION: &str = "inventory";
 
 /// Returns the names and values in lines such as `model: R760`.
 pub(crate) fn items(result: &ActionResult) -> impl Iterator<Item = (&str, &str)> {
-    let lines = result.lines(false).filter(|line| !line.starts_with(NOT_READ));
-    let items = lines.filter_map(|line| line.split_once(": ")).map(|(name, value)| (name, value.trim()));
-    items.filter(|(_, value)| !value.is_empty())
+    result.lines(false).filter_map(item)
+}
+
+fn item(line: &str) -> Option<(&str, &str)> {
+    let (name, value) = line.split_once(": ")?;
+    (!line.starts_with(NOT_READ) && !value.trim().is_empty()).then(|| (name, value.trim()))
 }
 
 /// The inventory of a node as `-o json` prints it.
 #[derive(Default, Serialize)]
 pub(super) struct Inventory<'a> {
-    manufacturer: Option<&'a str>,
-    model: Option<&'a str>,
-    part_number: Option<&'a str>,
-    serial: Option<&'a str>,
-    uuid: Option<&'a str>,
-    bmc: Option<&'a str>,
-    bios: Option<&'a str>,
+    manufacturer: Option<String>,
+    model: Option<String>,
+    part_number: Option<String>,
+    serial: Option<String>,
+    uuid: Option<String>,
+    bmc: Option<String>,
+    bios: Option<String>,
     processors: Vec<Processors>,
     accelerators: Vec<Processors>,
     memory_gib: Option<Number>,
-    macs: Vec<&'a str>,
+    macs: Vec<String>,
     /// The items that fit no other field.
     other: Vec<Item<'a>>,
 }
 
 /// Processors of one model.
-#[derive(Serialize)]
+#[derive(Deserialize, Serialize)]
 struct Processors {
     count: u32,
     model: Option<String>,
@@ -46,32 +49,71 @@ struct Item<'a> {
     value: &'a str,
 }
 
+/// The value of one line.
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Fact {
+    Manufacturer(String),
+    Model(String),
+    PartNumber(String),
+    Serial(String),
+    Uuid(String),
+    Bmc(String),
+    Bios(String),
+    Processors(Vec<Processors>),
+    Accelerators(Vec<Processors>),
+    MemoryGib(Number),
+    Mac(String),
+}
+
+impl Fact {
+    /// Reads an item; none if it has no field, or its value does not fit.
+    fn parse(name: &str, value: &str) -> Option<Self> {
+        let text = value.to_owned();
+        Some(match name {
+            "manufacturer" => Self::Manufacturer(text),
+            "model" => Self::Model(text),
+            "part number" => Self::PartNumber(text),
+            "serial" => Self::Serial(text),
+            "uuid" => Self::Uuid(text),
+            "bmc" => Self::Bmc(text),
+            "bios" => Self::Bios(text),
+            "processors" => Self::Processors(processors(value)?),
+            "accelerators" => Self::Accelerators(processors(value)?),
+            "memory" => Self::MemoryGib(number(value.strip_suffix(" GiB")?)?),
+            "mac" => Self::Mac(text),
+            _ => return None,
+        })
+    }
+}
+
 impl<'a> Inventory<'a> {
-    pub(super) fn parse(result: &'a ActionResult) -> Self {
+    pub(super) fn of(result: &'a ActionResult) -> Self {
         let mut inventory = Self::default();
-        for (name, value) in items(result) {
-            if inventory.add(name, value).is_none() {
+        for entry in entries(result) {
+            let Some((name, value)) = item(entry.line) else { continue };
+            let fact = entry.value().or_else(|| Fact::parse(name, value));
+            if fact.and_then(|fact| inventory.add(fact)).is_none() {
                 inventory.other.push(Item { name, value });
             }
         }
         inventory
     }
 
-    /// Puts an item into its field. Returns none if there is no such field, it is set already, or the value does not fit.
-    fn add(&mut self, name: &str, value: &'a str) -> Option<()> {
-        match name {
-            "manufacturer" => set_once(&mut self.manufacturer, value)?,
-            "model" => set_once(&mut self.model, value)?,
-            "part number" => set_once(&mut self.part_number, value)?,
-            "serial" => set_once(&mut self.serial, value)?,
-            "uuid" => set_once(&mut self.uuid, value)?,
-            "bmc" => set_once(&mut self.bmc, value)?,
-            "bios" => set_once(&mut self.bios, value)?,
-            "memory" => set_once(&mut self.memory_gib, number(value.strip_suffix(" GiB")?)?)?,
-            "processors" => self.processors.extend(processors(value)?),
-            "accelerators" => self.accelerators.extend(processors(value)?),
-            "mac" => self.macs.push(value),
-            _ => return None,
+    /// Puts a fact into its field. Returns none if that is set already.
+    fn add(&mut self, fact: Fact) -> Option<()> {
+        match fact {
+            Fact::Manufacturer(text) => set_once(&mut self.manufacturer, text)?,
+            Fact::Model(text) => set_once(&mut self.model, text)?,
+            Fact::PartNumber(text) => set_once(&mut self.part_number, text)?,
+            Fact::Serial(text) => set_once(&mut self.serial, text)?,
+            Fact::Uuid(text) => set_once(&mut self.uuid, text)?,
+            Fact::Bmc(text) => set_once(&mut self.bmc, text)?,
+            Fact::Bios(text) => set_once(&mut self.bios, text)?,
+            Fact::MemoryGib(size) => set_once(&mut self.memory_gib, size)?,
+            Fact::Processors(list) => self.processors.extend(list),
+            Fact::Accelerators(list) => self.accelerators.extend(list),
+            Fact::Mac(text) => self.macs.push(text),
         }
         Some(())
     }

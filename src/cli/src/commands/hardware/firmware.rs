@@ -6,7 +6,7 @@ use clap::Args;
 use collective_api::{ActionResult, ErrorCode};
 use collective_nodes::schema::address::hardware_address;
 
-use super::{MachineArgs, act};
+use super::run_listing;
 use crate::commands::run::{ActionCall, Run, RunOptions};
 use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
@@ -47,12 +47,13 @@ pub(crate) fn firmware(cx: &mut Context<'_, '_>, args: FirmwareArgs) -> Result<u
         };
         return Err(refuse(ErrorCode::Usage, message, hint));
     }
-    if !options.fold || !matches!(cx.format, Format::Table | Format::Wide) {
-        return act(cx, ACTION, MachineArgs { run_options: options, noderange, word: None });
-    }
+    let is_folded = options.fold && matches!(cx.format, Format::Table | Format::Wide);
     let order = ActionCall::new(&noderange, ACTION, None::<String>);
     let Some(mut run) = Run::allow(cx, options, &order)? else { return Ok(0) };
-    let ran = run.ask(cx, &order)?;
+    let ran = run_listing(cx, &mut run, &order)?;
+    if !is_folded {
+        return run.finish(cx, &ran);
+    }
     cx.print_text(&by_component(&ran.results))?;
     run.judge(cx, &ran)
 }

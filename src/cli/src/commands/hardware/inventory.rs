@@ -6,7 +6,7 @@ use clap::Args;
 use collective_api::{ActionResult, Ran};
 use serde_json::json;
 
-use super::{HELP, listed, note_unread, store};
+use super::{HELP, listed, note_unread, run_listing, store};
 use crate::commands::run::{ActionCall, Run, RunOptions, trouble};
 use crate::context::{Context, Failure};
 use crate::hardware_output::inventory::{ACTION, items};
@@ -38,21 +38,21 @@ pub(crate) fn inventory(cx: &mut Context<'_, '_>, args: InventoryArgs) -> Result
     let dry_run = store && std::mem::take(&mut run_options.dry_run);
     let order = ActionCall::new(&noderange, ACTION, listed(&facts));
     let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
-    if json || store {
-        run.hold_back();
+    if !json && !store {
+        let ran = run_listing(cx, &mut run, &order)?;
+        return run.finish(cx, &ran);
     }
+    run.hold_back();
     let ran = run.ask(cx, &order)?;
     if store {
         if json {
             cx.format = Format::Json;
         }
         store::store(cx, &ran, dry_run)?;
-    } else if json {
+    } else {
         // This JSON has no place for what went wrong, so stderr gets it.
         cx.format = Format::Table;
         writeln!(cx.io.stdout, "{:#}", as_in_confluent(&ran))?;
-    } else {
-        return run.finish(cx, &ran);
     }
     note_unread(cx, &ran)?;
     run.judge(cx, &ran)

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use collective_api::Ran;
+use collective_api::{ActionResult, Ran};
 
-use super::{HELP, keep_lines, listed, note_unread};
+use super::{HELP, listed, note_unread, run_listing, run_typed};
 use crate::commands::export::formats::cell;
 use crate::commands::run::{ActionCall, Run, RunOptions};
 use crate::context::{Context, Failure};
-use crate::hardware_output::sensors::{ACTION, Reading, readings};
+use crate::hardware_output::sensors::{ACTION, Sensor};
+use crate::hardware_output::{entries, keep_entries};
 use crate::options::Format;
 use crate::text::shown;
 
@@ -40,10 +41,10 @@ pub(crate) fn sensors(cx: &mut Context<'_, '_>, args: SensorsArgs) -> Result<u8,
     if csv || skipnumberless {
         run.hold_back();
     }
-    let mut ran = run.ask(cx, &order)?;
+    let mut ran = if csv { run_typed(cx, &mut run, &order)? } else { run_listing(cx, &mut run, &order)? };
     if skipnumberless {
         for result in &mut ran.results {
-            keep_lines(result, |line| Reading::of(line).is_none_or(|reading| reading.unit.is_some()));
+            keep_entries(result, |entry| Sensor::of(entry).is_none_or(|sensor| sensor.value.is_some()));
         }
     }
     if !csv {
@@ -55,21 +56,29 @@ pub(crate) fn sensors(cx: &mut Context<'_, '_>, args: SensorsArgs) -> Result<u8,
     note_unread(cx, &ran)?;
     for result in &ran.results {
         // Its cell has only the number.
-        let is_bad = |line: &&str| Reading::of(line).is_some_and(|reading| reading.mark.is_some());
-        result.lines(false).filter(is_bad).try_for_each(|line| cx.note(&format!("{}: {line}", result.node)))?;
+        for entry in entries(result).filter(|entry| Sensor::of(*entry).is_some_and(|sensor| sensor.is_faulty())) {
+            cx.note(&format!("{}: {}", result.node, entry.line))?;
+        }
     }
     run.judge(cx, &ran)
 }
 
+fn readings(result: &ActionResult) -> impl Iterator<Item = Sensor> {
+    entries(result).filter_map(Sensor::of)
+}
+
 /// Returns the readings as CSV. A machine that has no such sensor has `N/A`.
 fn table(ran: &Ran) -> Vec<u8> {
-    let mut units: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for reading in ran.results.iter().flat_map(readings) {
-        units.entry(reading.name).or_default().extend(reading.unit);
+    let mut units: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for sensor in ran.results.iter().flat_map(readings) {
+        let units = units.entry(sensor.name).or_default();
+        if sensor.value.is_some() {
+            units.insert(sensor.unit.unwrap_or_default());
+        }
     }
     // One machine's fan has RPM, another one's percent.
     let columns = units.iter().flat_map(|(name, units)| {
-        units.iter().copied().chain(units.is_empty().then_some("")).map(|unit| (*name, unit))
+        units.iter().map(String::as_str).chain(units.is_empty().then_some("")).map(|unit| (name.as_str(), unit))
     });
     let columns: Vec<_> = columns.collect();
     // Some spreadsheets take a semicolon or a tab for the beginning of another cell.
@@ -81,10 +90,10 @@ fn table(ran: &Ran) -> Vec<u8> {
     // Writing into memory cannot fail.
     let _ = writer.write_record(["node".to_owned()].into_iter().chain(columns.iter().map(title)));
     for result in &ran.results {
-        let own: BTreeMap<_, _> = readings(result).map(|reading| (reading.name, reading)).collect();
-        let cells = columns.iter().map(|(name, unit)| match own.get(name) {
-            Some(Reading { value, unit: None, .. }) => text(value),
-            Some(Reading { value, unit: Some(own), .. }) if own == unit => (*value).to_owned(),
+        let own: BTreeMap<_, _> = readings(result).map(|sensor| (sensor.name.clone(), sensor)).collect();
+        let cells = columns.iter().map(|(name, unit)| match own.get(*name) {
+            Some(sensor) if sensor.value.is_none() => text(&sensor.cell),
+            Some(sensor) if sensor.unit.as_deref().unwrap_or_default() == *unit => sensor.cell.clone(),
             _ => "N/A".to_owned(),
         });
         let _ = writer.write_record([text(result.node.as_str())].into_iter().chain(cells));

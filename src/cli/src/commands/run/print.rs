@@ -17,7 +17,7 @@ struct Document<'a> {
     results: Results<'a>,
 }
 
-/// Serializes results with their typed values, which are parsed for one node at a time.
+/// Serializes results with their typed values, which are read for one node at a time.
 struct Results<'a> {
     action: &'a str,
     results: &'a [&'a ActionResult],

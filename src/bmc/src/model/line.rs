@@ -1,0 +1,42 @@
+//! The output lines of `sensors`, `inventory` and `firmware`, and their typed values.
+//!
+//! On request, a line is followed by the record separator of RFC 7464 and its value in JSON. The BMC's texts are printed
+//! without control characters, so none of them can pass for a value.
+
+use std::fmt::Write as _;
+
+use serde_json::Value;
+
+use crate::printable;
+
+/// One line of a list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Line {
+    /// A sensor, an inventory item or a firmware image.
+    Item { text: String, value: Value },
+    /// Names what could not be read.
+    Unread(String),
+    /// Says that there is nothing to list.
+    Note(String),
+}
+
+impl Line {
+    pub(crate) fn text(&self) -> &str {
+        match self {
+            Self::Item { text, .. } | Self::Unread(text) | Self::Note(text) => text,
+        }
+    }
+
+    /// Appends the line to the output, and its value if `with_value` is set.
+    pub(crate) fn print(&self, output: &mut String, with_value: bool) {
+        let _ = writeln!(output, "{}", printable(self.text()));
+        if with_value && let Self::Item { value, .. } = self {
+            let _ = writeln!(output, "\u{1e}{value}");
+        }
+    }
+}
+
+/// Returns a number as it is printed, so that 21 does not become 21.0.
+pub(super) fn number(value: f64) -> Value {
+    value.to_string().parse().unwrap_or_default()
+}
