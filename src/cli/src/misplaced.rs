@@ -3,11 +3,13 @@
 use std::net::IpAddr;
 
 use collective_api::{ErrorCode, Refusal};
+use collective_nodes::attributes::{Problem, parse_assignment};
 use collective_nodes::schema;
+use collective_types::name::GroupName;
 
 use crate::hints::shell_word;
 use crate::suggestions::{has, operations_of};
-use crate::typed_command::TypedCommand;
+use crate::typed_command::{self, TypedCommand};
 
 /// Commands for members, with their counterparts for nodes.
 const COUNTERPARTS: [(&str, &str); 7] = [
@@ -43,9 +45,9 @@ pub(super) fn explain(refusal: Refusal, command: &TypedCommand, is: Lookup<'_>) 
             if let Some((message, hint)) = for_invalid_name(command, first_line) {
                 return Refusal { message, hint, ..refusal };
             }
-            for_stray_word(command, first_line, is)
+            for_stray_word(command, is)
         }
-        ErrorCode::NotFound => for_unknown_name(command, first_line, is),
+        ErrorCode::NotFound => for_history_of_group(command, is).or_else(|| for_unknown_name(command, first_line, is)),
         _ => None,
     };
     match hint {
@@ -68,9 +70,11 @@ fn for_invalid_name(command: &TypedCommand, message: &str) -> Option<(String, St
 }
 
 /// Explains a name or an address among the assignments of a definition.
-fn for_stray_word(command: &TypedCommand, message: &str, is: Lookup<'_>) -> Option<String> {
-    let (quoted, _) = message.split_once(" is not an assignment")?;
-    let word = quoted.trim_matches('"');
+fn for_stray_word(command: &TypedCommand, is: Lookup<'_>) -> Option<String> {
+    // The daemon reports the first invalid assignment.
+    let error = values_of(command, "assignments").iter().find_map(|word| parse_assignment(word).err())?;
+    let Problem::Malformed { text } = error.problem else { return None };
+    let word = text.as_str();
     match command.name.as_str() {
         "node define" if word.parse::<IpAddr>().is_ok() => {
             let attribute = if word.contains(':') { "net.ipv6_address" } else { "net.ipv4_address" };
@@ -92,6 +96,26 @@ fn for_stray_word(command: &TypedCommand, message: &str, is: Lookup<'_>) -> Opti
     }
 }
 
+/// Explains a group in the place of the node whose history is read.
+fn for_history_of_group(command: &TypedCommand, is: Lookup<'_>) -> Option<String> {
+    if !command.is_in_path("undo") && !command.is_in_path("history") {
+        return None;
+    }
+    let name = values_of(command, "words").into_iter().next()?;
+    let is_group = GroupName::new(&name).is_ok() && is(Named::Nodes, &name) && !is(Named::Node, &name);
+    is_group.then(|| format!("{name} is a group: collective {} --group {name}", command.path))
+}
+
+/// Returns the values of an argument; none if the command has no such argument.
+fn values_of(command: &TypedCommand, id: &str) -> Vec<String> {
+    let Some(root) = typed_command::parse(&command.words) else { return Vec::new() };
+    let mut matches = &root;
+    while let Some((_, inner)) = matches.subcommand() {
+        matches = inner;
+    }
+    matches.try_get_many::<String>(id).into_iter().flatten().flatten().cloned().collect()
+}
+
 fn for_unknown_name(command: &TypedCommand, message: &str, is: Lookup<'_>) -> Option<String> {
     if let Some((word, rest)) = message.split_once(" is not a node or group") {
         let hint = for_unknown_node(command, word, is);
@@ -100,10 +124,6 @@ fn for_unknown_name(command: &TypedCommand, message: &str, is: Lookup<'_>) -> Op
             return hint;
         }
         return for_keyword(command, word);
-    }
-    if let Some(name) = message.strip_prefix("no history found for node ") {
-        let is_group = is(Named::Nodes, name) && !is(Named::Node, name);
-        return is_group.then(|| format!("{name} is a group: collective {} --group {name}", command.path));
     }
     if let Some(name) = message.strip_suffix(" is not a member") {
         return for_other_kind(command, "member", name, is);
@@ -216,12 +236,12 @@ mod tests {
             ("deploy n1 cancel", ErrorCode::NotFound, "profile cancel not found"),
             ("alive m1", ErrorCode::NotFound, "m1 is not a node or group"),
             ("power m1", ErrorCode::NotFound, "m1 is not a node or group"),
-            ("node define n2 10.0.0.7", ErrorCode::BadData, "\"10.0.0.7\" is not an assignment"),
-            ("node define n2 n3", ErrorCode::BadData, "\"n3\" is not an assignment"),
-            ("node define n2 rack", ErrorCode::BadData, "\"rack\" is not an assignment"),
-            ("group define rack n1", ErrorCode::BadData, "\"n1\" is not an assignment"),
-            ("group define new n1", ErrorCode::BadData, "\"n1\" is not an assignment"),
-            ("undo rack", ErrorCode::NotFound, "no history found for node rack"),
+            ("node define n2 10.0.0.7", ErrorCode::BadData, "any text"),
+            ("node define n2 n3", ErrorCode::BadData, "any text"),
+            ("node define n2 rack", ErrorCode::BadData, "any text"),
+            ("group define rack n1", ErrorCode::BadData, "any text"),
+            ("group define new n1", ErrorCode::BadData, "any text"),
+            ("undo rack", ErrorCode::NotFound, "any text"),
             ("log --grep power off", ErrorCode::NotFound, "off is not a node or group"),
             ("attrib rack --group a=b", ErrorCode::BadData, "\"a=b\" is not a valid group name: it must be short"),
             ("node show n1,n2", ErrorCode::BadData, "\"n1,n2\" is not a valid node name: it must be short"),

@@ -43,10 +43,22 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: AttribArgs) -> Result<u8, Fail
         None => {}
     }
     let (group, words) = (args.group.clone(), args.words.clone());
+    let is_mixed = mixes_reading_and_setting(&args);
     match execute(cx, args) {
-        Err(Failure::Refused(refusal)) => Err(syntax_hints::explain(cx, group.as_deref(), &words, refusal).into()),
+        Err(Failure::Refused(refusal)) => {
+            Err(syntax_hints::explain(cx, group.as_deref(), &words, is_mixed, refusal).into())
+        }
         done => done,
     }
+}
+
+/// Returns whether the command line has both a name to read and a value to set.
+fn mixes_reading_and_setting(args: &AttribArgs) -> bool {
+    // Without a group, the first word is the noderange.
+    let words = args.words.iter().skip(usize::from(args.group.is_none()));
+    let (assignments, names): (Vec<_>, Vec<_>) = words.partition(|word| word.contains('='));
+    let reads = !names.is_empty() && !args.clear && !args.prompt && !args.environment;
+    reads && (!assignments.is_empty() || args.set.is_some())
 }
 
 fn execute(cx: &mut Context<'_, '_>, mut args: AttribArgs) -> Result<u8, Failure> {
@@ -56,6 +68,7 @@ fn execute(cx: &mut Context<'_, '_>, mut args: AttribArgs) -> Result<u8, Failure
         let hint = format!("to set attributes from a file: collective attrib NODERANGE --set {file}");
         return Err(refuse(ErrorCode::Usage, message, hint));
     }
+    let is_mixed = mixes_reading_and_setting(&args);
     let target = match &args.group {
         Some(group) => {
             let wrong =
@@ -88,7 +101,7 @@ fn execute(cx: &mut Context<'_, '_>, mut args: AttribArgs) -> Result<u8, Failure
             let value = if args.prompt { prompt(cx, name)? } else { variable(cx, name)? };
             assignments.push(format!("{name}={value}"));
         }
-    } else if !names.is_empty() && (!assignments.is_empty() || args.set.is_some()) {
+    } else if is_mixed {
         let message = format!("cannot read `{}` and set attributes at the same time", names.join(" "));
         return Err(refuse(
             ErrorCode::Usage,

@@ -1,7 +1,7 @@
 //! Explains a failed `attrib` whose words follow the syntax of another tool, or are in the wrong order.
 
 use collective_api::{ErrorCode, Refusal};
-use collective_nodes::attributes::assigned_name;
+use collective_nodes::attributes::{Problem, assigned_name, check_name};
 use collective_nodes::schema;
 
 use crate::context::Context;
@@ -17,14 +17,21 @@ const SUBCOMMANDS: &str = "history,undo,conflicts";
 type Explanation = (String, String);
 
 /// Corrects a refusal. `words` are the arguments of the command. Without a group, the first is taken for the noderange.
-pub(super) fn explain(cx: &mut Context<'_, '_>, group: Option<&str>, words: &[String], refusal: Refusal) -> Refusal {
+/// `is_mixed` says that the command has both a name to read and a value to set.
+pub(super) fn explain(
+    cx: &mut Context<'_, '_>,
+    group: Option<&str>,
+    words: &[String],
+    is_mixed: bool,
+    refusal: Refusal,
+) -> Refusal {
     if !matches!(refusal.code, ErrorCode::Usage | ErrorCode::NotFound | ErrorCode::BadData) {
         return refusal;
     }
     let explanation = match (group, words) {
-        (Some(group), _) => for_assignment(&format!("--group {}", shell_word(group)), words, &refusal),
+        (Some(group), _) => for_assignment(&format!("--group {}", shell_word(group)), words, is_mixed),
         (None, [nodes, rest @ ..]) => {
-            for_order(cx, words, &refusal).or_else(|| for_assignment(&shell_word(nodes), rest, &refusal))
+            for_order(cx, words, is_mixed).or_else(|| for_assignment(&shell_word(nodes), rest, is_mixed))
         }
         (None, []) => None,
     };
@@ -35,7 +42,7 @@ pub(super) fn explain(cx: &mut Context<'_, '_>, group: Option<&str>, words: &[St
 }
 
 /// Explains a verb or a node in the wrong place.
-fn for_order(cx: &mut Context<'_, '_>, words: &[String], refusal: &Refusal) -> Option<Explanation> {
+fn for_order(cx: &mut Context<'_, '_>, words: &[String], is_mixed: bool) -> Option<Explanation> {
     let [first, second, ..] = words else { return None };
     let nodes = shell_word(first);
     if let Some(verb) = [first, second].into_iter().find(|word| has(VERBS, word) && !is_noderange(cx, word)) {
@@ -53,19 +60,16 @@ fn for_order(cx: &mut Context<'_, '_>, words: &[String], refusal: &Refusal) -> O
     if let Some(hint) = nodes_last_hint(cx, words) {
         return Some(("the attributes must follow the nodes".to_owned(), hint));
     }
-    let is_about_name = mixes_reading_and_setting(refusal) || refusal.message.contains("unknown attribute");
-    if !is_about_name {
-        return None;
-    }
-    let node = words[1..].iter().find(|word| is_node(cx, word))?;
+    let may_be_node = |word: &str| is_mixed || !(is_attribute(word) || schema::is_sealed(word));
+    let node = words[1..].iter().find(|word| may_be_node(word) && is_node(cx, word))?;
     Some((format!("{node} is a node, not an attribute"), format!("separate nodes with commas: {first},{node}")))
 }
 
 /// Explains an assignment that the shell has split into several words.
-fn for_assignment(target: &str, words: &[String], refusal: &Refusal) -> Option<Explanation> {
+fn for_assignment(target: &str, words: &[String], is_mixed: bool) -> Option<Explanation> {
     let [first, second, ..] = words else { return None };
     let name = first.trim_end_matches(':');
-    if is_attribute(name) && is_taken_for_name(refusal, second) {
+    if is_attribute(name) && is_value(second) {
         let hint = format!("use = without spaces: collective attrib {target} {name}=VALUE");
         return Some((format!("expected = after {name}"), hint));
     }
@@ -75,22 +79,23 @@ fn for_assignment(target: &str, words: &[String], refusal: &Refusal) -> Option<E
     } else {
         "for nodes: collective attrib NODES NAME=VALUE; for a group: collective attrib --group GROUP NAME=VALUE"
     };
-    mixes_reading_and_setting(refusal).then(|| (format!("expected NAME=VALUE, but found {stray}"), hint.to_owned()))
-}
-
-fn mixes_reading_and_setting(refusal: &Refusal) -> bool {
-    refusal.message.starts_with("cannot read `")
+    is_mixed.then(|| (format!("expected NAME=VALUE, but found {stray}"), hint.to_owned()))
 }
 
 fn is_attribute(name: &str) -> bool {
     schema::is_known(schema::resolve(name))
 }
 
-/// Returns whether a refusal is that of a value which was taken for a name, and not that of a misspelled attribute.
-fn is_taken_for_name(refusal: &Refusal, value: &str) -> bool {
-    value == "="
-        || refusal.message.starts_with(&format!("{value}: unknown attribute; custom"))
-        || refusal.message.contains(" is not a valid attribute name") && !is_attribute(value)
+/// Returns whether a word in the place of a name is rather a value than an attribute, a misspelled one or an assignment.
+fn is_value(word: &str) -> bool {
+    if word.contains('=') {
+        return word == "=";
+    }
+    if is_attribute(word) || schema::is_family(word) {
+        return false;
+    }
+    check_name(word)
+        .is_err_and(|error| matches!(error.problem, Problem::NoSuchAttribute { nearest: None } | Problem::Name(_)))
 }
 
 /// Returns the corrected command if the nodes were given after the attributes.

@@ -104,7 +104,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
             }
             (answer, _) => answer,
         }?;
-        is_idle &= matches!(&response, Response::Done(done) if done.message.starts_with("nothing changed"));
+        is_idle &= matches!(&response, Response::Done(done) if done.changed == Some(false));
         cx.print_change(&response)?;
     }
     if let Some(undone) = undone

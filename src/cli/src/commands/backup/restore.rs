@@ -151,7 +151,7 @@ fn send(
     let settings = if noderange.is_none() { backup.settings(dry_run) } else { Vec::new() };
     let is_empty = backup.values.nodes().next().is_none() && backup.values.groups().next().is_none();
     let mut done = if is_empty && !settings.is_empty() {
-        Done { message: "nothing changed".to_owned(), dry_run, ..Done::default() }
+        Done { message: "nothing changed".to_owned(), dry_run, changed: Some(false), ..Done::default() }
     } else {
         let mut fleet = backup.fleet(noderange)?;
         let mut notes = Vec::new();
@@ -180,8 +180,9 @@ fn send(
 fn add(done: &mut Done, more: Done) {
     done.changes.extend(more.changes);
     done.notes.extend(more.notes);
-    if !more.message.starts_with("nothing ") {
-        let is_all = done.message.starts_with("nothing ");
+    if more.changed != Some(false) {
+        let is_all = done.changed == Some(false);
+        done.changed = Some(true);
         done.message = if is_all { more.message } else { format!("{}; {}", done.message, more.message) };
     }
 }

@@ -232,13 +232,13 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     renames::report(&renames, &mut done);
     let removed = prune::remove(cx, &gone, args.dry_run);
     if let Ok(Some(removed)) = &removed {
-        done.changed = Some(true);
         done.changes.extend(removed.changes.iter().cloned());
         done.notes.extend(removed.notes.iter().map(|note| note.replace("to undo it", "to undo the removal")));
-        done.message = match done.message.starts_with("nothing ") {
-            true => removed.message.clone(),
-            false => format!("{}; {}", done.message, removed.message),
+        done.message = match done.changed {
+            Some(false) => removed.message.clone(),
+            _ => format!("{}; {}", done.message, removed.message),
         };
+        done.changed = Some(true);
     }
     let differs = done.changed.unwrap_or(!done.changes.is_empty());
     if !args.check {

@@ -78,8 +78,8 @@ pub(super) fn report(renames: &[Rename], done: &mut Done) {
         return;
     }
     done.changes.extend(renames.iter().map(|Rename { from, to, .. }| format!("node {from}: renamed to {to}")));
-    done.changed = Some(true);
     let renamed =
         format!("{} {}", count(renames.len(), "node"), if done.dry_run { "would be renamed" } else { "renamed" });
-    done.message = if done.message.starts_with("nothing ") { renamed } else { format!("{renamed}; {}", done.message) };
+    done.message = if done.changed == Some(false) { renamed } else { format!("{renamed}; {}", done.message) };
+    done.changed = Some(true);
 }
