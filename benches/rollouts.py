@@ -3,9 +3,10 @@
 
 usage: BIN=target/release benches/rollouts.py kills [KILLS [NODES]] | large [NODES]
 
-  kills  rolling power cycles and deployments of 200 simulated BMCs, while the client, the job's member
-         and managers are killed 50 times; judged by the commands that the BMCs received
-  large  a job of 10,000 nodes must cause neither a loss of quorum nor an event of 100 ms
+  kills  rolling power cycles and deployments of 200 simulated BMCs that act 2 s late, while the client, the
+         job's member and managers are killed 50 times; judged by the commands that the BMCs received.
+         At most 2% of the outcomes may be unknown, and none if members are restarted cleanly instead.
+  large  a job of 10,000 nodes must end within 60 s, without a loss of quorum or an event of 100 ms
 
 Needs root, iproute2, and Debian's package openipmi. SEED selects the kills.
 """
@@ -24,11 +25,15 @@ from servers import BIN, Site, apart, wait_until
 from switching import machines
 
 LEASE_SECONDS = 2
+DELAY_SECONDS = 2
+UNKNOWN_SHARE_MAX = 0.02
+LARGE_SECONDS_MAX = 60
 # Called by ipmi_sim with the file of the power state, `get` or `set`, an item, and for `set` a value.
-CHASSIS = """#!/bin/sh
+CHASSIS = f"""#!/bin/sh
 if [ $2 = set ]; then
-    echo ${1##*power} $3 $4 >>${1%/*}/received
-    [ $3 != power ] || echo $4 >$1
+    echo ${{1##*power}} $3 $4 >>${{1%/*}}/received
+    # ipmi_sim answers when the output is closed.
+    [ $3 != power ] || {{ sleep {DELAY_SECONDS}; echo $4 >$1.$$; mv $1.$$ $1; }} >/dev/null 2>&1 &
 elif [ $3 = power ]; then
     read -r on <$1; echo power:$on
 else
@@ -43,7 +48,9 @@ class Trial:
     def __init__(self, site: Site, nodes: int):
         self.site, self.nodes, self.at_once = site, nodes, max(nodes // 20, 2)
         self.lab = Path(site.lab)
-        self.kills, self.outcomes, self.takeovers, self.violations = Counter(), Counter(), [], []
+        self.faults: dict[str, Counter[str]] = {"kill": Counter(), "stop": Counter()}
+        self.takeovers: list[float] = []
+        self.violations: list[str] = []
         machines(site, nodes)
         site.write("chassis", CHASSIS)
         self.serve_profile()
@@ -71,8 +78,8 @@ class Trial:
     def job(self, job_id: str, member: int = 1) -> dict:
         return self.site.json(member, "jobs", "show", job_id)["jobs"][0]
 
-    def roll_out(self, operation: list[str], kills_left: int):
-        """Runs one job to its end, with kills at random times."""
+    def roll_out(self, operation: list[str], kills_left: int, fault: str = "kill") -> Counter[str]:
+        """Runs one job to its end, with kills or clean stops at random times, and counts the outcomes of its nodes."""
         received = self.lab / "received"
         received.write_text("")
         known = self.job_ids()
@@ -86,16 +93,19 @@ class Trial:
                 self.site.ok(1, "jobs", "resume", job_id)
             time.sleep(random.uniform(0, 1))
             if kills_left and job.get("member"):
-                self.kill(client, job_id)
+                self.kill(client, job_id, fault)
                 self.check_armed(job_id)
                 kills_left -= 1
         client.wait()
+        # The last command must have taken effect, in case it has powered a node off.
+        time.sleep(DELAY_SECONDS + 1)
         self.judge(job, [line.split() for line in received.read_text().splitlines()])
         self.site.ok(1, "deploy", "everything", "--cancel")
+        return Counter(it["state"] for it in job["nodes"])
 
-    def kill(self, client: subprocess.Popen, job_id: str):
-        victim = random.choice(["driver", "manager"] + ["client"] * (client.poll() is None))
-        self.kills[victim] += 1
+    def kill(self, client: subprocess.Popen, job_id: str, fault: str):
+        victim = random.choice(["driver", "manager"] + ["client"] * (fault == "kill" and client.poll() is None))
+        self.faults[fault][victim] += 1
         if victim == "client":
             client.kill()
             client.wait()
@@ -103,7 +113,7 @@ class Trial:
         driver = self.job(job_id)["member"]
         others = [member for member in self.site.members if f"mgt{member}" != driver]
         began = time.monotonic()
-        restart = self.site.fail(int(driver[3:]) if victim == "driver" else random.choice(others), "kill")
+        restart = self.site.fail(int(driver[3:]) if victim == "driver" else random.choice(others), fault)
 
         def is_taken_over() -> bool:
             job = self.job(job_id, others[0])
@@ -125,7 +135,6 @@ class Trial:
     def judge(self, job: dict, received: list[list[str]]):
         """Compares the end of a job with the commands that the BMCs received, each as node, item and value."""
         states = {it["node"]: it for it in job["nodes"]}
-        self.outcomes.update(it["state"] for it in states.values())
         reboots, last = Counter(), {}
         for position, (number, item, value) in enumerate(received):
             reboots[f"n{number}"] += item == "reset" or (item, value) == ("power", "0")
@@ -145,16 +154,28 @@ class Trial:
                 self.violations.append(f"{node} was rebooted {reboots[node]} times: {it}")
 
 
+def run_jobs(trial: Trial, fault: str, count: int) -> Counter[str]:
+    """Alternates power cycles and deployments until that many faults have happened, and counts the outcomes."""
+    outcomes: Counter[str] = Counter()
+    faults, jobs = trial.faults[fault], 0
+    while jobs < 2 or faults.total() < count:
+        operation = ["deploy", "everything", "tiny"] if jobs % 2 else ["power", "everything", "cycle"]
+        # Neither kind of job gets more than half of the faults at a time.
+        outcomes += trial.roll_out(operation, min(count - faults.total(), (count + 1) // 2), fault)
+        jobs += 1
+    print(f"{jobs} jobs of {trial.nodes} nodes, {fault}s {dict(faults)}, nodes {dict(outcomes)}")
+    return outcomes
+
+
 def kills(count: int = 50, nodes: int = 200) -> bool:
     with Site(3) as site:
-        trial, jobs = Trial(site, nodes), 0
-        while jobs < 2 or trial.kills.total() < count:
-            operation = ["deploy", "everything", "tiny"] if jobs % 2 else ["power", "everything", "cycle"]
-            # Neither kind of job gets more than half of the kills at a time.
-            trial.roll_out(operation, min(count - trial.kills.total(), (count + 1) // 2))
-            jobs += 1
+        trial = Trial(site, nodes)
+        killed = run_jobs(trial, "kill", count)
+        if killed["unknown"] > UNKNOWN_SHARE_MAX * killed.total():
+            trial.violations.append(f"{killed['unknown'] / killed.total():.1%} of the outcomes are unknown")
+        if unknown := run_jobs(trial, "stop", max(count // 5, 2))["unknown"]:
+            trial.violations.append(f"clean restarts caused {unknown} unknown outcomes")
         slowest = max(trial.takeovers, default=0)
-        print(f"{jobs} jobs of {nodes} nodes, kills {dict(trial.kills)}, nodes {dict(trial.outcomes)}")
         print(f"a job had a new member after at most {slowest:.1f} s", *trial.violations, sep="\n")
         return not trial.violations and slowest <= 2 * LEASE_SECONDS
 
@@ -175,7 +196,7 @@ def large(nodes: int = 10_000) -> bool:
         losses, slow = site.quorum_losses() - losses, slow_events() - slow
         done = site.json(1, "jobs", "list")["jobs"][0]["counts"]["done"]
         print(f"{done} of {nodes} nodes done in {took:.1f} s; quorum lost {losses} times; {slow} events of 100 ms")
-        return done == nodes and ran.returncode == losses == slow == 0
+        return done == nodes and took <= LARGE_SECONDS_MAX and ran.returncode == losses == slow == 0
 
 
 if __name__ == "__main__":
