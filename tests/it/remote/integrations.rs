@@ -68,6 +68,70 @@ fn slurm_suspends_and_resumes_nodes() {
 }
 
 #[test]
+fn slurm_reboots_nodes_through_a_job() {
+    let (cluster, token) = start("switch");
+    run(cluster.command(&format!("{EXAMPLES}/automation/slurm-reboot"), &token).args(["n1,n9", "a-feature"])).good();
+    let power = cluster.sites[0].home().join("n1.power");
+    wait_until("n1 is on again", PATIENCE, || std::fs::read_to_string(&power).is_ok_and(|state| state == "on\n"));
+    assert_eq!(cluster.sites[0].json(&["jobs", "list"])["jobs"].as_array().map(Vec::len), Some(1));
+}
+
+/// Starts a member with the Slurm actions. Its `scontrol` shows the file `record`, and appends changes to `updates`.
+fn start_with_slurm() -> Cluster {
+    let (cluster, _) = start("");
+    let home = cluster.sites[0].home();
+    let scontrol = r#"cd "$(dirname "$0")/.."; if [ $1 = show ]; then cat record; else echo "$3" >>updates; fi"#;
+    script(&home.join("bin/scontrol"), scontrol);
+    script(&home.join("bin/squeue"), "true");
+    for step in ["drain", "check", "undrain"] {
+        cluster.sites[0].ok(&["action", "add", &format!("{EXAMPLES}/automation/slurm-{step}.toml")]);
+    }
+    cluster
+}
+
+/// Runs an action on a node with this state and reason. Returns its exit code and its changes in Slurm.
+fn run_slurm_step(cluster: &Cluster, step: &str, state: &str, reason: &str) -> (i32, String) {
+    let home = cluster.sites[0].home();
+    let reason = if reason.is_empty() { String::new() } else { format!("   Reason={reason}\n") };
+    let record = format!("NodeName=n1\n   State={state} Weight=1\n   BootTime=200 SlurmdStartTime=210\n{reason}");
+    std::fs::write(home.join("record"), record).expect("written");
+    std::fs::write(home.join("updates"), "").expect("written");
+    let code = cluster.sites[0].run(&words(&format!("run -y n1 slurm-{step}"))).code;
+    (code, std::fs::read_to_string(home.join("updates")).expect("written above").trim().to_owned())
+}
+
+#[test]
+fn the_slurm_steps_return_only_their_own_nodes_to_service() {
+    let cluster = start_with_slurm();
+    for (step, state, reason, code, update) in [
+        ("drain", "ALLOCATED", "", 0, "State=DRAIN"),
+        ("drain", "IDLE+DRAIN", "collective rollout [slurm@100]", 0, "State=DRAIN"),
+        ("drain", "DOWN+NOT_RESPONDING", "Not responding [slurm@100]", 0, "State=DRAIN"),
+        ("drain", "IDLE+DRAIN", "bad DIMM [root@100]", 0, ""),
+        ("drain", "DOWN", "bad DIMM [root@100]", 0, ""),
+        ("drain 56", "IDLE", "", 1, ""),
+        ("check", "DOWN+DRAIN", "collective rollout [slurm@100]", 0, ""),
+        ("check", "IDLE+DRAIN", "collective rollout [slurm@300]", 1, ""),
+        ("check", "IDLE+DRAIN+NOT_RESPONDING", "collective rollout [slurm@100]", 1, ""),
+        ("check", "IDLE+DRAIN+INVALID_REG", "collective rollout [slurm@100]", 1, ""),
+        ("undrain", "DOWN+DRAIN", "collective rollout [slurm@100]", 0, "State=RESUME"),
+        ("undrain", "IDLE+DRAIN", "bad DIMM [root@100]", 0, ""),
+        ("undrain", "IDLE", "", 0, ""),
+    ] {
+        assert_eq!(run_slurm_step(&cluster, step, state, reason), (code, update.to_owned()), "{step} {state} {reason}");
+    }
+}
+
+#[test]
+fn the_slurm_drain_fails_unless_the_node_is_known_to_be_idle() {
+    let cluster = start_with_slurm();
+    for squeue in ["echo 17", "exit 1"] {
+        script(&cluster.sites[0].home().join("bin/squeue"), squeue);
+        assert_eq!(run_slurm_step(&cluster, "drain 0", "MIXED", ""), (1, "State=DRAIN".to_owned()), "{squeue}");
+    }
+}
+
+#[test]
 fn the_fence_agent_succeeds_only_if_one_node_is_confirmed_off() {
     let (cluster, token) = start("switch");
     let fence = |options: &str| {
