@@ -16,6 +16,7 @@
 //! | `BMC_SYSTEM` | Redfish: the `Id` of the system, if the BMC manages several |
 //! | `BMC_CONSOLE` | the console protocol, `ipmi` (SOL) or `ssh`; the default is the one that the BMC offers |
 //! | `BMC_SSH_PIN` | the fingerprint of the BMC's SSH host key |
+//! | `BMC_OUTPUT` | `typed` adds a JSON value after each sensor, inventory item and firmware image |
 //! | `BMC_LOGIN_NOTICE` | a line to print on standard error after a successful login |
 //! | `BMC_WAIT_NOTICE` | a line to print on standard error while waiting for the node to change its power state |
 //!
@@ -51,6 +52,7 @@ use task::Task;
 const USAGE: &str = "\
 usage: bmc power [status|on|off|shutdown|reset|cycle|boot|diag]
        bmc bootdev [default|network|hd|cd|usb|http|setup|floppy] [persistent] [bios|uefi]
+       bmc bootprogress
        bmc identify on|off|blink
        bmc sensors [temperature|fans|power|energy|voltage|current|NAME]...
        bmc inventory [model|serial|uuid|mac|firmware]...
@@ -101,6 +103,12 @@ impl BmcError {
     /// The answer to a command that must not be repeated did not come.
     fn unknown_outcome() -> Self {
         Self::Silent("the BMC did not respond to the command, but may have executed it".to_owned())
+    }
+
+    /// Returns the error with its consequence before the message.
+    fn within(self, consequence: &str) -> Self {
+        let message = format!("{consequence}: {self}");
+        if matches!(self, Self::Silent(_)) { Self::Silent(message) } else { Self::Refused(message) }
     }
 
     /// Returns the error if nobody has said who logs in. Some BMCs accept that.
@@ -181,6 +189,8 @@ struct Access {
     wait_notice: Option<String>,
     /// The line to print on standard error if `power on` finds the node on.
     on_notice: Option<String>,
+    /// Whether lists include their typed values.
+    prints_values: bool,
     timeouts: Timeouts,
     interrupt: Arc<Interrupt>,
 }
@@ -223,6 +233,7 @@ impl Access {
             login_notice: text("BMC_LOGIN_NOTICE"),
             wait_notice: text("BMC_WAIT_NOTICE"),
             on_notice: text("BMC_ON_NOTICE"),
+            prints_values: text("BMC_OUTPUT").as_deref() == Some("typed"),
             timeouts: TIMEOUTS,
             interrupt: Arc::default(),
         })
@@ -324,10 +335,24 @@ fn perform(words: &[&str], access: &Access) -> Result<Answer, BmcError> {
     if words == ["console"] {
         return log_in(access, next.as_ref(), console::relay).map(|()| (String::new(), 0));
     }
+    if words == ["bootprogress"] {
+        return match access.method {
+            Method::Redfish => log_in(access, next.as_ref(), redfish::boot_progress),
+            Method::Ipmi => Err(BmcError::Refused("IPMI does not report the boot progress".to_owned())),
+        };
+    }
     let task = Task::parse(words)?;
-    let mut controller = log_in(access, next.as_ref(), open)?;
-    access.report_login();
-    task.perform(&mut *controller, access)
+    let is_health = task == Task::Health;
+    let connect = || log_in(access, next.as_ref(), open);
+    let result = connect().and_then(|mut controller| {
+        access.report_login();
+        task.perform(&mut *controller, access, &connect)
+    });
+    match result {
+        // The exit code of a refusal would mean a hardware warning. Those of the other errors are no verdicts.
+        Err(BmcError::Refused(why)) if is_health => Ok(model::unknown(&why)),
+        result => result,
+    }
 }
 
 /// Logs in with `access`, and with `next` if that is rejected.
