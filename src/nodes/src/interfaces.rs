@@ -7,6 +7,13 @@
 //! 1. the interfaces that list it in `interface_names`, such as a bond, or else
 //! 2. the primary interface, if that has an address but no MAC address.
 
+#[doc(hidden)]
+pub mod links;
+#[doc(hidden)]
+pub mod login;
+#[doc(hidden)]
+pub mod routes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -129,6 +136,11 @@ pub fn interfaces<'a>(
     attributes: impl IntoIterator<Item = (&'a str, &'a str)>,
     problems: &mut Vec<String>,
 ) -> Vec<Interface> {
+    interfaces_of(node, &entries(attributes), problems)
+}
+
+/// Groups the attributes of interfaces, in the natural order of their names.
+fn entries<'a>(attributes: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec<Entry<'a>> {
     let mut entries: BTreeMap<&str, BTreeMap<&str, &str>> = BTreeMap::new();
     for (attribute, value) in attributes {
         if let Some(rest) = attribute.strip_prefix("net.")
@@ -138,8 +150,14 @@ pub fn interfaces<'a>(
             entries.entry(name).or_default().insert(last, value);
         }
     }
-    let mut found: Vec<_> = entries.into_iter().map(|(name, values)| Entry { name, values }.read(problems)).collect();
-    found.sort_by(|a, b| natural_cmp(&a.name, &b.name));
+    let mut entries: Vec<_> = entries.into_iter().map(|(name, values)| Entry { name, values }).collect();
+    entries.sort_by(|a, b| natural_cmp(a.name, b.name));
+    entries
+}
+
+/// Returns one interface for each entry, in the same order.
+fn interfaces_of(node: &str, entries: &[Entry<'_>], problems: &mut Vec<String>) -> Vec<Interface> {
+    let mut found: Vec<_> = entries.iter().map(|entry| entry.read(problems)).collect();
     attach_listed_ports(&mut found);
     attach_remaining_ports(&mut found);
     assign_names(node, &mut found);
@@ -170,14 +188,15 @@ impl Entry<'_> {
         let vlan = |text: &str| text.parse().ok().filter(|id| (1..4_095).contains(id));
         let mtu = |text: &str| text.parse().ok().filter(|bytes| *bytes >= MTU_MIN);
         let bond_mode = self.text("team_mode");
-        Interface {
+        let is_infiniband = self.is_infiniband();
+        let mut interface = Interface {
             name: self.name.to_owned(),
             hwaddrs: self.parse("hwaddr", "a MAC address", unicast_hwaddrs, problems).unwrap_or_default(),
             ipv4: self.ip_settings("ipv4", problems),
             ipv6: self.ip_settings("ipv6", problems),
             mtu: self.parse("mtu", "an MTU from 68 to 65535", mtu, problems),
             // For InfiniBand, the attribute is a partition key.
-            vlan: if self.name.starts_with("ib") { None } else { self.parse("vlan_id", "a VLAN ID", vlan, problems) },
+            vlan: if is_infiniband { None } else { self.parse("vlan_id", "a VLAN ID", vlan, problems) },
             bond_mode: (is_word(bond_mode) && bond_mode != "none").then(|| bond_mode.to_owned()),
             devices: self.parse("interface_names", "a list of device names", words, problems).unwrap_or_default(),
             hostnames: self.parse("hostname", "a list of host names", words, problems).unwrap_or_default(),
@@ -186,6 +205,23 @@ impl Entry<'_> {
             switchport: self.text("switchport").to_owned(),
             bootable: schema::boolean(self.text("bootable")),
             port_of: None,
+        };
+        // No node boots over InfiniBand, and `Interface` cannot always tell the type.
+        if is_infiniband && !interface.is_infiniband() {
+            interface.bootable = Some(false);
+        }
+        interface
+    }
+
+    /// Returns whether it is InfiniBand: by its type, or else by its hardware address, its devices or its name.
+    fn is_infiniband(&self) -> bool {
+        let hwaddrs = unicast_hwaddrs(self.text("hwaddr"));
+        let devices = words(self.text("interface_names")).unwrap_or_default();
+        match (self.text("type"), hwaddrs) {
+            ("infiniband", _) => true,
+            ("ethernet", _) => false,
+            (_, Some(hwaddrs)) => hwaddrs.iter().all(|hwaddr| hwaddr.len() != ETHERNET_CHARS),
+            (_, None) => self.name.starts_with("ib") || devices.first().is_some_and(|name| name.starts_with("ib")),
         }
     }
 
@@ -305,11 +341,11 @@ fn attach(interfaces: &mut [Interface], port: usize, owner: usize) {
 }
 
 /// Gives the node's name to one interface, and a name with a suffix to each other one that has none. The node's name goes
-/// to the interface that lists it, or else to the one that the node boots from, and to that of its BMC last.
+/// to the interface that lists it, or else to the one at which the members log in, and to that of its BMC last.
 fn assign_names(node: &str, interfaces: &mut [Interface]) {
     let rank = |interface: &Interface| {
         let lists_name = interface.hostnames.iter().any(|name| name == node);
-        (!lists_name, interface.bootable != Some(true), !interface.is_bootable())
+        (!lists_name, login::Rank::of(interface))
     };
     let addressed = || interfaces.iter().enumerate().filter(|(_, interface)| interface.has_address());
     let main = addressed().min_by_key(|(_, interface)| rank(interface)).map(|(index, _)| index);

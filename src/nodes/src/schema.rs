@@ -7,6 +7,7 @@
 pub mod address;
 pub mod bmc_password;
 mod definitions;
+mod effect;
 
 use std::time::Duration;
 
@@ -14,7 +15,9 @@ use collective_types::name::AttributeName;
 
 pub use self::check_value as check_assigned;
 pub use self::definitions::DEFINITIONS;
+pub use self::effect::{Effect, effect};
 use super::expression::Expression;
+use super::interfaces::routes;
 use super::secrets;
 
 /// The attribute with the preferred manager of a node.
@@ -235,24 +238,30 @@ pub fn is_sealed(name: &str) -> bool {
 
 /// Returns whether Confluent does not have this attribute.
 pub fn is_unknown_to_confluent(name: &str) -> bool {
-    matches!(
-        name,
-        "collective.failback"
-            | "collective.managerpolicy"
-            | "deployment.timeout"
-            | "hardwaremanagement.deviceid"
-            | "hardwaremanagement.type"
-            | "pubkeys.ssh_hardwaremanager"
-            | "secret.adminpassword"
-            | bmc_password::CHANGED
-            | bmc_password::NEXT
-            | bmc_password::PENDING
-            | bmc_password::REQUESTED
-            | "secret.oldsshauthority"
-            | "secret.overlaykey"
-            | "secret.sshauthority"
-            | SERVICE_TIMEOUT
-    ) || named_family(name).is_some()
+    let is_new_for_interfaces =
+        name.starts_with("net.") && matches!(name.rsplit('.').next(), Some("infiniband_mode" | "routes" | "type"));
+    is_new_for_interfaces
+        || matches!(
+            name,
+            "collective.failback"
+                | "collective.managerpolicy"
+                | "deployment.timeout"
+                | "dns.search"
+                | "hardwaremanagement.deviceid"
+                | "hardwaremanagement.type"
+                | "id.architecture"
+                | "pubkeys.ssh_hardwaremanager"
+                | "secret.adminpassword"
+                | bmc_password::CHANGED
+                | bmc_password::NEXT
+                | bmc_password::PENDING
+                | bmc_password::REQUESTED
+                | "secret.oldsshauthority"
+                | "secret.overlaykey"
+                | "secret.sshauthority"
+                | SERVICE_TIMEOUT
+        )
+        || named_family(name).is_some()
 }
 
 /// Returns whether a stored attribute is internal and never shown.
@@ -287,7 +296,11 @@ pub fn check_value(name: &str, value: &str) -> Result<(), String> {
     {
         return Err("is not a MAC address, such as 52:54:00:12:34:56".to_owned());
     }
-    definition(name).map_or(Ok(()), |definition| definition.values.check(value))
+    match definition(name) {
+        Some(definition) if definition.name == "net.routes" => routes::parse(value).map(drop),
+        Some(definition) => definition.values.check(value),
+        None => Ok(()),
+    }
 }
 
 /// Checks a value from a backup or the history. It accepts malformed addresses, which earlier releases may have stored.
@@ -507,7 +520,7 @@ mod tests {
             assert!(!found.about.is_empty() && !found.about.ends_with('.'), "{}", found.name);
             assert!(families.contains(&found.name.split('.').next().unwrap_or_default()), "{}", found.name);
         }
-        assert_eq!(DEFINITIONS.len(), 97);
+        assert_eq!(DEFINITIONS.len(), 102);
     }
 
     #[test]

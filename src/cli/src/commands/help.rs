@@ -63,11 +63,16 @@ fn unknown_word(command: &clap::Command, word: &str) -> Failure {
 
 /// Lists the attributes with their meanings.
 fn attributes() -> String {
-    let rows = schema::DEFINITIONS.iter().map(|one| vec![one.name.to_owned(), one.about.to_owned()]).collect();
+    let row =
+        |one: &schema::Definition| vec![one.name.to_owned(), one.effect().word().to_owned(), one.about.to_owned()];
+    let rows = schema::DEFINITIONS.iter().map(row).collect();
+    let effects = schema::Effect::ALL.iter().map(|effect| vec![effect.word().to_owned(), effect.about().to_owned()]);
     format!(
-        "Nodes and groups have the following attributes. Custom attributes are named custom.NAME.\n\n{}\nTo set \
+        "Nodes and groups have the following attributes. Custom attributes are named custom.NAME.\n\n{}\nThe second \
+         column is the effect. Your own templates and actions can read an attribute whatever its effect.\n\n{}\nTo set \
          an attribute: collective attrib n1 location.rack=7\nTo read it: collective attrib rack1 location.rack\n",
-        table(None, rows)
+        table(None, rows),
+        table(None, effects.collect())
     )
 }
 

@@ -1,0 +1,132 @@
+//! The address at which the members reach a node: `{address}` of actions, and so the destination of its secrets.
+
+use std::net::IpAddr;
+
+use collective_types::name::NodeName;
+
+use super::{Interface, Method, entries, interfaces_of, is_link_local};
+use crate::schema::address;
+
+/// The attributes that come before all named interfaces. They may also hold a host name.
+pub const UNNAMED_ADDRESSES: [&str; 2] = ["net.ipv4_address", "net.ipv6_address"];
+/// The last words of the attributes that decide among the interfaces.
+const INPUTS: [&str; 9] = [
+    "ipv4_address",
+    "ipv6_address",
+    "ipv4_method",
+    "ipv6_method",
+    "bootable",
+    "hwaddr",
+    "interface_names",
+    "type",
+    "vlan_id",
+];
+
+/// Where the members reach a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LoginAddress {
+    /// The attribute that holds it.
+    pub attribute: String,
+    /// An IP address without a prefix length, or a host name.
+    pub host: String,
+}
+
+/// How likely it is that a node boots from an interface. The least is the most likely.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rank {
+    is_unmarked: bool,
+    is_unbootable: bool,
+    is_named: bool,
+    is_infiniband: bool,
+    is_tagged: bool,
+    lacks_hwaddr: bool,
+}
+
+impl Rank {
+    pub(super) fn of(interface: &Interface) -> Self {
+        Self {
+            is_unmarked: interface.bootable != Some(true),
+            is_unbootable: !interface.is_bootable(),
+            is_named: !interface.name.is_empty(),
+            is_infiniband: interface.is_infiniband(),
+            is_tagged: interface.vlan.is_some(),
+            lacks_hwaddr: interface.hwaddrs.is_empty(),
+        }
+    }
+}
+
+/// Returns whether [`address`](fn@address) reads an attribute.
+pub fn depends_on(attribute: &str) -> bool {
+    attribute.strip_prefix("net.").and_then(|rest| rest.rsplit('.').next()).is_some_and(|last| INPUTS.contains(&last))
+}
+
+/// Returns the address of a node, given its effective attributes; none if only its name is known.
+pub fn address<'a>(attributes: impl IntoIterator<Item = (&'a str, &'a str)>) -> Option<LoginAddress> {
+    let attributes: Vec<_> = attributes.into_iter().filter(|(name, _)| depends_on(name)).collect();
+    for attribute in UNNAMED_ADDRESSES {
+        let value = attributes.iter().find(|(name, _)| *name == attribute);
+        if let Some(host) = value.and_then(|(_, value)| usable_host(value)) {
+            return Some(LoginAddress { attribute: attribute.to_owned(), host });
+        }
+    }
+    let interfaces = interfaces_of("", &entries(attributes), &mut Vec::new());
+    let interface = interfaces.iter().filter(|it| is_candidate(it)).min_by_key(|it| Rank::of(it))?;
+    // Another DHCP server may assign an address that is not stored.
+    let (last, address) = stored_address(interface)?;
+    Some(LoginAddress { attribute: interface.attribute(last), host: address.to_string() })
+}
+
+fn is_candidate(interface: &Interface) -> bool {
+    // `net.ipv4_method` alone is a default of a group, and no interface.
+    let is_dynamic = interface.ipv4.method == Method::Dhcp && !interface.hwaddrs.is_empty();
+    let can_boot = interface.is_bootable() && !interface.is_bmc() && !interface.is_infiniband();
+    can_boot && (is_dynamic || stored_address(interface).is_some())
+}
+
+/// Returns the address of an interface, with the last word of its attribute.
+fn stored_address(interface: &Interface) -> Option<(&'static str, IpAddr)> {
+    let versions = [("ipv4_address", interface.ipv4), ("ipv6_address", interface.ipv6)];
+    let mut enabled = versions.into_iter().filter(|(_, settings)| settings.method != Method::Disabled);
+    enabled.find_map(|(last, settings)| Some((last, settings.address?)))
+}
+
+/// Accepts an address or a host name. Anything else might mean more to a program than a host.
+fn usable_host(value: &str) -> Option<String> {
+    match address::read(value) {
+        Some(address) if address.is_unspecified() || is_link_local(address) => None,
+        Some(address) => Some(address.to_string()),
+        None => NodeName::new(value).is_ok().then(|| value.to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::interfaces;
+    use super::*;
+
+    #[test]
+    fn the_members_log_in_where_the_node_boots_and_its_name_points_there() {
+        for (attributes, expected) in [
+            ("ipv4_address=10.0.0.1/24 eth0.ipv4_address=10.1.0.1", Some("10.0.0.1")),
+            ("eth0.ipv4_address=10.0.0.1 ib0.ipv4_address=10.1.0.1 bmc.ipv4_address=10.2.0.1", Some("10.0.0.1")),
+            ("ib0.ipv4_address=10.1.0.1 mgmt.ipv4_address=10.0.0.1", Some("10.0.0.1")),
+            ("fabric.type=infiniband fabric.ipv4_address=10.1.0.1 mgmt.ipv4_address=10.0.0.1", Some("10.0.0.1")),
+            ("eth0.ipv4_address=10.1.0.1 eth1.ipv4_address=10.0.0.1 eth1.hwaddr=#", Some("10.0.0.1")),
+            ("a.ipv4_address=10.1.0.1 a.hwaddr=# b.ipv4_address=10.0.0.1 b.bootable=yes", Some("10.0.0.1")),
+            ("a.ipv4_address=10.7.0.1 a.vlan_id=7 bond0.ipv6_address=fd00::1/64", Some("fd00::1")),
+            ("eth0.ipv4_method=dhcp eth0.hwaddr=# data.ipv4_address=10.1.0.1", None),
+            ("eth0.ipv4_address=10.0.0.1 eth0.ipv4_method=none", None),
+            ("bmc.ipv4_address=10.2.0.1 bmc.bootable=yes ib0.ipv4_address=10.1.0.1", None),
+        ] {
+            let words: Vec<_> =
+                attributes.split(' ').map(|word| format!("net.{}", word.replace('#', "02:00:00:00:00:01"))).collect();
+            let pairs = || words.iter().filter_map(|word| word.split_once('='));
+            let host = address(pairs()).map(|found| found.host);
+            assert_eq!(host.as_deref(), expected, "{attributes}");
+            let all = interfaces("n1", pairs(), &mut Vec::new());
+            let named = all.iter().find(|it| it.names.first().is_some_and(|name| name == "n1"));
+            let named = named.and_then(stored_address).map(|(_, address)| address.to_string());
+            assert!(host.is_none() || host == named, "{attributes}");
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! What the product does with each attribute. Many names come from Confluent, and are only stored here.
+
+use super::definitions::EFFECTS;
+use super::{DEFINITIONS, Definition, definition};
+
+/// What the product does with an attribute. Templates and actions of the site may read any.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Effect {
+    /// It reaches the node with any profile, through DHCP or the boot script.
+    Boot,
+    /// It reaches a node that boots an image.
+    Image,
+    /// It decides how the collective manages the node.
+    Management,
+    /// It describes the node, and asks for nothing.
+    Information,
+    /// It asks for something that the product does not do.
+    None,
+}
+
+impl Effect {
+    /// All effects.
+    pub const ALL: &[Self] = &[Self::Boot, Self::Image, Self::Management, Self::Information, Self::None];
+
+    /// Returns its name in the help.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Boot => "boot",
+            Self::Image => "image",
+            Self::Management => "management",
+            Self::Information => "information",
+            Self::None => "no effect",
+        }
+    }
+
+    /// Returns its meaning, in one line.
+    pub const fn about(self) -> &'static str {
+        match self {
+            Self::Boot => "Reaches the node with any OS profile",
+            Self::Image => "Reaches a node that boots an image",
+            Self::Management => "Decides how the collective manages the node",
+            Self::Information => "Describes the node",
+            Self::None => "Is only stored; deploy and node show name it",
+        }
+    }
+}
+
+impl Definition {
+    /// Returns what the product does with the attribute.
+    pub fn effect(&self) -> Effect {
+        let index = DEFINITIONS.iter().position(|other| other.name == self.name);
+        index.map_or(Effect::None, |index| EFFECTS[index])
+    }
+}
+
+/// Returns the effect of an attribute; none for unknown names and for those under `custom`.
+pub fn effect(name: &str) -> Option<Effect> {
+    definition(name).map(Definition::effect)
+}
