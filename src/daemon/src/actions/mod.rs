@@ -50,6 +50,7 @@ pub use runner::{Busy, Runner};
 pub use services::ServiceRunner;
 pub use sources::sources;
 pub use stop_files::{STOP_FLAG, Stops};
+pub(crate) use template::look_up;
 
 /// The default limit of a job's output in bytes.
 pub const OUTPUT_BYTES_MAX: usize = 1 << 20;

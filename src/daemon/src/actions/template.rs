@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use collective_inventory::is_unusable;
+use collective_nodes::interfaces::login::{self, UNNAMED_ADDRESSES};
 use collective_nodes::schema::{self, CONTROLLER};
 use collective_types::name::{AttributeName, NodeName};
 
 use super::ActionError;
 
-/// The attributes from which `{address}` is taken: the first one that has a value.
-const ADDRESSES: [&str; 2] = ["net.ipv4_address", "net.ipv6_address"];
+/// The name under which [`look_up`] returns `{address}`. No attribute can have it.
+const ADDRESS: &str = "{address}";
 
 /// A text with placeholders.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -141,15 +141,24 @@ impl Template {
     }
 }
 
+/// Returns the value of an attribute for an action. `{address}` depends on all interfaces, so it is derived here.
+pub(crate) fn look_up(attributes: &BTreeMap<String, String>, name: &str) -> Option<String> {
+    if name == ADDRESS { login_host(attributes) } else { attributes.get(name).cloned() }
+}
+
+fn login_host(attributes: &BTreeMap<String, String>) -> Option<String> {
+    let attributes = attributes.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    login::address(attributes).map(|found| found.host)
+}
+
 /// Returns the address of a node, or its name if it has none.
 fn address(values: &Values<'_>) -> String {
-    // A host name may stand there, too. Anything else might mean more to a program than a host.
-    let usable = |value: String| match schema::address::read(&value) {
-        Some(address) => (!is_unusable(&value)).then(|| address.to_string()),
-        None => NodeName::new(&value).is_ok().then_some(value),
-    };
-    let mut addresses = ADDRESSES.into_iter().filter_map(values.attributes);
-    addresses.find_map(usable).unwrap_or_else(|| values.node.to_string())
+    if let Some(address) = (values.attributes)(ADDRESS) {
+        return address;
+    }
+    // A program that is built on the library passes a function that knows only attributes.
+    let unnamed = UNNAMED_ADDRESSES.into_iter().filter_map(|name| Some((name.to_owned(), (values.attributes)(name)?)));
+    login_host(&unnamed.collect()).unwrap_or_else(|| values.node.to_string())
 }
 
 /// Returns an address without its prefix length, and any other value unchanged.
@@ -251,11 +260,22 @@ mod tests {
             (["0.0.0.0", ""], "n1"),
             (["-oa", "a$(b)"], "n1"),
         ] {
-            let attributes = |name: &str| Some(own[ADDRESSES.iter().position(|it| *it == name)?].to_owned());
+            let attributes = |name: &str| Some(own[UNNAMED_ADDRESSES.iter().position(|it| *it == name)?].to_owned());
             let values =
                 Values { action: "alive", node: &node, arguments: &[], attributes: &attributes, defaults: &defaults };
             assert_eq!(Template::parse("{address}").expect("a template").fill(&values).as_deref(), Ok(address));
         }
+    }
+
+    #[test]
+    fn a_named_interface_gives_the_address() {
+        let all = BTreeMap::from([("net.eth0.ipv4_address".to_owned(), "10.0.0.5/24".to_owned())]);
+        let node = NodeName::new("n1").expect("a name");
+        let attributes = |name: &str| look_up(&all, name);
+        let defaults = BTreeMap::new();
+        let values =
+            Values { action: "alive", node: &node, arguments: &[], attributes: &attributes, defaults: &defaults };
+        assert_eq!(address(&values), "10.0.0.5");
     }
 
     #[test]

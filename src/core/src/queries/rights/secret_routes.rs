@@ -20,6 +20,7 @@ use collective_nodes::attributes::derived::Resolver;
 use collective_nodes::attributes::{EVERYTHING, Origin, Owner, Shown, Source, groups_of};
 use collective_nodes::expression::Expression;
 use collective_nodes::identity::{self, POLICY};
+use collective_nodes::interfaces::login::{self, UNNAMED_ADDRESSES};
 use collective_nodes::schema::{self, CONTROLLER, bmc_password};
 use collective_types::name::{GroupName, MemberName, NodeName};
 use data_encoding::HEXLOWER;
@@ -37,8 +38,6 @@ const BMC_SECRETS: [&str; 4] = [bmc_password::CURRENT, bmc_password::NEXT, bmc_p
 /// The attributes that decide, together with its address, how a BMC is reached and which node it controls.
 const BMC_SETTINGS: [&str; 5] =
     [BMC_PORT, BMC_SYSTEM, "hardwaremanagement.method", "pubkeys.tls_hardwaremanager", "pubkeys.ssh_hardwaremanager"];
-/// The attributes from which actions take `{address}`. Without them it is the name of the node.
-const NODE_ADDRESSES: [&str; 2] = ["net.ipv4_address", "net.ipv6_address"];
 /// The expression for the name of a node.
 const NODE_NAME: &str = "{node}";
 
@@ -49,7 +48,7 @@ struct Route {
     /// The encrypted value if it is inherited, which tells the secrets of different groups apart.
     inherited: Option<String>,
     /// The attribute that holds the address, or [`NODE_NAME`].
-    via: &'static str,
+    via: String,
     address: String,
     /// The values of [`BMC_SETTINGS`] if the address is that of the BMC.
     settings: Vec<String>,
@@ -71,7 +70,7 @@ pub(super) fn is_relevant(attribute: &str) -> bool {
     is_transmitted(attribute)
         || attribute == CONTROLLER
         || BMC_SETTINGS.contains(&attribute)
-        || NODE_ADDRESSES.contains(&attribute)
+        || login::depends_on(attribute)
         || attribute == POLICY
         || identity::is_identifying(attribute)
 }
@@ -81,16 +80,26 @@ type Attributes<'a> = BTreeMap<&'a str, Shown<'a>>;
 
 /// Returns the routes of a node, with the results of expressions.
 fn routes(values: &Attributes<'_>, node: &NodeName) -> BTreeSet<Route> {
-    routes_with(values, node.as_str(), |shown| shown.text().to_owned())
+    routes_with(values, node.as_str(), false, |shown| shown.text().to_owned())
 }
 
 /// Returns the routes as they are configured: with the expressions instead of their results.
 fn patterns(values: &Attributes<'_>) -> BTreeSet<Route> {
-    routes_with(values, NODE_NAME, |shown| shown.expression.unwrap_or_else(|| shown.text()).to_owned())
+    routes_with(values, NODE_NAME, false, configured_text)
 }
 
-fn routes_with(values: &Attributes<'_>, name: &str, text_of: impl Fn(&Shown<'_>) -> String) -> BTreeSet<Route> {
+fn configured_text(shown: &Shown<'_>) -> String {
+    shown.expression.unwrap_or_else(|| shown.text()).to_owned()
+}
+
+fn routes_with(
+    values: &Attributes<'_>,
+    name: &str,
+    is_group: bool,
+    text_of: impl Fn(&Shown<'_>) -> String,
+) -> BTreeSet<Route> {
     let text = |attribute: &str| values.get(attribute).map(&text_of).unwrap_or_default();
+    let login_attribute = LazyCell::new(|| login_attribute(values, is_group));
     let mut routes = BTreeSet::new();
     for (&secret, value) in values.iter().filter(|(name, value)| is_transmitted(name) && !value.text().is_empty()) {
         let mut destinations = vec![(CONTROLLER, text(CONTROLLER), BMC_SETTINGS.map(text).to_vec())];
@@ -100,17 +109,35 @@ fn routes_with(values: &Attributes<'_>, name: &str, text_of: impl Fn(&Shown<'_>)
             destinations.extend(keys.iter().map(|key| (POLICY, format!("{key:?}"), Vec::new())));
         }
         if !BMC_SECRETS.contains(&secret) {
-            destinations.extend(NODE_ADDRESSES.map(|via| (via, text(via), Vec::new())));
-            if NODE_ADDRESSES.iter().all(|via| text(via).is_empty()) {
-                destinations.push((NODE_NAME, name.to_owned(), Vec::new()));
+            destinations.extend(UNNAMED_ADDRESSES.map(|via| (via, text(via), Vec::new())));
+            // The set of routes drops an unnamed address that is added again here.
+            match login_attribute.as_deref() {
+                Some(via) => destinations.push((via, text(via), Vec::new())),
+                None => destinations.push((NODE_NAME, name.to_owned(), Vec::new())),
             }
         }
         for (via, address, settings) in destinations.into_iter().filter(|(_, address, _)| !address.is_empty()) {
             let inherited = (value.from != Origin::Own).then(|| value.text().to_owned());
-            routes.insert(Route { secret: secret.to_owned(), inherited, via, address, settings });
+            routes.insert(Route { secret: secret.to_owned(), inherited, via: via.to_owned(), address, settings });
         }
     }
     routes
+}
+
+/// Returns the attribute from which actions take `{address}`; none if that is the name of the node.
+fn login_attribute(values: &Attributes<'_>, is_group: bool) -> Option<String> {
+    let mut texts = Vec::new();
+    for (&name, shown) in values {
+        // The expressions of a group are not evaluated, so examples stand for their results.
+        let is_expression = is_group && shown.text().contains('{');
+        let text = match name.rsplit('.').next() {
+            Some("ipv4_address") if is_expression => "192.0.2.1",
+            Some("ipv6_address") if is_expression => "2001:db8::1",
+            _ => shown.text(),
+        };
+        texts.push((name, text));
+    }
+    login::address(texts).map(|found| found.attribute)
 }
 
 /// Returns the patterns of a node that is only in this group and has no own values.
@@ -122,7 +149,7 @@ fn patterns_of_group(source: &impl Source, group: &GroupName) -> BTreeSet<Route>
             values.entry(name).or_insert(shown);
         }
     }
-    patterns(&values)
+    routes_with(&values, NODE_NAME, true, configured_text)
 }
 
 fn everything() -> GroupName {
@@ -145,7 +172,7 @@ pub(super) fn removal_records(before: &Values, nodes: &[&AffectedNode]) -> Vec<P
 
 fn digest_of(routes: &BTreeSet<Route>) -> String {
     let fields: Vec<_> =
-        routes.iter().map(|it| (&it.secret, &it.inherited, it.via, &it.address, &it.settings)).collect();
+        routes.iter().map(|it| (&it.secret, &it.inherited, &it.via, &it.address, &it.settings)).collect();
     let text = serde_json::to_string(&fields).expect("strings can be serialized");
     HEXLOWER.encode(&digest::digest(&digest::SHA256, text.as_bytes()).as_ref()[..16])
 }
