@@ -123,7 +123,7 @@ impl Commands {
 
     /// Finds out whether this member reaches the BMC that an action would use.
     fn ping_bmc(&self, job: &Job, action: &str, arguments: &[String], authority: &Authority, done: Done) {
-        let attribute = |name: &str| job.attributes.get(name).cloned();
+        let attribute = |name: &str| actions::look_up(&job.attributes, name);
         let action = Actions::find(&self.actions_dir, &self.shared, action);
         let command = action.and_then(|action| action.prepare(&job.node, arguments, authority, &attribute));
         let mut result = ActionResult::new(job.node.clone(), Some(authority.member.clone()));
@@ -164,7 +164,7 @@ impl Commands {
 impl Jobs for Commands {
     fn run(&mut self, id: JobId, job: Job, member: MemberName, until: Instant, done: Done) {
         let authority = Authority { member: member.clone(), token: job.token.clone(), deadline: until };
-        let attribute = |name: &str| job.attributes.get(name).cloned();
+        let attribute = |name: &str| actions::look_up(&job.attributes, name);
         let (action, arguments) = match &job.work {
             Work::Run { action, arguments } => (action.clone(), arguments.clone()),
             Work::Monitor { action } => (action.clone(), Vec::new()),

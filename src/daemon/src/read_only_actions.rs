@@ -89,7 +89,8 @@ impl ReadOnlyAction {
             Err(refusal) => return ActionResult::not_run(node, None, refusal),
         };
         let authority = Authority { member: member.clone(), token: TOKEN_WITHOUT_QUORUM.to_owned(), deadline };
-        let command = self.action.prepare(&node, &self.arguments, &authority, &|name| attributes.get(name).cloned());
+        let command =
+            self.action.prepare(&node, &self.arguments, &authority, &|name| actions::look_up(&attributes, name));
         let mut result = ActionResult { token: Some(authority.token), ..ActionResult::new(node, Some(member.clone())) };
         let mut command = match command {
             Ok(command) => command,
