@@ -7,10 +7,12 @@ use collective_db::Values;
 use collective_nodes::addresses::{Address, AddressIndex, AddressReader, Endpoint, Managers, Placement, Role};
 use collective_nodes::attributes::{Source, all_of, effective};
 use collective_nodes::identity::{self, IdentityIndex, Key, Match, POLICY, SERIAL, UUID};
+use collective_nodes::interfaces::{Interface, primary};
 use collective_nodes::schema::CONTROLLER;
 use collective_types::name::{MemberName, NodeName};
 
 use crate::queries::boot::model_of;
+use crate::queries::boot::networks::is_in_boot_network;
 use crate::queries::lookups::fold;
 use crate::queries::plans::leases::temporary_lease;
 use crate::queries::stored_values::Stored;
@@ -143,11 +145,25 @@ fn hwaddr_attribute(values: &Values, node: &NodeName, sighting: &Sighting) -> St
     }
     let seen = Key::port(&sighting.switch, &sighting.switchport);
     let mut found = if values.node_exists(node) { model_of(values, node) } else { Vec::new() };
+    let without_port = boot_hwaddr_attribute(values, &found);
     found.retain(|it| seen.is_some() && Key::port(&sighting.switch, &it.switchport) == seen);
     found.retain(|it| !it.is_bmc() && !it.is_infiniband());
     // A relay may name its switch by an address, so the number of the port alone must do.
     let best = found.iter().min_by_key(|it| Key::port(&it.switch, &it.switchport) != seen);
-    best.map_or_else(|| "net.hwaddr".to_owned(), |interface| interface.attribute("hwaddr"))
+    best.map_or(without_port, |interface| interface.attribute("hwaddr"))
+}
+
+/// Returns the attribute that gives a MAC address to an interface in a boot network. The primary one gets `net.hwaddr`.
+fn boot_hwaddr_attribute(values: &Values, interfaces: &[Interface]) -> String {
+    let can_boot = |interface: &Interface| {
+        let is_served = interface.ipv4.static_address().is_some_and(|address| is_in_boot_network(values, address));
+        is_served && interface.is_bootable() && !interface.is_infiniband()
+    };
+    let primary_can_boot = primary(interfaces).is_some_and(|index| can_boot(&interfaces[index]));
+    match interfaces.iter().find(|interface| can_boot(interface)) {
+        Some(interface) if !primary_can_boot => interface.attribute("hwaddr"),
+        _ => "net.hwaddr".to_owned(),
+    }
 }
 
 /// Returns whether a stored pin may be that of a certificate. One in another hash function cannot be compared, and stays.

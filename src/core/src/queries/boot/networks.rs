@@ -68,6 +68,14 @@ impl MemberNetworks {
     }
 }
 
+/// Returns whether an address is in a network that some boot service has published.
+pub(crate) fn is_in_boot_network(values: &Values, address: IpAddr) -> bool {
+    let stored = values.stored_attributes(&Entity::Settings).filter(|(key, _)| key.starts_with(BOOT_SERVER_PREFIX));
+    let records = stored.filter_map(|(_, json)| serde_json::from_str::<NetworksRecord>(json).ok());
+    let mut networks = records.flat_map(|record| record.networks).filter_map(|text| text.parse::<Subnet>().ok());
+    networks.any(|network| network.contains(address))
+}
+
 /// Returns the put that publishes the networks and pools of a member's boot service.
 pub(crate) fn put_networks(me: MemberId, networks: &[String], pools: &[[Ipv4Addr; 2]]) -> Result<Put, Refusal> {
     if networks.len().max(pools.len()) > NETWORKS_MAX {
