@@ -24,9 +24,10 @@ use zeroize::Zeroizing;
 use super::nodes_of;
 use super::snapshot::ReadSnapshot;
 use crate::election::Expressions;
+use crate::queries::boot::networks::MemberNetworks;
 use crate::queries::boot::{BootData, candidates_of, interfaces_of, short_hash, value_of};
 use crate::queries::plans::deployments::invalid_ticket;
-use crate::queries::plans::leases::temporary_leases;
+use crate::queries::plans::leases::{inventory_reservations, temporary_leases};
 use crate::view::CoreView;
 
 /// The nodes are spread over this many buckets, so that a change of one node resends only a few others.
@@ -217,6 +218,10 @@ impl ReadSnapshot {
             listed += nodes.len();
             let nodes = nodes.into_iter().map(|node| self.boot_node(node, member, &diskless, &mut expressions));
             found.buckets.push(BootBucket { index, digest, nodes: nodes.collect() });
+        }
+        let members = MemberNetworks::all(&self.values, &self.election.roster, &BTreeMap::new());
+        if let Some(own) = members.iter().find(|networks| networks.name == *member) {
+            found.leases.extend(inventory_reservations(&self.values, &own.pools));
         }
         found
     }

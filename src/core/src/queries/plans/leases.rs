@@ -1,10 +1,13 @@
 //! Reserves temporary addresses for unknown machines.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use collective_api::{ErrorCode, Refusal, TemporaryLease};
 use collective_db::internal_keys::LEASE_PREFIX;
 use collective_db::{Entity, Put, Values};
+use collective_nodes::addresses::{Address, Endpoint, Role};
+use collective_nodes::attributes::derived::Resolver;
 
 use super::PlannedWrite;
 use crate::queries::planner::Planner;
@@ -18,6 +21,35 @@ const LEASES_MAX: usize = 16_384;
 pub(crate) fn temporary_leases(values: &Values) -> impl Iterator<Item = TemporaryLease> {
     let stored = values.stored_attributes(&Entity::Settings).filter(|(key, _)| key.starts_with(LEASE_PREFIX));
     stored.filter_map(|(_, json)| serde_json::from_str(json).ok()).collect::<Vec<_>>().into_iter()
+}
+
+/// Returns an endless reservation for each address in these pools that an attribute names: that of an interface, a BMC, a
+/// virtual IP, a gateway or a server. They are derived and never stored, so they end with the attribute.
+pub(crate) fn inventory_reservations(values: &Values, pools: &[[Ipv4Addr; 2]]) -> Vec<TemporaryLease> {
+    if pools.is_empty() {
+        return Vec::new();
+    }
+    let resolver = Resolver::new(values);
+    let mut known = BTreeSet::new();
+    for node in values.nodes() {
+        for shown in resolver.values(node, may_name_ipv4_hosts).into_values() {
+            for word in shown.text().split([',', ';', ' ', '=']) {
+                if let Some(Endpoint { host: Address::Ip(IpAddr::V4(address)), .. }) = Endpoint::parse(word)
+                    && pools.iter().any(|[first, last]| (*first..=*last).contains(&address))
+                {
+                    known.insert(address);
+                }
+            }
+        }
+    }
+    known.into_iter().map(|address| TemporaryLease { address, hwaddr: None, until_ms: u64::MAX }).collect()
+}
+
+fn may_name_ipv4_hosts(attribute: &str) -> bool {
+    match attribute.strip_prefix("net.").and_then(|rest| rest.rsplit('.').next()) {
+        Some(last) => matches!(last, "ipv4_address" | "ipv4_gateway" | "routes" | "extra_settings"),
+        None => Role::of(attribute).is_some() || matches!(attribute, "dns.servers" | "ntp.servers"),
+    }
 }
 
 /// Returns the last reservation of an address, if it comes from a pool.
