@@ -117,6 +117,11 @@ impl Deployer<'_> {
             InstallerReport::Done if !boot.is_diskless => {
                 plan(Vec::new(), format!("{node} has installed {}", boot.profile))
             }
+            // The boot service has just stored what it observed of an image, such as its failed units, as the note.
+            InstallerReport::Running if boot.phase != Phase::Failed && self.is_image(&boot) => {
+                let observed = boot.detail.clone();
+                self.move_boot(node, boot, Phase::Running, &observed)
+            }
             InstallerReport::Done | InstallerReport::Running => self.move_boot(node, boot, Phase::Running, ""),
             InstallerReport::Failed(text) => {
                 let FailureReport { reason, mut log } = FailureReport::parse(text);
@@ -134,10 +139,19 @@ impl Deployer<'_> {
                 boot.detail = one_line(note);
                 plan(vec![put_json(node, LAST_BOOT, &boot)], format!("{node}: {}", boot.detail))
             }
+            InstallerReport::Progress(note)
+                if boot.phase == Phase::Running && self.is_image(&boot) && boot.detail != one_line(note) =>
+            {
+                self.move_boot(node, boot, Phase::Running, &one_line(note))
+            }
             InstallerReport::Progress(_) | InstallerReport::Fetched(_) => {
                 plan(Vec::new(), format!("{node} is {}", boot.phase.word()))
             }
         })
+    }
+
+    fn is_image(&self, boot: &BootRecord) -> bool {
+        self.data.profile(&boot.profile).is_some_and(|profile| profile.is_image())
     }
 
     pub(super) fn move_boot(&self, node: &NodeName, mut boot: BootRecord, phase: Phase, detail: &str) -> PlannedWrite {
@@ -169,7 +183,7 @@ impl Deployer<'_> {
         }
         let is_trusted = self.data.is_boot_expected(node) || trusts_every_boot(self.data.values, node);
         // Only images have secrets to withhold.
-        boot.is_untrusted = !is_trusted && self.data.profile(&boot.profile).is_some_and(|profile| profile.is_image());
+        boot.is_untrusted = !is_trusted && self.is_image(&boot);
         let mut puts = vec![put_json(node, LAST_BOOT, &boot), put(node, HOST_KEY, Some(key))];
         puts.extend(self.clear(node, BOOT_STARTED));
         if is_trusted {
