@@ -141,6 +141,20 @@ impl<'a> Request<'a> {
         self.kind
     }
 
+    /// Returns the CPU architecture of a client that boots, by the types of RFC 4578 and IANA.
+    pub(crate) fn architecture(&self) -> Option<&'static str> {
+        match u16::from_be_bytes(*self.option(code::ARCHITECTURE)?.first_chunk()?) {
+            0 | 7 | 9 | 16 => Some("x86_64"),
+            11 | 19 => Some("aarch64"),
+            _ => None,
+        }
+    }
+
+    /// Returns the address that a client wants to get or to keep.
+    pub(crate) fn requested_address(&self) -> Ipv4Addr {
+        self.address_option(code::REQUESTED_ADDRESS).unwrap_or(self.packet.client_ip())
+    }
+
     /// Returns whether all members may answer it, so that the client takes whichever answer comes first.
     pub(crate) fn is_for_all(&self) -> bool {
         self.kind == Kind::Discover || self.relay_address(subcode::SERVER_ID_OVERRIDE).is_some()
@@ -225,7 +239,7 @@ impl<'a> Request<'a> {
     /// Offers or acknowledges an address, or refuses the request for another one.
     fn assign(&self, link: Link, address: Ipv4Addr, file: Option<&BootFile>, options: Options) -> Option<Reply> {
         let chosen = self.address_option(code::SERVER_ID);
-        let requested = self.address_option(code::REQUESTED_ADDRESS).unwrap_or(self.packet.client_ip());
+        let requested = self.requested_address();
         // Without quorum, the client may know its address better than this member.
         let may_refuse = link.is_current || (chosen.is_some() && !self.is_for_all());
         match self.kind {

@@ -96,6 +96,7 @@ fn register(service: &Service, has_registered: &mut bool) -> Result<(), Refusal>
         let pools = service.options.pools.iter().map(Pool::ends).collect();
         service.daemon.call(call::RegisterBootNetworks { networks, pools })?;
         *has_registered = true;
+        service.leases.set_published();
     }
     if !is_published {
         service.daemon.call(call::RegisterBootServer { addresses })?;

@@ -8,7 +8,7 @@ use collective_types::name::NodeName;
 
 use crate::dhcp::{self, Link};
 use crate::http::{nodes, reports, wire};
-use crate::overlay::network;
+use crate::overlay::network::{Dns, Plan};
 
 /// Parses a DHCP packet, and answers it as a server and as a proxy.
 pub fn dhcp(bytes: &[u8]) {
@@ -30,10 +30,12 @@ pub fn interfaces(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let attributes: Vec<_> = text.lines().filter_map(|line| line.split_once('=')).collect();
     identity::keys_of(attributes.iter().copied());
-    let found = interfaces::interfaces("n1", attributes, &mut Vec::new());
-    let boot_hwaddr = found.iter().flat_map(|interface| &interface.hwaddrs).next();
-    network::files(&found, None, &[]);
-    network::files(&found, boot_hwaddr.map(String::as_str), &["10.0.0.53"]);
+    interfaces::login::address(attributes.iter().copied());
+    let links = interfaces::links::links("n1", attributes, &mut Vec::new());
+    let boot_hwaddr = links.iter().flat_map(|link| &link.interface.hwaddrs).next();
+    let dns = Dns { servers: vec![Ipv4Addr::new(10, 0, 0, 53).into()], domains: vec!["example.org".to_owned()] };
+    Plan::new(&links, None).files(&dns);
+    Plan::new(&links, boot_hwaddr.map(String::as_str)).files(&dns);
 }
 
 /// Parses a TFTP packet.

@@ -6,12 +6,14 @@
 //! | `GET /boot/grub/MAC` | the GRUB script, for Secure Boot | the boot networks |
 //! | `GET /self/[KEY/]FILE` | a template of the node's profile, or its overlay | the boot networks |
 //! | `POST /self/[KEY/]state`, `hostkey` | a report of an installer or OS | the boot networks |
+//! | `POST /self/TICKET/sync`, `observed` | the two halves of an image's report that it is running | the boot networks |
 //! | `POST /self/MAC/ticket` | a ticket for a diskless boot that began without one | the boot networks |
 //! | `GET /loaders/NAME` | a loader, for UEFI HTTP boot | anyone |
 //! | `GET /media/NODE.iso` | a CD image that leads to `/boot` without DHCP, also over HTTPS | anyone |
 //! | `GET /files/SHA256` | a file of a profile | anyone who knows the hash |
 //! | `PUT /files/SHA256` | the upload of `collective os add` | this machine |
 //! | `GET /status`, `/metrics` | which files are here; counters | anyone |
+//! | `GET /time` | the seconds since 1970, for the clock of a booting node | anyone |
 
 pub(crate) mod boot;
 pub(crate) mod client;
@@ -27,7 +29,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use socket2::{Domain, Socket, Type};
 
@@ -44,7 +46,7 @@ const CONNECTIONS_PER_ADDRESS_MAX: usize = 128;
 const REQUEST_WITHIN: Duration = Duration::from_secs(10);
 /// How long a client may leave its response unread.
 const UNREAD_MAX: Duration = Duration::from_secs(60);
-const REPORT_BYTES_MAX: u64 = 4_096;
+pub(crate) const REPORT_BYTES_MAX: u64 = 4_096;
 /// The pause after a failed accept, for example because the file descriptors have run out.
 const ACCEPT_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
@@ -180,7 +182,8 @@ fn route(
             body.get_mut().deadline = None;
             upload(service, hash, body)
         }
-        ("GET", ["status"]) => status::answer(service, request.parameter("node")),
+        ("GET", ["status"]) => status::answer(service, request),
+        ("GET", ["time"]) => Response::line(200, SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()),
         ("GET", ["metrics"]) => Response::Text(200, metrics::text(service)),
         _ => not_found(),
     }

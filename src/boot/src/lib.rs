@@ -16,9 +16,12 @@ mod networks;
 pub mod overlay;
 mod peers;
 mod pool;
+mod probe;
 pub mod profile;
 mod recent;
+pub mod rehearsal;
 mod replicate;
+pub mod settings;
 mod sightings;
 mod store;
 mod table;
@@ -38,7 +41,7 @@ use collective_api::Profiles;
 use collective_types::name::MemberName;
 
 use self::daemon::Daemon;
-pub use self::http::client::{fetch, status, status_of_node, upload};
+pub use self::http::client::{fetch, status, status_of_node, status_with_architectures, upload};
 pub use self::http::status::{NodeStatus, Offer};
 use self::metrics::Counters;
 use self::networks::LocalAddress;
@@ -49,6 +52,8 @@ use self::store::Store;
 pub use self::store::{FileStatus, Status, hash};
 use self::table::Table;
 
+/// The file of an image with what its import has found out. An image of release 0.5 has none.
+pub const RECORD_FILE: &str = "collective-record";
 /// How often the addresses of this machine are listed.
 const INTERFACES_EVERY: Duration = Duration::from_secs(1);
 

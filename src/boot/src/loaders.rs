@@ -15,11 +15,17 @@ const OWN_DIR: &str = "/etc/collective/loaders";
 
 type Loader = (&'static str, &'static [&'static str]);
 
-/// The name of each loader, and its paths in the Debian and RHEL families.
+/// The name of each loader, and its paths in the Debian, RHEL and SUSE families.
 const IPXE: [Loader; 4] = [
     (BIOS, &["/usr/lib/ipxe/undionly.kpxe", "/usr/share/ipxe/undionly.kpxe"]),
-    (UEFI_X86_64, &["/usr/lib/ipxe/snponly.efi", "/usr/share/ipxe/ipxe-snponly-x86_64.efi"]),
-    (UEFI_ARM64, &["/usr/lib/ipxe/ipxe-arm64.efi", "/usr/share/ipxe/arm64-efi/snponly.efi"]),
+    (
+        UEFI_X86_64,
+        &["/usr/lib/ipxe/snponly.efi", "/usr/share/ipxe/ipxe-snponly-x86_64.efi", "/usr/share/ipxe/ipxe-x86_64.efi"],
+    ),
+    (
+        UEFI_ARM64,
+        &["/usr/lib/ipxe/ipxe-arm64.efi", "/usr/share/ipxe/arm64-efi/snponly.efi", "/usr/share/ipxe/snp-arm64.efi"],
+    ),
     (CD_IMAGE, &["/usr/lib/ipxe/ipxe.iso", "/usr/share/ipxe/ipxe.iso"]),
 ];
 /// The loaders for Secure Boot. A shim fetches GRUB by these names.

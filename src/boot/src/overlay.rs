@@ -3,7 +3,7 @@
 //! A node gets the built-in overlay, and over it the one that is stored with its profile. A file that not everyone may read is
 //! *private*: it is stored encrypted, its template sees the node's secrets, and it travels only over SSH.
 
-mod builtin;
+pub(crate) mod builtin;
 mod directory;
 pub(crate) mod network;
 pub mod script;
@@ -26,6 +26,21 @@ pub(crate) const SCRIPT: &str = "overlay.sh";
 /// The end of the name of a template.
 const TEMPLATE_SUFFIX: &str = ".j2";
 const ROOT: &str = "root:root";
+/// The beginnings of the paths that only the collective writes: the host key that it has pinned, and the report of the boot.
+const RESERVED: [&str; 6] = [
+    "/etc/ssh/ssh_host_ed25519_key",
+    "/etc/ssh/collective_ca.pub",
+    "/etc/systemd/system/collective-report.service",
+    "/usr/libexec/collective/",
+    "/usr/local/libexec/collective/",
+    "/var/lib/collective-node/",
+];
+
+/// Returns whether a path is one that no overlay may write. An overlay of release 0.5 may have such files, which are left out.
+pub fn is_reserved(path: &str) -> bool {
+    // A drop-in directory extends the unit, and replaces nothing.
+    RESERVED.iter().any(|start| path.strip_prefix(start).is_some_and(|rest| !rest.starts_with(".d")))
+}
 
 /// One file, directory or link.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,7 +71,7 @@ pub enum Content {
 }
 
 impl Entry {
-    fn file(text: String) -> Self {
+    pub(crate) fn file(text: String) -> Self {
         Self { mode: 0o644, owner: ROOT.to_owned(), content: Content::File(text.into_bytes()) }
     }
 
@@ -139,7 +154,7 @@ impl Overlay {
     /// The first error in a template, with its name.
     pub fn public_files(&self, target: &Target<'_>, render: Render) -> Result<Files, String> {
         let mut files = builtin::files(target, self);
-        files.retain(|path, _| !self.entries.contains_key(path));
+        files.retain(|path, _| is_reserved(path) || !self.entries.contains_key(path));
         files.extend(self.rendered(false, target, render)?);
         Ok(files)
     }
@@ -172,6 +187,9 @@ impl Overlay {
             if templates.is_empty() { Texts::new() } else { render(&templates, &target.input_for(&templates))? };
         let mut files = Files::new();
         for (path, entry) in self.entries.iter().filter(|(_, entry)| entry.is_private() == are_private) {
+            if is_reserved(path) {
+                continue;
+            }
             let mut entry = entry.clone();
             if let Some(text) = texts.remove(&format!("{path}{TEMPLATE_SUFFIX}")) {
                 entry.content = Content::File(text.into_bytes());

@@ -2,6 +2,7 @@
 //!
 //! A member hands out an address only after a majority has reserved it for that MAC address, so no two members give it to
 //! different machines, also during a partition. The reservation outlasts by far the time for which the member relies on it.
+//! Before that, it skips the addresses that the inventory knows, and those that answer a probe.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -15,6 +16,7 @@ use collective_api::{ErrorCode, TemporaryLease, call};
 use collective_types::time::millis;
 
 use crate::networks::Network;
+use crate::probe::probe;
 use crate::{Service, follow, lock, read};
 
 /// How many addresses a pool may have, and how many machines may wait for one.
@@ -24,6 +26,11 @@ const RENEW_AFTER: Duration = Duration::from_secs(600);
 /// For how long a pool counts as full after a machine got no address.
 const FULL_FOR: Duration = Duration::from_secs(300);
 const WORK_EVERY: Duration = Duration::from_millis(100);
+/// How many addresses are probed at once, so that a rack of new machines does not wait for each.
+const PROBED_AT_ONCE: usize = 32;
+/// How long a probe counts, for an address that was silent and for one that has answered.
+const SILENT_FOR: Duration = Duration::from_secs(3);
+const IN_USE_FOR: Duration = Duration::from_secs(120);
 
 /// A range of addresses, such as `10.0.0.200-10.0.0.250`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +39,10 @@ pub struct Pool(RangeInclusive<Ipv4Addr>);
 impl Pool {
     pub(crate) const fn ends(&self) -> [Ipv4Addr; 2] {
         [*self.0.start(), *self.0.end()]
+    }
+
+    pub(crate) fn contains(&self, address: Ipv4Addr) -> bool {
+        self.0.contains(&address)
     }
 
     /// Returns whether all its addresses are those of hosts in a network.
@@ -71,11 +82,47 @@ struct State {
     declined: BTreeMap<[u8; 6], Ipv4Addr>,
     /// The networks in which a machine got no address, with the last time of that.
     full: BTreeMap<Network, Instant>,
+    probes: BTreeMap<Ipv4Addr, Probe>,
+    /// Whether the daemon knows the pools. Only then does it report the inventory's addresses in them.
+    is_published: bool,
+}
+
+/// The last probe of an address.
+#[derive(Clone, Copy)]
+struct Probe {
+    valid_until: Instant,
+    has_answered: bool,
+    /// The MAC address that has answered, if it is known.
+    hwaddr: Option<[u8; 6]>,
+}
+
+impl Probe {
+    /// A machine whose reservation has expired may still have the address itself.
+    fn is_free_for(self, hwaddr: [u8; 6]) -> bool {
+        !self.has_answered || self.hwaddr == Some(hwaddr)
+    }
 }
 
 impl Leases {
     pub(crate) fn set_stored(&self, stored: Vec<TemporaryLease>) {
         lock(&self.0).stored = stored;
+    }
+
+    pub(crate) fn set_published(&self) {
+        lock(&self.0).is_published = true;
+    }
+
+    /// Returns whether the inventory has an address, or a client has found it in use.
+    pub(crate) fn is_blocked(&self, address: Ipv4Addr) -> bool {
+        let now_ms = now_ms();
+        lock(&self.0).stored.iter().any(|it| it.address == address && it.hwaddr.is_none() && it.until_ms > now_ms)
+    }
+
+    /// Stops renewing the address of a machine. Its reservation must run out, because other members may rely on it.
+    pub(crate) fn release(&self, hwaddr: [u8; 6]) {
+        let mut state = lock(&self.0);
+        state.confirmed.remove(&hwaddr);
+        state.wanted.remove(&hwaddr);
     }
 
     /// Returns the address of a machine. Without one, it has one reserved for the client's next attempt.
@@ -107,6 +154,9 @@ pub(crate) fn run(service: &Service) {
     loop {
         sleep(WORK_EVERY);
         let mut state = lock(&service.leases.0);
+        if !state.is_published {
+            continue;
+        }
         state.confirmed.retain(|_, (_, since)| since.elapsed() < 2 * RENEW_AFTER);
         let (wanted, declined) = (std::mem::take(&mut state.wanted), std::mem::take(&mut state.declined));
         drop(state);
@@ -137,20 +187,52 @@ fn reserve(service: &Service, hwaddr: [u8; 6], network: Network) -> Result<(), E
     Ok(())
 }
 
-/// Returns the address that is reserved for a machine, or else the first free one.
+/// Returns the address that is reserved for a machine, or else the first free one that does not answer a probe.
 fn choose(service: &Service, hwaddr: [u8; 6], network: Network) -> Option<Ipv4Addr> {
-    let now_ms = millis(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
+    let now_ms = now_ms();
     let mut stored = lock(&service.leases.0).stored.clone();
     stored.retain(|lease| lease.until_ms > now_ms);
-    let own = stored.iter().filter(|lease| lease.hwaddr == Some(hwaddr)).map(|lease| lease.address);
-    let taken: BTreeSet<_> = stored.iter().map(|lease| lease.address).collect();
-    let pools = service.options.pools.iter().flat_map(|pool| pool.0.clone());
     let catalog = read(&service.catalog).clone()?;
     let members: BTreeSet<_> = catalog.profiles.servers.values().flatten().map(|server| server.ip()).collect();
-    let table = read(&service.table);
-    own.chain(pools.filter(|address| !taken.contains(address))).find(|address| {
-        network.contains(*address) && !table.has_address(*address) && !members.contains(&IpAddr::V4(*address))
-    })
+    let is_usable = |address: &Ipv4Addr| {
+        network.contains(*address)
+            && !read(&service.table).has_address(*address)
+            && !members.contains(&IpAddr::V4(*address))
+    };
+    let mut own = stored.iter().filter(|lease| lease.hwaddr == Some(hwaddr)).map(|lease| lease.address);
+    if let Some(address) = own.find(|address| is_usable(address) && !service.leases.is_blocked(*address)) {
+        return Some(address);
+    }
+    let taken: BTreeSet<_> = stored.iter().map(|lease| lease.address).collect();
+    let pools = service.options.pools.iter().flat_map(|pool| pool.0.clone());
+    let free: Vec<_> = pools.filter(|address| !taken.contains(address) && is_usable(address)).collect();
+    let index = (0..free.len()).find(|index| probe_first(&service.leases, &free[*index..]).is_free_for(hwaddr))?;
+    Some(free[index])
+}
+
+/// Returns a valid probe of the first address. If it needs a new one, the next addresses are probed with it.
+fn probe_first(leases: &Leases, addresses: &[Ipv4Addr]) -> Probe {
+    let last = lock(&leases.0).probes.get(&addresses[0]).copied();
+    if let Some(last) = last.filter(|last| last.valid_until > Instant::now()) {
+        return last;
+    }
+    let batch = &addresses[..addresses.len().min(PROBED_AT_ONCE)];
+    let answers = probe(batch).unwrap_or_else(|error| {
+        eprintln!("cannot probe the addresses of the pool, so some may be in use: {error}");
+        BTreeMap::new()
+    });
+    let mut state = lock(&leases.0);
+    for address in batch {
+        let answer = answers.get(address);
+        let valid_until = Instant::now() + if answer.is_some() { IN_USE_FOR } else { SILENT_FOR };
+        let hwaddr = answer.copied().flatten();
+        state.probes.insert(*address, Probe { valid_until, has_answered: answer.is_some(), hwaddr });
+    }
+    state.probes[&addresses[0]]
+}
+
+fn now_ms() -> u64 {
+    millis(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -41,7 +41,11 @@ struct Entry {
 }
 
 #[derive(Default)]
-pub(crate) struct Recent(Mutex<HashMap<[u8; 6], VecDeque<Entry>>>);
+pub(crate) struct Recent {
+    requests: Mutex<HashMap<[u8; 6], VecDeque<Entry>>>,
+    /// The CPU architecture that the firmware has named in its last request from each NIC.
+    architectures: Mutex<HashMap<[u8; 6], &'static str>>,
+}
 
 impl Recent {
     pub(crate) fn add(
@@ -52,17 +56,28 @@ impl Recent {
         address: Option<Ipv4Addr>,
     ) {
         let entry = Entry { at: Instant::now(), request, outcome: outcome.into(), address };
-        let mut all = lock(&self.0);
+        let mut all = lock(&self.requests);
         let entries = all.entry(hwaddr).or_default();
         entries.truncate(KEPT_FOR_EACH_NIC - 1);
         entries.push_front(entry);
+    }
+
+    pub(crate) fn set_architecture(&self, hwaddr: [u8; 6], architecture: &'static str) {
+        lock(&self.architectures).insert(hwaddr, architecture);
+    }
+
+    pub(crate) fn architecture_of(&self, node: &BootNode) -> Option<&'static str> {
+        let known = lock(&self.architectures);
+        // A BMC has a processor of its own.
+        let bootable = node.interfaces.iter().filter(|interface| interface.bootable);
+        bootable.flat_map(|interface| &interface.hwaddrs).find_map(|hwaddr| known.get(hwaddr).copied())
     }
 
     pub(crate) fn of(&self, node: &BootNode) -> Vec<RecentRequest> {
         let mut hwaddrs: Vec<_> = node.interfaces.iter().flat_map(|interface| &interface.hwaddrs).collect();
         hwaddrs.sort();
         hwaddrs.dedup();
-        let all = lock(&self.0);
+        let all = lock(&self.requests);
         let mut found = Vec::new();
         for hwaddr in hwaddrs {
             found.extend(all.get(hwaddr).into_iter().flatten().map(|entry| RecentRequest {

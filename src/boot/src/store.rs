@@ -58,6 +58,9 @@ pub struct Status {
     /// What it does for the node in the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<crate::NodeStatus>,
+    /// The nodes whose firmware it has heard, by their CPU architecture; only on request.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub architectures: BTreeMap<String, BTreeSet<String>>,
     files: BTreeMap<String, FileStatus>,
 }
 

@@ -22,6 +22,13 @@ pub(crate) fn read<T>(path: &Path, consume: impl FnOnce(&mut dyn Read) -> Result
     read_with_progress(path, |input, _| consume(input))
 }
 
+/// Returns the content of a file.
+pub(crate) fn read_all(path: &Path) -> Result<Vec<u8>, Error> {
+    let mut content = Vec::new();
+    read(path, |input| input.read_to_end(&mut content).map_err(Error::at(path)))?;
+    Ok(content)
+}
+
 /// Like [`read`]. The function also gets one that tells how many percent of the file are read.
 pub(crate) fn read_with_progress<T>(
     path: &Path,

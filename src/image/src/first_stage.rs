@@ -9,9 +9,10 @@ use std::path::Path;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use crate::inspect::{MOUNT_MODULES, System};
+use crate::drivers::name_of;
+use crate::inspect::System;
 use crate::root::Root;
-use crate::{Error, decompress};
+use crate::{Error, Options, decompress};
 
 const SCRIPTS: [(&str, &str); 5] = [
     ("init", include_str!("stage/init")),
@@ -20,34 +21,19 @@ const SCRIPTS: [(&str, &str); 5] = [
     ("collective/report", include_str!("stage/report")),
     ("collective/collective-report.service", include_str!("stage/collective-report.service")),
 ];
-/// Parts of the paths of the modules that a NIC may need, beside their dependencies.
-const DRIVERS: [&str; 12] = [
-    "/net/ethernet/",
-    "/net/phy/",
-    "/net/mdio/",
-    "/net/vmxnet3/",
-    "/net/hyperv/",
-    "/virtio_net.",
-    "/virtio_pci.",
-    "/xen-netfront.",
-    "/pci-hyperv.",
-    "/8021q.",
-    "/mlx5_core.",
-    "/crc32c",
-];
-/// The drivers of switch chips, whose firmware is larger than all other.
-const SWITCHES: [&str; 2] = ["/mlxsw/", "/prestera/"];
 const DIRECTORY: u32 = 0o040_755;
 const FILE: u32 = 0o100_644;
 const PROGRAM: u32 = 0o100_755;
 
+/// Writes the first stage for a squashfs file of `image_bytes`. Returns the names of its modules.
 pub(crate) fn write(
     root: &Root,
     system: &System,
     busybox: &Path,
+    image_bytes: u64,
     path: &Path,
-    progress: &dyn Fn(&str, u64),
-) -> Result<(), Error> {
+    options: Options<'_>,
+) -> Result<BTreeSet<String>, Error> {
     let file = File::create(path).map_err(Error::at(path))?;
     let mut archive =
         Cpio { output: GzEncoder::new(BufWriter::new(file), Compression::fast()), names: BTreeSet::new() };
@@ -56,23 +42,27 @@ pub(crate) fn write(
     for (name, script) in SCRIPTS {
         add(name, if name == "init" { PROGRAM } else { FILE }, script.as_bytes())?;
     }
-    let dir = format!("lib/modules/{}", system.release);
-    let dependencies = root.text(&format!("{}/modules.dep", system.modules));
-    let modules = needed_modules(&dependencies);
+    add("collective/facts", FILE, facts(system, image_bytes).as_bytes())?;
+    let extra: String = options.drivers.iter().map(|name| name_of(name) + "\n").collect();
+    add("collective/drivers", FILE, extra.as_bytes())?;
+    let kernel = &system.kernel;
+    let dir = format!("lib/modules/{}", kernel.release);
+    let modules = system.modules.for_first_stage(root, kernel, options.drivers)?;
     let mut firmware = BTreeSet::new();
     for (index, module) in modules.keys().enumerate() {
-        progress("collecting drivers", (index * 100 / modules.len()) as u64);
-        // A minimal image may list drivers that were deleted from it.
-        let Some(source) = root.find([format!("{}/{module}", system.modules)]) else { continue };
+        (options.progress)("collecting drivers", (index * 100 / modules.len()) as u64);
+        let Some(source) = root.find([format!("{}/{module}", kernel.modules)]) else { continue };
         // BusyBox cannot read all the formats in which distributions compress modules.
-        let mut content = Vec::new();
-        decompress::read(&source, |input| input.read_to_end(&mut content).map_err(Error::at(&source)))?;
+        let content = decompress::read_all(&source)?;
         firmware.extend(firmware_names(&content));
         add(&format!("{dir}/{}", uncompressed(module)), FILE, &content)?;
     }
+    let names: BTreeSet<_> = modules.keys().map(|path| name_of(path)).collect();
     add(&format!("{dir}/modules.dep"), FILE, dependency_list(&modules).as_bytes())?;
-    let aliases = root.text(&format!("{}/modules.alias", system.modules));
-    add(&format!("{dir}/modules.alias"), FILE, aliases_of(&modules, &aliases).as_bytes())?;
+    let aliases = root.text(&format!("{}/modules.alias", kernel.modules));
+    add(&format!("{dir}/modules.alias"), FILE, aliases_of(&names, &aliases).as_bytes())?;
+    let configuration = root.drop_ins(&["lib/modprobe.d", "usr/lib/modprobe.d", "etc/modprobe.d"]);
+    add("etc/modprobe.d/image.conf", FILE, options_of(&names, &configuration).as_bytes())?;
     // The kernel itself reads compressed firmware.
     for name in firmware.iter().flat_map(|name| ["", ".xz", ".zst"].map(|suffix| format!("{name}{suffix}"))) {
         let dirs = ["usr/lib/firmware/updates", "usr/lib/firmware", "lib/firmware"];
@@ -80,42 +70,50 @@ pub(crate) fn write(
             add(&format!("lib/firmware/{name}"), FILE, &fs::read(&source).map_err(Error::at(&source))?)?;
         }
     }
-    archive.finish().map_err(Error::at(path))
+    archive.finish().map_err(Error::at(path))?;
+    Ok(names)
 }
 
-/// Returns the paths of the modules for the first stage, each with those of its dependencies.
-fn needed_modules(dependencies: &str) -> BTreeMap<&str, &str> {
-    let all: BTreeMap<_, _> = dependencies.lines().filter_map(|line| line.split_once(':')).collect();
-    let is_wanted = |path: &str| {
-        let is_driver =
-            DRIVERS.iter().any(|part| path.contains(part)) && !SWITCHES.iter().any(|part| path.contains(part));
-        is_driver || MOUNT_MODULES.iter().any(|name| path.contains(&format!("/{name}.ko")))
-    };
-    // A line lists the indirect dependencies, too.
-    let wanted = all.iter().filter(|(path, _)| is_wanted(path));
-    let paths = wanted.flat_map(|(path, needs)| needs.split_whitespace().chain([*path]));
-    paths.map(|path| (path, all.get(path).copied().unwrap_or_default())).collect()
+/// Returns the shell variables with which `init` checks the memory and the disk, and decides whether to label the files.
+fn facts(system: &System, image_bytes: u64) -> String {
+    format!(
+        "image_mib={}\nunpacked_mib={}\nis_enforcing={}\n",
+        image_bytes.div_ceil(1 << 20),
+        system.record.unpacked_bytes.div_ceil(1 << 20),
+        system.record.is_selinux_enforcing
+    )
 }
 
 fn uncompressed(path: &str) -> &str {
     path.rfind(".ko").map_or(path, |at| &path[..at + 3])
 }
 
-fn dependency_list(modules: &BTreeMap<&str, &str>) -> String {
+fn dependency_list(modules: &BTreeMap<&str, &[String]>) -> String {
     let mut text = String::new();
     for (path, needs) in modules {
-        let needs: Vec<_> = needs.split_whitespace().map(uncompressed).collect();
+        let needs: Vec<_> = needs.iter().map(|path| uncompressed(path)).collect();
         text += &format!("{}: {}\n", uncompressed(path), needs.join(" "));
     }
     text
 }
 
 /// Returns the lines of `modules.alias` that name one of these modules.
-fn aliases_of(modules: &BTreeMap<&str, &str>, aliases: &str) -> String {
-    let name_of = |path: &str| path.rsplit('/').next()?.split(".ko").next().map(|name| name.replace('-', "_"));
-    let names: BTreeSet<_> = modules.keys().filter_map(|path| name_of(path)).collect();
+fn aliases_of(names: &BTreeSet<String>, aliases: &str) -> String {
     let lines = aliases.lines().filter(|line| line.rsplit(' ').next().is_some_and(|name| names.contains(name)));
     lines.map(|line| format!("{line}\n")).collect()
+}
+
+/// Returns the lines of `modprobe.d` that configure one of these modules. Those that run programs cannot work here.
+fn options_of(names: &BTreeSet<String>, configuration: &str) -> String {
+    let mut text = String::new();
+    for line in configuration.replace("\\\n", " ").lines() {
+        if let ["options" | "blacklist", name, ..] = line.split_whitespace().collect::<Vec<_>>()[..]
+            && names.contains(&name_of(name))
+        {
+            text += &format!("{}\n", line.trim());
+        }
+    }
+    text
 }
 
 /// Returns the firmware files that a module names in its section `.modinfo`.

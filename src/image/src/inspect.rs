@@ -1,128 +1,230 @@
-//! Checks that a root file system can boot, and finds its kernel.
+//! Checks that a root file system can boot, and reads what it is. Nothing in it is executed.
 
-use std::fs::{self, File};
-use std::io::Read;
+use std::collections::BTreeSet;
+use std::fs;
 use std::path::{Path, PathBuf};
 
-use collective_types::name::natural_cmp;
-
-use crate::Error;
+use crate::architecture::Elf;
+use crate::drivers::Modules;
+use crate::kernel::{self, Kernel};
+use crate::record::{Record, account_names, denies_root_login};
 use crate::root::Root;
+use crate::survey::Survey;
+use crate::{Error, Options};
 
-/// The modules with which the first stage mounts the image.
-pub(crate) const MOUNT_MODULES: [&str; 3] = ["squashfs", "overlay", "loop"];
 /// The programs that write an image to a disk, each with its alternatives, and their packages.
-const DISK_PROGRAMS: [(&[&str], &str); 5] = [
-    (&["sfdisk"], "fdisk"),
-    (&["mkfs.ext4"], "e2fsprogs"),
-    (&["mkfs.vfat"], "dosfstools"),
-    (&["grub-install", "grub2-install"], "grub"),
-    (&["update-initramfs", "dracut"], "initramfs-tools or dracut"),
-];
-/// The header of an ELF file and its program headers fit into this.
-const ELF_HEAD_BYTES: u64 = 4_096;
+const DISK_PROGRAMS: [(&[&str], &str); 3] =
+    [(&["sfdisk"], "fdisk"), (&["mkfs.ext4"], "e2fsprogs"), (&["mkfs.vfat"], "dosfstools")];
+const UNIT_DIRECTORIES: [&str; 3] = ["etc/systemd/system", "usr/lib/systemd/system", "lib/systemd/system"];
+/// How many paths or units a note names.
+const NAMED_MAX: usize = 8;
+
+/// What `/etc/selinux/config` means for a boot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Selinux {
+    /// It does not ask for enforcing mode.
+    NotEnforcing,
+    Enforcing,
+    /// It asks for enforcing mode, but the files cannot be labelled without this.
+    Lacks(&'static str),
+}
 
 /// What is known about an image.
 #[derive(Debug)]
 pub(crate) struct System {
-    pub(crate) release: String,
-    pub(crate) kernel: PathBuf,
-    /// The directory of the kernel's modules, as a path in the image.
-    pub(crate) modules: String,
+    pub(crate) kernel: Kernel,
+    pub(crate) modules: Modules,
     /// Its architecture, as the number in ELF headers.
     pub(crate) machine: u16,
     /// Whether the kernel reads a squashfs that is compressed with zstd.
     pub(crate) has_zstd: bool,
-    pub(crate) has_selinux: bool,
+    pub(crate) selinux: Selinux,
+    /// It lacks the drivers and the architecture of the kernel, which the build finds out.
+    pub(crate) record: Record,
     pub(crate) notes: Vec<String>,
 }
 
 impl System {
-    pub(crate) fn inspect(root: &Root) -> Result<Self, Error> {
-        let kernel = newest_kernel(root);
-        let init = root.find(["usr/lib/systemd/systemd", "lib/systemd/systemd"]);
-        let has_network = ["NetworkManager", "systemd-networkd"].iter().any(|name| has_unit(root, name));
-        let needs = [
-            (kernel.is_some(), "a kernel (package linux-image-generic or kernel)"),
-            (init.is_some() && root.program("init").is_some(), "systemd as its init (package systemd-sysv or systemd)"),
-            (root.program("udevadm").is_some(), "udev (package udev or systemd-udev)"),
-            (has_network, "a network service (package systemd or NetworkManager)"),
-            (root.program("sshd").is_some(), "sshd (package openssh-server)"),
-        ];
-        let missing: Vec<_> = needs.iter().filter(|(is_there, _)| !is_there).map(|(_, what)| *what).collect();
-        let (Some((release, kernel)), Some(init), true) = (kernel, init, missing.is_empty()) else {
-            return Err(Error::BadImage(format!("the image lacks {}", missing.join(", "))));
-        };
-        let machine = Elf::read(&init)
-            .ok_or_else(|| Error::BadImage("the image's systemd is not a 64-bit program".to_owned()))?
-            .machine;
-        let modules = modules_dir(root, &release);
-        check_modules(root, &modules)?;
-        let config = root.text(&format!("boot/config-{release}")) + &root.text(&format!("{modules}/config"));
-        let has_selinux = root.text("etc/selinux/config").lines().any(|line| line.trim() == "SELINUX=enforcing");
-        let has_zstd = config.lines().any(|line| line == "CONFIG_SQUASHFS_ZSTD=y");
-        Ok(Self { release, kernel, modules, machine, has_zstd, has_selinux, notes: notes(root, has_selinux) })
-    }
-}
-
-fn has_unit(root: &Root, name: &str) -> bool {
-    root.find(["usr/lib", "lib"].map(|dir| format!("{dir}/systemd/system/{name}.service"))).is_some()
-}
-
-fn modules_dir(root: &Root, release: &str) -> String {
-    let merged = format!("usr/lib/modules/{release}");
-    if root.resolve(&merged).is_some_and(|dir| dir.is_dir()) { merged } else { format!("lib/modules/{release}") }
-}
-
-fn newest_kernel(root: &Root) -> Option<(String, PathBuf)> {
-    let dirs = ["usr/lib/modules", "lib/modules"].into_iter().filter_map(|dir| fs::read_dir(root.resolve(dir)?).ok());
-    let mut releases: Vec<_> = dirs.flatten().filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect();
-    releases.sort_by(|a, b| natural_cmp(b, a));
-    releases.into_iter().find_map(|release| {
-        let in_modules = format!("{}/vmlinuz", modules_dir(root, &release));
-        let kernel = root.find([format!("boot/vmlinuz-{release}"), in_modules, format!("boot/Image-{release}")])?;
-        (kernel.metadata().ok()?.len() > 0).then_some((release, kernel))
-    })
-}
-
-fn check_modules(root: &Root, modules: &str) -> Result<(), Error> {
-    if root.find([format!("{modules}/modules.dep")]).is_none() {
-        return Err(Error::BadImage(format!(
-            "the image lacks /{modules}/modules.dep; run depmod in it (package kmod)"
-        )));
-    }
-    let known = root.text(&format!("{modules}/modules.dep")) + &root.text(&format!("{modules}/modules.builtin"));
-    match MOUNT_MODULES.iter().find(|name| !known.contains(&format!("/{name}.ko"))) {
-        Some(name) => {
-            Err(Error::BadImage(format!("the image's kernel lacks the module {name} (package kernel-modules)")))
+    /// `with_acls` are the paths whose ACLs were dropped when the source was unpacked.
+    pub(crate) fn inspect(root: &Root, options: Options<'_>, with_acls: &[String]) -> Result<Self, Error> {
+        let kernels = kernel::installed(root);
+        let mut record = Record { services: services(root), ..Record::default() };
+        let (kernel, init) = require_parts(root, kernel::choose(&kernels, options.kernel)?, &record)?;
+        let init = Elf::read(&init)
+            .ok_or_else(|| Error::BadImage("the image's systemd is not a 64-bit program".to_owned()))?;
+        if let Some(wanted) = options.architecture.filter(|wanted| init.architecture() != Some(*wanted)) {
+            let found = init.architecture().map_or("another architecture", |found| found.word());
+            return Err(Error::BadImage(format!("the image is for {found}, not for {wanted}")));
         }
-        None => Ok(()),
+        let modules = Modules::read(root, &kernel)?;
+        let selinux = selinux(root);
+        let mut survey = Survey::of(root)?;
+        survey.with_acls.extend(with_acls.iter().cloned());
+        record = Record {
+            architecture: init.architecture(),
+            kernel: kernel.release.clone(),
+            kernels: kernels.iter().map(|kernel| kernel.release.clone()).collect(),
+            modules: modules.names(),
+            users: account_names(&root.text("etc/passwd")),
+            groups: account_names(&root.text("etc/group")),
+            late_accounts: late_accounts(root),
+            has_directory_service: has_directory_service(root),
+            masked_units: masked_units(root),
+            missing_for_disk: missing_for_disk(root),
+            is_selinux_enforcing: selinux == Selinux::Enforcing,
+            unpacked_bytes: survey.bytes,
+            ..record
+        };
+        let mut notes = Vec::new();
+        if kernels.len() > 1 && options.kernel.is_none() {
+            notes
+                .push(format!("the image also has the kernels {}; --kernel selects one", listed(&record.kernels[1..])));
+        }
+        notes.extend(notes_on_system(root, &record, selinux));
+        notes.extend(notes_on_files(root, &survey));
+        record.directories = survey.directories;
+        record.files = survey.files;
+        let config =
+            root.text(&format!("boot/config-{}", kernel.release)) + &root.text(&format!("{}/config", kernel.modules));
+        let has_zstd = config.lines().any(|line| line == "CONFIG_SQUASHFS_ZSTD=y");
+        Ok(Self { kernel, modules, machine: init.machine, has_zstd, selinux, record, notes })
     }
 }
 
-fn notes(root: &Root, has_selinux: bool) -> Vec<String> {
-    let mut notes = Vec::new();
-    let lacking = DISK_PROGRAMS.iter().filter(|(names, _)| names.iter().all(|name| root.program(name).is_none()));
-    let packages: Vec<_> = lacking.map(|(_, package)| *package).collect();
-    if !packages.is_empty() {
-        notes.push(format!(
-            "the image runs only from memory; --disk needs these packages in it: {}",
-            packages.join(", ")
-        ));
+/// Returns the kernel and the path of systemd, or names all parts that the image lacks.
+fn require_parts(root: &Root, kernel: Option<&Kernel>, record: &Record) -> Result<(Kernel, PathBuf), Error> {
+    let init = root.find(["usr/lib/systemd/systemd", "lib/systemd/systemd"]);
+    let needs = [
+        (kernel.is_some(), "a kernel (package linux-image-generic or kernel)"),
+        (init.is_some() && root.program("init").is_some(), "systemd as its init (package systemd-sysv or systemd)"),
+        (root.program("udevadm").is_some(), "udev (package udev or systemd-udev)"),
+        (record.has_network_service(), "a network service (package systemd or NetworkManager)"),
+        (root.program("sshd").is_some(), "sshd (package openssh-server)"),
+    ];
+    let missing: Vec<_> = needs.iter().filter(|(is_there, _)| !is_there).map(|(_, what)| *what).collect();
+    match kernel.zip(init) {
+        Some((kernel, init)) if missing.is_empty() => Ok((kernel.clone(), init)),
+        _ => Err(Error::BadImage(format!("the image lacks {}", missing.join(", ")))),
     }
-    if root.find(["etc/munge/munge.key"]).is_some() {
-        notes.push(
-            "! the image contains /etc/munge/munge.key, which the whole boot network can read; move it to an overlay"
-                .to_owned(),
-        );
+}
+
+fn services(root: &Root) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    for dir in UNIT_DIRECTORIES {
+        let names = root.names_in(dir).into_iter().filter(|name| name.ends_with(".service"));
+        // A link in /etc is an alias or a mask.
+        found.extend(names.filter(|name| {
+            let is_link = root.resolve(dir).is_some_and(|dir| dir.join(name).is_symlink());
+            !(is_link && dir.starts_with("etc")) && root.find([format!("{dir}/{name}")]).is_some()
+        }));
+    }
+    found
+}
+
+/// Returns the units that are links to `/dev/null`, or empty files, in `/etc`.
+fn masked_units(root: &Root) -> BTreeSet<String> {
+    let null = root.resolve("dev/null");
+    let is_masked = |name: &String| {
+        let target = root.resolve(format!("{}/{name}", UNIT_DIRECTORIES[0]));
+        target == null
+            || target.and_then(|path| fs::metadata(path).ok()).is_some_and(|it| it.is_file() && it.len() == 0)
+    };
+    root.names_in(UNIT_DIRECTORIES[0]).into_iter().filter(is_masked).collect()
+}
+
+fn late_accounts(root: &Root) -> BTreeSet<String> {
+    let text = root.drop_ins(&["usr/lib/sysusers.d", "etc/sysusers.d"]);
+    let mut names = BTreeSet::new();
+    for line in text.lines() {
+        if let ["u" | "u!" | "g", name, ..] = line.split_whitespace().collect::<Vec<_>>()[..] {
+            names.insert(name.to_owned());
+        }
+    }
+    names
+}
+
+fn has_directory_service(root: &Root) -> bool {
+    ["sssd", "nslcd", "winbindd", "ypbind"].iter().any(|name| root.program(name).is_some())
+}
+
+fn selinux(root: &Root) -> Selinux {
+    let config = root.text("etc/selinux/config");
+    let value = |key: &str| config.lines().find_map(|line| line.trim().strip_prefix(key)).unwrap_or_default();
+    if value("SELINUX=") != "enforcing" {
+        Selinux::NotEnforcing
+    } else if root.names_in(&format!("etc/selinux/{}/policy", value("SELINUXTYPE="))).is_empty() {
+        Selinux::Lacks("its policy")
+    } else if ["setfiles", "load_policy", "restorecon"].iter().any(|name| root.program(name).is_none()) {
+        Selinux::Lacks("the package policycoreutils")
+    } else {
+        Selinux::Enforcing
+    }
+}
+
+fn missing_for_disk(root: &Root) -> Vec<String> {
+    let has_any = |names: &[&str]| names.iter().any(|name| root.program(name).is_some());
+    let mut missing: Vec<_> = DISK_PROGRAMS.iter().filter(|(names, _)| !has_any(names)).map(|(_, it)| *it).collect();
+    // The RHEL family ships a loader for UEFI that is ready to run. Elsewhere, grub-install builds one from modules.
+    let has_vendor_loader =
+        root.files_below("boot/efi/EFI").iter().any(|path| path.contains("/grub") && path.ends_with(".efi"));
+    let platforms = ["usr/lib/grub", "usr/share/grub2"].map(|dir| root.names_in(dir)).concat();
+    let has_platform = platforms.iter().any(|name| name == "i386-pc" || name.ends_with("-efi"));
+    if !has_vendor_loader && !(has_platform && has_any(&["grub-install", "grub2-install"])) {
+        missing.push("GRUB for BIOS or UEFI");
+    }
+    if !has_any(&["update-initramfs", "dracut"]) {
+        missing.push("initramfs-tools or dracut");
+    }
+    missing.into_iter().map(str::to_owned).collect()
+}
+
+fn notes_on_system(root: &Root, record: &Record, selinux: Selinux) -> Vec<String> {
+    let mut notes = Vec::new();
+    if !record.missing_for_disk.is_empty() {
+        let packages = record.missing_for_disk.join(", ");
+        notes.push(format!("the image runs only from memory; --disk needs these packages in it: {packages}"));
+    }
+    if !record.masked_units.is_empty() {
+        notes.push(format!("these units are masked in the image, and stay so: {}", listed(&record.masked_units)));
+    }
+    if !record.has_ssh_service() {
+        notes.push("! the image has neither ssh.service nor sshd.service, so an overlay must add one".to_owned());
+    }
+    let main = root.find(["etc/ssh/sshd_config", "usr/etc/ssh/sshd_config"]).and_then(|it| fs::read_to_string(it).ok());
+    if denies_root_login(&(root.drop_ins(&["etc/ssh/sshd_config.d"]) + &main.unwrap_or_default())) {
+        notes.push("! PermitRootLogin of the image's sshd keeps the members from logging in".to_owned());
+    }
+    if let Selinux::Lacks(what) = selinux {
+        notes.push(format!("! SELinux will be permissive, because the image lacks {what}"));
+    }
+    notes
+}
+
+fn notes_on_files(root: &Root, survey: &Survey) -> Vec<String> {
+    let mut notes = Vec::new();
+    if !survey.keys.is_empty() {
+        let keys = listed(&survey.keys);
+        notes.push(format!(
+            "! the image contains {keys}, which the whole boot network can read; move keys to an overlay"
+        ));
     }
     if root.text("etc/shadow").contains(":$") {
         notes.push("! the image contains password hashes, which the whole boot network can read".to_owned());
     }
-    if has_selinux {
-        notes.push("! SELinux is only permissive while this image runs from memory".to_owned());
+    // systemd-tmpfiles sets those of the journal again.
+    let with_acls: Vec<_> = survey.with_acls.iter().filter(|path| !path.starts_with("/var/log/journal")).collect();
+    if !with_acls.is_empty() {
+        notes.push(format!("! an image has no ACLs, so the group gets the rights of the mask: {}", listed(with_acls)));
     }
     notes
+}
+
+fn listed<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+    let names: Vec<_> = names.into_iter().map(String::as_str).collect();
+    if names.len() <= NAMED_MAX {
+        return names.join(", ");
+    }
+    format!("{} and {} more", names[..NAMED_MAX].join(", "), names.len() - NAMED_MAX)
 }
 
 /// Returns a statically linked BusyBox for an architecture: the given one, this machine's, or the image's own.
@@ -140,30 +242,4 @@ pub(crate) fn find_busybox(root: &Root, given: Option<&Path>, machine: u16) -> R
                 .to_owned(),
         })
     })
-}
-
-/// The header of a program.
-struct Elf {
-    machine: u16,
-    is_static: bool,
-}
-
-impl Elf {
-    /// Reads a 64-bit little-endian ELF file, as all supported architectures have.
-    fn read(path: &Path) -> Option<Self> {
-        const INTERPRETER: [u8; 4] = 3_u32.to_le_bytes();
-
-        let mut head = Vec::new();
-        File::open(path).ok()?.take(ELF_HEAD_BYTES).read_to_end(&mut head).ok()?;
-        if !head.starts_with(b"\x7fELF\x02\x01") {
-            return None;
-        }
-        let number = |at: usize| Some(u16::from_le_bytes(*head.get(at..)?.first_chunk()?));
-        let (table, entry_bytes, entries) = (number(32)?, number(54)?, number(56)?);
-        let segments = head.get(table.into()..)?.chunks(usize::from(entry_bytes).max(1)).take(entries.into());
-        Some(Self {
-            machine: number(18)?,
-            is_static: !segments.into_iter().any(|segment| segment.starts_with(&INTERPRETER)),
-        })
-    }
 }

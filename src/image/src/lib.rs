@@ -3,23 +3,31 @@
 //! The source is a directory, a tar file, an OCI layout or archive, or a registry. Nothing in it is ever executed, and it needs
 //! nothing of Collective. This crate must not know about members, nodes or the database.
 
+mod architecture;
 mod decompress;
+mod drivers;
 mod first_stage;
 mod inspect;
+mod kernel;
+mod record;
 mod root;
 mod source;
 mod squashfs;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod unpack;
 mod work_dir;
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use self::inspect::System;
-use self::work_dir::WorkDir;
+pub use self::architecture::Architecture;
+use self::inspect::{Selinux, System};
+pub use self::record::{Record, account_names, denies_root_login, is_private_key};
+use self::source::Unpacked;
+pub use self::work_dir::WorkDir;
 
 /// What to import, and how.
 #[derive(Clone, Copy)]
@@ -30,6 +38,12 @@ pub struct Options<'a> {
     pub is_insecure: bool,
     /// A static BusyBox for the image's architecture, in place of this machine's or the image's own.
     pub busybox: Option<&'a Path>,
+    /// The architecture that the image must have; by default, that of this machine is preferred.
+    pub architecture: Option<Architecture>,
+    /// The release of the kernel that boots; by default the newest.
+    pub kernel: Option<&'a str>,
+    /// Further modules that the first stage loads.
+    pub drivers: &'a [String],
     /// Where to unpack.
     pub temporary_dir: &'a Path,
     /// Receives the present step, and how far it is in percent.
@@ -39,8 +53,10 @@ pub struct Options<'a> {
 /// The files of an image. They are deleted when this is dropped, or when the process ends.
 #[derive(Debug)]
 pub struct Image {
-    /// The release of its kernel.
-    pub release: String,
+    /// What it is.
+    pub record: Record,
+    /// The same, as JSON.
+    pub record_file: PathBuf,
     /// The kernel.
     pub kernel: PathBuf,
     /// The initial RAM disk that downloads and starts the rest.
@@ -105,27 +121,45 @@ pub fn build(options: Options<'_>) -> Result<Image, Error> {
 }
 
 fn build_in(work_dir: WorkDir, options: Options<'_>) -> Result<Image, Error> {
-    let root = source::root_of(options, work_dir.path())?;
-    let system = System::inspect(&root)?;
+    let Unpacked { root, with_acls } = source::root_of(options, work_dir.path())?;
+    let mut system = System::inspect(&root, options, &with_acls)?;
     let busybox = inspect::find_busybox(&root, options.busybox, system.machine)?;
-    let [kernel, first_stage, rootfs] = ["linux", "initrd", "rootfs"].map(|name| work_dir.path().join(name));
+    let [kernel, first_stage, rootfs, record_file] =
+        ["linux", "initrd", "rootfs", "record"].map(|name| work_dir.path().join(name));
     // iPXE cannot start the compressed kernel that some distributions ship for ARM.
     let mut output = File::create(&kernel).map_err(Error::at(&kernel))?;
-    decompress::read(&system.kernel, |input| io::copy(input, &mut output).map_err(Error::at(&kernel)))?;
-    first_stage::write(&root, &system, &busybox, &first_stage, options.progress)?;
+    decompress::read(&system.kernel.file, |input| io::copy(input, &mut output).map_err(Error::at(&kernel)))?;
+    system.record.kernel_architecture = Architecture::of_kernel(&kernel);
+    // A mistyped driver shows before the slow work.
+    system.modules.require(&root, &system.kernel, options.drivers)?;
     squashfs::write(root.path(), system.has_zstd, &rootfs, options.progress)?;
-    // Files in memory have no SELinux labels, and an enforcing policy would keep the OS from starting.
-    let arguments = if system.has_selinux { " enforcing=0" } else { "" };
-    let [boot_script, grub_script] = [include_str!("stage/boot.ipxe"), include_str!("stage/boot.grub")]
-        .map(|it| it.replace(" @ARGUMENTS@", arguments));
+    let image_bytes = fs::metadata(&rootfs).map_err(Error::at(&rootfs))?.len();
+    system.record.drivers = first_stage::write(&root, &system, &busybox, image_bytes, &first_stage, options)?;
+    system.record.drivers.extend(system.modules.builtin_names());
+    let json = serde_json::to_vec(&system.record).expect("strings and numbers can be serialized");
+    fs::write(&record_file, json).map_err(Error::at(&record_file))?;
     Ok(Image {
-        release: system.release,
+        boot_script: boot_template(include_str!("stage/boot.ipxe"), &system),
+        grub_script: boot_template(include_str!("stage/boot.grub"), &system),
+        record: system.record,
+        record_file,
         kernel,
         first_stage,
         rootfs,
-        boot_script,
-        grub_script,
         notes: system.notes,
         _work_dir: work_dir,
     })
+}
+
+/// Completes the template of a boot script with the kernel arguments that an image needs.
+fn boot_template(text: &str, system: &System) -> String {
+    let selinux = match system.selinux {
+        Selinux::NotEnforcing => "",
+        // The kernels of Debian, Ubuntu and SUSE may prefer AppArmor.
+        Selinux::Enforcing => " security=selinux selinux=1",
+        // An enforcing policy keeps an OS without labels from starting.
+        Selinux::Lacks(_) => " enforcing=0",
+    };
+    let console = system.record.architecture.unwrap_or(Architecture::X86_64).serial_console();
+    text.replace(" @SELINUX@", selinux).replace("@CONSOLE@", console)
 }

@@ -1,5 +1,6 @@
 //! A root file system in a directory. Paths are resolved as if it were `/`, so no symbolic link leads out of it.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
@@ -54,6 +55,41 @@ impl Root {
     /// Returns a program in the usual directories.
     pub(crate) fn program(&self, name: &str) -> Option<PathBuf> {
         self.find(["usr/sbin", "usr/bin", "sbin", "bin"].map(|dir| format!("{dir}/{name}")))
+    }
+
+    /// Returns the sorted names in a directory; none if it cannot be read.
+    pub(crate) fn names_in(&self, dir: &str) -> Vec<String> {
+        let entries = self.resolve(dir).and_then(|dir| fs::read_dir(dir).ok()).into_iter().flatten();
+        let mut names: Vec<_> = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect();
+        names.sort();
+        names
+    }
+
+    /// Returns the paths of all that is below a directory and is no directory itself. It follows no link below it.
+    pub(crate) fn files_below(&self, dir: &str) -> Vec<String> {
+        let Some(resolved) = self.resolve(dir) else { return Vec::new() };
+        let mut found = Vec::new();
+        for name in self.names_in(dir) {
+            let path = format!("{dir}/{name}");
+            if fs::symlink_metadata(resolved.join(name)).is_ok_and(|found| found.is_dir()) {
+                found.extend(self.files_below(&path));
+            } else {
+                found.push(path);
+            }
+        }
+        found
+    }
+
+    /// Returns the text of all `*.conf` in these directories, sorted by name. A file hides one of its name in an earlier directory.
+    pub(crate) fn drop_ins(&self, dirs: &[&str]) -> String {
+        let mut texts = BTreeMap::new();
+        for dir in dirs {
+            for name in self.names_in(dir).into_iter().filter(|name| name.ends_with(".conf")) {
+                let text = self.text(&format!("{dir}/{name}"));
+                texts.insert(name, text + "\n");
+            }
+        }
+        texts.into_values().collect()
     }
 
     /// Returns the text of a file; an empty one if it cannot be read.

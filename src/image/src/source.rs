@@ -14,18 +14,26 @@ use serde::de::DeserializeOwned;
 
 use crate::root::Root;
 use crate::unpack::{Kind, reset_directory_times, unpack};
-use crate::{Error, Options};
+use crate::{Architecture, Error, Options};
 
 /// The sources that skopeo fetches, and those that name a local file, perhaps with a tag.
 const REMOTE: [&str; 3] = ["docker://", "docker-daemon:", "containers-storage:"];
 const LOCAL: [&str; 3] = ["oci:", "oci-archive:", "docker-archive:"];
-const TAG: &str = "org.opencontainers.image.ref.name";
+/// The annotations with the tag of an image. Docker has its whole name only in the second.
+const TAGS: [&str; 2] = ["org.opencontainers.image.ref.name", "io.containerd.image.name"];
 const MANIFEST_BYTES_MAX: u64 = 4 << 20;
 /// How deeply the indexes of a layout may be nested.
 const INDEXES_MAX: usize = 4;
 
+/// The root file system of a source.
+pub(crate) struct Unpacked {
+    pub(crate) root: Root,
+    /// The paths whose ACLs were dropped.
+    pub(crate) with_acls: Vec<String>,
+}
+
 /// Returns the root file system of the source. A directory is used as it is, and anything else is unpacked below `work`.
-pub(crate) fn root_of(options: Options<'_>, work: &Path) -> Result<Root, Error> {
+pub(crate) fn root_of(options: Options<'_>, work: &Path) -> Result<Unpacked, Error> {
     let (path, tag) = match LOCAL.iter().find_map(|prefix| options.source.strip_prefix(prefix)) {
         Some(rest) => rest.split_once(':').map_or((rest, None), |(path, tag)| (path, Some(tag))),
         None => (options.source, None),
@@ -38,30 +46,31 @@ pub(crate) fn root_of(options: Options<'_>, work: &Path) -> Result<Root, Error> 
         )));
     }
     if given.path().is_dir() && !is_layout(&given) {
-        return Ok(given);
+        return Ok(Unpacked { root: given, with_acls: Vec::new() });
     }
     if !rustix::process::geteuid().is_root() {
         return Err(Error::Missing("only root can preserve the owners of an image's files; use sudo".to_owned()));
     }
     let mut found = given;
+    let mut with_acls = Vec::new();
     if is_remote {
         found = download(options, &work.join("layout"))?;
     } else if found.path().is_file() {
         let unpacked = new_root(&work.join("archive"))?;
-        unpack(found.path(), Kind::Whole, &unpacked, &|percent| (options.progress)("unpacking", percent))?;
+        with_acls = unpack(found.path(), Kind::Whole, &unpacked, &|percent| (options.progress)("unpacking", percent))?;
         found = unpacked;
     }
     if is_layout(&found) {
         let root = new_root(&work.join("root"))?;
-        let layers = layers_of(&found, tag)?;
+        let layers = layers_of(&found, tag, options.architecture.or(Architecture::native()))?;
         for (index, layer) in layers.iter().enumerate() {
             let step = format!("unpacking layer {} of {}", index + 1, layers.len());
-            unpack(layer, Kind::Layer, &root, &|percent| (options.progress)(&step, percent))?;
+            with_acls.extend(unpack(layer, Kind::Layer, &root, &|percent| (options.progress)(&step, percent))?);
         }
         found = root;
     }
     reset_directory_times(found.path()).map_err(Error::at(found.path()))?;
-    Ok(found)
+    Ok(Unpacked { root: found, with_acls })
 }
 
 fn new_root(dir: &Path) -> Result<Root, Error> {
@@ -79,6 +88,9 @@ fn is_layout(dir: &Root) -> bool {
 fn download(options: Options<'_>, layout: &Path) -> Result<Root, Error> {
     (options.progress)("downloading", 0);
     let mut command = Command::new("skopeo");
+    if let Some(architecture) = options.architecture {
+        command.args(["--override-arch", architecture.oci_name()]);
+    }
     command
         .args(["copy", "--quiet", "--remove-signatures"])
         .args(options.is_insecure.then_some("--src-tls-verify=false"));
@@ -127,8 +139,8 @@ struct SavedImage {
     layers: Vec<String>,
 }
 
-/// Returns the layers of the image with a tag, the lowest first.
-fn layers_of(layout: &Root, tag: Option<&str>) -> Result<Vec<PathBuf>, Error> {
+/// Returns the layers of the image with a tag, the lowest first. Of several architectures, it takes the preferred one.
+fn layers_of(layout: &Root, tag: Option<&str>, preferred: Option<Architecture>) -> Result<Vec<PathBuf>, Error> {
     let Some(index) = layout.find(["index.json"]) else {
         let images: Vec<SavedImage> = read_json(&file_in(layout, "manifest.json")?)?;
         let image = select(images, tag, |image| image.repo_tags.clone().unwrap_or_default())?;
@@ -139,11 +151,19 @@ fn layers_of(layout: &Root, tag: Option<&str>) -> Result<Vec<PathBuf>, Error> {
         let mut images = manifest.manifests;
         // Signatures and attestations have the architecture `unknown`.
         images.retain(|image| image.platform.as_ref().is_none_or(|platform| platform.architecture != "unknown"));
-        if (tag.is_none() || depth > 0) && images.iter().any(is_native) {
-            images.retain(|image| image.platform.is_none() || is_native(image));
+        // `docker save` writes the whole index, but only the images that were pulled.
+        if images.iter().any(|image| is_stored(layout, image)) {
+            images.retain(|image| is_stored(layout, image));
         }
         let wanted = if depth == 0 { tag } else { None };
-        let image = select(images, wanted, |image| image.annotations.get(TAG).cloned().into_iter().collect())?;
+        let is_preferred = |image: &Descriptor| {
+            let architecture = image.platform.as_ref().map(|platform| platform.architecture.as_str());
+            architecture.is_some() && architecture == preferred.map(Architecture::oci_name)
+        };
+        if images.iter().any(|image| is_preferred(image) && wanted.is_none_or(|tag| has_tag(&tags_of(image), tag))) {
+            images.retain(|image| image.platform.is_none() || is_preferred(image));
+        }
+        let image = select(images, wanted, tags_of)?;
         manifest = read_json(&blob(layout, &image.digest)?)?;
         if manifest.manifests.is_empty() {
             return manifest.layers.iter().map(|layer| blob(layout, &layer.digest)).collect();
@@ -152,20 +172,28 @@ fn layers_of(layout: &Root, tag: Option<&str>) -> Result<Vec<PathBuf>, Error> {
     Err(Error::BadImage("the indexes of the OCI layout are nested too deeply".to_owned()))
 }
 
-fn is_native(image: &Descriptor) -> bool {
-    let own = match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    };
-    image.platform.as_ref().is_some_and(|platform| platform.architecture == own)
+fn is_stored(layout: &Root, image: &Descriptor) -> bool {
+    layout.find([blob_name(&image.digest)]).is_some()
+}
+
+fn tags_of(image: &Descriptor) -> Vec<String> {
+    TAGS.iter().filter_map(|name| image.annotations.get(*name).cloned()).collect()
+}
+
+/// Returns whether a tag is one of these. `9` and `node:9` both stand for `docker.io/library/node:9`.
+fn has_tag(tags: &[String], tag: &str) -> bool {
+    tags.iter().filter_map(|other| other.strip_suffix(tag)).any(|start| start.is_empty() || start.ends_with([':', '/']))
+}
+
+fn blob_name(digest: &str) -> String {
+    format!("blobs/{}", digest.replace(':', "/"))
 }
 
 /// Returns the only image, or the one with a tag.
 fn select<T>(mut images: Vec<T>, tag: Option<&str>, tags_of: impl Fn(&T) -> Vec<String>) -> Result<T, Error> {
     let known = images.iter().flat_map(&tags_of).collect::<Vec<_>>().join(", ");
     if let Some(tag) = tag {
-        images.retain(|image| tags_of(image).iter().any(|other| other == tag || other.ends_with(&format!(":{tag}"))));
+        images.retain(|image| has_tag(&tags_of(image), tag));
     }
     match (images.pop(), images.is_empty()) {
         (Some(image), true) => Ok(image),
@@ -175,7 +203,7 @@ fn select<T>(mut images: Vec<T>, tag: Option<&str>, tags_of: impl Fn(&T) -> Vec<
 
 /// Returns the file with a digest, after it is verified.
 fn blob(layout: &Root, digest: &str) -> Result<PathBuf, Error> {
-    let path = file_in(layout, &format!("blobs/{}", digest.replace(':', "/")))?;
+    let path = file_in(layout, &blob_name(digest))?;
     let mut file = File::open(&path).map_err(Error::at(&path))?;
     let mut context = Context::new(&SHA256);
     let mut buffer = vec![0; 256 << 10];

@@ -1,6 +1,8 @@
 //! Packs a root directory with mksquashfs.
 
+use std::fs::File;
 use std::io::{self, BufRead, BufReader};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -19,14 +21,18 @@ const EXCLUDED: [&str; 9] = [
     ".dockerenv",
 ];
 
+/// Where the superblock has the time at which the file was made.
+const CREATION_TIME_AT: u64 = 8;
+
 pub(crate) fn write(root: &Path, has_zstd: bool, path: &Path, progress: &dyn Fn(&str, u64)) -> Result<(), Error> {
+    let is_recent = is_recent()?;
     let compression: &[&str] =
-        if has_zstd { &["-comp", "zstd", "-Xcompression-level", "3"] } else { &["-comp", "gzip"] };
+        if has_zstd && is_recent { &["-comp", "zstd", "-Xcompression-level", "3"] } else { &["-comp", "gzip"] };
     let (reader, writer) = io::pipe().map_err(Error::at(path))?;
     let mut command = Command::new("mksquashfs");
     // The dot keeps a name that begins with a dash from being an option.
     command.arg(Path::new(".").join(root)).arg(path).args(compression);
-    command.args(["-noappend", "-exit-on-error", "-quiet", "-progress", "-mem", "128M", "-mkfs-time", "0"]);
+    command.args(["-noappend", "-exit-on-error", "-progress", "-mem", "128M"]).args(is_recent.then_some("-quiet"));
     command.args(["-wildcards", "-e"]).args(EXCLUDED).env_remove("SOURCE_DATE_EPOCH");
     command.stdin(Stdio::null()).stdout(writer.try_clone().map_err(Error::at(path))?).stderr(writer);
     let mut child = command.spawn().map_err(|error| Error::starting("mksquashfs", "squashfs-tools", &error))?;
@@ -47,9 +53,17 @@ pub(crate) fn write(root: &Path, has_zstd: bool, path: &Path, progress: &dyn Fn(
             }
         }
     }
-    if child.wait().map_err(Error::at(path))?.success() {
-        Ok(())
-    } else {
-        Err(Error::Failed(format!("mksquashfs failed: {}", complaints.join("; "))))
+    if !child.wait().map_err(Error::at(path))?.success() {
+        return Err(Error::Failed(format!("mksquashfs failed: {}", complaints.join("; "))));
     }
+    // The same source must make the same version.
+    let file = File::options().write(true).open(path).map_err(Error::at(path))?;
+    file.write_all_at(&[0; 4], CREATION_TIME_AT).map_err(Error::at(path))
+}
+
+/// Returns whether mksquashfs has zstd and `-quiet`, which came with 4.4. RHEL 8 has 4.3.
+fn is_recent() -> Result<bool, Error> {
+    let output = Command::new("mksquashfs").arg("-version").stdin(Stdio::null()).output();
+    let output = output.map_err(|error| Error::starting("mksquashfs", "squashfs-tools", &error))?;
+    Ok(!output.stdout.starts_with(b"mksquashfs version 4.3"))
 }

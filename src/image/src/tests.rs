@@ -1,3 +1,5 @@
+mod record;
+
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::process::Command;
@@ -41,7 +43,7 @@ fn append(builder: &mut Builder<Vec<u8>>, entry: &str) {
 fn apply(dir: &TempDir, kind: Kind, tar: &[u8]) -> Result<(), Error> {
     fs::create_dir_all(dir.path().join("root")).expect("no error");
     fs::write(dir.path().join("tar"), tar).expect("no error");
-    unpack(&dir.path().join("tar"), kind, &Root::new(dir.path().join("root")), &|_| {})
+    unpack(&dir.path().join("tar"), kind, &Root::new(dir.path().join("root")), &|_| {}).map(drop)
 }
 
 fn output_of(script: &str, argument: &Path) -> String {
@@ -72,7 +74,22 @@ fn workplace() -> TempDir {
 }
 
 fn import(dir: &TempDir, source: &str) -> Result<Image, Error> {
+    import_with(dir, source, &Choices::default())
+}
+
+/// The options of an import that select something.
+#[derive(Default)]
+struct Choices<'a> {
+    architecture: Option<Architecture>,
+    kernel: Option<&'a str>,
+    drivers: &'a [String],
+}
+
+fn import_with(dir: &TempDir, source: &str, choices: &Choices<'_>) -> Result<Image, Error> {
     build(Options {
+        architecture: choices.architecture,
+        kernel: choices.kernel,
+        drivers: choices.drivers,
         source: &source.replace('@', &format!("{}/", dir.path().display())),
         is_insecure: false,
         busybox: Some(&dir.path().join("busybox")),
@@ -154,7 +171,7 @@ fn an_image_has_the_newest_kernel_and_the_network_drivers_with_their_firmware() 
     let dir = workplace();
     output_of("cd $1; mkdir etc/ssh; touch etc/ssh/ssh_host_rsa_key etc/ssh/sshd_config", &dir.path().join("root"));
     let image = import(&dir, "@root").expect("no error");
-    assert_eq!((&*image.release, &*fs::read_to_string(&image.kernel).expect("no error")), ("6.10", "new kernel"));
+    assert_eq!((&*image.record.kernel, &*fs::read_to_string(&image.kernel).expect("no error")), ("6.10", "new kernel"));
     let first_stage = output_of("gzip -dc $1", &image.first_stage);
     for name in ["ethernet/nic.ko\0", "lib/helper.ko\0", "lib/firmware/nic/blob.bin.xz\0"] {
         assert!(first_stage.contains(name), "{name}");

@@ -6,6 +6,7 @@ use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -30,8 +31,8 @@ pub(crate) enum Kind {
     Layer,
 }
 
-/// Unpacks a tar file, which may be compressed.
-pub(crate) fn unpack(path: &Path, kind: Kind, root: &Root, progress: &dyn Fn(u64)) -> Result<(), Error> {
+/// Unpacks a tar file, which may be compressed. Returns the paths whose ACLs it has dropped.
+pub(crate) fn unpack(path: &Path, kind: Kind, root: &Root, progress: &dyn Fn(u64)) -> Result<Vec<String>, Error> {
     let damaged = |error: io::Error| {
         Error::BadImage(format!("{} is corrupt, truncated or not a tar file: {}", path.display(), cause(&error)))
     };
@@ -42,9 +43,20 @@ pub(crate) fn unpack(path: &Path, kind: Kind, root: &Root, progress: &dyn Fn(u64
         archive.set_preserve_ownerships(rustix::process::geteuid().is_root());
         let mut layer = Layer { root, kind, written: HashSet::new() };
         headers.replace(Some(Vec::new()));
+        let mut with_acls = Vec::new();
         for entry in archive.entries().map_err(damaged)? {
-            let attributes = extended_attributes(&headers.take().unwrap_or_default());
-            layer.apply(&mut entry.map_err(damaged)?, &attributes).map_err(damaged)?;
+            let mut entry = entry.map_err(damaged)?;
+            let raw = headers.take().unwrap_or_default();
+            // The tar crate would unpack the map of the holes as content, under another name.
+            if contains(&raw, b" GNU.sparse.") {
+                let why = "has a sparse file in the PAX format, which is not supported; create it without --sparse";
+                return Err(Error::BadImage(format!("{} {why}", path.display())));
+            }
+            if contains(&raw, b" SCHILY.acl.access=") && contains(&raw, b"mask::") {
+                let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
+                with_acls.push(format!("/{}", name.trim_start_matches("./").trim_matches('/')));
+            }
+            layer.apply(&mut entry, &extended_attributes(&raw)).map_err(damaged)?;
             headers.replace(Some(Vec::new()));
             progress(percent());
         }
@@ -52,8 +64,22 @@ pub(crate) fn unpack(path: &Path, kind: Kind, root: &Root, progress: &dyn Fn(u64
         if kind == Kind::Whole && archive.into_inner().read_exact(&mut [0; BLOCK_BYTES]).is_err() {
             return Err(damaged(io::Error::other("its end is missing")));
         }
-        Ok(())
+        Ok(with_acls)
     })
+}
+
+fn contains(headers: &[u8], part: &[u8]) -> bool {
+    headers.windows(part.len()).any(|window| window == part)
+}
+
+/// Creates a directory that the tar file only implies, with its parents. Their mode must not depend on the umask.
+fn create_implied(dir: &Path) -> io::Result<()> {
+    if dir.is_dir() {
+        return Ok(());
+    }
+    dir.parent().map_or(Ok(()), create_implied)?;
+    fs::create_dir(dir)?;
+    fs::set_permissions(dir, fs::Permissions::from_mode(0o755))
 }
 
 /// Returns the innermost reason. The outer ones may quote the bytes of a damaged header.
@@ -87,7 +113,7 @@ impl Layer<'_> {
         if matches!(kind, EntryType::Block | EntryType::Char | EntryType::Fifo | EntryType::XGlobalHeader) {
             return Ok(());
         }
-        fs::create_dir_all(dir)?;
+        create_implied(dir)?;
         if !(kind.is_dir() && fs::symlink_metadata(&path).is_ok_and(|old| old.is_dir())) {
             remove(&path)?;
         }
@@ -124,7 +150,7 @@ impl Layer<'_> {
     }
 
     fn remove_lower_entries(&self, dir: &Path) -> io::Result<()> {
-        fs::create_dir_all(dir)?;
+        create_implied(dir)?;
         fs::read_dir(dir)?.try_for_each(|entry| self.remove_lower(&entry?.path()))
     }
 }

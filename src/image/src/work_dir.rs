@@ -9,14 +9,19 @@ use std::process::{Child, Command, Stdio};
 /// Removes its argument once its input is closed. A program that the import had started may still write there for a moment.
 const CLEANER: &str = r#"trap '' HUP INT TERM; read -r _; for _ in 1 2 3; do rm -rf -- "$1" && break; sleep 1; done"#;
 
+/// The directory. Only its owner can enter it.
 #[derive(Debug)]
-pub(crate) struct WorkDir {
+pub struct WorkDir {
     path: PathBuf,
     cleaner: Child,
 }
 
 impl WorkDir {
-    pub(crate) fn create(parent: &Path) -> io::Result<Self> {
+    /// Creates one.
+    ///
+    /// # Errors
+    /// The parent cannot be written to.
+    pub fn create(parent: &Path) -> io::Result<Self> {
         // Other users must not reach the set-user-ID programs of the image.
         let private = std::fs::Permissions::from_mode(0o700);
         let dir = tempfile::Builder::new().prefix("collective-image-").permissions(private).tempdir_in(parent)?;
@@ -26,7 +31,8 @@ impl WorkDir {
         Ok(Self { path: dir.keep(), cleaner })
     }
 
-    pub(crate) fn path(&self) -> &Path {
+    /// Returns its path.
+    pub fn path(&self) -> &Path {
         &self.path
     }
 }

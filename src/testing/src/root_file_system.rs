@@ -17,6 +17,9 @@ pub fn write_root_file_system(dir: &Path) {
                    kernel/drivers/net/ethernet/nic.ko: kernel/lib/helper.ko\nkernel/lib/helper.ko:\nkernel/sound/card.ko:\n";
     let texts = [
         ("etc/os-release", "ID=tiny\n"),
+        ("etc/passwd", "root:x:0:0::/root:/bin/sh\nmunge:x:101:101::/:/bin/false\n"),
+        ("etc/group", "root:x:0:\nmunge:x:101:\n"),
+        ("usr/lib/grub/i386-pc/boot.img", ""),
         ("boot/vmlinuz-6.9", "old kernel"),
         ("usr/lib/modules/6.9/modules.dep", ""),
         ("usr/lib/modules/6.10/vmlinuz", "new kernel"),
@@ -29,6 +32,9 @@ pub fn write_root_file_system(dir: &Path) {
         ("usr/lib/systemd/system/systemd-networkd.service", ""),
     ];
     let programs = ["usr/lib/systemd/systemd", "usr/sbin/init", "usr/sbin/sshd", "usr/bin/udevadm", "usr/bin/busybox"];
+    let for_disks =
+        ["usr/sbin/sfdisk", "usr/sbin/mkfs.ext4", "usr/sbin/mkfs.vfat", "usr/sbin/grub-install", "usr/bin/dracut"];
+    let programs = programs.into_iter().chain(for_disks);
     let texts = texts.map(|(path, text)| (path, text.as_bytes().to_vec()));
     for (path, content) in texts.into_iter().chain(programs.map(|path| (path, program()))) {
         let path = dir.join(path);

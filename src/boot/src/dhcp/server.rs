@@ -161,6 +161,9 @@ impl Listener {
         request: &Request<'_>,
         networks: &[(Network, Ipv4Addr)],
     ) -> Option<(Reply, Link)> {
+        if let Some(architecture) = request.architecture() {
+            service.recent.set_architecture(request.hwaddr(), architecture);
+        }
         let table = read(&service.table);
         let note = |outcome, address| service.recent.add(request.hwaddr(), name_of(request.kind()), outcome, address);
         let own = read(&service.addresses);
@@ -203,13 +206,23 @@ impl Listener {
         }
         let has_pool = |network| service.options.pools.iter().any(|pool| pool.is_in(network));
         let place = networks.iter().find(|(network, _)| has_pool(*network) && self.role != Role::Proxy)?;
-        if request.kind() == Kind::Decline {
-            service.leases.decline(request.hwaddr());
-            return None;
+        match request.kind() {
+            Kind::Discover => {}
+            Kind::Request if service.options.pools.iter().any(|pool| pool.contains(request.requested_address())) => {}
+            Kind::Decline => {
+                service.leases.decline(request.hwaddr());
+                return None;
+            }
+            Kind::Release => {
+                service.leases.release(request.hwaddr());
+                return None;
+            }
+            // The client has a static address or the lease of another server, which requires silence (RFC 2131, 4.3.2).
+            _ => return None,
         }
         let address = service.leases.address_for(request.hwaddr(), place.0)?;
-        // A node may have been given that address since.
-        if read(&service.table).has_address(address) {
+        // The inventory may have been given that address since.
+        if read(&service.table).has_address(address) || service.leases.is_blocked(address) {
             service.leases.decline(request.hwaddr());
             return None;
         }

@@ -3,6 +3,7 @@
 //! An installer's script cannot be served from this process's own data. The daemon hands out its template only for a
 //! ticket whose start a majority has stored, and only after a read barrier has shown that the deployment is still armed.
 
+use std::io::BufReader;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use collective_api::{
@@ -11,14 +12,16 @@ use collective_api::{
 };
 use data_encoding::HEXLOWER;
 use ring::rand::{SystemRandom, generate};
+use serde::Deserialize;
 
 use super::nodes::NodeRequest;
 use super::wire::Response;
 use crate::networks::network_of;
 use crate::peers::{SERVERS_MAX, Server, servers_for};
 use crate::replicate::is_complete;
+use crate::settings::encryption_obstacle;
 use crate::table::hwaddr_text;
-use crate::{Service, follow, read, templates};
+use crate::{RECORD_FILE, Service, follow, read, templates};
 
 /// How often a node that has something to boot tries all members before it gives up.
 const ROUNDS: usize = 4;
@@ -192,6 +195,12 @@ fn render(
     ticket: Option<&str>,
     name: &str,
 ) -> Result<String, NoScript> {
+    // `collective deploy` checks both, but other clients do not, and attributes change.
+    let obstacle = encryption_obstacle(profile, &settings.attributes);
+    if let Some(why) = obstacle.or_else(|| architecture_obstacle(request.service, node, profile)) {
+        request.abort(node, ticket, &why);
+        return Err(NoScript::NextDevice(why));
+    }
     let candidates = request.servers(Some(&settings.candidates));
     let first = match request.me() {
         Some(me) if !profile.files.is_empty() => request.service.peers.next_server(&me, &candidates, profile),
@@ -205,6 +214,19 @@ fn render(
         request.abort(node, ticket, &error);
         NoScript::NextDevice(error)
     })
+}
+
+/// Returns why a node cannot start the kernel of an image, if both architectures are known.
+fn architecture_obstacle(service: &Service, node: &BootNode, profile: &OsProfile) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Record {
+        architecture: String,
+    }
+
+    let own = service.recent.architecture_of(node)?;
+    let file = service.store.read(profile.files.get(RECORD_FILE)?)?;
+    let Record { architecture } = serde_json::from_reader(BufReader::new(file)).ok()?;
+    (architecture != own).then(|| format!("the node is {own}, and the image is for {architecture}"))
 }
 
 fn without_quorum(rounds: usize) -> NoScript {

@@ -32,20 +32,26 @@ pub fn status_of_node(address: SocketAddr, node: &str) -> io::Result<Status> {
     status_within(address, &format!("?node={node}"), IDLE_MAX)
 }
 
+/// Like [`status`], with the architectures of the nodes.
+///
+/// # Errors
+/// It does not answer.
+pub fn status_with_architectures(address: SocketAddr) -> io::Result<Status> {
+    status_within(address, "?architectures", IDLE_MAX)
+}
+
 pub(crate) fn status_within(address: SocketAddr, query: &str, idle_max: Duration) -> io::Result<Status> {
     let (_, body) = response(request(address, &format!("GET /status{query}"), "", idle_max)?)?;
     Ok(serde_json::from_reader(body.take(TEXT_BYTES_MAX))?)
 }
 
-/// Returns a small file of a profile, which the caller must verify.
+/// Writes a file of a profile to `output`. The caller must verify it.
 ///
 /// # Errors
-/// The service does not answer, or does not have the file.
-pub fn fetch(address: SocketAddr, file: &ProfileFile) -> io::Result<Vec<u8>> {
+/// The service does not answer or does not have the file, or the output fails.
+pub fn fetch(address: SocketAddr, file: &ProfileFile, output: &mut impl Write) -> io::Result<()> {
     let body = download(address, file, 0)?.ok_or_else(|| io::Error::other("it does not have the file"))?;
-    let mut bytes = Vec::new();
-    body.take(file.bytes).read_to_end(&mut bytes)?;
-    Ok(bytes)
+    io::copy(&mut body.take(file.bytes), output).map(drop)
 }
 
 /// Sends a file of a profile to the boot service on this machine.

@@ -7,13 +7,24 @@ use super::nodes::{NodeRequest, refused};
 use super::wire::Response;
 
 /// Tells an image that its manager could not log in, or could not deliver its secrets.
-const SYNC_FAILED: u16 = 502;
+pub(crate) const SYNC_FAILED: u16 = 502;
+
+/// What a node asks for.
+enum Message {
+    Report(InstallerReport),
+    /// An image wants its secrets, and reports later.
+    WantsSecrets,
+    /// An image that has its secrets is running. The text names its failed units.
+    Observed(String),
+}
 
 pub(super) fn answer(request: &NodeRequest<'_>, name: &str, text: &str) -> Response {
     let daemon = &request.service.daemon;
-    let report = match name {
-        "state" => parse_state(text),
-        "hostkey" => InstallerReport::HostKey(text.to_owned()),
+    let message = match name {
+        "state" => Message::Report(parse_state(text)),
+        "hostkey" => Message::Report(InstallerReport::HostKey(text.to_owned())),
+        "sync" => Message::WantsSecrets,
+        "observed" => Message::Observed(text.lines().next().unwrap_or_default().to_owned()),
         "ticket" => return daemon.admit(|| late_ticket(request, text.trim())),
         _ => return Response::line(404, "not found"),
     };
@@ -22,30 +33,64 @@ pub(super) fn answer(request: &NodeRequest<'_>, name: &str, text: &str) -> Respo
         Ok(node) => node,
         Err(response) => return response,
     };
-    let send = |report| daemon.admit(|| request.send_report(&node, ticket, report));
-    if report == InstallerReport::Running {
-        match sync(request, &node, ticket) {
-            Ok(None) => {}
-            Ok(Some(failure)) => {
-                // The node hears the reason below, whether or not this note is stored.
-                let _ = send(InstallerReport::Progress(failure.clone()));
-                return Response::line(SYNC_FAILED, failure);
+    Reporter { request, node: &node, ticket }.handle(message).unwrap_or_else(|refusal| refused(&refusal))
+}
+
+/// A node that reports with a ticket.
+struct Reporter<'a> {
+    request: &'a NodeRequest<'a>,
+    node: &'a BootNode,
+    ticket: &'a str,
+}
+
+impl Reporter<'_> {
+    fn handle(&self, message: Message) -> Result<Response, Refusal> {
+        let answer = match message {
+            Message::Observed(note) => self.report_running(note)?,
+            Message::Report(InstallerReport::Running) | Message::WantsSecrets => {
+                let settings =
+                    self.request.service.daemon.admit(|| self.request.settings(self.node, Some(self.ticket)))?;
+                let is_image = settings.profile.is_some_and(|profile| profile.is_image());
+                // Without an authority, no member can log in.
+                if is_image
+                    && settings.ssh_authority.is_some()
+                    && let Some(failure) = sync(self.request, self.node)?
+                {
+                    // The node hears the reason below, whether or not this note is stored.
+                    let _ = self.send(InstallerReport::Progress(failure.clone()));
+                    return Ok(Response::line(SYNC_FAILED, failure));
+                }
+                match message {
+                    Message::WantsSecrets => "synced".to_owned(),
+                    _ if is_image => self.report_running(String::new())?,
+                    _ => self.send(InstallerReport::Running)?,
+                }
             }
-            Err(refusal) => return refused(&refusal),
-        }
+            Message::Report(report) => self.send(report)?,
+        };
+        Ok(Response::line(200, answer))
     }
-    send(report).map_or_else(|refusal| refused(&refusal), |message| Response::line(200, message))
+
+    /// An image keeps its last note when it becomes running, so nobody sees that state without the failed units.
+    fn report_running(&self, note: String) -> Result<String, Refusal> {
+        self.send(InstallerReport::Progress(note.clone()))?;
+        let answer = self.send(InstallerReport::Running)?;
+        // A boot that had failed has ignored the note.
+        if !note.is_empty() {
+            self.send(InstallerReport::Progress(note))?;
+        }
+        Ok(answer)
+    }
+
+    fn send(&self, report: InstallerReport) -> Result<String, Refusal> {
+        self.request.service.daemon.admit(|| self.request.send_report(self.node, self.ticket, report))
+    }
 }
 
 /// Has the manager of an image log in and deliver the secrets. Returns why that has failed on the node, if it has.
 ///
-/// The node repeats its report until this succeeds, so the delivery survives the failure of any member.
-fn sync(request: &NodeRequest<'_>, node: &BootNode, ticket: &str) -> Result<Option<String>, Refusal> {
-    let settings = request.service.daemon.admit(|| request.settings(node, Some(ticket)))?;
-    // Without an authority, no member can log in.
-    if settings.ssh_authority.is_none() || !settings.profile.is_some_and(|profile| profile.is_image()) {
-        return Ok(None);
-    }
+/// The node repeats its request until this succeeds, so the delivery survives the failure of any member.
+fn sync(request: &NodeRequest<'_>, node: &BootNode) -> Result<Option<String>, Refusal> {
     let ran = request.service.daemon.run(call::Run {
         nodes: node.node.to_string(),
         action: SYNC_ACTION.to_owned(),

@@ -1,11 +1,11 @@
-//! `GET /status[?node=NAME]`: what this service has, and what it does for one node.
+//! `GET /status[?node=NAME|architectures]`: what this service has, and what it does for one node.
 
 use std::net::Ipv4Addr;
 
 use collective_api::BootNode;
 use serde::{Deserialize, Serialize};
 
-use super::wire::Response;
+use super::wire::{Request, Response};
 use crate::networks::network_of;
 use crate::recent::RecentRequest;
 use crate::table::hwaddr_text;
@@ -31,7 +31,8 @@ pub struct Offer {
     pub description: String,
 }
 
-pub(super) fn answer(service: &Service, node: Option<&str>) -> Response {
+pub(super) fn answer(service: &Service, request: &Request) -> Response {
+    let node = request.parameter("node");
     if node.is_some() && service.is_current() {
         // The table may be some milliseconds behind. After a failure, the status says that there is no quorum.
         let _ = follow::update(service);
@@ -44,6 +45,12 @@ pub(super) fn answer(service: &Service, node: Option<&str>) -> Response {
     status.has_signed_loaders = loaders::has_signed();
     status.networks = service.options.networks.iter().map(ToString::to_string).collect();
     status.full_pools = service.leases.full().iter().map(ToString::to_string).collect();
+    if request.parameter("architectures").is_some() {
+        for node in read(&service.table).nodes() {
+            let Some(architecture) = service.recent.architecture_of(node) else { continue };
+            status.architectures.entry(architecture.to_owned()).or_default().insert(node.node.to_string());
+        }
+    }
     let node = node.and_then(|name| read(&service.table).by_name(name).cloned());
     status.node = node.map(|node| NodeStatus { offers: offers(service, &node), requests: service.recent.of(&node) });
     Response::line(200, serde_json::to_string(&status).unwrap_or_default())

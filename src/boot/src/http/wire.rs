@@ -17,9 +17,9 @@ pub(super) const HEADERS_MAX: usize = 48;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Request {
     pub(super) method: String,
-    pub(super) path: String,
+    pub(crate) path: String,
     query: String,
-    pub(super) body_bytes: u64,
+    pub(crate) body_bytes: u64,
     pub(crate) range: Option<String>,
     /// Whether the connection stays open for another request.
     pub(super) keeps_alive: bool,
@@ -81,7 +81,7 @@ impl Read for Timed {
 }
 
 /// Reads up to the empty line that ends the headers, or up to the limit.
-pub(super) fn read_head(reader: &mut BufReader<impl Read>) -> io::Result<Vec<u8>> {
+pub(crate) fn read_head(reader: &mut BufReader<impl Read>) -> io::Result<Vec<u8>> {
     let mut head = Vec::new();
     let mut reader = reader.take(HEAD_BYTES_MAX);
     while reader.read_until(b'\n', &mut head)? > 0 && !head.ends_with(b"\n\r\n") && !head.ends_with(b"\n\n") {}
@@ -89,7 +89,7 @@ pub(super) fn read_head(reader: &mut BufReader<impl Read>) -> io::Result<Vec<u8>
 }
 
 #[derive(Debug)]
-pub(super) enum Response {
+pub(crate) enum Response {
     Text(u16, String),
     File(File),
     /// A CD image with this script.
@@ -97,12 +97,12 @@ pub(super) enum Response {
 }
 
 impl Response {
-    pub(super) fn line(status: u16, text: impl std::fmt::Display) -> Self {
+    pub(crate) fn line(status: u16, text: impl std::fmt::Display) -> Self {
         Self::Text(status, format!("{text}\n"))
     }
 
     /// Sends the response; without its body for a `HEAD` request. A file needs the `socket` of an unencrypted stream.
-    pub(super) fn send(
+    pub(crate) fn send(
         self,
         mut stream: impl Write,
         socket: Option<&TcpStream>,

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use collective_api::BootNode;
-use collective_nodes::interfaces::interfaces;
 use collective_types::name::{MemberName, NodeName, natural_cmp};
 use serde::Serialize;
 
+use super::network::{Dns, Plan};
 use super::script::SECRETS_MARK;
-use super::{Entry, Files, Overlay, Target, network};
+use super::{Entry, Files, Overlay, Target};
+use crate::settings::{Attributes, links_of};
 
 const UNITS: &str = "/etc/systemd/system";
 const MUNGE_KEY: &str = "/etc/munge/munge.key";
@@ -54,27 +55,25 @@ pub fn hosts<'a>(
 /// Returns the built-in files for a node.
 pub(super) fn files(target: &Target<'_>, overlay: &Overlay) -> Files {
     let (node, settings) = (&target.input.node, &target.input.settings);
-    let list = |attribute: &str| -> Vec<&str> {
-        let value = settings.attributes.get(attribute).map_or("", String::as_str);
-        value.split([',', ';', ' ']).filter(|word| is_host(word)).collect()
-    };
-    let (name_servers, domains, time_servers) = (list("dns.servers"), list("dns.domain"), list("ntp.servers"));
+    let dns = dns_of(&settings.attributes, &mut Vec::new());
+    let time_servers: Vec<_> = list(&settings.attributes, "ntp.servers").filter(|word| is_host(word)).collect();
     let mut texts = BTreeMap::from([
         ("/etc/hostname".to_owned(), format!("{node}\n")),
         ("/etc/hosts".to_owned(), hosts_file(target.hosts)),
         (format!("{UNITS}/collective-secrets.target"), SECRETS_TARGET.to_owned()),
         (format!("{UNITS}/collective-secrets.service"), secrets_service()),
     ]);
-    if !name_servers.is_empty() {
-        let search = lines("search ", domains.get(..1).unwrap_or_default());
-        texts.insert("/etc/resolv.conf".to_owned(), search + &lines("nameserver ", &name_servers));
+    if !dns.servers.is_empty() {
+        let search = if dns.domains.is_empty() { String::new() } else { format!("search {}\n", dns.domains.join(" ")) };
+        let servers: String = dns.servers.iter().map(|server| format!("nameserver {server}\n")).collect();
+        texts.insert("/etc/resolv.conf".to_owned(), search + &servers);
     }
     if !time_servers.is_empty() {
         let timesyncd = format!("[Time]\nNTP={}\n", time_servers.join(" "));
         texts.insert("/etc/systemd/timesyncd.conf.d/collective.conf".to_owned(), timesyncd);
         texts.insert(
             "/etc/chrony-collective.conf".to_owned(),
-            lines("server ", &time_servers).replace('\n', " iburst\n"),
+            time_servers.iter().map(|server| format!("server {server} iburst\n")).collect(),
         );
     }
     if overlay.entries.get(MUNGE_KEY).is_some_and(Entry::is_private) {
@@ -82,10 +81,36 @@ pub(super) fn files(target: &Target<'_>, overlay: &Overlay) -> Files {
             texts.insert(format!("{UNITS}/{service}.service.d/collective.conf"), AFTER_SECRETS.to_owned());
         }
     }
-    let attributes = settings.attributes.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-    let interfaces = interfaces(node.as_str(), attributes, &mut Vec::new());
-    texts.extend(network::files(&interfaces, target.boot_hwaddr.as_deref(), &name_servers));
+    let links = links_of(node.as_str(), &settings.attributes, &mut Vec::new());
+    texts.extend(Plan::new(&links, target.boot_hwaddr.as_deref()).files(&dns));
     texts.into_iter().map(|(path, text)| (path, Entry::file(text))).collect()
+}
+
+/// Returns the settings of a node's resolver. An invalid item is left out, and described in `problems`.
+pub(crate) fn dns_of(attributes: &Attributes, problems: &mut Vec<String>) -> Dns {
+    let mut dns = Dns::default();
+    for word in list(attributes, "dns.servers") {
+        match word.parse() {
+            Ok(address) => dns.servers.push(address),
+            Err(_) => problems.push(format!("dns.servers: {word} is not an IP address")),
+        }
+    }
+    for attribute in ["dns.domain", "dns.search"] {
+        for word in list(attributes, attribute) {
+            let domain = word.trim_end_matches('.').to_owned();
+            if !is_host(&domain) {
+                problems.push(format!("{attribute}: {word} is not a domain"));
+            } else if !dns.domains.contains(&domain) {
+                dns.domains.push(domain);
+            }
+        }
+    }
+    dns
+}
+
+fn list<'a>(attributes: &'a Attributes, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    let value = attributes.get(name).map_or("", String::as_str);
+    value.split([',', ';', ' ', '\t', '\n']).filter(|word| !word.is_empty())
 }
 
 fn hosts_file(hosts: &[Host]) -> String {
@@ -103,10 +128,6 @@ fn secrets_service() -> String {
         "[Unit]\nDescription=Wait for the secrets from the collective\n\n[Service]\nType=oneshot\nRemainAfterExit=yes\n\
          ExecStart=/bin/sh -c 'until [ -e {SECRETS_MARK} ]; do sleep 1; done'\n"
     )
-}
-
-fn lines(prefix: &str, words: &[&str]) -> String {
-    words.iter().map(|word| format!("{prefix}{word}\n")).collect()
 }
 
 fn is_host(word: &str) -> bool {

@@ -9,6 +9,7 @@ use super::{Content, Files};
 
 /// The file whose existence says that the secrets have arrived.
 pub(super) const SECRETS_MARK: &str = "/var/lib/collective-node/secrets-arrived";
+const ACCOUNTS: [&str; 2] = ["/etc/group", "/etc/passwd"];
 const FUNCTIONS: &str = include_str!("functions.sh");
 
 /// What only a trusted node receives.
@@ -55,7 +56,9 @@ fn script(commands: &[String]) -> String {
 
 fn write_files(files: &Files) -> Vec<String> {
     let mut commands = Vec::new();
-    for (path, entry) in files {
+    // The other files may belong to accounts that these define.
+    let (accounts, others): (Vec<_>, Vec<_>) = files.iter().partition(|(path, _)| ACCOUNTS.contains(&path.as_str()));
+    for (path, entry) in accounts.into_iter().chain(others) {
         // The leading zeros clear the set-group-ID bit that a directory may have.
         let target = format!("{} {:05o} {}", quoted(path), entry.mode, quoted(&entry.owner));
         commands.push(match &entry.content {

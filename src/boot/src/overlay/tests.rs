@@ -3,8 +3,6 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-use collective_nodes::interfaces::interfaces;
-
 use super::*;
 
 fn directory_with(files: &[(&str, u32, &str)]) -> tempfile::TempDir {
@@ -16,24 +14,6 @@ fn directory_with(files: &[(&str, u32, &str)]) -> tempfile::TempDir {
         fs::set_permissions(path, fs::Permissions::from_mode(*mode)).expect("no error");
     }
     dir
-}
-
-/// Returns the network files for attributes such as `mtu=9000`, by the ends of their names.
-fn network_files(attributes: &str) -> BTreeMap<String, String> {
-    let named: Vec<_> = attributes.split_whitespace().map(|word| format!("net.{word}")).collect();
-    let found = interfaces("n1", named.iter().filter_map(|word| word.split_once('=')), &mut Vec::new());
-    let files = network::files(&found, Some("02:00:00:00:00:01"), &["10.0.0.53"]);
-    files
-        .into_iter()
-        .map(|(path, text)| (path.split_once("collective-").expect("no error").1.to_owned(), text))
-        .collect()
-}
-
-#[track_caller]
-fn assert_lines(text: &str, expected: &str) {
-    for line in expected.split(' ') {
-        assert!(text.lines().any(|found| found == line), "{line} is not in:\n{text}");
-    }
 }
 
 #[test]
@@ -92,30 +72,4 @@ fn the_script_writes_any_name_and_content_and_nothing_if_it_is_truncated() {
     assert!(run(&script));
     assert_eq!(fs::read(&path).expect("no error"), content);
     assert_eq!(fs::metadata(&path).expect("no error").permissions().mode() & 0o7777, 0o751);
-}
-
-#[test]
-fn a_bond_carries_its_vlan_and_gives_its_ports_the_mtu() {
-    let files = network_files(
-        "a.hwaddr=02:00:00:00:00:01 b.hwaddr=02:00:00:00:00:02 bond0.interface_names=a,b bond0.team_mode=lacp \
-         bond0.ipv4_address=10.0.0.1 bond0.ipv4_gateway=10.0.0.254 data.vlan_id=7 data.ipv4_address=10.7.0.1/16 data.mtu=9000",
-    );
-    assert_lines(&files["bond0.netdev"], "Kind=bond Mode=802.3ad");
-    let main = "Address=10.0.0.1/BOOT_PREFIX Gateway=10.0.0.254 DNS=10.0.0.53 VLAN=vlan7 MTUBytes=9000";
-    assert_lines(&files["bond0.network"], main);
-    assert_lines(&files["bond0-port1.network"], "PermanentMACAddress=02:00:00:00:00:02 Bond=bond0 MTUBytes=9000");
-    assert_lines(&files["vlan7.network"], "Address=10.7.0.1/16 RequiredForOnline=no");
-    assert_lines(&files["bond0-port0.nmconnection"], "master=bond0 mac-address=02:00:00:00:00:01");
-    assert_lines(&files["vlan7.nmconnection"], "parent=bond0 id=7 address1=10.7.0.1/16 mtu=9000");
-}
-
-#[test]
-fn the_host_configures_its_own_interfaces_and_not_that_of_its_bmc() {
-    let files = network_files("ipv4_address=10.0.0.1/22 ib0.ipv4_address=10.1.0.1/16 bmc.ipv4_address=10.2.0.1");
-    assert_eq!(Vec::from_iter(files.keys()), ["ib0.network", "ib0.nmconnection", "nic0.network", "nic0.nmconnection"]);
-    assert_lines(&files["nic0.network"], "PermanentMACAddress=02:00:00:00:00:01 Address=10.0.0.1/22");
-    assert_lines(&files["ib0.nmconnection"], "type=infiniband interface-name=ib0");
-    let files = network_files("hwaddr=02:00:00:00:00:01 ipv4_method=dhcp");
-    assert_lines(&files["nic0.network"], "DHCP=ipv4");
-    assert_lines(&files["nic0.nmconnection"], "method=auto");
 }

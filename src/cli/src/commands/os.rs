@@ -4,12 +4,15 @@ mod add;
 mod authority;
 pub(crate) mod availability;
 mod bootable;
+mod fit;
 mod import;
 mod overlay;
 pub(crate) mod preview;
 pub(crate) mod progress;
 mod publish;
 mod push;
+pub(crate) mod readiness;
+mod rehearse;
 mod rollback;
 mod serve;
 mod services;
@@ -50,6 +53,11 @@ pub(crate) enum OsAction {
     Show(show::ShowArgs),
     /// Print the files of a profile as a node would receive them
     Render(show::RenderArgs),
+    /// Boot an image in a local QEMU machine, without touching a node
+    Test(rehearse::TestArgs),
+    /// Carry one connection of the machine that `os test` runs
+    #[command(hide = true)]
+    Relay { port: u16 },
     /// Return to the previous version of a profile
     Rollback(rollback::RollbackArgs),
     /// Send running nodes their overlay, secrets and host certificate
@@ -78,6 +86,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: OsAction) -> Result<u8, Fail
         OsAction::Overlay(args) => overlay::run(cx, &args),
         OsAction::Show(args) => show::show(cx, &args),
         OsAction::Render(args) => show::render(cx, &args),
+        OsAction::Test(args) => rehearse::run(cx, &args),
+        OsAction::Relay { port } => Ok(rehearse::relay(port).map(|()| 0)?),
         OsAction::Rollback(args) => rollback::run(cx, args),
         OsAction::Sync(args) => sync::run(cx, *args),
         OsAction::Ca(args) => authority::run(cx, &args),

@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use clap::Args;
 use collective_api::{Deployments, ErrorCode, NodeSettings, call};
 use collective_boot::{Offer, RecentRequest};
-use collective_nodes::interfaces::{Interface, IpSettings, Method, interfaces};
+use collective_nodes::interfaces::links::{Link, links};
+use collective_nodes::interfaces::{IpSettings, Method};
 use collective_nodes::schema::CONTROLLER;
 use collective_types::name::MemberName;
 use serde::Serialize;
 use serde_json::json;
 
 use crate::commands::os::availability::poll_node;
+use crate::commands::os::readiness::unapplied_of;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, refuse};
 use crate::format::{age, fold_for_people, table};
 use crate::hints::shell_word;
@@ -43,10 +45,12 @@ struct Boot {
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: ShowArgs) -> Result<u8, Failure> {
     let request = call::ProfileSettings { profile: None, version: None, nodes: Some(args.node.clone()) };
-    let Ok([NodeSettings { node, settings, .. }]) = <[_; 1]>::try_from(cx.call(request, ANSWER_TIMEOUT)?.nodes) else {
+    let Ok([stored]) = <[_; 1]>::try_from(cx.call(request, ANSWER_TIMEOUT)?.nodes) else {
         let message = format!("{} is a group or range, but this command shows one node", args.node);
         return Err(refuse(ErrorCode::Usage, message, format!("collective node list {}", shell_word(&args.node))));
     };
+    let mut problems = unapplied_of(cx, &stored);
+    let NodeSettings { node, settings, .. } = stored;
     let (status, is_manager_stale) = manager_of(cx, &node)?;
     let manager = status.manager;
     let deployments = cx.call(call::Deployments { nodes: Some(node.to_string()) }, ANSWER_TIMEOUT)?;
@@ -54,10 +58,10 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: ShowArgs) -> Result<u8, Failur
     if stale {
         cx.note_stale(None, OWN_COPY)?;
     }
-    let mut problems = Vec::new();
     let attributes = settings.attributes.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-    let found = interfaces(node.as_str(), attributes, &mut problems);
-    if !found.iter().any(|it| it.is_bootable() && it.ethernet_addresses().next().is_some()) {
+    let found = links(node.as_str(), attributes, &mut Vec::new());
+    if !found.iter().map(|link| &link.interface).any(|it| it.is_bootable() && it.ethernet_addresses().next().is_some())
+    {
         problems.push("DHCP cannot recognize the node until a bootable interface has a MAC address; set net.hwaddr, or use collective discover".to_owned());
     }
     let rows: Vec<_> = found.iter().map(InterfaceRow::of).collect();
@@ -144,12 +148,17 @@ fn describe_deployment(found: &Deployments) -> String {
 }
 
 impl InterfaceRow {
-    fn of(interface: &Interface) -> Self {
+    fn of(Link { interface, infiniband, routes }: &Link) -> Self {
         let prefix_of = |name: &str| if name.is_empty() { "net".to_owned() } else { format!("net.{name}") };
         let mut details = Vec::new();
         details.extend(interface.port_of.as_deref().map(|owner| format!("port of {}", prefix_of(owner))));
         details.extend(interface.bond_mode.as_ref().map(|mode| format!("{mode} bond")));
         details.extend(interface.vlan.map(|id| format!("VLAN {id}")));
+        if let Some(settings) = infiniband {
+            details.push(if settings.is_connected { "InfiniBand in connected mode" } else { "InfiniBand" }.to_owned());
+            details.extend(settings.partition.map(|key| format!("partition {key:#06x}")));
+        }
+        details.extend(routes.iter().map(|route| format!("route to {}/{}", route.destination, route.prefix)));
         details.extend(interface.mtu.map(|mtu| format!("MTU {mtu}")));
         details.extend(interface.ipv4.gateway.map(|gateway| format!("gateway {gateway}")));
         if !interface.switchport.is_empty() {

@@ -5,7 +5,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use clap::{Args, ValueEnum};
-use collective_api::{ErrorCode, OLD_SSH_AUTHORITY, Request, SSH_AUTHORITY, SYNC_ACTION, Target, Wait, call};
+use collective_api::{
+    DeploymentState, ErrorCode, OLD_SSH_AUTHORITY, Request, SSH_AUTHORITY, SYNC_ACTION, Target, Wait, call,
+};
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::noderange::fold;
 use collective_types::name::{GroupName, NodeName};
@@ -15,7 +17,7 @@ use crate::commands::run::{ActionCall, Run, RunOptions, trouble};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::noderanges::nodes_of;
-use crate::timeouts::WRITE_TIMEOUT;
+use crate::timeouts::{MANY_TIMEOUT, WRITE_TIMEOUT};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -70,6 +72,11 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &CaArgs) -> Result<u8, Failure
             cx.print_change(&collective_api::Response::unchanged("no rotation is in progress"))?;
         }
         CaAction::Retire => {
+            let booting = booting_nodes(cx)?;
+            if !booting.is_empty() && !args.force {
+                let message = format!("the old authority stays, because {booting} may be booting with only that one");
+                return Err(refuse(ErrorCode::NeedsForce, message, "wait for them: collective deploy --wait"));
+            }
             let failed = sync_all(cx)?;
             if !failed.is_empty() && !args.force {
                 let message = format!("the old authority stays, because {failed} may trust only that one");
@@ -84,6 +91,13 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &CaArgs) -> Result<u8, Failure
         }
     }
     Ok(0)
+}
+
+/// Returns the nodes that may have fetched an authority, and have no host key with which they could be synced yet.
+fn booting_nodes(cx: &mut Context<'_, '_>) -> Result<String, Failure> {
+    let found = cx.call(call::Deployments { nodes: None }, MANY_TIMEOUT)?.nodes;
+    let booting = found.iter().filter(|it| it.state == DeploymentState::Installing);
+    Ok(fold_for_people(booting.map(|it| it.node.as_str())))
 }
 
 /// Sends the authority to all nodes that have a host key. Returns those on which that has failed.

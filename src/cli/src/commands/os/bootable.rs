@@ -2,10 +2,11 @@
 
 use collective_api::{ErrorCode, GRUB_SCRIPT, NodeSettings, OsProfile, SECURE_BOOT, call};
 use collective_boot::{Network, Status};
-use collective_nodes::interfaces::{Method, interfaces};
+use collective_nodes::interfaces::{Method, interfaces, login};
 use collective_nodes::schema::boolean;
 
 use super::availability::poll_servers;
+use super::readiness::Problems;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::render::shortened;
@@ -15,16 +16,36 @@ pub(super) fn check(cx: &mut Context<'_, '_>, profile: &OsProfile, nodes: &[Node
     let profiles = cx.call(call::Profiles, ANSWER_TIMEOUT)?;
     let servers = poll_servers(cx, &profiles);
     let mut obstacles = Vec::new();
+    let mut warnings = Problems::default();
     for node in nodes {
         let own = node.settings.candidates.iter().filter_map(|member| servers.get(member));
         let statuses: Vec<_> = own.filter_map(|answer| Some(&answer.as_ref()?.1)).collect();
         obstacles.extend(obstacle(profile, node, &statuses).map(|why| (&node.node, why)));
+        if profile.is_image() {
+            warnings.add(node, login_warning(node, &statuses));
+        }
     }
-    let Some((first, why)) = obstacles.first() else { return Ok(()) };
+    let Some((first, why)) = obstacles.first() else { return warnings.print(cx) };
     let all = shortened(&fold_for_people(obstacles.iter().map(|(node, _)| node.as_str())));
     let which = if obstacles.len() > 1 { format!("; for {first}") } else { String::new() };
     let message = format!("nothing was deployed: {all} cannot boot{which}: {why}");
     Err(refuse(ErrorCode::BadData, message, format!("collective node show {first}")))
+}
+
+fn networks_of(services: &[&Status]) -> Vec<Network> {
+    services.iter().flat_map(|status| &status.networks).filter_map(|text| text.parse().ok()).collect()
+}
+
+/// An image becomes running only after a login, and the members may have no route to another network.
+fn login_warning(node: &NodeSettings, services: &[&Status]) -> Option<String> {
+    let login = login::address(node.settings.attributes.iter().map(|(name, value)| (name.as_str(), value.as_str())))?;
+    let address = login.host.parse().ok()?;
+    let networks = networks_of(services);
+    if networks.is_empty() || networks.iter().any(|network| network.contains(address)) {
+        return None;
+    }
+    let remedy = "to log in at a named interface, give it bootable=true and leave net.ipv4_address unset";
+    Some(format!("{}: the members log in at this address, which is in no boot network; {remedy}", login.attribute))
 }
 
 fn obstacle(profile: &OsProfile, node: &NodeSettings, services: &[&Status]) -> Option<String> {
@@ -42,8 +63,7 @@ fn obstacle(profile: &OsProfile, node: &NodeSettings, services: &[&Status]) -> O
             "no member has a signed shim and GRUB (packages shim-signed and grub-efi-amd64-signed)".to_owned(),
         );
     }
-    let networks: Vec<Network> =
-        services.iter().flat_map(|status| &status.networks).filter_map(|text| text.parse().ok()).collect();
+    let networks = networks_of(services);
     let mut problems = Vec::new();
     let mut found = interfaces(node.node.as_str(), attributes.iter().map(|(a, b)| (&**a, &**b)), &mut problems);
     found.retain(|it| {

@@ -5,14 +5,20 @@ use std::path::PathBuf;
 
 use clap::Args;
 use collective_api::{BOOT_SCRIPT, ErrorCode, GRUB_SCRIPT, IMAGE_FILE, OVERLAY_FILE, OsProfile, ProfileKind, call};
+use collective_boot::RECORD_FILE;
+use collective_boot::overlay::Overlay;
 use collective_boot::profile::Source;
-use collective_image::{Error, Options};
+use collective_image::{Architecture, Error, Options, Record};
 
+use super::fit::{Findings, image_obstacles, print_warnings};
 use super::overlay;
+use super::preview::nodes_of_image;
 use super::progress::ProgressLine;
 use super::publish::{Publisher, temporary_dir};
+use super::readiness::require_architecture;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
+use crate::render::shortened;
 use crate::timeouts::MANY_TIMEOUT;
 
 #[derive(Debug, Args)]
@@ -30,6 +36,15 @@ pub(crate) struct ImportArgs {
     /// Use this directory as its overlay; default: keep the present one
     #[arg(long, value_name = "DIR")]
     overlay: Option<PathBuf>,
+    /// Take this architecture of the source, x86_64 or aarch64; default: the only one, or that of this machine
+    #[arg(long, value_name = "ARCH")]
+    arch: Option<Architecture>,
+    /// Boot the kernel with this release; default: the newest that is no debug kernel
+    #[arg(long, value_name = "RELEASE")]
+    kernel: Option<String>,
+    /// Load these kernel modules in the first stage, in addition to the NIC drivers
+    #[arg(long, value_name = "MODULE", value_delimiter = ',')]
+    driver: Vec<String>,
     /// Allow a registry with plain HTTP or an unknown certificate
     #[arg(long)]
     insecure: bool,
@@ -71,17 +86,22 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         let hint = format!("choose another name, or first: collective os remove {}", args.name);
         return Err(refuse(ErrorCode::Exists, format!("profile {} is an installer", args.name), hint));
     }
-    if let (Some(old), None) = (&old, &args.overlay) {
+    let overlay = match (&args.overlay, &old) {
+        (Some(dir), _) => overlay::read(dir)?,
         // The new version needs the file of the overlay, which a restore does not bring back.
-        overlay::load(cx, old)?;
-    }
-    let new_overlay = args.overlay.as_deref().map(|dir| overlay::pack(cx, &args.name, dir)).transpose()?;
+        (None, Some(old)) => overlay::load(cx, old)?,
+        (None, None) => Overlay::default(),
+    };
+    let new_overlay = if args.overlay.is_some() { Some(overlay::pack(cx, &args.name, overlay.clone())?) } else { None };
 
     let line = ProgressLine::new(cx);
     let image = collective_image::build(Options {
         source: &args.source,
         is_insecure: args.insecure,
         busybox: args.busybox.as_deref(),
+        architecture: args.arch,
+        kernel: args.kernel.as_deref(),
+        drivers: &args.driver,
         temporary_dir: &temporary_dir(cx),
         progress: &|step, percent| line.show(percent, 100, step),
     });
@@ -94,8 +114,14 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         };
         refuse(code, error.to_string(), "nothing was changed")
     })?;
+    check_image(cx, &args.name, &image.record, &overlay)?;
 
-    let built = [("linux", &image.kernel), ("initrd", &image.first_stage), (IMAGE_FILE, &image.rootfs)];
+    let built = [
+        ("linux", &image.kernel),
+        ("initrd", &image.first_stage),
+        (IMAGE_FILE, &image.rootfs),
+        (RECORD_FILE, &image.record_file),
+    ];
     let mut paths: BTreeMap<_, _> = built.into_iter().map(|(name, path)| (name.to_owned(), path.clone())).collect();
     match &new_overlay {
         Some(packed) => paths.extend(packed.as_ref().map(|path| (OVERLAY_FILE.to_owned(), path.to_path_buf()))),
@@ -112,9 +138,28 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     profile.templates.insert(BOOT_SCRIPT.to_owned(), image.boot_script.clone());
     profile.templates.insert(GRUB_SCRIPT.to_owned(), image.grub_script.clone());
     let mib = profile.files.values().map(|file| file.bytes).sum::<u64>().div_ceil(1 << 20);
-    cx.note(&format!("version {}: kernel {}, {mib} MiB", profile.version(), image.release))?;
+    let architecture = image.record.architecture.map(|it| format!(" for {it}")).unwrap_or_default();
+    cx.note(&format!("version {}: kernel {}{architecture}, {mib} MiB", profile.version(), image.record.kernel))?;
     image.notes.iter().try_for_each(|note| cx.note(note))?;
     publisher.publish(cx, &profile, &paths, !args.no_wait)
+}
+
+/// Refuses an image that its overlay does not fit, or that the nodes which would get it at their next boot cannot run.
+fn check_image(cx: &mut Context<'_, '_>, name: &str, record: &Record, overlay: &Overlay) -> Result<(), Failure> {
+    Findings::of(overlay, Some(record)).report(cx, "nothing was changed")?;
+    let obstacles = image_obstacles(record, overlay);
+    let nodes = nodes_of_image(cx, name)?;
+    // An overlay may still repair an image that no node has, and `deploy` checks again.
+    if nodes.is_empty() {
+        return print_warnings(cx, &obstacles);
+    }
+    if let Some(first) = obstacles.first() {
+        let message = format!("nothing was changed, because {} could not boot it: {first}", shortened(&nodes));
+        return Err(refuse(ErrorCode::BadData, message, "correct the image, or import it under another name"));
+    }
+    let nodes =
+        cx.call(call::ProfileSettings { profile: None, version: None, nodes: Some(nodes) }, MANY_TIMEOUT)?.nodes;
+    require_architecture(cx, &nodes, record, "nothing was changed")
 }
 
 /// A member of release 0.4 can neither serve an image nor deliver its secrets.

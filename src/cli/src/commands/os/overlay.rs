@@ -4,19 +4,20 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use collective_api::{ErrorCode, OVERLAY_FILE, OVERLAY_KEY, OsProfile, Refusal, call};
-use collective_boot::overlay::Overlay;
+use collective_api::{ErrorCode, OVERLAY_FILE, OVERLAY_KEY, OsProfile, Refusal};
+use collective_boot::overlay::{Overlay, is_reserved};
 use collective_boot::profile::Source;
 use data_encoding::HEXLOWER;
 use ring::rand::{SystemRandom, generate};
 use tempfile::{NamedTempFile, TempPath};
 
 use super::authority::{create_common_secret, read_common_secret};
+use super::fit::{Findings, load_record};
 use super::preview::{check_overlay, nodes_of_image, stored_profile};
 use super::publish::Publisher;
-use super::services::BootServices;
+use super::services::fetch_small;
 use crate::commands::export::node_template::check_syntax;
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::context::{Context, Failure, refuse};
 use crate::hints::shell_word;
 use crate::render::shortened;
 
@@ -44,7 +45,10 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &OverlayArgs) -> Result<u8, Fa
         let message = format!("profile {} is not an image, so it has no overlay", args.profile);
         return Err(refuse(ErrorCode::Usage, message, "to make one: collective os import NAME SOURCE"));
     }
-    let packed = pack(cx, &args.profile, &args.dir)?;
+    let overlay = read(&args.dir)?;
+    let record = load_record(cx, &profile)?;
+    Findings::of(&overlay, record.as_ref()).report(cx, "nothing was changed")?;
+    let packed = pack(cx, &args.profile, overlay)?;
     let mut paths = std::collections::BTreeMap::new();
     profile.files.remove(OVERLAY_FILE);
     if let Some(path) = &packed {
@@ -60,16 +64,25 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &OverlayArgs) -> Result<u8, Fa
     Ok(code)
 }
 
-/// Reads and checks a directory, and writes the stored form of its overlay to a file; none if it is empty.
-pub(super) fn pack(cx: &mut Context<'_, '_>, image: &str, dir: &Path) -> Result<Option<TempPath>, Failure> {
+/// Reads an overlay from a directory, and checks what does not depend on its image.
+pub(super) fn read(dir: &Path) -> Result<Overlay, Failure> {
     let invalid =
         |why: String| refuse(ErrorCode::BadData, why, "nothing was changed; see collective os overlay --help");
     let overlay = Overlay::from_directory(dir).map_err(invalid)?;
-    if overlay.entries.is_empty() {
-        return Ok(None);
+    if let Some(path) = overlay.entries.keys().find(|path| is_reserved(path)) {
+        let message = format!("nothing was changed: the overlay has {path}, which the collective manages on each node");
+        return Err(refuse(ErrorCode::BadData, message, format!("remove it from {}", dir.display())));
     }
     for are_private in [false, true] {
         check_syntax(&overlay.templates(are_private)).map_err(invalid)?;
+    }
+    Ok(overlay)
+}
+
+/// Checks an overlay against the nodes of its image, and writes its stored form to a file; none if it is empty.
+pub(super) fn pack(cx: &mut Context<'_, '_>, image: &str, overlay: Overlay) -> Result<Option<TempPath>, Failure> {
+    if overlay.entries.is_empty() {
+        return Ok(None);
     }
     check_overlay(cx, image, &overlay)?;
     let mut key = String::new();
@@ -90,14 +103,7 @@ pub(super) fn pack(cx: &mut Context<'_, '_>, image: &str, dir: &Path) -> Result<
 /// Fetches the overlay of a profile from any boot service. Its private files stay encrypted.
 pub(super) fn load(cx: &mut Context<'_, '_>, profile: &OsProfile) -> Result<Overlay, Failure> {
     let Some(file) = profile.files.get(OVERLAY_FILE) else { return Ok(Overlay::default()) };
-    let me = cx.call(call::BootVersion, ANSWER_TIMEOUT)?.member;
-    let mut servers = Vec::from_iter(cx.call(call::Profiles, ANSWER_TIMEOUT)?.servers);
-    servers.sort_by_key(|(member, _)| *member != me);
-    let services = BootServices::of(cx);
-    let mut copies =
-        servers.iter().flat_map(|(_, addresses)| addresses).filter_map(|at| services.fetch(*at, file).ok());
-    let Some(stored) = copies.find(|stored| collective_boot::hash(&stored[..]).is_ok_and(|found| found == *file))
-    else {
+    let Some(stored) = fetch_small(cx, file)? else {
         let message = format!("no reachable boot service has the overlay of {}", profile.name);
         return Err(refuse(
             ErrorCode::TryAgain,

@@ -7,7 +7,9 @@ use collective_boot::overlay::{self, Host, Overlay, Target};
 use collective_boot::templates::{Links, TemplateInput};
 use collective_nodes::secrets::HIDDEN;
 
+use super::fit::load_record;
 use super::overlay::{load, unseal};
+use super::readiness::{require_encryption, require_image, warn_about_settings};
 use crate::commands::export::node_template::check_all;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
@@ -41,13 +43,13 @@ pub(super) struct Preview {
 
 impl Preview {
     pub(super) fn load(cx: &mut Context<'_, '_>, name: &str, nodes: &str) -> Result<Self, Failure> {
-        let preview = Self::without_overlay(cx, name, nodes)?;
+        let preview = Self::without_overlay(cx, name, Some(nodes))?;
         Ok(Self { overlay: load(cx, &preview.profile)?, ..preview })
     }
 
-    fn without_overlay(cx: &mut Context<'_, '_>, name: &str, nodes: &str) -> Result<Self, Failure> {
+    pub(super) fn without_overlay(cx: &mut Context<'_, '_>, name: &str, nodes: Option<&str>) -> Result<Self, Failure> {
         let request =
-            call::ProfileSettings { profile: Some(name.to_owned()), version: None, nodes: Some(nodes.to_owned()) };
+            call::ProfileSettings { profile: Some(name.to_owned()), version: None, nodes: nodes.map(str::to_owned) };
         let found = cx.call(request, MANY_TIMEOUT)?;
         let profile = found.profile.ok_or_else(call::unexpected_response)?;
         let addresses =
@@ -107,16 +109,21 @@ impl Preview {
     }
 }
 
-/// Refuses a deployment unless every node can boot, and every template of the profile renders for it.
+/// Refuses a deployment unless every node can boot, and every template of the profile renders for it. Names the
+/// attributes that would not reach a node.
 pub(crate) fn check_nodes(cx: &mut Context<'_, '_>, name: &str, nodes: &str) -> Result<(), Failure> {
     let mut preview = match Preview::load(cx, name, nodes) {
         // A member of release 0.4 hands out no templates.
         Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::VersionMismatch => return Ok(()),
         preview => preview?,
     };
+    require_encryption(&preview)?;
     super::bootable::check(cx, &preview.profile, &preview.nodes)?;
     preview.try_unseal(cx)?;
-    check_templates(&preview, "nothing was deployed")
+    check_templates(&preview, "nothing was deployed")?;
+    let record = load_record(cx, &preview.profile)?;
+    require_image(cx, &preview, record.as_ref())?;
+    warn_about_settings(cx, &preview, record.as_ref(), nodes)
 }
 
 /// Returns the nodes that boot an image, from the network or from their disks.
@@ -131,7 +138,7 @@ pub(super) fn check_overlay(cx: &mut Context<'_, '_>, name: &str, overlay: &Over
     if nodes.is_empty() {
         return Ok(());
     }
-    match Preview::without_overlay(cx, name, &nodes) {
+    match Preview::without_overlay(cx, name, Some(&nodes)) {
         Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound => Ok(()),
         preview => check_templates(&Preview { overlay: overlay.clone(), ..preview? }, "nothing was changed"),
     }

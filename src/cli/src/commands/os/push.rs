@@ -71,14 +71,14 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &PushArgs) -> Result<u8, Failu
     }
     let mut delivered = None;
     if is_trusted {
-        let host_certificate = keys.certify_host(authority, host_key, &node).map_err(failed)?;
+        let host_certificate = keys.certify_host(authority, host_key, &principals(&node)).map_err(failed)?;
         // An installer has set the password itself, and it may have been changed since.
         let root_password = if is_image { secrets.get(ROOT_PASSWORD).cloned() } else { None };
         delivered = Some(Secrets { files: private, host_certificate, root_password });
     }
 
     let authorities = [authority].into_iter().chain(secrets.get(OLD_SSH_AUTHORITY));
-    let mut ssh = keys.login(args, host_key, authorities).map_err(failed)?;
+    let mut ssh = keys.login(&args.node, &args.address, host_key, authorities, &[]).map_err(failed)?;
     run_script(&mut ssh, &for_sync(public, public_key, delivered.as_ref())).map_err(failed)?;
     // A boot is complete without its secrets, and raises an alert instead.
     if is_image && !is_trusted && !is_boot {
@@ -115,7 +115,8 @@ fn reveal(cx: &mut Context<'_, '_>, node: &str) -> Result<BTreeMap<String, Strin
     Ok(values.filter_map(|(name, found)| Some((name.to_string(), found.value.filter(|it| !it.is_empty())?))).collect())
 }
 
-fn run_script(ssh: &mut Command, script: &str) -> io::Result<()> {
+/// Runs a script with a command of [`Keys::login`].
+pub(super) fn run_script(ssh: &mut Command, script: &str) -> io::Result<()> {
     let mut child = ssh.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
     // If ssh ends before it has read the script, its message says more than the broken pipe.
     let _ = child.stdin.take().map(|mut stdin| stdin.write_all(script.as_bytes()));
@@ -130,10 +131,10 @@ fn run_script(ssh: &mut Command, script: &str) -> io::Result<()> {
 }
 
 /// A private directory for the keys of one login, in memory if possible.
-struct Keys(TempDir);
+pub(super) struct Keys(TempDir);
 
 impl Keys {
-    fn new() -> io::Result<Self> {
+    pub(super) fn new() -> io::Result<Self> {
         let mut builder = tempfile::Builder::new();
         builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
         builder.tempdir_in("/dev/shm").or_else(|_| builder.tempdir()).map(Self)
@@ -149,39 +150,40 @@ impl Keys {
         Ok(format!("{}-cert.pub", key.display()).into())
     }
 
-    fn certify_host(&self, authority: &str, host_key: &str, node: &NodeSettings) -> io::Result<String> {
+    /// Returns the certificate of a host key for these names. The first is that of the node.
+    pub(super) fn certify_host(&self, authority: &str, host_key: &str, principals: &[String]) -> io::Result<String> {
         let key = self.0.path().join("host");
         fs::write(key.with_extension("pub"), format!("{host_key}\n"))?;
-        fs::read_to_string(self.sign(
-            authority,
-            &key,
-            &["-h", "-I", node.node.as_str(), "-n", &principals(node).join(",")],
-        )?)
+        fs::read_to_string(self.sign(authority, &key, &["-h", "-I", &principals[0], "-n", &principals.join(",")])?)
     }
 
-    /// Returns the command that runs a script on the node as root.
-    fn login<'a>(
+    /// Returns the command that runs a script on the node as root. `more` are further options of ssh.
+    pub(super) fn login<'a>(
         &self,
-        args: &PushArgs,
+        node: &str,
+        address: &str,
         host_key: &str,
         authorities: impl Iterator<Item = &'a String>,
+        more: &[&str],
     ) -> io::Result<Command> {
         let known_hosts = self.0.path().join("known_hosts");
         fs::write(&known_hosts, format!("* {host_key}\n"))?;
-        let mut options =
-            vec![format!("HostName={}", args.address), format!("UserKnownHostsFile={}", known_hosts.display())];
+        let mut options = vec![format!("HostName={address}"), format!("UserKnownHostsFile={}", known_hosts.display())];
         // Neither other known keys nor a shared connection may stand in for that host key.
         let fixed = "BatchMode=yes ConnectTimeout=15 StrictHostKeyChecking=yes GlobalKnownHostsFile=/dev/null UpdateHostKeys=no \
                      VerifyHostKeyDNS=no ControlPath=none IdentitiesOnly=yes ServerAliveInterval=10";
         options.extend(fixed.split(' ').map(str::to_owned));
         for (index, authority) in authorities.enumerate() {
             let key = self.0.path().join(format!("login{index}"));
-            new_key(&key)?;
+            // A rehearsal logs in more than once.
+            if !key.exists() {
+                new_key(&key)?;
+            }
             self.sign(authority, &key, &["-I", "collective os-sync", "-n", "root", "-V", "-1d:+1d"])?;
             options.push(format!("IdentityFile={}", key.display()));
         }
         let mut ssh = Command::new("ssh");
-        ssh.args(options.iter().flat_map(|option| ["-o", option])).args(["-l", "root", "--", &args.node, "sh"]);
+        ssh.args(options.iter().flat_map(|option| ["-o", option])).args(more).args(["-l", "root", "--", node, "sh"]);
         Ok(ssh)
     }
 }

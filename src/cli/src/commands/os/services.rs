@@ -1,12 +1,14 @@
 //! Requests to the boot services of members.
 
-use std::io::{self, Read};
+use std::fs::File;
+use std::io::{self, Read, Write};
 use std::net::SocketAddr;
+use std::path::Path;
 
-use collective_api::ProfileFile;
+use collective_api::{ErrorCode, OsProfile, ProfileFile, call};
 use collective_boot::Status;
 
-use crate::context::{Context, Dialer, runtime};
+use crate::context::{ANSWER_TIMEOUT, Context, Dialer, Failure, refuse, runtime};
 
 /// The way to the boot services: directly, or through the member that a client on another host uses.
 pub(crate) struct BootServices {
@@ -34,11 +36,19 @@ impl BootServices {
         }
     }
 
-    /// Returns a small file of a profile.
-    pub(super) fn fetch(&self, address: SocketAddr, file: &ProfileFile) -> io::Result<Vec<u8>> {
+    /// Like [`Self::status`], with the architectures of the nodes.
+    pub(super) fn status_with_architectures(&self, address: SocketAddr) -> io::Result<Status> {
         match &self.relay {
-            Some(dialer) => relay(dialer, address, &format!("files/{}", file.sha256), None),
-            None => collective_boot::fetch(address, file),
+            Some(dialer) => Ok(serde_json::from_slice(&relay(dialer, address, "status?architectures", None)?)?),
+            None => collective_boot::status_with_architectures(address),
+        }
+    }
+
+    /// Writes a file of a profile to `output`. The caller must verify it.
+    fn fetch(&self, address: SocketAddr, file: &ProfileFile, output: &mut impl Write) -> io::Result<()> {
+        match &self.relay {
+            Some(dialer) => output.write_all(&relay(dialer, address, &format!("files/{}", file.sha256), None)?),
+            None => collective_boot::fetch(address, file, output),
         }
     }
 
@@ -51,6 +61,48 @@ impl BootServices {
             None => collective_boot::upload(address, file, content),
         }
     }
+}
+
+/// Returns a small file of a profile from any boot service; none if no reachable one has it.
+pub(super) fn fetch_small(cx: &mut Context<'_, '_>, file: &ProfileFile) -> Result<Option<Vec<u8>>, Failure> {
+    let services = BootServices::of(cx);
+    for address in addresses(cx)? {
+        let mut bytes = Vec::new();
+        if services.fetch(address, file, &mut bytes).is_ok() && collective_boot::hash(&bytes[..])? == *file {
+            return Ok(Some(bytes));
+        }
+    }
+    Ok(None)
+}
+
+/// Copies a file of a profile from any boot service to a directory.
+pub(super) fn fetch_large(
+    cx: &mut Context<'_, '_>,
+    profile: &OsProfile,
+    name: &str,
+    dir: &Path,
+) -> Result<(), Failure> {
+    let missing = || refuse(ErrorCode::BadData, format!("profile {} has no file {name}", profile.name), "");
+    let file = profile.files.get(name).ok_or_else(missing)?;
+    let services = BootServices::of(cx);
+    let path = dir.join(name);
+    let mut cause = "no member runs a boot service".to_owned();
+    for address in addresses(cx)? {
+        cause = match services.fetch(address, file, &mut File::create(&path)?) {
+            Ok(()) if collective_boot::hash(File::open(&path)?)? == *file => return Ok(()),
+            Ok(()) => "it has another SHA-256 hash".to_owned(),
+            Err(error) => error.to_string(),
+        };
+    }
+    Err(refuse(ErrorCode::TryAgain, format!("cannot fetch {name} of {}: {cause}", profile.name), "collective os list"))
+}
+
+/// Returns the addresses of all boot services, those of the member in use first.
+fn addresses(cx: &mut Context<'_, '_>) -> Result<Vec<SocketAddr>, Failure> {
+    let me = cx.call(call::BootVersion, ANSWER_TIMEOUT)?.member;
+    let mut servers = Vec::from_iter(cx.call(call::Profiles, ANSWER_TIMEOUT)?.servers);
+    servers.sort_by_key(|(member, _)| *member != me);
+    Ok(servers.into_iter().flat_map(|(_, addresses)| addresses).collect())
 }
 
 fn relay(

@@ -10,8 +10,10 @@ use collective_nodes::secrets::HIDDEN;
 use serde_json::json;
 
 use super::availability::{Availability, poll_servers};
+use super::fit::load_record;
 use super::overlay;
 use super::preview::{Preview, stored_profile};
+use super::readiness::warn_about_settings;
 use crate::commands::export::node_template::render_here;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::{fold_for_people, table};
@@ -72,9 +74,16 @@ pub(super) fn show(cx: &mut Context<'_, '_>, args: &ShowArgs) -> Result<u8, Fail
     text = text + "\n" + &table(cx.header.then_some(&["FILE", "KIND"]), files);
     let entries: BTreeMap<_, _> = entries.map(|(path, entry)| (path, describe(entry))).collect();
     let templates: Vec<_> = profile.templates.keys().collect();
+    let image = load_record(cx, &profile)?.map(|record| {
+        json!({
+            "architecture": record.architecture, "kernel": record.kernel, "kernels": record.kernels, "drivers": record.drivers,
+            "masked_units": record.masked_units, "missing_for_disk": record.missing_for_disk,
+            "selinux_enforcing": record.is_selinux_enforcing,
+        })
+    });
     let document = json!({
         "schema": "collective.os-show/1", "name": profile.name, "kind": profile.kind, "versions": versions,
-        "files": profile.files, "templates": templates, "overlay": entries,
+        "files": profile.files, "templates": templates, "overlay": entries, "image": image,
     });
     cx.print_document(&document, &text)?;
     Ok(0)
@@ -103,6 +112,8 @@ pub(super) fn render(cx: &mut Context<'_, '_>, args: &RenderArgs) -> Result<u8, 
             "specify a single node, such as n1",
         ));
     };
+    let record = load_record(cx, &preview.profile)?;
+    warn_about_settings(cx, &preview, record.as_ref(), &args.node)?;
     let failed =
         |error| refuse(ErrorCode::BadData, error, "set the attribute, or guard it with {% if ... %} or | default(...)");
     let rendered = render_all(&preview.profile.templates, &preview.input(node), render_here).map_err(failed)?;

@@ -1,0 +1,78 @@
+//! Finds the attributes of a node that would not reach it, so that the user hears of them before a deployment.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use collective_api::{OsProfile, ProfileKind};
+use collective_nodes::interfaces::links::{Link, links};
+use collective_nodes::schema::{self, Effect};
+
+use crate::overlay::builtin::dns_of;
+use crate::overlay::network::Plan;
+
+/// The attribute that asks for an encrypted disk, which no profile of the product makes.
+pub const ENCRYPTION: &str = "deployment.encryptboot";
+/// Stands for the boot NIC of a node whose MAC address is not known yet.
+pub(crate) const EXAMPLE_HWADDR: &str = "52:54:00:c0:11:ec";
+
+/// The attributes of a node, by their names.
+pub type Attributes = BTreeMap<String, String>;
+
+/// Returns the attributes that the product would not apply, each with the reason.
+///
+/// `templates` are those of the profile and its overlay, which may apply an attribute themselves. `is_image` is also true if
+/// no profile is in question.
+pub fn unapplied(node: &str, attributes: &Attributes, is_image: bool, templates: &[&str]) -> Vec<String> {
+    let mut problems = Vec::new();
+    for (name, value) in attributes.iter().filter(|(name, _)| !is_read_by(templates, name)) {
+        match schema::effect(name) {
+            // `none` asks for nothing.
+            _ if value.is_empty() || value == "none" => {}
+            Some(Effect::None) => problems.push(format!("{name}: it is stored, but has no effect")),
+            Some(Effect::Image) if !is_image => {
+                problems.push(format!("{name}: it has no effect, because no template of the profile reads it"));
+            }
+            _ => {}
+        }
+    }
+    if is_image {
+        dns_of(attributes, &mut problems);
+        let links = links_of(node, attributes, &mut problems);
+        problems.extend(Plan::new(&links, Some(likely_boot_hwaddr(&links))).problems);
+    }
+    problems.dedup();
+    problems
+}
+
+/// Returns the kernel modules that the interfaces of a node need, beside the drivers of its NICs.
+pub fn needed_modules(node: &str, attributes: &Attributes) -> BTreeSet<&'static str> {
+    let links = links_of(node, attributes, &mut Vec::new());
+    Plan::new(&links, Some(likely_boot_hwaddr(&links))).modules().collect()
+}
+
+/// Returns why a profile must not be installed on a node that asks for encryption; none if it may.
+pub fn encryption_obstacle(profile: &OsProfile, attributes: &Attributes) -> Option<String> {
+    let method = attributes.get(ENCRYPTION).filter(|method| !["", "none"].contains(&method.as_str()))?;
+    let templates: Vec<_> = profile.templates.values().map(String::as_str).collect();
+    // A diskless profile writes no disk, and an installer of the site may encrypt it.
+    if profile.kind == ProfileKind::Diskless || is_read_by(&templates, ENCRYPTION) {
+        return None;
+    }
+    Some(format!("{ENCRYPTION} is {method}, but the profile would not encrypt the disk"))
+}
+
+fn is_read_by(templates: &[&str], attribute: &str) -> bool {
+    let last = attribute.rfind('.').map_or(attribute, |dot| &attribute[dot..]);
+    templates.iter().any(|text| text.contains(last))
+}
+
+pub(crate) fn links_of(node: &str, attributes: &Attributes, problems: &mut Vec<String>) -> Vec<Link> {
+    links(node, attributes.iter().map(|(name, value)| (name.as_str(), value.as_str())), problems)
+}
+
+/// Returns the MAC address that a node probably boots from.
+pub(crate) fn likely_boot_hwaddr(links: &[Link]) -> &str {
+    let mut bootable: Vec<_> = links.iter().map(|link| &link.interface).filter(|it| it.is_bootable()).collect();
+    bootable.sort_by_key(|it| (it.bootable != Some(true), it.port_of.is_some(), it.vlan.is_some()));
+    let first = bootable.into_iter().find_map(|interface| interface.ethernet_addresses().next());
+    first.map_or(EXAMPLE_HWADDR, String::as_str)
+}

@@ -1,0 +1,275 @@
+//! Compares an overlay with the record of its image, and with the files that the collective itself needs on a node.
+
+use std::collections::BTreeSet;
+
+use collective_api::{ErrorCode, OsProfile};
+use collective_boot::RECORD_FILE;
+use collective_boot::overlay::{Content, Entry, Overlay, is_reserved};
+use collective_image::{Record, account_names, denies_root_login, is_private_key};
+
+use super::services::fetch_small;
+use crate::context::{Context, Failure, refuse};
+
+const UNITS: &str = "/etc/systemd/system/";
+/// A mount at one of these hides what the members need to log in, or the report of the boot.
+const NEEDED_DIRECTORIES: [&str; 7] =
+    ["/etc", "/etc/ssh", "/root", "/root/.ssh", "/usr", "/usr/libexec", "/usr/libexec/collective"];
+/// The node takes the lines for these from the disk on which it is installed.
+const SYSTEM_MOUNTS: [&str; 3] = ["/", "/boot", "/boot/efi"];
+/// How many findings a command prints.
+pub(super) const PRINTED_MAX: usize = 20;
+
+/// What a comparison has found.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// Each of these would stop every boot, or the delivery of the secrets.
+    pub(super) obstacles: Vec<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// Fetches the record of an image. One that release 0.5 has imported has none.
+pub(super) fn load_record(cx: &mut Context<'_, '_>, profile: &OsProfile) -> Result<Option<Record>, Failure> {
+    let Some(file) = profile.files.get(RECORD_FILE) else { return Ok(None) };
+    let Some(stored) = fetch_small(cx, file)? else {
+        cx.note(&format!("! {} is not checked, because no reachable boot service has its record", profile.name))?;
+        return Ok(None);
+    };
+    let record = serde_json::from_slice(&stored);
+    record.map(Some).map_err(|error| refuse(ErrorCode::BadData, format!("cannot read {RECORD_FILE}: {error}"), ""))
+}
+
+/// Returns why no node could run an image, given the units that its overlay masks or replaces.
+pub(super) fn image_obstacles(record: &Record, overlay: &Overlay) -> Vec<String> {
+    let mut record = record.clone();
+    for (path, entry) in &overlay.entries {
+        let Some(unit) = path.strip_prefix(UNITS) else { continue };
+        match &entry.content {
+            Content::Directory { .. } => false,
+            Content::Link(target) if target == "/dev/null" => record.masked_units.insert(unit.to_owned()),
+            Content::File(bytes) if bytes.is_empty() => record.masked_units.insert(unit.to_owned()),
+            _ => record.masked_units.remove(unit),
+        };
+    }
+    record.obstacles()
+}
+
+impl Findings {
+    /// Compares an overlay with its image. What is wrong with the image alone does not count.
+    pub(super) fn of(overlay: &Overlay, record: Option<&Record>) -> Self {
+        let mut findings = Self::default();
+        for (path, entry) in &overlay.entries {
+            findings.check_content(path, entry);
+        }
+        let Some(record) = record else {
+            if overlay.entries.values().any(|entry| entry.owner != "root:root") {
+                findings
+                    .warnings
+                    .push("the owners in the overlay are not checked until the image is imported again".to_owned());
+            }
+            return findings;
+        };
+        let own = record.obstacles();
+        findings.obstacles.extend(image_obstacles(record, overlay).into_iter().filter(|why| !own.contains(why)));
+        let users = accounts(overlay, "/etc/passwd", &record.users);
+        let groups = accounts(overlay, "/etc/group", &record.groups);
+        for needed in ["root", "sshd"] {
+            if record.users.contains(needed) && users.as_ref().is_some_and(|users| !users.contains(needed)) {
+                findings.obstacles.push(format!("the overlay's /etc/passwd lacks the user {needed}, which sshd needs"));
+            }
+        }
+        for (path, entry) in overlay.entries.iter().filter(|(path, _)| !is_reserved(path)) {
+            findings.check_place(path, entry, record);
+            if sets_owner(path, entry, record) {
+                let (user, group) = entry.owner.split_once(':').unwrap_or((&entry.owner, ""));
+                findings.check_account(path, entry, record, ("user", user), users.as_ref());
+                findings.check_account(path, entry, record, ("group", group), groups.as_ref());
+            }
+        }
+        findings
+    }
+
+    /// Fails with the first obstacle, or else prints the warnings.
+    pub(super) fn report(&self, cx: &mut Context<'_, '_>, consequence: &str) -> Result<(), Failure> {
+        if let Some(first) = self.obstacles.first() {
+            let hint = "correct the overlay or the image; .permissions in the overlay sets its owners";
+            return Err(refuse(ErrorCode::BadData, format!("{consequence}: {first}"), hint));
+        }
+        print_warnings(cx, &self.warnings)
+    }
+
+    fn check_content(&mut self, path: &str, entry: &Entry) {
+        if is_reserved(path) {
+            self.warnings.push(format!("{path} of the overlay is left out, because the collective manages it"));
+            return;
+        }
+        if path.ends_with(".ww") {
+            self.warnings.push(format!("{path} is copied unchanged; rewrite a Warewulf template as NAME.j2"));
+        }
+        let (Content::File(bytes) | Content::Template(bytes)) = &entry.content else { return };
+        if entry.is_private() {
+            return;
+        }
+        if is_private_key(path, bytes) {
+            self.warnings
+                .push(format!("the whole boot network can read the key {path}; make it private with mode 0400"));
+        }
+        let text = String::from_utf8_lossy(bytes);
+        if path.starts_with("/etc/ssh/sshd_config") && denies_root_login(&text) {
+            self.warnings.push(format!("PermitRootLogin in {path} keeps the members from logging in"));
+        }
+        if path == "/etc/fstab" {
+            self.check_mounts(&text);
+        }
+    }
+
+    fn check_mounts(&mut self, fstab: &str) {
+        let lines = fstab.lines().filter(|line| !line.trim_start().starts_with('#'));
+        for place in lines.filter_map(|line| line.split_whitespace().nth(1)) {
+            if SYSTEM_MOUNTS.contains(&place) {
+                self.warnings.push(format!("the line for {place} in /etc/fstab is left out; the node keeps its own"));
+            } else if NEEDED_DIRECTORIES.contains(&place.trim_end_matches('/')) {
+                self.warnings.push(format!("the mount on {place} in /etc/fstab hides files that the members need"));
+            }
+        }
+    }
+
+    fn check_place(&mut self, path: &str, entry: &Entry, record: &Record) {
+        let is_directory = matches!(entry.content, Content::Directory { .. });
+        if is_directory && record.files.contains(path) {
+            self.obstacles.push(format!("{path} is a directory in the overlay, but a file in the image"));
+        } else if !is_directory && record.directories.contains(path) {
+            self.obstacles.push(format!("{path} is a directory in the image, but not in the overlay"));
+        }
+    }
+
+    fn check_account(
+        &mut self,
+        path: &str,
+        entry: &Entry,
+        record: &Record,
+        (kind, name): (&str, &str),
+        known: Option<&BTreeSet<String>>,
+    ) {
+        let is_number = name.bytes().all(|byte| byte.is_ascii_digit());
+        if is_number || name == "root" || known.is_none_or(|known| known.contains(name)) {
+            return;
+        }
+        // A private file arrives once the OS runs, which may know further accounts by then.
+        if entry.is_private() && record.late_accounts.contains(name) {
+            return;
+        }
+        let problem = format!("{path} belongs to the {kind} {name}, which the image lacks");
+        if entry.is_private() && record.has_directory_service {
+            self.warnings.push(format!("{problem}; its directory service must know that name"));
+        } else {
+            self.obstacles.push(problem);
+        }
+    }
+}
+
+/// Prints warnings, up to a limit.
+pub(super) fn print_warnings(cx: &mut Context<'_, '_>, warnings: &[String]) -> Result<(), Failure> {
+    warnings.iter().take(PRINTED_MAX).try_for_each(|warning| cx.note(&format!("! {warning}")))?;
+    if warnings.len() > PRINTED_MAX {
+        cx.note(&format!("! and {} more warnings", warnings.len() - PRINTED_MAX))?;
+    }
+    Ok(())
+}
+
+/// Returns the users or groups that a node has after its overlay; none if that depends on the node.
+fn accounts(overlay: &Overlay, path: &str, of_image: &BTreeSet<String>) -> Option<BTreeSet<String>> {
+    match overlay.entries.get(path) {
+        None => Some(of_image.clone()),
+        Some(entry @ Entry { content: Content::File(bytes), .. }) if !entry.is_private() => {
+            Some(account_names(&String::from_utf8_lossy(bytes)))
+        }
+        Some(_) => None,
+    }
+}
+
+/// Returns whether the node gives an entry its owner.
+fn sets_owner(path: &str, entry: &Entry, record: &Record) -> bool {
+    match entry.content {
+        Content::Link(_) => false,
+        Content::Directory { is_enforced } => is_enforced || !record.directories.contains(path),
+        Content::File(_) | Content::Template(_) => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(words: &str) -> BTreeSet<String> {
+        words.split(' ').map(str::to_owned).collect()
+    }
+
+    fn image() -> Record {
+        Record {
+            users: names("root sshd munge"),
+            groups: names("root munge"),
+            late_accounts: names("late"),
+            services: names("sshd.service NetworkManager.service"),
+            directories: names("/etc /etc/slurm"),
+            files: names("/etc/motd"),
+            ..Record::default()
+        }
+    }
+
+    /// Returns an overlay of lines `MODE OWNER PATH CONTENT`. The content `/` is a directory, and `->TARGET` a link.
+    fn overlay(lines: &[&str]) -> Overlay {
+        let mut overlay = Overlay::default();
+        for line in lines {
+            let [mode, owner, path, text] = line.splitn(4, ' ').collect::<Vec<_>>()[..] else { panic!("{line}") };
+            let content = match text.strip_prefix("->") {
+                Some(target) => Content::Link(target.to_owned()),
+                None if text == "/" => Content::Directory { is_enforced: false },
+                None => Content::File(text.into()),
+            };
+            let mode = u32::from_str_radix(mode, 8).expect("a mode");
+            overlay.entries.insert(path.to_owned(), Entry { mode, owner: owner.to_owned(), content });
+        }
+        overlay
+    }
+
+    #[test]
+    fn an_overlay_that_would_stop_the_boot_has_an_obstacle() {
+        let passwd = "644 root:root /etc/passwd root:x\nsshd:x\nslurm:x";
+        for (lines, obstacle) in [
+            (&["644 slurm:root /a x"][..], Some("user slurm")),
+            (&["400 munge:wheel /a x"], Some("group wheel")),
+            (&["644 late:root /a x"], Some("user late")),
+            (&["400 late:late /a x", "644 7:8 /b x", "755 slurm:slurm /etc/slurm /"], None),
+            (&["644 slurm:root /a x", passwd], None),
+            (&["644 munge:root /a x", passwd], Some("user munge")),
+            (&["644 root:root /etc/passwd root:x"], Some("user sshd")),
+            (&["644 root:root /etc/slurm x"], Some("a directory in the image")),
+            (&["755 root:root /etc/motd /"], Some("a file in the image")),
+            (&["777 root:root /etc/systemd/system/sshd.service ->/dev/null"], Some("sshd.service is masked")),
+        ] {
+            let found = Findings::of(&overlay(lines), Some(&image())).obstacles;
+            assert_eq!(found.len(), usize::from(obstacle.is_some()), "{lines:?}: {found:?}");
+            assert!(obstacle.is_none_or(|text| found[0].contains(text)), "{lines:?}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn a_risky_file_has_a_warning() {
+        let record = Record { has_directory_service: true, ..image() };
+        for (line, warning) in [
+            ("644 root:root /etc/munge/munge.key x", "boot network"),
+            ("644 root:root /opt/tls.pem -----BEGIN EC PRIVATE KEY-----", "boot network"),
+            ("644 root:root /etc/hosts.ww x", "Warewulf"),
+            ("644 root:root /etc/ssh/sshd_config.d/site.conf PermitRootLogin no", "PermitRootLogin"),
+            ("644 root:root /etc/fstab nfs:/root /root nfs", "hides"),
+            ("644 root:root /etc/fstab /dev/sda1 / ext4", "left out"),
+            ("600 root:root /etc/ssh/ssh_host_ed25519_key x", "left out"),
+            ("400 alice:root /home/alice/key x", "directory service"),
+        ] {
+            let found = Findings::of(&overlay(&[line]), Some(&record));
+            assert!(matches!(&found.warnings[..], [only] if only.contains(warning)), "{line}: {found:?}");
+            assert!(found.obstacles.is_empty(), "{line}: {found:?}");
+        }
+        assert!(Findings::of(&overlay(&["400 munge:munge /etc/munge/munge.key x"]), Some(&record)).warnings.is_empty());
+    }
+}

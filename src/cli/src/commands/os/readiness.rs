@@ -1,0 +1,184 @@
+//! Checks before a deployment that each node would get what is configured for it, and names what it would not.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use collective_api::{DISK_SUFFIX, ErrorCode, NodeSettings, Target, call};
+use collective_boot::settings::{Attributes, ENCRYPTION, encryption_obstacle, needed_modules, unapplied};
+use collective_image::{Architecture, Record};
+use collective_nodes::schema::{self, DEFINITIONS, Effect};
+use collective_nodes::secrets::HIDDEN;
+
+use super::fit::{Findings, image_obstacles, print_warnings};
+use super::preview::Preview;
+use super::services::BootServices;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::format::fold_for_people;
+use crate::hints::shell_word;
+use crate::render::shortened;
+use crate::timeouts::MANY_TIMEOUT;
+
+const ARCHITECTURE: &str = "id.architecture";
+
+/// The nodes that each problem concerns.
+#[derive(Debug, Default)]
+pub(super) struct Problems<'a>(BTreeMap<String, Vec<&'a str>>);
+
+impl<'a> Problems<'a> {
+    pub(super) fn add(&mut self, node: &'a NodeSettings, problems: impl IntoIterator<Item = String>) {
+        for problem in problems {
+            self.0.entry(problem).or_default().push(node.node.as_str());
+        }
+    }
+
+    /// Prints one warning for each problem.
+    pub(super) fn print(self, cx: &mut Context<'_, '_>) -> Result<(), Failure> {
+        let mut warnings = Vec::new();
+        for (problem, nodes) in self.0 {
+            warnings.push(format!("{}: {problem}", shortened(&fold_for_people(nodes))));
+        }
+        print_warnings(cx, &warnings)
+    }
+}
+
+/// Refuses a deployment that would leave a disk unencrypted against the wish of its node.
+pub(super) fn require_encryption(preview: &Preview) -> Result<(), Failure> {
+    let mut problems = Problems::default();
+    for node in &preview.nodes {
+        problems.add(node, encryption_obstacle(&preview.profile, &node.settings.attributes));
+    }
+    let Some((why, nodes)) = problems.0.pop_first() else { return Ok(()) };
+    let nodes = shortened(&fold_for_people(nodes));
+    let hint = format!("to install without encryption: collective attrib {} {ENCRYPTION}=none", shell_word(&nodes));
+    Err(refuse(ErrorCode::BadData, format!("nothing was deployed: {nodes}: {why}"), hint))
+}
+
+/// Refuses a deployment that the image or its overlay cannot carry out.
+pub(super) fn require_image(
+    cx: &mut Context<'_, '_>,
+    preview: &Preview,
+    record: Option<&Record>,
+) -> Result<(), Failure> {
+    if let Some(record) = record {
+        let mut obstacles = image_obstacles(record, &preview.overlay);
+        if preview.profile.name.ends_with(DISK_SUFFIX) && !record.missing_for_disk.is_empty() {
+            obstacles.push(format!("--disk needs these packages in the image: {}", record.missing_for_disk.join(", ")));
+        }
+        if let Some(first) = obstacles.first() {
+            let hint = "correct the image, and import it again";
+            return Err(refuse(ErrorCode::BadData, format!("nothing was deployed: {first}"), hint));
+        }
+        require_architecture(cx, &preview.nodes, record, "nothing was deployed")?;
+    }
+    Findings::of(&preview.overlay, record).report(cx, "nothing was deployed")
+}
+
+/// Fails if a node is known to have another architecture than an image: by its attribute, or by its last network boot.
+pub(super) fn require_architecture(
+    cx: &mut Context<'_, '_>,
+    nodes: &[NodeSettings],
+    record: &Record,
+    consequence: &str,
+) -> Result<(), Failure> {
+    let Some(of_image) = record.architecture else { return Ok(()) };
+    let heard = heard_with_another(cx, of_image)?;
+    let mut others = Vec::new();
+    for node in nodes {
+        let is_other =
+            match node.settings.attributes.get(ARCHITECTURE).and_then(|word| word.parse::<Architecture>().ok()) {
+                Some(own) => own != of_image,
+                None => heard.contains(node.node.as_str()),
+            };
+        if is_other {
+            others.push(node.node.as_str());
+        }
+    }
+    if others.is_empty() {
+        return Ok(());
+    }
+    let others = shortened(&fold_for_people(others));
+    let message = format!("{consequence}: the image is for {of_image}, which is not the architecture of {others}");
+    Err(refuse(
+        ErrorCode::BadData,
+        message,
+        "give them an image of their own: collective os import NAME SOURCE --arch ARCH",
+    ))
+}
+
+/// Returns the nodes whose firmware has told a boot service another architecture than this one.
+fn heard_with_another(cx: &mut Context<'_, '_>, architecture: Architecture) -> Result<BTreeSet<String>, Failure> {
+    let servers = cx.call(call::Profiles, ANSWER_TIMEOUT)?.servers;
+    let services = &BootServices::of(cx);
+    let statuses: Vec<_> = std::thread::scope(|scope| {
+        let ask = |addresses: &Vec<_>| addresses.iter().find_map(|at| services.status_with_architectures(*at).ok());
+        let polls: Vec<_> = servers.values().map(|addresses| scope.spawn(move || ask(addresses))).collect();
+        polls.into_iter().filter_map(|poll| poll.join().ok().flatten()).collect()
+    });
+    let heard = statuses.into_iter().flat_map(|status| status.architectures);
+    Ok(heard.filter(|(word, _)| word != architecture.word()).flat_map(|(_, nodes)| nodes).collect())
+}
+
+/// Prints the attributes of these nodes that would not reach them with a profile.
+pub(super) fn warn_about_settings(
+    cx: &mut Context<'_, '_>,
+    preview: &Preview,
+    record: Option<&Record>,
+    noderange: &str,
+) -> Result<(), Failure> {
+    let of_overlay = [false, true].map(|are_private| preview.overlay.templates(are_private));
+    let texts = preview.profile.templates.values().chain(of_overlay.iter().flat_map(BTreeMap::values));
+    let templates: Vec<_> = texts.map(String::as_str).collect();
+    let mut secrets = unused_secrets(cx, noderange);
+    let mut problems = Problems::default();
+    for node in &preview.nodes {
+        let attributes = with_secrets(node, secrets.remove(node.node.as_str()).unwrap_or_default());
+        problems.add(node, unapplied(node.node.as_str(), &attributes, preview.profile.is_image(), &templates));
+        if let Some(record) = record {
+            problems.add(node, missing_in_image(node, record));
+        }
+    }
+    problems.print(cx)
+}
+
+/// Returns the attributes of a node that the product would not apply to an image, each with the reason.
+pub(crate) fn unapplied_of(cx: &mut Context<'_, '_>, node: &NodeSettings) -> Vec<String> {
+    let name = node.node.as_str();
+    let attributes = with_secrets(node, unused_secrets(cx, name).remove(name).unwrap_or_default());
+    unapplied(name, &attributes, true, &[])
+}
+
+/// Returns the attributes of a node, with placeholders for its secrets and for these further ones.
+fn with_secrets(node: &NodeSettings, more: Vec<String>) -> Attributes {
+    let mut attributes = node.settings.attributes.clone();
+    attributes.extend(node.secrets.iter().cloned().chain(more).map(|name| (name, HIDDEN.to_owned())));
+    attributes
+}
+
+/// Returns the secrets without effect that each node has. The settings of a node name only those that it may receive.
+fn unused_secrets(cx: &mut Context<'_, '_>, noderange: &str) -> BTreeMap<String, Vec<String>> {
+    let unused = DEFINITIONS.iter().filter(|it| it.effect() == Effect::None && schema::is_sealed(it.name));
+    let names = unused.map(|definition| definition.name.to_owned()).collect();
+    let request = call::Attributes { target: Target::Nodes(noderange.to_owned()), names, blame: false, stale: false };
+    let mut found = BTreeMap::new();
+    for node in cx.call_optional(request, MANY_TIMEOUT).map(|answer| answer.nodes).unwrap_or_default() {
+        let set = node.attributes.iter().filter(|(_, it)| it.value.as_ref().is_some_and(|value| !value.is_empty()));
+        found.insert(node.node, set.map(|(name, _)| name.to_string()).collect());
+    }
+    found
+}
+
+/// Returns what an image lacks to apply the attributes of a node.
+fn missing_in_image(node: &NodeSettings, record: &Record) -> Vec<String> {
+    let attributes = &node.settings.attributes;
+    let mut problems = Vec::new();
+    if attributes.get("ntp.servers").is_some_and(|servers| !servers.is_empty()) && !record.has_time_service() {
+        problems.push(
+            "ntp.servers: it has no effect, because the image has neither chrony nor systemd-timesyncd".to_owned(),
+        );
+    }
+    for module in needed_modules(node.node.as_str(), attributes) {
+        if !record.modules.contains(module) {
+            problems.push(format!("an interface needs the module {module}, which the image's kernel lacks"));
+        }
+    }
+    problems
+}

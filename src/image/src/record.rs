@@ -1,0 +1,116 @@
+//! What the import has found out about an image. It is stored with the image, and overlays and deployments are checked against it.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Architecture;
+
+/// The network services and the units of sshd, each in the order in which a node prefers them.
+const NETWORK_UNITS: [&str; 2] = ["NetworkManager.service", "systemd-networkd.service"];
+const SSH_UNITS: [&str; 2] = ["ssh.service", "sshd.service"];
+/// No network service configures a NIC that udev has not seen.
+const UDEV_UNITS: [&str; 2] = ["systemd-udevd.service", "systemd-udev-trigger.service"];
+
+/// The facts about one image. A later release may add fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Record {
+    /// The architecture of its programs; none for one that has no name here.
+    pub architecture: Option<Architecture>,
+    /// The release of the kernel that boots.
+    pub kernel: String,
+    /// The architecture of that kernel; none for an unknown format.
+    pub kernel_architecture: Option<Architecture>,
+    /// The releases of all its kernels.
+    pub kernels: Vec<String>,
+    /// The modules that the first stage has, including the built-in ones.
+    pub drivers: BTreeSet<String>,
+    /// All modules of the kernel.
+    pub modules: BTreeSet<String>,
+    /// The names in `/etc/passwd`.
+    pub users: BTreeSet<String>,
+    /// The names in `/etc/group`.
+    pub groups: BTreeSet<String>,
+    /// The users and groups that systemd-sysusers creates during the boot.
+    pub late_accounts: BTreeSet<String>,
+    /// Whether it also looks accounts up in a directory service.
+    pub has_directory_service: bool,
+    /// Its systemd services.
+    pub services: BTreeSet<String>,
+    /// Its masked units.
+    pub masked_units: BTreeSet<String>,
+    /// What it lacks to be written to a disk.
+    pub missing_for_disk: Vec<String>,
+    /// Whether it runs with enforcing SELinux.
+    pub is_selinux_enforcing: bool,
+    /// The size of its files.
+    pub unpacked_bytes: u64,
+    /// Its directories near the top, where an overlay cannot put a file.
+    pub directories: BTreeSet<String>,
+    /// Its files in `/etc`, where an overlay cannot put a directory.
+    pub files: BTreeSet<String>,
+}
+
+impl Record {
+    /// Returns why no node could reach the state `running` with this image.
+    pub fn obstacles(&self) -> Vec<String> {
+        let mut found = Vec::new();
+        if let Some((programs, kernel)) = self.architecture.zip(self.kernel_architecture)
+            && programs != kernel
+        {
+            found.push(format!("the image's kernel is for {kernel}, but its programs are for {programs}"));
+        }
+        let mut masked: Vec<_> = UDEV_UNITS.into_iter().filter(|unit| self.masked_units.contains(*unit)).collect();
+        for alternatives in [NETWORK_UNITS, SSH_UNITS] {
+            let installed: Vec<_> = alternatives.into_iter().filter(|unit| self.services.contains(*unit)).collect();
+            if installed.iter().all(|unit| self.masked_units.contains(*unit)) {
+                masked.extend(installed.first());
+            }
+        }
+        found.extend(masked.into_iter().map(|unit| format!("{unit} is masked, and no node can be reached without it")));
+        found
+    }
+
+    /// Returns whether it has a service that the built-in overlay configures with `ntp.servers`.
+    pub fn has_time_service(&self) -> bool {
+        let units = ["chrony.service", "chronyd.service", "systemd-timesyncd.service"];
+        units.into_iter().any(|unit| self.services.contains(unit) && !self.masked_units.contains(unit))
+    }
+
+    pub(crate) fn has_network_service(&self) -> bool {
+        NETWORK_UNITS.into_iter().any(|unit| self.services.contains(unit))
+    }
+
+    pub(crate) fn has_ssh_service(&self) -> bool {
+        SSH_UNITS.into_iter().any(|unit| self.services.contains(unit))
+    }
+}
+
+/// Returns the names in the text of `/etc/passwd` or `/etc/group`.
+pub fn account_names(text: &str) -> BTreeSet<String> {
+    text.lines().filter_map(|line| line.split_once(':')).map(|(name, _)| name.to_owned()).collect()
+}
+
+/// Returns whether a file is a key that only its node should have, by its absolute path or its content.
+pub fn is_private_key(path: &str, content: &[u8]) -> bool {
+    let name = path.rsplit('/').next().unwrap_or_default();
+    let has_key_name = matches!(name, "munge.key" | "slurm.key" | "jwt_hs256.key") || name.ends_with(".keytab");
+    let is_pem_header = |line: &[u8]| line.starts_with(b"-----BEGIN ") && line.ends_with(b"PRIVATE KEY-----");
+    !content.is_empty()
+        && (has_key_name || content.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).any(is_pem_header))
+}
+
+/// Returns whether a configuration of sshd keeps the members from logging in as root.
+pub fn denies_root_login(sshd_config: &str) -> bool {
+    for line in sshd_config.to_ascii_lowercase().lines() {
+        let mut words = line.split([' ', '\t', '=']).filter(|word| !word.is_empty());
+        // The first value counts.
+        match words.next() {
+            Some("permitrootlogin") => return matches!(words.next(), Some("no" | "forced-commands-only")),
+            Some("match") => break,
+            _ => {}
+        }
+    }
+    false
+}

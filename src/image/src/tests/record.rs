@@ -1,0 +1,132 @@
+//! Tests what the import chooses, records and warns about.
+
+use serde_json::json;
+
+use super::*;
+
+/// Changes the root of a workplace with a shell script.
+fn change(dir: &TempDir, script: &str) {
+    output_of(&format!("cd $1/root; modules=usr/lib/modules/6.10; {script}"), dir.path());
+}
+
+#[test]
+fn a_driver_is_selected_by_its_name_wherever_it_lies() {
+    if !can_build() {
+        return;
+    }
+    let dir = workplace();
+    change(
+        &dir,
+        r"mkdir -p $modules/updates/dkms $modules/extra etc/modprobe.d; cd $modules
+        echo kernel/drivers/net/ethernet/acme/moved-away.ko >modules.order
+        touch updates/dkms/moved-away.ko updates/dkms/ice.ko updates/dkms/nic.ko extra/gpu.ko extra/raid.ko
+        printf '\0alloc_etherdev_mqs\0' >extra/unheard.ko
+        sed -i /ethernet/d modules.dep; find updates extra -name '*.ko' | sed 's/$/:/' >>modules.dep
+        printf 'options ice x=1\noptions gpu y=2\ninstall ice /bin/true\n' >$1/root/etc/modprobe.d/site.conf",
+    );
+    let image =
+        import_with(&dir, "@root", &Choices { drivers: &["raid".to_owned()], ..Choices::default() }).expect("no error");
+    let drivers = Vec::from_iter(image.record.drivers.iter().map(String::as_str));
+    assert_eq!(drivers, ["ice", "moved_away", "nic", "raid", "unheard"]);
+    let first_stage = output_of("gzip -dc $1", &image.first_stage);
+    assert!(first_stage.contains("updates/dkms/ice.ko\0") && first_stage.contains("options ice x=1\n"));
+    assert!(!first_stage.contains("options gpu") && !first_stage.contains("install ice"));
+    let error = import_with(&dir, "@root", &Choices { drivers: &["typo".to_owned()], ..Choices::default() });
+    assert!(error.expect_err("it is refused").to_string().contains("no module typo"));
+}
+
+#[test]
+fn the_user_selects_the_kernel_and_the_architecture_or_hears_why_not() {
+    if !can_build() {
+        return;
+    }
+    let dir = workplace();
+    change(&dir, "printf 'kernel/%s.ko\\n' squashfs overlay loop >usr/lib/modules/6.9/modules.builtin");
+    assert!(import(&dir, "@root").expect("no error").notes[0].contains("also has the kernels 6.9"));
+    let image = import_with(&dir, "@root", &Choices { kernel: Some("6.9"), ..Choices::default() }).expect("no error");
+    assert_eq!(fs::read_to_string(&image.kernel).expect("no error"), "old kernel");
+    for (choices, cause) in [
+        (Choices { kernel: Some("6.8"), ..Choices::default() }, "its kernels: 6.10, 6.9"),
+        (Choices { architecture: Some(Architecture::Aarch64), ..Choices::default() }, "for x86_64, not for aarch64"),
+    ] {
+        assert!(import_with(&dir, "@root", &choices).expect_err(cause).to_string().contains(cause));
+    }
+}
+
+#[test]
+fn an_index_yields_the_wanted_architecture_or_the_only_one_that_is_stored() {
+    if !can_build() {
+        return;
+    }
+    let dir = workplace();
+    let blobs = dir.path().join("layout/blobs/sha256");
+    fs::create_dir_all(&blobs).expect("no error");
+    let store = |bytes: &[u8]| {
+        let hash = HEXLOWER.encode(digest(&SHA256, bytes).as_ref());
+        fs::write(blobs.join(&hash), bytes).expect("no error");
+        json!({ "digest": format!("sha256:{hash}") })
+    };
+    change(&dir, "tar -cf ../amd64 .");
+    change(&dir, r"printf '\267' | dd of=usr/lib/systemd/systemd bs=1 seek=18 conv=notrunc 2>&1; tar -cf ../arm64 .");
+    change(&dir, "cp usr/lib/systemd/systemd ../busybox; touch ../layout/oci-layout");
+    let manifests = ["amd64", "arm64"].map(|name| {
+        let layer = store(&fs::read(dir.path().join(name)).expect("no error"));
+        let mut manifest = store(json!({ "layers": [layer] }).to_string().as_bytes());
+        manifest["platform"] = json!({ "architecture": name });
+        manifest
+    });
+    let mut index = store(json!({ "manifests": manifests }).to_string().as_bytes());
+    index["annotations"] = json!({ "io.containerd.image.name": "docker.io/library/node:9" });
+    fs::write(dir.path().join("layout/index.json"), json!({ "manifests": [index] }).to_string()).expect("no error");
+
+    let choices = Choices { architecture: Some(Architecture::Aarch64), ..Choices::default() };
+    let image = import_with(&dir, "oci:@layout:node:9", &choices).expect("no error");
+    assert!(image.record.architecture == Some(Architecture::Aarch64) && image.boot_script.contains("ttyAMA0"));
+    fs::remove_file(blobs.join(&manifests[0]["digest"].as_str().expect("no error")[7..])).expect("no error");
+    assert_eq!(import(&dir, "@layout").expect("no error").record.architecture, Some(Architecture::Aarch64));
+}
+
+#[test]
+fn what_would_surprise_the_user_is_named() {
+    if !can_build() {
+        return;
+    }
+    let policy = "mkdir -p etc/selinux/targeted/policy; printf 'SELINUX=enforcing\\nSELINUXTYPE=targeted\\n' >etc/selinux/config";
+    for (script, expected) in [
+        ("mkdir -p root/.ssh; echo '-----BEGIN OPENSSH PRIVATE KEY-----' >root/.ssh/id", "contains /root/.ssh/id,"),
+        ("mkdir etc/munge; echo key >etc/munge/munge.key", "contains /etc/munge/munge.key,"),
+        ("mkdir etc/ssh; echo PermitRootLogin no >etc/ssh/sshd_config", "PermitRootLogin"),
+        ("rm -r usr/lib/grub usr/sbin/sfdisk", "fdisk, GRUB"),
+        ("ln -s /dev/null etc/systemd/system/getty.target", "masked in the image, and stay so: getty.target"),
+        ("ln -s /dev/null etc/systemd/system/systemd-udevd.service", "systemd-udevd.service is masked"),
+        (": >etc/systemd/system/systemd-networkd.service", "systemd-networkd.service is masked"),
+        (r"printf '%56sARM\144' '' >$modules/vmlinuz", "kernel is for aarch64"),
+        (policy, "lacks its policy"),
+        (&format!("{policy}; touch etc/selinux/targeted/policy/policy.33"), "policycoreutils"),
+    ] {
+        let dir = workplace();
+        change(&dir, &format!("mkdir -p etc/systemd/system; {script}"));
+        let image = import(&dir, "@root").expect("no error");
+        let said = [image.notes.clone(), image.record.obstacles()].concat().join("\n");
+        assert!(said.contains(expected), "{script}: {said}");
+        assert_eq!(image.boot_script.contains("enforcing=0"), script.contains("selinux"), "{script}");
+    }
+}
+
+#[test]
+fn a_tar_file_loses_nothing_silently() {
+    if !can_build() {
+        return;
+    }
+    let dir = workplace();
+    for (key, value) in [("GNU.sparse.major", "1"), ("SCHILY.acl.access", "user::rw-,user:7:rw-,mask::rw-")] {
+        let mut builder = Builder::new(Vec::new());
+        builder.append_dir_all(".", dir.path().join("root")).expect("no error");
+        builder.append_pax_extensions([(key, value.as_bytes())]).expect("no error");
+        append(&mut builder, "opt/file=text");
+        fs::write(dir.path().join(key), builder.into_inner().expect("no error")).expect("no error");
+    }
+    assert!(error_of(&dir, "@GNU.sparse.major").contains("without --sparse"));
+    let notes = import(&dir, "@SCHILY.acl.access").expect("no error").notes;
+    assert!(notes.iter().any(|note| note.contains("ACLs") && note.ends_with("/opt/file")), "{notes:?}");
+}
