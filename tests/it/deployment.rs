@@ -1,8 +1,12 @@
 //! Tests OS deployment with real members and boot services on loopback, where each node is a source address.
 //! `tests/boot/lab.py` boots virtual machines through DHCP and TFTP.
 
+mod effects;
+mod families;
 mod images;
 mod interfaces;
+mod pool;
+mod readiness;
 mod states;
 mod tickets;
 
@@ -16,7 +20,7 @@ use std::process::{Child, Command, Stdio};
 use crate::actions::script;
 use crate::jobs::{Machines, detach, interrupt, outcome};
 use crate::power::{at_terminal, in_background};
-use crate::test_member::{COLLECTIVE, PATIENCE, Plan, TestMember, assemble, clean, run, wait_for, wait_until};
+use crate::test_member::{COLLECTIVE, Output, PATIENCE, Plan, TestMember, assemble, clean, run, wait_for, wait_until};
 
 const KERNEL: &str = "not really a kernel";
 const INSTALLER: &str = "#!ipxe\nINSTALLER {{ self_path }} {{ files.linux }} {{ servers | length }}\n";
@@ -107,6 +111,14 @@ fn ok(site: &TestMember, line: &str) -> String {
 #[track_caller]
 fn refuses(site: &TestMember, line: &str, code: i32) -> String {
     site.refuses(&line.split(' ').collect::<Vec<_>>(), code)
+}
+
+/// Returns what the member tells its boot service about all nodes.
+fn boot_nodes(site: &TestMember) -> serde_json::Value {
+    let body = r#"{"request":"boot-nodes","member":"mgt1","known":[]}"#;
+    let mut curl = clean("curl");
+    curl.args(["-sf", "-H", "Content-Type: application/json", "-d", body, "http://localhost/v1/requests"]);
+    serde_json::from_str(&run(curl.arg("--unix-socket").arg(site.socket())).good()).expect("JSON")
 }
 
 /// Writes a profile with one file, and returns its directory.

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use collective::config::{Config, KEYS, Layer};
-use collective::nodes::schema::{DEFINITIONS, Values};
+use collective::nodes::schema::{DEFINITIONS, Effect, Values};
 use collective::proto::request::{ErrorCode, EventKind};
 
 use super::test_member::collective;
@@ -39,10 +39,11 @@ fn the_reference_lists_all_exit_codes() {
 
 #[test]
 fn the_reference_lists_all_attributes() {
-    let rows: Vec<_> = DEFINITIONS
-        .iter()
-        .map(|attribute| format!("| `{}` | {} | {} |", attribute.name, values(attribute.values), attribute.about))
-        .collect();
+    let mut rows = Vec::new();
+    for attribute in DEFINITIONS {
+        let effect = if attribute.effect() == Effect::None { " (no effect)" } else { "" };
+        rows.push(format!("| `{}` | {} | {}{effect} |", attribute.name, values(attribute.values), attribute.about));
+    }
     check_table("docs/reference/attributes.md", "the schema", &rows);
 }
 

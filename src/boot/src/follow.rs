@@ -63,7 +63,6 @@ fn read_changes(service: &Service, version: &mut String) -> Result<bool, Refusal
     loop {
         let known = read(&service.table).digests.clone();
         let changes = service.daemon.call(call::BootNodes { member: found.member.clone(), known })?;
-        service.leases.set_stored(changes.leases);
         let conflicts = write(&service.table).update(changes.buckets);
         if let Some(first) = conflicts.first() {
             eprintln!(
@@ -72,6 +71,7 @@ fn read_changes(service: &Service, version: &mut String) -> Result<bool, Refusal
             );
         }
         if !changes.more {
+            service.leases.set_stored(changes.leases);
             break;
         }
     }

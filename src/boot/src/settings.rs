@@ -61,8 +61,12 @@ pub fn encryption_obstacle(profile: &OsProfile, attributes: &Attributes) -> Opti
 }
 
 fn is_read_by(templates: &[&str], attribute: &str) -> bool {
-    let last = attribute.rfind('.').map_or(attribute, |dot| &attribute[dot..]);
-    templates.iter().any(|text| text.contains(last))
+    // A template may reach the attributes of an interface through a loop.
+    let in_template = match attribute.rfind('.') {
+        Some(dot) if attribute.starts_with("net.") => &attribute[dot..],
+        _ => attribute,
+    };
+    templates.iter().any(|text| text.contains(in_template))
 }
 
 pub(crate) fn links_of(node: &str, attributes: &Attributes, problems: &mut Vec<String>) -> Vec<Link> {

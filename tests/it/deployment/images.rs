@@ -9,14 +9,14 @@ use super::*;
 const KEY: &str = "hush-munge-key";
 
 /// A member with the image `compute`, whose overlay has secrets.
-struct Rack {
-    site: TestMember,
-    service: Service,
-    machines: Machines,
+pub(super) struct Rack {
+    pub(super) site: TestMember,
+    pub(super) service: Service,
+    pub(super) machines: Machines,
 }
 
 impl Rack {
-    fn start() -> Option<Self> {
+    pub(super) fn start() -> Option<Self> {
         if Command::new("mksquashfs").arg("-version").output().is_err() {
             test_support::skip("squashfs-tools is not installed");
             return None;
@@ -44,31 +44,31 @@ impl Rack {
     }
 
     /// Starts a boot, and returns the node's own path.
-    fn begin_boot(&self, node: u8) -> String {
+    pub(super) fn begin_boot(&self, node: u8) -> String {
         wait_for("the image is served", PATIENCE, || {
             Some(self.service.boot(node).split_once("collective.self=")?.1.split(' ').next()?.to_owned())
         })
     }
 
     /// Reports as the OS does, and returns whether the node has received its secrets.
-    fn finish_boot(&self, own: &str, host_key: &str) -> bool {
+    pub(super) fn finish_boot(&self, own: &str, host_key: &str) -> bool {
         assert_eq!(self.service.post(&format!("{own}/hostkey"), host_key), 200);
         assert_eq!(self.service.curl("127.0.0.99", &format!("{own}/state"), &["--data-binary", "running"]).0, 200);
         self.has_sent_secrets()
     }
 
-    fn boot(&self, node: u8) -> bool {
+    pub(super) fn boot(&self, node: u8) -> bool {
         self.finish_boot(&self.begin_boot(node), &self.new_host_key())
     }
 
-    fn new_host_key(&self) -> String {
+    pub(super) fn new_host_key(&self) -> String {
         let key = self.site.home().join("host");
         let _ = fs::remove_file(&key);
         run(clean("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-f"]).arg(&key)).good();
         fs::read_to_string(key.with_extension("pub")).expect("a public key")
     }
 
-    fn has_sent_secrets(&self) -> bool {
+    pub(super) fn has_sent_secrets(&self) -> bool {
         let path = self.site.home().join("sent");
         let sent = fs::read_to_string(&path).expect("the manager has logged in");
         fs::remove_file(path).expect("our directory");

@@ -220,7 +220,10 @@ impl ReadSnapshot {
             found.buckets.push(BootBucket { index, digest, nodes: nodes.collect() });
         }
         let members = MemberNetworks::all(&self.values, &self.election.roster, &BTreeMap::new());
-        if let Some(own) = members.iter().find(|networks| networks.name == *member) {
+        // They need all nodes evaluated, so only the last response has them.
+        if !found.more
+            && let Some(own) = members.iter().find(|networks| networks.name == *member)
+        {
             found.leases.extend(inventory_reservations(&self.values, &own.pools));
         }
         found
