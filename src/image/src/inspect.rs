@@ -169,7 +169,8 @@ fn missing_for_disk(root: &Root) -> Vec<String> {
         root.files_below("boot/efi/EFI").iter().any(|path| path.contains("/grub") && path.ends_with(".efi"));
     let platforms = ["usr/lib/grub", "usr/share/grub2"].map(|dir| root.names_in(dir)).concat();
     let has_platform = platforms.iter().any(|name| name == "i386-pc" || name.ends_with("-efi"));
-    if !has_vendor_loader && !(has_platform && has_any(&["grub-install", "grub2-install"])) {
+    let can_build_loader = has_platform && has_any(&["grub-install", "grub2-install"]);
+    if !has_vendor_loader && !can_build_loader {
         missing.push("GRUB for BIOS or UEFI");
     }
     if !has_any(&["update-initramfs", "dracut"]) {
