@@ -93,7 +93,7 @@ impl Watch<'_> {
                 Some(Input::Node(event)) => self.on_event(cx, &mut progress, event)?,
                 Some(Input::Console(Some(line))) => self.on_line(cx, &mut progress, line)?,
                 Some(Input::Console(None)) => {
-                    self.fail(cx, &progress, &format!("the machine has stopped: {}", progress.last_line))?
+                    self.fail(cx, &progress, &format!("the machine has stopped: {}", progress.last_line))?;
                 }
                 None => self.fail(
                     cx,
