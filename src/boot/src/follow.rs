@@ -63,7 +63,6 @@ fn read_changes(service: &Service, version: &mut String) -> Result<bool, Refusal
     loop {
         let known = read(&service.table).digests.clone();
         let changes = service.daemon.call(call::BootNodes { member: found.member.clone(), known })?;
-        service.leases.set_stored(changes.leases);
         let conflicts = write(&service.table).update(changes.buckets);
         if let Some(first) = conflicts.first() {
             eprintln!(
@@ -72,6 +71,7 @@ fn read_changes(service: &Service, version: &mut String) -> Result<bool, Refusal
             );
         }
         if !changes.more {
+            service.leases.set_stored(changes.leases);
             break;
         }
     }
@@ -96,6 +96,7 @@ fn register(service: &Service, has_registered: &mut bool) -> Result<(), Refusal>
         let pools = service.options.pools.iter().map(Pool::ends).collect();
         service.daemon.call(call::RegisterBootNetworks { networks, pools })?;
         *has_registered = true;
+        service.leases.set_published();
     }
     if !is_published {
         service.daemon.call(call::RegisterBootServer { addresses })?;
