@@ -123,7 +123,6 @@ fn a_job_has_its_node_to_itself_between_its_steps() {
         let refused = site.run(&words(line));
         assert!(refused.code == 107 && refused.stderr.contains(&first), "{line}: {refused:?}");
     }
-    site.ok(&words("power n1 off"));
     let second = site.run(&words("power n1,n2 diag --at-once 2 --detach"));
     assert!(second.code == 0 && second.stderr.contains(&first), "{second:?}");
     machines.wait_for("n2 power diag");
@@ -131,6 +130,32 @@ fn a_job_has_its_node_to_itself_between_its_steps() {
     machines.clear("fail n1 check");
     assert_eq!(outcome(&site, &last_job(&site)), "done: done done");
     assert_eq!(machines.calls().last().map(String::as_str), Some("n1 power diag"));
+}
+
+#[test]
+fn a_job_does_not_undo_a_power_off_until_it_is_retried() {
+    let (site, machines) = one_member();
+    machines.set("hold n1 before");
+    let id = detach(&site, "power n1 reboot --before before --anyway");
+    machines.wait_for("n1 before");
+    site.ok(&words("power n1 off"));
+    machines.clear("hold n1 before");
+    assert_eq!(outcome(&site, &id), "failed: failed");
+    assert_eq!(machines.calls(), ["n1 before", "n1 power off"]);
+    assert!(site.ok(&["jobs", "show", &id]).contains("has powered the node off"));
+    site.ok(&["jobs", "retry", &id]);
+    assert_eq!(outcome(&site, &id), "done: done");
+}
+
+#[test]
+fn a_job_is_not_resumed_without_its_check() {
+    let (site, machines) = one_member();
+    share(&site, "ready", "command = ['/bin/false']\n");
+    let id = detach(&site, "power n[1-2] on --at-once 1 --check ready");
+    assert_eq!(outcome(&site, &id), "paused: failed waiting");
+    site.ok(&words("action remove ready"));
+    assert!(site.refuses(&["jobs", "resume", &id], 111).contains("ready was removed"));
+    assert_eq!(machines.calls(), ["n1 power on"]);
 }
 
 #[test]

@@ -177,6 +177,8 @@ fn the_rights_for_one_rack_boot_an_image_but_do_not_decide_what_is_trusted() {
     let Some(rack) = Rack::start() else { return };
     ok(&rack.site, "rights grant 61001 deploy,edit,run:os-sync --nodes n[1-2]");
     let run_as_user = |line: &str| run(client_of(&rack.site, 61_001).args(line.split(' ')));
+    run_as_user("deploy n1 compute").refused(77);
+    ok(&rack.site, "attrib n2 deployment.profile=compute");
     run_as_user("deploy n1 compute").good();
     assert!(rack.boot(1));
     run_as_user("os sync n1").good();

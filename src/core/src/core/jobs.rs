@@ -144,8 +144,11 @@ impl Driver {
 impl Core {
     /// Notes that this member's state directory is a copy, from which it first started at that time.
     #[doc(hidden)]
-    pub const fn note_restored(&mut self, at: WallTime) {
+    pub fn note_restored(&mut self, at: WallTime) {
         self.jobs.restored_at = Some(at);
+        // An only voter takes up its jobs as it starts. No step begins before their first write is stored.
+        self.cx.out.changed_jobs.extend(self.jobs.candidacies.keys().map(|name| name.as_claim().clone()));
+        self.resign_jobs();
     }
 
     /// Starts no further step of a job, because this member is about to stop. Returns whether a stop at this moment could
@@ -162,7 +165,8 @@ impl Core {
     pub(super) fn update_job_holds(&mut self) {
         self.jobs.are_holds_current &= self.cx.out.changed_jobs.is_empty();
         if !self.jobs.are_holds_current && self.actions.needs_job_holds() {
-            self.actions.job_holds = held_nodes(self.data.documents.values(), self.cx.roster.version.generation, None);
+            let holds = held_nodes(self.data.documents.values(), self.cx.roster.version.generation, None);
+            self.actions.set_job_holds(holds);
             self.jobs.are_holds_current = true;
         }
     }
@@ -255,7 +259,9 @@ impl Core {
         if was_held && !candidacy.lease.is_held() {
             self.resign(name, candidacy);
         }
-        if !candidacy.lease.is_held() || candidacy.driver.is_some() {
+        // What a driver writes must be later than the start from a copy, or it would count as part of that copy.
+        let is_too_early = self.jobs.restored_at == Some(self.cx.now.wall);
+        if !candidacy.lease.is_held() || candidacy.driver.is_some() || is_too_early {
             return;
         }
         // R14: the former driver has started only steps that a quorum has stored, and the barrier brings those.
@@ -367,12 +373,12 @@ impl CoreView<'_> {
         }
         // With other voters, the read barrier has brought what the copy lacks.
         let is_only_voter = site.flatten().map_or(roster.voters(), |site| &site.members).len() == 1;
-        let written_ms = if job.status.has_work() {
-            job.status.updated_ms.max(job.definition.submitted_ms)
-        } else {
-            job.name.written_ms(self.data.documents.values())
-        };
-        let is_from_copy = restored_at.is_some_and(|at| written_ms < at.0);
+        let mut written_ms = job.status.updated_ms.max(job.definition.submitted_ms);
+        // A person may have resumed a job that was at rest in the copy.
+        if !job.status.has_work() {
+            written_ms = written_ms.max(job.name.written_ms(self.data.documents.values()));
+        }
+        let is_from_copy = restored_at.is_some_and(|at| written_ms <= at.0);
         (is_only_voter && is_from_copy).then_some("its member started from a copy of its state directory")
     }
 

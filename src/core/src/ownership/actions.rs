@@ -70,7 +70,9 @@ pub(crate) struct Actions {
     /// Whether no further step of a job starts here.
     are_steps_held: bool,
     /// The nodes that jobs have in progress, by their IDs. It is current while [`Self::needs_job_holds`].
-    pub(crate) job_holds: BTreeMap<NodeName, Reservation>,
+    job_holds: BTreeMap<NodeName, Reservation>,
+    /// Who has powered off one of those nodes, by its ID. Its job must not power it on again.
+    powered_off: BTreeMap<NodeName, String>,
     /// The nodes that a power action has started since the last update.
     powered_on: Vec<NodeName>,
     /// When the ends are written down at the latest.

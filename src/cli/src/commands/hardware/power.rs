@@ -51,7 +51,7 @@ pub(crate) struct PowerArgs {
     /// With reboot: cut the power of a node that does not shut down in time
     #[arg(long)]
     force: bool,
-    /// With reboot: wait this long for a node to shut down [default: 3m]
+    /// With reboot: wait this long for a node to shut down, in whole minutes [default: 3m]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     shutdown_timeout: Option<Duration>,
     /// With reboot: wait this long for a node to come up [default: --check-timeout, or 30m]

@@ -40,17 +40,43 @@ impl Batch {
 impl Actions {
     /// Returns whether an action may start in the next update for which it matters what jobs have in progress.
     pub(crate) fn needs_job_holds(&self) -> bool {
-        self.batches.values().any(|batch| {
+        let is_concerned = |batch: &Batch| {
             matches!(batch.audit_stage, AuditStage::Writing { .. } | AuditStage::Kept(_))
                 && !batch.queue.is_empty()
-                && batch.heeds_jobs()
-        })
+                && (batch.heeds_jobs() || batch.is_power_off())
+        };
+        !self.powered_off.is_empty() || self.batches.values().any(is_concerned)
+    }
+
+    /// Takes note of the nodes that jobs have in progress, by their IDs.
+    pub(crate) fn set_job_holds(&mut self, holds: BTreeMap<NodeName, Reservation>) {
+        self.powered_off.retain(|id, _| holds.get(id) == self.job_holds.get(id));
+        self.job_holds = holds;
+    }
+
+    /// Notes that an action begins, in case it powers off a node that a job has in progress.
+    pub(super) fn note_power_off(&mut self, cx: &Context, data: &Data, key: u64, node: &NodeName) {
+        let id = data.documents.values().node_id(node);
+        if let Some(batch) = self.batches.get(&key).filter(|batch| batch.is_power_off())
+            && batch.by.part_of.as_ref() != Some(node)
+            && self.job_holds.contains_key(id)
+        {
+            self.powered_off.insert(id.clone(), cx.signature(batch.by.user.as_deref(), batch.asked_on(cx)));
+        }
     }
 
     /// Returns why the action of a batch must not begin on a node, if there is a reason.
     pub(super) fn hindrance(&self, cx: &Context, data: &Data, key: u64, node: &NodeName) -> Option<Refusal> {
-        let changes = |batch: &&Batch| matches!(batch.audit_stage, AuditStage::Kept(_)) && batch.heeds_reservations();
-        let batch = self.batches.get(&key).filter(changes)?;
+        let batch = self.batches.get(&key).filter(|batch| matches!(batch.audit_stage, AuditStage::Kept(_)))?;
+        if batch.by.attempt.is_some()
+            && let Some(user) = self.powered_off.get(data.documents.values().node_id(node))
+        {
+            let message = format!("{user} has powered the node off during the job");
+            return Some(Refusal::new(ErrorCode::ConditionFailed, message, ""));
+        }
+        if !batch.heeds_reservations() {
+            return None;
+        }
         let under_way = self.begun.iter().find(|(_, begun)| begun.name == *node && begun.reservation.is_some());
         let is_own_step = batch.by.part_of.as_ref() == Some(node);
         if under_way.is_some() && is_own_step {

@@ -238,6 +238,7 @@ impl Actions {
                 attempt,
             },
         );
+        self.note_power_off(cx, inputs.data, key, &node);
         self.note_begin(cx, id, key, node);
         cx.out.push(Effect::Run { id, job, until });
     }

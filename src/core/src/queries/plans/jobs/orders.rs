@@ -59,6 +59,11 @@ impl Planner {
                     let hint = format!("start a new job, and end this one: collective jobs cancel {id}");
                     return Err(Refusal { hint, ..refuse(&why) });
                 }
+                let mut own_actions = job.versions().into_iter().flat_map(|own| own.actions.keys());
+                if let Some(removed) = own_actions.find(|action| !present.actions.contains_key(*action)) {
+                    let hint = "add it again: collective action add FILE".to_owned();
+                    return Err(Refusal { hint, ..refuse(&format!("the action {removed} was removed")) });
+                }
                 order.versions = Some(present);
             }
         }

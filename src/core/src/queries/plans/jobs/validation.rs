@@ -78,7 +78,19 @@ impl Planner {
     /// Returns what the user should know before a job starts.
     pub(super) fn notes_on_job(&self, spec: &JobSpec, layout: Layout, nodes: &[NodeName]) -> Vec<String> {
         let mut notes = self.notes_on_other_jobs(spec, nodes);
-        if steps_of(spec, layout).iter().any(|step| matches!(step, Step::AwaitBoot { was_off: false, .. })) {
+        let steps = steps_of(spec, layout);
+        let awaits_boot = steps.iter().any(|step| matches!(step, Step::AwaitBoot { .. }));
+        if awaits_boot && self.others.has_older_release {
+            notes.push(format!(
+                "{WARNING_PREFIX}a member of release 0.5 cannot ask its nodes for their new boot; upgrade or drain it first"
+            ));
+        }
+        if awaits_boot && spec.check.is_none() && (spec.canary.is_some() || spec.is_paced()) {
+            notes.push(format!(
+                "{WARNING_PREFIX}without --check, a node that is off or does not answer over SSH now succeeds even if it does not boot"
+            ));
+        }
+        if steps.iter().any(|step| matches!(step, Step::AwaitBoot { was_off: false, .. })) {
             notes.push(format!(
                 "a node that shows its new boot neither by a report, over SSH nor through its BMC counts as rebooted after {} s",
                 RESET_WITHIN.as_secs()
