@@ -246,9 +246,7 @@ fn await_order(cx: &mut Context<'_, '_>, id: String, order: JobOrder) -> Result<
 /// Prints the unfinished jobs, and the running actions of each member.
 fn overview(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     // A member of release 0.4 has no stored jobs.
-    let all = cx.call_optional(call::Jobs { job: None, nodes: false, stale: true }, ANSWER_TIMEOUT);
-    let may_list_jobs = all.is_some();
-    let all = all.unwrap_or_default();
+    let all = cx.call_optional(call::Jobs { job: None, nodes: false, stale: true }, ANSWER_TIMEOUT).unwrap_or_default();
     let (stored, finished): (Vec<_>, Vec<_>) =
         all.jobs.into_iter().partition(|job| !job.is_at_rest() || job.state == JobState::Paused);
     let found = cx.call(call::Members { expression: None }, ANSWER_TIMEOUT)?;
@@ -265,7 +263,7 @@ fn overview(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
                 jobs.extend(lines.map(|under_way| Job { member: member.name.clone(), under_way }));
             }
             // A user with rights for some nodes sees only their own jobs.
-            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission && may_list_jobs => break,
+            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission && !stored.is_empty() => break,
             // Who may not ask about one member may ask about none.
             Err(Failure::Refused(refusal)) if refusal.code != ErrorCode::Permission => {
                 cx.note(&format!("{}: {}", member.name, refusal.message))?;
