@@ -135,9 +135,15 @@ class Trial:
     def judge(self, job: dict, received: list[list[str]]):
         """Compares the end of a job with the commands that the BMCs received, each as node, item and value."""
         states = {it["node"]: it for it in job["nodes"]}
-        reboots, last = Counter(), {}
+        reboots, last, powered_off = Counter(), {}, set()
         for position, (number, item, value) in enumerate(received):
-            reboots[f"n{number}"] += item == "reset" or (item, value) == ("power", "0")
+            if (item, value) == ("power", "0"):
+                # After a failover, the power-off is repeated. That is a second reboot only if a power-on lies between.
+                reboots[f"n{number}"] += number not in powered_off
+                powered_off.add(number)
+            elif item == "power":
+                powered_off.discard(number)
+            reboots[f"n{number}"] += item == "reset"
             last[number] = position
         in_progress, most = set(), 0
         for position, (number, _, _) in enumerate(received):
