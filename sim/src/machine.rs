@@ -1,4 +1,4 @@
-//! A simulated node with its BMC, which obeys late, slowly or not at all.
+//! A simulated node and its BMC. Power commands may take effect late, or fail.
 //!
 //! ```text
 //!   running ── shutdown ──> stopping ──> off ── on ──> starting ──> booting ──> running
