@@ -11,6 +11,7 @@ use super::*;
 const UNIT: &str = "[Service]\nExecStart=/bin/true\n[Install]\nWantedBy=multi-user.target\n";
 const WAITER: &str = "[Service]\nExecStart=/bin/true\n[Install]\nWantedBy=network-online.target\n";
 const INCLUDE: &str = "Include /etc/ssh/sshd_config.d/*.conf\nMaxAuthTries 7\n";
+const ZSTD_MODULES: &str = "squashfs.ko.zst:\noverlay.ko.zst:\nloop.ko.zst:\n";
 /// Stands for a program that writes a disk.
 const STUB: &str = "#!/bin/sh\n";
 /// Runs a command in the node's root, which is also the target of `--disk`. The units and tools of this machine must not show.
@@ -35,6 +36,7 @@ struct Family {
     check: &'static str,
 }
 
+/// The packages kernel, openssh-server, NetworkManager, grub2-common and grub2-tools show this layout.
 fn rhel(kernels: [&'static str; 2], sshd_config: &'static str) -> Family {
     let files = vec![
         ("etc/ssh/sshd_config", sshd_config),
@@ -69,7 +71,9 @@ impl Family {
             echo sshd:x:74:74::/:/bin/false >>etc/passwd; echo 'root:*:1::::::' >etc/shadow; chmod +x usr/sbin/sshd";
         run(clean("sh").args(["-ec", generic]).current_dir(root)).good();
         for release in self.kernels {
-            write(root, &format!("usr/lib/modules/{release}/vmlinuz"), release);
+            if !self.files.iter().any(|(path, _)| path.starts_with("boot/vmlinuz-")) {
+                write(root, &format!("usr/lib/modules/{release}/vmlinuz"), release);
+            }
             write(
                 root,
                 &format!("usr/lib/modules/{release}/modules.dep"),
@@ -156,17 +160,19 @@ impl Family {
 
 #[test]
 fn rhel_8() {
-    // Its sshd_config includes no directory.
+    // The sshd_config of its openssh-server includes no directory.
     rhel(["4.18.0-553.92.1.el8_10.x86_64", "4.18.0-553.el8_10.x86_64"], "MaxAuthTries 7\n").boots_from_its_disk();
 }
 
 #[test]
 fn rhel_9() {
+    // The package kernel appends the name of a variant to the release, after a plus sign.
     rhel(["5.14.0-570.17.1.el9_6.x86_64", "5.14.0-570.17.1.el9_6.x86_64+debug"], INCLUDE).boots_from_its_disk();
 }
 
 #[test]
 fn rhel_10_without_selinux_tools() {
+    // Its grub2-common has the same hook for kernels. The configuration is that of selinux-policy, without the policy itself.
     let mut family = rhel(["6.12.0-55.12.1.el10_0.x86_64", "6.12.0-55.9.1.el10_0.x86_64"], INCLUDE);
     family.files.push(("etc/selinux/config", "SELINUX=enforcing\nSELINUXTYPE=targeted\n"));
     family.boots_from_its_disk();
@@ -174,9 +180,18 @@ fn rhel_10_without_selinux_tools() {
 
 #[test]
 fn ubuntu_24_04_with_network_manager() {
+    // The packages linux-image-*, openssh-server and base-files show this layout. The kernels are only in /boot.
     let files = vec![
+        ("boot/vmlinuz-6.8.0-100-generic", "6.8.0-100-generic"),
+        ("boot/vmlinuz-6.8.0-31-generic", "6.8.0-31-generic"),
+        ("usr/lib/modules/6.8.0-100-generic/modules.dep", ZSTD_MODULES),
+        ("usr/lib/modules/6.8.0-31-generic/modules.dep", ZSTD_MODULES),
         ("etc/debian_version", "trixie/sid"),
         ("etc/ssh/sshd_config", INCLUDE),
+        (
+            "usr/lib/systemd/system/ssh.service",
+            "[Service]\nExecStart=/bin/true\n[Install]\nWantedBy=multi-user.target\nAlias=sshd.service\n",
+        ),
         ("usr/sbin/grub-install", STUB),
         ("usr/lib/grub/i386-pc/boot.img", ""),
         ("usr/sbin/update-initramfs", STUB),
@@ -190,8 +205,14 @@ fn ubuntu_24_04_with_network_manager() {
 
 #[test]
 fn suse_16() {
+    // The packages openssh-server, grub2, suse-module-tools and perl-Bootloader of openSUSE show this layout.
     let files = vec![
-        ("usr/etc/ssh/sshd_config", INCLUDE),
+        ("usr/lib/modules/6.12.0-160000.10-default/modules.dep", ZSTD_MODULES),
+        ("usr/lib/modules/6.12.0-160000.5-default/modules.dep", ZSTD_MODULES),
+        (
+            "usr/etc/ssh/sshd_config",
+            "Include /etc/ssh/sshd_config.d/*.conf\nInclude /usr/etc/ssh/sshd_config.d/*.conf\nMaxAuthTries 7\n",
+        ),
         ("usr/sbin/grub2-install", STUB),
         ("usr/share/grub2/i386-pc/boot.img", ""),
         ("usr/bin/dracut", STUB),
