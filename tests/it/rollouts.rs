@@ -53,6 +53,14 @@ fn a_canary_that_has_not_rebooted_is_never_checked() {
 }
 
 #[test]
+fn a_canary_without_a_check_is_warned_of() {
+    let (site, _machines) = one_member();
+    let warns = |line| site.run(&words(line)).stderr.contains("succeeds even if it does not boot");
+    assert!(warns("power n[1-3] reboot --canary 1 --dry-run"));
+    assert!(!warns("power n[1-3] reboot --canary 1 --check check --dry-run"));
+}
+
+#[test]
 fn a_paced_cycle_whose_manager_dies_has_no_unknown_outcome() {
     let (mut sites, machines) = three_members();
     machines.set("hold n1 power off");

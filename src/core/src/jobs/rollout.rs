@@ -89,6 +89,8 @@ struct Attempt {
     /// Whether its manager has answered a withdrawal, and whether the action had started by then.
     had_started: Option<bool>,
     blocked_since: Option<Instant>,
+    /// When this driver first found that the node is not up yet.
+    polled_since: Option<Instant>,
     repeats: u32,
     /// How long to wait once it is stored.
     delay: Duration,

@@ -19,11 +19,10 @@ impl Core {
 
     pub(super) fn on_outcome(&mut self, driver: &mut Driver, task: Task, outcome: Outcome, result: ActionResult) {
         let is_recovery = driver.rollout.running_step(task.node).is_some_and(|it| it.interrupted.is_some());
-        if outcome == Outcome::Succeeded && !is_recovery {
-            self.view().note_reported_boot(driver, task, &result.node);
-            if self.jobs.outputs.contains_key(driver.name.id()) {
-                driver.keep_output(task, &result);
-            }
+        // Whatever the outcome: a node also goes on after an optional step that has failed.
+        self.view().note_reported_boot(driver, task, &result.node);
+        if outcome == Outcome::Succeeded && !is_recovery && self.jobs.outputs.contains_key(driver.name.id()) {
+            driver.keep_output(task, &result);
         }
         driver.rollout.on_outcome(task.node, outcome, self.cx.now);
         self.note_result(driver, task.node, result);

@@ -88,7 +88,9 @@ impl Rollout {
             (_, None) if was_off => Some(Duration::ZERO),
             (_, None) => Some(RESET_WITHIN),
         };
-        let is_blind_wait_over = blind_wait.is_some_and(|wait| has_expired(&running, wait, now));
+        // The clock of a former driver may have been behind, so only this driver's own time counts.
+        let waited = now.boot.since(*self.attempt(node).polled_since.get_or_insert(now.boot));
+        let is_blind_wait_over = blind_wait.is_some_and(|wait| waited >= wait);
         let has_timed_out = blind_wait.is_none() && has_expired(&running, within, now);
         let is_unexplained = match state {
             BootState::Begun => false,

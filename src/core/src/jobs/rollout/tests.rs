@@ -569,3 +569,17 @@ fn a_driver_that_leaves_stores_which_steps_were_never_sent() {
     job.fail_over();
     assert_eq!(job.tasks(), ["0 flash bios"]);
 }
+
+#[test]
+fn a_new_driver_whose_clock_is_ahead_does_not_cut_the_wait_for_a_reset_short() {
+    let mut job = Harness::rollout(1, with_check(paced("power", "reset", 1)));
+    job.tasks();
+    job.succeed(0);
+    assert_eq!(job.succeed(0), ["0 power reset"]);
+    assert_eq!(job.succeed(0), ["0 wait for the new boot"]);
+    job.now.wall = job.now.wall.plus(RESET_WITHIN * 2);
+    job.fail_over();
+    job.tasks();
+    assert_eq!(job.poll(0, BootState::Unseen, RESET_WITHIN), ["0 wait for the new boot"]);
+    assert_ne!(job.poll(0, BootState::Unseen, Duration::ZERO), ["0 wait for the new boot"]);
+}
