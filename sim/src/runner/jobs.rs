@@ -214,6 +214,16 @@ impl<P: Platform> Runner<P> {
 
     /// Sends a request to one member after the other, from `first` on, until one returns the job or `end` has come.
     pub(super) async fn ask_about_job(&self, first: usize, request: &Request, end: u64) -> Option<JobReport> {
+        self.first_answer_about_job(first, request, end).await.map(|(_, report)| report)
+    }
+
+    /// Like [`Self::ask_about_job`], and also returns the member that has answered.
+    pub(super) async fn first_answer_about_job(
+        &self,
+        first: usize,
+        request: &Request,
+        end: u64,
+    ) -> Option<(usize, JobReport)> {
         let members = self.lock().members();
         for member in (first..).map(|member| member % members) {
             if self.lock().time() >= end || self.is_over() {
@@ -222,7 +232,7 @@ impl<P: Platform> Runner<P> {
             // A member that waits to be invited again has a collective of its own.
             if self.lock().is_ours(member) {
                 match self.request(member, request.clone(), WITHIN).await {
-                    Some(Response::Jobs(mut found)) if !found.stale => return found.jobs.pop(),
+                    Some(Response::Jobs(mut found)) if !found.stale => return Some((member, found.jobs.pop()?)),
                     Some(Response::Error(refused)) if refused.error.code == ErrorCode::ConditionFailed => break,
                     _ => {}
                 }

@@ -371,8 +371,16 @@ impl<P: Platform> Runner<P> {
     }
 
     async fn stop_rollout(&self, plan: &Plan, id: &str, order: JobOrder) -> Option<()> {
-        self.ask_about_job(plan.member + 1, &Request::ControlJob { job: id.to_owned(), order }, plan.end).await?;
-        self.await_report(plan, id, |report| report.pending.is_none()).await?;
+        let request = Request::ControlJob { job: id.to_owned(), order };
+        let (member, _) = self.first_answer_about_job(plan.member + 1, &request, plan.end).await?;
+        // Like the command line, it waits on the same member. Another one shows no pending order before it has received it.
+        loop {
+            let (answerer, report) = self.first_answer_about_job(member, &report_request(id), plan.deadline).await?;
+            if answerer == member && report.pending.is_none() {
+                break;
+            }
+            self.sleep(POLL).await;
+        }
         let mut state = self.lock();
         state.fleets.get_mut(&plan.turn)?.is_stopped = true;
         state.count("rollout stopped");
@@ -404,7 +412,7 @@ impl<P: Platform> Runner<P> {
             if condition(&report) {
                 return Some(report);
             }
-            self.sleep(if report.pending.is_some() { POLL } else { POLL * 5 }).await;
+            self.sleep(POLL * 5).await;
         }
     }
 

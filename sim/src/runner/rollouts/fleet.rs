@@ -61,7 +61,8 @@ impl Fleet {
         let machine = &self.machines[node];
         let what = match &self.version {
             Some(version) if *version != machine.version => format!("runs {} instead of {version}", machine.version),
-            _ if !machine.was_switched => "was not rebooted".to_owned(),
+            // A machine that has booted the job's version by itself needs no further reboot.
+            None if !machine.was_switched => "was not rebooted".to_owned(),
             _ if !machine.is_settled() => "has not completed its reboot".to_owned(),
             _ => return Ok(()),
         };
