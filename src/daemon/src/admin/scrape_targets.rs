@@ -9,6 +9,7 @@ use axum::response::{IntoResponse, Response as HttpResponse};
 use collective_api::{Attributes, EntityAttributes, ErrorCode, Refusal, Request, Target};
 use collective_nodes::addresses::Endpoint;
 use collective_nodes::attributes::{EVERYTHING, GROUPS};
+use collective_nodes::interfaces::login;
 use collective_nodes::schema::CONTROLLER;
 use serde::{Deserialize, Serialize};
 
@@ -16,8 +17,6 @@ use super::api::Api;
 use super::caller::Caller;
 use super::routes::answer;
 
-/// The attributes from which the address of a node is taken. Without them, it is the name.
-const ADDRESSES: [&str; 2] = ["net.ipv4_address", "net.ipv6_address"];
 /// The labels that come from attributes.
 const LABELS: [(&str, &str); 3] = [("room", "location.room"), ("row", "location.row"), ("rack", "location.rack")];
 
@@ -45,7 +44,7 @@ pub(super) async fn targets(
         Ok(Query(selection)) => selection,
         Err(error) => return answer(Refusal::new(ErrorCode::Usage, error.body_text(), "")),
     };
-    let names = ADDRESSES.into_iter().chain(LABELS.map(|(_, name)| name)).chain([CONTROLLER, GROUPS]);
+    let names = LABELS.map(|(_, name)| name).into_iter().chain(["net.*", CONTROLLER, GROUPS]);
     let target = Target::Nodes(selection.nodes.clone().unwrap_or_else(|| EVERYTHING.to_owned()));
     let request = Request::Attributes { target, names: names.map(str::to_owned).collect(), blame: false, stale: false };
     let response = api.ask(request, &caller).await;
@@ -62,11 +61,11 @@ pub(super) async fn targets(
 fn group_of(node: &EntityAttributes, selection: &Selection) -> Option<TargetGroup> {
     let values: BTreeMap<_, _> = node.attributes.iter().map(|(name, found)| (name.as_str(), &found.value)).collect();
     let value = |name: &str| values.get(name)?.as_deref().filter(|value| !value.is_empty());
-    let host_in = |name: &str| Some(Endpoint::parse(value(name)?)?.host.to_string());
     let host = if selection.bmc {
-        host_in(CONTROLLER)?
+        Endpoint::parse(value(CONTROLLER)?)?.host.to_string()
     } else {
-        ADDRESSES.into_iter().find_map(host_in).unwrap_or_else(|| node.node.clone())
+        let login = login::address(values.keys().filter_map(|name| Some((*name, value(name)?))));
+        login.map_or_else(|| node.node.clone(), |login| login.host)
     };
     let target = match selection.port {
         Some(port) if host.contains(':') => format!("[{host}]:{port}"),
