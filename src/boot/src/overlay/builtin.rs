@@ -72,7 +72,8 @@ pub(super) fn files(target: &Target<'_>, overlay: &Overlay) -> Files {
         let timesyncd = format!("[Time]\nNTP={}\n", time_servers.join(" "));
         texts.insert("/etc/systemd/timesyncd.conf.d/collective.conf".to_owned(), timesyncd);
         texts.insert(
-            "/etc/chrony-collective.conf".to_owned(),
+            // The AppArmor profile of chronyd lets it read only such names.
+            "/etc/chrony.collective.conf".to_owned(),
             time_servers.iter().map(|server| format!("server {server} iburst\n")).collect(),
         );
     }

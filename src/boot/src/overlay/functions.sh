@@ -112,8 +112,10 @@ prepare_boot() { # THE WORD THAT STANDS FOR THE PREFIX LENGTH OF THE BOOT NETWOR
     for file in /etc/NetworkManager/system-connections/collective-*; do
         [ ! -e "$file" ] || chmod 600 "$file"
     done
+    # SUSE's chronyd reads the file in /usr/etc unless the other exists.
+    [ ! -e /usr/etc/chrony.conf ] || [ -e /etc/chrony.conf ] || echo 'include /usr/etc/chrony.conf' >/etc/chrony.conf
     for file in /etc/chrony.conf /etc/chrony/chrony.conf; do
-        [ ! -e "$file" ] || [ ! -e /etc/chrony-collective.conf ] || echo 'include /etc/chrony-collective.conf' >>"$file"
+        [ ! -e "$file" ] || [ ! -e /etc/chrony.collective.conf ] || echo 'include /etc/chrony.collective.conf' >>"$file"
     done
     # Ubuntu leaves Ethernet to netplan, unless an empty file of this name overrides that.
     unmanaged=NetworkManager/conf.d/10-globally-managed-devices.conf
