@@ -89,5 +89,5 @@ fn a_backup_is_not_called_a_damaged_inventory_nor_a_new_node_unknown() {
     let file = member.in_clear("backup").display().to_string();
     member.ok(&["backup", &file]);
     assert!(member.refuses(&["import", &file], 65).contains("restore FILE"));
-    assert!(member.refuses(&["attrib", "n1", "--at", "1h"], 105).contains("n1 was not a node or group at that time"));
+    assert!(member.refuses(&["attrib", "n1", "--at", "1h"], 105).contains("at that time, n1 is not a node or group"));
 }

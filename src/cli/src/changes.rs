@@ -42,8 +42,8 @@ impl Context<'_, '_> {
             self.io.stdout.write_all(render::done_text(done).as_bytes())?;
         }
         // A message such as `1 node set` is the same whether or not the command had an effect.
-        if done.changed == Some(false) && !done.message.contains("nothing") && !done.message.starts_with("0 ") {
-            self.note("it was like this already, so nothing changed")?;
+        if done.changed == Some(false) && !done.dry_run {
+            self.note("it was like this already")?;
         }
         Ok(0)
     }

@@ -1,11 +1,6 @@
 //! Adjusts the commands suggested in hints and notes so that they work when pasted: shell quoting, and `--socket` or
 //! `--host`.
 
-use std::net::Ipv6Addr;
-
-use collective_api::Refusal;
-use collective_inventory::hardware_address;
-
 use super::overview::is_command;
 
 const PROGRAM: &str = "collective ";
@@ -33,30 +28,6 @@ pub(super) fn with_option(text: &str, option: Option<&(&str, String)>) -> String
         }
     }
     found
-}
-
-/// Points to the search, if a noderange has a word that is no name: it may be an address or a serial number.
-pub(super) fn with_search(refusal: Refusal) -> Refusal {
-    let mut lines = refusal.message.lines();
-    let unknown = lines.next().and_then(|line| line.strip_suffix(" is not a node or group"));
-    // The second line is the noderange. With its colons, such an address reads as a range that is wrong.
-    let is_address =
-        |text: &&str| text.parse::<Ipv6Addr>().is_ok() || text.contains(':') && hardware_address(text).is_some();
-    let noderange = lines.next().map(str::trim);
-    // A name within a range was not typed, and a word without digits is no address.
-    let may_be_found = |word: &str| noderange == Some(word) && word.contains(|it: char| it.is_ascii_digit());
-    let hint = match (noderange.filter(is_address), unknown) {
-        (Some(address), _) => format!("to find the node with this address: collective node find {address}"),
-        (None, Some(word)) if may_be_found(word) && refusal.hint.starts_with("list the names") => {
-            format!(
-                "{}; if it is an address or a serial number: collective node find {}",
-                refusal.hint,
-                shell_word(word)
-            )
-        }
-        (None, _) => return refusal,
-    };
-    Refusal { hint, ..refusal }
 }
 
 /// Returns a word as it has to be typed in a shell.

@@ -137,7 +137,6 @@ pub fn run(
             Failure::Refused(refusal) => {
                 let command = TypedCommand::find(&args);
                 let refusal = misplaced::explain(refusal, &command, &mut |kind, name| is_named(&mut cx, kind, name));
-                let refusal = hints::with_search(refusal);
                 Refusal { hint: cx.hint(&refusal.hint), ..refusal }.into()
             }
             other @ Failure::Output(_) => other,

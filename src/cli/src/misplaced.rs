@@ -1,15 +1,16 @@
 //! Hints for a command line that parses, but has a word in the wrong place, such as a node in that of a member.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use collective_api::{ErrorCode, Refusal};
+use collective_inventory::hardware_address;
 use collective_nodes::attributes::{Problem, parse_assignment};
 use collective_nodes::schema;
-use collective_types::name::GroupName;
+use collective_types::name::{GroupName, NodeName};
 
 use crate::hints::shell_word;
 use crate::suggestions::{has, operations_of};
-use crate::typed_command::{self, TypedCommand};
+use crate::typed_command::{Argument, TypedCommand};
 
 /// Commands for members, with their counterparts for nodes.
 const COUNTERPARTS: [(&str, &str); 7] = [
@@ -37,17 +38,18 @@ pub(super) enum Named {
 /// Tells whether a name stands for a kind of thing.
 type Lookup<'a> = &'a mut dyn FnMut(Named, &str) -> bool;
 
-/// Corrects a refusal whose cause is a word in the wrong place.
+/// Corrects a refusal whose cause is a word in the wrong place. The word is found by looking up what was typed.
 pub(super) fn explain(refusal: Refusal, command: &TypedCommand, is: Lookup<'_>) -> Refusal {
-    let first_line = refusal.message.lines().next().unwrap_or_default();
     let hint = match refusal.code {
         ErrorCode::BadData => {
-            if let Some((message, hint)) = for_invalid_name(command, first_line) {
+            if let Some((message, hint)) = command.arguments().iter().find_map(|it| for_invalid_name(command, it)) {
                 return Refusal { message, hint, ..refusal };
             }
-            for_stray_word(command, is)
+            for_address(command).or_else(|| for_stray_word(command, is))
         }
-        ErrorCode::NotFound => for_history_of_group(command, is).or_else(|| for_unknown_name(command, first_line, is)),
+        ErrorCode::NotFound => for_address(command)
+            .or_else(|| for_history_of_group(command, is))
+            .or_else(|| for_unknown_name(command, &refusal.hint, is)),
         _ => None,
     };
     match hint {
@@ -56,17 +58,54 @@ pub(super) fn explain(refusal: Refusal, command: &TypedCommand, is: Lookup<'_>) 
     }
 }
 
+/// Returns the kind of thing that an argument names, unless that is a noderange or a value.
+fn kind_of(argument: &Argument) -> Option<&'static str> {
+    Some(match argument.placeholder.as_str() {
+        "NODE" => "node",
+        "GROUP" | "GROUPS" => "group",
+        "MEMBER" | "MEMBERS" | "SITE|MEMBERS" | "EXPRESSION" => "member",
+        "PROFILE" => "profile",
+        "ACTION" => "action",
+        "HOOK" => "hook",
+        "JOB" => "job",
+        _ => return None,
+    })
+}
+
+/// Returns the noderange of a command, unless it selects by an attribute's value, which may be a secret.
+fn noderange_of(command: &TypedCommand) -> Option<String> {
+    let arguments = command.arguments();
+    // With a group, the first word of `attrib` is an attribute. Names in the past cannot be looked up.
+    let has_nodes_first = arguments.iter().all(|argument| !has("group,at", &argument.id));
+    let is_noderange = |argument: &Argument| match argument.placeholder.as_str() {
+        "NODERANGE" => true,
+        "NODERANGE|ATTR[=VALUE]" | "NODE|ATTR" => has_nodes_first,
+        _ => false,
+    };
+    arguments.into_iter().find(is_noderange).map(|argument| argument.value).filter(|value| !value.contains('='))
+}
+
+/// Points to the search for an address whose colons make it read as a range.
+fn for_address(command: &TypedCommand) -> Option<String> {
+    let word = noderange_of(command)?;
+    let is_address = word.parse::<Ipv6Addr>().is_ok() || (word.contains(':') && hardware_address(&word).is_some());
+    is_address.then(|| format!("to find the node with this address: collective node find {word}"))
+}
+
 /// Returns the message and the hint for a list, a range or an assignment in the place of one name.
-fn for_invalid_name(command: &TypedCommand, message: &str) -> Option<(String, String)> {
-    let (text, rest) = message.strip_prefix('"')?.split_once("\" is not a valid ")?;
-    let (kind, _) = rest.split_once(" name").filter(|(kind, _)| *kind != "attribute")?;
+fn for_invalid_name(command: &TypedCommand, argument: &Argument) -> Option<(String, String)> {
+    // `claim` and `attrib` take assignments elsewhere, and the plural placeholders take lists.
+    let kind = kind_of(argument).filter(|kind| argument.placeholder.eq_ignore_ascii_case(kind))?;
+    let text = argument.value.as_str();
     if text.contains('=') {
         let option = command.word_before(text).filter(|word| word.starts_with('-'));
         let hint = option.map_or_else(|| command.usage(), |option| format!("put the {kind} directly after {option}"));
         return Some((format!("expected the name of a {kind}, but found {text}"), hint));
     }
+    // With an expression as the new name, `node rename` takes a noderange.
+    let takes_several = command.words.iter().any(|word| word.contains('{'));
     let message = format!("{text} names several {kind}s, but only one can be given here");
-    text.contains([',', '[']).then(|| (message, command.usage()))
+    (text.contains([',', '[']) && !takes_several).then(|| (message, command.usage()))
 }
 
 /// Explains a name or an address among the assignments of a definition.
@@ -108,29 +147,41 @@ fn for_history_of_group(command: &TypedCommand, is: Lookup<'_>) -> Option<String
 
 /// Returns the values of an argument; none if the command has no such argument.
 fn values_of(command: &TypedCommand, id: &str) -> Vec<String> {
-    let Some(root) = typed_command::parse(&command.words) else { return Vec::new() };
-    let mut matches = &root;
-    while let Some((_, inner)) = matches.subcommand() {
-        matches = inner;
-    }
-    matches.try_get_many::<String>(id).into_iter().flatten().flatten().cloned().collect()
+    command.arguments().into_iter().filter(|argument| argument.id == id).map(|argument| argument.value).collect()
 }
 
-fn for_unknown_name(command: &TypedCommand, message: &str, is: Lookup<'_>) -> Option<String> {
-    if let Some((word, rest)) = message.split_once(" is not a node or group") {
-        let hint = for_unknown_node(command, word, is);
-        // The rest of the message suggests a similar name, which is more likely meant than a keyword.
-        if hint.is_some() || !rest.is_empty() {
-            return hint;
+/// Explains the first argument that names nothing of its kind. `usual` is the hint of the refusal.
+fn for_unknown_name(command: &TypedCommand, usual: &str, is: Lookup<'_>) -> Option<String> {
+    if let Some(noderange) = noderange_of(command)
+        && !is(Named::Nodes, &noderange)
+    {
+        // A comparison such as `location.u>3` begins with what is taken for a name.
+        let word = noderange.split(['<', '>']).next().unwrap_or_default();
+        return for_unknown_node(command, word, is)
+            .or_else(|| for_keyword(command, word))
+            .or_else(|| for_serial_number(&noderange, usual));
+    }
+    for argument in command.arguments() {
+        let name = argument.value.as_str();
+        let (Some(kind), Ok(_)) = (kind_of(&argument), NodeName::new(name)) else { continue };
+        let exists = match kind {
+            "node" => is(Named::Node, name),
+            "group" => is(Named::Nodes, name) && !is(Named::Node, name),
+            "member" => is(Named::Member, name),
+            // The other kinds get a hint only for the name of a node or an option.
+            _ => false,
+        };
+        if !exists && let Some(hint) = for_other_kind(command, kind, name, is) {
+            return Some(hint);
         }
-        return for_keyword(command, word);
     }
-    if let Some(name) = message.strip_suffix(" is not a member") {
-        return for_other_kind(command, "member", name, is);
-    }
-    let subject = message.strip_suffix(" not found").or(message.split_once(": not defined").map(|(start, _)| start))?;
-    let (kind, name) = subject.split_once(' ')?;
-    for_other_kind(command, kind, name, is)
+    None
+}
+
+/// Points to the search for a single word that may be an address or a serial number.
+fn for_serial_number(word: &str, usual: &str) -> Option<String> {
+    let may_be_found = NodeName::new(word).is_ok() && word.contains(|letter: char| letter.is_ascii_digit());
+    may_be_found.then(|| format!("{usual}; if it is an address or a serial number: collective node find {word}"))
 }
 
 fn for_unknown_node(command: &TypedCommand, word: &str, is: Lookup<'_>) -> Option<String> {
@@ -220,31 +271,31 @@ mod tests {
     #[test]
     fn hints_follow_what_was_meant() {
         let mut text = String::new();
-        for (line, code, message) in [
-            ("power off", ErrorCode::NotFound, "off is not a node or group"),
-            ("deploy os1 n1", ErrorCode::NotFound, "os1 is not a node or group"),
-            ("power n9 on", ErrorCode::NotFound, "n9 is not a node or group"),
-            ("power rakc on", ErrorCode::NotFound, "rakc is not a node or group; did you mean rack?"),
-            ("node rename n9 n1", ErrorCode::NotFound, "n9 is not a node or group"),
-            ("reserve list", ErrorCode::NotFound, "list is not a node or group"),
-            ("node list location.u>3", ErrorCode::NotFound, "location.u is not a node or group"),
-            ("delete n1", ErrorCode::NotFound, "member n1 not found"),
-            ("delete m9", ErrorCode::NotFound, "member m9 not found"),
-            ("group rename n1 x", ErrorCode::NotFound, "group n1 not found"),
-            ("group rename g9 x", ErrorCode::NotFound, "group g9 not found"),
-            ("os render n1 os1", ErrorCode::NotFound, "profile n1 not found"),
-            ("deploy n1 cancel", ErrorCode::NotFound, "profile cancel not found"),
-            ("alive m1", ErrorCode::NotFound, "m1 is not a node or group"),
-            ("power m1", ErrorCode::NotFound, "m1 is not a node or group"),
-            ("node define n2 10.0.0.7", ErrorCode::BadData, "any text"),
-            ("node define n2 n3", ErrorCode::BadData, "any text"),
-            ("node define n2 rack", ErrorCode::BadData, "any text"),
-            ("group define rack n1", ErrorCode::BadData, "any text"),
-            ("group define new n1", ErrorCode::BadData, "any text"),
-            ("undo rack", ErrorCode::NotFound, "any text"),
-            ("log --grep power off", ErrorCode::NotFound, "off is not a node or group"),
-            ("attrib rack --group a=b", ErrorCode::BadData, "\"a=b\" is not a valid group name: it must be short"),
-            ("node show n1,n2", ErrorCode::BadData, "\"n1,n2\" is not a valid node name: it must be short"),
+        for (line, code) in [
+            ("power off", ErrorCode::NotFound),
+            ("deploy os1 n1", ErrorCode::NotFound),
+            ("power n9 on", ErrorCode::NotFound),
+            ("power fe80::1", ErrorCode::BadData),
+            ("node rename n9 n1", ErrorCode::NotFound),
+            ("reserve list", ErrorCode::NotFound),
+            ("node list location.u>3", ErrorCode::NotFound),
+            ("delete n1", ErrorCode::NotFound),
+            ("delete m9", ErrorCode::NotFound),
+            ("group rename n1 x", ErrorCode::NotFound),
+            ("group rename g9 x", ErrorCode::NotFound),
+            ("os render n1 os1", ErrorCode::NotFound),
+            ("deploy n1 cancel", ErrorCode::NotFound),
+            ("alive m1", ErrorCode::NotFound),
+            ("power m1", ErrorCode::NotFound),
+            ("node define n2 10.0.0.7", ErrorCode::BadData),
+            ("node define n2 n3", ErrorCode::BadData),
+            ("node define n2 rack", ErrorCode::BadData),
+            ("group define rack n1", ErrorCode::BadData),
+            ("group define new n1", ErrorCode::BadData),
+            ("undo rack", ErrorCode::NotFound),
+            ("log --grep power off", ErrorCode::NotFound),
+            ("attrib rack --group a=b", ErrorCode::BadData),
+            ("node show n1,n2", ErrorCode::BadData),
         ] {
             let args: Vec<_> = format!("collective {line}").split(' ').map(Into::into).collect();
             let mut is = |kind, name: &str| match kind {
@@ -252,7 +303,7 @@ mod tests {
                 Named::Node => name == "n1",
                 Named::Nodes => has("n1,rack", name),
             };
-            let refusal = explain(Refusal::new(code, message, "usual"), &TypedCommand::find(&args), &mut is);
+            let refusal = explain(Refusal::new(code, "any text", "usual"), &TypedCommand::find(&args), &mut is);
             let _ = writeln!(text, "{line} => {}", refusal.hint);
         }
         assert_data_eq!(
@@ -260,8 +311,8 @@ mod tests {
             str![[r#"
 power off => the nodes come first: collective power NODES off
 deploy os1 n1 => the nodes come first: collective deploy n1 os1
-power n9 on => usual
-power rakc on => usual
+power n9 on => usual; if it is an address or a serial number: collective node find n9
+power fe80::1 => to find the node with this address: collective node find fe80::1
 node rename n9 n1 => usual
 reserve list => name nodes, a group or everything here (see collective node list); usage: collective reserve [--for <TIME>] [NODERANGE] [REASON]...
 node list location.u>3 => to select nodes by an attribute, write location.u=VALUE, or location.u=~PATTERN

@@ -21,6 +21,14 @@ pub(super) struct TypedCommand {
     pub(super) definition: Command,
 }
 
+/// A value on a command line.
+pub(super) struct Argument {
+    /// What stands for it in the usage line, such as `NODERANGE`.
+    pub(super) placeholder: String,
+    pub(super) value: String,
+    pub(super) id: String,
+}
+
 impl TypedCommand {
     pub(super) fn find(args: &[OsString]) -> Self {
         let matches = Cli::command().ignore_errors(true).try_get_matches_from(args).unwrap_or_default();
@@ -58,6 +66,25 @@ impl TypedCommand {
     /// Returns whether a word is the name of the command or of one of its parents.
     pub(super) fn is_in_path(&self, word: &str) -> bool {
         self.path.split(' ').any(|name| name == word)
+    }
+
+    /// Returns the values of its own arguments and options; none if the command line does not parse.
+    pub(super) fn arguments(&self) -> Vec<Argument> {
+        let Some(root) = parse(&self.words) else { return Vec::new() };
+        let mut matches = &root;
+        while let Some((_, inner)) = matches.subcommand() {
+            matches = inner;
+        }
+        let mut arguments = Vec::new();
+        for definition in self.definition.get_arguments().filter(|definition| !definition.is_global_set()) {
+            let id = definition.get_id().as_str();
+            let Some([placeholder, ..]) = definition.get_value_names() else { continue };
+            for value in matches.try_get_raw(id).into_iter().flatten().flatten() {
+                let value = value.to_string_lossy().into_owned();
+                arguments.push(Argument { placeholder: placeholder.to_string(), value, id: id.to_owned() });
+            }
+        }
+        arguments
     }
 
     pub(super) fn word_before(&self, word: &str) -> Option<&str> {

@@ -31,8 +31,6 @@ use crate::warnings::confirm_warnings;
 
 /// The maximum size of a file of assignments in bytes.
 const SET_BYTES_MAX: u64 = 512 << 10;
-/// What follows an unknown name in the error of a noderange.
-const UNKNOWN_NODE: &str = " is not a node or group";
 
 /// Runs a subcommand, or reads, sets or clears attributes.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: AttribArgs) -> Result<u8, Failure> {
@@ -174,10 +172,6 @@ fn read(cx: &mut Context<'_, '_>, args: &AttribArgs, target: Target, names: Vec<
         return watch::watch(cx, &request, form);
     }
     let response = match cx.request(&request, usual) {
-        Err(Failure::Refused(refusal)) if args.at.is_some() && refusal.message.contains(UNKNOWN_NODE) => {
-            let message = refusal.message.replacen(UNKNOWN_NODE, " was not a node or group at that time", 1);
-            return Err(refuse(refusal.code, message, "for a node's changes: collective attrib history NODE"));
-        }
         Err(Failure::Refused(refusal)) if !cx.is_confluent => meant_otherwise(cx, &request, usual, refusal)?,
         answer => answer?,
     };

@@ -211,7 +211,11 @@ fn words_after_an_action_are_its_arguments_but_for_options_of_collective() {
         assert!(answer.err.starts_with("collective: the noderange matches no nodes"), "{typed}: {answer:?}");
         let arguments = arguments.iter().map(|&word| word.to_owned()).collect();
         let (nodes, action) = ("n[1-3]".to_owned(), "where".to_owned());
-        assert_eq!(daemon.asked().last(), Some(&Request::run(nodes, action, arguments)), "{typed}");
+        assert_eq!(
+            daemon.asked().iter().rfind(|it| matches!(it, Request::Run { .. })),
+            Some(&Request::run(nodes, action, arguments)),
+            "{typed}"
+        );
     }
     assert_eq!(daemon.run("collective run n1").code, 64);
 }

@@ -116,11 +116,7 @@ fn ask_first(cx: &mut Context<'_, '_>, backup: &Backup, noderange: Option<&str>,
     let touched: BTreeSet<_> = would.changes.iter().filter_map(|line| Some(line.split_once(": ")?.0)).collect();
     // The group `everything` is always there.
     let has_data = here.data.nodes > 0 || here.data.groups > 1;
-    let replaces_settings = would.notes.iter().any(|note| note.starts_with("would be replaced"));
-    if !replaces_settings
-        && would.warnings().next().is_none()
-        && (!has_data || touched.len() <= usize::from(noderange.is_some()))
-    {
+    if would.warnings().next().is_none() && (!has_data || touched.len() <= usize::from(noderange.is_some())) {
         return Ok(());
     }
     let question = |would: Done| {

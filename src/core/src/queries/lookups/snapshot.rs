@@ -115,6 +115,13 @@ impl ReadSnapshot {
                         return Refusal::new(ErrorCode::NotFound, message, "try another member").into();
                     };
                     let (target, names) = (renames::as_it_was(target, &self.values, &values), names.clone());
+                    if let Err(unknown) = owners(&values, &target)
+                        && unknown.code == ErrorCode::NotFound
+                    {
+                        let message = format!("at that time, {}", unknown.message);
+                        let hint = "for a node's changes: collective attrib history NODE";
+                        return Refusal::new(ErrorCode::NotFound, message, hint).into();
+                    }
                     self.values = values;
                     self.answer_in_parts(&Request::Attributes { target, names, blame: true, stale: false })
                 }

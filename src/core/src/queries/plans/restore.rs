@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{ErrorCode, Refusal};
+use collective_api::{ErrorCode, Refusal, WARNING_PREFIX};
 use collective_db::restore::kind_of;
 use collective_db::{Entity, Put};
 use collective_types::count::count;
@@ -44,7 +44,8 @@ impl Planner {
         }
         let would_be = if dry_run { "would be " } else { "" };
         if !replaced.is_empty() {
-            plan.notes.push(format!("{would_be}replaced, which cannot be undone: {}", replaced.join(", ")));
+            plan.notes
+                .push(format!("{WARNING_PREFIX}{would_be}replaced, which cannot be undone: {}", replaced.join(", ")));
         }
         let counts: Vec<_> = counts.into_iter().map(|(word, number)| count(number, word)).collect();
         plan.message = match &counts[..] {
