@@ -12,6 +12,8 @@ pub mod links;
 #[doc(hidden)]
 pub mod login;
 #[doc(hidden)]
+pub mod names;
+#[doc(hidden)]
 pub mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use collective_api::BootNode;
+use collective_nodes::interfaces::names::with_domain;
 use collective_types::name::{MemberName, NodeName, natural_cmp};
 use serde::Serialize;
 
@@ -117,9 +118,7 @@ fn list<'a>(attributes: &'a Attributes, name: &str) -> impl Iterator<Item = &'a 
 fn hosts_file(hosts: &[Host]) -> String {
     let mut text = "127.0.0.1 localhost\n::1 localhost\n".to_owned();
     for Host { address, names, domain } in hosts {
-        let is_qualifiable = is_host(domain) && !names[0].contains('.');
-        let qualified = if is_qualifiable { format!("{}.{domain} ", names[0]) } else { String::new() };
-        text += &format!("{address} {qualified}{}\n", names.join(" "));
+        text += &format!("{address} {}\n", with_domain(names, domain).join(" "));
     }
     text
 }

@@ -5,6 +5,7 @@ mod addresses;
 mod adoption;
 mod deployments;
 mod effects;
+mod isolation;
 mod repetition;
 mod rights;
 mod sites;

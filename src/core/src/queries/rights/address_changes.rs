@@ -62,7 +62,13 @@ pub(super) fn review(
         for usage in &own {
             let at_old_site = old.iter().find(|old| old.has_same_target(usage)).cloned();
             if at_old_site.as_ref().is_none_or(|old| old.site != usage.site) {
-                in_use.extend(use_by_member(usage, members));
+                let of_member = use_by_member(usage, members);
+                if let Some(held) = limited
+                    && of_member.is_some()
+                {
+                    held.check_everywhere(&Right::Edit, &format!("give {new} the {usage} of a member"))?;
+                }
+                in_use.extend(of_member);
                 in_use.extend(use_by_pool(usage, &own, members, effect.before, context.now));
                 acquired.push(Acquired { usage: usage.clone(), at_old_site });
             }

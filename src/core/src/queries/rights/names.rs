@@ -3,17 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{Refusal, Right};
+use collective_db::PRESENT;
 use collective_nodes::attributes::derived::Resolver;
-use collective_nodes::attributes::{Owner, Source};
+use collective_nodes::attributes::{GROUPS, NODERANGE, Origin, Owner, Source, effective};
 use collective_nodes::interfaces::interfaces;
+use collective_nodes::interfaces::names::{self, DOMAIN};
 use collective_types::name::NodeName;
 use collective_types::roster::Roster;
 
-use super::Held;
 use super::effect::Effect;
+use super::{Held, all_grants, covered, tokens};
 use crate::queries::plans::names::is_range;
 
-const DOMAIN: &str = "dns.domain";
+/// The attribute with the nodes whose users may log in to a node.
+const TRUSTED_NODES: &str = "ssh.trustnodes";
 
 /// Checks the names that a write introduces. It scans all nodes only if a node gains a host name.
 pub(super) fn check(held: &Held<'_>, effect: &Effect<'_>, roster: &Roster) -> Result<(), Refusal> {
@@ -30,10 +33,12 @@ pub(super) fn check(held: &Held<'_>, effect: &Effect<'_>, roster: &Roster) -> Re
             held.check_everywhere(&Right::Edit, &format!("use the range {name} as a name"))?;
         }
     }
+    check_foreign_ranges(held, effect)?;
     let gained = gained_host_names(effect);
     if gained.is_empty() {
         return Ok(());
     }
+    check_domains(held, effect, &gained)?;
     for member in roster.members() {
         if let Some(node) = gained.get(&member.name.as_str().to_ascii_lowercase()) {
             held.check_everywhere(&Right::Edit, &format!("give {node} the host name {} of a member", member.name))?;
@@ -55,6 +60,65 @@ pub(super) fn check(held: &Held<'_>, effect: &Effect<'_>, roster: &Roster) -> Re
     Ok(())
 }
 
+/// Checks that each qualified name is in a domain that the user's nodes have already.
+fn check_domains(held: &Held<'_>, effect: &Effect<'_>, gained: &BTreeMap<String, &NodeName>) -> Result<(), Refusal> {
+    let resolver = Resolver::new(effect.before);
+    let mut own = BTreeSet::new();
+    for node in &held.nodes(effect.before, &Right::Edit) {
+        let values = resolver.values(node, |name| name == DOMAIN);
+        own.extend(values.get(DOMAIN).map(|domain| domain.text().to_ascii_lowercase()));
+        own.extend(node.as_str().split_once('.').map(|(_, domain)| domain.to_ascii_lowercase()));
+    }
+    for (name, node) in gained {
+        let is_own = match name.split_once('.') {
+            Some((_, domain)) => own.contains(domain) || has_given_domain(held, effect, node, domain),
+            None => name != "localhost",
+        };
+        if !is_own {
+            let what = format!("give {node} the host name {name}, which is outside the domains of your nodes");
+            return held.check_everywhere(&Right::Edit, &what);
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether a node inherits a domain that an administrator has set for the user's nodes, of which it may be the first.
+fn has_given_domain(held: &Held<'_>, effect: &Effect<'_>, node: &NodeName, domain: &str) -> bool {
+    let Some(found) = effective(&effect.after, node, DOMAIN) else { return false };
+    let Origin::Group(group) = &found.from else { return false };
+    let stored = effect.before.group_attribute(group, DOMAIN);
+    held.is_granted_group(&Right::Edit, &found.from) && stored.is_some_and(|stored| stored.eq_ignore_ascii_case(domain))
+}
+
+/// Checks that no node enters a noderange of others: one that has nodes but none of the user's, and on which a right or the
+/// trust between nodes rests.
+fn check_foreign_ranges(held: &Held<'_>, effect: &Effect<'_>) -> Result<(), Refusal> {
+    let before = effect.before;
+    let mut ranges: BTreeSet<_> =
+        all_grants(before).into_iter().chain(tokens::all_grants(before)).filter_map(|grant| grant.noderange).collect();
+    ranges.extend(before.groups().filter_map(|group| before.group_attribute(group, TRUSTED_NODES)));
+    let dynamic = before.groups().filter_map(|group| before.group_attribute(group, NODERANGE));
+    let selects_by_values = ranges.iter().copied().chain(dynamic).any(|range| range.contains(['=', '~']));
+    let attributes = effect.attributes();
+    if !(selects_by_values || attributes.contains(GROUPS) || attributes.contains(PRESENT)) {
+        return Ok(());
+    }
+    ranges.extend(before.nodes().filter_map(|node| before.node_attribute(node, TRUSTED_NODES)));
+    let editable = held.nodes(before, &Right::Edit);
+    let own: BTreeSet<_> = held.grants.iter().filter_map(|grant| grant.noderange).collect();
+    for range in ranges.difference(&own) {
+        let old = covered(before, range).unwrap_or_default();
+        if old.is_empty() || !old.is_disjoint(&editable) {
+            continue;
+        }
+        let new = covered(&effect.after, range).unwrap_or_default();
+        if let Some(node) = new.difference(&old).next() {
+            held.check_everywhere(&Right::Edit, &format!("add {node} to {range}, which has only nodes of others"))?;
+        }
+    }
+    Ok(())
+}
+
 /// Returns the host names that nodes have only after a write, each with its node.
 fn gained_host_names<'a>(effect: &'a Effect<'_>) -> BTreeMap<String, &'a NodeName> {
     let (before, after) = (Resolver::new(effect.before), Resolver::new(&effect.after));
@@ -71,10 +135,6 @@ fn gained_host_names<'a>(effect: &'a Effect<'_>) -> BTreeMap<String, &'a NodeNam
 fn host_names<'a>(resolver: &Resolver<'a, impl Source>, node: &'a NodeName) -> BTreeSet<String> {
     let values = resolver.values(node, |name| name.starts_with("net.") || name == DOMAIN);
     let found = interfaces(node.as_str(), values.iter().map(|(name, value)| (*name, value.text())), &mut Vec::new());
-    let mut names = vec![node.to_string()];
-    names.extend(found.into_iter().flat_map(|interface| interface.names));
-    if let Some(domain) = values.get(DOMAIN).map(|domain| domain.text()).filter(|domain| !domain.is_empty()) {
-        names.extend(Vec::from_iter(names.iter().map(|name| format!("{name}.{domain}"))));
-    }
-    names.iter().map(|name| name.to_ascii_lowercase()).collect()
+    let domain = values.get(DOMAIN).map_or("", |domain| domain.text());
+    names::host_names(node.as_str(), &found, domain).iter().map(|name| name.to_ascii_lowercase()).collect()
 }

@@ -12,6 +12,7 @@ use collective_db::{Entity, PRESENT, Put, ReservationRecord, Values};
 use collective_nodes::addresses::{self, Address};
 use collective_nodes::attributes::derived::Resolver;
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, Origin, Owner, Shown, Source, effective};
+use collective_nodes::interfaces::names::DOMAIN;
 use collective_nodes::schema::{self, MONITOR, SERVICE, SERVICE_TIMEOUT, bmc_password};
 use collective_nodes::secrets::Keyring;
 use collective_types::identity::MemberId;
@@ -194,6 +195,7 @@ pub(crate) fn needs_full_review<'a>(
             || secret_routes::is_relevant(name)
             || is_program(name)
             || name == SSH_AUTHORITY
+            || name == DOMAIN
     };
     attributes.iter().any(|name| matches!(*name, GROUPS | PRESENT) || is_sensitive(name))
         || resolver.depends_on(node, is_sensitive, |input| attributes.contains(input))

@@ -38,9 +38,41 @@ fn the_host_names_of_another_rack_cannot_be_taken() {
             ("set n1 net.hostname=n3.b.example", DENIED),
             ("set n1 net.hostname=N3-ib0", DENIED),
             ("define N3 groups=rack1", DENIED),
-            ("define n4.b groups=rack1", OK),
-            ("set n4.b dns.domain=example", DENIED),
-            ("set n1 net.hostname=login dns.domain=b.example", OK),
+            ("set n1 net.hostname=login", OK),
+        ],
+    );
+}
+
+#[test]
+fn a_host_name_is_in_a_domain_that_the_rack_has() {
+    let mut bench = tenants();
+    bench.prepare(&["set-group rack1 dns.domain=a.example"]);
+    bench.expect(
+        "ann",
+        &[
+            ("set n1 net.hostname=ldap.example.org", DENIED),
+            ("set n1 net.hostname=ldap dns.domain=example.org", DENIED),
+            ("set-group rack1 dns.domain=example.org", DENIED),
+            ("define ldap.example.org groups=rack1", DENIED),
+            ("rename n1 ldap.example.org", DENIED),
+            ("set n1 net.hostname=localhost", DENIED),
+            ("set n1 net.hostname=login.a.example", OK),
+            ("remove n[1-2]", OK),
+            ("define n5 groups=rack1", OK),
+        ],
+    );
+}
+
+#[test]
+fn no_node_enters_a_noderange_on_which_others_rely() {
+    let mut bench = tenants();
+    bench.prepare(&["define-group gpu,trusted", "set n4 groups=rack2,gpu,trusted ssh.trustnodes=trusted"]);
+    bench.expect(
+        "ann",
+        &[
+            ("set n1 groups=rack1,rack2", DENIED),
+            ("define n5 groups=rack1,trusted", DENIED),
+            ("set n1 groups=rack1,gpu", OK),
         ],
     );
 }
@@ -111,4 +143,43 @@ fn the_size_of_a_users_jobs_is_limited() {
     let arguments = json!({"n1": ["root", "x".repeat(33 << 20)]});
     let job = json!({"nodes": "n1", "run": {"action": "shell"}, "node_arguments": arguments});
     bench.expect(ADMIN, &[(&format!("submit-job {}", json!({ "job": job })), USAGE)]);
+}
+
+#[test]
+fn each_user_has_idempotency_keys_of_their_own() {
+    let mut bench = tenants();
+    let job = json!({"nodes": "n1", "run": {"action": "sensors"}});
+    let line = format!("submit-job {}", json!({"job": job, "idempotency_key": "ticket-7"}));
+    let mut id_for = |user| bench.ask(user, &line)["jobs"][0]["id"].clone();
+    let first = id_for("ann");
+    assert_eq!(id_for("ann"), first);
+    assert_ne!(id_for(ADMIN), first);
+}
+
+#[test]
+fn a_job_is_refused_if_a_selected_name_has_passed_to_another_node() {
+    let mut bench = tenants();
+    let named_at = bench.core.view().documents().values().named_at(&[node("n1")]).map(|time| time.0);
+    let job = json!({"nodes": "n1", "named_at": named_at, "run": {"action": "sensors"}});
+    let line = format!("submit-job {}", json!({ "job": job }));
+    bench.expect("ann", &[(&line, OK)]);
+    bench.prepare(&["rename n1 spare", "rename n2 n1"]);
+    bench.expect("ann", &[(&line, Some(ErrorCode::ConditionFailed))]);
+}
+
+#[test]
+fn the_timeout_of_a_node_does_not_extend_the_trust_in_its_boot() {
+    let mut bench = tenants();
+    let file = json!({"sha256": "0".repeat(64), "bytes": 1});
+    let profile = json!({"name": "os", "kind": "diskless", "files": {"collective-rootfs": file}, "templates": {"boot.ipxe": "x"}});
+    bench.prepare(&[&format!("add-profile {}", json!({ "profile": profile }))]);
+    bench.expect("ann", &[("set n[1-2] deployment.timeout=1d", OK), ("deploy n[1-2] os", OK)]);
+    for (name, address, minutes, is_trusted) in [("n1", "10.0.0.1", 29, true), ("n2", "10.0.0.2", 31, false)] {
+        let start = json!({"node": name, "client": {"address": address, "hwaddr": null}, "ticket": name});
+        bench.prepare(&[&format!("start-boot {start}")]);
+        bench.now.wall = bench.now.wall.plus(Duration::from_secs(minutes * 60));
+        let key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
+        bench.prepare(&[&format!("report {name} {name} host-key {key}")]);
+        assert_eq!(bench.value(name, collective_db::internal_keys::TRUSTED_HOST_KEY).is_some(), is_trusted, "{name}");
+    }
 }
