@@ -44,9 +44,15 @@ impl BootData<'_> {
         Some(found)
     }
 
-    /// Returns whether the collective has started a boot of the node that may still be in progress.
+    /// Returns whether the collective has started a boot of the node that may still be in progress. The right `edit` can set
+    /// the node's timeout, so that does not count here.
     pub(crate) fn is_boot_expected(self, node: &NodeName) -> bool {
-        self.boot_started_ms(node).is_some_and(|started| self.now.0 < self.after(node, started, BOOT_WITHIN))
+        self.boot_started_ms(node).is_some_and(|started| self.now.0 < started.saturating_add(millis(BOOT_WITHIN)))
+    }
+
+    /// Returns whether the collective has started a boot of the node too long ago to trust one now.
+    pub(crate) fn is_boot_overdue(self, node: &NodeName) -> bool {
+        self.boot_started_ms(node).is_some() && !self.is_boot_expected(node)
     }
 
     /// Returns the put that makes a boot of the node expected from now on.

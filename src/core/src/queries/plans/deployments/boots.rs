@@ -40,7 +40,8 @@ impl Deployer<'_> {
             .ok_or_else(|| refuse("it has no diskless profile"))?;
         self.check_client(node, client).map_err(refuse)?;
         let mut puts = Vec::new();
-        if self.data.deployment(node).is_some_and(|found| found.diskless && found.phase() == Phase::Waiting) {
+        let is_deployed = self.data.deployment(node).is_some_and(|it| it.diskless && it.phase() == Phase::Waiting);
+        if is_deployed && !self.data.is_boot_overdue(node) {
             puts.push(self.data.expect_boot(node));
         }
         // A key that was set by hand for this profile stays, because a profile that does not report may keep its own.
