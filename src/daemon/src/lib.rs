@@ -25,6 +25,7 @@ mod discovery;
 mod driver;
 mod file_scan;
 mod handler;
+mod host_certificates;
 mod imports;
 mod init_process;
 mod jobs;
@@ -146,6 +147,7 @@ async fn serve(
     outages::start(inner.clone(), machine.audit(config));
     console_logging::start(inner.clone(), monitors);
     bmc_passwords::start(inner.clone());
+    host_certificates::start(inner.clone());
     audit_backfill::start(inner.clone(), config.state_dir.clone());
     cleanup::start(inner.clone(), config.state_dir.clone());
     auto_join::start(config, &state, inner, joining.clone());

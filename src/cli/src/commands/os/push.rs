@@ -14,6 +14,7 @@ use collective_api::{ErrorCode, NODE_SECRETS, NodeSettings, OLD_SSH_AUTHORITY, S
 use collective_boot::overlay::Files;
 use collective_boot::overlay::script::{Secrets, for_sync};
 use collective_nodes::interfaces::interfaces;
+use collective_nodes::interfaces::names::{DOMAIN, host_names};
 use tempfile::TempDir;
 
 use super::authority::{new_key, ssh_keygen};
@@ -23,6 +24,8 @@ use crate::commands::export::node_template::render_here;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 
 const HOST_KEY: &str = "pubkeys.ssh";
+/// A manager renews the certificate every two weeks, so a node may miss many renewals.
+const HOST_CERTIFICATE_VALIDITY: &str = "-1d:+180d";
 const ROOT_PASSWORD: &str = "crypted.rootpassword";
 
 #[derive(Debug, Args)]
@@ -154,7 +157,8 @@ impl Keys {
     pub(super) fn certify_host(&self, authority: &str, host_key: &str, principals: &[String]) -> io::Result<String> {
         let key = self.0.path().join("host");
         fs::write(key.with_extension("pub"), format!("{host_key}\n"))?;
-        fs::read_to_string(self.sign(authority, &key, &["-h", "-I", &principals[0], "-n", &principals.join(",")])?)
+        let options = ["-h", "-I", &principals[0], "-n", &principals.join(","), "-V", HOST_CERTIFICATE_VALIDITY];
+        fs::read_to_string(self.sign(authority, &key, &options)?)
     }
 
     /// Returns the command that runs a script on the node as root. `more` are further options of ssh.
@@ -188,21 +192,17 @@ impl Keys {
     }
 }
 
-/// Returns the names and addresses for a node's host certificate. A user who edits attributes must not get one for another
-/// machine, so each name begins with that of the node.
+/// Returns the names and addresses for a node's host certificate. It omits aliases, which may stand for other machines.
 fn principals(node: &NodeSettings) -> Vec<String> {
-    let attributes = &node.settings.attributes;
-    let found =
-        interfaces(node.node.as_str(), attributes.iter().map(|(name, value)| (&**name, &**value)), &mut Vec::new());
-    let found: Vec<_> = found.into_iter().filter(|interface| !interface.is_bmc()).collect();
-    let is_own = |name: &&String| name.strip_prefix(node.node.as_str()).is_some_and(|rest| rest.starts_with('-'));
-    let mut names = vec![node.node.to_string()];
-    names.extend(found.iter().flat_map(|interface| &interface.names).filter(is_own).cloned());
-    if let Some(domain) =
-        attributes.get("dns.domain").filter(|domain| collective_types::name::NodeName::new(domain).is_ok())
-    {
-        names.extend(names.clone().iter().map(|name| format!("{name}.{domain}")));
-    }
+    let (name, attributes) = (node.node.as_str(), &node.settings.attributes);
+    let mut found = interfaces(name, attributes.iter().map(|(name, value)| (&**name, &**value)), &mut Vec::new());
+    found.retain(|interface| !interface.is_bmc());
+    let domain = attributes.get(DOMAIN).map_or("", String::as_str);
+    let mut names = host_names(name, &found, domain);
+    names.retain(|other| {
+        let short = other.strip_suffix(&format!(".{domain}")).unwrap_or(other);
+        other == name || short.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
+    });
     let addresses = found.iter().flat_map(|interface| [interface.ipv4.address, interface.ipv6.address]).flatten();
     names.extend(addresses.map(|address| address.to_string()));
     names
