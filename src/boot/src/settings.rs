@@ -36,11 +36,20 @@ pub fn unapplied(node: &str, attributes: &Attributes, is_image: bool, templates:
     }
     if is_image {
         dns_of(attributes, &mut problems);
+        problems.extend(ignored_kernel_arguments(attributes));
         let links = links_of(node, attributes, &mut problems);
         problems.extend(Plan::new(&links, Some(likely_boot_hwaddr(&links))).problems);
     }
     problems.dedup();
     problems
+}
+
+/// Describes the kernel arguments that iPXE or the first stage would take for their own, and that are therefore left out.
+fn ignored_kernel_arguments(attributes: &Attributes) -> Vec<String> {
+    let is_ignored =
+        |word: &&str| ["&&", "||", ";"].contains(word) || word.starts_with('#') || word.starts_with("collective.");
+    let words = attributes.get("custom.kernelargs").into_iter().flat_map(|text| text.split_whitespace());
+    words.filter(is_ignored).map(|word| format!("custom.kernelargs: {word} has no effect")).collect()
 }
 
 /// Returns the kernel modules that the interfaces of a node need, beside the drivers of its NICs.
