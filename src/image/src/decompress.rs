@@ -15,6 +15,8 @@ const FORMATS: [(&[u8], &str, &str); 4] = [
     (b"\xfd7zXZ\0", "xz", "xz-utils"),
     (b"BZh", "bzip2", "bzip2"),
 ];
+/// The limit for a kernel, a module, a firmware file or a text file, after decompression.
+const FILE_BYTES_MAX: u64 = 256 << 20;
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// Passes the content of a file to a function.
@@ -22,10 +24,19 @@ pub(crate) fn read<T>(path: &Path, consume: impl FnOnce(&mut dyn Read) -> Result
     read_with_progress(path, |input, _| consume(input))
 }
 
-/// Returns the content of a file.
+/// Returns the content of a kernel or a module.
 pub(crate) fn read_all(path: &Path) -> Result<Vec<u8>, Error> {
+    read(path, |input| read_limited(path, input))
+}
+
+/// Reads one file of an image into memory.
+pub(crate) fn read_limited(path: &Path, input: impl Read) -> Result<Vec<u8>, Error> {
     let mut content = Vec::new();
-    read(path, |input| input.read_to_end(&mut content).map_err(Error::at(path)))?;
+    input.take(FILE_BYTES_MAX + 1).read_to_end(&mut content).map_err(Error::at(path))?;
+    if content.len() as u64 > FILE_BYTES_MAX {
+        let name = path.file_name().unwrap_or_default().display();
+        return Err(Error::BadImage(format!("{name} of the image is larger than {} MiB", FILE_BYTES_MAX >> 20)));
+    }
     Ok(content)
 }
 

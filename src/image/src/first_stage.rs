@@ -67,7 +67,8 @@ pub(crate) fn write(
     for name in firmware.iter().flat_map(|name| ["", ".xz", ".zst"].map(|suffix| format!("{name}{suffix}"))) {
         let dirs = ["usr/lib/firmware/updates", "usr/lib/firmware", "lib/firmware"];
         if let Some(source) = root.find(dirs.map(|dir| format!("{dir}/{name}"))) {
-            add(&format!("lib/firmware/{name}"), FILE, &fs::read(&source).map_err(Error::at(&source))?)?;
+            let content = decompress::read_limited(&source, File::open(&source).map_err(Error::at(&source))?)?;
+            add(&format!("lib/firmware/{name}"), FILE, &content)?;
         }
     }
     archive.finish().map_err(Error::at(path))?;

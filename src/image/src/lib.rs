@@ -19,9 +19,10 @@ mod tests;
 mod unpack;
 mod work_dir;
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 pub use self::architecture::Architecture;
 use self::inspect::{Selinux, System};
@@ -46,6 +47,8 @@ pub struct Options<'a> {
     pub drivers: &'a [String],
     /// Where to unpack.
     pub temporary_dir: &'a Path,
+    /// When to give up unpacking.
+    pub deadline: Option<Instant>,
     /// Receives the present step, and how far it is in percent.
     pub progress: &'a dyn Fn(&str, u64),
 }
@@ -81,6 +84,9 @@ pub enum Error {
     /// This machine lacks a program, or the user a permission.
     #[error("{0}")]
     Missing(String),
+    /// The source was not unpacked by the deadline.
+    #[error("the source was not unpacked within --timeout")]
+    TimedOut,
     /// A program or the disk has failed.
     #[error("{0}")]
     Failed(String),
@@ -127,8 +133,7 @@ fn build_in(work_dir: WorkDir, options: Options<'_>) -> Result<Image, Error> {
     let [kernel, first_stage, rootfs, record_file] =
         ["linux", "initrd", "rootfs", "record"].map(|name| work_dir.path().join(name));
     // iPXE cannot start the compressed kernel that some distributions ship for ARM.
-    let mut output = File::create(&kernel).map_err(Error::at(&kernel))?;
-    decompress::read(&system.kernel.file, |input| io::copy(input, &mut output).map_err(Error::at(&kernel)))?;
+    fs::write(&kernel, decompress::read_all(&system.kernel.file)?).map_err(Error::at(&kernel))?;
     system.record.kernel_architecture = Architecture::of_kernel(&kernel);
     // A mistyped driver shows before the slow work.
     system.modules.require(&root, &system.kernel, options.drivers)?;

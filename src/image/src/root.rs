@@ -5,6 +5,8 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
+use crate::decompress::read_limited;
+
 /// The limit of Linux.
 const LINKS_MAX: usize = 40;
 
@@ -94,7 +96,8 @@ impl Root {
 
     /// Returns the text of a file; an empty one if it cannot be read.
     pub(crate) fn text(&self, path: &str) -> String {
-        self.find([path]).and_then(|path| fs::read_to_string(path).ok()).unwrap_or_default()
+        let content = self.find([path]).and_then(|path| read_limited(&path, fs::File::open(&path).ok()?).ok());
+        content.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default()
     }
 }
 

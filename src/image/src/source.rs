@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{BufReader, Read};
+use std::io::{self, BufReader, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -13,8 +13,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::root::Root;
-use crate::unpack::{Kind, reset_directory_times, unpack};
-use crate::{Architecture, Error, Options};
+use crate::unpack::{Budget, Kind, reset_directory_times, unpack};
+use crate::{Architecture, Error, Options, decompress};
 
 /// The sources that skopeo fetches, and those that name a local file, perhaps with a tag.
 const REMOTE: [&str; 3] = ["docker://", "docker-daemon:", "containers-storage:"];
@@ -53,11 +53,14 @@ pub(crate) fn root_of(options: Options<'_>, work: &Path) -> Result<Unpacked, Err
     }
     let mut found = given;
     let mut with_acls = Vec::new();
+    let mut budget = Budget::new(options.deadline);
     if is_remote {
         found = download(options, &work.join("layout"))?;
     } else if found.path().is_file() {
         let unpacked = new_root(&work.join("archive"))?;
-        with_acls = unpack(found.path(), Kind::Whole, &unpacked, &|percent| (options.progress)("unpacking", percent))?;
+        with_acls = unpack(found.path(), Kind::Whole, &unpacked, &mut budget, &|percent| {
+            (options.progress)("unpacking", percent)
+        })?;
         found = unpacked;
     }
     if is_layout(&found) {
@@ -65,7 +68,8 @@ pub(crate) fn root_of(options: Options<'_>, work: &Path) -> Result<Unpacked, Err
         let layers = layers_of(&found, tag, options.architecture.or(Architecture::native()))?;
         for (index, layer) in layers.iter().enumerate() {
             let step = format!("unpacking layer {} of {}", index + 1, layers.len());
-            with_acls.extend(unpack(layer, Kind::Layer, &root, &|percent| (options.progress)(&step, percent))?);
+            with_acls
+                .extend(unpack(layer, Kind::Layer, &root, &mut budget, &|percent| (options.progress)(&step, percent))?);
         }
         found = root;
     }
@@ -136,7 +140,20 @@ struct Platform {
 #[serde(rename_all = "PascalCase")]
 struct SavedImage {
     repo_tags: Option<Vec<String>>,
+    config: String,
     layers: Vec<String>,
+}
+
+/// The configuration of an image.
+#[derive(Deserialize)]
+struct Configuration {
+    rootfs: RootFs,
+}
+
+#[derive(Deserialize)]
+struct RootFs {
+    /// The digests of the layers after decompression.
+    diff_ids: Vec<String>,
 }
 
 /// Returns the layers of the image with a tag, the lowest first. Of several architectures, it takes the preferred one.
@@ -144,7 +161,7 @@ fn layers_of(layout: &Root, tag: Option<&str>, preferred: Option<Architecture>) 
     let Some(index) = layout.find(["index.json"]) else {
         let images: Vec<SavedImage> = read_json(&file_in(layout, "manifest.json")?)?;
         let image = select(images, tag, |image| image.repo_tags.clone().unwrap_or_default())?;
-        return image.layers.iter().map(|layer| file_in(layout, layer)).collect();
+        return saved_layers(layout, &image);
     };
     let mut manifest: Manifest = read_json(&index)?;
     for depth in 0..INDEXES_MAX {
@@ -170,6 +187,34 @@ fn layers_of(layout: &Root, tag: Option<&str>, preferred: Option<Architecture>) 
         }
     }
     Err(Error::BadImage("the indexes of the OCI layout are nested too deeply".to_owned()))
+}
+
+/// Returns the layers of an image of `docker save`, after they are verified.
+fn saved_layers(layout: &Root, image: &SavedImage) -> Result<Vec<PathBuf>, Error> {
+    let digests = read_json::<Configuration>(&file_in(layout, &image.config)?)?.rootfs.diff_ids;
+    if digests.len() != image.layers.len() {
+        return Err(Error::BadImage(
+            "the image is corrupt: its manifest and configuration list other layers".to_owned(),
+        ));
+    }
+    let mut layers = Vec::new();
+    for (name, digest) in image.layers.iter().zip(digests) {
+        let path = file_in(layout, name)?;
+        if decompress::read(&path, |input| digest_of(input).map_err(Error::at(&path)))? != digest {
+            return Err(Error::BadImage(format!("the image is corrupt or truncated: {name} has another SHA-256 hash")));
+        }
+        layers.push(path);
+    }
+    Ok(layers)
+}
+
+fn digest_of(mut input: impl Read) -> io::Result<String> {
+    let mut context = Context::new(&SHA256);
+    let mut buffer = vec![0; 256 << 10];
+    while let length @ 1.. = input.read(&mut buffer)? {
+        context.update(&buffer[..length]);
+    }
+    Ok(format!("sha256:{}", HEXLOWER.encode(context.finish().as_ref())))
 }
 
 fn is_stored(layout: &Root, image: &Descriptor) -> bool {
@@ -204,13 +249,7 @@ fn select<T>(mut images: Vec<T>, tag: Option<&str>, tags_of: impl Fn(&T) -> Vec<
 /// Returns the file with a digest, after it is verified.
 fn blob(layout: &Root, digest: &str) -> Result<PathBuf, Error> {
     let path = file_in(layout, &blob_name(digest))?;
-    let mut file = File::open(&path).map_err(Error::at(&path))?;
-    let mut context = Context::new(&SHA256);
-    let mut buffer = vec![0; 256 << 10];
-    while let length @ 1.. = file.read(&mut buffer).map_err(Error::at(&path))? {
-        context.update(&buffer[..length]);
-    }
-    if digest == format!("sha256:{}", HEXLOWER.encode(context.finish().as_ref())) {
+    if File::open(&path).and_then(digest_of).map_err(Error::at(&path))? == digest {
         Ok(path)
     } else {
         Err(Error::BadImage(format!("the image is corrupt or truncated: its blob {digest} has another SHA-256 hash")))

@@ -10,7 +10,7 @@ use tar::{Builder, EntryType, Header};
 use tempfile::{TempDir, tempdir};
 
 use super::root::Root;
-use super::unpack::{Kind, unpack};
+use super::unpack::{Budget, Kind, unpack};
 use super::*;
 
 /// Returns a tar file of entries such as `etc/motd=text`, `etc/`, `link->target` and `link=>target`.
@@ -43,7 +43,19 @@ fn append(builder: &mut Builder<Vec<u8>>, entry: &str) {
 fn apply(dir: &TempDir, kind: Kind, tar: &[u8]) -> Result<(), Error> {
     fs::create_dir_all(dir.path().join("root")).expect("no error");
     fs::write(dir.path().join("tar"), tar).expect("no error");
-    unpack(&dir.path().join("tar"), kind, &Root::new(dir.path().join("root")), &|_| {}).map(drop)
+    unpack(&dir.path().join("tar"), kind, &Root::new(dir.path().join("root")), &mut Budget::new(None), &|_| {})
+        .map(drop)
+}
+
+#[test]
+fn a_source_is_unpacked_only_within_its_limits_of_size_and_time() {
+    let dir = tempdir().expect("no error");
+    fs::write(dir.path().join("tar"), tar_of(&["a=1", "b=2"])).expect("no error");
+    let root = Root::new(dir.path().to_owned());
+    let within = |mut budget| unpack(&dir.path().join("tar"), Kind::Whole, &root, &mut budget, &|_| {});
+    assert!(matches!(within(Budget::new(Some(Instant::now()))), Err(Error::TimedOut)));
+    assert!(matches!(within(Budget { bytes: 5_000, deadline: None }), Err(Error::BadImage(_))));
+    assert_eq!(files_in(dir.path()), "a tar");
 }
 
 fn output_of(script: &str, argument: &Path) -> String {
@@ -94,6 +106,7 @@ fn import_with(dir: &TempDir, source: &str, choices: &Choices<'_>) -> Result<Ima
         is_insecure: false,
         busybox: Some(&dir.path().join("busybox")),
         temporary_dir: &dir.path().join("tmp"),
+        deadline: None,
         progress: &|_, percent| assert!(percent <= 100),
     })
 }
@@ -131,6 +144,7 @@ fn no_entry_reaches_a_file_outside_of_the_root() {
         &[&absolute, "link/.wh.file="],
         &[&absolute, "link/.wh..wh..opq="],
         &[".wh...="],
+        &["a/kept=", "a/.wh..="],
         &["link->link", "link/file=x"],
     ] {
         // Each is either refused or kept inside.
@@ -219,6 +233,23 @@ fn a_tar_file_gives_the_same_image_in_any_compression_and_none_if_it_is_truncate
     for source in ["@cut", "@endless", "@cut.gz", "@text", "@empty"] {
         assert!(error_of(&dir, source).contains("truncated"), "{source}");
     }
+}
+
+#[test]
+fn the_layers_of_docker_save_are_verified() {
+    if !can_build() {
+        return;
+    }
+    let dir = workplace();
+    output_of(
+        r#"cd $1; mkdir saved; tar -C root -cf saved/layer.tar .; cd saved
+           echo '[{"Config": "config.json", "Layers": ["layer.tar"]}]' >manifest.json
+           printf '{"rootfs": {"diff_ids": ["sha256:%s"]}}' $(sha256sum <layer.tar | cut -c -64) >config.json"#,
+        dir.path(),
+    );
+    import(&dir, "@saved").expect("no error");
+    output_of("truncate -s -512 $1/saved/layer.tar", dir.path());
+    assert!(error_of(&dir, "@saved").contains("another SHA-256 hash"));
 }
 
 #[test]

@@ -8,9 +8,10 @@ use std::io::{self, ErrorKind, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
-use rustix::fs::{XattrFlags, lsetxattr};
+use rustix::fs::{XattrFlags, lsetxattr, statvfs};
+use rustix::io::Errno;
 use tar::{Archive, Entry, EntryType};
 
 use crate::root::Root;
@@ -21,6 +22,11 @@ const WHITEOUT: &[u8] = b".wh.";
 const OPAQUE: &str = ".wh..wh..opq";
 const BLOCK_BYTES: usize = 512;
 const HEADERS_BYTES_MAX: usize = 1 << 20;
+const UNPACKED_BYTES_MAX: u64 = 128 << 30;
+/// What an entry counts at least, which limits their number.
+const ENTRY_BYTES_MIN: u64 = 4 << 10;
+/// What an import leaves free for other programs.
+const FREE_BYTES_MIN: u64 = 16 << 20;
 
 /// What a tar file is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,8 +37,41 @@ pub(crate) enum Kind {
     Layer,
 }
 
+/// What the tar files of one source may still use.
+#[derive(Debug)]
+pub(crate) struct Budget {
+    pub(crate) bytes: u64,
+    pub(crate) deadline: Option<Instant>,
+}
+
+impl Budget {
+    pub(crate) const fn new(deadline: Option<Instant>) -> Self {
+        Self { bytes: UNPACKED_BYTES_MAX, deadline }
+    }
+
+    /// Accounts for an entry before it is written, so that an archive which expands fills no disk.
+    fn spend(&mut self, size: u64, root: &Root) -> Result<(), Error> {
+        if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+            return Err(Error::TimedOut);
+        }
+        let too_large = || Error::BadImage(format!("the source unpacks to more than {} GiB", UNPACKED_BYTES_MAX >> 30));
+        self.bytes = self.bytes.checked_sub(size.max(ENTRY_BYTES_MIN)).ok_or_else(too_large)?;
+        let free = statvfs(root.path()).map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
+        if size.saturating_add(FREE_BYTES_MIN) > free {
+            return Err(Error::at(root.path())(Errno::NOSPC.into()));
+        }
+        Ok(())
+    }
+}
+
 /// Unpacks a tar file, which may be compressed. Returns the paths whose ACLs it has dropped.
-pub(crate) fn unpack(path: &Path, kind: Kind, root: &Root, progress: &dyn Fn(u64)) -> Result<Vec<String>, Error> {
+pub(crate) fn unpack(
+    path: &Path,
+    kind: Kind,
+    root: &Root,
+    budget: &mut Budget,
+    progress: &dyn Fn(u64),
+) -> Result<Vec<String>, Error> {
     let damaged = |error: io::Error| {
         Error::BadImage(format!("{} is corrupt, truncated or not a tar file: {}", path.display(), cause(&error)))
     };
@@ -56,6 +95,7 @@ pub(crate) fn unpack(path: &Path, kind: Kind, root: &Root, progress: &dyn Fn(u64
                 let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
                 with_acls.push(format!("/{}", name.trim_start_matches("./").trim_matches('/')));
             }
+            budget.spend(entry.size(), root)?;
             layer.apply(&mut entry, &extended_attributes(&raw)).map_err(damaged)?;
             headers.replace(Some(Vec::new()));
             progress(percent());

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::Instant;
 
 use clap::Args;
 use collective_api::{BOOT_SCRIPT, ErrorCode, GRUB_SCRIPT, IMAGE_FILE, OVERLAY_FILE, OsProfile, ProfileKind, call};
@@ -107,6 +108,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         kernel: args.kernel.as_deref(),
         drivers: &args.driver,
         temporary_dir: &temporary_dir(cx),
+        deadline: cx.timeout.map(|timeout| Instant::now() + timeout),
         progress: &|step, percent| line.show(percent, 100, step),
     });
     drop(line);
@@ -114,6 +116,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         let code = match error {
             Error::BadImage(_) => ErrorCode::BadData,
             Error::Missing(_) => ErrorCode::Configuration,
+            Error::TimedOut => ErrorCode::TimedOut,
             Error::Failed(_) => ErrorCode::Failure,
         };
         refuse(code, error.to_string(), "nothing was changed")
