@@ -1,6 +1,7 @@
 //! `bmc record`: saves the documents of a BMC by their paths, so that a fault can be reproduced without the hardware.
 //!
-//! Secrets and identifiers are replaced wherever they occur. Equal values get equal replacements, so links still work.
+//! Only the texts of known properties are kept. In those, secrets and identifiers are replaced, too. Equal values get equal
+//! replacements, so links still work.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -59,6 +60,15 @@ const PRIVATE: [&str; 25] = [
     "email",
     "nodeid",
 ];
+/// The endings of the names of properties whose texts describe a product or a state, and neither a site nor a person.
+const HARMLESS: &str = "action actioninfo allowablevalues architecture class code context created date datetime description \
+    enabled etag family format health healthrollup id label led link manufacturer message messageargs method mode model name \
+    offset origin partnumber policy producer product protocol resolution revision severity slot socket state status string \
+    supported target technology time timestamp type types unit units uri use vendor version";
+/// The objects that describe where a machine is, or who is responsible for it.
+const PERSONAL: [&str; 4] = ["postaladdress", "contacts", "physicaladdress", "placement"];
+/// Stands for a text that is not known to be harmless.
+const OMITTED: &str = "OMITTED";
 /// A shorter value is replaced only as a whole, because it may be part of a word by chance.
 const EMBEDDED_CHARS_MIN: usize = 5;
 
@@ -120,10 +130,7 @@ pub(super) fn anonymized(mut recording: Value, access: &Access) -> Value {
             private.extend(addresses_in(text));
         }
     });
-    // Placeholders such as 0.0.0.0 or N/A say something about the BMC, and nothing about its owner.
-    private.retain(|text| {
-        text.chars().any(|sign| !"0.:-Ff".contains(sign)) && !["na", "none", ""].contains(&&*plain(text))
-    });
+    private.retain(|text| !is_placeholder(text));
     let spellings: Vec<_> = private.iter().flat_map(|text| other_spellings(text)).collect();
     private.extend(spellings);
     let mut replacements = BTreeMap::new();
@@ -131,6 +138,10 @@ pub(super) fn anonymized(mut recording: Value, access: &Access) -> Value {
         let number = replacements.len() + 1;
         let replacement = replacement_of(&text, number);
         replacements.entry((std::cmp::Reverse(text.len()), text.to_ascii_lowercase())).or_insert(replacement);
+    }
+    let is_replaced = |text: &str| replacements.keys().any(|(_, old)| old.eq_ignore_ascii_case(text.trim()));
+    if let Some(tree) = recording.get_mut("tree") {
+        omit_unknown(tree, true, &is_replaced);
     }
     let replace = |text: &mut String| {
         for ((_, old), new) in &replacements {
@@ -144,6 +155,39 @@ pub(super) fn anonymized(mut recording: Value, access: &Access) -> Value {
     visit(&mut recording, "", &mut |_, text| replace(text));
     rename_properties(&mut recording, &replace);
     recording
+}
+
+/// Omits each text that is neither of a harmless property nor replaced as a whole. Of a URL, it omits the query.
+fn omit_unknown(value: &mut Value, is_harmless: bool, is_replaced: &impl Fn(&str) -> bool) {
+    match value {
+        // Placeholders such as 0.0.0.0 or N/A say something about the BMC.
+        Value::String(text) if is_replaced(text) || is_placeholder(text) => {}
+        Value::String(text) if !is_harmless => OMITTED.clone_into(text),
+        Value::String(text) if text.contains("://") => text.truncate(text.find('?').unwrap_or(text.len())),
+        Value::Array(items) => items.iter_mut().for_each(|item| omit_unknown(item, is_harmless, is_replaced)),
+        Value::Object(entries) => {
+            for (name, entry) in entries {
+                let name = plain(name);
+                if PERSONAL.contains(&name.as_str()) {
+                    visit(entry, "", &mut |_, text| OMITTED.clone_into(text));
+                } else {
+                    omit_unknown(entry, is_harmless_name(&name), is_replaced);
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+fn is_harmless_name(name: &str) -> bool {
+    // Such a name or ID is that of a host, an account or a key.
+    let is_of_site = ["server", "host", "user", "key", "client", "account"].iter().any(|part| name.contains(part));
+    let is_identifier = name.ends_with("name") || name.ends_with("id") || name.ends_with("string");
+    !(is_of_site && is_identifier) && HARMLESS.split_whitespace().any(|ending| name.ends_with(ending))
+}
+
+fn is_placeholder(text: &str) -> bool {
+    text.chars().all(|sign| "0.:-Ff".contains(sign)) || ["na", "none", ""].contains(&&*plain(text))
 }
 
 /// Returns the addresses in the names of all properties, whatever their values are.
@@ -209,5 +253,26 @@ fn replacement_of(text: &str, number: usize) -> String {
             format!("5ec0ded0-0000-4000-8000-{number:012x}")
         }
         Err(_) => format!("REPLACED{number}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_texts_of_known_properties_are_kept() {
+        let mut document = json!({
+            "Model": "R650", "Status": {"Health": "OK"}, "NTPServers": ["time.example.org"], "Passphrase": "open sesame",
+            "ImageUri": "https://files/a.iso?token=abc", "Oem": {"Phone": "555 0100", "ServerName": "payroll"},
+            "Location": {"PostalAddress": {"City": "Leeds", "Name": "Head office"}},
+        });
+        omit_unknown(&mut document, true, &|_| false);
+        let expected = json!({
+            "Model": "R650", "Status": {"Health": "OK"}, "NTPServers": [OMITTED], "Passphrase": OMITTED,
+            "ImageUri": "https://files/a.iso", "Oem": {"Phone": OMITTED, "ServerName": OMITTED},
+            "Location": {"PostalAddress": {"City": OMITTED, "Name": OMITTED}},
+        });
+        assert_eq!(document, expected);
     }
 }
