@@ -1,6 +1,5 @@
 //! Selects the daemon that commands talk to: the one at a local socket, or members on other hosts.
 
-use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -94,7 +93,7 @@ impl ClientConfig {
         let Some(path) = directory.or_else(home).map(|directory| directory.join(CLIENT_FILE)) else {
             return Ok(Self::default());
         };
-        let text = match fs::read_to_string(&path) {
+        let text = match crate::input::read_settings(&path) {
             Ok(text) => text,
             // After `su`, HOME may still be that of another user.
             Err(error)
@@ -122,7 +121,7 @@ fn read_token(path: &Path) -> Result<String, Refusal> {
     if !path.exists() && path.file_name().and_then(|name| token_name(name.to_str()?)).is_some() {
         return Err(misconfigured(Path::new("the token file"), "the setting must name a file, not the token itself"));
     }
-    let text = fs::read_to_string(path).map_err(|error| misconfigured(path, error))?;
+    let text = crate::input::read_settings(path).map_err(|error| misconfigured(path, error))?;
     let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
     match lines.filter(|line| !line.is_empty() && !line.starts_with('#')).collect::<Vec<_>>()[..] {
         [token] if token_name(token).is_some() => Ok(token.to_owned()),
@@ -143,6 +142,8 @@ fn misconfigured(path: &Path, cause: impl std::fmt::Display) -> Refusal {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

@@ -2,13 +2,15 @@
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use collective_api::ErrorCode;
 use collective_types::invite_token::{InviteToken, TokenError};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::context::{Context, Failure, refuse};
 
@@ -17,6 +19,36 @@ const WRITER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The maximum size of a shared action or hook in bytes.
 const DEFINITION_BYTES_MAX: u64 = 64 << 10;
+
+/// A reader that fails at a deadline, also while the writer of its pipe sends nothing.
+struct TimedReader<'a> {
+    reader: &'a mut dyn Read,
+    source: BorrowedFd<'a>,
+    deadline: Option<Instant>,
+}
+
+impl Read for TimedReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if let Some(deadline) = self.deadline {
+            let left = deadline.saturating_duration_since(Instant::now());
+            let timeout = Timespec::try_from(left).map_err(io::Error::other)?;
+            if left.is_zero() || poll(&mut [PollFd::new(&self.source, PollFlags::IN)], Some(&timeout))? == 0 {
+                return Err(io::Error::new(io::ErrorKind::TimedOut, "its end did not arrive within --timeout"));
+            }
+        }
+        self.reader.read(buffer)
+    }
+}
+
+/// Reads a small file of settings, before there is a [`Context`].
+pub(super) fn read_settings(path: &Path) -> io::Result<String> {
+    let mut text = String::new();
+    File::open(path)?.take(DEFINITION_BYTES_MAX + 1).read_to_string(&mut text)?;
+    if text.len() as u64 > DEFINITION_BYTES_MAX {
+        return Err(io::Error::other(format!("it is larger than {} KiB", DEFINITION_BYTES_MAX >> 10)));
+    }
+    Ok(text)
+}
 
 impl Context<'_, '_> {
     /// Reads a line of at most 64 KiB from stdin. The lines of a token that a mail program wrapped are joined.
@@ -71,7 +103,11 @@ impl Context<'_, '_> {
     /// Reads a whole file of at most `limit` bytes; `-` is stdin.
     pub(super) fn read_bytes(&mut self, path: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
         let shown = path.display();
-        let failed = |error: io::Error| refuse(ErrorCode::BadData, format!("cannot read {shown}: {error}"), "");
+        let deadline = self.timeout.map(|timeout| Instant::now() + timeout);
+        let failed = |error: io::Error| {
+            let code = if error.kind() == io::ErrorKind::TimedOut { ErrorCode::TimedOut } else { ErrorCode::BadData };
+            refuse(code, format!("cannot read {shown}: {error}"), "")
+        };
         let too_large = || {
             if limit < 1 << 20 {
                 return refuse(ErrorCode::BadData, format!("{shown} is larger than {} KiB", limit >> 10), "");
@@ -81,7 +117,8 @@ impl Context<'_, '_> {
         };
         let mut bytes = Vec::new();
         if path == Path::new("-") {
-            self.io.stdin.take(limit + 1).read_to_end(&mut bytes).map_err(failed)?;
+            let source = TimedReader { reader: &mut *self.io.stdin, source: rustix::stdio::stdin(), deadline };
+            source.take(limit + 1).read_to_end(&mut bytes).map_err(failed)?;
         } else {
             let found = std::fs::metadata(path).map_err(failed)?;
             if found.is_dir() {
@@ -92,7 +129,8 @@ impl Context<'_, '_> {
             }
             let file =
                 if found.file_type().is_fifo() { self.open_pipe(path)? } else { File::open(path).map_err(failed)? };
-            file.take(limit + 1).read_to_end(&mut bytes).map_err(failed)?;
+            let source = TimedReader { reader: &mut &file, source: file.as_fd(), deadline };
+            source.take(limit + 1).read_to_end(&mut bytes).map_err(failed)?;
         }
         if bytes.len() as u64 > limit { Err(too_large()) } else { Ok(bytes) }
     }

@@ -2,18 +2,23 @@
 //! expose secrets.
 
 use std::fs::{self, File, Metadata, Permissions};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::Path;
 
+use collective_api::ErrorCode;
 use rustix::fs::{XattrFlags, fremovexattr, fsetxattr, getxattr};
 use rustix::io::Errno;
+
+use crate::context::{Context, Failure, refuse};
 
 /// The mode of a new file with secrets.
 pub(crate) const PRIVATE: u32 = 0o600;
 /// The mode of any other new file, before the umask.
 pub(crate) const PUBLIC: u32 = 0o666;
 
+/// How many bytes tell a backup, JSON, CSV and HTML from each other, and from other files.
+const KIND_BYTES: u64 = 4;
 const GROUP_BITS: u32 = 0o070;
 const OTHER_BITS: u32 = 0o007;
 const ACL: &str = "system.posix_acl_access";
@@ -75,6 +80,20 @@ pub(crate) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<O
     new.as_file().sync_all()?;
     new.persist(&target)?;
     Ok(note)
+}
+
+/// Asks before a file is replaced by content of another kind. The first bytes tell the kind.
+pub(crate) fn confirm_replacement(cx: &mut Context<'_, '_>, path: &Path, content: &[u8]) -> Result<(), Failure> {
+    let mut old = Vec::new();
+    // A file that cannot be read is reported when it is written.
+    if !path.is_file() || File::open(path).and_then(|file| file.take(KIND_BYTES).read_to_end(&mut old)).is_err() {
+        return Ok(());
+    }
+    let message = format!("{} exists, and has content of another kind", path.display());
+    if content.starts_with(&old) || cx.confirm(&format!("{message}. Replace it?"))? {
+        return Ok(());
+    }
+    Err(refuse(ErrorCode::NeedsForce, message, "nothing was written; choose another name, or remove the file first"))
 }
 
 /// Returns whether [`write_file`] would change neither the content nor the mode.

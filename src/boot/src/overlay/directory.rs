@@ -14,6 +14,8 @@ const PERMISSIONS: &str = ".permissions";
 /// Each boot sends the whole overlay through a shell.
 const BYTES_MAX: u64 = 8 << 20;
 const ENTRIES_MAX: usize = 2_000;
+/// The limit for a template, and for the list of permissions.
+const TEXT_BYTES_MAX: u64 = 1 << 20;
 
 impl Overlay {
     /// Reads a directory tree. What belongs to the owner of the directory itself belongs to root on the node.
@@ -25,6 +27,9 @@ impl Overlay {
         let mut reader = Reader { overlay: Self::default(), top, bytes: 0 };
         reader.add_entries(dir, "")?;
         let path = dir.join(PERMISSIONS);
+        if fs::metadata(&path).is_ok_and(|found| !found.is_file() || found.len() > TEXT_BYTES_MAX) {
+            return Err(format!("{} must be a regular file of at most {} MiB", path.display(), TEXT_BYTES_MAX >> 20));
+        }
         match fs::read_to_string(&path) {
             Ok(text) => reader.overlay.apply_permissions(&text).map_err(|why| format!("{}, {why}", path.display()))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -115,6 +120,9 @@ impl Reader {
         } else if !metadata.is_file() {
             return Err(format!("{} is neither a file, a directory nor a link", source.display()));
         } else if path.ends_with(TEMPLATE_SUFFIX) {
+            if metadata.len() > TEXT_BYTES_MAX {
+                return Err(format!("the template {} is larger than {} MiB", source.display(), TEXT_BYTES_MAX >> 20));
+            }
             path.truncate(path.len() - TEMPLATE_SUFFIX.len());
             Content::Template(fs::read_to_string(source).map_err(failed)?.trim_start_matches('\u{feff}').into())
         } else {

@@ -24,7 +24,7 @@ use self::fleet::read_fleet;
 use self::formats::Fleet;
 pub(crate) use self::template::node as node_template;
 use crate::context::{Context, Failure, refuse, refuse_unused};
-use crate::output_file::{PRIVATE, PUBLIC, write_file};
+use crate::output_file::{PRIVATE, PUBLIC, confirm_replacement, write_file};
 
 /// How long reading everything may take.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -123,6 +123,7 @@ pub(crate) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, 
             cx.io.stdout.write_all(text.as_bytes())?;
             return Ok(0);
         };
+        confirm_replacement(cx, path, text.as_bytes())?;
         (path.as_path(), write_file(path, text.as_bytes(), args.mode()).map(Vec::from_iter))
     };
     let notes = written.map_err(|error| cannot_write(path, &error))?;

@@ -21,6 +21,8 @@ const OUTPUT_BYTES_MAX: usize = 64 << 20;
 const MEMORY_BYTES_MAX: usize = 256 << 20;
 /// How often the time and the memory are checked.
 const CHECK_EVERY: Duration = Duration::from_millis(10);
+/// The engine recurses once for each operator of an expression, and for each `elif`.
+const NESTING_MAX: usize = 500;
 /// The stack for nested macros, as large as that of a main thread.
 const STACK_BYTES: usize = 8 << 20;
 
@@ -100,6 +102,10 @@ impl Engine {
         });
         environment.add_filter("device", device);
         for (name, text) in templates {
+            if nesting_of(&text) > NESTING_MAX {
+                let message = format!("{name} has more than {NESTING_MAX} operators in one tag, or as many of `elif`");
+                return Err(Refusal::new(ErrorCode::BadData, message, "nothing was written; use a loop"));
+            }
             let added = environment.add_template_owned(name.clone(), with_shell_lengths_escaped(&text));
             added.map_err(|error| refusal_of(&name, &error))?;
         }
@@ -131,6 +137,42 @@ fn device(name: &str) -> Result<String, Error> {
     } else {
         Err(Error::new(ErrorKind::InvalidOperation, format!("{name:?} is not the name or path of a device")))
     }
+}
+
+/// Returns an upper limit for how deeply the engine recurses to compile a template.
+fn nesting_of(template: &str) -> usize {
+    let (mut deepest, mut branches) = (0, 0);
+    let mut rest = template;
+    while let Some((_, after)) = rest.split_once('{') {
+        rest = after;
+        let Some(tag) = after.strip_prefix(['{', '%']) else { continue };
+        let (code, length) = code_of_tag(tag, if after.starts_with('{') { "}}" } else { "%}" });
+        let words: Vec<_> = code.split(|letter: char| !letter.is_ascii_alphabetic()).collect();
+        let keywords = words.iter().filter(|word| ["and", "or", "not", "if", "is", "in"].contains(word)).count();
+        deepest = deepest.max(keywords + code.matches(['+', '-', '*', '/', '%', '~', '|', '.', '(', '[']).count());
+        branches += words.iter().filter(|word| **word == "elif").count();
+        rest = &tag[length..];
+    }
+    deepest.max(branches)
+}
+
+/// Returns the text before the end of a tag without its strings, and the length of that text with them.
+fn code_of_tag(text: &str, end: &str) -> (String, usize) {
+    let mut code = String::new();
+    let mut quote = None;
+    let mut letters = text.char_indices();
+    while let Some((at, letter)) = letters.next() {
+        match quote {
+            Some(_) if letter == '\\' => drop(letters.next()),
+            Some(open) if letter == open => quote = None,
+            Some(_) => {}
+            None if text[at..].starts_with(end) => return (code, at),
+            None if matches!(letter, '"' | '\'') => quote = Some(letter),
+            None => code.push(letter),
+        }
+    }
+    // The engine rejects a tag without an end, unless it is raw text.
+    (String::new(), text.len())
 }
 
 /// Keeps the shell's `${#name}` from beginning a comment, which would swallow the text up to the next `#}`.
@@ -222,6 +264,17 @@ mod tests {
         ] {
             assert_eq!(filled(template), expected);
         }
+    }
+
+    #[test]
+    fn an_expression_that_would_overflow_the_stack_is_refused() {
+        let branches = "{% elif false %}".repeat(50_000);
+        for deep in
+            [format!("{{{{ '}}}}'{} }}}}", "+1".repeat(200_000)), format!("{{% if false %}}{branches}{{% endif %}}")]
+        {
+            assert!(filled(&deep).contains("more than 500 operators"));
+        }
+        assert_eq!(filled(&format!("{{{{ '{}' | length }}}}", "+".repeat(900))), "900");
     }
 
     #[test]

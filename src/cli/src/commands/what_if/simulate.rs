@@ -150,7 +150,9 @@ fn forecast(
     }
     if let Some(path) = timeline {
         let unwritten = |error| refuse(ErrorCode::Failure, format!("cannot write {}: {error}", path.display()), "");
-        std::fs::write(path, play(&played, "html")?.stdout).map_err(unwritten)?;
+        let page = play(&played, "html")?.stdout;
+        crate::output_file::confirm_replacement(cx, path, &page)?;
+        std::fs::write(path, page).map_err(unwritten)?;
         cx.note(&format!("the timeline is in {}", path.display()))?;
     }
     match (cx.format, document.as_object_mut()) {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{ImportArg, ImportArgs};
 use crate::context::{Context, Failure, refuse};
-use crate::output_file::write_file;
+use crate::output_file::{confirm_replacement, write_file};
 
 /// The options that a reading file has, under the names of their flags.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -114,6 +114,7 @@ impl Corrections {
             |error: String| refuse(ErrorCode::Failure, format!("cannot write {}: {error}", path.display()), "");
         let text = toml::to_string(&self).map_err(|error| failed(error.to_string()))?;
         let text = format!("# Column mapping for: collective node import FILE --reading THIS_FILE\n{text}");
+        confirm_replacement(cx, path, text.as_bytes())?;
         write_file(path, text.as_bytes(), 0o666).map_err(|error| failed(error.to_string()))?;
         cx.note(&format!("saved the column mapping to {}", path.display()))
     }
