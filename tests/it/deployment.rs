@@ -366,6 +366,18 @@ fn a_cancellation_keeps_a_job_from_deploying_its_waiting_nodes() {
 }
 
 #[test]
+fn a_paused_job_does_not_deploy_a_node_whose_deployment_was_cancelled() {
+    let (site, service, machines) = one_member_with_machines();
+    let id = detach(&site, "deploy n[1-2] tiny --at-once 1");
+    assert_eq!(service.post(&format!("{}/state", service.install(1)[0]), "failed no disk"), 200);
+    assert_eq!(outcome(&site, &id), "paused: failed waiting");
+    ok(&site, "deploy n2 --cancel");
+    ok(&site, &format!("jobs resume {id}"));
+    assert!(outcome(&site, &id).ends_with("failed failed"));
+    assert!(!machines.calls().iter().any(|call| call.starts_with("n2")));
+}
+
+#[test]
 fn a_failed_installation_stops_a_rollout() {
     let (site, service, machines) = one_member_with_machines();
     let id = detach(&site, "deploy n[1-3] tiny --at-once 1");

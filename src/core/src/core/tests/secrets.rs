@@ -1,7 +1,7 @@
 //! Tests that secrets are encrypted before they are stored, however they are set, and that members can decrypt them.
 
 use collective_db::ShardId;
-use collective_inventory::Replace;
+use collective_inventory::{FileFormat, Reading, Replace};
 use collective_protocols::facts::Facts;
 use collective_types::name::GroupName;
 
@@ -116,4 +116,24 @@ fn a_member_gets_the_data_keys_sealed_for_its_present_key() {
     assert!(first.is_some());
     assert_eq!(given(2), first, "it has it already");
     assert_ne!(given(3), first);
+}
+
+#[test]
+fn a_restore_replaces_neither_the_key_of_overlays_nor_the_former_authority() {
+    for name in [collective_api::OVERLAY_KEY, collective_api::OLD_SSH_AUTHORITY] {
+        let mut lone = Lone::start();
+        let everything = GroupName::new("everything").expect("a valid name");
+        assert!(lone.set_all(&Target::Group(everything.clone()), &[&format!("{name}=present")]));
+        let stored =
+            |lone: &Lone| lone.core.view().documents().get(&Entity::Group(everything.clone()), name).map(str::to_owned);
+        let before = stored(&lone);
+        let groups = serde_json::json!({"everything": {name: {"value": "older"}}});
+        let dump = serde_json::json!({"nodegroups": groups, "nodes": {"n1": {}}}).to_string();
+        let format = ImportFormat::As(Box::new(Reading::of(FileFormat::Confluent)));
+        let mut inventory = Box::new(collective_inventory::parse(format, &dump).expect("a dump"));
+        assert!(format!("{inventory:?}").contains(name));
+        inventory.replace = Replace::All;
+        assert!(lone.does(Request::ImportParsed { inventory, dry_run: false }), "{:?}", lone.replies);
+        assert_eq!(stored(&lone), before, "{name}");
+    }
 }

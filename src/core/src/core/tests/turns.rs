@@ -134,3 +134,15 @@ fn the_address_cache_follows_edits_renames_groups_and_removals() {
     change(&mut lone, inherit);
     assert_eq!(holder_of(&mut lone, "10.0.1.7").as_deref(), Some("n7"));
 }
+
+#[test]
+fn names_that_differ_only_in_case_share_no_turn() {
+    let define = |node| format!(r#"{{"request":"define-nodes","nodes":"{node}"}}"#);
+    assert_eq!(with_nodes().turns_of(&[define("web1"), define("WEB1")]), [1, 1]);
+}
+
+#[test]
+fn a_command_that_waits_for_all_members_shares_no_turn() {
+    let for_all = set("n2", "custom.a=1").replace("]}", r#"],"wait":"all"}"#);
+    assert_eq!(with_nodes().turns_of(&[set("n1", "custom.a=1"), for_all]), [1, 1]);
+}
