@@ -93,7 +93,7 @@ impl ClientConfig {
         let Some(path) = directory.or_else(home).map(|directory| directory.join(CLIENT_FILE)) else {
             return Ok(Self::default());
         };
-        let text = match crate::input::read_settings(&path) {
+        let text = match read_settings(&path) {
             Ok(text) => text,
             // After `su`, HOME may still be that of another user.
             Err(error)
@@ -121,7 +121,7 @@ fn read_token(path: &Path) -> Result<String, Refusal> {
     if !path.exists() && path.file_name().and_then(|name| token_name(name.to_str()?)).is_some() {
         return Err(misconfigured(Path::new("the token file"), "the setting must name a file, not the token itself"));
     }
-    let text = crate::input::read_settings(path).map_err(|error| misconfigured(path, error))?;
+    let text = read_settings(path).map_err(|error| misconfigured(path, error))?;
     let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
     match lines.filter(|line| !line.is_empty() && !line.starts_with('#')).collect::<Vec<_>>()[..] {
         [token] if token_name(token).is_some() => Ok(token.to_owned()),
@@ -138,6 +138,16 @@ fn split(list: &str) -> Vec<String> {
 
 fn misconfigured(path: &Path, cause: impl std::fmt::Display) -> Refusal {
     Refusal::new(ErrorCode::Configuration, format!("cannot read {}: {cause}", path.display()), "collective help files")
+}
+
+/// Reads a small file of settings.
+fn read_settings(path: &Path) -> std::io::Result<String> {
+    const BYTES_MAX: u64 = 64 << 10;
+    let text = std::io::read_to_string(std::io::Read::take(std::fs::File::open(path)?, BYTES_MAX + 1))?;
+    if text.len() as u64 > BYTES_MAX {
+        return Err(std::io::Error::other(format!("it is larger than {} KiB", BYTES_MAX >> 10)));
+    }
+    Ok(text)
 }
 
 #[cfg(test)]

@@ -40,16 +40,6 @@ impl Read for TimedReader<'_> {
     }
 }
 
-/// Reads a small file of settings, before there is a [`Context`].
-pub(super) fn read_settings(path: &Path) -> io::Result<String> {
-    let mut text = String::new();
-    File::open(path)?.take(DEFINITION_BYTES_MAX + 1).read_to_string(&mut text)?;
-    if text.len() as u64 > DEFINITION_BYTES_MAX {
-        return Err(io::Error::other(format!("it is larger than {} KiB", DEFINITION_BYTES_MAX >> 10)));
-    }
-    Ok(text)
-}
-
 impl Context<'_, '_> {
     /// Reads a line of at most 64 KiB from stdin. The lines of a token that a mail program wrapped are joined.
     pub(super) fn read_line(&mut self) -> Result<String, Failure> {
