@@ -98,6 +98,14 @@ impl InventoryBuilder {
         self.findings.report(weight, place, message);
     }
 
+    /// Names the settings of another system that are kept under `custom`, where no boot reads them.
+    pub(super) fn report_unused(&mut self, names: BTreeSet<String>) {
+        if !names.is_empty() {
+            let message = format!("kept without effect: {}", Vec::from_iter(names).join(", "));
+            self.report(Severity::Note, "boot settings", message);
+        }
+    }
+
     /// Reports that something is left out, and why.
     pub(super) fn leave_out(&mut self, place: impl Display, why: impl Display) {
         self.report(Severity::Misfit, place, format!("skipped: {why}"));

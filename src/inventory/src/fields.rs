@@ -133,6 +133,8 @@ pub(super) fn column(name: &str) -> Option<&'static str> {
     if of_named_network(name).is_some() {
         return None;
     }
+    // In xcat-inventory, the name of this object would make its rack a position.
+    let name = name.strip_prefix("position_info.").unwrap_or(name);
     // These say what they are in whichever object they stand: `extra.ipmi.address`.
     let is_plain = |found: &(&str, usize)| matches!(*found, (CONTROLLER, 1 | 4) | (USER | PASSWORD, 0));
     let is_own = || words(name).iter().all(|word| word != "custom" && OF_OTHERS.split(' ').all(|other| other != word));

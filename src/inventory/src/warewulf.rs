@@ -1,6 +1,8 @@
 //! Imports Warewulf's `nodes.conf` and the output of `wwctl node export`. Profiles become groups with attributes.
 
-use std::collections::BTreeMap;
+mod settings;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use collective_nodes::attributes::GROUPS;
@@ -14,11 +16,13 @@ use super::tree::{Place, Tree, Value};
 const PROFILES: &str = "nodeprofiles";
 const NETWORKS: &str = "network devices";
 
-/// Returns whether a document is of Warewulf: it has profiles, or nodes that follow some.
+/// Returns whether a document is of Warewulf: it has profiles, or nodes with profiles or network devices.
 pub(super) fn is_one(tree: &Tree<'_>) -> bool {
     let nodes = tree.get("nodes").unwrap_or_else(|| tree.clone()).entries();
     tree.get(PROFILES).is_some()
-        || nodes.iter().any(|(_, node)| node.get("profiles").is_some_and(|list| list.is_list()))
+        || nodes
+            .iter()
+            .any(|(_, node)| node.get(NETWORKS).is_some() || node.get("profiles").is_some_and(|list| list.is_list()))
 }
 
 /// Reads nodes and profiles.
@@ -31,10 +35,15 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
     let mut records = Records::new(&reading);
     records.table.format = Some(&[("profiles", GROUPS)]);
     let (mut nested, mut networks) = (BTreeMap::new(), BTreeMap::new());
+    let mut layers = BTreeMap::new();
+    let mut unused = BTreeSet::new();
     for (name, profile) in profiles.iter().flat_map(Tree::entries) {
         nested.insert(name.to_string(), profiles_of(&profile));
         networks.extend(profile.get(NETWORKS).map(|found| (name.to_string(), found)));
-        records.add(&(Some(name), with_profiles(&profile, Vec::new())));
+        let attributes = settings::of_profile(&profile);
+        unused.extend(settings::unused(&profile));
+        records.add(&(Some(name.clone()), with_attributes(&with_profiles(&profile, Vec::new()), attributes.clone())));
+        layers.insert(name.into_owned(), (profile, attributes));
     }
     records.table.rows.iter_mut().for_each(|row| row.is_group = true);
     let nodes = tree.get("nodes").or_else(|| profiles.is_none().then(|| tree.clone()));
@@ -42,8 +51,14 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
         let profiles = by_precedence(profiles_of(&node), &nested);
         let inherited: Vec<_> = profiles.iter().filter_map(|profile| networks.get(profile)).collect();
         let node = with_prefixes(&node, &inherited, &Place::TOP.key(&name, &node), builder);
-        records.add(&(Some(name), with_profiles(&node, profiles)));
+        let own_layers: Vec<_> = profiles.iter().filter_map(|profile| layers.get(profile)).collect();
+        let mut attributes = settings::of_node(&node, own_layers.iter().map(|(profile, _)| profile));
+        // Warewulf joins the lists of all profiles, and here the first group wins.
+        attributes.retain(|name, value| own_layers.iter().find_map(|(_, it)| it.get(name)) != Some(value));
+        unused.extend(settings::unused(&node));
+        records.add(&(Some(name), with_attributes(&with_profiles(&node, profiles), attributes)));
     }
+    builder.report_unused(unused);
     if profiles.is_some() || tree.get("nodes").is_some() {
         for (name, other) in tree.entries().into_iter().filter(|(name, _)| name != PROFILES && name != "nodes") {
             records.add_shared(&name, &other);
@@ -100,6 +115,12 @@ fn replaced<'a>(tree: &Tree<'a>, mut replace: impl FnMut(&str, &Tree<'a>) -> Opt
         }
     }
     if entries.is_empty() { tree.clone() } else { tree.with(Value::Map(entries)) }
+}
+
+fn with_attributes<'a>(tree: &Tree<'a>, attributes: BTreeMap<String, String>) -> Tree<'a> {
+    let mut entries = tree.entries();
+    entries.extend(attributes.into_iter().map(|(name, value)| (name.into(), tree.with(Value::Text(value.into())))));
+    tree.with(Value::Map(entries))
 }
 
 fn profiles_of(tree: &Tree<'_>) -> Vec<String> {

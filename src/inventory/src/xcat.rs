@@ -4,7 +4,7 @@
 
 mod formula;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use collective_nodes::attributes::GROUPS;
 use collective_types::name::NodeName;
@@ -25,6 +25,9 @@ const COLUMNS: &[(&str, &str)] = &[
     ("macs", "custom.macs"),
     ("port", "net.switchport"),
 ];
+
+/// The settings that change how a node boots, and have no counterpart.
+const UNUSED: &str = "provmethod postscripts postbootscripts syncfile chain";
 
 /// Returns whether a text consists of stanzas.
 pub(super) fn is_stanza_file(text: &str) -> bool {
@@ -147,6 +150,7 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
     let (mut table, mut members) = (Table::of_format(&COLUMNS[2..5]), Vec::new());
     // `default-node:` has values for the nodes below it.
     let mut defaults: BTreeMap<&str, BTreeMap<&str, &str>> = BTreeMap::new();
+    let mut unused = BTreeSet::new();
     for (line, name, mut own) in stanzas {
         match (own.remove("objtype"), name.strip_prefix("default-")) {
             (None, Some(kind)) => drop(defaults.insert(kind, own)),
@@ -159,7 +163,10 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
                         values.remove("members").filter(|nodes| !nodes.is_empty()).map(|nodes| (name, line, nodes)),
                     );
                 }
-                table.add(line, [(KEY, name)].into_iter().chain(values)).is_group = kind == Some("group");
+                unused.extend(UNUSED.split(' ').filter(|name| values.contains_key(name)).map(str::to_owned));
+                let boot = boot_attributes(&values);
+                let boot = boot.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+                table.add(line, [(KEY, name)].into_iter().chain(values).chain(boot)).is_group = kind == Some("group");
             }
             (Some(kind), _) => {
                 let message = format!("objects of type {kind} are not imported, only nodes and groups");
@@ -167,6 +174,7 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
             }
         }
     }
+    builder.report_unused(unused);
     convert(&mut table, builder);
     table.read(builder)?;
     // As in Ansible, the later name takes precedence.
@@ -175,6 +183,32 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
         .into_iter()
         .rev()
         .try_for_each(|(group, line, nodes)| builder.join_all(nodes, group, &format!("line {line}")))
+}
+
+/// Returns the attributes for the kernel arguments, the disk, and the types of the interfaces of a stanza.
+fn boot_attributes(values: &BTreeMap<&str, &str>) -> BTreeMap<String, String> {
+    let mut attributes = BTreeMap::new();
+    for (key, attribute) in [("addkcmdline", "custom.kernelargs"), ("installdisk", "deployment.storage")] {
+        attributes.extend(values.get(key).map(|value| (attribute.to_owned(), (*value).to_owned())));
+    }
+    for (nic, kind) in values.iter().filter_map(|(key, kind)| Some((key.strip_prefix("nictypes.")?, kind))) {
+        let value = |family: &str| values.get(&*format!("{family}.{nic}")).copied();
+        let devices = value("nicdevices").map(|devices| devices.replace('|', ","));
+        let settings = match kind.to_ascii_lowercase().as_str() {
+            "infiniband" => vec![("type", Some("infiniband".to_owned()))],
+            "bond" => vec![("team_mode", Some("lacp".to_owned())), ("interface_names", devices)],
+            "vlan" => {
+                let id = nic.rsplit(|letter: char| !letter.is_ascii_digit()).next().map(str::to_owned);
+                // Other addresses are recognized by their columns, but not those of a name with a dot.
+                let address = if nic.contains('.') { value("nicips").map(str::to_owned) } else { None };
+                vec![("vlan_id", id), ("interface_names", devices), ("ipv4_address", address)]
+            }
+            _ => Vec::new(),
+        };
+        attributes.extend(settings.into_iter().filter_map(|(last, value)| Some((format!("net.{nic}.{last}"), value?))));
+    }
+    attributes.retain(|_, value| !value.is_empty());
+    attributes
 }
 
 #[cfg(test)]
@@ -202,6 +236,21 @@ mod tests {
             str!["line 3, bmcpassword: kept as the secret secret.hardwaremanagementpassword"]
         );
         assert!(!warnings.concat().contains("hush"));
+    }
+
+    #[test]
+    fn kernel_arguments_bonds_and_vlans_become_attributes() {
+        let text = "n1:\n addkcmdline=quiet\n nictypes.bond0=bond\n nicdevices.bond0=eth0|eth1\n nictypes.bond0.12=vlan\n \
+                    nicdevices.bond0.12=bond0\n nicips.bond0.12=10.4.0.2\n provmethod=rocky9\n";
+        let node = read(text).concat();
+        for expected in [
+            "custom.kernelargs=quiet",
+            "net.bond0.interface_names=eth0,eth1 net.bond0.team_mode=lacp",
+            "net.bond0.12.interface_names=bond0 net.bond0.12.ipv4_address=10.4.0.2 net.bond0.12.vlan_id=12",
+        ] {
+            assert!(node.contains(expected), "{expected} is not in {node}");
+        }
+        assert!(told(text).concat().contains("without effect: provmethod"));
     }
 
     #[test]
