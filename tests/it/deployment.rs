@@ -5,6 +5,7 @@ mod effects;
 mod families;
 mod images;
 mod interfaces;
+mod overlays;
 mod pool;
 mod readiness;
 mod states;

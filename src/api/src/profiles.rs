@@ -21,6 +21,15 @@ pub const IMAGE_FILE: &str = "collective-rootfs";
 pub const OVERLAY_FILE: &str = "collective-overlay";
 /// After the name of an image, it selects the installer that writes the image to a disk.
 pub const DISK_SUFFIX: &str = "/disk";
+/// After the name of an image, it selects the installer that erases all local disks.
+#[doc(hidden)]
+pub const WIPE_SUFFIX: &str = "/wipe";
+/// The attribute with the named overlays of a node.
+#[doc(hidden)]
+pub const OVERLAYS: &str = "deployment.overlays";
+/// The empty template that marks a named overlay with private files.
+#[doc(hidden)]
+pub const PRIVATE_MARK: &str = "has-private-files";
 /// The length of each hash in the name of a version.
 const VERSION_CHARS: usize = 10;
 
@@ -81,6 +90,18 @@ impl OsProfile {
         self.files.contains_key(IMAGE_FILE)
     }
 
+    /// Returns whether it is a named overlay. That is stored, replicated and versioned like a profile, but nothing boots it.
+    #[doc(hidden)]
+    pub fn is_overlay(&self) -> bool {
+        self.files.keys().eq([OVERLAY_FILE])
+    }
+
+    /// Returns whether it is an image whose first stage can erase disks. One that release 0.5 has imported cannot.
+    #[doc(hidden)]
+    pub fn can_wipe(&self) -> bool {
+        self.is_image() && self.templates.get(BOOT_SCRIPT).is_some_and(|script| script.contains("wipe"))
+    }
+
     /// Returns whether it reports the end of its boot or installation, as far as its templates show.
     pub fn reports(&self) -> bool {
         let sends_report = |text: &String| {
@@ -100,6 +121,24 @@ impl OsProfile {
             None => base,
         }
     }
+}
+
+/// Returns the names in a value of [`OVERLAYS`], each once.
+#[doc(hidden)]
+pub fn overlay_names(value: &str) -> Vec<&str> {
+    let mut names = Vec::new();
+    for name in value.split([',', ' ', ';']).filter(|name| !name.is_empty()) {
+        if !names.contains(&name) {
+            names.push(name);
+        }
+    }
+    names
+}
+
+/// Returns the name under which a profile is stored, which is that of the image for its installers.
+#[doc(hidden)]
+pub fn stored_name(name: &str) -> &str {
+    name.strip_suffix(DISK_SUFFIX).or_else(|| name.strip_suffix(WIPE_SUFFIX)).unwrap_or(name)
 }
 
 /// Returns whether two versions boot the same system. Their overlays may differ, because those change without a reboot.

@@ -210,7 +210,7 @@ impl Right {
             ("power", [word]) if POWER_QUERIES.contains(word) => Self::Look,
             ("virtual-media", [] | ["" | "list"]) => Self::Look,
             ("bmcreset" | "eventlog" | "identify" | "power" | "setboot" | "virtual-media", _) => Self::Switch,
-            (crate::SYNC_ACTION, _) => Self::Deploy,
+            (crate::SYNC_ACTION | crate::DIFF_ACTION, _) => Self::Deploy,
             _ => Self::Run(action.to_owned()),
         }
     }

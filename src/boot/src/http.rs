@@ -19,6 +19,7 @@ pub(crate) mod boot;
 pub(crate) mod client;
 mod media;
 pub(crate) mod nodes;
+mod overlays;
 pub(crate) mod reports;
 pub(crate) mod status;
 mod tls;

@@ -35,7 +35,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use collective_api::Profiles;
 use collective_types::name::MemberName;
@@ -96,6 +96,8 @@ struct Service {
     addresses: RwLock<Vec<LocalAddress>>,
     /// The image for virtual media, once a BMC has asked for it.
     cd_image: Mutex<Option<Arc<iso::Template>>>,
+    /// What templates have last seen of all nodes, and when its read began.
+    inventory: Mutex<Option<(Instant, Arc<overlay::Inventory>)>>,
     sightings: sightings::Pending,
     peers: peers::Peers,
     leases: pool::Leases,
@@ -138,6 +140,7 @@ pub fn serve(options: Options) -> io::Result<std::convert::Infallible> {
         is_current: AtomicBool::new(false),
         incomplete: RwLock::default(),
         cd_image: Mutex::default(),
+        inventory: Mutex::default(),
         sightings: sightings::Pending::default(),
         peers: peers::Peers::default(),
         leases: pool::Leases::default(),

@@ -1,10 +1,12 @@
 //! Overlays: the files that make an image the system of one node.
 //!
-//! A node gets the built-in overlay, and over it the one that is stored with its profile. A file that not everyone may read is
-//! *private*: it is stored encrypted, its template sees the node's secrets, and it travels only over SSH.
+//! A node gets the built-in overlay, over it the one that is stored with its profile, and then its named overlays. A file that
+//! not everyone may read is *private*: it is stored encrypted, its template sees the node's secrets, and it travels only over SSH.
 
 pub(crate) mod builtin;
 mod directory;
+pub(crate) mod disks;
+mod inventory;
 pub(crate) mod network;
 pub mod script;
 #[cfg(test)]
@@ -12,19 +14,30 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::io::{BufReader, Read};
+use std::sync::Arc;
 
+use collective_types::name::NodeName;
 use data_encoding::BASE64;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 
-pub use self::builtin::{Host, hosts};
+pub use self::builtin::{Host, TRUSTED_NODES, hosts};
+pub use self::inventory::{Inventory, InventoryNode, uses_inventory};
 use crate::templates::{Render, TemplateInput, Texts};
 
 /// The name under which a node fetches the script that applies its overlay.
 pub(crate) const SCRIPT: &str = "overlay.sh";
 /// The end of the name of a template.
 const TEMPLATE_SUFFIX: &str = ".j2";
+/// The end of the name of a file whose lines are added to the file without it.
+const APPEND_SUFFIX: &str = ".append";
+/// Several overlays may add to one file, so in their combination this sign and a number follow that suffix.
+const LAYER_MARK: char = '#';
+/// The end of the name of a Warewulf template, which no node must get as it is.
+const WAREWULF_SUFFIX: &str = ".ww";
+/// How many named overlays a node may have.
+pub const NAMED_MAX: usize = 32;
 const ROOT: &str = "root:root";
 /// The beginnings of the paths that only the collective writes: the host key that it has pinned, and the report of the boot.
 const RESERVED: [&str; 6] = [
@@ -38,8 +51,27 @@ const RESERVED: [&str; 6] = [
 
 /// Returns whether a path is one that no overlay may write. An overlay of release 0.5 may have such files, which are left out.
 pub fn is_reserved(path: &str) -> bool {
+    let path = appends_to(path).unwrap_or(path);
     // A drop-in directory extends the unit, and replaces nothing.
     RESERVED.iter().any(|start| path.strip_prefix(start).is_some_and(|rest| !rest.starts_with(".d")))
+}
+
+/// Returns whether a path is that of a Warewulf template. An overlay of release 0.5 may have some, which are left out.
+pub fn is_warewulf_template(path: &str) -> bool {
+    path.ends_with(WAREWULF_SUFFIX)
+}
+
+/// Returns the file to which an entry with this path adds lines; none if it is an ordinary entry.
+pub fn appends_to(path: &str) -> Option<&str> {
+    stored_path(path).strip_suffix(APPEND_SUFFIX).filter(|file| !file.ends_with('/'))
+}
+
+/// Returns the path that an entry of a combination has in its own overlay.
+fn stored_path(path: &str) -> &str {
+    match path.rsplit_once(LAYER_MARK) {
+        Some((stored, _)) if stored.ends_with(APPEND_SUFFIX) => stored,
+        _ => path,
+    }
 }
 
 /// One file, directory or link.
@@ -95,6 +127,10 @@ pub struct Target<'a> {
     pub input: TemplateInput,
     /// The addresses of all nodes and members.
     pub hosts: &'a [Host],
+    /// The nodes in its attribute [`TRUSTED_NODES`].
+    pub trusted: &'a [NodeName],
+    /// All nodes and groups, if a template uses them.
+    pub inventory: Option<Arc<Inventory>>,
     /// The MAC address from which it boots, if that is known.
     pub boot_hwaddr: Option<String>,
 }
@@ -128,6 +164,45 @@ impl Overlay {
         serde_json::to_vec(&self).expect("strings and numbers can be serialized")
     }
 
+    /// Combines overlays, of which a later one takes precedence. The private files of all or of none must be encrypted.
+    pub fn combine(layers: impl IntoIterator<Item = Self>) -> Self {
+        let mut all = Self::default();
+        for (index, layer) in layers.into_iter().enumerate() {
+            if layer.has_private_files() {
+                assert!(!all.has_private_files() || all.is_sealed == layer.is_sealed, "only some are encrypted");
+                all.is_sealed = layer.is_sealed;
+            }
+            for (path, entry) in layer.entries {
+                all.add(path, entry, index);
+            }
+        }
+        all
+    }
+
+    /// Adds an entry of a layer. A file sorts before the lines that the same layer adds to it.
+    fn add(&mut self, path: String, entry: Entry, layer: usize) {
+        if appends_to(&path).is_some() {
+            self.entries.insert(format!("{path}{LAYER_MARK}{layer:02}"), entry);
+        } else if entry.content == (Content::Directory { is_enforced: false }) {
+            self.entries.entry(path).or_insert(entry);
+        } else {
+            // What replaces a file also replaces the lines that were added to it.
+            let additions = format!("{path}{APPEND_SUFFIX}{LAYER_MARK}");
+            self.entries.retain(|other, _| !other.starts_with(&additions));
+            self.entries.insert(path, entry);
+        }
+    }
+
+    /// Returns whether the private files are encrypted.
+    pub const fn is_sealed(&self) -> bool {
+        self.is_sealed
+    }
+
+    /// Returns whether one of its templates needs [`Target::inventory`].
+    pub fn uses_inventory(&self) -> bool {
+        [false, true].iter().any(|are_private| self.templates(*are_private).values().any(|text| uses_inventory(text)))
+    }
+
     /// Returns whether it has private files.
     pub fn has_private_files(&self) -> bool {
         self.entries.values().any(Entry::is_private)
@@ -141,7 +216,7 @@ impl Overlay {
         assert!(self.is_sealed, "only a stored overlay is encrypted");
         let cipher = Cipher::new(key);
         for (path, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.is_private()) {
-            let opened = entry.bytes_mut().and_then(|bytes| cipher.open(path, bytes));
+            let opened = entry.bytes_mut().and_then(|bytes| cipher.open(stored_path(path), bytes));
             opened.ok_or_else(|| format!("cannot decrypt {path}, because the key of overlays has changed"))?;
         }
         self.is_sealed = false;
@@ -187,25 +262,34 @@ impl Overlay {
             if templates.is_empty() { Texts::new() } else { render(&templates, &target.input_for(&templates))? };
         let mut files = Files::new();
         for (path, entry) in self.entries.iter().filter(|(_, entry)| entry.is_private() == are_private) {
-            if is_reserved(path) {
+            if is_reserved(path) || is_warewulf_template(path) {
                 continue;
             }
             let mut entry = entry.clone();
             if let Some(text) = texts.remove(&format!("{path}{TEMPLATE_SUFFIX}")) {
                 entry.content = Content::File(text.into_bytes());
             }
-            files.insert(path.clone(), entry);
+            match (files.get_mut(stored_path(path)).and_then(Entry::bytes_mut), entry.bytes_mut()) {
+                (Some(earlier), Some(more)) => {
+                    earlier.extend(earlier.last().is_some_and(|byte| *byte != b'\n').then_some(b'\n'));
+                    earlier.append(more);
+                }
+                _ => drop(files.insert(stored_path(path).to_owned(), entry)),
+            }
         }
         Ok(files)
     }
 }
 
 impl Target<'_> {
-    /// Returns the values for these templates. The list of hosts is long, so it is added only if they may use it.
+    /// Returns the values for these templates. The hosts and the inventory are large, so each is added only if they may use it.
     pub fn input_for(&self, templates: &Texts) -> TemplateInput {
         let mut input = self.input.clone();
         if templates.values().any(|text| text.contains("hosts")) {
             input.variables["hosts"] = serde_json::json!(self.hosts);
+        }
+        if templates.values().any(|text| uses_inventory(text)) {
+            input.inventory.clone_from(&self.inventory);
         }
         input
     }

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{OsProfile, ProfileKind};
+use collective_api::{OsProfile, ProfileKind, WIPE_SUFFIX};
 use collective_nodes::interfaces::links::{Link, links};
 use collective_nodes::schema::{self, Effect};
 
 use crate::overlay::builtin::dns_of;
+use crate::overlay::disks::partitions;
 use crate::overlay::network::Plan;
 
 /// The attribute that asks for an encrypted disk, which no profile of the product makes.
@@ -36,6 +37,7 @@ pub fn unapplied(node: &str, attributes: &Attributes, is_image: bool, templates:
     }
     if is_image {
         dns_of(attributes, &mut problems);
+        partitions(attributes, &mut problems);
         problems.extend(ignored_kernel_arguments(attributes));
         let links = links_of(node, attributes, &mut problems);
         problems.extend(Plan::new(&links, Some(likely_boot_hwaddr(&links))).problems);
@@ -58,12 +60,26 @@ pub fn needed_modules(node: &str, attributes: &Attributes) -> BTreeSet<&'static 
     Plan::new(&links, Some(likely_boot_hwaddr(&links))).modules().collect()
 }
 
+/// Returns the programs that the scratch and swap partitions of a node need.
+pub fn needed_programs(attributes: &Attributes) -> BTreeSet<String> {
+    let mut programs = BTreeSet::new();
+    for partition in partitions(attributes, &mut Vec::new()) {
+        let formatter =
+            if partition.format == "swap" { "mkswap".to_owned() } else { format!("mkfs.{}", partition.format) };
+        programs.extend(["sfdisk".to_owned(), "wipefs".to_owned(), formatter]);
+    }
+    programs
+}
+
 /// Returns why a profile must not be installed on a node that asks for encryption; none if it may.
 pub fn encryption_obstacle(profile: &OsProfile, attributes: &Attributes) -> Option<String> {
     let method = attributes.get(ENCRYPTION).filter(|method| !["", "none"].contains(&method.as_str()))?;
     let templates: Vec<_> = profile.templates.values().map(String::as_str).collect();
-    // A diskless profile writes no disk, and an installer of the site may encrypt it.
-    if profile.kind == ProfileKind::Diskless || is_read_by(&templates, ENCRYPTION) {
+    // A diskless profile and a wipe store nothing, and an installer of the site may encrypt it.
+    if profile.kind == ProfileKind::Diskless
+        || profile.name.ends_with(WIPE_SUFFIX)
+        || is_read_by(&templates, ENCRYPTION)
+    {
         return None;
     }
     Some(format!("{ENCRYPTION} is {method}, but the profile would not encrypt the disk"))

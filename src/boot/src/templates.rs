@@ -1,11 +1,14 @@
 //! The values that the templates of a profile see. The service and the command line both render with these.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use collective_api::{BOOT_SCRIPT, BootSettings, DISK_SUFFIX, OsProfile};
+use collective_api::{BOOT_SCRIPT, BootSettings, DISK_SUFFIX, OsProfile, WIPE_SUFFIX};
 use collective_types::name::NodeName;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+
+use crate::overlay::Inventory;
 
 /// Texts by their names: templates, or the results of rendering them.
 pub type Texts = BTreeMap<String, String>;
@@ -37,6 +40,8 @@ pub struct TemplateInput {
     pub settings: BootSettings,
     /// The other variables, as a JSON object.
     pub variables: serde_json::Value,
+    /// The variables `nodes` and `groups`.
+    pub inventory: Option<Arc<Inventory>>,
 }
 
 impl TemplateInput {
@@ -49,6 +54,7 @@ impl TemplateInput {
             "profile": profile.name,
             "version": profile.version(),
             "to_disk": profile.name.ends_with(DISK_SUFFIX),
+            "wipe": profile.name.ends_with(WIPE_SUFFIX),
             "server": links.server,
             "servers": links.servers,
             "self_path": links.key.map_or_else(|| "/self".to_owned(), |key| format!("/self/{key}")),
@@ -56,7 +62,7 @@ impl TemplateInput {
             "files": files,
             "ssh_authority": settings.ssh_authority.as_deref().unwrap_or_default(),
         });
-        Self { node, settings: BootSettings { profile: None, ..settings.clone() }, variables }
+        Self { node, settings: BootSettings { profile: None, ..settings.clone() }, variables, inventory: None }
     }
 }
 

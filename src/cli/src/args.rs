@@ -124,6 +124,8 @@ pub(super) enum Command {
     Alive(hardware::AliveArgs),
     /// Run a command on nodes over SSH, from their managers
     Shell(hardware::ShellArgs),
+    /// Log in to a node as root, over SSH
+    Ssh(os::SshArgs),
     /// Connect to the serial console (SOL) of a node
     Console(console::ConsoleArgs),
     /// Restart the BMCs of nodes; the nodes keep running

@@ -290,6 +290,7 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::Firmware(args) => hardware::firmware(cx, args),
         Command::Alive(args) => hardware::alive(cx, args),
         Command::Shell(args) => hardware::shell(cx, args),
+        Command::Ssh(args) => os::ssh(cx, &args),
         Command::Bmcpassword(args) => hardware::bmcpassword(cx, args),
         Command::Media(args) => hardware::media(cx, args),
         Command::Bmcreset(args) => hardware::act(cx, "bmcreset", args),

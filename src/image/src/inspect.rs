@@ -15,6 +15,8 @@ use crate::{Error, Options};
 /// The programs that write an image to a disk, each with its alternatives, and their packages.
 const DISK_PROGRAMS: [(&[&str], &str); 3] =
     [(&["sfdisk"], "fdisk"), (&["mkfs.ext4"], "e2fsprogs"), (&["mkfs.vfat"], "dosfstools")];
+/// The programs for mirrors, scratch space and wiping.
+const OPTIONAL_PROGRAMS: &str = "blkdiscard mdadm mkfs.ext4 mkfs.xfs mkswap sfdisk wipefs";
 const UNIT_DIRECTORIES: [&str; 3] = ["etc/systemd/system", "usr/lib/systemd/system", "lib/systemd/system"];
 /// How many paths or units a note names.
 const NAMED_MAX: usize = 8;
@@ -71,6 +73,11 @@ impl System {
             has_directory_service: has_directory_service(root),
             masked_units: masked_units(root),
             missing_for_disk: missing_for_disk(root),
+            disk_programs: OPTIONAL_PROGRAMS
+                .split(' ')
+                .filter(|name| root.program(name).is_some())
+                .map(str::to_owned)
+                .collect(),
             is_selinux_enforcing: selinux == Selinux::Enforcing,
             unpacked_bytes: survey.bytes,
             ..record

@@ -42,6 +42,8 @@ pub struct Record {
     pub masked_units: BTreeSet<String>,
     /// What it lacks to be written to a disk.
     pub missing_for_disk: Vec<String>,
+    /// Those of the programs for mirrors, scratch space and wiping that it has.
+    pub disk_programs: BTreeSet<String>,
     /// Whether it runs with enforcing SELinux.
     pub is_selinux_enforcing: bool,
     /// The size of its files.

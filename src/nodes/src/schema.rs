@@ -54,6 +54,8 @@ pub const CUSTOM_SECRET: &str = "custom.nodesecret.";
 const SEALED: [&str; 3] = ["secret.", "crypted.", CUSTOM_SECRET];
 /// The families whose names may contain an instance.
 const INSTANCED: [&str; 2] = ["net", "power"];
+/// The family of scratch and swap partitions, whose names must contain an instance.
+const DISK: &str = "disk.";
 /// Confluent's short names.
 const ALIASES: [(&str, &str); 5] = [
     ("bmc", "hardwaremanagement.manager"),
@@ -176,7 +178,8 @@ pub fn by_last_word(word: &str) -> Option<&'static str> {
     if is_pattern(word) || word.contains('.') || canonical(word) != word || definition(word).is_some() {
         return None;
     }
-    let mut found = DEFINITIONS.iter().filter(|definition| definition.name.rsplit('.').next() == Some(word));
+    let ends_with_word = |name: &str| name.rsplit('.').next() == Some(word) && !name.starts_with(DISK);
+    let mut found = DEFINITIONS.iter().filter(|definition| ends_with_word(definition.name));
     let first = found.next()?;
     found.next().is_none().then_some(first.name)
 }
@@ -189,6 +192,9 @@ pub fn definition(name: &str) -> Option<&'static Definition> {
     let exact = |name: &str| DEFINITIONS.iter().find(|definition| definition.name == name);
     if let Some(family) = named_family(name).filter(|family| name.len() > family.len()) {
         return exact(&format!("{family}NAME"));
+    }
+    if let Some((instance, last)) = name.strip_prefix(DISK).and_then(|rest| rest.split_once('.')) {
+        return if instance.is_empty() { None } else { exact(&format!("{DISK}NAME.{last}")) };
     }
     exact(name).or_else(|| {
         let (family, rest) = name.split_once('.')?;
@@ -208,6 +214,7 @@ pub fn is_pattern_known(pattern: &str) -> bool {
         || pattern.starts_with(CUSTOM)
         || matches(pattern, "custom.")
         || named_family(pattern).is_some()
+        || pattern.starts_with(DISK)
         || INSTANCED.iter().any(|family| pattern.starts_with(&format!("{family}.")))
         || DEFINITIONS.iter().any(|definition| !is_sealed(definition.name) && matches(pattern, definition.name))
 }
@@ -226,7 +233,8 @@ pub fn is_pattern(name: &str) -> bool {
 pub fn is_family(name: &str) -> bool {
     let begins = |definition: &Definition| definition.name.strip_prefix(name).is_some_and(|rest| rest.starts_with('.'));
     let is_instance = name.split_once('.').is_some_and(|(family, instance)| {
-        INSTANCED.contains(&family) && !instance.contains('.') && nearest_attribute(name).is_none()
+        let has_instances = INSTANCED.contains(&family) || name.starts_with(DISK);
+        has_instances && !instance.contains('.') && nearest_attribute(name).is_none()
     });
     !is_known(name) && !is_pattern(name) && (name == "custom" || is_instance || DEFINITIONS.iter().any(begins))
 }
@@ -241,10 +249,12 @@ pub fn is_unknown_to_confluent(name: &str) -> bool {
     let is_new_for_interfaces =
         name.starts_with("net.") && matches!(name.rsplit('.').next(), Some("infiniband_mode" | "routes" | "type"));
     is_new_for_interfaces
+        || name.starts_with(DISK)
         || matches!(
             name,
             "collective.failback"
                 | "collective.managerpolicy"
+                | "deployment.overlays"
                 | "deployment.timeout"
                 | "dns.search"
                 | "hardwaremanagement.deviceid"
@@ -496,6 +506,7 @@ mod tests {
             "crypted",
             "deployment",
             "discovery",
+            "disk",
             "dns",
             "enclosure",
             "groups",
@@ -520,7 +531,7 @@ mod tests {
             assert!(!found.about.is_empty() && !found.about.ends_with('.'), "{}", found.name);
             assert!(families.contains(&found.name.split('.').next().unwrap_or_default()), "{}", found.name);
         }
-        assert_eq!(DEFINITIONS.len(), 102);
+        assert_eq!(DEFINITIONS.len(), 107);
     }
 
     #[test]

@@ -18,6 +18,12 @@ fn example(name: &str, effect: Effect) -> String {
         "deployment.storage" => "deployment.storage=sdb",
         "deployment.useinsecureprotocols" => "deployment.useinsecureprotocols=never",
         "discovery.passwordrules" => "discovery.passwordrules=reuse=no",
+        "deployment.overlays" => "deployment.overlays=extra",
+        "disk.NAME.device" => "disk.scratch.device=sdd",
+        "disk.NAME.format" => "disk.scratch.format=xfs",
+        "disk.NAME.mount" => "disk.scratch.mount=/data",
+        "disk.NAME.size" => "disk.scratch.size=1G",
+        "ssh.trustnodes" => "ssh.trustnodes=n2",
         "dns.domain" => "dns.domain=lab.example",
         "dns.search" => "dns.search=other.example",
         "dns.servers" => "dns.servers=10.1.0.53",
@@ -72,6 +78,8 @@ fn each_attribute_that_claims_to_reach_a_node_changes_what_it_receives() {
     let Some(rack) = Rack::start() else { return };
     let site = &rack.site;
     ok(site, &format!("attrib n1 {BASE}"));
+    ok(site, "attrib --group everything disk.scratch.device=sdc disk.scratch.mount=/scratch");
+    rack.add_overlay("extra", &[("etc/extra", "x")]);
     ok(site, "deploy n1 compute");
     assert!(rack.boot(1));
     let (plain, plain_sync) = (received(&rack), synced(&rack));

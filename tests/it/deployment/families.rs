@@ -112,6 +112,12 @@ impl Family {
             &format!("os import family {dir}/family --overlay {dir}/overlay --busybox {dir}/root/usr/bin/busybox"),
         );
         ok(site, "attrib n1 -c crypted.rootpassword");
+        rack.add_overlay(
+            "users",
+            &[("etc/passwd.append", "ann:x:900:900::/home/ann:/bin/sh"), ("etc/motd", "hello\n")],
+        );
+        rack.add_overlay("more", &[("etc/passwd.append", "bob:x:901:900::/:/bin/sh\r\n")]);
+        ok(site, "attrib n1 deployment.overlays=users,more ssh.trustnodes=n[1-2]");
         ok(site, "deploy n1 family --disk");
         let own = rack.begin_boot(1);
 
@@ -129,9 +135,13 @@ impl Family {
         inside("sh /run/overlay.sh");
         let work = node.join("run/collective-boot");
         let disk = include_str!("../../../src/image/src/stage/disk");
-        for (name, text) in
-            [("disk", disk), ("device", "/dev/null"), ("root-uuid", "1111"), ("efi-uuid", "2222"), ("target/.keep", "")]
-        {
+        for (name, text) in [
+            ("disk", disk),
+            ("devices", "/dev/null"),
+            ("root-uuid", "1111"),
+            ("efi-uuid", "2222"),
+            ("target/.keep", ""),
+        ] {
             write(&work, name, text);
         }
         inside("sh /run/collective-boot/disk finish ' quiet ds=nocloud;s=none'");
@@ -146,6 +156,31 @@ impl Family {
         let settings =
             inside("/usr/sbin/sshd -T -f $(ls /etc/ssh/sshd_config /usr/etc/ssh/sshd_config 2>/dev/null | head -n 1)");
         assert!(settings.matches("hostcertificate ").count() == 1 && settings.contains("maxauthtries 7"), "{settings}");
+        assert!(settings.contains("hostbasedauthentication yes"), "{settings}");
+        assert_eq!(inside("cat /etc/ssh/shosts.equiv"), "n1\nn2\n");
+        assert_eq!(
+            inside("cut -d: -f1 /etc/passwd /etc/shadow | grep -xE 'sshd|ann|bob' | xargs"),
+            "sshd ann bob sshd ann bob\n"
+        );
+        let preview = ok(site, "os sync n1 --dry-run");
+        assert!(preview.ends_with("n1: no changes\n"), "{preview}");
+        rack.add_overlay(
+            "more",
+            &[("etc/passwd.append", "ann:x:902:900::/:/bin/sh"), ("etc/motd", "bye\n"), ("etc/new", "")],
+        );
+        inside("echo leaked >/etc/munge/munge.key");
+        let changes = ok(site, "os sync n1 --dry-run");
+        for line in ["changed: /etc/motd", "  +bye", "changed: /etc/munge/munge.key", "new: /etc/new", "  +ann:x:902"] {
+            assert!(changes.contains(&format!("n1: {line}")), "{line}: {changes}");
+        }
+        assert!(!changes.contains("leaked") && inside("cat /etc/motd") == "hello\n", "{changes}");
+        ok(site, "os sync n1");
+        assert_eq!(inside("grep ^ann: /etc/passwd | cut -d: -f3"), "902\n");
+        let certificate = "/etc/ssh/ssh_host_ed25519_key-cert.pub";
+        let old = inside(&format!("cat {certificate}"));
+        ok(site, "run n1 os-sync certificate");
+        assert_ne!(inside(&format!("cat {certificate}")), old);
+        assert!(inside(&format!("ssh-keygen -Lf {certificate}")).contains("Valid: from"));
         let mounts = inside("cut -d' ' -f1,2 /etc/fstab");
         assert_eq!(mounts, "UUID=1111 /\nUUID=2222 /boot/efi\nfiles:/home /home\n");
         assert_eq!(inside("stat -c '%a %U' /etc/munge/munge.key"), "400 munge\n");

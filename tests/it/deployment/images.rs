@@ -43,6 +43,17 @@ impl Rack {
         Some(Self { site, service, machines })
     }
 
+    /// Stores a named overlay with these files.
+    pub(super) fn add_overlay(&self, name: &str, files: &[(&str, &str)]) {
+        let dir = self.site.home().join(name);
+        for (path, text) in files {
+            fs::create_dir_all(dir.join(path).parent().expect("a directory")).expect("our directory");
+            fs::write(dir.join(path), text).expect("our directory");
+        }
+        ok(&self.site, &format!("os overlay {name} {} --create", dir.display()));
+        fs::remove_dir_all(dir).expect("our directory");
+    }
+
     /// Starts a boot, and returns the node's own path.
     pub(super) fn begin_boot(&self, node: u8) -> String {
         wait_for("the image is served", PATIENCE, || {

@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use collective_api::{
     BOOT_SCRIPT, BootClient, BootNode, BootSettings, DEPLOYMENT_ID_CHARS, ErrorCode, GRUB_SCRIPT, InstallerReport,
-    OVERLAY_FILE, OsProfile, ProfileKind, Refusal, TokenText, call,
+    OsProfile, ProfileKind, Refusal, TokenText, call,
 };
 use collective_types::name::MemberName;
 use data_encoding::HEXLOWER_PERMISSIVE;
 
+use super::overlays::{self, NoOverlay};
 use super::wire::{Request, Response};
-use crate::overlay::{self, Overlay};
+use crate::overlay;
 use crate::peers::{SERVERS_MAX, Server, servers_for};
 use crate::table::{Table, hwaddr_text};
 use crate::templates::{self, Links, TemplateInput};
@@ -95,10 +96,11 @@ impl<'a> NodeRequest<'a> {
         }
         let input = self.input(&node, &settings, profile, self.ticket, None);
         let rendered = if name == overlay::SCRIPT && profile.is_image() {
-            let Some(overlay) = self.overlay_of(profile) else {
-                return Response::line(503, "this member does not have the overlay");
-            };
-            overlay.and_then(|overlay| self.overlay_script(&overlay, input))
+            match overlays::script(self, profile, input) {
+                Ok(script) => Ok(script),
+                Err(NoOverlay::Unavailable(why)) => return Response::line(503, why),
+                Err(NoOverlay::Invalid(why)) => Err(why),
+            }
         } else if let Some(template) = profile.templates.get_key_value(name) {
             templates::render_all([template], &input, self.service.options.render)
                 .map(|mut all| all.remove(name).unwrap_or_default())
@@ -122,25 +124,6 @@ impl<'a> NodeRequest<'a> {
                 Response::line(500, error)
             }
         }
-    }
-
-    /// Reads the overlay of an image; none if its file has not arrived.
-    fn overlay_of(&self, profile: &OsProfile) -> Option<Result<Overlay, String>> {
-        match profile.files.get(OVERLAY_FILE) {
-            Some(file) => self.service.store.read(file).map(Overlay::from_reader),
-            None => Some(Ok(Overlay::default())),
-        }
-    }
-
-    /// Returns the script that configures an image for a node. It travels in clear text, so it has no private files.
-    fn overlay_script(&self, overlay: &Overlay, input: TemplateInput) -> Result<String, String> {
-        let servers =
-            read(&self.service.catalog).as_ref().map(|catalog| catalog.profiles.servers.clone()).unwrap_or_default();
-        let hosts = overlay::hosts(read(&self.service.table).nodes().map(Arc::as_ref), &servers);
-        let target =
-            overlay::Target { input, hosts: &hosts, boot_hwaddr: self.client.hwaddr.map(|it| hwaddr_text(it, ":")) };
-        let files = overlay.public_files(&target, self.service.options.render)?;
-        Ok(overlay::script::for_boot(&files, target.input.settings.ssh_authority.as_deref()))
     }
 
     /// Logs why a node cannot be served, and ends its installation or boot with that reason.

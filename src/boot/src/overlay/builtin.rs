@@ -1,19 +1,24 @@
 //! The built-in overlay: host name, hosts, networks, name servers, time servers, SSH, and the target that awaits the secrets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use collective_api::BootNode;
 use collective_nodes::interfaces::names::with_domain;
+use collective_nodes::interfaces::{BMC, name_with_suffix};
 use collective_types::name::{MemberName, NodeName, natural_cmp};
 use serde::Serialize;
 
 use super::network::{Dns, Plan};
 use super::script::SECRETS_MARK;
-use super::{Entry, Files, Overlay, Target};
+use super::{Entry, Files, Overlay, Target, disks};
 use crate::settings::{Attributes, links_of};
 
-const UNITS: &str = "/etc/systemd/system";
+/// The attribute with the nodes whose users may log in.
+pub const TRUSTED_NODES: &str = "ssh.trustnodes";
+/// The file that lists their names. A node that has it accepts them by their host certificates.
+const TRUSTED_HOSTS: &str = "/etc/ssh/shosts.equiv";
+pub(super) const UNITS: &str = "/etc/systemd/system";
 const MUNGE_KEY: &str = "/etc/munge/munge.key";
 const SECRETS_TARGET: &str = "\
 [Unit]
@@ -31,6 +36,9 @@ pub struct Host {
     names: Vec<String>,
     #[serde(skip)]
     domain: String,
+    /// None for a member and for a BMC.
+    #[serde(skip)]
+    node: Option<NodeName>,
 }
 
 /// Returns the addresses of these nodes, and those of the members' boot services.
@@ -42,12 +50,13 @@ pub fn hosts<'a>(
     for node in nodes {
         for interface in node.interfaces.iter().filter(|interface| !interface.names.is_empty()) {
             let (names, domain) = (interface.names.clone(), node.domain.clone());
-            hosts.extend(interface.address.map(|address| Host { address: address.into(), names, domain }));
+            let node = (names[0] != name_with_suffix(node.node.as_str(), BMC)).then(|| node.node.clone());
+            hosts.extend(interface.address.map(|address| Host { address: address.into(), names, domain, node }));
         }
     }
     for (member, addresses) in servers {
         let (names, domain) = (vec![member.to_string()], String::new());
-        hosts.extend(addresses.first().map(|address| Host { address: address.ip(), names, domain }));
+        hosts.extend(addresses.first().map(|address| Host { address: address.ip(), names, domain, node: None }));
     }
     hosts.sort_by(|a, b| natural_cmp(&a.names[0], &b.names[0]));
     hosts
@@ -83,6 +92,10 @@ pub(super) fn files(target: &Target<'_>, overlay: &Overlay) -> Files {
             texts.insert(format!("{UNITS}/{service}.service.d/collective.conf"), AFTER_SECRETS.to_owned());
         }
     }
+    if settings.attributes.get(TRUSTED_NODES).is_some_and(|noderange| !noderange.is_empty()) {
+        texts.insert(TRUSTED_HOSTS.to_owned(), trusted_hosts(target));
+    }
+    texts.extend(disks::files(&settings.attributes));
     let links = links_of(node.as_str(), &settings.attributes, &mut Vec::new());
     texts.extend(Plan::new(&links, target.boot_hwaddr.as_deref()).files(&dns));
     texts.into_iter().map(|(path, text)| (path, Entry::file(text))).collect()
@@ -117,10 +130,18 @@ fn list<'a>(attributes: &'a Attributes, name: &str) -> impl Iterator<Item = &'a 
 
 fn hosts_file(hosts: &[Host]) -> String {
     let mut text = "127.0.0.1 localhost\n::1 localhost\n".to_owned();
-    for Host { address, names, domain } in hosts {
+    for Host { address, names, domain, .. } in hosts {
         text += &format!("{address} {}\n", with_domain(names, domain).join(" "));
     }
     text
+}
+
+/// Returns the names under which the trusted nodes introduce themselves: the first of each line in `/etc/hosts`.
+fn trusted_hosts(target: &Target<'_>) -> String {
+    let trusted: BTreeSet<_> = target.trusted.iter().collect();
+    let hosts = target.hosts.iter().filter(|host| host.node.as_ref().is_some_and(|node| trusted.contains(node)));
+    let names: BTreeSet<_> = hosts.map(|host| with_domain(&host.names, &host.domain).swap_remove(0)).collect();
+    names.into_iter().fold(String::new(), |text, name| text + &name + "\n")
 }
 
 fn secrets_service() -> String {

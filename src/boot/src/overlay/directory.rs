@@ -7,7 +7,7 @@ use std::path::Path;
 
 use nix::unistd::{Gid, Group, Uid, User};
 
-use super::{Content, Entry, Overlay, TEMPLATE_SUFFIX};
+use super::{Content, Entry, Overlay, TEMPLATE_SUFFIX, appends_to};
 
 /// Lists owners and modes, which Git does not store and which may name users that only the image has.
 const PERMISSIONS: &str = ".permissions";
@@ -112,6 +112,9 @@ impl Reader {
         if self.bytes > BYTES_MAX || self.overlay.entries.len() >= ENTRIES_MAX {
             let limit = format!("{} MiB in {ENTRIES_MAX} files", BYTES_MAX >> 20);
             return Err(format!("the overlay exceeds {limit} at {}; put large files into the image", source.display()));
+        }
+        if appends_to(&path).is_some() && !metadata.is_file() {
+            return Err(format!("{} has the name of lines to add, but is no regular file", source.display()));
         }
         let content = if metadata.is_dir() {
             Content::Directory { is_enforced: false }

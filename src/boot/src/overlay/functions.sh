@@ -4,6 +4,9 @@ set -eu
 umask 022
 PATH=/usr/sbin:/usr/bin:/sbin:/bin
 new=.collective-new
+certificate=/etc/ssh/ssh_host_ed25519_key-cert.pub
+# The directory below which an overlay's files are written. Only a comparison sets it.
+root=
 
 # Restores the SELinux label of a path. A kernel with SELinux shows that file also if the image has neither policy nor tools.
 label() { [ ! -e /sys/fs/selinux/enforce ] || ! command -v restorecon >/dev/null || restorecon "$1"; }
@@ -20,24 +23,50 @@ keep_system_mounts() { # FILE
 
 # Replaces a file at once, with the base64 text on stdin.
 put() { # PATH MODE OWNER
-    [ -d "${1%/*}/" ] || mkdir -p "${1%/*}"
-    (umask 077 && base64 -d >"$1$new")
-    [ "$1" != /etc/fstab ] || keep_system_mounts "$1$new"
-    if [ "$3" != root:root ] && ! chown -- "$3" "$1$new"; then
-        rm "$1$new"
+    file=$root$1
+    [ -d "${file%/*}/" ] || mkdir -p "${file%/*}"
+    (umask 077 && base64 -d >"$file$new")
+    [ "$1" != /etc/fstab ] || keep_system_mounts "$file$new"
+    if [ "$3" != root:root ] && ! chown -- "$3" "$file$new"; then
+        rm "$file$new"
         echo "cannot give $1 to $3" >&2
         return 1
     fi
-    chmod "$2" "$1$new"
-    mv -fT "$1$new" "$1"
-    label "$1"
+    chmod "$2" "$file$new"
+    mv -fT "$file$new" "$file"
+    label "$file"
+}
+
+# Prints the last of the lines that have the same key, in their order. The options of sort count the line's number as a field.
+last_by_key() { grep -n . | sort -rn | LC_ALL=C sort -s -u "$@" | sort -n | cut -d: -f2-; }
+
+# Adds the lines of the base64 text on stdin to a file, which keeps its mode and owner. An account replaces the one of its
+# name, and a mount the one at its place.
+add_lines() { # PATH MODE OWNER
+    added=$(base64 -d | tr -d '\r')
+    old=$root$1
+    if [ -e "$old" ]; then set -- "$1" "$(stat -L -c %a "$old")" "$(stat -L -c %u:%g "$old")"; else old=/dev/null; fi
+    case $1 in
+        /etc/passwd | /etc/group | /etc/shadow | /etc/gshadow) { cat "$old"; printf '\n%s\n' "$added"; } | last_by_key -t: -k2,2 ;;
+        /etc/fstab) { cat "$old"; printf '\n%s\n' "$added"; } | sed '/^[[:space:]]*#/d; s/^[[:space:]]*//' | last_by_key -b -k2,2 ;;
+        *) grep '' "$old" || [ $? = 1 ]; printf '%s\n' "$added" | grep -vxFf "$old" || [ $? = 1 ] ;;
+    esac | base64 | put "$@"
+    # PAM rejects an account that has no line in this file.
+    if [ "$1" = /etc/passwd ] && [ -z "$root" ] && [ -e /etc/shadow ]; then
+        known=$(cut -d: -f1 /etc/shadow)
+        cut -d: -f1 /etc/passwd | grep -vxF "$known" | sed 's/$/:*:::::::/' | base64 | add_lines /etc/shadow 0600 root:root
+    fi
 }
 
 directory() { # PATH MODE OWNER
-    mkdir -p "$1"
-    chown -- "$3" "$1"
-    chmod "$2" "$1"
-    label "$1"
+    mkdir -p "$root$1"
+    chown -- "$3" "$root$1"
+    chmod "$2" "$root$1"
+    label "$root$1"
+}
+
+link() { # PATH TARGET
+    ln -sfnT -- "$2" "$root$1"
 }
 
 # Replaces the line that ends in a mark, and keeps all others.
@@ -67,7 +96,7 @@ configure_sshd() { # LINE
     if grep -qsxF "$1" $config; then
         return 0
     elif grep -qsiE '^[[:space:]]*Include(.*[[:space:]])"?(/etc/ssh/)?sshd_config\.d/\*' $config; then
-        echo "$1" | base64 | put /etc/ssh/sshd_config.d/10-collective.conf 0644 root:root
+        echo "$1" | base64 | add_lines /etc/ssh/sshd_config.d/10-collective.conf 0644 root:root
     elif [ -e /etc/ssh/sshd_config ]; then
         sed -i "1i $1" $config
     else
@@ -75,8 +104,25 @@ configure_sshd() { # LINE
     fi
 }
 
+# Lets users log in from the nodes in shosts.equiv, which prove their names by their host certificates, and to those nodes.
+allow_trusted_nodes() {
+    [ -e /etc/ssh/shosts.equiv ] || return 0
+    configure_sshd 'HostbasedAuthentication yes'
+    configure_sshd 'HostbasedUsesNameFromPacketOnly yes'
+    # ssh-keysign reads only the system's main configuration, and what that includes.
+    client=/etc/ssh/ssh_config
+    if [ ! -e $client ]; then
+        if [ -e /usr$client ]; then echo "Include /usr$client"; else echo; fi >$client
+    fi
+    grep -qx 'EnableSSHKeysign yes' $client || sed -i '1i EnableSSHKeysign yes\nHostbasedAuthentication yes' $client
+    label $client
+    # On RHEL 8 and 9, ssh-keysign has only the rights of this group.
+    if grep -q '^ssh_keys:' /etc/group && [ -e /etc/ssh/ssh_host_ed25519_key ]; then
+        chgrp ssh_keys /etc/ssh/ssh_host_ed25519_key && chmod 640 /etc/ssh/ssh_host_ed25519_key
+    fi
+}
+
 install_certificate() { # CERTIFICATE
-    certificate=/etc/ssh/ssh_host_ed25519_key-cert.pub
     echo "$1" >$certificate
     label $certificate
     configure_sshd "HostCertificate $certificate"

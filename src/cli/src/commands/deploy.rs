@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use collective_api::{
     DISK_SUFFIX, DeploymentState, Deployments, ErrorCode, JobDeployment, JobSpec, NODES_UNASKED_MAX, Phase,
-    ProfileKind, Profiles, Ran, Request, Response, Target, call,
+    ProfileKind, Profiles, Ran, Request, Response, Target, WIPE_SUFFIX, call,
 };
 use collective_nodes::addresses::Address;
 use collective_nodes::noderange;
@@ -19,6 +19,7 @@ use serde_json::json;
 use super::os::availability::{Availability, poll_servers};
 use super::os::preview::check_nodes;
 use super::os::progress::ProgressLine;
+use super::os::readiness::STORAGE;
 use super::run::{ActionCall, RolloutOptions, Run, RunOptions, trouble};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, refuse};
 use crate::format::fold_for_people;
@@ -33,8 +34,6 @@ use crate::timeouts::MANY_TIMEOUT;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(2 * 3_600);
-/// The attribute that names the disk to install on.
-const STORAGE: &str = "deployment.storage";
 const DISKS_NAMED_MAX: usize = 8;
 
 /// The arguments of `collective deploy`.
@@ -42,6 +41,7 @@ const DISKS_NAMED_MAX: usize = 8;
 #[command(after_help = "\
 collective deploy rack1 compute          set network boot, and reboot into the profile
 collective deploy rack1 compute --disk   write an image to the disk instead
+collective deploy n1 compute --wipe      erase all local disks
 collective deploy                        show the state of each node
 collective deploy n1 --log               show the end of the log of a failed boot
 collective deploy rack1 --cancel         cancel the pending deployment
@@ -56,6 +56,9 @@ pub(crate) struct DeployArgs {
     /// Erase the disk in deployment.storage and write the image to it, instead of running it from memory
     #[arg(long, requires = "profile")]
     disk: bool,
+    /// Boot the image only to erase all local disks, and then power off; the audit log gets their serial numbers
+    #[arg(long, requires = "profile", conflicts_with = "disk")]
+    wipe: bool,
     /// Print the end of the log of each failed boot or installation
     #[arg(long, requires = "noderange", conflicts_with_all = ["profile", "cancel", "wait"])]
     log: bool,
@@ -93,6 +96,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     let DeployArgs {
         mut run_options,
         disk,
+        wipe,
         log,
         prepare,
         cancel,
@@ -113,6 +117,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         (Some(nodes), _) if cancel => return cx.change(&Request::CancelDeployment { nodes }, MANY_TIMEOUT),
         (Some(nodes), _) if log => return print_logs(cx, nodes),
         (Some(noderange), Some(profile)) if disk => (noderange, profile + DISK_SUFFIX),
+        (Some(noderange), Some(profile)) if wipe => (noderange, profile + WIPE_SUFFIX),
         (Some(noderange), Some(profile)) => (noderange, profile),
         _ if network => {
             return Err(refuse(
@@ -133,16 +138,17 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         |nodes: &str, dry_run| Request::Deploy { nodes: nodes.to_owned(), profile: profile.clone(), anyway, dry_run };
     let checked = cx.request(&request(&noderange, true), MANY_TIMEOUT)?;
     let profiles = cx.call(call::Profiles, ANSWER_TIMEOUT)?;
-    let stored_name = profile.trim_end_matches(DISK_SUFFIX);
+    let stored_name = collective_api::stored_name(&profile);
+    let is_wipe = profile.ends_with(WIPE_SUFFIX);
     let is_image_to_disk = stored_name != profile;
     let is_installer =
         is_image_to_disk || profiles.profiles.iter().any(|it| it.name == profile && it.kind == ProfileKind::Install);
     let machines = machine_range(cx, &noderange)?;
     check_nodes(cx, &profile, &machines)?;
     if is_installer && (run_options.dry_run || (is_interactive(cx) && !run_options.yes)) {
-        run_options.erases = Some(erased_disks(cx, &machines, is_image_to_disk)?);
+        run_options.erases = Some(erased_disks(cx, &machines, &profile)?);
     } else if is_image_to_disk {
-        let erases = erased_disks(cx, &machines, true)?;
+        let erases = erased_disks(cx, &machines, &profile)?;
         cx.note(&erases)?;
     }
     if prepare {
@@ -179,8 +185,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         done.notes.iter().try_for_each(|note| cx.note(note))?;
     }
     let verb = if is_installer { "install" } else { "run" };
-    let started =
-        Response::done(format!("{} will {verb} {profile} at the next network boot", count(agreed.len(), "node")));
+    let what = if is_wipe { "erase all local disks".to_owned() } else { format!("{verb} {profile}") };
+    let started = Response::done(format!("{} will {what} at the next network boot", count(agreed.len(), "node")));
     let prints_start = matches!(cx.format, Format::Table | Format::Wide) && !cx.is_confluent;
     let ran = match run.submit(cx, operation) {
         Ok(job) => {
@@ -215,7 +221,11 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
 }
 
 /// Returns the line that names the disks which an installer erases on these nodes.
-fn erased_disks(cx: &mut Context<'_, '_>, noderange: &str, is_image: bool) -> Result<String, Failure> {
+fn erased_disks(cx: &mut Context<'_, '_>, noderange: &str, profile: &str) -> Result<String, Failure> {
+    if profile.ends_with(WIPE_SUFFIX) {
+        return Ok(format!("! this erases all local disks of {}", shortened(&fold(&nodes_of(cx, noderange)?))));
+    }
+    let is_image = profile.ends_with(DISK_SUFFIX);
     let (target, names) = (Target::Nodes(noderange.to_owned()), vec![STORAGE.to_owned()]);
     let found = cx.call(call::Attributes { target, names, blame: false, stale: false }, MANY_TIMEOUT)?;
     let mut disks: BTreeMap<&str, Vec<&str>> = BTreeMap::new();

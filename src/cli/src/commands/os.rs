@@ -6,6 +6,7 @@ pub(crate) mod availability;
 mod bootable;
 mod fit;
 mod import;
+mod login;
 mod overlay;
 pub(crate) mod preview;
 pub(crate) mod progress;
@@ -24,6 +25,7 @@ use collective_api::{OsProfile, Request, Response, VersionRole, call};
 use serde_json::json;
 
 use self::availability::{Availability, poll_servers};
+pub(crate) use self::login::{SshArgs, ssh};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY};
 use crate::format::{fold_for_people, table};
 use crate::options::Format;
@@ -43,7 +45,7 @@ pub(crate) enum OsAction {
     },
     /// Make a bootable profile from a container image or a root file system
     Import(import::ImportArgs),
-    /// Replace the overlay of an image
+    /// Replace the overlay of an image, or store a named overlay
     Overlay(overlay::OverlayArgs),
     /// Add the OS profile in a directory to all members, or replace it
     Add(add::AddArgs),
@@ -117,8 +119,9 @@ fn list(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
         let Availability { ready, missing } = Availability::of(profile, &servers);
         let lacking: Vec<_> = missing.iter().map(ToString::to_string).collect();
         let ready_on = fold_for_people(ready.iter().map(|member| member.as_str()));
-        rows.push(vec![profile.name.clone(), profile.kind.word().to_owned(), ready_on, lacking.join("; ")]);
-        let OsProfile { name, kind, files, .. } = profile;
+        let kind = if profile.is_overlay() { "overlay" } else { profile.kind.word() };
+        rows.push(vec![profile.name.clone(), kind.to_owned(), ready_on, lacking.join("; ")]);
+        let OsProfile { name, files, .. } = profile;
         let current = found.versions.iter().find(|it| it.role == VersionRole::Current && it.profile.name == *name);
         documents.push(json!({
             "name": name, "kind": kind, "files": files, "ready_on": ready, "missing": missing,

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use super::definition::{Action, parse};
 
 /// The definitions, by name. A file of the same name in the directory of actions replaces one.
-const SHIPPED: [(&str, &str); 18] = [
+const SHIPPED: [(&str, &str); 19] = [
     ("alive", include_str!("shipped/alive.toml")),
     ("bmcpassword", include_str!("shipped/bmcpassword.toml")),
     ("bmcreset", include_str!("shipped/bmcreset.toml")),
@@ -18,6 +18,7 @@ const SHIPPED: [(&str, &str); 18] = [
     ("health", include_str!("shipped/health.toml")),
     ("identify", include_str!("shipped/identify.toml")),
     ("inventory", include_str!("shipped/inventory.toml")),
+    ("os-diff", include_str!("shipped/os-diff.toml")),
     ("os-sync", include_str!("shipped/os-sync.toml")),
     ("power", include_str!("shipped/power.toml")),
     ("sensors", include_str!("shipped/sensors.toml")),
@@ -47,9 +48,9 @@ mod tests {
     fn who_may_look_changes_no_machine_and_who_may_switch_needs_no_more() {
         use collective_api::Right;
 
-        for action in
-            all().filter(|action| !["shell", "bmcpassword", "os-sync"].contains(&&*action.name) && !action.terminal)
-        {
+        for action in all().filter(|action| {
+            !["shell", "bmcpassword", "os-diff", "os-sync"].contains(&&*action.name) && !action.terminal
+        }) {
             let lists = action.reads.iter().map(|word| vec![word.clone()]);
             for arguments in
                 lists.chain([vec![], vec!["off".to_owned()], vec!["clear".to_owned()], vec!["hd".to_owned()]])

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use collective_api::{ErrorCode, OsProfile};
 use collective_boot::RECORD_FILE;
-use collective_boot::overlay::{Content, Entry, Overlay, is_reserved};
+use collective_boot::overlay::{Content, Entry, Overlay, appends_to, is_reserved, is_warewulf_template};
 use collective_image::{Record, account_names, denies_root_login, is_private_key};
 
 use super::services::fetch_small;
@@ -54,12 +54,18 @@ pub(super) fn image_obstacles(record: &Record, overlay: &Overlay) -> Vec<String>
 }
 
 impl Findings {
-    /// Compares an overlay with its image. What is wrong with the image alone does not count.
-    pub(super) fn of(overlay: &Overlay, record: Option<&Record>) -> Self {
+    /// Checks what depends on no image.
+    pub(super) fn of_content(overlay: &Overlay) -> Self {
         let mut findings = Self::default();
         for (path, entry) in &overlay.entries {
-            findings.check_content(path, entry);
+            findings.check_content(appends_to(path).unwrap_or(path), entry);
         }
+        findings
+    }
+
+    /// Compares an overlay with its image. What is wrong with the image alone does not count.
+    pub(super) fn of(overlay: &Overlay, record: Option<&Record>) -> Self {
+        let mut findings = Self::of_content(overlay);
         let Some(record) = record else {
             if overlay.entries.values().any(|entry| entry.owner != "root:root") {
                 findings
@@ -78,6 +84,7 @@ impl Findings {
             }
         }
         for (path, entry) in overlay.entries.iter().filter(|(path, _)| !is_reserved(path)) {
+            let path = appends_to(path).unwrap_or(path);
             findings.check_place(path, entry, record);
             if sets_owner(path, entry, record) {
                 let (user, group) = entry.owner.split_once(':').unwrap_or((&entry.owner, ""));
@@ -102,8 +109,8 @@ impl Findings {
             self.warnings.push(format!("{path} of the overlay is left out, because the collective manages it"));
             return;
         }
-        if path.ends_with(".ww") {
-            self.warnings.push(format!("{path} is copied unchanged; rewrite a Warewulf template as NAME.j2"));
+        if is_warewulf_template(path) {
+            self.warnings.push(format!("{path} is left out; rewrite a Warewulf template as NAME.j2"));
         }
         let (Content::File(bytes) | Content::Template(bytes)) = &entry.content else { return };
         if entry.is_private() {
@@ -178,13 +185,14 @@ pub(super) fn print_warnings(cx: &mut Context<'_, '_>, warnings: &[String]) -> R
 
 /// Returns the users or groups that a node has after its overlay; none if that depends on the node.
 fn accounts(overlay: &Overlay, path: &str, of_image: &BTreeSet<String>) -> Option<BTreeSet<String>> {
-    match overlay.entries.get(path) {
-        None => Some(of_image.clone()),
-        Some(entry @ Entry { content: Content::File(bytes), .. }) if !entry.is_private() => {
-            Some(account_names(&String::from_utf8_lossy(bytes)))
+    let mut names = if overlay.entries.contains_key(path) { BTreeSet::new() } else { of_image.clone() };
+    for (_, entry) in overlay.entries.iter().filter(|(other, _)| appends_to(other).unwrap_or(other) == path) {
+        match &entry.content {
+            Content::File(bytes) if !entry.is_private() => names.extend(account_names(&String::from_utf8_lossy(bytes))),
+            _ => return None,
         }
-        Some(_) => None,
     }
+    Some(names)
 }
 
 /// Returns whether the node gives an entry its owner.
@@ -241,6 +249,7 @@ mod tests {
             (&["644 late:root /a x"], Some("user late")),
             (&["400 late:late /a x", "644 7:8 /b x", "755 slurm:slurm /etc/slurm /"], None),
             (&["644 slurm:root /a x", passwd], None),
+            (&["644 slurm:root /a x", "644 munge:root /b x", "644 root:root /etc/passwd.append slurm:x"], None),
             (&["644 munge:root /a x", passwd], Some("user munge")),
             (&["644 root:root /etc/passwd root:x"], Some("user sshd")),
             (&["644 root:root /etc/slurm x"], Some("a directory in the image")),

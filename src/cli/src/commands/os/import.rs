@@ -91,6 +91,13 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         let hint = format!("choose another name, or first: collective os remove {}", args.name);
         return Err(refuse(ErrorCode::Exists, format!("profile {} is an installer", args.name), hint));
     }
+    if old.as_ref().is_some_and(OsProfile::is_overlay) {
+        return Err(refuse(
+            ErrorCode::Exists,
+            format!("{} is the name of an overlay", args.name),
+            "choose another name",
+        ));
+    }
     let overlay = match (&args.overlay, &old) {
         (Some(dir), _) => overlay::read(dir)?,
         // The new version needs the file of the overlay, which a restore does not bring back.

@@ -1,14 +1,18 @@
 //! Renders a stored profile on the client as the boot service would: for `os render`, `os sync`, and before a deployment.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use collective_api::{BootNode, DISK_SUFFIX, ErrorCode, NodeSettings, OsProfile, ProfileKind, call};
-use collective_boot::overlay::{self, Host, Overlay, Target};
-use collective_boot::templates::{Links, TemplateInput};
+use collective_api::{
+    BootNode, DISK_SUFFIX, ErrorCode, NodeSettings, OVERLAYS, OsProfile, ProfileKind, WIPE_SUFFIX, call, overlay_names,
+};
+use collective_boot::overlay::{self, Host, Inventory, Overlay, TRUSTED_NODES, Target, uses_inventory};
+use collective_boot::templates::{Links, TemplateInput, Texts};
 use collective_nodes::secrets::HIDDEN;
+use collective_types::name::NodeName;
 
-use super::fit::load_record;
-use super::overlay::{load, unseal};
+use super::fit::{Findings, load_record};
+use super::overlay::{Layers, unseal};
 use super::readiness::{require_encryption, require_image, warn_about_settings};
 use crate::commands::export::node_template::check_all;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
@@ -17,6 +21,8 @@ use crate::noderanges::nodes_of;
 use crate::render::shortened;
 use crate::timeouts::MANY_TIMEOUT;
 
+/// For how many nodes a template is checked that reads all nodes, because the work grows with the square of their number.
+const INVENTORY_CHECKS_MAX: usize = 20;
 /// Stands for the secret that each boot gets.
 const TICKET: &str = "TICKET";
 
@@ -31,20 +37,39 @@ pub(super) fn stored_profile(
     found.profile.ok_or_else(|| call::unexpected_response().into())
 }
 
-/// A profile, and what is needed to render it for some nodes.
+/// A profile, and what is needed to render it for some nodes with the same overlays.
+#[derive(Clone)]
 pub(super) struct Preview {
     pub(super) profile: OsProfile,
     pub(super) nodes: Vec<NodeSettings>,
     pub(super) overlay: Overlay,
     pub(super) hosts: Vec<Host>,
+    /// The nodes of each noderange that one of the nodes trusts.
+    trusted: BTreeMap<String, Vec<NodeName>>,
+    inventory: Option<Arc<Inventory>>,
     member: String,
     servers: Vec<String>,
 }
 
 impl Preview {
-    pub(super) fn load(cx: &mut Context<'_, '_>, name: &str, nodes: &str) -> Result<Self, Failure> {
-        let preview = Self::without_overlay(cx, name, Some(nodes))?;
-        Ok(Self { overlay: load(cx, &preview.profile)?, ..preview })
+    /// Loads a profile with the overlays of one node.
+    pub(super) fn load(cx: &mut Context<'_, '_>, name: &str, node: &str) -> Result<Self, Failure> {
+        let preview = Self::without_overlay(cx, name, Some(node))?;
+        let overlay = Layers::default().combine(cx, &preview.profile, preview.nodes.first().map_or("", overlays_of))?;
+        Ok(Self { overlay, ..preview })
+    }
+
+    /// Returns one preview for each list of named overlays that the nodes have.
+    fn with_overlays(mut self, cx: &mut Context<'_, '_>, layers: &mut Layers) -> Result<Vec<Self>, Failure> {
+        let mut by_list: BTreeMap<String, Vec<NodeSettings>> = BTreeMap::new();
+        for node in std::mem::take(&mut self.nodes) {
+            by_list.entry(overlays_of(&node).to_owned()).or_default().push(node);
+        }
+        let mut previews = Vec::new();
+        for (list, nodes) in by_list {
+            previews.push(Self { overlay: layers.combine(cx, &self.profile, &list)?, nodes, ..self.clone() });
+        }
+        Ok(previews)
     }
 
     pub(super) fn without_overlay(cx: &mut Context<'_, '_>, name: &str, nodes: Option<&str>) -> Result<Self, Failure> {
@@ -59,7 +84,42 @@ impl Preview {
             servers.push("http://SERVER".to_owned());
         }
         let member = cx.call(call::BootVersion, ANSWER_TIMEOUT)?.member.to_string();
-        Ok(Self { overlay: Overlay::default(), profile, nodes: found.nodes, hosts: Vec::new(), member, servers })
+        Ok(Self {
+            overlay: Overlay::default(),
+            profile,
+            nodes: found.nodes,
+            hosts: Vec::new(),
+            trusted: BTreeMap::new(),
+            inventory: None,
+            member,
+            servers,
+        })
+    }
+
+    /// Reads the inventory if a template uses it, and the nodes that these nodes trust. The private files must be decrypted
+    /// before.
+    pub(super) fn load_other_nodes(&mut self, cx: &mut Context<'_, '_>) -> Result<(), Failure> {
+        if self.overlay.uses_inventory() {
+            let (nodes, groups) = Inventory::requests();
+            self.inventory =
+                Some(Arc::new(Inventory::new(cx.call(nodes, MANY_TIMEOUT)?, cx.call(groups, MANY_TIMEOUT)?)));
+        }
+        for node in &self.nodes {
+            let noderange = attribute(node, TRUSTED_NODES);
+            if noderange.is_empty() || self.trusted.contains_key(noderange) {
+                continue;
+            }
+            let nodes = match nodes_of(cx, noderange) {
+                Err(Failure::Refused(refusal)) if matches!(refusal.code, ErrorCode::NotFound | ErrorCode::BadData) => {
+                    let why = refusal.message.lines().next().unwrap_or_default();
+                    cx.note(&format!("! {}: {TRUSTED_NODES}: it trusts no node, because {why}", node.node))?;
+                    Vec::new()
+                }
+                nodes => nodes?,
+            };
+            self.trusted.insert(noderange.to_owned(), nodes);
+        }
+        Ok(())
     }
 
     /// Reads the addresses of all nodes.
@@ -99,7 +159,8 @@ impl Preview {
             Links { member, server: servers[0].clone(), servers, key: Some(TICKET.to_owned()), ticket: Some(TICKET) };
         let mut input = TemplateInput::new(node.node.clone(), &node.settings, &self.profile, links);
         input.settings.attributes.extend(node.secrets.iter().filter_map(|name| Some((name.clone(), secrets(name)?))));
-        Target { input, hosts: &self.hosts, boot_hwaddr: None }
+        let trusted = self.trusted.get(attribute(node, TRUSTED_NODES)).map_or(&[][..], Vec::as_slice);
+        Target { input, hosts: &self.hosts, trusted, inventory: self.inventory.clone(), boot_hwaddr: None }
     }
 
     /// Returns the values for the profile's own templates, of which only those of an installer see password hashes.
@@ -109,21 +170,34 @@ impl Preview {
     }
 }
 
+fn attribute<'a>(node: &'a NodeSettings, name: &str) -> &'a str {
+    node.settings.attributes.get(name).map_or("", String::as_str)
+}
+
+pub(super) fn overlays_of(node: &NodeSettings) -> &str {
+    attribute(node, OVERLAYS)
+}
+
 /// Refuses a deployment unless every node can boot, and every template of the profile renders for it. Names the
 /// attributes that would not reach a node.
 pub(crate) fn check_nodes(cx: &mut Context<'_, '_>, name: &str, nodes: &str) -> Result<(), Failure> {
-    let mut preview = match Preview::load(cx, name, nodes) {
-        // A member of release 0.4 hands out no templates.
-        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::VersionMismatch => return Ok(()),
-        preview => preview?,
-    };
-    require_encryption(&preview)?;
-    super::bootable::check(cx, &preview.profile, &preview.nodes)?;
-    preview.try_unseal(cx)?;
-    check_templates(&preview, "nothing was deployed")?;
-    let record = load_record(cx, &preview.profile)?;
-    require_image(cx, &preview, record.as_ref())?;
-    warn_about_settings(cx, &preview, record.as_ref(), nodes)
+    let all = Preview::without_overlay(cx, name, Some(nodes))?;
+    require_encryption(&all)?;
+    super::bootable::check(cx, &all.profile, &all.nodes)?;
+    let record = load_record(cx, &all.profile)?;
+    // A wipe applies no overlay and no setting.
+    if name.ends_with(WIPE_SUFFIX) {
+        check_templates(&all, "nothing was deployed")?;
+        return require_image(cx, &all, record.as_ref());
+    }
+    for mut preview in all.with_overlays(cx, &mut Layers::default())? {
+        preview.try_unseal(cx)?;
+        preview.load_other_nodes(cx)?;
+        check_templates(&preview, "nothing was deployed")?;
+        require_image(cx, &preview, record.as_ref())?;
+        warn_about_settings(cx, &preview, record.as_ref(), nodes)?;
+    }
+    Ok(())
 }
 
 /// Returns the nodes that boot an image, from the network or from their disks.
@@ -132,16 +206,45 @@ pub(super) fn nodes_of_image(cx: &mut Context<'_, '_>, name: &str) -> Result<Str
     Ok(fold_for_people(nodes.iter().map(|node| node.as_str())))
 }
 
-/// Refuses a new overlay unless it renders for the nodes of its image, which would get it at their next boot.
+/// Returns the nodes that have a named overlay, by the profile that they boot.
+pub(super) fn nodes_of_overlay(cx: &mut Context<'_, '_>, name: &str) -> Result<BTreeMap<String, Vec<String>>, Failure> {
+    const PROFILE: &str = "deployment.profile";
+
+    let (all, _) = Inventory::requests();
+    let request = call::Attributes { names: vec![PROFILE.to_owned(), OVERLAYS.to_owned()], ..all };
+    let mut by_profile: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for node in cx.call(request, MANY_TIMEOUT)?.nodes {
+        let value = |wanted: &str| node.attributes.iter().find(|(it, _)| it.as_str() == wanted)?.1.value.clone();
+        if overlay_names(&value(OVERLAYS).unwrap_or_default()).contains(&name) {
+            by_profile.entry(value(PROFILE).unwrap_or_default()).or_default().push(node.node.clone());
+        }
+    }
+    by_profile.remove("");
+    Ok(by_profile)
+}
+
+/// Refuses a new overlay unless it fits the nodes that would get it at their next boot. `name` is its own or that of its image.
 pub(super) fn check_overlay(cx: &mut Context<'_, '_>, name: &str, overlay: &Overlay) -> Result<(), Failure> {
-    let nodes = nodes_of_image(cx, name)?;
-    if nodes.is_empty() {
-        return Ok(());
+    let mut users = vec![(name.to_owned(), nodes_of_image(cx, name)?)];
+    let named = nodes_of_overlay(cx, name)?.into_iter();
+    users.extend(named.map(|(image, nodes)| (image, fold_for_people(nodes.iter().map(String::as_str)))));
+    let mut layers = Layers::with_replacement(name, overlay.clone());
+    for (image, nodes) in users.into_iter().filter(|(_, nodes)| !nodes.is_empty()) {
+        let all = match Preview::without_overlay(cx, &image, Some(&nodes)) {
+            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound => continue,
+            all => all?,
+        };
+        // The caller compares the overlay of an image with the version of that image which it has.
+        let record = if image == name { None } else { load_record(cx, &all.profile)? };
+        for mut preview in all.with_overlays(cx, &mut layers)? {
+            preview.load_other_nodes(cx)?;
+            check_templates(&preview, "nothing was changed")?;
+            if record.is_some() {
+                Findings::of(&preview.overlay, record.as_ref()).report(cx, "nothing was changed")?;
+            }
+        }
     }
-    match Preview::without_overlay(cx, name, Some(&nodes)) {
-        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound => Ok(()),
-        preview => check_templates(&Preview { overlay: overlay.clone(), ..preview? }, "nothing was changed"),
-    }
+    Ok(())
 }
 
 fn check_templates(preview: &Preview, consequence: &str) -> Result<(), Failure> {
@@ -149,11 +252,15 @@ fn check_templates(preview: &Preview, consequence: &str) -> Result<(), Failure> 
     let inputs = preview.nodes.iter().map(|node| preview.input(node)).collect();
     let mut errors = check_all(preview.profile.templates.clone(), inputs)?;
     for are_private in [false, true] {
-        let templates = preview.overlay.templates(are_private);
-        if !templates.is_empty() {
-            let secrets = |_: &str| are_private.then(|| HIDDEN.to_owned());
-            let inputs = preview.nodes.iter().map(|node| preview.target(node, secrets).input_for(&templates)).collect();
-            errors.extend(check_all(templates, inputs)?);
+        let (costly, cheap): (Texts, Texts) =
+            preview.overlay.templates(are_private).into_iter().partition(|(_, text)| uses_inventory(text));
+        for (templates, limit) in [(cheap, usize::MAX), (costly, INVENTORY_CHECKS_MAX)] {
+            if !templates.is_empty() {
+                let secrets = |_: &str| are_private.then(|| HIDDEN.to_owned());
+                let nodes = preview.nodes.iter().take(limit);
+                let inputs = nodes.map(|node| preview.target(node, secrets).input_for(&templates)).collect();
+                errors.extend(check_all(templates, inputs)?);
+            }
         }
     }
     let Some((node, error)) = errors.first() else { return Ok(()) };

@@ -9,10 +9,12 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use clap::Args;
-use collective_api::{ErrorCode, NODE_SECRETS, NodeSettings, OLD_SSH_AUTHORITY, SSH_AUTHORITY, Target, call};
+use clap::{Args, ValueEnum};
+use collective_api::{
+    ErrorCode, NODE_SECRETS, NodeSettings, OLD_SSH_AUTHORITY, SSH_AUTHORITY, Target, WIPE_SUFFIX, call,
+};
 use collective_boot::overlay::Files;
-use collective_boot::overlay::script::{Secrets, for_sync};
+use collective_boot::overlay::script::{Secrets, for_comparison, for_renewal, for_sync};
 use collective_nodes::interfaces::interfaces;
 use collective_nodes::interfaces::names::{DOMAIN, host_names};
 use tempfile::TempDir;
@@ -22,6 +24,7 @@ use super::overlay::unseal;
 use super::preview::Preview;
 use crate::commands::export::node_template::render_here;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::text::Text;
 
 const HOST_KEY: &str = "pubkeys.ssh";
 /// A manager renews the certificate every two weeks, so a node may miss many renewals.
@@ -32,73 +35,148 @@ const ROOT_PASSWORD: &str = "crypted.rootpassword";
 pub(crate) struct PushArgs {
     node: String,
     address: String,
-    /// With `boot`, the node has just fetched its public files itself
-    part: String,
+    part: Part,
+}
+
+/// What to send.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Part {
+    /// Everything
+    All,
+    /// The secrets; the node has just fetched its public files itself
+    Boot,
+    /// A new host certificate
+    Certificate,
+    /// Nothing; print what would change
+    Diff,
+}
+
+/// What a login to a node needs.
+pub(super) struct Access {
+    pub(super) node: NodeSettings,
+    pub(super) host_key: String,
+    /// The private and the public key of its certificate authority.
+    pub(super) authority: String,
+    public_key: String,
+    pub(super) secrets: BTreeMap<String, String>,
+}
+
+impl Access {
+    pub(super) fn load(cx: &mut Context<'_, '_>, name: &str) -> Result<Self, Failure> {
+        let request = call::ProfileSettings { profile: None, version: None, nodes: Some(name.to_owned()) };
+        let nodes = cx.call(request, ANSWER_TIMEOUT)?.nodes;
+        let Some(node) = nodes.into_iter().find(|node| node.node.as_str() == name) else {
+            return Err(refuse(ErrorCode::Usage, format!("{name} is a group, not a node"), "specify a single node"));
+        };
+        let Some(host_key) = node.settings.attributes.get(HOST_KEY).filter(|key| key.contains(' ')).cloned() else {
+            let message = format!("the node has reported no host key to {HOST_KEY}; deploy an image to it first");
+            return Err(refuse(ErrorCode::NotFound, message, ""));
+        };
+        let secrets = reveal(cx, name)?;
+        let Some((authority, public_key)) =
+            secrets.get(SSH_AUTHORITY).cloned().zip(node.settings.ssh_authority.clone())
+        else {
+            return Err(refuse(ErrorCode::NotFound, format!("the node has no {SSH_AUTHORITY} to log in with"), ""));
+        };
+        Ok(Self { node, host_key, authority, public_key, secrets })
+    }
+
+    fn is_trusted(&self) -> bool {
+        self.node.trusted_host_key.as_ref() == Some(&self.host_key)
+    }
+
+    fn certificate(&self, keys: &Keys) -> Result<String, Failure> {
+        keys.certify_host(&self.authority, &self.host_key, &principals(&self.node)).map_err(failed)
+    }
+
+    /// Runs a script on the node, and returns its output.
+    fn run(&self, keys: &Keys, address: &str, script: &str) -> Result<String, Failure> {
+        let authorities = [&self.authority].into_iter().chain(self.secrets.get(OLD_SSH_AUTHORITY));
+        let mut ssh = keys.login(self.node.node.as_str(), address, &self.host_key, authorities, &[]).map_err(failed)?;
+        run_script(&mut ssh, script).map_err(failed)
+    }
+
+    /// Returns the public and the private files that the node is to get.
+    fn files(&self, cx: &mut Context<'_, '_>, mut preview: Preview, part: Part) -> Result<[Files; 2], Failure> {
+        let wrong = |error| refuse(ErrorCode::BadData, error, "");
+        if self.is_trusted() {
+            unseal(cx, &mut preview.overlay)?;
+        }
+        // These take as long as there are nodes, and all of those may boot at once.
+        if part != Part::Boot || !preview.overlay.templates(true).is_empty() {
+            preview.load_hosts(cx)?;
+            preview.load_other_nodes(cx)?;
+        }
+        let mut public = Files::new();
+        if part != Part::Boot {
+            public = preview.overlay.public_files(&preview.target(&self.node, |_| None), render_here).map_err(wrong)?;
+        }
+        let target = preview.target(&self.node, |name| self.secrets.get(name).cloned());
+        Ok([public, preview.overlay.private_files(&target, render_here).map_err(wrong)?])
+    }
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "it is passed to map_err")]
+fn failed(error: io::Error) -> Failure {
+    refuse(ErrorCode::Failure, error.to_string(), "")
 }
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &PushArgs) -> Result<u8, Failure> {
-    let is_boot = args.part == "boot";
-    let request = call::ProfileSettings { profile: None, version: None, nodes: Some(args.node.clone()) };
-    let node = cx.call(request, ANSWER_TIMEOUT)?.nodes.pop().ok_or_else(call::unexpected_response)?;
-    let Some(host_key) = node.settings.attributes.get(HOST_KEY).filter(|key| key.contains(' ')) else {
-        return Err(refuse(
-            ErrorCode::NotFound,
-            format!("the node has reported no host key to {HOST_KEY}; deploy an image to it first"),
-            "",
-        ));
-    };
-    let secrets = reveal(cx, &args.node)?;
-    let Some((authority, public_key)) = secrets.get(SSH_AUTHORITY).zip(node.settings.ssh_authority.as_ref()) else {
-        return Err(refuse(ErrorCode::NotFound, format!("the node has no {SSH_AUTHORITY} to log in with"), ""));
-    };
-    let is_trusted = node.trusted_host_key.as_ref() == Some(host_key);
-    let failed = |error: io::Error| refuse(ErrorCode::Failure, error.to_string(), "");
+    let access = Access::load(cx, &args.node)?;
     let keys = Keys::new().map_err(failed)?;
+    let outcome = match args.part {
+        Part::All | Part::Boot => sync(cx, args, &access, &keys)?,
+        Part::Certificate if access.is_trusted() => {
+            access.run(&keys, &args.address, &for_renewal(&access.certificate(&keys)?))?;
+            "renewed".to_owned()
+        }
+        Part::Certificate => "not renewed, because its host key is not trusted".to_owned(),
+        Part::Diff => compare(cx, args, &access, &keys)?,
+    };
+    cx.print_text(&Text::of_lines(outcome.lines()))?;
+    Ok(0)
+}
 
-    let (mut public, mut private) = (Files::new(), Files::new());
+fn sync(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Keys) -> Result<String, Failure> {
     let image = image_of(cx, &args.node)?;
     let is_image = image.is_some();
-    if let Some(mut preview) = image {
-        let wrong = |error| refuse(ErrorCode::BadData, error, "");
-        if !is_boot || preview.overlay.has_private_files() {
-            preview.load_hosts(cx)?;
-        }
-        if !is_boot {
-            public = preview.overlay.public_files(&preview.target(&node, |_| None), render_here).map_err(wrong)?;
-        }
-        if is_trusted {
-            unseal(cx, &mut preview.overlay)?;
-            let target = preview.target(&node, |name| secrets.get(name).cloned());
-            private = preview.overlay.private_files(&target, render_here).map_err(wrong)?;
-        }
-    }
+    let [public, private] = image.map(|preview| access.files(cx, preview, args.part)).transpose()?.unwrap_or_default();
     let mut delivered = None;
-    if is_trusted {
-        let host_certificate = keys.certify_host(authority, host_key, &principals(&node)).map_err(failed)?;
+    if access.is_trusted() {
         // An installer has set the password itself, and it may have been changed since.
-        let root_password = if is_image { secrets.get(ROOT_PASSWORD).cloned() } else { None };
-        delivered = Some(Secrets { files: private, host_certificate, root_password });
+        let root_password = if is_image { access.secrets.get(ROOT_PASSWORD).cloned() } else { None };
+        delivered = Some(Secrets { files: private, host_certificate: access.certificate(keys)?, root_password });
     }
-
-    let authorities = [authority].into_iter().chain(secrets.get(OLD_SSH_AUTHORITY));
-    let mut ssh = keys.login(&args.node, &args.address, host_key, authorities, &[]).map_err(failed)?;
-    run_script(&mut ssh, &for_sync(public, public_key, delivered.as_ref())).map_err(failed)?;
+    access.run(keys, &args.address, &for_sync(public, &access.public_key, delivered.as_ref()))?;
     // A boot is complete without its secrets, and raises an alert instead.
-    if is_image && !is_trusted && !is_boot {
+    if is_image && !access.is_trusted() && args.part != Part::Boot {
         let message =
             "its secrets are withheld, because the collective did not start its boot; reboot it, or add --trust";
         return Err(refuse(ErrorCode::Failure, message, ""));
     }
     let what =
         if is_image { "synced" } else { "synced only SSH, because its last deployment is no image that it runs" };
-    cx.print_text(&format!("{what}{}\n", if is_trusted { "" } else { "; no host certificate" }))?;
-    Ok(0)
+    Ok(format!("{what}{}", if access.is_trusted() { "" } else { "; no host certificate" }))
+}
+
+fn compare(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Keys) -> Result<String, Failure> {
+    let Some(preview) = image_of(cx, &args.node)? else {
+        return Ok("no overlay, because its last deployment is no image that it runs".to_owned());
+    };
+    let [public, private] = access.files(cx, preview, args.part)?;
+    let changes = access.run(keys, &args.address, &for_comparison(public, &private))?;
+    let changes = if changes.is_empty() { "no changes\n".to_owned() } else { changes };
+    Ok(changes
+        + if access.is_trusted() { "" } else { "private files are not compared, because its boot is not trusted" })
 }
 
 /// Returns the image that a node has booted; none if it runs another system.
 fn image_of(cx: &mut Context<'_, '_>, node: &str) -> Result<Option<Preview>, Failure> {
     let found = cx.call(call::Deployments { nodes: Some(node.to_owned()) }, ANSWER_TIMEOUT)?.nodes.pop();
-    let Some(booted) = found.filter(|it| it.version.is_some() && !it.is_armed()) else { return Ok(None) };
+    let Some(booted) = found.filter(|it| it.version.is_some() && !it.is_armed() && !it.profile.ends_with(WIPE_SUFFIX))
+    else {
+        return Ok(None);
+    };
     match Preview::load(cx, &booted.profile, node) {
         Ok(preview) => Ok(preview.profile.is_image().then_some(preview)),
         // The profile of a node that was installed on its disk may have been removed.
@@ -118,14 +196,14 @@ fn reveal(cx: &mut Context<'_, '_>, node: &str) -> Result<BTreeMap<String, Strin
     Ok(values.filter_map(|(name, found)| Some((name.to_string(), found.value.filter(|it| !it.is_empty())?))).collect())
 }
 
-/// Runs a script with a command of [`Keys::login`].
-pub(super) fn run_script(ssh: &mut Command, script: &str) -> io::Result<()> {
-    let mut child = ssh.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
+/// Runs a script with a command of [`Keys::login`], and returns its output. The node reads all of the script first.
+pub(super) fn run_script(ssh: &mut Command, script: &str) -> io::Result<String> {
+    let mut child = ssh.arg("sh").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     // If ssh ends before it has read the script, its message says more than the broken pipe.
     let _ = child.stdin.take().map(|mut stdin| stdin.write_all(script.as_bytes()));
     let output = child.wait_with_output()?;
     if output.status.success() {
-        return Ok(());
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let complaint = String::from_utf8_lossy(&output.stderr);
     Err(io::Error::other(
@@ -161,7 +239,7 @@ impl Keys {
         fs::read_to_string(self.sign(authority, &key, &options)?)
     }
 
-    /// Returns the command that runs a script on the node as root. `more` are further options of ssh.
+    /// Returns the command that logs in to the node as root. `more` are further options of ssh.
     pub(super) fn login<'a>(
         &self,
         node: &str,
@@ -187,7 +265,7 @@ impl Keys {
             options.push(format!("IdentityFile={}", key.display()));
         }
         let mut ssh = Command::new("ssh");
-        ssh.args(options.iter().flat_map(|option| ["-o", option])).args(more).args(["-l", "root", "--", node, "sh"]);
+        ssh.args(options.iter().flat_map(|option| ["-o", option])).args(more).args(["-l", "root", "--", node]);
         Ok(ssh)
     }
 }

@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{DISK_SUFFIX, ErrorCode, NodeSettings, Target, call};
-use collective_boot::settings::{Attributes, ENCRYPTION, encryption_obstacle, needed_modules, unapplied};
+use collective_api::{DISK_SUFFIX, ErrorCode, NodeSettings, Target, WIPE_SUFFIX, call};
+use collective_boot::settings::{
+    Attributes, ENCRYPTION, encryption_obstacle, needed_modules, needed_programs, unapplied,
+};
 use collective_image::{Architecture, Record};
 use collective_nodes::schema::{self, DEFINITIONS, Effect};
 use collective_nodes::secrets::HIDDEN;
@@ -17,6 +19,8 @@ use crate::hints::shell_word;
 use crate::render::shortened;
 use crate::timeouts::MANY_TIMEOUT;
 
+/// The attribute that names the disk to install on, or the two of a mirror.
+pub(crate) const STORAGE: &str = "deployment.storage";
 const ARCHITECTURE: &str = "id.architecture";
 
 /// The nodes that each problem concerns.
@@ -62,6 +66,15 @@ pub(super) fn require_image(
         let mut obstacles = image_obstacles(record, &preview.overlay);
         if preview.profile.name.ends_with(DISK_SUFFIX) && !record.missing_for_disk.is_empty() {
             obstacles.push(format!("--disk needs these packages in the image: {}", record.missing_for_disk.join(", ")));
+        }
+        let has_mirror = |node: &NodeSettings| node.settings.attributes.get(STORAGE).is_some_and(|it| it.contains(','));
+        let needed = match &preview.profile.name {
+            name if name.ends_with(WIPE_SUFFIX) => Some(("--wipe", "blkdiscard")),
+            name if name.ends_with(DISK_SUFFIX) && preview.nodes.iter().any(has_mirror) => Some(("a mirror", "mdadm")),
+            _ => None,
+        };
+        if let Some((purpose, program)) = needed.filter(|(_, program)| !record.disk_programs.contains(*program)) {
+            obstacles.push(format!("{purpose} needs {program} in the image"));
         }
         if let Some(first) = obstacles.first() {
             let hint = "correct the image, and import it again";
@@ -174,6 +187,9 @@ fn missing_in_image(node: &NodeSettings, record: &Record) -> Vec<String> {
         problems.push(
             "ntp.servers: it has no effect, because the image has neither chrony nor systemd-timesyncd".to_owned(),
         );
+    }
+    for program in needed_programs(attributes).difference(&record.disk_programs) {
+        problems.push(format!("disk.*: a partition needs {program}, which the image lacks"));
     }
     for module in needed_modules(node.node.as_str(), attributes) {
         if !record.modules.contains(module) {

@@ -16,8 +16,8 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use clap::Args;
-use collective_api::{BOOT_SCRIPT, BootSettings, DISK_SUFFIX, ErrorCode, IMAGE_FILE, NodeSettings};
-use collective_boot::overlay::{Content, Entry, Files, Overlay, is_reserved};
+use collective_api::{BOOT_SCRIPT, BootSettings, ErrorCode, IMAGE_FILE, NodeSettings};
+use collective_boot::overlay::{Content, Entry, Files, Overlay, appends_to, is_reserved};
 use collective_boot::rehearsal::{Machine, Server};
 use collective_boot::templates::{TemplateInput, render_all};
 use collective_image::{Architecture, Record, WorkDir};
@@ -30,8 +30,9 @@ use self::steps::{Step, Steps};
 use self::watch::{Input, Manager, Watch};
 use super::authority::new_key;
 use super::fit::{Findings, image_obstacles, load_record, print_warnings};
-use super::overlay;
+use super::overlay::{self, Layers};
 use super::preview::Preview;
+use super::preview::overlays_of;
 use super::publish::temporary_dir;
 use super::push::Keys;
 use super::services::fetch_large;
@@ -95,7 +96,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &TestArgs) -> Result<u8, Failu
 impl Rehearsal {
     fn load(cx: &mut Context<'_, '_>, args: &TestArgs) -> Result<Self, Failure> {
         let mut preview = Preview::without_overlay(cx, &args.profile, args.node.as_deref())?;
-        if !preview.profile.is_image() || args.profile.ends_with(DISK_SUFFIX) {
+        if !preview.profile.is_image() || preview.profile.kind != collective_api::ProfileKind::Diskless {
             let message = format!("{} is not an image that boots from memory, so it cannot be tested", args.profile);
             return Err(refuse(ErrorCode::Usage, message, "list the profiles: collective os list"));
         }
@@ -110,11 +111,13 @@ impl Rehearsal {
                 ));
             }
         };
-        preview.overlay = match &args.overlay {
-            Some(dir) => overlay::read(dir)?,
-            None => overlay::load(cx, &preview.profile)?,
+        let mut layers = match &args.overlay {
+            Some(dir) => Layers::with_replacement(&args.profile, overlay::read(dir)?),
+            None => Layers::default(),
         };
+        preview.overlay = layers.combine(cx, &preview.profile, overlays_of(&node))?;
         preview.load_hosts(cx)?;
+        preview.load_other_nodes(cx)?;
         Ok(Self { record: load_record(cx, &preview.profile)?, preview, node })
     }
 
@@ -285,7 +288,8 @@ fn set_links(input: &mut TemplateInput, machine: &Machine, ticket: &str, authori
 fn stand_ins(overlay: &Overlay) -> Files {
     let mut files = Files::new();
     for (path, entry) in &overlay.entries {
-        if entry.is_private() && !is_reserved(path) && !ACCOUNT_FILES.contains(&path.as_str()) {
+        let is_whole_file = appends_to(path).is_none() && !ACCOUNT_FILES.contains(&path.as_str());
+        if entry.is_private() && !is_reserved(path) && is_whole_file {
             files.insert(path.clone(), Entry { content: Content::File(STAND_IN.into()), ..entry.clone() });
         }
     }

@@ -29,7 +29,8 @@ pub(super) fn run(
     let is_former = |role| matches!(role, VersionRole::Previous | VersionRole::Older);
     let former: Vec<_> = found.versions.iter().filter(|it| it.profile.name == name && is_former(it.role)).collect();
     // An attempt to repair a broken image with its overlay must not make that image the one to return to.
-    let previous = former.iter().find(|it| !is_same_system(&it.version, &current.version())).or(former.first());
+    let other_system = former.iter().find(|it| !is_same_system(&it.version, &current.version()));
+    let previous = if current.is_overlay() { former.first() } else { other_system.or(former.first()) };
     let Some(version) = version.or_else(|| Some(previous?.version.clone())) else {
         let message = format!("profile {name} has no previous version");
         return Err(refuse(ErrorCode::NotFound, message, format!("collective os show {name}")));

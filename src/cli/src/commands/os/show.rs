@@ -104,6 +104,7 @@ pub(super) fn render(cx: &mut Context<'_, '_>, args: &RenderArgs) -> Result<u8, 
     if preview.profile.is_image() {
         preview.load_hosts(cx)?;
         preview.try_unseal(cx)?;
+        preview.load_other_nodes(cx)?;
     }
     let [node] = &preview.nodes[..] else {
         return Err(refuse(
@@ -125,7 +126,9 @@ pub(super) fn render(cx: &mut Context<'_, '_>, args: &RenderArgs) -> Result<u8, 
         files.extend(preview.overlay.private_files(&with_placeholders, render_here).map_err(failed)?);
         for (path, entry) in files {
             kinds.insert(path.clone(), describe(&entry));
-            let is_secret = entry.is_private() && matches!(preview.overlay.entries[&path].content, Content::File(_));
+            // The lines that several overlays add have no entry of their own.
+            let source = preview.overlay.entries.get(&path).map(|entry| &entry.content);
+            let is_secret = entry.is_private() && !matches!(source, Some(Content::Template(_)));
             if let Content::File(bytes) = entry.content {
                 texts.insert(path, if is_secret { format!("{HIDDEN}\n").into_bytes() } else { bytes });
             }

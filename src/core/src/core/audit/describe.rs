@@ -4,10 +4,13 @@
 
 use std::time::Duration;
 
-use collective_api::{Request, Target, token_name};
+use collective_api::{InstallerReport, Request, Target, token_name};
 use collective_nodes::attributes::{Assignment, parse_assignment};
 use collective_nodes::{noderange, schema, secrets};
 use collective_types::name::MemberName;
+
+/// How much of a node's note is recorded.
+const NOTE_CHARS_MAX: usize = 200;
 
 /// How many characters of a text are kept.
 const TEXT_CHARS_MAX: usize = 200;
@@ -70,6 +73,11 @@ pub(super) fn of(request: &Request, me: &MemberName, command: &str) -> (String, 
         }
         Request::ExpireDeployment { node } => (node.to_string(), Vec::new()),
         Request::TrustHostKeys { nodes } => (nodes.clone(), flag(true, "--trust")),
+        // The notes of a wipe have the serial numbers of the disks.
+        Request::ReportInstallation { node, report: InstallerReport::Progress(note), .. } => {
+            let note = note.chars().filter(|letter| !letter.is_control()).take(NOTE_CHARS_MAX).collect();
+            (node.to_string(), vec!["progress".to_owned(), note])
+        }
         Request::ReportInstallation { node, report, .. } => (node.to_string(), vec![report.word().to_owned()]),
         Request::AddProfile { profile } | Request::StageProfile { profile } => (profile.name.clone(), Vec::new()),
         Request::RemoveProfile { profile } => (profile.clone(), Vec::new()),

@@ -1,6 +1,7 @@
 //! Reads the stored OS profiles and their versions.
 
-use collective_api::{DISK_SUFFIX, ErrorCode, OsProfile, ProfileKind, Refusal, VersionRole};
+pub(crate) use collective_api::stored_name;
+use collective_api::{ErrorCode, OsProfile, ProfileKind, Refusal, VersionRole, WIPE_SUFFIX};
 use collective_db::Entity;
 use collective_db::internal_keys::{PROFILE_PREFIX, PROFILE_VERSION_PREFIX};
 use collective_nodes::schema;
@@ -24,11 +25,6 @@ pub(crate) struct StoredVersion {
 /// Returns the key of a version, or with an empty version the prefix of all keys of the profile.
 pub(crate) fn version_key(profile: &str, version: &str) -> String {
     format!("{PROFILE_VERSION_PREFIX}{profile}/{version}")
-}
-
-/// Returns the name under which a profile is stored, which is that of the image for its installer.
-pub(crate) fn stored_name(name: &str) -> &str {
-    name.strip_suffix(DISK_SUFFIX).unwrap_or(name)
 }
 
 impl<'a> BootData<'a> {
@@ -58,7 +54,12 @@ impl<'a> BootData<'a> {
     /// Like [`Self::profile`], with a refusal that helps to find the right name.
     pub(crate) fn profile_named(self, name: &str) -> Result<OsProfile, Refusal> {
         self.profile(name).ok_or_else(|| {
+            let is_wipe = name.ends_with(WIPE_SUFFIX);
             let name = stored_name(name);
+            if is_wipe && self.profile(name).is_some() {
+                let message = format!("profile {name} cannot erase disks, which needs an image of release 0.6");
+                return Refusal::new(ErrorCode::Usage, message, "import an image: collective os import");
+            }
             if self.profile(name).is_some() {
                 let message = format!("profile {name} is not an image, so it cannot be written to a disk");
                 return Refusal::new(ErrorCode::Usage, message, "omit --disk, or make an image: collective os import");
@@ -76,7 +77,7 @@ impl<'a> BootData<'a> {
     }
 
     pub(crate) fn is_diskless(self, name: &str) -> bool {
-        self.profile(name).is_some_and(|profile| profile.kind == ProfileKind::Diskless)
+        self.profile(name).is_some_and(|profile| profile.kind == ProfileKind::Diskless && !profile.is_overlay())
     }
 
     /// Returns the keys and values of the versions whose keys begin with a prefix.
@@ -105,10 +106,11 @@ impl<'a> BootData<'a> {
     }
 }
 
-/// Returns a stored profile as the name selects it: an image is an installer under its name with [`DISK_SUFFIX`].
+/// Returns a stored profile as the name selects it: an image is an installer under its name with a suffix.
 fn as_named(profile: OsProfile, name: &str) -> Option<OsProfile> {
-    if !name.ends_with(DISK_SUFFIX) {
+    if stored_name(name) == name {
         return Some(profile);
     }
-    profile.is_image().then(|| OsProfile { name: name.to_owned(), kind: ProfileKind::Install, ..profile })
+    let is_offered = if name.ends_with(WIPE_SUFFIX) { profile.can_wipe() } else { profile.is_image() };
+    is_offered.then(|| OsProfile { name: name.to_owned(), kind: ProfileKind::Install, ..profile })
 }

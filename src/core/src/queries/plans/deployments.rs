@@ -12,11 +12,12 @@ mod boots;
 mod profiles;
 mod reports;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use collective_api::{
-    BOOT_MONITOR, BootClient, DEPLOYMENT_ID_CHARS, DeploymentState, ErrorCode, InstallerReport, Phase, ProfileKind,
-    Refusal, Request, StateChange,
+    BOOT_MONITOR, BootClient, DEPLOYMENT_ID_CHARS, DeploymentState, ErrorCode, InstallerReport, OVERLAYS, OsProfile,
+    Phase, ProfileKind, Refusal, Request, StateChange, WIPE_SUFFIX, overlay_names,
 };
 use collective_db::internal_keys::{
     BOOT_SERVER_PREFIX, BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, TRUSTED_HOST_KEY,
@@ -34,7 +35,7 @@ use crate::ownership::candidates::ElectionSnapshot;
 use crate::queries::boot::networks::put_networks;
 use crate::queries::boot::{
     BootData, DeploymentRecord, LOCK, PENDING_PROFILE, PROFILE, STATE, candidates_of, has_lock, interfaces_of, put,
-    put_json, short_hash,
+    put_json, short_hash, value_of,
 };
 use crate::queries::lookups::{some_of, unserved};
 use crate::queries::planner::Planner;
@@ -66,6 +67,15 @@ impl Planner {
     pub(super) fn plan_deployment(&self, request: &Request) -> Result<PlannedWrite, Refusal> {
         let (election, _) = self.extras.as_ref().ok_or_else(unserved)?;
         let deployer = self.deployer()?;
+        let needs_upgrade = match request {
+            Request::AddProfile { profile } | Request::StageProfile { profile } => profile.is_overlay(),
+            Request::Deploy { profile, .. } => profile.ends_with(WIPE_SUFFIX),
+            _ => false,
+        };
+        if needs_upgrade && self.others.has_older_release {
+            let message = "a member of an older release knows neither named overlays nor --wipe";
+            return Err(Refusal::new(ErrorCode::VersionMismatch, message, "upgrade all members first"));
+        }
         match request {
             Request::AddProfile { profile } => deployer.add_profile(profile, false),
             Request::AddProfileForDeployment { profile } if self.others.has_older_release => {
@@ -164,6 +174,7 @@ impl Deployer<'_> {
     fn arm(&self, nodes: &[NodeName], name: &str, anyway: bool, dry_run: bool) -> Result<PlannedWrite, Refusal> {
         let profile = self.data.profile_named(name)?;
         self.refuse_undeployable(nodes, anyway)?;
+        self.check_overlays(nodes, &profile)?;
         let (digest, version) = (self.data.digest_of(name), profile.version());
         let mut puts = Vec::new();
         for node in nodes {
@@ -191,8 +202,33 @@ impl Deployer<'_> {
         }
         let verb = if profile.kind == ProfileKind::Diskless { "run" } else { "install" };
         let will = if dry_run { "would" } else { "will" };
-        let message = format!("{} {will} {verb} {name} at the next network boot", count(nodes.len(), "node"));
+        let what =
+            if name.ends_with(WIPE_SUFFIX) { "erase all local disks".to_owned() } else { format!("{verb} {name}") };
+        let message = format!("{} {will} {what} at the next network boot", count(nodes.len(), "node"));
         Ok(PlannedWrite { notes: profiles::note_on_reports(&profile).into_iter().collect(), ..plan(puts, message) })
+    }
+
+    /// Refuses to deploy an overlay in place of a profile, or an image to a node whose named overlays do not exist.
+    fn check_overlays(&self, nodes: &[NodeName], profile: &OsProfile) -> Result<(), Refusal> {
+        if profile.is_overlay() {
+            let message = format!("nothing was deployed: {} is an overlay, which no node can boot", profile.name);
+            let hint = format!("to add it to an image: collective attrib NODES {OVERLAYS}={}", profile.name);
+            return Err(Refusal::new(ErrorCode::Usage, message, hint));
+        }
+        if !profile.is_image() || profile.name.ends_with(WIPE_SUFFIX) {
+            return Ok(());
+        }
+        let lists: BTreeMap<_, _> =
+            nodes.iter().map(|node| (value_of(self.data.values, node, OVERLAYS), node)).collect();
+        for (list, node) in lists {
+            let is_missing = |name: &&str| !self.data.profile(name).is_some_and(|found| found.is_overlay());
+            if let Some(name) = overlay_names(&list).into_iter().find(is_missing) {
+                let message = format!("nothing was deployed: {OVERLAYS} of {node} names {name}, which is no overlay");
+                let hint = format!("to create it: collective os overlay {name} DIR --create");
+                return Err(Refusal::new(ErrorCode::BadData, message, hint));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the node's own profile, without a diskless one that it has not booted yet.
@@ -356,6 +392,9 @@ impl Deployer<'_> {
     }
 
     fn finish(&self, node: &NodeName, record: DeploymentRecord, ticket: &str) -> PlannedWrite {
+        if record.profile.ends_with(WIPE_SUFFIX) {
+            return self.finish_wipe(node, record);
+        }
         let message = format!("{node} has installed {}", record.profile);
         let mut puts = vec![put(node, PROFILE, Some(&record.profile))];
         if has_lock(self.data.values, node, "autolock") {
@@ -369,6 +408,16 @@ impl Deployer<'_> {
         puts.extend(self.end_record(node, record, DeploymentState::Done, ""));
         puts.extend(self.state_attributes(node, phase, ""));
         self.announce(plan(puts, message), node, phase.word(), "")
+    }
+
+    /// Ends a wipe. The node keeps only a profile that needs no disk.
+    fn finish_wipe(&self, node: &NodeName, record: DeploymentRecord) -> PlannedWrite {
+        let mut puts = self.end(node, record, Phase::Done, "");
+        puts.extend(self.clear(node, TRUSTED_HOST_KEY));
+        if !self.data.is_diskless(&value_of(self.data.values, node, PROFILE)) {
+            puts.extend(self.clear(node, PROFILE));
+        }
+        self.announce(plan(puts, format!("{node} has erased its disks")), node, Phase::Done.word(), "")
     }
 
     fn fail(&self, node: &NodeName, record: DeploymentRecord, reason: &str) -> PlannedWrite {

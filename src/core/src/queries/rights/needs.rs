@@ -134,6 +134,10 @@ impl Held<'_> {
             // OS deployment.
             Request::Deploy { nodes, profile, .. } => {
                 on(Right::Deploy, "deploy", nodes)?;
+                // The plan reports a profile that does not exist.
+                if !super::private_files::exists(values, profile) {
+                    return Ok(());
+                }
                 super::private_files::check(self, values, &Right::Deploy, profile)
             }
             Request::CancelDeployment { nodes } => on(Right::Deploy, "deploy", nodes),

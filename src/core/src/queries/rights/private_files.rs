@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{OVERLAY_FILE, OVERLAY_KEY, Refusal, Right};
+use collective_api::{OVERLAY_FILE, OVERLAY_KEY, OVERLAYS, PRIVATE_MARK, Refusal, Right, overlay_names};
 use collective_db::Values;
 use collective_nodes::attributes::{EVERYTHING, Source};
 use collective_types::name::{GroupName, NodeName};
@@ -42,19 +42,29 @@ pub(super) fn check(held: &Held<'_>, values: &Values, right: &Right, profile: &s
     )
 }
 
-/// The database has only the hash of an overlay. But the key exists only once some overlay has had a private file.
+/// The database has only the hash of an image's overlay. But the key exists only once some overlay has had a private file.
 fn may_have_private_files(values: &Values, profile: &str) -> bool {
     // A profile depends on neither the generation nor the time.
     let data = BootData { values, generation: 0, now: WallTime(0) };
-    has_overlay_key(values) && data.profile(profile).is_some_and(|found| found.files.contains_key(OVERLAY_FILE))
+    match data.profile(profile) {
+        Some(found) if found.is_overlay() => found.templates.contains_key(PRIVATE_MARK),
+        Some(found) => has_overlay_key(values) && found.files.contains_key(OVERLAY_FILE),
+        // Another rack's image or overlay may get this name later.
+        None => has_overlay_key(values),
+    }
+}
+
+pub(super) fn exists(values: &Values, profile: &str) -> bool {
+    BootData { values, generation: 0, now: WallTime(0) }.profile(profile).is_some()
 }
 
 fn has_overlay_key(values: &Values) -> bool {
     GroupName::new(EVERYTHING).is_ok_and(|group| values.group_attribute(&group, OVERLAY_KEY).is_some())
 }
 
-/// Returns the profiles that a node boots or is about to.
+/// Returns the profiles that a node boots or is about to, and its named overlays.
 fn profiles_of(source: &impl Source, node: &NodeName) -> BTreeSet<String> {
-    let named = [PROFILE, PENDING_PROFILE].map(|attribute| value_of(source, node, attribute));
-    named.iter().map(|name| stored_name(name.trim()).to_owned()).filter(|name| !name.is_empty()).collect()
+    let [profile, pending, overlays] = [PROFILE, PENDING_PROFILE, OVERLAYS].map(|name| value_of(source, node, name));
+    let names = [profile.trim(), pending.trim()].into_iter().chain(overlay_names(&overlays));
+    names.filter(|name| !name.is_empty()).map(|name| stored_name(name).to_owned()).collect()
 }

@@ -10,6 +10,7 @@ use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 use collective_api::Refusal;
+use collective_boot::overlay::{Inventory, InventoryNode};
 use collective_boot::templates::{TemplateInput, Texts};
 use collective_nodes::schema::CUSTOM_SECRET;
 use collective_types::name::NodeName;
@@ -122,7 +123,19 @@ fn variables(input: &TemplateInput) -> Value {
     let (node, _) = Attributes::of_node(input.node.as_str(), &settings.groups, &candidates, values, &mut Vec::new());
     let others =
         input.variables.as_object().into_iter().flatten().map(|(name, value)| (name.as_str(), from_json(value)));
-    Value::from_pairs(others.chain([("node", Value::from_object(node))]))
+    let inventory = input.inventory.iter().flat_map(|inventory| inventory_variables(inventory));
+    Value::from_pairs(others.chain(inventory).chain([("node", Value::from_object(node))]))
+}
+
+/// Returns `nodes` and `groups`, as the templates of `node export` see them.
+fn inventory_variables(inventory: &Inventory) -> [(&'static str, Value); 2] {
+    let mut nodes = Vec::new();
+    for InventoryNode { name, groups, attributes } in &inventory.nodes {
+        let values = attributes.iter().map(|(name, value)| (name.clone(), one_line(value)));
+        nodes.push(Value::from_object(Attributes::of_node(name, groups, &[], values, &mut Vec::new()).0));
+    }
+    let groups = inventory.groups.iter().map(|(name, nodes)| (name, nodes.iter().collect::<Value>()));
+    [("nodes", nodes.into()), ("groups", Value::from_pairs(groups))]
 }
 
 fn from_json(value: &serde_json::Value) -> Value {

@@ -47,7 +47,7 @@ impl Manager {
         let port = self.ssh_port.to_string();
         let options = ["-F", "/dev/null", "-p", &port];
         let mut ssh = self.keys.login(&self.node, "127.0.0.1", host_key, [&self.authority].into_iter(), &options)?;
-        run_script(&mut ssh, &for_sync(Files::new(), &self.public_key, Some(&secrets)))
+        run_script(&mut ssh, &for_sync(Files::new(), &self.public_key, Some(&secrets))).map(drop)
     }
 }
 

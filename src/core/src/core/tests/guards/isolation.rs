@@ -99,7 +99,7 @@ fn two_tenants() -> (Bench, String) {
     let file = json!({"sha256": "0".repeat(64), "bytes": 1});
     let image = json!({"collective-overlay": file, "collective-rootfs": file});
     for (name, files) in [("finance", image), ("payroll", json!({"collective-overlay": file})), ("plain", json!({}))] {
-        let profile = json!({"name": name, "kind": "diskless", "files": files, "templates": {"boot.ipxe": "wipe"}});
+        let profile = json!({"name": name, "kind": "diskless", "files": files, "templates": {"boot.ipxe": "wipe", "has-private-files": ""}});
         bench.prepare(&[&format!("add-profile {}", json!({ "profile": profile }))]);
     }
     bench.prepare(&[

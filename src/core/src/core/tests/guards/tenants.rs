@@ -81,7 +81,7 @@ fn no_node_enters_a_noderange_on_which_others_rely() {
 fn an_image_with_private_files_reaches_only_the_racks_that_were_given_it() {
     let mut bench = tenants();
     let file = json!({"sha256": "0".repeat(64), "bytes": 1});
-    let files = json!({"collective-overlay": file});
+    let files = json!({"collective-overlay": file, "collective-rootfs": file});
     let profile = json!({"name": "finance", "kind": "diskless", "files": files, "templates": {"boot.ipxe": "boot"}});
     bench.prepare(&[&format!("add-profile {}", json!({ "profile": profile }))]);
     bench.expect("ann", &[("may deploy n1 finance", OK)]);

@@ -6,7 +6,8 @@
 use std::collections::BTreeSet;
 
 use collective_api::{
-    BOOT_SCRIPT, ErrorCode, OsProfile, ProfileKind, Refusal, WARNING_PREFIX, is_same_system, is_sha256,
+    BOOT_SCRIPT, ErrorCode, OVERLAYS, OsProfile, ProfileKind, Refusal, WARNING_PREFIX, is_same_system, is_sha256,
+    overlay_names,
 };
 use collective_db::Put;
 use collective_db::internal_keys::{PROFILE_BEFORE_STAGING_PREFIX, PROFILE_PREFIX};
@@ -42,9 +43,10 @@ impl Deployer<'_> {
         if before_staging.as_deref() != self.data.version_before_staging(name) {
             puts.push(Put::setting(format!("{PROFILE_BEFORE_STAGING_PREFIX}{name}"), before_staging.clone()));
         }
+        let kind = if profile.is_overlay() { "overlay" } else { "profile" };
         let message = match self.data.profile(name) {
-            None => format!("profile {name} added"),
-            Some(old) if old == *profile => format!("profile {name} is unchanged"),
+            None => format!("{kind} {name} added"),
+            Some(old) if old == *profile => format!("{kind} {name} is unchanged"),
             Some(old) => {
                 let mut kept = self.versions_in_use(name);
                 kept.extend(before_staging.clone());
@@ -60,7 +62,7 @@ impl Deployer<'_> {
                 puts.extend(unused.map(|(key, _)| Put::setting(*key, None)));
                 let order = former.iter().map(|(_, version)| version.order + 1).max().unwrap_or_default();
                 puts.push(put_version(&old.version(), order, old));
-                format!("profile {name} replaced")
+                format!("{kind} {name} replaced")
             }
         };
         let mut notes = Vec::from_iter(note_on_reports(profile));
@@ -113,7 +115,8 @@ impl Deployer<'_> {
             )
         })?;
         if let Some(old) = self.data.profile(&profile.name).filter(|old| old != profile) {
-            self.refuse_in_use(&profile.name, old.kind != profile.kind)?;
+            let is_of_another_kind = old.kind != profile.kind || old.is_overlay() != profile.is_overlay();
+            self.refuse_in_use(&profile.name, is_of_another_kind)?;
         }
         Ok(text)
     }
@@ -141,6 +144,12 @@ impl Deployer<'_> {
             let message = format!("profile {name} is in use by {}", some_of(&deployed));
             let hint = format!("deploy another profile, or: collective attrib NODES {PROFILE}=");
             return Err(Refusal::new(ErrorCode::NeedsForce, message, hint));
+        }
+        let lists_it = |node: &NodeName| overlay_names(&value_of(values, node, OVERLAYS)).contains(&name);
+        let users = select(values.nodes(), |node| even_deployed && lists_it(node));
+        if !users.is_empty() {
+            let message = format!("overlay {name} is in use by {}", some_of(&users));
+            return Err(Refusal::new(ErrorCode::NeedsForce, message, format!("remove it from {OVERLAYS} first")));
         }
         Ok(())
     }

@@ -1,0 +1,89 @@
+//! `GET /self/overlay.sh`: the script that configures an image for a node. It travels in clear text, so it has no private files.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use collective_api::{ErrorCode, OVERLAY_FILE, OVERLAYS, OsProfile, Refusal, call, overlay_names};
+use collective_types::name::NodeName;
+
+use super::nodes::NodeRequest;
+use crate::overlay::{self, Inventory, NAMED_MAX, Overlay, TRUSTED_NODES};
+use crate::table::hwaddr_text;
+use crate::templates::TemplateInput;
+use crate::{Service, follow, lock, read};
+
+/// Why a node gets no script.
+pub(super) enum NoOverlay {
+    /// Another member or a later attempt may succeed.
+    Unavailable(String),
+    /// The configuration is wrong.
+    Invalid(String),
+}
+
+impl From<Refusal> for NoOverlay {
+    fn from(refusal: Refusal) -> Self {
+        Self::Unavailable(refusal.message)
+    }
+}
+
+pub(super) fn script(
+    request: &NodeRequest<'_>,
+    profile: &OsProfile,
+    input: TemplateInput,
+) -> Result<String, NoOverlay> {
+    let (service, attributes) = (request.service, &input.settings.attributes);
+    let mut layers = vec![stored_overlay(service, profile)?];
+    let names = overlay_names(attributes.get(OVERLAYS).map_or("", String::as_str));
+    if names.len() > NAMED_MAX {
+        return Err(NoOverlay::Invalid(format!("{OVERLAYS} has more than {NAMED_MAX} names")));
+    }
+    if !names.is_empty() {
+        // The catalog may be some milliseconds behind.
+        follow::update(service)?;
+    }
+    let catalog = read(&service.catalog).as_ref().map(|catalog| catalog.profiles.clone()).unwrap_or_default();
+    for name in names {
+        let named = catalog.profiles.iter().find(|it| it.name == name && it.is_overlay());
+        let missing = || NoOverlay::Invalid(format!("{OVERLAYS} names {name}, which is no overlay"));
+        layers.push(stored_overlay(service, named.ok_or_else(missing)?)?);
+    }
+    let overlay = Overlay::combine(layers);
+    let trusted = trusted_nodes(service, attributes.get(TRUSTED_NODES))?;
+    let inventory = if overlay.uses_inventory() { Some(inventory(service)?) } else { None };
+    let hosts = overlay::hosts(read(&service.table).nodes().map(Arc::as_ref), &catalog.servers);
+    let boot_hwaddr = request.client.hwaddr.map(|hwaddr| hwaddr_text(hwaddr, ":"));
+    let target = overlay::Target { input, hosts: &hosts, trusted: &trusted, inventory, boot_hwaddr };
+    let files = overlay.public_files(&target, service.options.render).map_err(NoOverlay::Invalid)?;
+    Ok(overlay::script::for_boot(&files, target.input.settings.ssh_authority.as_deref()))
+}
+
+fn stored_overlay(service: &Service, profile: &OsProfile) -> Result<Overlay, NoOverlay> {
+    let Some(file) = profile.files.get(OVERLAY_FILE) else { return Ok(Overlay::default()) };
+    let absent = || NoOverlay::Unavailable(format!("this member does not have the overlay of {}", profile.name));
+    Overlay::from_reader(service.store.read(file).ok_or_else(absent)?).map_err(NoOverlay::Invalid)
+}
+
+/// Returns the nodes of a noderange. With an invalid one, the node boots and trusts nobody; `deploy` has warned of that.
+fn trusted_nodes(service: &Service, noderange: Option<&String>) -> Result<Vec<NodeName>, Refusal> {
+    let Some(expression) = noderange.filter(|text| !text.is_empty()).cloned() else { return Ok(Vec::new()) };
+    match service.daemon.call(call::Expand { expression, stale: true }) {
+        Err(refusal) if matches!(refusal.code, ErrorCode::NotFound | ErrorCode::BadData) => Ok(Vec::new()),
+        found => Ok(found?.nodes),
+    }
+}
+
+/// Reads all nodes and groups. The nodes that wait for them at the same time share one read.
+fn inventory(service: &Service) -> Result<Arc<Inventory>, Refusal> {
+    let called = Instant::now();
+    let mut last = lock(&service.inventory);
+    if let Some((began, inventory)) = &*last
+        && *began >= called
+    {
+        return Ok(Arc::clone(inventory));
+    }
+    let began = Instant::now();
+    let (nodes, groups) = Inventory::requests();
+    let inventory = Arc::new(Inventory::new(service.daemon.call(nodes)?, service.daemon.call(groups)?));
+    *last = Some((began, Arc::clone(&inventory)));
+    Ok(inventory)
+}

@@ -1,0 +1,34 @@
+//! `collective ssh`: an administrator's interactive login to a node, with a certificate of the collective's authority.
+
+use clap::Args;
+use collective_api::{ErrorCode, OLD_SSH_AUTHORITY};
+use collective_nodes::interfaces::login;
+
+use super::push::{Access, Keys};
+use crate::context::{Context, Failure, one_node, refuse};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+It connects from this machine as root, accepts only the host key that the node has reported, and
+needs the right `secrets`. The exit code is that of ssh.")]
+pub(crate) struct SshArgs {
+    /// The node
+    node: String,
+    /// Run this command instead of a shell
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    command: Vec<String>,
+}
+
+pub(crate) fn ssh(cx: &mut Context<'_, '_>, args: &SshArgs) -> Result<u8, Failure> {
+    let name = one_node(&args.node)?;
+    let access = Access::load(cx, name.as_str())?;
+    let attributes = access.node.settings.attributes.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    let address = login::address(attributes).map_or_else(|| name.to_string(), |login| login.host);
+    let failed = |error| refuse(ErrorCode::Failure, format!("cannot run ssh: {error}"), "");
+    let keys = Keys::new().map_err(failed)?;
+    let authorities = [&access.authority].into_iter().chain(access.secrets.get(OLD_SSH_AUTHORITY));
+    let terminal: &[&str] = if cx.io.stdin_is_terminal { &["-t"] } else { &[] };
+    let mut ssh = keys.login(name.as_str(), &address, &access.host_key, authorities, terminal).map_err(failed)?;
+    let status = ssh.args(&args.command).status().map_err(failed)?;
+    Ok(status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX))
+}

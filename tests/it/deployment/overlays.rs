@@ -1,0 +1,95 @@
+//! Tests of named overlays and of `deploy --wipe`, as far as they need no machine.
+
+use super::images::Rack;
+use super::*;
+use crate::deployment::states::phase;
+
+const SLURM: &str = "{% for it in nodes %}NodeName={{ it.name }} CPUs={{ it.custom.cpus | default(1) }}\n{% endfor %}\
+                     PartitionName=gpu Nodes={{ groups.gpu | join(',') }}\n";
+
+/// Returns whether the script that a booting node fetches writes this text.
+fn receives(rack: &Rack, node: u8, text: &str) -> bool {
+    let (status, script) = rack.service.get(node, &format!("{}/overlay.sh", rack.begin_boot(node)));
+    assert_eq!(status, 200, "{script}");
+    script.replace('\n', "").contains(&data_encoding::BASE64.encode(text.as_bytes()))
+}
+
+#[test]
+fn nodes_share_an_image_with_the_overlays_of_their_groups() {
+    let Some(rack) = Rack::start() else { return };
+    let site = &rack.site;
+    ok(site, "group define gpu nodes=n2 custom.cpus=64 deployment.overlays=base,cuda");
+    ok(site, "attrib --group everything deployment.overlays=base");
+    assert!(site.refuses(&["deploy", "n1", "compute"], 65).contains("base, which is no overlay"));
+    rack.add_overlay("base", &[("etc/role", "plain node"), ("etc/slurm.conf.j2", SLURM)]);
+    rack.add_overlay("cuda", &[("etc/role", "node with GPUs")]);
+    ok(site, "deploy n[1-2] compute");
+    assert!(receives(&rack, 1, "plain node") && receives(&rack, 2, "node with GPUs"));
+    let slurm = "NodeName=n1 CPUs=1\nNodeName=n2 CPUs=64\nNodeName=n3 CPUs=1\nNodeName=n4 CPUs=1\nPartitionName=gpu Nodes=n2\n";
+    assert_eq!(ok(site, "os render compute n1 /etc/slurm.conf"), slurm);
+    assert!(receives(&rack, 1, slurm));
+
+    // Its versions are its own.
+    let image = site.json(&["os", "show", "compute"])["versions"].as_array().map(Vec::len);
+    rack.add_overlay("cuda", &[("etc/role", "a newer driver")]);
+    assert!(receives(&rack, 2, "a newer driver"));
+    ok(site, "os rollback cuda");
+    assert!(receives(&rack, 2, "node with GPUs"));
+    assert_eq!(site.json(&["os", "show", "compute"])["versions"].as_array().map(Vec::len), image);
+    site.refuses(&["os", "remove", "cuda"], 107);
+    site.refuses(&["deploy", "n1", "cuda"], 64);
+}
+
+#[test]
+fn a_named_overlay_is_refused_unless_it_fits_its_nodes() {
+    let Some(rack) = Rack::start() else { return };
+    let site = &rack.site;
+    rack.add_overlay("base", &[("etc/role", "plain")]);
+    ok(site, "attrib n1 deployment.overlays=base deployment.profile=compute");
+    for (file, text, cause) in [
+        ("a.j2", "{{ node.custom.missing }}", "undefined"),
+        ("hosts.ww", "{{ .Id }}", "Warewulf"),
+        (".permissions", "0644 nobody9:root kept", "nobody9"),
+    ] {
+        let dir = tempfile::tempdir().expect("a directory");
+        fs::write(dir.path().join("kept"), "")
+            .and_then(|()| fs::write(dir.path().join(file), text))
+            .expect("our files");
+        assert!(site.refuses(&["os", "overlay", "base", &dir.path().to_string_lossy()], 65).contains(cause), "{file}");
+    }
+    assert_eq!(ok(site, "os render compute n1 /etc/role"), "plain");
+}
+
+#[test]
+fn a_wipe_respects_the_lock_and_records_the_serial_numbers() {
+    let Some(rack) = Rack::start() else { return };
+    let (site, home) = (&rack.site, rack.site.home().display());
+    assert!(site.refuses(&["deploy", "n1", "compute", "--wipe"], 65).contains("blkdiscard"));
+    fs::write(site.home().join("root/usr/sbin/blkdiscard"), "").expect("our directory");
+    ok(site, &format!("os import compute {home}/root --busybox {home}/root/usr/bin/busybox"));
+    ok(site, "attrib n1 deployment.lock=locked deployment.profile=compute/disk");
+    site.refuses(&["deploy", "n1", "compute", "--wipe"], 107);
+    ok(site, "attrib n1 deployment.lock=unlocked");
+    assert!(ok(site, "deploy n1 compute --wipe --dry-run").contains("erases all local disks of n1"));
+    ok(site, "deploy n1 compute --wipe");
+    let script = wait_for("the wipe is served", PATIENCE, || {
+        Some(rack.service.boot(1)).filter(|script| script.contains("collective.target=wipe"))
+    });
+    let own = script.split("collective.self=").nth(1).and_then(|rest| rest.split(' ').next()).expect("a path");
+    for report in ["erased /dev/sda, serial number WX41, by secure discard", "done"] {
+        assert_eq!(rack.service.post(&format!("{own}/state"), report), 200);
+    }
+    assert_eq!(phase(site, "n1"), "done");
+    assert!(!ok(site, "attrib n1 deployment.profile").contains("compute"));
+    wait_until("the log has the disk", PATIENCE, || ok(site, "log n1 -o json").contains("serial number WX41"));
+    assert!(!rack.service.boot(1).contains("collective.target"), "a disk is not erased twice");
+}
+
+#[test]
+fn kernel_arguments_are_no_commands_of_ipxe() {
+    let Some(rack) = Rack::start() else { return };
+    rack.site.ok(&["attrib", "n1", "custom.kernelargs=memmap=64K$0x18 && shell #x"]);
+    let rendered = rack.site.run(&["os", "render", "compute", "n1", "boot.ipxe"]);
+    assert!(rendered.stdout.contains(" memmap=64K$0x18 shell && initrd"), "{rendered:?}");
+    assert!(rendered.stderr.contains("&& has no effect"), "{rendered:?}");
+}
