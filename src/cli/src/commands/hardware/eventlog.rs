@@ -4,11 +4,14 @@ use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use collective_api::{ActionResult, ErrorCode};
+use collective_nodes::noderange::fold;
+use collective_types::name::NodeName;
 
 use super::{MachineArgs, NOT_READ, keep_lines};
-use crate::commands::run::{ActionCall, Run};
+use crate::commands::run::{ActionCall, Run, trouble};
 use crate::context::{Context, Failure, refuse};
 use crate::options::duration;
+use crate::text::Text;
 
 /// The arguments of `collective eventlog`.
 #[derive(Debug, Args)]
@@ -34,14 +37,34 @@ pub(crate) fn eventlog(cx: &mut Context<'_, '_>, args: EventlogArgs) -> Result<u
             "omit -l and -t to clear the whole log",
         ));
     }
+    let is_clear = word.as_deref() == Some("clear");
     let order = ActionCall::new(&noderange, "eventlog", word);
     let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
+    if is_clear && cx.is_confluent {
+        return print_and_clear(cx, &mut run, &noderange);
+    }
     if chooses {
         run.hold_back();
     }
     let mut ran = run.ask(cx, &order)?;
     let since = timeframe.and_then(|timeframe| SystemTime::now().checked_sub(timeframe));
     ran.results.iter_mut().for_each(|result| keep_latest(result, since, lines));
+    run.finish(cx, &ran)
+}
+
+/// Clears the logs that it has printed in full, because scripts for Confluent archive that output.
+fn print_and_clear(cx: &mut Context<'_, '_>, run: &mut Run, noderange: &str) -> Result<u8, Failure> {
+    run.hold_back();
+    let nodes = fold(run.nodes(cx, noderange)?.iter().map(NodeName::as_str));
+    let mut ran = run.ask_at_once(cx, &ActionCall::new(&nodes, "eventlog", None::<String>))?;
+    let is_whole = |result: &ActionResult| {
+        trouble(result).is_none() && !result.lines(false).any(|line| line.starts_with(NOT_READ))
+    };
+    let whole = ran.results.iter().filter(|result| is_whole(result));
+    let lines = whole.flat_map(|result| result.lines(false).map(|line| format!("{}: {line}", result.node)));
+    cx.print_text(&Text::of_lines(lines))?;
+    cx.io.stdout.flush()?;
+    run.ask_again(cx, &mut ran, is_whole, ("eventlog", &["clear".to_owned()]))?;
     run.finish(cx, &ran)
 }
 

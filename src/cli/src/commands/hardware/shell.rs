@@ -76,7 +76,12 @@ pub(crate) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Fai
         return Ok(0);
     }
     let text = command.join(" ");
-    let command = if noexpression { Command::plain(&text) } else { Command::parse(&text, &trust)? };
+    let command = match (noexpression, cx.is_confluent) {
+        (true, _) => Command::plain(&text),
+        (false, true) => Command::parse_for_confluent(&text, &trust)?,
+        (false, false) => Command::parse(&text, &trust)?,
+    };
+    let text = command.plain_text().unwrap_or(text);
     let arguments =
         |text| Vec::from_iter([login.clone(), text].into_iter().chain(connect_within.map(|it| it.to_string())));
     let order = ActionCall::new(&noderange, "shell", arguments(text));
@@ -86,7 +91,7 @@ pub(crate) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Fai
     if is_bare {
         run.hold_back();
     }
-    let ran = if command.is_plain() && count.is_none() {
+    let ran = if command.plain_text().is_some() && count.is_none() {
         run.ask(cx, &order)?
     } else {
         let nodes = run.nodes(cx, &noderange)?;

@@ -56,13 +56,31 @@ impl Command {
     /// # Errors
     /// A refusal if it names a secret.
     pub(super) fn parse(text: &str, trusted: &[String]) -> Result<Self, Refusal> {
+        Self::parse_with(text, trusted, false)
+    }
+
+    /// Like [`Self::parse`]. As in Confluent, a doubled brace stands for a literal one.
+    pub(super) fn parse_for_confluent(text: &str, trusted: &[String]) -> Result<Self, Refusal> {
+        Self::parse_with(text, trusted, true)
+    }
+
+    fn parse_with(text: &str, trusted: &[String], has_doubled_braces: bool) -> Result<Self, Refusal> {
         let mut outline = Outline::default();
         let mut hazard = None;
         let (mut parts, mut quote, mut start, mut at) = (Vec::new(), "", 0, 0);
         while let Some(sign) = text[at..].chars().next() {
             let (before, rest) = text.split_at(at);
             let mut length = sign.len_utf8();
-            if let Some((typed, expression)) = expression_at(before, rest, !quote.is_empty())? {
+            if has_doubled_braces && (rest.starts_with("{{") || rest.starts_with("}}")) {
+                if quote.is_empty() {
+                    outline.push(sign)
+                } else {
+                    outline.push_quoted(sign)
+                }
+                parts.push(Part::Text(text[start..=at].to_owned()));
+                length = 2;
+                start = at + length;
+            } else if let Some((typed, expression)) = expression_at(before, rest, !quote.is_empty())? {
                 let touches = ends_in_variable(before) || rest[typed.len()..].starts_with(['<', '>']);
                 let place = Place {
                     quote,
@@ -97,9 +115,9 @@ impl Command {
         Ok(Self { parts, hazard: hazard.map(str::to_owned).or_else(|| outline.unlisted_program(trusted)) })
     }
 
-    /// Returns whether it is the same for all nodes.
-    pub(super) fn is_plain(&self) -> bool {
-        self.parts.iter().all(|part| matches!(part, Part::Text(_)))
+    /// Returns its text if that is the same for all nodes.
+    pub(super) fn plain_text(&self) -> Option<String> {
+        self.parts.iter().map(|part| if let Part::Text(text) = part { Some(text.as_str()) } else { None }).collect()
     }
 
     /// Returns the attributes that it needs.
@@ -257,7 +275,7 @@ mod tests {
             "jq '{model}' f; jq '{type}' f; rpm -q --qf %{type} a; git log @{u}; docker ps --format {{node}}",
             "jq \"{state}\" f",
         ] {
-            assert!(Command::parse(text, &[]).expect(text).is_plain(), "{text}");
+            assert!(Command::parse(text, &[]).expect(text).plain_text().is_some(), "{text}");
         }
     }
 
