@@ -1,4 +1,4 @@
-//! `collective node`: the subcommands that list, show, find, define, remove, rename, import and export nodes.
+//! `collective node`: the subcommands that list, show, find, define, remove, rename, replace, import and export nodes.
 
 mod define;
 mod find;
@@ -6,6 +6,7 @@ pub(crate) mod import;
 mod list;
 mod remove;
 mod rename;
+mod replace;
 mod show;
 
 use clap::Subcommand;
@@ -29,6 +30,8 @@ pub(crate) enum NodeAction {
     Remove(remove::RemoveArgs),
     /// Rename a node; its attributes and history are kept
     Rename(rename::RenameArgs),
+    /// Prepare a node for a new board or machine; its name, location and groups are kept
+    Replace(replace::ReplaceArgs),
     /// Import an inventory
     Import(import::ImportArgs),
     /// Export nodes and groups for Confluent, Ansible, Prometheus or a spreadsheet
@@ -44,6 +47,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: NodeAction) -> Result<u8, Fa
         NodeAction::Define(args) => define::run(cx, args),
         NodeAction::Remove(args) => remove::run(cx, args),
         NodeAction::Rename(args) => rename::run(cx, args),
+        NodeAction::Replace(args) => replace::run(cx, &args),
         NodeAction::Import(args) => import::run(cx, &args),
         NodeAction::Export(args) => export::export(cx, &args),
     }

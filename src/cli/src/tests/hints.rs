@@ -283,7 +283,7 @@ fn words_of_other_tools_lead_to_ours() {
         &answer.err,
         str![[r#"
 collective: unrecognized subcommand 'frobnicate'
-hint: the subcommands of `node` are: list, show, find, define, remove, rename, import, export
+hint: the subcommands of `node` are: list, show, find, define, remove, rename, replace, import, export
 
 "#]]
     );
