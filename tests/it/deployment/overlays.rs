@@ -25,7 +25,8 @@ fn nodes_share_an_image_with_the_overlays_of_their_groups() {
     rack.add_overlay("cuda", &[("etc/role", "node with GPUs")]);
     ok(site, "deploy n[1-2] compute");
     assert!(receives(&rack, 1, "plain node") && receives(&rack, 2, "node with GPUs"));
-    let slurm = "NodeName=n1 CPUs=1\nNodeName=n2 CPUs=64\nNodeName=n3 CPUs=1\nNodeName=n4 CPUs=1\nPartitionName=gpu Nodes=n2\n";
+    let slurm =
+        "NodeName=n1 CPUs=1\nNodeName=n2 CPUs=64\nNodeName=n3 CPUs=1\nNodeName=n4 CPUs=1\nPartitionName=gpu Nodes=n2\n";
     assert_eq!(ok(site, "os render compute n1 /etc/slurm.conf"), slurm);
     assert!(receives(&rack, 1, slurm));
 
@@ -92,4 +93,23 @@ fn kernel_arguments_are_no_commands_of_ipxe() {
     let rendered = rack.site.run(&["os", "render", "compute", "n1", "boot.ipxe"]);
     assert!(rendered.stdout.contains(" memmap=64K$0x18 shell && initrd"), "{rendered:?}");
     assert!(rendered.stderr.contains("&& has no effect"), "{rendered:?}");
+}
+
+#[test]
+fn an_administrator_logs_in_with_a_short_lived_certificate_and_the_reported_host_key() {
+    let Some(rack) = Rack::start() else { return };
+    let site = &rack.site;
+    assert!(refuses(site, "ssh n1", 105).contains("no host key"));
+    ok(site, "deploy n1 compute");
+    let host_key = rack.new_host_key();
+    assert!(rack.finish_boot(&rack.begin_boot(1), &host_key));
+    let bin = site.home().join("own");
+    fs::create_dir(&bin).expect("our directory");
+    let show = r#"for word; do case $word in UserKnown*) cat "${word#*=}" ;; IdentityFile*) cat "${word#*=}-cert.pub" ;; esac; done"#;
+    script(&bin.join("ssh"), &format!("{show}; echo \"$*\"; exit 7"));
+    let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap_or_default());
+    let answer = run(site.client().env("PATH", path).args(["ssh", "n1", "uptime"]));
+    let key = host_key.split(' ').nth(1).expect("a key");
+    assert!(answer.code == 7 && answer.stdout.contains(key) && answer.stdout.contains("-cert-v01"), "{answer:?}");
+    assert!(answer.stdout.contains("HostName=127.0.0.101") && answer.stdout.ends_with("n1 uptime\n"), "{answer:?}");
 }

@@ -1,6 +1,7 @@
 # shellcheck shell=sh
 # Makes the functions that apply an overlay work on copies, and compares those with the node's files.
-root=$(mktemp -d)
+# The copies of private files must stay in memory.
+root=$(mktemp -d -p /run)
 trap 'rm -rf "$root"' EXIT
 
 label() { :; }
