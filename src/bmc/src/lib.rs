@@ -16,7 +16,9 @@
 //! | `BMC_SYSTEM` | Redfish: the `Id` of the system, if the BMC manages several |
 //! | `BMC_CONSOLE` | the console protocol, `ipmi` (SOL) or `ssh`; the default is the one that the BMC offers |
 //! | `BMC_SSH_PIN` | the fingerprint of the BMC's SSH host key |
-//! | `BMC_OUTPUT` | `typed` adds a JSON value after each sensor, inventory item and firmware image |
+//! | `BMC_OUTPUT` | `typed` adds a JSON value after each sensor, inventory item, firmware image and BIOS setting; `assignments` prints the BIOS settings that other machines may share as `NAME=VALUE` |
+//! | `BMC_DESIRED` | the desired BIOS settings or firmware versions, as a JSON object of texts |
+//! | `BMC_IMAGE`, `BMC_IMAGE_NAME` | the path and the name of the file that `update` uploads |
 //! | `BMC_LOGIN_NOTICE` | a line to print on standard error after a successful login |
 //! | `BMC_WAIT_NOTICE` | a line to print on standard error while waiting for the node to change its power state |
 //!
@@ -24,7 +26,9 @@
 //! connects standard input and output to the serial console until the input ends.
 
 mod address;
+mod bios;
 mod console;
+mod desired;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod interface;
@@ -57,6 +61,9 @@ usage: bmc power [status|on|off|shutdown|reset|cycle|boot|diag]
        bmc sensors [temperature|fans|power|energy|voltage|current|NAME]...
        bmc inventory [model|serial|uuid|mac|firmware]...
        bmc health | firmware | restart | certificate | ping | record
+       bmc bios show [NAME,...] | bios drift | bios apply [JSON]
+       bmc firmware drift
+       bmc update [URL] [component=NAME] [allow-staged]
        bmc events [clear]
        bmc media [list|attach URL|detach]
        bmc console
@@ -191,6 +198,13 @@ struct Access {
     on_notice: Option<String>,
     /// Whether lists include their typed values.
     prints_values: bool,
+    /// Whether BIOS settings are printed as `NAME=VALUE`.
+    prints_assignments: bool,
+    /// The desired BIOS settings or firmware versions, as JSON.
+    desired: Option<String>,
+    /// The firmware file. It is no argument, because those come from users who must not name the manager's files.
+    image: Option<PathBuf>,
+    image_name: Option<String>,
     timeouts: Timeouts,
     interrupt: Arc<Interrupt>,
 }
@@ -234,6 +248,10 @@ impl Access {
             wait_notice: text("BMC_WAIT_NOTICE"),
             on_notice: text("BMC_ON_NOTICE"),
             prints_values: text("BMC_OUTPUT").as_deref() == Some("typed"),
+            prints_assignments: text("BMC_OUTPUT").as_deref() == Some("assignments"),
+            desired: text("BMC_DESIRED"),
+            image: text("BMC_IMAGE").map(PathBuf::from),
+            image_name: text("BMC_IMAGE_NAME"),
             timeouts: TIMEOUTS,
             interrupt: Arc::default(),
         })
@@ -266,7 +284,7 @@ fn usage(what: &str) -> BmcError {
 }
 
 /// What the program prints, and its exit code: 0, or for `health` 1 for a warning, 2 for something critical and 3 if nothing
-/// is known.
+/// is known. The drift of BIOS settings and firmware uses 1 and 3 likewise. 109 is an update with an unknown outcome.
 pub type Answer = (String, u8);
 
 /// Does what the arguments say.
@@ -341,18 +359,43 @@ fn perform(words: &[&str], access: &Access) -> Result<Answer, BmcError> {
             Method::Ipmi => Err(BmcError::Refused("IPMI does not report the boot progress".to_owned())),
         };
     }
+    match words {
+        ["bios", "drift"] => return as_verdict(bios::drift(access, &|| open_redfish(access, next.as_ref()))),
+        ["bios", words @ ..] => return bios::run(words, access, &|| open_redfish(access, next.as_ref())),
+        ["update", words @ ..] => {
+            let order = redfish::update::Order::parse(words)?;
+            return redfish::update::run(open_redfish(access, next.as_ref())?, &order);
+        }
+        _ => {}
+    }
     let task = Task::parse(words)?;
-    let is_health = task == Task::Health;
+    let is_verdict = matches!(task, Task::Health | Task::FirmwareDrift);
     let connect = || log_in(access, next.as_ref(), open);
     let result = connect().and_then(|mut controller| {
         access.report_login();
         task.perform(&mut *controller, access, &connect)
     });
+    if is_verdict { as_verdict(result) } else { result }
+}
+
+/// Turns a refusal into the verdict `unknown`, because its exit code would mean a warning. Those of other errors are no verdicts.
+fn as_verdict(result: Result<Answer, BmcError>) -> Result<Answer, BmcError> {
     match result {
-        // The exit code of a refusal would mean a hardware warning. Those of the other errors are no verdicts.
-        Err(BmcError::Refused(why)) if is_health => Ok(model::unknown(&why)),
+        Err(BmcError::Refused(why)) => Ok(model::unknown(&why)),
         result => result,
     }
+}
+
+/// Logs in for a task that IPMI has no commands for.
+fn open_redfish<'a>(access: &'a Access, next: Option<&'a Access>) -> Result<redfish::Machine<'a>, BmcError> {
+    if access.method == Method::Ipmi {
+        let cause = "BIOS settings and firmware updates need Redfish, but this BMC is set to IPMI; if it has Redfish: \
+                     collective attrib NODE hardwaremanagement.method=redfish";
+        return Err(BmcError::Refused(cause.to_owned()));
+    }
+    let machine = log_in(access, next, redfish::Machine::open)?;
+    access.report_login();
+    Ok(machine)
 }
 
 /// Logs in with `access`, and with `next` if that is rejected.

@@ -2,6 +2,7 @@
 
 use collective_types::power::POWER_QUERIES;
 
+use super::desired::Desired;
 use super::interface::{Boot, Controller, Device, Drive, Light, Mode, Power};
 use super::model::Line;
 use super::power::{PowerControl, Reopen};
@@ -45,6 +46,7 @@ pub(super) enum Task {
     Restart,
     Inventory(Selection),
     Firmware,
+    FirmwareDrift,
     ListMedia,
     Attach(String),
     Detach,
@@ -75,6 +77,7 @@ impl Task {
             ["events", "clear"] => Self::ClearEvents,
             ["restart"] => Self::Restart,
             ["firmware"] => Self::Firmware,
+            ["firmware", "drift"] => Self::FirmwareDrift,
             ["media"] | ["media", "list"] => Self::ListMedia,
             ["media", "attach", url] => Self::Attach(image_url(url)?),
             ["media", "detach"] => Self::Detach,
@@ -126,6 +129,7 @@ impl Task {
                 _ => done("restarting"),
             },
             Self::Firmware => Ok(listed(&controller.firmware()?.lines(), true, access)),
+            Self::FirmwareDrift => controller.firmware()?.drift(&Desired::of(access)?),
             Self::Inventory(choice) => Ok(listed(&choice.facts(&controller.inventory()?), true, access)),
             Self::ListMedia => {
                 let line = |drive: Drive| format!("{}: {}", drive.name, drive.image.as_deref().unwrap_or("empty"));
@@ -141,7 +145,7 @@ impl Task {
 }
 
 /// Returns the answer for a list. It is a failure if all that it says is what was not read.
-fn listed(found: &[Line], is_complete: bool, access: &Access) -> Answer {
+pub(super) fn listed(found: &[Line], is_complete: bool, access: &Access) -> Answer {
     let is_nothing = !found.is_empty() && found.iter().all(|line| matches!(line, Line::Unread(_)));
     let mut output = String::new();
     for line in found {

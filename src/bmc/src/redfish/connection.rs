@@ -63,6 +63,33 @@ impl Connection {
         Ok((Self { stream: BufReader::new(stream) }, fingerprint(&certificate)))
     }
 
+    /// Sends the beginning of a long request, which [`Self::exchange`] ends. The timeout is that of each block.
+    pub(super) fn send(&mut self, mut content: impl Read, timeout: Duration) -> io::Result<()> {
+        let tls = self.stream.get_mut();
+        rustix::net::sockopt::set_socket_linger(&tls.sock.socket, Some(Duration::ZERO))?;
+        let mut block = vec![0; 64 << 10];
+        loop {
+            let length = content.read(&mut block)?;
+            if length == 0 {
+                return Ok(());
+            }
+            tls.sock.until = Instant::now() + timeout;
+            tls.write_all(&block[..length])?;
+            tls.flush()?;
+        }
+    }
+
+    /// Reads the answer to a request that the other side did not take to its end.
+    pub(super) fn early_answer(&mut self, timeout: Duration) -> io::Result<Answer> {
+        let tls = self.stream.get_mut();
+        tls.sock.until = Instant::now() + timeout;
+        // Reading through the stream would first try to send what is left.
+        while tls.conn.read_tls(&mut tls.sock).is_ok_and(|length| length > 0) && tls.conn.process_new_packets().is_ok()
+        {
+        }
+        Answer::read(&mut BufReader::new(tls.conn.reader()))
+    }
+
     /// Sends a request and returns its answer.
     pub(super) fn exchange(&mut self, request: &[u8], timeout: Duration) -> io::Result<Answer> {
         let tls = self.stream.get_mut();

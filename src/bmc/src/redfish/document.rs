@@ -4,6 +4,8 @@ use std::ops::Deref;
 
 use serde_json::Value;
 
+pub(super) use crate::desired::plain;
+
 /// Reads the value at a place such as `/Boot/BootSourceOverrideTarget`.
 pub(super) trait Fields {
     /// Returns none if it is missing or null.
@@ -95,9 +97,4 @@ pub(super) fn bare(path: &str) -> &str {
 /// Returns the last part of a path.
 pub(super) fn id_of(path: &str) -> &str {
     bare(path).rsplit('/').next().unwrap_or_default()
-}
-
-/// Returns the letters and digits of a name, in small letters: `P0 temp` and `p0_temp` are the same.
-pub(super) fn plain(name: &str) -> String {
-    name.chars().filter(char::is_ascii_alphanumeric).map(|letter| letter.to_ascii_lowercase()).collect()
 }

@@ -6,12 +6,30 @@
 use std::collections::BTreeSet;
 
 use super::document::{Document, Fields as _, bare, plain};
-use super::family::System;
+use super::family::{self, System};
+use super::inventory;
 use super::tree::Tree;
-use crate::model::{Fact, Firmware};
+use crate::model::{Fact, Firmware, FirmwareReport};
 
-/// Reads the firmware of the node and of the components that it shares; nothing if the BMC has no firmware inventory.
-pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Firmware> {
+/// A firmware image, with its resource in the firmware inventory if it has one.
+pub(super) struct Image {
+    pub(super) firmware: Firmware,
+    pub(super) path: Option<String>,
+    pub(super) health: Option<String>,
+}
+
+/// Reads the firmware of the node and of the components that it shares.
+pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Image> {
+    let Some(images) = tree.settled(|| read_inventory(tree, system)) else { return Vec::new() };
+    if !images.is_empty() {
+        return images;
+    }
+    let bmc = family::managers(tree, system).first().and_then(|manager| inventory::firmware(tree, *manager));
+    let basic = FirmwareReport::basic(bmc, system.document.text("/BiosVersion").and_then(Fact::new));
+    basic.into_iter().map(|firmware| Image { firmware, path: None, health: None }).collect()
+}
+
+fn read_inventory<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Image> {
     let service = tree.find(tree.root().and_then(|root| root.link("/UpdateService")));
     let all = tree.members(service.and_then(|service| service.json.link("/FirmwareInventory")));
     let images: Vec<_> =
@@ -24,7 +42,11 @@ pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Firmware> {
             Some("StandbyOffline") => Some("pending"),
             _ => None,
         };
-        found.push(Firmware { name: unique_name(*image, &images, system), version, note });
+        found.push(Image {
+            firmware: Firmware { name: unique_name(*image, &images, system), version, note },
+            path: Some(image.path.to_owned()),
+            health: image.text("/Status/Health").map(str::to_owned),
+        });
     }
     found
 }

@@ -6,7 +6,7 @@ use crate::BmcError;
 
 /// The longest head of an answer, and the longest body. Event logs are the longest.
 const HEAD_BYTES_MAX: u64 = 64 * 1024;
-const BODY_BYTES_MAX: u64 = 16 * 1024 * 1024;
+pub(super) const BODY_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// The most JSON values in a body. Parsed, each takes up to 700 bytes, however short its text is.
 pub(super) const VALUES_MAX: usize = 250_000;
 /// The kind of error for a body that exceeds a limit.

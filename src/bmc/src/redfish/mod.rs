@@ -5,6 +5,7 @@
 
 pub(crate) mod accounts;
 mod auth;
+pub(crate) mod bios;
 mod boot;
 mod causes;
 mod connection;
@@ -33,6 +34,7 @@ mod service;
 #[cfg(test)]
 mod tests;
 mod tree;
+pub(crate) mod update;
 mod wire;
 
 use std::time::Duration;
@@ -40,7 +42,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::interface::{Boot, Controller, Device, Drive, Light, Power, PowerState};
-use super::model::{Fact, FirmwareReport, Inventory, Log, Part, SensorReport, Severity, State, Unread, not_read};
+use super::model::{FirmwareReport, Inventory, Log, Part, SensorReport, Severity, State, Unread, not_read};
 use super::{Access, Answer, BmcError, lines, printable};
 use document::{Document, Fields as _, id_of};
 use family::System;
@@ -324,15 +326,8 @@ impl Controller for Machine<'_> {
     }
 
     fn firmware(&mut self) -> Result<FirmwareReport, BmcError> {
-        let (images, gaps) = self.gather(|tree, system| {
-            let Some(images) = tree.settled(|| firmware::read(tree, system)) else { return Vec::new() };
-            if !images.is_empty() {
-                return images;
-            }
-            let bmc = family::managers(tree, system).first().and_then(|manager| inventory::firmware(tree, *manager));
-            FirmwareReport::basic(bmc, system.document.text("/BiosVersion").and_then(Fact::new))
-        })?;
-        Ok(FirmwareReport { images, unread: unread(&gaps) })
+        let (images, gaps) = self.gather(firmware::read)?;
+        Ok(FirmwareReport { images: images.into_iter().map(|image| image.firmware).collect(), unread: unread(&gaps) })
     }
 
     fn drives(&mut self) -> Result<Vec<Drive>, BmcError> {

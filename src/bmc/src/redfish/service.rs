@@ -1,5 +1,7 @@
 //! Sends requests to a Redfish service: authentication and sessions, redirects, ETags, tasks, retries and parallel reads.
 
+mod single;
+
 use std::io::ErrorKind;
 use std::ops::Deref;
 use std::rc::Rc;
@@ -7,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
+pub(super) use self::single::Upload;
 use super::auth::{Scheme, offers_basic};
 use super::connection::{Connection, Offer};
 use super::document::{Document, Fields as _, bare, link_of};
@@ -58,6 +61,11 @@ impl Resource {
     /// Stands for a document that may be changed but not read.
     pub(super) fn unread(path: &str) -> Self {
         Self { path: path.to_owned(), version: None, json: Rc::default(), size: (0, 0) }
+    }
+
+    /// Returns the same version of the document under another spelling of its path.
+    pub(super) fn moved_to(&self, path: String) -> Self {
+        Self { path, ..self.clone() }
     }
 
     pub(super) fn document(&self) -> Document<'_> {

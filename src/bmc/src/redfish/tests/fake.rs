@@ -23,6 +23,7 @@ pub(super) struct Request {
     pub(super) path: String,
     headers: BTreeMap<String, String>,
     pub(super) body: Value,
+    pub(super) text: String,
 }
 
 impl Request {
@@ -218,7 +219,8 @@ fn read(stream: &mut impl std::io::BufRead) -> Option<Request> {
     let length = headers.get("content-length").map_or(0, |length| length.parse().expect("a number"));
     let mut body = vec![0; length];
     stream.read_exact(&mut body).ok()?;
-    Some(Request { method, path, headers, body: serde_json::from_slice(&body).unwrap_or_default() })
+    let text = String::from_utf8_lossy(&body).into_owned();
+    Some(Request { method, path, headers, text, body: serde_json::from_slice(&body).unwrap_or_default() })
 }
 
 /// The documents of a well-behaved service with one system that is off.

@@ -2,6 +2,7 @@
 
 mod accounts;
 mod auth;
+mod bios;
 mod boards;
 mod causes;
 mod fake;
@@ -11,6 +12,7 @@ mod machines;
 mod media;
 mod power;
 mod requests;
+mod update;
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpListener;

@@ -1,0 +1,196 @@
+//! `bmc bios`: compares a node's BIOS settings with the desired ones, and prints or stages them.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use crate::desired::{Desired, attribute_key, find_name, plain, verdict};
+use crate::model::Line;
+use crate::redfish::Machine;
+use crate::redfish::bios::{Bios, Registry, is_same, text_of};
+use crate::task::listed;
+use crate::{Access, Answer, BmcError, lines, usage};
+
+/// Parts of the names of settings that identify a machine.
+const IDENTITY: [&str; 16] = [
+    "serialnumber",
+    "servicetag",
+    "assettag",
+    "productid",
+    "macaddr",
+    "routermac",
+    "ipaddr",
+    "ipv4address",
+    "ipv6address",
+    "iscsiname",
+    "initiatorname",
+    "targetname",
+    "chapname",
+    "chapid",
+    "nqn",
+    "servername",
+];
+const SECRETS: [&str; 4] = ["password", "passwd", "passphrase", "secret"];
+/// The values that show a setting such as `PasswordStatus` to be a switch.
+const SWITCHES: [&str; 10] =
+    ["enabled", "disabled", "enable", "disable", "locked", "unlocked", "on", "off", "yes", "no"];
+
+/// Logs in to the BMC.
+type Open<'o, 'a> = &'o dyn Fn() -> Result<Machine<'a>, BmcError>;
+
+pub(crate) fn run(words: &[&str], access: &Access, open: Open<'_, '_>) -> Result<Answer, BmcError> {
+    match words {
+        [] | ["show"] => show("", access, &mut open()?),
+        ["show", selection] => show(selection, access, &mut open()?),
+        ["apply"] => apply(&Desired::of(access)?, open),
+        ["apply", assignments] => apply(&Desired::parse(assignments)?, open),
+        _ => Err(usage(&format!("unknown command: bmc bios {}", words.join(" ")))),
+    }
+}
+
+/// Reports the settings whose current value is not the desired one.
+pub(crate) fn drift(access: &Access, open: Open<'_, '_>) -> Result<Answer, BmcError> {
+    let desired = Desired::of(access)?;
+    if desired.0.is_empty() {
+        return Ok(verdict(Vec::new()));
+    }
+    let bios = Bios::read(&mut open()?)?;
+    let mut differences = Vec::new();
+    for (typed, wanted) in &desired.0 {
+        let Some((name, current)) = setting(&bios, typed) else {
+            differences.push(format!("the BIOS has no setting {typed}"));
+            continue;
+        };
+        if !is_same(current, wanted) {
+            let is_staged = bios.pending_of(name).is_some_and(|pending| is_same(pending, wanted));
+            let note = if is_staged { " (pending until a reboot)" } else { "" };
+            differences.push(format!("{name} is {}, not {wanted}{note}", text_of(current)));
+        }
+    }
+    Ok(verdict(differences))
+}
+
+/// Returns the vendor's name and the current value of a setting that is no secret.
+fn setting<'b>(bios: &'b Bios, typed: &str) -> Option<(&'b str, &'b Value)> {
+    let name = find_name(typed, bios.current.keys().map(String::as_str))?;
+    Some((name, &bios.current[name])).filter(|(name, value)| !is_secret(name, value))
+}
+
+fn show(selection: &str, access: &Access, machine: &mut Machine<'_>) -> Result<Answer, BmcError> {
+    let bios = Bios::read(machine)?;
+    let (mut names, unmatched) = select(&bios, selection);
+    names.retain(|name| !is_secret(name, &bios.current[*name]));
+    if access.prints_assignments {
+        if let Some(word) = unmatched.first() {
+            return Err(BmcError::Refused(format!("no BIOS setting matches {word}")));
+        }
+        return Ok((assignments(&bios, &names, Registry::read(machine, &bios)?.as_ref()), 0));
+    }
+    let desired = Desired::of(access)?;
+    let (mut wanted, mut found) = (BTreeMap::new(), Vec::new());
+    for (typed, value) in &desired.0 {
+        if let Some((name, _)) = setting(&bios, typed) {
+            wanted.insert(name, value.as_str());
+        } else if selection.is_empty() {
+            let text = format!("{typed}: no such setting (desired: {value})");
+            found.push(Line::Item { text, value: json!({ "setting": typed, "desired": value }) });
+        }
+    }
+    found.extend(names.into_iter().map(|name| line(&bios, name, wanted.get(name).copied())));
+    found.extend(unmatched.iter().map(|word| Line::Unread(format!("not read: no BIOS setting matches {word}"))));
+    Ok(listed(&found, unmatched.is_empty(), access))
+}
+
+/// Returns the settings that words select by their names or by parts of those, and the words that select none.
+fn select<'b, 's>(bios: &'b Bios, selection: &'s str) -> (Vec<&'b str>, Vec<&'s str>) {
+    let all = || bios.current.keys().map(String::as_str);
+    if selection.is_empty() {
+        return (all().collect(), Vec::new());
+    }
+    let (mut names, mut unmatched) = (Vec::new(), Vec::new());
+    for word in selection.split(',') {
+        let before = names.len();
+        match find_name(word, all()) {
+            Some(name) => names.push(name),
+            None => names.extend(all().filter(|name| plain(name).contains(&plain(word)))),
+        }
+        if names.len() == before {
+            unmatched.push(word);
+        }
+    }
+    names.sort_unstable();
+    names.dedup();
+    (names, unmatched)
+}
+
+fn line(bios: &Bios, name: &str, desired: Option<&str>) -> Line {
+    let current = &bios.current[name];
+    let pending = bios.pending_of(name).map(text_of);
+    let mut text = format!("{name}: {}", text_of(current));
+    text.extend(pending.as_ref().map(|pending| format!(" (pending: {pending})")));
+    match desired {
+        Some(desired) if is_same(current, desired) => text += " (as desired)",
+        Some(desired) => text += &format!(" (desired: {desired})"),
+        None => {}
+    }
+    let value = json!({
+        "setting": name, "current": text_of(current), "pending": pending, "desired": desired,
+        "identifies_machine": identifies_machine(name),
+    });
+    Line::Item { text, value }
+}
+
+/// Returns `NAME=VALUE` for the settings that other machines may share.
+fn assignments(bios: &Bios, names: &[&str], registry: Option<&Registry>) -> String {
+    let is_shared = |name: &&&str| !identifies_machine(name) && registry.is_none_or(|it| it.is_shared(name));
+    let values = names.iter().filter(is_shared).map(|name| (attribute_key(name), text_of(&bios.current[*name])));
+    lines(values.filter(|(_, value)| !value.is_empty()).map(|(name, value)| format!("{name}={value}")))
+}
+
+/// Stages the values that would differ after the next boot. Nothing is sent unless all of them are valid.
+fn apply(desired: &Desired, open: Open<'_, '_>) -> Result<Answer, BmcError> {
+    if desired.0.is_empty() {
+        return Ok(("no bios.* attribute is set\n".to_owned(), 0));
+    }
+    let mut machine = open()?;
+    let bios = Bios::read(&mut machine)?;
+    let refused = |why: String| BmcError::Refused(format!("nothing was changed: {why}"));
+    let (mut changes, mut report) = (Vec::new(), Vec::new());
+    for (typed, wanted) in &desired.0 {
+        let (name, current) =
+            setting(&bios, typed).ok_or_else(|| refused(format!("the BIOS has no setting {typed}")))?;
+        if !is_same(bios.pending_of(name).unwrap_or(current), wanted) {
+            changes.push((name, wanted));
+        }
+        if !is_same(current, wanted) {
+            report.push(format!("{name}: {} -> {wanted} at the next boot", text_of(current)));
+        }
+    }
+    if !changes.is_empty() {
+        let registry = Registry::read(&mut machine, &bios)?;
+        let mut values = serde_json::Map::new();
+        for (name, wanted) in changes {
+            let value = bios.typed_value(name, wanted, registry.as_ref());
+            values.insert(name.to_owned(), value.map_err(|why| refused(format!("{name} {why}")))?);
+        }
+        bios.stage(&mut machine, &values)?;
+        report.extend(registry.is_none().then(|| "the BMC has no registry to validate the values with".to_owned()));
+    }
+    Ok((if report.is_empty() { "nothing to change\n".to_owned() } else { lines(report) }, 0))
+}
+
+/// Returns whether a setting holds a password. Most BMCs report null for one.
+fn is_secret(name: &str, value: &Value) -> bool {
+    let is_text = value.as_str().is_some_and(|text| !SWITCHES.contains(&plain(text).as_str()));
+    value.is_null() || (is_text && SECRETS.iter().any(|part| plain(name).contains(part)))
+}
+
+fn identifies_machine(name: &str) -> bool {
+    let words = plain(name);
+    // Lenovo names the settings of a NIC after its MAC address.
+    let parts: Vec<_> = name.split(|letter: char| !letter.is_ascii_alphanumeric()).collect();
+    let is_hex = |part: &str, digits: usize| part.len() == digits && part.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let has_mac = parts.windows(6).any(|run| run.iter().all(|part| is_hex(part, 2)))
+        || parts.iter().any(|part| is_hex(part.trim_start_matches("MAC"), 12));
+    has_mac || name.ends_with("Ip") || name.ends_with("IP") || IDENTITY.iter().any(|part| words.contains(part))
+}

@@ -1,0 +1,114 @@
+//! The task of an update, in the dialects of the vendors.
+
+use serde_json::Value;
+
+use crate::BmcError;
+use crate::redfish::document::{Fields as _, id_of};
+use crate::redfish::http::Answer;
+use crate::redfish::service::Service;
+use crate::redfish::wire::{own_words, reason};
+
+/// An iDRAC deletes a finished task, but keeps its job here.
+const DELL_JOBS: &str = "/redfish/v1/Managers/iDRAC.Embedded.1/Oem/Dell/Jobs";
+/// The messages which say that the new firmware waits for a reset.
+const RESET_MESSAGES: [&str; 5] =
+    ["TaskPaused", "AwaitToActivate", "AwaitToUpdate", "ResetRequired", "SystemResetRequired"];
+
+/// What is known of an update.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Activity {
+    /// Its task has not started.
+    Queued,
+    Working,
+    AwaitsReset,
+    Completed,
+    Failed(String),
+    /// The BMC has its task no longer.
+    Forgotten,
+    /// The BMC has named no task.
+    Untracked,
+}
+
+impl Activity {
+    /// Interprets a task or a job; none if the document is neither. The reason of a failure is left empty.
+    pub(super) fn of(task: &Value) -> Option<Self> {
+        let state = task.text("/Oem/Dell/JobState").or(task.text("/JobState")).or(task.text("/TaskState"))?;
+        let is_critical = task.text("/TaskStatus").or(task.text("/JobStatus")) == Some("Critical");
+        let mut messages = task.list("/Messages").iter().map(message_name);
+        Some(match state {
+            "Exception" | "Killed" | "Cancelled" | "Failed" | "CompletedWithErrors" => Self::Failed(String::new()),
+            "Completed" if is_critical => Self::Failed(String::new()),
+            "Completed" if messages.any(|name| RESET_MESSAGES[1..].contains(&name)) => Self::AwaitsReset,
+            "Completed" => Self::Completed,
+            "Scheduled" | "UserIntervention" => Self::AwaitsReset,
+            _ if messages.next_back().is_some_and(|name| RESET_MESSAGES.contains(&name)) => Self::AwaitsReset,
+            "Starting" | "Pending" => Self::Queued,
+            _ => Self::Working,
+        })
+    }
+}
+
+/// Returns the last part of a `MessageId`.
+fn message_name(message: &Value) -> &str {
+    message.text("/MessageId").and_then(|id| id.rsplit('.').next()).unwrap_or_default()
+}
+
+/// Where an update is followed.
+pub(super) struct UpdateTask {
+    path: String,
+    /// OpenBMC uses the same IDs again after a restart.
+    start_time: Option<String>,
+}
+
+impl UpdateTask {
+    /// Finds the task in the answer that has accepted an update. A task monitor comes last, because reading one may delete it.
+    pub(super) fn named_in(answer: &Answer) -> Option<Self> {
+        let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let own = Activity::of(&body).and_then(|_| body.text("/@odata.id")).map(str::to_owned);
+        let messages = body.list("/Accepted/@Message.ExtendedInfo").iter();
+        let of_supermicro = messages.flat_map(|it| it.texts("/MessageArgs")).find(|it| it.starts_with("/redfish/"));
+        let monitor = answer.header("Location").or(body.text("/TaskMonitor")).map(str::to_owned);
+        Some(Self { path: own.or(of_supermicro).or(monitor)?, start_time: body.text("/StartTime").map(str::to_owned) })
+    }
+
+    pub(super) fn poll(&mut self, service: &mut Service<'_>) -> Result<Activity, BmcError> {
+        let answer = service.ask(&self.path)?;
+        let task: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let Some(activity) = Activity::of(&task) else { return self.interpret_status(service, &answer) };
+        if let Some(start_time) = task.text("/StartTime").filter(|_| id_of(&self.path).parse::<u64>().is_ok())
+            && self.start_time.get_or_insert_with(|| start_time.to_owned()) != start_time
+        {
+            return Ok(Activity::Forgotten);
+        }
+        // A Lenovo XCC completes the task when it hands the update over to a job.
+        let handover = task.list("/Messages").iter().find(|it| message_name(it) == "OperationTransitionedToJob");
+        let job = handover.and_then(|message| message.text("/MessageArgs/0")).filter(|job| *job != self.path);
+        Ok(match (activity, job) {
+            (Activity::Failed(_), _) => {
+                Activity::Failed(own_words(service.access, &answer).unwrap_or_else(|| "no reason given".to_owned()))
+            }
+            (Activity::Completed, Some(job)) => self.move_to(job.to_owned()),
+            (activity, _) => activity,
+        })
+    }
+
+    /// Interprets an answer that is no task, as a task monitor gives.
+    fn interpret_status(&mut self, service: &Service<'_>, answer: &Answer) -> Result<Activity, BmcError> {
+        let id = id_of(&self.path);
+        match answer.status {
+            202 => Ok(Activity::Working),
+            200..=299 => Ok(Activity::Completed),
+            404 if id.starts_with("JID_") && !self.path.starts_with(DELL_JOBS) => {
+                Ok(self.move_to(format!("{DELL_JOBS}/{id}")))
+            }
+            404 | 405 | 410 => Ok(Activity::Forgotten),
+            400 | 409 | 415 | 422 => Ok(Activity::Failed(reason(service.access, answer))),
+            _ => Err(BmcError::Silent(reason(service.access, answer))),
+        }
+    }
+
+    fn move_to(&mut self, path: String) -> Activity {
+        *self = Self { path, start_time: None };
+        Activity::Working
+    }
+}
