@@ -22,6 +22,18 @@ pub const BOOT_ID_ACTION: &str = "boot-id";
 /// The built-in action that prints the boot progress which a node's BMC reports.
 #[doc(hidden)]
 pub const BOOT_PROGRESS_ACTION: &str = "boot-progress";
+/// The built-in action that stages the desired BIOS settings. In a job, its first argument may be [`REBOOT`].
+#[doc(hidden)]
+pub const BIOS_APPLY_ACTION: &str = "bios-apply";
+/// The built-in action that compares the BIOS settings with the desired ones.
+#[doc(hidden)]
+pub const BIOS_DRIFT_ACTION: &str = "bios-drift";
+/// The built-in action that compares the firmware versions with their baseline.
+#[doc(hidden)]
+pub const FIRMWARE_DRIFT_ACTION: &str = "firmware-drift";
+/// The built-in action that updates firmware.
+#[doc(hidden)]
+pub const FIRMWARE_INSTALL_ACTION: &str = "firmware-install";
 /// The beginning of the name under which a job's failures appear among the states of a node. The job's ID follows.
 #[doc(hidden)]
 pub const JOB_STATE: &str = "job.";
@@ -38,7 +50,7 @@ pub struct JobSpec {
     /// The key `named_at` of an earlier `expand` response. The job is refused if a name has passed to another node since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub named_at: Option<u64>,
-    /// The action to run. For `power`, the first argument may also be `reboot`, followed by any of `force`,
+    /// The action to run. For `power` and `bios-apply`, the first argument may also be `reboot`, followed by any of `force`,
     /// `shutdown-timeout=TIME` and `boot-timeout=TIME`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<JobAction>,
@@ -108,7 +120,13 @@ impl JobSpec {
         self.canary.is_some() || self.failure_limit().is_some()
     }
 
-    /// Returns whether its operation is `power reboot`.
+    /// Returns whether its operation is a firmware update.
+    #[doc(hidden)]
+    pub fn is_firmware_update(&self) -> bool {
+        self.run.as_ref().is_some_and(|run| run.action == FIRMWARE_INSTALL_ACTION)
+    }
+
+    /// Returns whether its operation includes a clean reboot.
     #[doc(hidden)]
     pub fn is_reboot(&self) -> bool {
         self.run.as_ref().is_some_and(JobAction::is_reboot)
@@ -119,7 +137,8 @@ impl JobSpec {
     pub fn failure_limit(&self) -> Option<usize> {
         let has_steps = self.before.is_some() || self.check.is_some() || self.after.is_some();
         let awaits_reports = self.deploy.as_ref().is_some_and(|it| it.install_timeout_ms.is_some());
-        self.max_failures.or((has_steps || awaits_reports || (self.is_reboot() && self.is_paced())).then_some(1))
+        let is_risky = self.is_firmware_update() || (self.is_reboot() && self.is_paced());
+        self.max_failures.or((has_steps || awaits_reports || is_risky).then_some(1))
     }
 
     /// Returns the operation in words, such as `power cycle` or `deploy debian12`.
@@ -149,10 +168,11 @@ impl JobAction {
         Self { action: action.to_owned(), arguments: arguments.iter().map(|&word| word.to_owned()).collect() }
     }
 
-    /// Returns whether it is `power reboot`.
+    /// Returns whether it is `power reboot` or `bios-apply reboot`.
     #[doc(hidden)]
     pub fn is_reboot(&self) -> bool {
-        self.action == "power" && self.arguments.first().is_some_and(|word| word == REBOOT)
+        ["power", BIOS_APPLY_ACTION].contains(&self.action.as_str())
+            && self.arguments.first().is_some_and(|word| word == REBOOT)
     }
 
     /// Returns the action with its arguments, separated by spaces.

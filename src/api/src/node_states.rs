@@ -138,9 +138,10 @@ impl MachineSummary {
         troubles
     }
 
-    /// Returns a health check for each of the [`Self::troubles`] that is about a service, such as a virtual IP.
+    /// Returns a health check for each of the [`Self::troubles`] that is about a service, such as a virtual IP, or
+    /// about drift.
     pub fn service_checks(&self) -> Vec<Health> {
-        self.troubles().into_iter().filter_map(NodesInState::service_check).collect()
+        self.troubles().into_iter().filter_map(NodesInState::health_check).collect()
     }
 }
 
@@ -167,6 +168,12 @@ pub struct NodesInState {
     pub paused: Option<NonZeroUsize>,
 }
 
+/// Returns whether the exit status of an action is its verdict: 0 OK, 1 warning, 2 critical, 3 unknown.
+#[doc(hidden)]
+pub fn gives_verdict(action: &str) -> bool {
+    ["health", crate::BIOS_DRIFT_ACTION, crate::FIRMWARE_DRIFT_ACTION].contains(&action)
+}
+
 /// Returns `critical` or `warning` for a state that needs attention.
 pub fn severity_of_state(state: &str) -> Option<&'static str> {
     match state {
@@ -187,7 +194,21 @@ impl NodesInState {
         self.monitor.starts_with(SERVICE_STATE)
     }
 
-    fn service_check(&self) -> Option<Health> {
+    /// Returns whether it is among the [`MachineSummary::service_checks`].
+    #[doc(hidden)]
+    pub fn has_health_check(&self) -> bool {
+        self.health_check().is_some()
+    }
+
+    fn health_check(&self) -> Option<Health> {
+        if [crate::BIOS_DRIFT_ACTION, crate::FIRMWARE_DRIFT_ACTION].contains(&self.monitor.as_str()) {
+            return (self.state == "warning").then(|| Health {
+                code: self.monitor.clone(),
+                severity: self.state.clone(),
+                message: self.sentence(),
+                hint: self.command(),
+            });
+        }
         let service = self.monitor.strip_prefix(SERVICE_STATE)?;
         let severity = self.severity()?;
         let (code, state) =
@@ -215,6 +236,12 @@ impl NodesInState {
             ("health", "critical") => format!("{machines} {is} in critical health"),
             ("health", "warning") => {
                 format!("{machines} {} a health warning", if self.nodes == 1 { "has" } else { "have" })
+            }
+            (crate::BIOS_DRIFT_ACTION, "warning") => {
+                format!("the BIOS settings of {machines} are not the desired ones")
+            }
+            (crate::FIRMWARE_DRIFT_ACTION, "warning") => {
+                format!("the firmware of {machines} differs from its baseline")
             }
             (BOOT_MONITOR, STATE_UNTRUSTED) => format!("{machines} got no secrets after an unattended boot"),
             (_, STATE_NO_PING) => format!("{machines} {does} not respond to ping"),

@@ -19,6 +19,9 @@ pub const GRUB_SCRIPT: &str = "boot.grub";
 pub const IMAGE_FILE: &str = "collective-rootfs";
 /// The file of an image with its overlay.
 pub const OVERLAY_FILE: &str = "collective-overlay";
+/// The only file of a profile that holds firmware.
+#[doc(hidden)]
+pub const FIRMWARE_FILE: &str = "collective-firmware";
 /// After the name of an image, it selects the installer that writes the image to a disk.
 pub const DISK_SUFFIX: &str = "/disk";
 /// After the name of an image, it selects the installer that erases all local disks.
@@ -94,6 +97,22 @@ impl OsProfile {
     #[doc(hidden)]
     pub fn is_overlay(&self) -> bool {
         self.files.keys().eq([OVERLAY_FILE])
+    }
+
+    /// Returns whether it holds a firmware file, which is stored like a named overlay.
+    #[doc(hidden)]
+    pub fn is_firmware(&self) -> bool {
+        self.files.keys().eq([FIRMWARE_FILE])
+    }
+
+    /// Returns its kind for users, which tells overlays and firmware from what nodes can boot.
+    #[doc(hidden)]
+    pub fn kind_word(&self) -> &'static str {
+        match self.kind {
+            _ if self.is_overlay() => "overlay",
+            _ if self.is_firmware() => "firmware",
+            kind => kind.word(),
+        }
     }
 
     /// Returns whether it is an image whose first stage can erase disks. One that release 0.5 has imported cannot.

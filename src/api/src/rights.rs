@@ -195,12 +195,15 @@ impl Right {
         match (action, &words[..]) {
             (
                 "alive"
+                | "bios-settings"
                 | "certificate"
                 | "firmware-versions"
                 | "health"
                 | "inventory"
                 | "sensors"
                 | CONSOLE_ACTION
+                | crate::BIOS_DRIFT_ACTION
+                | crate::FIRMWARE_DRIFT_ACTION
                 | crate::BOOT_ID_ACTION
                 | crate::BOOT_PROGRESS_ACTION
                 | LIST_ACTIONS,

@@ -43,6 +43,13 @@ pub const SERVICE: &str = "collective.service.";
 /// The attribute that says how long a new manager waits for the services of a lost one to stop.
 pub const SERVICE_TIMEOUT: &str = "collective.servicetimeout";
 
+/// The beginning of the attributes with desired BIOS settings.
+#[doc(hidden)]
+pub const BIOS: &str = "bios.";
+/// The beginning of the attributes with the baseline of firmware versions.
+#[doc(hidden)]
+pub const FIRMWARE: &str = "firmware.";
+
 /// Maximum length of an attribute's value in bytes.
 pub const VALUE_BYTES_MAX: usize = 64 * 1024;
 
@@ -142,9 +149,9 @@ pub fn time(value: &str) -> Option<Duration> {
     humantime::parse_duration(value).ok().filter(|time| time.as_secs() <= 86_400)
 }
 
-/// Returns the beginning of an attribute whose end is the name of a monitor or a service.
+/// Returns the beginning of an attribute whose end is the name of a monitor, a service, a BIOS setting or a firmware component.
 fn named_family(name: &str) -> Option<&'static str> {
-    [MONITOR, SERVICE].into_iter().find(|family| name.starts_with(family))
+    [MONITOR, SERVICE, BIOS, FIRMWARE].into_iter().find(|family| name.starts_with(family))
 }
 
 /// Parses the usual spellings of yes and no.
@@ -295,6 +302,9 @@ pub fn check_value(name: &str, value: &str) -> Result<(), String> {
     if is_sealed(name) {
         let is_hidden = value == secrets::HIDDEN;
         return if is_hidden { Err("is the placeholder for a hidden secret, not a value".to_owned()) } else { Ok(()) };
+    }
+    if name.starts_with(BIOS) && name.to_ascii_lowercase().ends_with("password") && !value.is_empty() {
+        return Err("must not be stored: everybody can read BIOS settings, so they cannot hold passwords".to_owned());
     }
     // The value of an expression is known only after its evaluation.
     if value.contains('{') && matches!(Expression::parse(value), Ok(Some(_))) {
@@ -501,6 +511,7 @@ mod tests {
     #[test]
     fn every_definition_is_reachable_unique_and_explained() {
         let families = [
+            "bios",
             "collective",
             "console",
             "crypted",
@@ -509,6 +520,7 @@ mod tests {
             "disk",
             "dns",
             "enclosure",
+            "firmware",
             "groups",
             "hardwaremanagement",
             "id",
@@ -531,7 +543,7 @@ mod tests {
             assert!(!found.about.is_empty() && !found.about.ends_with('.'), "{}", found.name);
             assert!(families.contains(&found.name.split('.').next().unwrap_or_default()), "{}", found.name);
         }
-        assert_eq!(DEFINITIONS.len(), 107);
+        assert_eq!(DEFINITIONS.len(), 109);
     }
 
     #[test]

@@ -2,37 +2,69 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::Reservation;
+use collective_api::{Refusal, Reservation};
 use collective_db::Values;
 use collective_types::name::NodeName;
 use collective_types::time::{WallTime, time_text};
 
-use super::record::{JobName, Progress, StoredJob};
+use super::record::{JobName, NO_ATTEMPT, Progress, StoredJob};
 
-/// Returns the IDs of the nodes that jobs have in progress, each with what others are told. `except` is the job that asks.
-pub(crate) fn held_nodes(
-    values: &Values,
-    generation: u64,
-    except: Option<&JobName>,
-) -> BTreeMap<NodeName, Reservation> {
-    let mut held = BTreeMap::new();
+/// Why others must keep off a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Hold {
+    pub(crate) reservation: Reservation,
+    /// The ID of the job, if the node's BMC may be installing firmware. `--anyway` does not override that.
+    updating_job: Option<String>,
+}
+
+impl Hold {
+    pub(crate) const fn is_firmware_update(&self) -> bool {
+        self.updating_job.is_some()
+    }
+
+    pub(crate) fn refusal(&self) -> Refusal {
+        let refusal = self.reservation.refusal();
+        let Some(id) = &self.updating_job else { return refusal };
+        Refusal {
+            message: format!("job {id} is updating its firmware, or does not know whether that has ended"),
+            hint: format!("see: collective jobs show {id}; only `power NODE off --anyway` interrupts an update"),
+            ..refusal
+        }
+    }
+}
+
+/// Returns the IDs of the nodes that jobs hold. `except` is the job that asks.
+///
+/// A firmware update with an unknown outcome holds its node until a user continues or cancels the job.
+pub(crate) fn held_nodes(values: &Values, generation: u64, except: Option<&JobName>) -> BTreeMap<NodeName, Hold> {
+    let mut held: BTreeMap<NodeName, Hold> = BTreeMap::new();
     for name in JobName::all(values).filter(|name| Some(name) != except) {
-        if name.status(values).is_none_or(|status| status.counts.running == 0) {
+        if name.status(values).is_none_or(|it| it.counts.running == 0 && (it.counts.unknown == 0 || it.is_closed)) {
             continue;
         }
-        // A recovery has ended the nodes of older jobs.
-        let Some(job) = StoredJob::read(values, name, generation).filter(|job| job.status.counts.running > 0) else {
+        let Some(job) = StoredJob::read(values, name, generation) else { continue };
+        // A recovery has ended the nodes of older jobs, and closed them.
+        let holds_unknown = job.definition.spec.is_firmware_update() && !job.status.is_closed;
+        if job.status.counts.running == 0 && !holds_unknown {
             continue;
-        };
+        }
         let reservation = Reservation {
             since: time_text(WallTime(job.definition.submitted_ms)),
             until: None,
             by: job.definition.owner.clone(),
             reason: format!("job {} ({})", job.name.id(), job.public_operation()),
         };
+        let steps = job.definition.steps();
+        let is_update = |step: usize| steps.get(step).is_some_and(|step| step.is_firmware_update());
         for (id, progress) in job.nodes(values) {
-            if matches!(progress, Progress::Running(_)) {
-                held.insert(id, reservation.clone());
+            let is_updating = match progress {
+                Progress::Running(running) => is_update(running.step) && running.attempt != NO_ATTEMPT,
+                Progress::Unknown(failure) if holds_unknown && is_update(failure.step) => true,
+                _ => continue,
+            };
+            if !held.get(&id).is_some_and(Hold::is_firmware_update) {
+                let updating_job = is_updating.then(|| job.name.id().to_owned());
+                held.insert(id, Hold { reservation: reservation.clone(), updating_job });
             }
         }
     }

@@ -370,8 +370,9 @@ impl JobName {
         }
         definition.nodes = targets.len();
         definition.pieces = puts.len();
-        let is_for_all =
-            definition.steps() == steps_of(&definition.spec, Layout::default()) && !definition.spec.is_reboot();
+        let is_for_all = definition.steps() == steps_of(&definition.spec, Layout::default())
+            && !definition.spec.is_reboot()
+            && !definition.spec.is_firmware_update();
         puts.push(self.put(if is_for_all { DEFINITION } else { DEFINITION_2 }, Some(to_json(definition))));
         puts
     }

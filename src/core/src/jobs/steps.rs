@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use collective_api::{BOOT_ID_ACTION, BOOT_PROGRESS_ACTION, JobAction, JobSpec, Request, Right};
+use collective_api::{
+    BIOS_APPLY_ACTION, BIOS_DRIFT_ACTION, BOOT_ID_ACTION, BOOT_PROGRESS_ACTION, FIRMWARE_INSTALL_ACTION, JobAction,
+    JobSpec, Request, Right,
+};
 use collective_nodes::schema;
 use collective_types::name::NodeName;
 use serde::{Deserialize, Serialize};
@@ -161,6 +164,11 @@ fn operation_steps(spec: &JobSpec, action: &JobAction, layout: Layout) -> Vec<St
         steps.insert(0, Step::NoteBoot(BootSource::Os));
         steps.push(Step::AwaitBoot { within: boot_within.unwrap_or(BOOT_WITHIN), was_off });
     }
+    if action.action == BIOS_APPLY_ACTION {
+        steps.insert(0, Step::Run(Role::Operation, JobAction::new(BIOS_APPLY_ACTION, &[])));
+        // The BMC may show the new values only some time after the boot.
+        steps.push(Step::Run(Role::Check(boot_within.unwrap_or(BOOT_WITHIN)), JobAction::new(BIOS_DRIFT_ACTION, &[])));
+    }
     steps
 }
 
@@ -209,6 +217,11 @@ impl Step {
         matches!(self, Self::Run(role, _) if *role != Role::PowerQuery) || matches!(self, Self::Attach(_))
     }
 
+    /// Returns whether it updates firmware. The BMC goes on with that even if the action ends.
+    pub(crate) fn is_firmware_update(&self) -> bool {
+        matches!(self, Self::Run(_, run) if run.action == FIRMWARE_INSTALL_ACTION)
+    }
+
     /// Returns whether it only waits for the node to come up.
     pub(crate) const fn is_wait(&self) -> bool {
         matches!(self, Self::Install(_) | Self::AwaitBoot { .. })
@@ -230,6 +243,7 @@ impl Step {
             Self::Arm(_) | Self::Install(_) | Self::NoteBoot(_) | Self::AwaitBoot { .. } => true,
             Self::Run(Role::Check(_) | Role::Preparation | Role::Optional, _) => true,
             Self::Attach(_) => false,
+            Self::Run(..) if self.is_firmware_update() => false,
             Self::Run(_, JobAction { action, arguments }) => {
                 declared.contains(action)
                     || Right::of_action(action, arguments) == Right::Look
@@ -265,7 +279,7 @@ impl Step {
             Self::Run(Role::Before, action) => format!("before: {}", action.action),
             Self::Run(Role::Check(_), action) => format!("check: {}", action.action),
             Self::Run(Role::After, action) => format!("after: {}", action.action),
-            Self::Run(_, action) if action.action == "shell" => action.action.clone(),
+            Self::Run(_, action) if action.action == "shell" || self.is_firmware_update() => action.action.clone(),
             Self::Run(_, action) => one_line(&action.words()),
             Self::Attach(_) => format!("{MEDIA} attach"),
             Self::Arm(_) => "arm".to_owned(),

@@ -20,7 +20,7 @@ mod starting;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{ActionResult, CONSOLE_ACTION, ErrorCode, NOT_BEGUN_IN_TIME, Ran, Refusal, Reservation, Response};
+use collective_api::{ActionResult, CONSOLE_ACTION, ErrorCode, NOT_BEGUN_IN_TIME, Ran, Refusal, Response};
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
 use collective_types::time::Instant;
@@ -70,7 +70,7 @@ pub(crate) struct Actions {
     /// Whether no further step of a job starts here.
     are_steps_held: bool,
     /// The nodes that jobs have in progress, by their IDs. It is current while [`Self::needs_job_holds`].
-    job_holds: BTreeMap<NodeName, Reservation>,
+    job_holds: BTreeMap<NodeName, crate::jobs::holds::Hold>,
     /// Who has powered off one of those nodes, by its ID. Its job must not power it on again.
     powered_off: BTreeMap<NodeName, String>,
     /// The nodes that a power action has started since the last update.

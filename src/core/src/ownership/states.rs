@@ -26,8 +26,7 @@ const GATHER: Duration = Duration::from_millis(250);
 const STATES_MAX: usize = 500;
 /// How many characters of a state are kept, and of its detail.
 const CHARS_MAX: usize = 200;
-/// The action whose exit status is its verdict, and the words for it.
-const HEALTH: &str = "health";
+/// The words for the exit statuses that are verdicts.
 const VERDICTS: [&str; 3] = ["ok", "warning", "critical"];
 
 /// A state as it was found.
@@ -55,12 +54,13 @@ impl Found {
                     .contains(&error.code);
             return (!is_about_member).then(|| Self::new(STATE_UNKNOWN, &error.message));
         }
-        let verdict = if monitor == HEALTH { status.and_then(|status| VERDICTS.get(status)) } else { None };
+        let verdict =
+            if collective_api::gives_verdict(monitor) { status.and_then(|status| VERDICTS.get(status)) } else { None };
         Some(match (verdict, status?) {
             (Some(verdict), 0) => Self::new(verdict, ""),
             (Some(verdict), _) => Self::new(verdict, &printed.replace(&format!("{verdict}: "), "")),
             (None, 0) if printed.is_empty() => Self::new(VERDICTS[0], ""),
-            (None, _) if monitor != HEALTH && !printed.is_empty() => Self::new(&printed, ""),
+            (None, _) if !collective_api::gives_verdict(monitor) && !printed.is_empty() => Self::new(&printed, ""),
             (None, status) => {
                 // `health` prints the state before the cause.
                 let printed = printed

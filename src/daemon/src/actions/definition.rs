@@ -323,6 +323,10 @@ impl Action {
         }
         let arguments = self.complete(arguments).ok()?;
         let words: Vec<_> = self.command.iter().map(|template| template.outline(&arguments)).collect();
+        // The same holds for a firmware update, which takes up to an hour.
+        if words.first().is_some_and(|word| word == "update") {
+            return None;
+        }
         Some(Queue::of(words.iter().map(String::as_str)))
     }
 

@@ -5,8 +5,11 @@ use std::sync::LazyLock;
 use super::definition::{Action, parse};
 
 /// The definitions, by name. A file of the same name in the directory of actions replaces one.
-const SHIPPED: [(&str, &str); 19] = [
+const SHIPPED: [(&str, &str); 24] = [
     ("alive", include_str!("shipped/alive.toml")),
+    ("bios-apply", include_str!("shipped/bios-apply.toml")),
+    ("bios-drift", include_str!("shipped/bios-drift.toml")),
+    ("bios-settings", include_str!("shipped/bios-settings.toml")),
     ("bmcpassword", include_str!("shipped/bmcpassword.toml")),
     ("bmcreset", include_str!("shipped/bmcreset.toml")),
     ("boot-id", concat!(include_str!("shipped/ssh-script.toml"), include_str!("shipped/boot-id.toml"))),
@@ -14,6 +17,8 @@ const SHIPPED: [(&str, &str); 19] = [
     ("certificate", include_str!("shipped/certificate.toml")),
     ("console", include_str!("shipped/console.toml")),
     ("eventlog", include_str!("shipped/eventlog.toml")),
+    ("firmware-drift", include_str!("shipped/firmware-drift.toml")),
+    ("firmware-install", include_str!("shipped/firmware-install.toml")),
     ("firmware-versions", include_str!("shipped/firmware-versions.toml")),
     ("health", include_str!("shipped/health.toml")),
     ("identify", include_str!("shipped/identify.toml")),
@@ -49,7 +54,8 @@ mod tests {
         use collective_api::Right;
 
         for action in all().filter(|action| {
-            !["shell", "bmcpassword", "os-diff", "os-sync"].contains(&&*action.name) && !action.terminal
+            !["shell", "bios-apply", "bmcpassword", "firmware-install", "os-diff", "os-sync"].contains(&&*action.name)
+                && !action.terminal
         }) {
             let lists = action.reads.iter().map(|word| vec![word.clone()]);
             for arguments in

@@ -143,9 +143,20 @@ impl Template {
     }
 }
 
-/// Returns the value of an attribute for an action. `{address}` depends on all interfaces, so it is derived here.
+/// Returns the value of an attribute for an action. `{address}`, `{bios}` and `{firmware}` are derived from several.
 pub(crate) fn look_up(attributes: &BTreeMap<String, String>, name: &str) -> Option<String> {
-    if name == ADDRESS { login_host(attributes) } else { attributes.get(name).cloned() }
+    match name {
+        ADDRESS => login_host(attributes),
+        "bios" => Some(family_as_json(attributes, schema::BIOS)),
+        "firmware" => Some(family_as_json(attributes, schema::FIRMWARE)),
+        _ => attributes.get(name).cloned(),
+    }
+}
+
+fn family_as_json(attributes: &BTreeMap<String, String>, family: &str) -> String {
+    let set = attributes.iter().filter(|(_, value)| !value.is_empty());
+    let values = set.filter_map(|(name, value)| Some((name.strip_prefix(family)?, value.as_str())));
+    values.collect::<serde_json::Value>().to_string()
 }
 
 fn login_host(attributes: &BTreeMap<String, String>) -> Option<String> {

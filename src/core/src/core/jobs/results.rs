@@ -63,7 +63,12 @@ impl Driver {
             // These are the lines of a power cycle in one step.
             Step::Run(Role::PowerQuery, _) if result.lines(false).eq(["off"]) => line("on"),
             Step::Run(Role::PowerQuery, _) => line("on->cycle"),
-            Step::Run(Role::PowerOn, _) if self.definition.spec.is_reboot() => line("rebooted"),
+            Step::Run(Role::PowerOn, _) if self.definition.spec.is_reboot() => {
+                with_earlier_output(line("rebooted"), self.results.remove(&task.node))
+            }
+            Step::Run(Role::Check(_), check) if check.action == collective_api::BIOS_DRIFT_ACTION => {
+                with_earlier_output(line("the BIOS settings are as desired"), self.results.remove(&task.node))
+            }
             _ => return,
         };
         self.results.insert(task.node, kept);

@@ -22,6 +22,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const SHUTDOWN_WAITS: Duration = Duration::from_secs(45);
 /// The exit statuses with which `bmc` says that it has sent no command: a usage error, and a rejected login.
 const NOT_SENT: [i32; 2] = [64, 104];
+/// The exit status with which `bmc` says that it has lost sight of a firmware update.
+const UPDATE_UNKNOWN: i32 = 109;
 /// How long the old system may still run after a BMC has accepted a reset, if the node offers no evidence of a new boot.
 pub(crate) const RESET_WITHIN: Duration = Duration::from_secs(20);
 /// The same for a BMC that reports boot progress. Some never update it, so the wait ends all the same.
@@ -138,6 +140,10 @@ impl Rollout {
             }
             Outcome::Withdrawn => self.record(node, running, Duration::ZERO),
             Outcome::Unknown(failure) => self.on_unknown(node, running, failure, now),
+            Outcome::Failed(failure) if self.steps[running.step].is_firmware_update() && may_go_on(&failure) => {
+                let unknown = Failure { status: None, code: Some(ErrorCode::Indeterminate), ..failure };
+                self.give_up(node, running, unknown, now);
+            }
             Outcome::Failed(failure) => {
                 // After a failover, it is not known when the action began.
                 let was_slow = sent_at.is_none_or(|sent_at| now.boot.since(sent_at) >= SHUTDOWN_WAITS);
@@ -268,6 +274,12 @@ impl Rollout {
 
 fn was_interrupted(failure: &Failure) -> bool {
     matches!(failure.code, Some(ErrorCode::Indeterminate | ErrorCode::TimedOut))
+}
+
+/// Returns whether the BMC may still be installing firmware: the action has lost sight of it, has timed out, or was killed.
+fn may_go_on(failure: &Failure) -> bool {
+    failure.status == Some(UPDATE_UNKNOWN)
+        || matches!(failure.code, Some(ErrorCode::TimedOut | ErrorCode::Failure))
 }
 
 /// Returns whether a power action that did not succeed may have reached the BMC.

@@ -16,6 +16,7 @@ use crate::calls::encoding::Task;
 use crate::context::Context;
 use crate::data::Data;
 use crate::data::node_states::reservation_of;
+use crate::jobs::holds::Hold;
 
 impl Batch {
     /// Returns whether reservations apply to it. Consoles stay open while machines are switched.
@@ -29,11 +30,21 @@ impl Batch {
             && matches!(&self.task, Task::Run { action, arguments } if action == "power" && *arguments == ["off"])
     }
 
-    /// Returns whether it keeps off the nodes that jobs have in progress. Drivers see to that for their own steps, and a node
-    /// that a job has booted needs its secrets.
-    fn heeds_jobs(&self) -> bool {
+    /// Returns whether the jobs on its nodes concern it. Drivers see to that for their own steps, and a node that a job has
+    /// booted needs its secrets.
+    fn may_disturb_jobs(&self) -> bool {
         let is_sync = matches!(&self.task, Task::Run { action, .. } if action == SYNC_ACTION);
-        self.heeds_reservations() && self.by.attempt.is_none() && !is_sync && !self.is_power_off()
+        self.by.attempt.is_none() && !is_sync && !self.is_console()
+    }
+
+    /// Returns whether it keeps off a node that a job holds. Of a firmware update, only fencing does not.
+    fn heeds(&self, hold: &Hold) -> bool {
+        let overrides = if hold.is_firmware_update() {
+            self.by.anyway && self.is_power_off()
+        } else {
+            self.by.anyway || self.is_power_off()
+        };
+        self.may_disturb_jobs() && !overrides
     }
 }
 
@@ -43,13 +54,13 @@ impl Actions {
         let is_concerned = |batch: &Batch| {
             matches!(batch.audit_stage, AuditStage::Writing { .. } | AuditStage::Kept(_))
                 && !batch.queue.is_empty()
-                && (batch.heeds_jobs() || batch.is_power_off())
+                && batch.may_disturb_jobs()
         };
         !self.powered_off.is_empty() || self.batches.values().any(is_concerned)
     }
 
     /// Takes note of the nodes that jobs have in progress, by their IDs.
-    pub(crate) fn set_job_holds(&mut self, holds: BTreeMap<NodeName, Reservation>) {
+    pub(crate) fn set_job_holds(&mut self, holds: BTreeMap<NodeName, Hold>) {
         self.powered_off.retain(|id, _| holds.get(id) == self.job_holds.get(id));
         self.job_holds = holds;
     }
@@ -74,19 +85,16 @@ impl Actions {
             let message = format!("{user} has powered the node off during the job");
             return Some(Refusal::new(ErrorCode::ConditionFailed, message, ""));
         }
-        if !batch.heeds_reservations() {
-            return None;
+        let is_own_step = batch.by.part_of.as_ref() == Some(node);
+        if !is_own_step
+            && let Some(hold) = self.job_holds.get(data.documents.values().node_id(node))
+            && batch.heeds(hold)
+        {
+            return Some(hold.refusal());
         }
         let under_way = self.begun.iter().find(|(_, begun)| begun.name == *node && begun.reservation.is_some());
-        let is_own_step = batch.by.part_of.as_ref() == Some(node);
-        if under_way.is_some() && is_own_step {
+        if !batch.heeds_reservations() || (under_way.is_some() && is_own_step) {
             return None;
-        }
-        if batch.heeds_jobs()
-            && !is_own_step
-            && let Some(job) = self.job_holds.get(data.documents.values().node_id(node))
-        {
-            return Some(job.refusal());
         }
         if let Some((id, begun)) = under_way
             && let Some(reservation) = &begun.reservation

@@ -77,7 +77,9 @@ impl<'a> BootData<'a> {
     }
 
     pub(crate) fn is_diskless(self, name: &str) -> bool {
-        self.profile(name).is_some_and(|profile| profile.kind == ProfileKind::Diskless && !profile.is_overlay())
+        self.profile(name).is_some_and(|profile| {
+            profile.kind == ProfileKind::Diskless && !profile.is_overlay() && !profile.is_firmware()
+        })
     }
 
     /// Returns the keys and values of the versions whose keys begin with a prefix.

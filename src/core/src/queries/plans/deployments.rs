@@ -215,6 +215,10 @@ impl Deployer<'_> {
             let hint = format!("to add it to an image: collective attrib NODES {OVERLAYS}={}", profile.name);
             return Err(Refusal::new(ErrorCode::Usage, message, hint));
         }
+        if profile.is_firmware() {
+            let message = format!("nothing was deployed: {} is firmware, which no node can boot", profile.name);
+            return Err(Refusal::new(ErrorCode::Usage, message, "collective firmware NODES update FILE"));
+        }
         if !profile.is_image() || profile.name.ends_with(WIPE_SUFFIX) {
             return Ok(());
         }

@@ -258,7 +258,7 @@ impl Planner {
         }
     }
 
-    /// Refuses to remove nodes that a job is rebooting. A removal ends the action, and nobody could power the node on again.
+    /// Refuses to remove nodes that a job is rebooting or updating. A removal ends the action, and nobody could finish its work.
     pub(super) fn refuse_rebooting(&self, nodes: &[NodeName]) -> Result<(), Refusal> {
         let generation = self.roster.version.generation;
         let jobs = JobName::all(&self.values).filter_map(|name| StoredJob::read(&self.values, name, generation));
@@ -266,10 +266,13 @@ impl Planner {
             let steps = job.definition.steps();
             for (id, progress) in job.nodes(&self.values) {
                 if let Progress::Running(running) = progress
-                    && steps.get(running.step).is_some_and(|step| step.may_leave_off() || step.completes_reboot())
+                    && steps.get(running.step).is_some_and(|step| {
+                        step.may_leave_off() || step.completes_reboot() || step.is_firmware_update()
+                    })
                     && let Some(node) = self.values.node_name(&id).filter(|node| nodes.contains(node))
                 {
-                    let message = format!("nothing was removed: job {} is rebooting {node}", job.name.id());
+                    let verb = if steps[running.step].is_firmware_update() { "updating" } else { "rebooting" };
+                    let message = format!("nothing was removed: job {} is {verb} {node}", job.name.id());
                     let hint = format!("try again in a moment; to follow it: collective jobs watch {}", job.name.id());
                     return Err(Refusal::new(ErrorCode::TryAgain, message, hint));
                 }

@@ -115,7 +115,7 @@ impl Deployer<'_> {
             )
         })?;
         if let Some(old) = self.data.profile(&profile.name).filter(|old| old != profile) {
-            let is_of_another_kind = old.kind != profile.kind || old.is_overlay() != profile.is_overlay();
+            let is_of_another_kind = old.kind_word() != profile.kind_word();
             self.refuse_in_use(&profile.name, is_of_another_kind)?;
         }
         Ok(text)

@@ -25,8 +25,9 @@ impl Planner {
                 objection = self.check_job_rights(definition, std::slice::from_ref(&id)).err();
                 objection.iter_mut().for_each(|refusal| refusal.code = ErrorCode::Permission);
             }
-            if objection.is_none() && !definition.spec.anyway {
-                objection = held.get(&id).map(|job| Refusal { code, ..job.refusal() });
+            if objection.is_none() {
+                let hold = held.get(&id).filter(|hold| !definition.spec.anyway || hold.is_firmware_update());
+                objection = hold.map(|hold| Refusal { code, ..hold.refusal() });
             }
             ran.results.extend(objection.map(|refusal| ActionResult::not_run(id, None, refusal)));
         }
@@ -38,7 +39,7 @@ impl Planner {
         let held = held_nodes(&self.values, self.roster.version.generation, None);
         for node in nodes {
             if let Some(job) = held.get(self.values.node_id(node)) {
-                let message = format!("nothing was deployed: {node} is in progress in {}", job.reason);
+                let message = format!("nothing was deployed: {node} is in progress in {}", job.reservation.reason);
                 return Err(Refusal { message, ..job.refusal() });
             }
         }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{ActionDescription, ErrorCode, JobAction, JobSpec, Refusal, WARNING_PREFIX};
+use collective_api::{
+    ActionDescription, ErrorCode, FIRMWARE_INSTALL_ACTION, JobAction, JobSpec, Refusal, WARNING_PREFIX,
+};
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
@@ -10,7 +12,7 @@ use super::{stored_form, waits_for_other_jobs};
 use crate::data::manager_records::record_of;
 use crate::jobs::record::{JobName, Progress, StoredJob, one_line};
 use crate::jobs::rollout::RESET_WITHIN;
-use crate::jobs::steps::{Layout, RebootOptions, Step, steps_of};
+use crate::jobs::steps::{Layout, RebootOptions, Role, Step, steps_of};
 use crate::queries::boot::value_of;
 use crate::queries::lookups::some_of;
 use crate::queries::planner::Planner;
@@ -85,7 +87,8 @@ impl Planner {
                 "{WARNING_PREFIX}a member of release 0.5 cannot ask its nodes for their new boot; upgrade or drain it first"
             ));
         }
-        if awaits_boot && spec.check.is_none() && (spec.canary.is_some() || spec.is_paced()) {
+        let has_check = steps.iter().any(|step| matches!(step, Step::Run(Role::Check(_), _)));
+        if awaits_boot && !has_check && (spec.canary.is_some() || spec.is_paced()) {
             notes.push(format!(
                 "{WARNING_PREFIX}without --check, a node that is off or does not answer over SSH now succeeds even if it does not boot"
             ));
@@ -168,6 +171,9 @@ fn check_form(spec: &JobSpec, key: Option<&str>) -> Result<(), String> {
     let mut around = [&spec.before, &spec.check, &spec.after].into_iter().flatten();
     if around.any(JobAction::is_reboot) {
         return Err("`power reboot` can only be the operation of a job".to_owned());
+    }
+    if [&spec.before, &spec.check, &spec.after].into_iter().flatten().any(|it| it.action == FIRMWARE_INSTALL_ACTION) {
+        return Err(format!("`{FIRMWARE_INSTALL_ACTION}` can only be the operation of a job"));
     }
     if let Some(run) = spec.run.as_ref().filter(|run| run.is_reboot())
         && let Err(word) = RebootOptions::parse(run)
