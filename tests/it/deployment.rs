@@ -3,6 +3,7 @@
 
 mod effects;
 mod families;
+mod firmware;
 mod images;
 mod interfaces;
 mod overlays;

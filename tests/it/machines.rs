@@ -330,5 +330,5 @@ fn firmware_folds_identical_nodes_and_never_runs_an_update() {
     let folded = site.ok(&["firmware", "n[1-3]", "--fold"]);
     assert_eq!(folded, "n2: BIOS: 1\nn1,n3: BIOS: 2\nn[1-3]: BMC: 7\n");
     assert_eq!(confluent(&site, "nodefirmware n2 list").good(), "n2: BIOS: 1\nn2: BMC: 7\n");
-    assert!(confluent(&site, "nodefirmware n2 update bios.bin").refused(64).contains("firmware-update.toml"));
+    assert!(confluent(&site, "nodefirmware n2 update bios.bin").refused(65).contains("bios.bin"));
 }

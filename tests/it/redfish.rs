@@ -20,7 +20,7 @@ use crate::test_member::{PATIENCE, Plan, wait_until};
 
 /// A service that records each request as text.
 pub(crate) struct Service {
-    address: String,
+    pub(crate) address: String,
     pub(crate) pin: String,
     requests: Arc<Mutex<Vec<String>>>,
 }
@@ -105,29 +105,6 @@ fn a_signal_closes_the_session_while_a_request_is_pending() {
         assert_eq!(bmc.wait().expect("our own child").signal(), Some(signal.as_raw()));
         assert_eq!(service.requests_with("DELETE /sessions/1 ").len(), before + 1);
     }
-}
-
-#[test]
-fn the_example_starts_a_firmware_update_only_on_the_pinned_bmc() {
-    let service =
-        Service::start(|request| Some(if request.contains("good.bin") { "202 Accepted" } else { "400 Bad Request" }));
-    let site = Plan::new("mgt1").wan().start();
-    site.ok(&["action", "add", concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/examples/firmware-update.toml")]);
-    let pin = |pin: &str| format!("pubkeys.tls_hardwaremanager={pin}");
-    let bmc = format!("bmc=https://{}", service.address);
-    site.ok(&["node", "define", "n1", &bmc, "bmcuser=admin", "bmcpass=secret", &pin(&"00".repeat(32))]);
-    site.ok(&["wait", "--managed"]);
-    let update = |url| site.run(&["run", "-y", "n1", "firmware-update", url]).code;
-    assert_eq!((update("http://images/good.bin"), service.requests_with("").len()), (1, 0));
-
-    site.ok(&["attrib", "n1", &pin(&service.pin)]);
-    assert_eq!([update("http://images/good.bin"), update("http://images/bad.bin")], [0, 1]);
-    let request = service.requests_with("good.bin").concat();
-    assert!(request.starts_with("POST /redfish/v1/UpdateService/Actions/UpdateService.SimpleUpdate "), "{request}");
-    assert!(
-        request.contains("Basic YWRtaW46c2VjcmV0") && request.ends_with(r#"{"ImageURI": "http://images/good.bin"}"#),
-        "{request}"
-    );
 }
 
 #[test]

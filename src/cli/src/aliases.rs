@@ -8,7 +8,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 /// The supported names, for `collective gen links`.
-pub(super) const NAMES: [&str; 28] = [
+pub(super) const NAMES: [&str; 29] = [
     "nodeattrib",
     "nodegroupattrib",
     "nodelist",
@@ -32,6 +32,7 @@ pub(super) const NAMES: [&str; 28] = [
     "nodemedia",
     "nodeinventory",
     "nodefirmware",
+    "nodeconfig",
     "nodeping",
     "nodeshell",
     "nodeconsole",
@@ -105,6 +106,7 @@ pub(super) fn translate(args: Vec<OsString>) -> Vec<OsString> {
         "nodemedia" => &["media"],
         "nodeinventory" => &["inventory"],
         "nodefirmware" => &["firmware"],
+        "nodeconfig" => &["bios"],
         "nodeping" => &["alive"],
         "nodeshell" => &["shell"],
         "nodeconsole" => &["console"],

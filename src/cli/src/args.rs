@@ -118,8 +118,10 @@ pub(super) enum Command {
     Eventlog(hardware::EventlogArgs),
     /// Show the hardware inventory of nodes, or store it in their attributes
     Inventory(hardware::InventoryArgs),
-    /// List the firmware versions of nodes
+    /// List the firmware versions of nodes, or update firmware
     Firmware(hardware::FirmwareArgs),
+    /// Compare, apply or store the BIOS settings of nodes
+    Bios(hardware::BiosArgs),
     /// Ping nodes from their managers
     Alive(hardware::AliveArgs),
     /// Run a command on nodes over SSH, from their managers

@@ -3,6 +3,7 @@
 //! On request, the built-in actions follow each line with its value in JSON. A line without one, from a custom action or a
 //! manager of 0.5, is parsed instead. A line in another format yields no value.
 
+pub(crate) mod bios;
 pub(crate) mod firmware;
 pub(crate) mod inventory;
 pub(crate) mod sensors;
@@ -107,6 +108,7 @@ enum Values<'a> {
     Sensors(Vec<Sensor>),
     Inventory(Box<Inventory<'a>>),
     Firmware(Vec<Firmware>),
+    Bios(Vec<bios::Setting>),
 }
 
 impl<'a> TypedResult<'a> {
@@ -115,6 +117,7 @@ impl<'a> TypedResult<'a> {
         let values = match action {
             sensors::ACTION => Values::Sensors(entries(result).filter_map(Sensor::of).collect()),
             inventory::ACTION => Values::Inventory(Box::new(Inventory::of(result))),
+            bios::ACTION => Values::Bios(entries(result).filter_map(bios::Setting::of).collect()),
             firmware::ACTION => Values::Firmware(entries(result).filter_map(Firmware::of).collect()),
             _ => return Self { result: Cow::Borrowed(result), report: None },
         };

@@ -288,6 +288,7 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::Eventlog(args) => hardware::eventlog(cx, args),
         Command::Inventory(args) => hardware::inventory(cx, args),
         Command::Firmware(args) => hardware::firmware(cx, args),
+        Command::Bios(args) => hardware::bios(cx, args),
         Command::Alive(args) => hardware::alive(cx, args),
         Command::Shell(args) => hardware::shell(cx, args),
         Command::Ssh(args) => os::ssh(cx, &args),

@@ -26,8 +26,9 @@ const SSH: &str = "set Port or HostName in ~/.ssh/config of the daemon's user on
 const PICTURES: &str = "only the serial console is supported; use the BMC's web interface for the graphical console";
 
 const ONE_CONSOLE: &str = "open one console per terminal, for example in tmux";
-const FIRMWARE: &str = "only versions are listed; for updates, use an action such as \
-                        /usr/share/doc/collective/examples/firmware-update.toml";
+const FIRMWARE: &str = "name the component, as nodefirmware lists it, with --component";
+const BIOS: &str =
+    "to compare nodes: collective bios NODES; to copy the settings of one: collective bios NODE --store GROUP";
 const PASSWORD: &str = "omit the user and the password to set and store a random one: nodebmcpassword NODES";
 
 /// Stands for the letter of an option if that letter has another meaning here. No argument contains it.
@@ -38,6 +39,13 @@ const OPTIONS: &[(&str, char, &str, Translation)] = &[
     ("nodebmcpassword", 'p', "prompt", Translation::Refused(PASSWORD)),
     ("nodebmcpassword", 'e', "environment", Translation::Refused(PASSWORD)),
     ("nodedeploy", NO_LETTER, "network", Translation::Becomes("-n")),
+    ("nodeconfig", 'b', "batch", Translation::Refused(BIOS)),
+    ("nodeconfig", 'c', "comparedefault", Translation::Refused(BIOS)),
+    ("nodeconfig", 'd', "detail", Translation::Refused(BIOS)),
+    ("nodeconfig", 'r', "restoredefault", Translation::Refused(BIOS)),
+    ("nodeconfig", 'x', "exclude", Translation::Refused(BIOS)),
+    ("nodeconfig", 'a', "advanced", Translation::Dropped),
+    ("nodeconfig", 'e', "extra", Translation::Dropped),
     ("nodedeploy", 'b', "bootmethod", Translation::Refused("run nodedeploy -p, then: nodeboot NODES METHOD")),
     ("nodedeploy", 'r', "redeploy", Translation::Refused("name the profile: nodedeploy NODES -n PROFILE")),
     ("nodefirmware", 'b', "backup", Translation::Refused(FIRMWARE)),

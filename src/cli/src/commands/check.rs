@@ -45,7 +45,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     Ok(verdict as u8)
 }
 
-/// Returns the health checks of services, such as virtual IPs. The status lacks them, because they need a scan of all nodes.
+/// Returns the health checks of services and of drift. The status lacks them, because they need a scan of all nodes.
 fn services(cx: &mut Context<'_, '_>) -> Vec<Health> {
     match cx.call(call::Machines { nodes: None, each: false }, ANSWER_TIMEOUT) {
         Ok(found) => found.summary.service_checks(),

@@ -146,7 +146,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     let machines = machine_range(cx, &noderange)?;
     check_nodes(cx, &profile, &machines)?;
     if is_installer && (run_options.dry_run || (is_interactive(cx) && !run_options.yes)) {
-        run_options.erases = Some(erased_disks(cx, &machines, &profile)?);
+        run_options.warning = Some(erased_disks(cx, &machines, &profile)?);
     } else if is_image_to_disk {
         let erases = erased_disks(cx, &machines, &profile)?;
         cx.note(&erases)?;
@@ -274,7 +274,7 @@ fn confirm_arming(
     profile: &str,
 ) -> Result<Vec<NodeName>, Failure> {
     let nodes = nodes_of(cx, noderange)?;
-    let at_terminal = options.maxnodes.unwrap_or(usize::from(options.erases.is_none()));
+    let at_terminal = options.maxnodes.unwrap_or(usize::from(options.warning.is_none()));
     let unasked = if is_interactive(cx) { at_terminal } else { NODES_UNASKED_MAX };
     if options.yes
         || (!is_interactive(cx) && confirm_node_limit(cx, options.maxnodes, noderange)?)
@@ -284,8 +284,8 @@ fn confirm_arming(
     }
     let message =
         format!("this would deploy {profile} to {}: {}", count(nodes.len(), "node"), shortened(&fold(&nodes)));
-    let question = match &options.erases {
-        Some(erases) => format!("{message}\n{}\nContinue?", shown(erases)),
+    let question = match &options.warning {
+        Some(warning) => format!("{message}\n{}\nContinue?", shown(warning)),
         None => format!("{message}. Continue?"),
     };
     if cx.confirm(&question)? {

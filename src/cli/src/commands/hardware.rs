@@ -4,6 +4,7 @@
 //! as typed, and options operate on the lines that it prints.
 
 mod alive;
+mod bios;
 mod bmcpassword;
 mod eventlog;
 mod firmware;
@@ -19,6 +20,7 @@ use clap::Args;
 use collective_api::{ActionResult, ErrorCode, Ran};
 
 pub(crate) use self::alive::{AliveArgs, alive};
+pub(crate) use self::bios::{BiosArgs, bios};
 pub(crate) use self::bmcpassword::{BmcpasswordArgs, bmcpassword};
 pub(crate) use self::eventlog::{EventlogArgs, eventlog};
 pub(crate) use self::firmware::{FirmwareArgs, firmware};
@@ -57,7 +59,7 @@ A custom action with the same name overrides the built-in one.";
 /// Runs a shipped action.
 pub(crate) fn act(cx: &mut Context<'_, '_>, action: &str, args: MachineArgs) -> Result<u8, Failure> {
     let MachineArgs { mut run_options, noderange, word } = args;
-    run_options.is_verdict = action == "health";
+    run_options.is_verdict = collective_api::gives_verdict(action);
     let order = ActionCall::new(&noderange, action, word);
     let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
     let ran = run.ask(cx, &order)?;

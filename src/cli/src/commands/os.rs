@@ -4,6 +4,7 @@ mod add;
 mod authority;
 pub(crate) mod availability;
 mod bootable;
+mod firmware;
 mod fit;
 mod import;
 mod login;
@@ -25,6 +26,7 @@ use collective_api::{OsProfile, Request, Response, VersionRole, call};
 use serde_json::json;
 
 use self::availability::{Availability, poll_servers};
+pub(crate) use self::firmware::FirmwareFile;
 pub(crate) use self::login::{SshArgs, ssh};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY};
 use crate::format::{fold_for_people, table};
@@ -69,6 +71,9 @@ pub(crate) enum OsAction {
     /// Do the work of the action os-sync for one node
     #[command(hide = true)]
     Push(push::PushArgs),
+    /// Do the work of the action firmware-install for one node
+    #[command(hide = true)]
+    Flash(firmware::FlashArgs),
     /// Remove an OS profile and its files from all members
     #[command(aliases = ["delete", "rm"])]
     Remove {
@@ -94,6 +99,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: OsAction) -> Result<u8, Fail
         OsAction::Sync(args) => sync::run(cx, *args),
         OsAction::Ca(args) => authority::run(cx, &args),
         OsAction::Push(args) => push::run(cx, &args),
+        OsAction::Flash(args) => firmware::flash(cx, &args),
         OsAction::List => list(cx),
         OsAction::Remove { profile } => cx.change(&Request::RemoveProfile { profile }, MANY_TIMEOUT),
         OsAction::Serve(args) => serve::run(cx, args),
@@ -119,7 +125,7 @@ fn list(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
         let Availability { ready, missing } = Availability::of(profile, &servers);
         let lacking: Vec<_> = missing.iter().map(ToString::to_string).collect();
         let ready_on = fold_for_people(ready.iter().map(|member| member.as_str()));
-        let kind = if profile.is_overlay() { "overlay" } else { profile.kind.word() };
+        let kind = profile.kind_word();
         rows.push(vec![profile.name.clone(), kind.to_owned(), ready_on, lacking.join("; ")]);
         let OsProfile { name, files, .. } = profile;
         let current = found.versions.iter().find(|it| it.role == VersionRole::Current && it.profile.name == *name);

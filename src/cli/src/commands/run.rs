@@ -40,7 +40,7 @@ use crate::suggestions;
 use crate::text::{Text, shown};
 
 /// How long the command may take. Each action has a deadline of its own.
-const RUN_TIMEOUT: Duration = Duration::from_secs(600);
+pub(crate) const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 /// A daemon that is not there refuses a connection within this time.
 const ANSWERS_AT_ONCE: Duration = Duration::from_millis(100);
 /// The name in a line of that list that reports an error.
@@ -81,9 +81,9 @@ pub(crate) struct RunOptions {
     /// The action that precedes the one which the user confirms.
     #[arg(skip)]
     after: Option<ActionCall>,
-    /// The line that names the disks that the command erases. It then asks even for one node.
+    /// The line that says what is at stake, such as the disks that the command erases. It then asks even for one node.
     #[arg(skip)]
-    pub(crate) erases: Option<String>,
+    pub(crate) warning: Option<String>,
     #[arg(skip)]
     rollout: RolloutOptions,
     /// The operation of the command's job, if that is not just the action which the user confirms.
@@ -95,6 +95,15 @@ impl RunOptions {
     /// Adds the options of a command that can be rolled out.
     pub(crate) fn with_rollout(self, rollout: RolloutOptions) -> Self {
         Self { rollout, ..self }
+    }
+
+    /// Begins with one canary, and limits the nodes at a time, unless the user has chosen a pace.
+    pub(crate) fn with_canary(mut self, at_once: std::num::NonZeroUsize) -> Self {
+        self.rollout.canary.get_or_insert(std::num::NonZeroUsize::MIN);
+        if !self.is_paced() {
+            self.at_once = Some(AtOnce::Nodes(at_once));
+        }
+        self
     }
 
     pub(crate) const fn is_paced(&self) -> bool {
@@ -110,8 +119,8 @@ impl RunOptions {
         for (option, action) in self.rollout.actions() {
             text.line(format!("  {option:<9} {}", action.words()));
         }
-        if let Some(erases) = &self.erases {
-            text.line(erases);
+        if let Some(warning) = &self.warning {
+            text.line(warning);
         }
         preview.text(&self.words_for(order)) + &text.finish()
     }
@@ -204,7 +213,7 @@ impl ActionCall {
     }
 
     /// Fails if the user lacks the right for it.
-    fn check_rights(&self, cx: &mut Context<'_, '_>) -> Result<(), Failure> {
+    pub(crate) fn check_rights(&self, cx: &mut Context<'_, '_>) -> Result<(), Failure> {
         check_permission(cx, Request::run(&self.nodes, &self.action, self.arguments.clone()))
     }
 

@@ -15,6 +15,8 @@ const OPTIONS: &[(&str, &str)] = &[
     ("nodesetboot % n1 network", "-b,--bios -u,--uefi -p,--persist -m,--maxnodes=2"),
     ("nodebmcreset % n1", "-m,--maxnodes=2"),
     ("nodebmcpassword % n1 user word", "-m,--maxnodes=2 -p,--prompt -e,--environment"),
+    ("nodeconfig % n1", "-a,--advanced -b,--batch=f -c,--comparedefault -d,--detail -e,--extra -x,--exclude"),
+    ("nodeconfig % n1", "-r,--restoredefault=uefi -m,--maxnodes=2"),
     ("nodeconsole % n1", "-a,--automation=f -t,--tile -e,--headless -l,--log -T,--Timestamp"),
     ("nodeconsole % n1", "-s,--screenshot -i,--interval=2 -v,--video -w,--windowed"),
     ("nodedeploy % n1", "-c,--clear -r,--redeploy"),

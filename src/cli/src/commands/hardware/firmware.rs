@@ -1,54 +1,92 @@
-//! `collective firmware`: lists the firmware versions that the BMCs of nodes report.
+//! `collective firmware`: lists the firmware versions that the BMCs of nodes report, and updates them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroUsize;
+use std::path::Path;
 
 use clap::Args;
-use collective_api::{ActionResult, ErrorCode};
+use collective_api::{ActionResult, ErrorCode, FIRMWARE_INSTALL_ACTION};
 use collective_nodes::schema::address::hardware_address;
 
 use super::run_listing;
-use crate::commands::run::{ActionCall, Run, RunOptions};
+use crate::commands::os::FirmwareFile;
+use crate::commands::run::{ActionCall, RolloutOptions, Run, RunOptions};
 use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::hardware_output::firmware::{ACTION, Firmware};
 use crate::options::Format;
 use crate::text::Text;
 
+/// How many nodes are updated at a time by default. The manager of each keeps a copy of the file.
+const UPDATES_AT_ONCE: NonZeroUsize = NonZeroUsize::new(16).expect("not zero");
+
 /// The arguments of `firmware`.
 #[derive(Debug, Args)]
-#[command(
-    after_help = "With --fold, nodes with the same version of a component are shown together. This command runs the action \
-         firmware-versions."
-)]
+#[command(after_help = "\
+collective firmware rack1 --fold            shows each version with the nodes that have it
+collective firmware rack1 update bios.bin   updates one canary, and then 16 nodes at a time
+
+An update needs Redfish, and succeeds once the BMC shows a new version. It never reboots a node.")]
 pub(crate) struct FirmwareArgs {
     #[command(flatten)]
     options: RunOptions,
     /// Nodes to operate on
     noderange: String,
-    /// Confluent's `list` and `all`, which are accepted and ignored.
-    #[arg(hide = true)]
+    /// `update`, and the firmware file or a URL from which the BMCs download it
+    #[arg(value_name = "update FILE")]
     words: Vec<String>,
+    /// The component to update, as this command lists it [default: the BMC decides by the file]
+    #[arg(long, value_name = "NAME")]
+    component: Option<String>,
+    /// Accept an update that shows its new version only after a reboot
+    #[arg(long)]
+    allow_staged: bool,
+    #[command(flatten)]
+    rollout: RolloutOptions,
 }
 
-/// Lists firmware versions.
-pub(crate) fn firmware(cx: &mut Context<'_, '_>, args: FirmwareArgs) -> Result<u8, Failure> {
-    let FirmwareArgs { options, noderange, words } = args;
-    if words.iter().any(|word| !matches!(word.as_str(), "list" | "all")) {
-        let (message, hint) = if words.iter().any(|word| word == "update") {
-            (
-                "firmware updates are not built in",
-                "run the vendor's tool as an action, as in /usr/share/doc/collective/examples/firmware-update.toml",
-            )
-        } else {
-            (
-                "only the versions of all components can be listed",
-                "give only the noderange, and filter the output with grep",
-            )
-        };
-        return Err(refuse(ErrorCode::Usage, message, hint));
+pub(crate) fn firmware(cx: &mut Context<'_, '_>, mut args: FirmwareArgs) -> Result<u8, Failure> {
+    let words = std::mem::take(&mut args.words);
+    let has_update_options = args.component.is_some() || args.allow_staged || args.rollout.is_set();
+    match &words[..] {
+        [verb, source] if verb == "update" => update(cx, args, source),
+        // Confluent has these words.
+        _ if words.iter().all(|word| matches!(word.as_str(), "list" | "all")) && !has_update_options => {
+            list(cx, args.options, &args.noderange)
+        }
+        _ => {
+            let hint =
+                "to list all versions: collective firmware NODES; to update: collective firmware NODES update FILE";
+            Err(refuse(ErrorCode::Usage, "expected only a noderange, or `update` and one file", hint))
+        }
     }
+}
+
+fn update(cx: &mut Context<'_, '_>, args: FirmwareArgs, source: &str) -> Result<u8, Failure> {
+    let file = if source.contains("://") { None } else { Some(FirmwareFile::read(Path::new(source))?) };
+    let mut arguments = match &file {
+        Some(file) => vec![file.profile.name.clone(), file.name.clone()],
+        None => vec![source.to_owned(), String::new()],
+    };
+    arguments.push(args.component.unwrap_or_default());
+    arguments.extend(args.allow_staged.then(|| "allow-staged".to_owned()));
+    while arguments.pop_if(|last| last.is_empty()).is_some() {}
+    let order = ActionCall::new(&args.noderange, FIRMWARE_INSTALL_ACTION, arguments);
+    order.check_rights(cx)?;
+    let mut options = args.options.with_rollout(args.rollout).with_canary(UPDATES_AT_ONCE);
+    options.warning =
+        Some("  An update cannot be interrupted, and a wrong file may leave a machine unable to boot.".to_owned());
+    let Some(mut run) = Run::allow(cx, options, &order)? else { return Ok(0) };
+    if let Some(file) = &file {
+        file.store(cx)?;
+    }
+    let ran = run.ask(cx, &order)?;
+    run.finish(cx, &ran)
+}
+
+fn list(cx: &mut Context<'_, '_>, options: RunOptions, noderange: &str) -> Result<u8, Failure> {
     let is_folded = options.fold && matches!(cx.format, Format::Table | Format::Wide);
-    let order = ActionCall::new(&noderange, ACTION, None::<String>);
+    let order = ActionCall::new(noderange, ACTION, None::<String>);
     let Some(mut run) = Run::allow(cx, options, &order)? else { return Ok(0) };
     let ran = run_listing(cx, &mut run, &order)?;
     if !is_folded {

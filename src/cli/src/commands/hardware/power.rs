@@ -48,6 +48,15 @@ pub(crate) struct PowerArgs {
     /// Also show the previous state, as in off->on
     #[arg(short = 'p', long)]
     showprevious: bool,
+    #[command(flatten)]
+    reboot: RebootArgs,
+    #[command(flatten)]
+    rollout: RolloutOptions,
+}
+
+/// The options of a clean reboot.
+#[derive(Debug, Args)]
+pub(super) struct RebootArgs {
     /// With reboot: cut the power of a node that does not shut down in time
     #[arg(long)]
     force: bool,
@@ -57,24 +66,23 @@ pub(crate) struct PowerArgs {
     /// With reboot: wait this long for a node to come up [default: --check-timeout, or 30m]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     boot_timeout: Option<Duration>,
-    #[command(flatten)]
-    rollout: RolloutOptions,
+}
+
+impl RebootArgs {
+    /// Returns them as the arguments of a job's operation.
+    pub(super) fn words(&self) -> Vec<String> {
+        let mut words = Vec::from_iter(self.force.then(|| "force".to_owned()));
+        words.extend(self.shutdown_timeout.map(|time| format!("shutdown-timeout={}s", time.as_secs())));
+        words.extend(self.boot_timeout.map(|time| format!("boot-timeout={}s", time.as_secs())));
+        words
+    }
 }
 
 /// Controls or shows the power of nodes.
 pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Failure> {
-    let PowerArgs {
-        machines: MachineArgs { run_options, noderange, word },
-        showprevious,
-        force,
-        shutdown_timeout,
-        boot_timeout,
-        rollout,
-    } = args;
+    let PowerArgs { machines: MachineArgs { run_options, noderange, word }, showprevious, reboot, rollout } = args;
     let switches = word.as_deref().is_some_and(|word| !POWER_QUERIES.contains(&word));
-    let mut options = Vec::from_iter(force.then(|| "force".to_owned()));
-    options.extend(shutdown_timeout.map(|time| format!("shutdown-timeout={}s", time.as_secs())));
-    options.extend(boot_timeout.map(|time| format!("boot-timeout={}s", time.as_secs())));
+    let options = reboot.words();
     if !options.is_empty() && word.as_deref() != Some(REBOOT) {
         let message = "--force, --shutdown-timeout and --boot-timeout apply only to reboot; nothing was done";
         return Err(refuse(ErrorCode::Usage, message, "to override reservations, use --anyway"));

@@ -89,7 +89,7 @@ pub(super) fn print(
     let lines = |is_meant: &dyn Fn(&LogLine) -> bool| others.iter().filter(|it| is_meant(it)).cloned().collect();
     let mut problems: Vec<_> =
         problems(&status).into_iter().map(|(severity, message)| Problem { severity, message }).collect();
-    for found in machines.summary.troubles().into_iter().filter(|found| !found.is_service()) {
+    for found in machines.summary.troubles().into_iter().filter(|found| !found.has_health_check()) {
         let severity = if found.severity() == Some("critical") { Verdict::Critical } else { Verdict::Warning };
         let message = format!("{}: {} ({})", found.sentence(), table.nodes(&found.folded), found.command());
         problems.push(Problem { severity, message });

@@ -82,13 +82,17 @@ impl Publisher {
     }
 
     fn switch(&self, cx: &mut Context<'_, '_>, profile: &OsProfile) -> Result<u8, Failure> {
-        let profile = profile.clone();
+        let (profile, is_firmware) = (profile.clone(), profile.is_firmware());
         let request = if self.only_for_deployments {
             Request::AddProfileForDeployment { profile }
         } else {
             Request::AddProfile { profile }
         };
         let added = cx.request(&request, MANY_TIMEOUT)?;
+        // Storing firmware is only the first step of its command.
+        if is_firmware {
+            return Ok(0);
+        }
         if let Err(Failure::Refused(refusal)) = authority::create(cx) {
             cx.note(&format!("! no SSH certificate authority was created: {refusal}"))?;
         }
@@ -113,7 +117,7 @@ fn own_service(cx: &mut Context<'_, '_>) -> Result<SocketAddr, Failure> {
             } else {
                 ("is not enabled", "on each member, name the boot network: collective os enable NETWORK")
             };
-            let message = format!("the boot service of {me}, which stores the files of profiles, {state}");
+            let message = format!("the boot service of {me}, which stores images and firmware, {state}");
             return Err(refuse(ErrorCode::Unreachable, message, hint));
         }
         sleep(POLL_EVERY);

@@ -98,7 +98,7 @@ pub(super) fn fetch_large(
 }
 
 /// Returns the addresses of all boot services, those of the member in use first.
-fn addresses(cx: &mut Context<'_, '_>) -> Result<Vec<SocketAddr>, Failure> {
+pub(super) fn addresses(cx: &mut Context<'_, '_>) -> Result<Vec<SocketAddr>, Failure> {
     let me = cx.call(call::BootVersion, ANSWER_TIMEOUT)?.member;
     let mut servers = Vec::from_iter(cx.call(call::Profiles, ANSWER_TIMEOUT)?.servers);
     servers.sort_by_key(|(member, _)| *member != me);

@@ -37,7 +37,7 @@ fn ask_at_terminal(
     if !is_interactive(cx) {
         return Ok(None);
     }
-    let unasked = run_options.maxnodes.unwrap_or(usize::from(run_options.erases.is_none()));
+    let unasked = run_options.maxnodes.unwrap_or(usize::from(run_options.warning.is_none()));
     let nodes = match expand_machines(cx, &order.nodes) {
         Ok(found) if found.nodes.len() > unasked => found,
         // What only reads runs without quorum, too, and needs no question.

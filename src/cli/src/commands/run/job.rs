@@ -69,7 +69,7 @@ pub(super) fn check(cx: &mut Context<'_, '_>, options: &RunOptions, order: &Acti
     // A member that lacks this action has release 0.5, which has no preview of jobs.
     if !known.iter().any(|known| known.action == BOOT_ID_ACTION) {
         if job.is_reboot() {
-            let message = "nothing was done: `power reboot` needs release 0.6 on this member";
+            let message = "nothing was done: a clean reboot needs release 0.6 on this member";
             return Err(refuse(ErrorCode::VersionMismatch, message, "upgrade it, or use another member"));
         }
         if job.check.is_some() {
@@ -103,10 +103,15 @@ pub(super) fn pace_of(job: &JobSpec, nodes: usize) -> Option<String> {
     Some(parts.join(", "))
 }
 
+/// Returns whether an operation must not run without a job.
+fn is_only_a_job(operation: &JobSpec) -> bool {
+    operation.is_reboot() || operation.is_firmware_update()
+}
+
 impl Run {
     /// Returns whether an order runs as a job: it is a rollout, or it changes nodes in several batches or steps.
     pub(crate) fn needs_job(&self, cx: &mut Context<'_, '_>, order: &ActionCall, is_batched: bool) -> bool {
-        if self.run_options.rollout.is_set() || order.to_job().is_reboot() {
+        if self.run_options.rollout.is_set() || is_only_a_job(&order.to_job()) {
             return true;
         }
         // The steps of an action end with that action.
@@ -120,7 +125,7 @@ impl Run {
 
     /// Runs an operation as a job. Returns none if no job was stored, and the command can do without one.
     pub(crate) fn try_job(&mut self, cx: &mut Context<'_, '_>, operation: JobSpec) -> Result<Option<Ran>, Failure> {
-        let is_optional = !(self.run_options.rollout.is_set() || operation.is_reboot());
+        let is_optional = !(self.run_options.rollout.is_set() || is_only_a_job(&operation));
         let is_batched = self.run_options.is_paced() || operation.at_once.is_some();
         match self.submit(cx, operation) {
             Ok(job) => self.attach(cx, job).map(Some),

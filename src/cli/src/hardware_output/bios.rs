@@ -1,0 +1,26 @@
+//! The output of the action `bios-settings`.
+
+use serde::{Deserialize, Serialize};
+
+use super::Entry;
+
+pub(crate) const ACTION: &str = "bios-settings";
+
+/// One BIOS setting of one node.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Setting {
+    pub(crate) setting: String,
+    /// None if the BIOS lacks a desired setting.
+    current: Option<String>,
+    pub(crate) pending: Option<String>,
+    pub(crate) desired: Option<String>,
+    /// Whether it differs between machines by its nature, like a serial number.
+    #[serde(default)]
+    pub(crate) identifies_machine: bool,
+}
+
+impl Setting {
+    pub(crate) fn of(entry: Entry<'_>) -> Option<Self> {
+        entry.value()
+    }
+}
