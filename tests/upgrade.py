@@ -211,7 +211,7 @@ def check_refused_joining(founder: Member, joiner: Member, programs: tuple[Path,
     founder.start(programs[0])
     joiner.start(programs[1])
     refused = join(joiner, founder)
-    assert refused.returncode == 76 and "upgrade it to 0.4" in refused.stderr, refused
+    assert refused.returncode == 76 and "upgrade it to 0.5" in refused.stderr, refused
 
 
 def check_skipped_release(members: list[Member], spare: Member, programs: Path) -> None:
@@ -223,7 +223,7 @@ def check_skipped_release(members: list[Member], spare: Member, programs: Path) 
 
     first.stop()
     first.start(NEW, ready="show")
-    wait_until("the others are refused", lambda: first.run("check").stdout.count("upgrade it to 0.4") >= 2)
+    wait_until("the others are refused", lambda: first.run("check").stdout.count("upgrade it to 0.5") >= 2)
     second.expect("attrib n1 custom.old=kept")
 
     # A majority of this release works without the last member, but cannot migrate.

@@ -43,10 +43,10 @@ pub struct Status {
     /// Whether its daemon answers and has quorum.
     #[serde(default)]
     pub has_quorum: bool,
-    /// Whether it replicates the files of staged versions, which release 0.4 does not.
+    /// Always true. A client of release 0.5 waits for staged files only if it is set.
     #[serde(default)]
     pub knows_versions: bool,
-    /// Its boot networks; none from release 0.4.
+    /// Its boot networks.
     #[serde(default)]
     pub networks: Vec<String>,
     /// The networks in which it has found no free temporary address lately.

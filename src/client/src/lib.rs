@@ -269,7 +269,7 @@ impl Client {
     /// Marks further requests as the undo of a change, which an undo plan names.
     pub fn set_undoes(&mut self, change: &str) {
         self.undoes = HeaderValue::from_str(change).ok();
-        // Members of release 0.4 recognize an undo only by its command.
+        // The history shows this command.
         self.set_command(&format!("attrib undo {change}"));
     }
 

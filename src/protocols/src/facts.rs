@@ -54,6 +54,7 @@ pub struct Facts {
     /// The hash over its hooks and its own actions; zeros if it does not say.
     pub files: [u8; 8],
     /// Whether it has each item of the local setup, such as `boot`. An item that it does not report is not compared.
+    /// It also holds the [`Capability`] marks.
     pub setup: BTreeMap<String, bool>,
     /// The hash over all its document digests.
     pub root: [u8; 8],
@@ -70,6 +71,44 @@ pub struct Facts {
     pub sees: String,
     /// The members that it suspects, with the suspected incarnation.
     pub suspicions: BTreeMap<MemberId, u64>,
+}
+
+/// What a member can do that one of release 0.5 cannot. The others decide by these, never by its version.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Capability {
+    /// It drives jobs that wait for boots, and knows staged versions, named overlays and wipes.
+    Rollouts,
+}
+
+impl Capability {
+    const ALL: [Self; 1] = [Self::Rollouts];
+
+    const fn key(self) -> &'static str {
+        match self {
+            Self::Rollouts => "can-rollouts",
+        }
+    }
+}
+
+impl Facts {
+    /// Marks all capabilities of this release.
+    #[doc(hidden)]
+    pub fn announce_capabilities(&mut self) {
+        self.setup.extend(Capability::ALL.map(|capability| (capability.key().to_owned(), true)));
+    }
+
+    #[doc(hidden)]
+    pub fn has(&self, capability: Capability) -> bool {
+        self.setup.get(capability.key()) == Some(&true)
+    }
+
+    /// Returns the items of the local setup, without the marks of capabilities.
+    #[doc(hidden)]
+    pub fn local_setup(&self) -> impl Iterator<Item = (&String, &bool)> {
+        self.setup.iter().filter(|(item, _)| Capability::ALL.iter().all(|capability| capability.key() != *item))
+    }
 }
 
 /// Returns the letters in run-length encoding: `AAAADA` becomes `A4DA`.

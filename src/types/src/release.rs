@@ -1,7 +1,9 @@
-//! Decides from its version string whether another member's release can work together with this one.
+//! Recognizes the releases that cannot work together with this one.
+//!
+//! They announce nothing else that tells them apart. What a supported member can do follows from its capabilities.
 
-/// The releases that neither take the write lock nor read document format 2.
-const UNSUPPORTED: [&str; 3] = ["0.1.", "0.2.", "0.3."];
+/// The releases that elect other managers at sites, or cannot read the documents at all.
+const UNSUPPORTED: [&str; 4] = ["0.1.", "0.2.", "0.3.", "0.4."];
 
 /// Returns whether a member that runs this release may be linked or admitted.
 pub fn is_supported(software: &str) -> bool {
@@ -9,6 +11,7 @@ pub fn is_supported(software: &str) -> bool {
 }
 
 /// Returns whether a release takes the collective's locks for the nodes of sites, and cannot change a site in place.
+#[deprecated(since = "0.6.0", note = "no such release is supported")]
 pub fn is_before_site_locks(software: &str) -> bool {
     software.starts_with("0.4.")
 }
@@ -16,7 +19,7 @@ pub fn is_before_site_locks(software: &str) -> bool {
 /// Returns why a member is refused, with upgrade advice; `None` if its release is supported.
 pub fn incompatibility(name: &str, software: &str) -> Option<String> {
     (!is_supported(software))
-        .then(|| format!("{name} runs release {software}, which is no longer supported; upgrade it to 0.4 or later"))
+        .then(|| format!("{name} runs release {software}, which is no longer supported; upgrade it to 0.5 or later"))
 }
 
 #[cfg(test)]
@@ -24,11 +27,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn releases_before_0_4_are_unsupported() {
-        for software in ["0.1.0", "0.2.7", "0.3.0", "0.3.1-rc1"] {
+    fn releases_before_0_5_are_unsupported() {
+        for software in ["0.1.0", "0.2.7", "0.3.0", "0.3.1-rc1", "0.4.0"] {
             assert!(!is_supported(software), "{software}");
         }
-        for software in ["0.4.0", "0.5.0", "0.10.0", "0.31.0", "1.0.3"] {
+        for software in ["0.5.0", "0.10.0", "0.31.0", "1.0.3"] {
             assert_eq!(incompatibility("mgt2", software), None);
         }
     }

@@ -170,7 +170,6 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     let is_paced = run_options.is_paced() || rollout.is_set();
     let awaits_installers = rollout.is_set() || install_timeout.is_some() || (wait && is_paced);
     let install_timeout_ms = awaits_installers.then(|| millis(install_timeout.unwrap_or(INSTALL_TIMEOUT)));
-    let is_plain = !is_paced && !awaits_installers && media_url.is_none();
     let deploy =
         Some(JobDeployment { profile: profile.clone(), media_url, install_timeout_ms, ..JobDeployment::default() });
     let operation = JobSpec { nodes: noderange.clone(), deploy, ..JobSpec::default() };
@@ -188,30 +187,14 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     let what = if is_wipe { "erase all local disks".to_owned() } else { format!("{verb} {profile}") };
     let started = Response::done(format!("{} will {what} at the next network boot", count(agreed.len(), "node")));
     let prints_start = matches!(cx.format, Format::Table | Format::Wide) && !cx.is_confluent;
-    let ran = match run.submit(cx, operation) {
-        Ok(job) => {
-            if job.spec.attached && prints_start {
-                cx.print_change(&started)?;
-                if is_paced {
-                    cx.note("each node stays untouched until its turn comes")?;
-                }
-            }
-            run.attach(cx, job)?
+    let job = run.submit(cx, operation)?;
+    if job.spec.attached && prints_start {
+        cx.print_change(&started)?;
+        if is_paced {
+            cx.note("each node stays untouched until its turn comes")?;
         }
-        // A member of release 0.4 stores no jobs.
-        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::VersionMismatch && is_plain => {
-            run.job_refusal = Some(refusal.message);
-            let nodes = fold(&agreed);
-            cx.request(&request(&nodes, false), MANY_TIMEOUT)?;
-            if prints_start {
-                cx.print_change(&started)?;
-            }
-            let mut ran = run.ask_at_once(cx, &ActionCall::new(&nodes, "setboot", ["network"]))?;
-            run.ask_again(cx, &mut ran, |result| trouble(result).is_none(), ("power", &["boot".to_owned()]))?;
-            ran
-        }
-        Err(failure) => return Err(failure),
-    };
+    }
+    let ran = run.attach(cx, job)?;
     let code = run.finish(cx, &ran)?;
     if code != 0 {
         note_armed_failures(cx, &ran)?;

@@ -17,8 +17,6 @@ use crate::render::Form;
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(250);
 /// How long `events -f` waits for a member to come back, unless `--timeout` sets another time.
 const RECONNECT_WITHIN: Duration = Duration::from_secs(60);
-/// Release 0.4 counts its events from 1, and stays below this number. Later releases derive theirs from the time.
-const COUNTED_MAX: u64 = 1 << 40;
 
 #[derive(Debug, Args)]
 pub(crate) struct EventsArgs {
@@ -135,15 +133,7 @@ impl Reader {
 
     fn read_member(&mut self, cx: &mut Context<'_, '_>, member: &Option<MemberName>) -> Result<Events, Failure> {
         let after = self.cursors.get(member).copied();
-        let mut found = self.request(cx, member, after)?;
-        // After a failover to a member that runs release 0.4, no event would ever follow this number.
-        if found.cursor.is_none() && found.events.is_empty() && after.is_some_and(|after| after > COUNTED_MAX) {
-            let all = self.request(cx, member, None)?;
-            if all.events.last().is_some_and(|event| event.seq <= COUNTED_MAX) {
-                writeln!(cx.io.stderr, "! events may be missing or repeated, because the member has changed")?;
-                found = all;
-            }
-        }
+        let found = self.request(cx, member, after)?;
         if let Some(cursor) = found.cursor.or(found.events.last().map(|event| event.seq)) {
             self.cursors.insert(member.clone(), cursor);
         }

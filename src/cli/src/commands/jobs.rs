@@ -245,7 +245,7 @@ fn await_order(cx: &mut Context<'_, '_>, id: String, order: JobOrder) -> Result<
 
 /// Prints the unfinished jobs, and the running actions of each member.
 fn overview(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
-    // A member of release 0.4 has no stored jobs.
+    // The user may see the running actions without the right to read jobs.
     let all = cx.call_optional(call::Jobs { job: None, nodes: false, stale: true }, ANSWER_TIMEOUT).unwrap_or_default();
     let (stored, finished): (Vec<_>, Vec<_>) =
         all.jobs.into_iter().partition(|job| !job.is_at_rest() || job.state == JobState::Paused);

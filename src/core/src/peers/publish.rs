@@ -64,10 +64,9 @@ impl Peers {
         let root = own.root;
         let same_root = self.published.as_ref().filter(|published| published.facts.root == root);
         let root_at = same_root.map_or(cx.now.boot, |published| published.root_at);
-        let facts = Facts {
+        let mut facts = Facts {
             addresses: cx.addresses.clone(),
             names: cx.names.clone(),
-            // Release 0.4 makes snapshots and watches networks only if its peers announce these.
             reads_renames: true,
             merges_snapshots: true,
             uses_networks: true,
@@ -89,6 +88,7 @@ impl Peers {
             sees,
             suspicions: self.suspicions.clone(),
         };
+        facts.announce_capabilities();
         if self.published.as_ref().is_none_or(|published| published.facts != facts) {
             cx.out.push(Effect::Publish(facts.clone()));
         }
@@ -123,7 +123,7 @@ impl Peers {
             && facts.stores_nothing == cx.refuses_since().is_some()
             && facts.has_old_disk == own.has_old_disk
             && facts.files == cx.files
-            && facts.setup == cx.setup
+            && facts.local_setup().eq(&cx.setup)
             && facts.suspicions == self.suspicions
     }
 

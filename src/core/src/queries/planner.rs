@@ -351,7 +351,7 @@ impl Planner {
     /// Returns whether a step of the migration to document format 2 must be written before a request.
     ///
     /// The migration does not begin while a member is refused because of its release. That member may still be linked to
-    /// one of release 0.4, which would pass changes on to it that it misreads.
+    /// one of an older release, which would pass changes on to it that it misreads.
     fn is_migration_due(&self, request: &Request) -> Result<bool, Refusal> {
         match &self.incompatibility {
             Some(advice) if !self.has_format_2 => match request {

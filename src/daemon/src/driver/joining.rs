@@ -82,7 +82,7 @@ impl Driver {
         let response = if let Some(notice) = view.removed() {
             Refusal::new(ErrorCode::NoQuorum, notice, "for the last known member list: collective show").into()
         } else if let Some(advice) = view.incompatible_majority() {
-            // Release 0.3 admits a member exactly as 0.4 does, so only the first link shows the difference.
+            // An unsupported release admits a member like any other, so only the first link shows the difference.
             let hint = "upgrade the other members; this member then completes the join automatically";
             Refusal::new(ErrorCode::VersionMismatch, advice, hint).into()
         } else if is_seated && (!view.awaits_vote() || is_late) {

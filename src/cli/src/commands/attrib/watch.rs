@@ -24,7 +24,7 @@ pub(super) fn watch(cx: &mut Context<'_, '_>, request: &Request, form: Form) -> 
         match last_change(cx, Some(last)) {
             Ok(None) => continue,
             Ok(Some(seq)) => last = seq,
-            // A restarted daemon of release 0.4 counts its events from the beginning.
+            // Events may have been missed meanwhile.
             Err(Failure::Refused(refusal)) if is_transient(&refusal) => {
                 last = 0;
                 continue;

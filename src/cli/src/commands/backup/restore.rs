@@ -15,7 +15,6 @@ use collective_inventory::{FileFormat, Reading, Replace};
 use collective_nodes::attributes::{self, GROUPS};
 use collective_nodes::noderange::{self, NoderangeError};
 use collective_nodes::schema;
-use collective_nodes::schema::bmc_password::{CHANGED, PENDING_NODES};
 use collective_nodes::secrets::Keyring;
 use collective_types::time::{WallTime, millis};
 
@@ -75,7 +74,6 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
     cx.note(&format!("{path}: backup of {}, taken at {}{stale}", backup.about.member, backup.about.time))?;
     let noderange = args.noderange.as_deref();
     let here = cx.call(call::Status, ANSWER_TIMEOUT)?;
-    refuse_old_daemon(cx, &here)?;
     if is_interactive(cx) && !args.yes && !args.dry_run {
         ask_first(cx, &backup, noderange, &here)?;
     }
@@ -90,20 +88,6 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
     // What was restored is told, also if the settings failed.
     cx.print_change(&Response::Done(done))?;
     settings.map(|()| 0)
-}
-
-/// Refuses a daemon of release 0.4 if there are rotated BMC passwords, because it would overwrite them.
-fn refuse_old_daemon(cx: &mut Context<'_, '_>, here: &Status) -> Result<(), Failure> {
-    let me = here.members.iter().find(|member| Some(&member.name) == here.me.as_ref());
-    if !me.and_then(|me| me.version.as_deref()).is_some_and(|version| version.starts_with("0.4.")) {
-        return Ok(());
-    }
-    let rotated = call::Expand { expression: format!("{CHANGED}=~.,{PENDING_NODES}"), stale: false };
-    if cx.call(rotated, MANY_TIMEOUT)?.nodes.is_empty() {
-        return Ok(());
-    }
-    let message = "the daemon runs release 0.4, which would restore outdated BMC passwords; nothing was changed";
-    Err(refuse(ErrorCode::VersionMismatch, message, "upgrade and restart the daemon, then restore again"))
 }
 
 /// Shows what a restore would set back, and asks. A new collective has nothing to lose, and one node was named on purpose.

@@ -152,10 +152,6 @@ fn set_unless_present(cx: &mut Context<'_, '_>, name: &str, assignments: &[Strin
     };
     match cx.call(set(vec![format!("{name}=")]), WRITE_TIMEOUT) {
         Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::ConditionFailed => Ok(false),
-        // A member of release 0.4 cannot test a secret.
-        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Usage && name == SSH_AUTHORITY => {
-            cx.call(set(Vec::new()), WRITE_TIMEOUT).map(|_| true)
-        }
         done => done.map(|_| true),
     }
 }

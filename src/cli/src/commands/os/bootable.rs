@@ -54,7 +54,7 @@ fn obstacle(profile: &OsProfile, node: &NodeSettings, services: &[&Status]) -> O
     if is_secure && !profile.templates.contains_key(GRUB_SCRIPT) {
         return Some(format!("Secure Boot needs a {GRUB_SCRIPT} in the profile"));
     }
-    // A service of release 0.4 names no networks.
+    // Without networks to compare with, nothing is known.
     if services.is_empty() || services.iter().any(|status| status.networks.is_empty()) {
         return None;
     }

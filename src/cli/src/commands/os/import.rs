@@ -80,7 +80,6 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     };
     let mut publisher = Publisher::prepare(cx, &profile.name, true)?;
     publisher.only_for_deployments = args.stage;
-    require_upgraded_members(cx)?;
     // A wrong name or a profile in use shows before the slow work.
     cx.call(
         call::Preview { question: Box::new(call::StageProfile { profile: profile.clone() }.into()) },
@@ -174,16 +173,4 @@ fn check_image(cx: &mut Context<'_, '_>, name: &str, record: &Record, overlay: &
     let nodes =
         cx.call(call::ProfileSettings { profile: None, version: None, nodes: Some(nodes) }, MANY_TIMEOUT)?.nodes;
     require_architecture(cx, &nodes, record, "nothing was changed")
-}
-
-/// A member of release 0.4 can neither serve an image nor deliver its secrets.
-fn require_upgraded_members(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
-    let members = cx.call(call::Status, ANSWER_TIMEOUT)?.members;
-    let old = members.iter().filter(|member| member.version.as_deref().is_some_and(|it| it.starts_with("0.4.")));
-    match fold_for_people(old.map(|member| member.name.as_str())).as_str() {
-        "" => Ok(()),
-        old => {
-            Err(refuse(ErrorCode::VersionMismatch, "images need release 0.5 on all members", format!("upgrade {old}")))
-        }
-    }
 }

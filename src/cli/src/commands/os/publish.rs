@@ -58,27 +58,17 @@ impl Publisher {
     ) -> Result<u8, Failure> {
         let Some(service) = self.service else { return self.switch(cx, profile) };
         let is_new = cx.call(call::Profiles, ANSWER_TIMEOUT)?.profiles.iter().all(|old| old.name != profile.name);
-        let is_staged = match cx.call(call::StageProfile { profile: profile.clone() }, MANY_TIMEOUT) {
-            // A member of release 0.4 accepts only the files of a current version.
-            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::VersionMismatch && !profile.is_image() => {
-                false
-            }
-            staged => staged.map(|_| true)?,
-        };
-        if !is_staged {
-            self.switch(cx, profile)?;
-        }
+        cx.call(call::StageProfile { profile: profile.clone() }, MANY_TIMEOUT)?;
         upload(cx, service, profile, paths)?;
         // A new profile has no working version to protect.
         let switches_first = is_new || !waits;
-        if is_staged && switches_first {
+        if switches_first {
             self.switch(cx, profile)?;
         }
-        let is_current = !is_staged || switches_first;
         if waits {
-            wait_for_members(cx, profile, is_current)?;
+            wait_for_members(cx, profile, switches_first)?;
         }
-        if is_current { Ok(0) } else { self.switch(cx, profile) }
+        if switches_first { Ok(0) } else { self.switch(cx, profile) }
     }
 
     fn switch(&self, cx: &mut Context<'_, '_>, profile: &OsProfile) -> Result<u8, Failure> {
@@ -181,10 +171,7 @@ fn wait_for_members(cx: &mut Context<'_, '_>, profile: &OsProfile, is_current: b
     let mut changed = Instant::now();
     let (found, is_complete) = loop {
         let profiles = cx.call(call::Profiles, ANSWER_TIMEOUT)?;
-        let mut servers = poll_servers(cx, &profiles);
-        // A service of release 0.4 fetches the files only after the switch.
-        servers.retain(|_, answer| is_current || answer.as_ref().is_none_or(|(_, status)| status.knows_versions));
-        let found = Availability::of(profile, &servers);
+        let found = Availability::of(profile, &poll_servers(cx, &profiles));
         let receiving: Vec<_> = found.missing.iter().filter(|missing| missing.file.is_some()).collect();
         let text = receiving.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
         if text != last {

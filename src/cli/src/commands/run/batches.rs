@@ -1,6 +1,5 @@
 //! Runs an action with different arguments for each node, or on a few nodes at a time. The client sends several
-//! requests for this, so no further nodes start once it exits. Batches that change nodes are jobs instead (`job.rs`), unless
-//! the member runs release 0.4.
+//! requests for this, so no further nodes start once it exits. Batches that change nodes are jobs instead (`job.rs`).
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;

@@ -106,11 +106,6 @@ impl Core {
 
     /// Begins to change a site as the planner has checked it.
     pub(super) fn ask_change_site(&mut self, id: RequestId, site: Site, done: Done, within: Duration) {
-        if self.view().has_member_before_site_locks() {
-            let message = "a site can be changed in place only when all members run release 0.5 or later";
-            let hint = "upgrade them, or use `collective site end` and `collective site add`";
-            return self.cx.reply(id, Refusal::new(ErrorCode::VersionMismatch, message, hint));
-        }
         self.begin_site_change(id, Goal::Change(site), Then::Reply(done), within);
     }
 

@@ -17,7 +17,6 @@ use std::collections::BTreeMap;
 
 use collective_api::{Lock, Refusal};
 use collective_db::{ChangeId, LogicalTime, ShardId};
-use collective_types::release::is_before_site_locks;
 use collective_types::safeguards::{OWNER_LOCKS, SITE_LOCK, WRITE_LOCK};
 use collective_types::time::Instant;
 
@@ -362,22 +361,14 @@ impl CoreView<'_> {
         let is_only_of_sites = !entry.owners.collective
             && !locks.names.is_empty()
             && locks.are_sites_active(&cx.roster)
-            && !self.has_member_before_site_locks();
+            // A refused member may still be linked to others, and changes the nodes of sites under the collective's locks.
+            && cx.incompatible.is_empty();
         if OWNER_LOCKS.forbids(is_only_of_sites) {
             locks.is_at_site = locks.names == own_site.as_slice() && leases.can_lock_at_site(cx, peers);
         } else {
             locks.names.push(LockName::of_collective(entry.command.lock.unwrap_or(Lock::Nodes)));
         }
         locks
-    }
-
-    /// Returns whether a member may run a release that changes the nodes of sites under the collective's locks.
-    pub(crate) fn has_member_before_site_locks(&self) -> bool {
-        let Self { cx, peers, .. } = self;
-        cx.roster.ids().filter(|id| *id != cx.me).any(|id| match peers.facts.get(&id) {
-            Some((facts, _)) => is_before_site_locks(&facts.software),
-            None => cx.links.contains_key(&id),
-        })
     }
 
     /// Returns whether a turn has lost a lock, or its locks are no longer the right ones.

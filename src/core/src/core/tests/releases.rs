@@ -62,7 +62,7 @@ fn link(lone: &mut Lone, software: &str) {
 /// Returns a member with the node n1 in document format 1, and the nonvoting member mgt2.
 fn unmigrated() -> Lone {
     let mut lone = Lone::start();
-    assert_eq!(join(&mut lone, "0.4.0"), None);
+    assert_eq!(join(&mut lone, "0.5.0"), None);
     link(&mut lone, "0.3.0");
     lone.define("n1");
     lone.finish_saves();
@@ -78,14 +78,14 @@ fn version_skew(lone: &Lone) -> Vec<String> {
 fn the_timing_changes_although_a_member_is_away() {
     let mut lone = Lone::start();
     assert_eq!(set_timing(&mut lone, "moon"), Some(ErrorCode::Usage));
-    assert_eq!(join(&mut lone, "0.4.0"), None);
+    assert_eq!(join(&mut lone, "0.5.0"), None);
     assert_eq!(set_timing(&mut lone, "wan"), None);
     assert_eq!(lone.core.view().roster().timing, Timing::WAN);
 }
 
 #[test]
-fn a_release_before_0_4_cannot_join() {
-    for software in ["0.1.0", "0.2.0", "0.3.0"] {
+fn a_release_before_0_5_cannot_join() {
+    for software in ["0.1.0", "0.2.0", "0.3.0", "0.4.0"] {
         let mut lone = Lone::start();
         assert_eq!(join(&mut lone, software), Some(76));
         assert_eq!(lone.core.view().roster().len(), 1);
@@ -93,14 +93,14 @@ fn a_release_before_0_4_cannot_join() {
 }
 
 #[test]
-fn a_release_before_0_4_is_not_linked_until_it_is_upgraded() {
+fn a_release_before_0_5_is_not_linked_until_it_is_upgraded() {
     let mut lone = unmigrated();
     assert!(lone.core.cx.links.is_empty());
-    let advice = "mgt2 runs release 0.3.0, which is no longer supported; upgrade it to 0.4 or later";
+    let advice = "mgt2 runs release 0.3.0, which is no longer supported; upgrade it to 0.5 or later";
     assert_eq!(version_skew(&lone), [advice]);
     assert_eq!(lone.core.view().incompatible_majority(), None, "it has no vote");
 
-    link(&mut lone, "0.4.0");
+    link(&mut lone, "0.5.0");
     assert_eq!(lone.core.cx.links.len(), 1);
     assert!(version_skew(&lone).is_empty());
 }
@@ -116,7 +116,7 @@ fn the_messages_and_gossip_of_a_refused_member_are_ignored() {
     assert_ne!(lone.core.view().roster().timing, Timing::WAN);
     assert!(lone.core.peers.facts.is_empty());
 
-    link(&mut lone, "0.4.0");
+    link(&mut lone, "0.5.0");
     lone.handle(Event::Received { peer: OTHER_KEY, message });
     lone.finish_saves();
     assert_eq!(lone.core.view().roster().timing, Timing::WAN);
@@ -130,7 +130,22 @@ fn the_migration_waits_for_the_upgrade_of_a_refused_member() {
     assert_eq!(refused.error.code, ErrorCode::VersionMismatch);
     assert!(!lone.core.view().documents().has_logical_times());
 
-    link(&mut lone, "0.4.0");
+    link(&mut lone, "0.5.0");
     assert!(matches!(ask(&mut lone, rename), Response::Done(_)));
     assert!(lone.core.view().documents().values().is_migrated());
+}
+
+#[test]
+fn what_a_member_can_do_follows_from_its_capabilities_and_not_from_its_version() {
+    let mut lone = Lone::start();
+    assert_eq!(join(&mut lone, "9.9.9"), None);
+    link(&mut lone, "9.9.9");
+    let mut facts = Facts { software: "9.9.9".into(), incarnation: 1, ..Facts::default() };
+    lone.handle(Event::Gossip { peer: OTHER_KEY, facts: facts.clone() });
+    assert!(lone.core.view().other_members().has_older_release);
+    facts.announce_capabilities();
+    let keys = facts.to_keys();
+    let facts = Facts::from_keys(keys.iter().map(|(key, value)| (&**key, &**value))).expect("complete");
+    lone.handle(Event::Gossip { peer: OTHER_KEY, facts });
+    assert!(!lone.core.view().other_members().has_older_release);
 }

@@ -278,8 +278,7 @@ fn was_interrupted(failure: &Failure) -> bool {
 
 /// Returns whether the BMC may still be installing firmware: the action has lost sight of it, has timed out, or was killed.
 fn may_go_on(failure: &Failure) -> bool {
-    failure.status == Some(UPDATE_UNKNOWN)
-        || matches!(failure.code, Some(ErrorCode::TimedOut | ErrorCode::Failure))
+    failure.status == Some(UPDATE_UNKNOWN) || matches!(failure.code, Some(ErrorCode::TimedOut | ErrorCode::Failure))
 }
 
 /// Returns whether a power action that did not succeed may have reached the BMC.

@@ -57,7 +57,7 @@ enum Finding {
     Pending,
     Reaches,
     NoAnswer,
-    /// It could not try, for example because it runs release 0.4.
+    /// It could not try.
     Unknown,
 }
 

@@ -33,7 +33,7 @@ pub(crate) struct MemberNetworks {
     /// The first and the last address of each pool.
     pub(crate) pools: Vec<[Ipv4Addr; 2]>,
     pub(crate) has_boot_service: bool,
-    /// Empty without a boot service, and for one of release 0.4.
+    /// Empty without a boot service.
     boot_networks: Vec<Subnet>,
 }
 

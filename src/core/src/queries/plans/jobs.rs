@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ActionDescription, Done, ErrorCode, JobSpec, Refusal, Request, Response, StoredJobs, Wait};
 use collective_db::{Entity, Put, WriteOptions};
+use collective_protocols::facts::Capability;
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
@@ -35,7 +36,7 @@ const INSTALL_WITHIN_MS: u64 = 2 * 3_600_000;
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct OtherMembers {
     /// Whether one runs a release that does not know all steps of this one.
-    pub(super) has_older_release: bool,
+    pub(crate) has_older_release: bool,
     /// Whether one may have other files of actions.
     has_other_files: bool,
 }
@@ -45,9 +46,8 @@ impl CoreView<'_> {
         let mut others = OtherMembers::default();
         for id in self.cx.roster.ids().filter(|id| *id != self.cx.me) {
             let facts = self.peers.facts.get(&id).map(|(facts, _)| facts);
-            let is_older = |software: &str| ["0.4.", "0.5."].iter().any(|release| software.starts_with(release));
             others.has_older_release |=
-                facts.map_or(self.cx.links.contains_key(&id), |facts| is_older(&facts.software));
+                facts.map_or(self.cx.links.contains_key(&id), |it| !it.has(Capability::Rollouts));
             others.has_other_files |= facts.is_none_or(|facts| facts.files != self.cx.files);
         }
         others

@@ -207,7 +207,7 @@ impl CoreView<'_> {
         site.members.remove(&member);
         let has_manager = site.members.iter().any(|id| roster.member(*id).is_some_and(|other| other.role.manages()));
         let has_quorum = roster.is_quorum_of(&site, |id| self.leases.keeps_its_place(self.cx, self.peers, id));
-        (has_manager && has_quorum && !self.has_member_before_site_locks()).then_some(site)
+        (has_manager && has_quorum).then_some(site)
     }
 
     /// Refuses to make a member a witness if its site has no other member that can manage nodes.

@@ -83,7 +83,8 @@ pub(super) fn of(status: &Status, deployments: &[Group]) -> Vec<Alert> {
     let services = status.machines.service_checks();
     let checks = status.health.iter().chain(&services).filter(|check| !sites::explains(status, check));
     let mut alerts: Vec<_> = checks.map(Alert::of_check).collect();
-    alerts.extend(status.machines.troubles().into_iter().filter(|found| !found.has_health_check()).map(Alert::of_nodes));
+    alerts
+        .extend(status.machines.troubles().into_iter().filter(|found| !found.has_health_check()).map(Alert::of_nodes));
     alerts.extend(deployments.iter().filter_map(Alert::of_deployments));
     if let Some(weak) = status.tolerance.as_ref().and_then(Tolerance::weak_spots)
         && !alerts.iter().any(|alert| alert.code == "no-standby")
