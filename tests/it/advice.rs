@@ -91,3 +91,25 @@ fn a_backup_is_not_called_a_damaged_inventory_nor_a_new_node_unknown() {
     assert!(member.refuses(&["import", &file], 65).contains("restore FILE"));
     assert!(member.refuses(&["attrib", "n1", "--at", "1h"], 105).contains("at that time, n1 is not a node or group"));
 }
+
+#[test]
+fn a_command_that_would_strand_nodes_or_services_is_stopped() {
+    let site = crate::test_member::TestMember::on_loopback("mgt1");
+    site.ok(&["node", "define", "n1"]);
+    site.ok(&["group", "define", "frankfurt", "nodes=n1"]);
+    site.ok(&["wait", "--managed"]);
+    let mistyped = site.refuses(&["site", "add", "fra", "--members", "mgt1", "--nodes", "frankfurd"], 105);
+    assert!(mistyped.contains("did you mean the group frankfurt?"), "{mistyped}");
+
+    let hook = site.home().join("web");
+    crate::actions::script(&hook, "true");
+    site.ok(&["hooks", "add", "--service", &hook.to_string_lossy()]);
+    site.ok(&["attrib", "--group", "frankfurt", "collective.service.web=on"]);
+    assert!(site.refuses(&["hooks", "remove", "service.d/web"], 111).contains("runs a service of n1"));
+    site.ok(&["attrib", "--group", "frankfurt", "--clear", "collective.service.web"]);
+    site.ok(&["hooks", "remove", "service.d/web"]);
+
+    let declined = crate::power::at_terminal(&site, "drain everything", "n\n");
+    assert!(declined.stdout.contains("No member would be left to manage 1 node"), "{declined:?}");
+    assert_eq!(site.member("mgt1")["manages"], 1);
+}

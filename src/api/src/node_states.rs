@@ -174,6 +174,15 @@ pub fn gives_verdict(action: &str) -> bool {
     ["health", crate::BIOS_DRIFT_ACTION, crate::FIRMWARE_DRIFT_ACTION].contains(&action)
 }
 
+impl crate::Status {
+    /// Adds the states of nodes, and the health checks that follow from them. The core omits both, because they need a scan.
+    #[doc(hidden)]
+    pub fn add_machines(&mut self, machines: MachineSummary) {
+        self.health.extend(machines.service_checks());
+        self.machines = machines;
+    }
+}
+
 /// Returns `critical` or `warning` for a state that needs attention.
 pub fn severity_of_state(state: &str) -> Option<&'static str> {
     match state {

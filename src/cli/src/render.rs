@@ -293,7 +293,9 @@ fn status(status: &Status, style: Style) -> String {
     machines::in_status(&mut text, &status.machines);
     let has_quorum = status.quorum.quorate;
     text.lines(&members_table(&status.members, status.me.as_ref().map(|me| me.as_str()), has_quorum, style));
-    findings(&mut text, status.health.iter().filter(|finding| !is_removal(finding)));
+    // The lines about nodes that follow say the same.
+    let of_nodes = status.machines.service_checks();
+    findings(&mut text, status.health.iter().filter(|finding| !is_removal(finding) && !of_nodes.contains(finding)));
     machines::in_trouble(&mut text, &status.machines);
     text.finish()
 }

@@ -174,6 +174,10 @@ fn a_bad_file_stops_at_the_canary_and_a_good_one_reaches_the_baseline() {
     let servers = rack(site, 3);
     ok(site, "attrib --group rack firmware.bios=2.0 collective.monitor.firmware-drift=5s");
     check_reports(site, "the firmware of 3 nodes differs from its baseline");
+    assert!(site.json(&["status"])["health"].to_string().contains(r#""firmware-drift""#));
+    let metrics =
+        run(clean("curl").args(["-sf", "http://localhost/metrics", "--unix-socket"]).arg(site.socket())).good();
+    assert!(metrics.contains(r#"code="firmware-drift""#), "{metrics}");
     let failed = site.run(&["firmware", "rack", "update", &firmware_file(site, "bad")]);
     assert!(failed.code == 1 && failed.stderr.contains("the update failed"), "{failed:?}");
     assert_eq!(files(&servers), [1, 0, 0]);

@@ -3,13 +3,14 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use collective_api::{ErrorCode, Request, SiteState, call};
+use collective_api::{ErrorCode, MemberStatus, Request, SiteState, call};
 use collective_types::count::count;
 use collective_types::name::MemberName;
 use collective_types::roster::Role;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, member, refuse};
 use crate::membership::for_each_member;
+use crate::prompts::is_interactive;
 use crate::stranded::note_stranded;
 use crate::timeouts::EPOCH_TIMEOUT;
 
@@ -24,11 +25,40 @@ pub(crate) struct DrainArgs {
     /// Cancel running actions instead of waiting for them
     #[arg(long)]
     now: bool,
+    /// Do not ask, even if no member would be left to manage nodes
+    #[arg(short, long)]
+    yes: bool,
 }
 
 /// Drains the members one after the other.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: DrainArgs) -> Result<u8, Failure> {
+    if !args.yes && is_interactive(cx) {
+        confirm_last_managers(cx, &args.member)?;
+    }
     for_each_member(cx, &args.member, |cx, name| drain(cx, name, args.now))
+}
+
+/// Asks before the last members that can manage nodes are drained.
+fn confirm_last_managers(cx: &mut Context<'_, '_>, expression: &str) -> Result<(), Failure> {
+    // The drain itself reports a wrong name.
+    let Some(chosen) = cx.call_optional(call::Members { expression: Some(expression.to_owned()) }, ANSWER_TIMEOUT)
+    else {
+        return Ok(());
+    };
+    let all = cx.call(call::Members { expression: None }, ANSWER_TIMEOUT)?.members;
+    let mut others = all.iter().filter(|member| chosen.members.iter().all(|it| it.name != member.name));
+    let nodes: usize = all.iter().map(|member| member.manages).sum();
+    if nodes == 0 || others.any(can_take_over) {
+        return Ok(());
+    }
+    if cx.confirm(&format!("No member would be left to manage {}. Continue?", count(nodes, "node")))? {
+        return Ok(());
+    }
+    Err(refuse(ErrorCode::NeedsForce, "nothing was changed", "confirm with --yes"))
+}
+
+fn can_take_over(member: &MemberStatus) -> bool {
+    member.state == "alive" && !member.draining && member.role != Role::Witness
 }
 
 /// Makes a member hand over its nodes, and waits until it has none. Unless they are cancelled `now`, running actions
@@ -66,8 +96,7 @@ fn note_last_of_site(cx: &mut Context<'_, '_>, name: &MemberName) -> Result<(), 
     let mut known = status.sites.iter().filter(|site| site.state != SiteState::Unreachable);
     let Some(site) = known.find(|site| site.members.contains(name)) else { return Ok(()) };
     let mut others = status.members.iter().filter(|other| other.name != *name && site.members.contains(&other.name));
-    if site.defined == 0 || others.any(|other| other.state == "alive" && !other.draining && other.role != Role::Witness)
-    {
+    if site.defined == 0 || others.any(can_take_over) {
         return Ok(());
     }
     let nodes = count(site.defined, "node");

@@ -48,7 +48,7 @@ fn status_with_machines(cx: &mut Context<'_, '_>) -> Result<Response, Failure> {
     let mut status = cx.call(call::Status, ANSWER_TIMEOUT)?;
     if status.data.nodes > 0 {
         match cx.call(call::Machines { nodes: None, each: false }, ANSWER_TIMEOUT) {
-            Ok(found) => status.machines = found.summary,
+            Ok(found) => status.add_machines(found.summary),
             Err(Failure::Refused(refusal)) if is_transient(&refusal) => {
                 cx.note(&format!("! node states and reservations are unavailable: {}", refusal.message))?;
             }

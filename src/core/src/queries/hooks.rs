@@ -8,12 +8,15 @@ use std::time::Duration;
 use collective_api::{ErrorCode, Refusal};
 use collective_db::internal_keys::HOOK_PREFIX;
 use collective_db::{Entity, Put};
+use collective_nodes::schema::SERVICE;
 use collective_protocols::liveness::Liveness;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Member;
 use collective_types::time::Instant;
 
 use crate::hooks::{BATCH_DIR, SERVICE_DIR, Source, is_hook_file};
+use crate::queries::boot::value_of;
+use crate::queries::lookups::some_of;
 use crate::queries::planner::Planner;
 use crate::queries::plans::PlannedWrite;
 use crate::view::CoreView;
@@ -85,6 +88,17 @@ impl Planner {
                 ));
             }
         };
+        if script.is_none() && hook.strip_prefix(SERVICE_DIR).is_some_and(|rest| rest.starts_with('/')) {
+            // Without its hook, a service could neither be stopped nor moved.
+            let attribute = format!("{SERVICE}{name}");
+            let users = self.values.nodes().filter(|node| !value_of(&self.values, node, &attribute).is_empty());
+            let users: Vec<_> = users.cloned().collect();
+            if !users.is_empty() {
+                let message = format!("nothing was removed: the hook {hook} runs a service of {}", some_of(&users));
+                let hint = format!("stop it first: collective attrib NODES --clear {attribute}");
+                return Err(Refusal::new(ErrorCode::ConditionFailed, message, hint));
+            }
+        }
         let put = Put::setting(format!("{HOOK_PREFIX}{hook}"), script.cloned());
         Ok(PlannedWrite { puts: vec![put], message, ..PlannedWrite::default() })
     }

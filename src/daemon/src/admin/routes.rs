@@ -498,7 +498,7 @@ async fn wrong_method(uri: Uri) -> HttpResponse {
 async fn metrics(State(api): State<Api>, caller: Caller) -> HttpResponse {
     match api.ask(Request::Status, &caller).await.whole() {
         Response::Status(mut status) => {
-            status.machines = api.machines(&caller).await;
+            status.add_machines(api.machines(&caller).await);
             ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], metrics::text(&status, &api.counts)).into_response()
         }
         other => answer(other),

@@ -111,6 +111,9 @@ impl Planner {
                     if is_group && !self.values.node_exists(&node) {
                         nodes.extend(nodes_of(&self.values, &format!("@{name}"))?);
                     } else {
+                        if !self.values.node_exists(&node) && text.split(',').any(|word| word.trim() == name) {
+                            self.refuse_mistyped_group(&name)?;
+                        }
                         nodes.insert(node);
                     }
                 }
@@ -127,6 +130,16 @@ impl Planner {
             return Err(Refusal::new(ErrorCode::BadData, format!("{text} selects no nodes"), hint));
         }
         Ok(nodes)
+    }
+
+    /// Refuses an undefined name that resembles a group, because the site would silently own none of that group's nodes.
+    fn refuse_mistyped_group(&self, name: &str) -> Result<(), Refusal> {
+        let groups: Vec<_> = self.values.groups().map(ToString::to_string).collect();
+        let Some(group) = collective_nodes::schema::nearest_name(name, groups.iter().map(String::as_str)) else {
+            return Ok(());
+        };
+        let hint = format!("did you mean the group {group}? If {name} is a node, define it first");
+        Err(Refusal::new(ErrorCode::NotFound, format!("{name} is neither a node nor a group"), hint))
     }
 
     /// Returns the IDs that were renamed into or out of these names, also those of removed nodes, which may return.
