@@ -7,9 +7,9 @@ pub(super) const FIRST_SCREEN: &str = "\
 Usage: collective [OPTIONS] COMMAND
 Status
   status           Show quorum, members and alerts; check is for Nagios
-  log              Show the audit log; --summary for a shift handover
+  log, jobs        Show the audit log; follow, pause and retry rollouts
 Node control (NODES is n1, rack1 or 'n[1-40]')
-  power NODES      Show or control the power: on, off, cycle, reset, shutdown
+  power NODES      Show or control the power: on, off, reboot, reset, cycle
   console NODE     Open the serial console; --log shows recorded output
   health NODES     Show hardware health; see also sensors, eventlog and monitor
   shell NODES CMD  Run a command over SSH; alive only pings

@@ -129,16 +129,16 @@ pub(super) fn prepare(
     })?;
     // R9: a member with an old disk is invited again. All that it has that others lack is set aside with its database.
     let is_replaced = core.view().removed().is_some() || core.view().has_old_disk();
+    // The member would admit itself and then give up its identity, which has the only vote.
+    if !is_replaced && core.view().has_invitation(token.id) {
+        let message = "this member created the invitation, so it cannot use it";
+        return Err(Refusal::new(ErrorCode::Exists, message, "run this command on the server that is to join"));
+    }
     if core.view().roster().len() > 1 && !is_replaced {
         let message = "this member already belongs to a collective";
         let hint = "if it has joined already, nothing is left to do: collective status; only to join another \
             collective, leave first: collective leave";
         return Err(Refusal::new(ErrorCode::Exists, message, hint));
-    }
-    // The member would admit itself and then give up its identity, which has the only vote.
-    if !is_replaced && core.view().has_invitation(token.id) {
-        let message = "this member created the invitation, so it cannot use it";
-        return Err(Refusal::new(ErrorCode::Exists, message, "run this command on the server that is to join"));
     }
     if !replace && !is_replaced && state::have_content(core.view().documents()) {
         let message = "joining would replace the nodes and groups that this member already has";

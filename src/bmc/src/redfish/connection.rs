@@ -47,11 +47,12 @@ impl Connection {
         if !is_expected {
             let found = fingerprint(&certificate);
             let what = match access.pin {
-                Some(_) => "the BMC's certificate is not the expected one. If it was replaced, trust the new one with",
-                None => "the BMC's certificate is not known yet. Verify its fingerprint, then trust it with",
+                Some(_) => "the BMC's certificate is not the expected one; if it was replaced",
+                None => "the BMC's certificate is not known yet; to trust it",
             };
+            let command = "collective run NODES certificate | collective node import -";
             return Err(BmcError::Refused(format!(
-                "{what}: collective attrib NODE pubkeys.tls_hardwaremanager={found}"
+                "{what}: {command} (this sets pubkeys.tls_hardwaremanager={found})"
             )));
         }
         Ok(Self { stream: BufReader::new(stream) })

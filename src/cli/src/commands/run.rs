@@ -492,7 +492,8 @@ impl Run {
         }
         let left = failures::what_is_left(ran, &self.order.action, &cx.typed, &self.order.nodes);
         // The same words would be refused again.
-        let is_mistyped = exit_code(ran) == ErrorCode::Usage.exit();
+        let is_mistyped = exit_code(ran) == ErrorCode::Usage.exit()
+            || trailing::has_misplaced_option(&cx.typed, &self.order.arguments);
         if let Some(next_step) = &self.next_step {
             cx.note(next_step)?;
         } else if changes && !is_mistyped {

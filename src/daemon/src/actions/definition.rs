@@ -567,7 +567,9 @@ fn time(key: &str, value: &Spanned<toml::Value>) -> Result<Duration, (Option<usi
 /// Returns how to correct a value of the wrong type, as an addition to the parser's message.
 fn correction(message: &str, found: &str) -> String {
     let plain = found.trim_matches('"');
-    if message.contains("expected a sequence") {
+    if message.contains("expected a sequence") && plain.contains(['&', '|', ';', '<', '>', '$', '`']) {
+        "; no shell runs a command, so write this line as a script that begins with #!/bin/sh".to_owned()
+    } else if message.contains("expected a sequence") {
         let words: Vec<_> = plain.split_whitespace().map(|word| format!("{word:?}")).collect();
         format!("; write a list of arguments: [{}]", words.join(", "))
     } else if message.contains("expected a string") && !found.contains(['\n', '[', '{']) {
