@@ -293,12 +293,10 @@ impl<'a> Request<'a> {
             None if class.starts_with(PXE_CLIENT) => 0,
             None => return None,
         };
-        let loader = match (architecture, is_secure) {
-            (0, _) => loaders::BIOS,
-            (7 | 9 | 16, false) => loaders::UEFI_X86_64,
-            (7 | 9 | 16, true) => loaders::SHIM_X86_64,
-            (11 | 19, false) => loaders::UEFI_ARM64,
-            (11 | 19, true) => loaders::SHIM_ARM64,
+        let loader = match architecture {
+            0 => loaders::BIOS,
+            7 | 9 | 16 => loaders::for_uefi(false, is_secure),
+            11 | 19 => loaders::for_uefi(true, is_secure),
             _ => return None,
         };
         let is_url = matches!(architecture, 16 | 19);

@@ -1,7 +1,11 @@
 //! Finds the boot loaders: those of the distribution's packages, and the files in the site's own directory.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::Path;
+use std::sync::Mutex;
+
+use crate::lock;
 
 pub(crate) const BIOS: &str = "undionly.kpxe";
 pub(crate) const UEFI_X86_64: &str = "ipxe.efi";
@@ -36,7 +40,44 @@ const SIGNED: [Loader; 4] = [
     ("grubaa64.efi", &["/usr/lib/grub/arm64-efi-signed/grubnetaa64.efi.signed"]),
 ];
 
+/// The known loaders that a machine has asked for in vain.
+static REQUESTED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+
+/// Opens a loader for a machine.
 pub(crate) fn open(name: &str) -> Option<File> {
+    let file = find(name);
+    if file.is_none() {
+        lock(&REQUESTED).extend(IPXE.iter().chain(&SIGNED).map(|(known, _)| *known).find(|known| *known == name));
+    }
+    file
+}
+
+/// Returns the loader with which a node boots by UEFI.
+pub(crate) const fn for_uefi(is_arm: bool, is_secure: bool) -> &'static str {
+    match (is_arm, is_secure) {
+        (false, false) => UEFI_X86_64,
+        (false, true) => SHIM_X86_64,
+        (true, false) => UEFI_ARM64,
+        (true, true) => SHIM_ARM64,
+    }
+}
+
+/// Returns which of these loaders, and of those that machines have asked for, are missing, each with where to get it.
+pub(crate) fn missing(mut needed: BTreeSet<&'static str>) -> Vec<String> {
+    needed.extend(lock(&REQUESTED).iter());
+    needed.into_iter().filter(|name| find(name).is_none()).map(advice).collect()
+}
+
+fn advice(name: &str) -> String {
+    let packages = match name {
+        _ if SIGNED.iter().any(|(known, _)| *known == name) => "shim-signed and grub-efi-ARCH-signed (Debian)",
+        UEFI_ARM64 => "ipxe (Debian 13), ipxe-bootimgs-aarch64 (RHEL) or ipxe-bootimgs (SUSE)",
+        _ => "ipxe (Debian) or ipxe-bootimgs (RHEL, SUSE)",
+    };
+    format!("the boot loader {name} is missing; install {packages}, or copy the file to {OWN_DIR}")
+}
+
+fn find(name: &str) -> Option<File> {
     // No name may lead out of the directory.
     if name.starts_with('.') || name.contains('/') {
         return None;
@@ -49,19 +90,28 @@ pub(crate) fn open(name: &str) -> Option<File> {
 
 /// Returns whether this machine has a shim with its GRUB.
 pub(crate) fn has_signed() -> bool {
-    let has = |name| open(name).is_some();
+    let has = |name| find(name).is_some();
     (has(SHIM_X86_64) && has("grubx64.efi")) || (has(SHIM_ARM64) && has("grubaa64.efi"))
 }
 
 pub(crate) fn warn_about_missing() {
-    for (name, _) in IPXE.iter().filter(|(name, _)| open(name).is_none()) {
-        eprintln!("boot loader {name} not found; install the iPXE package, or copy the file to {OWN_DIR}");
+    for advice in missing(IPXE.iter().map(|(name, _)| *name).collect()) {
+        eprintln!("{advice}");
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_loader_that_a_machine_has_asked_for_is_missing_until_it_is_there() {
+        for (name, _) in IPXE.iter().chain(&SIGNED) {
+            let is_there = open(name).is_some();
+            assert_eq!(missing(BTreeSet::new()).contains(&advice(name)), !is_there, "{name}");
+        }
+        assert_eq!(missing(BTreeSet::from(["other.efi"])).iter().filter(|it| it.contains("other.efi")).count(), 1);
+    }
 
     #[test]
     fn no_name_leads_out_of_the_directory() {

@@ -55,6 +55,9 @@ pub struct Status {
     /// Whether it has the loaders for Secure Boot.
     #[serde(default)]
     pub has_signed_loaders: bool,
+    /// Advice for each boot loader that it lacks, although a node needs it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_loaders: Vec<String>,
     /// What it does for the node in the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<crate::NodeStatus>,

@@ -43,6 +43,7 @@ pub(super) fn answer(service: &Service, request: &Request) -> Response {
     let mut status = service.store.status(catalog.member.to_string(), catalog.profiles.files());
     status.has_quorum = service.is_current();
     status.has_signed_loaders = loaders::has_signed();
+    status.missing_loaders = loaders::missing(needed_loaders(service));
     status.networks = service.options.networks.iter().map(ToString::to_string).collect();
     status.full_pools = service.leases.full().iter().map(ToString::to_string).collect();
     if request.parameter("architectures").is_some() {
@@ -54,6 +55,14 @@ pub(super) fn answer(service: &Service, request: &Request) -> Response {
     let node = node.and_then(|name| read(&service.table).by_name(name).cloned());
     status.node = node.map(|node| NodeStatus { offers: offers(service, &node), requests: service.recent.of(&node) });
     Response::line(200, serde_json::to_string(&status).unwrap_or_default())
+}
+
+/// Returns the loaders of the nodes that have a profile to boot. One that has not been heard yet counts as x86-64 with UEFI.
+fn needed_loaders(service: &Service) -> std::collections::BTreeSet<&'static str> {
+    let table = read(&service.table);
+    let booting = table.nodes().filter(|node| node.served && node.profile.is_some());
+    let is_arm = |node| service.recent.architecture_of(node) == Some("aarch64");
+    booting.map(|node| loaders::for_uefi(is_arm(node), node.secure_boot)).collect()
 }
 
 fn offers(service: &Service, node: &BootNode) -> Vec<Offer> {

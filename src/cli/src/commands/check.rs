@@ -26,6 +26,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
             if status.data.nodes > 0 {
                 status.health.extend(services(cx));
                 status.health.extend(pending_passwords(cx));
+                let missing = missing_loaders(cx, &status.members);
+                status.health.extend(missing);
             }
             evaluate_health(&status)
         }
@@ -58,6 +60,23 @@ fn services(cx: &mut Context<'_, '_>) -> Vec<Health> {
         // The user may not read nodes.
         Err(_) => Vec::new(),
     }
+}
+
+/// Returns a warning for each boot loader that a node needs, and that a boot service lacks.
+fn missing_loaders(cx: &mut Context<'_, '_>, members: &[collective_api::MemberStatus]) -> Vec<Health> {
+    let Some(mut profiles) = cx.call_optional(call::Profiles, ANSWER_TIMEOUT) else { return Vec::new() };
+    // A member that is down would only delay the check.
+    profiles.servers.retain(|name, _| members.iter().any(|member| member.name == *name && member.state == "alive"));
+    let mut found = Vec::new();
+    for (member, answer) in super::os::availability::poll_servers(cx, &profiles) {
+        found.extend(answer.into_iter().flat_map(|(_, status)| status.missing_loaders).map(|advice| Health {
+            code: "boot-loader-missing".to_owned(),
+            severity: "warning".to_owned(),
+            message: format!("{member}: {advice}"),
+            hint: String::new(),
+        }));
+    }
+    found
 }
 
 /// Returns a warning that names the nodes with an unfinished BMC password change.
