@@ -625,7 +625,27 @@ impl ActionResult {
         let lines = self.output.iter().enumerate();
         let of_stream = lines.filter(move |(at, _)| self.stderr.binary_search(at).is_ok() == on_stderr);
         // Machines often end the lines of their output with both CR and LF.
-        of_stream.map(|(_, line)| line.trim_end_matches('\r'))
+        of_stream.flat_map(|(_, lines)| lines.split('\n')).map(|line| line.trim_end_matches('\r'))
+    }
+
+    /// Joins adjacent lines of standard output into one element each, which takes far less memory for short lines.
+    /// Only [`Self::lines`] reads such a result correctly.
+    #[doc(hidden)]
+    pub fn pack(&mut self) {
+        let (lines, stderr) = (std::mem::take(&mut self.output), std::mem::take(&mut self.stderr));
+        let mut is_open = false;
+        for (at, line) in lines.iter().enumerate() {
+            let is_stderr = stderr.binary_search(&at).is_ok();
+            match self.output.last_mut() {
+                Some(packed) if is_open && !is_stderr => packed.extend(["\n", line]),
+                _ => {
+                    self.stderr.extend(is_stderr.then_some(self.output.len()));
+                    self.output.push(line.clone());
+                }
+            }
+            is_open = !is_stderr;
+        }
+        self.output.iter_mut().for_each(String::shrink_to_fit);
     }
 }
 

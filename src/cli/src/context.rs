@@ -102,6 +102,8 @@ pub(super) struct Dialer {
     command: String,
     /// The person who called sudo.
     user: Option<String>,
+    /// Whether results are printed as text, and not as their JSON.
+    prints_text: bool,
 }
 
 impl Dialer {
@@ -109,6 +111,9 @@ impl Dialer {
         let mut client = self.destination.connect().await?;
         client.set_command(&self.command);
         self.user.iter().for_each(|user| client.set_user(user));
+        if self.prints_text {
+            client.pack_output();
+        }
         Ok(client)
     }
 }
@@ -232,7 +237,12 @@ impl<'a, 'io> Context<'a, 'io> {
         // After `sudo su -`, a further `sudo` names root.
         let mut users = ["SUDO_USER", "DOAS_USER"].into_iter().filter_map(|name| self.environment.get(name));
         let user = users.find(|user| !matches!(user.as_str(), "" | "root")).cloned();
-        Dialer { destination: self.destination.clone(), command: self.command.clone(), user }
+        Dialer {
+            prints_text: !matches!(self.format, Format::Json | Format::Jsonl),
+            destination: self.destination.clone(),
+            command: self.command.clone(),
+            user,
+        }
     }
 
     /// Returns the name under which the daemon knows the user: `user@member`.

@@ -63,7 +63,10 @@ pub(crate) fn entries(result: &ActionResult) -> impl Iterator<Item = Entry<'_>> 
 /// Keeps those lines of the standard output for which `keep` is true, and all of standard error.
 pub(crate) fn keep_lines(result: &mut ActionResult, mut keep: impl FnMut(&str) -> bool) {
     let (lines, stderr) = (std::mem::take(&mut result.output), std::mem::take(&mut result.stderr));
-    for (at, line) in lines.into_iter().enumerate() {
+    // An element of a packed result has many lines.
+    let lines =
+        lines.iter().enumerate().flat_map(|(at, lines)| lines.split('\n').map(move |line| (at, line.to_owned())));
+    for (at, line) in lines {
         if stderr.contains(&at) {
             result.stderr.push(result.output.len());
         } else if !keep(&line) {

@@ -189,6 +189,7 @@ pub struct Client {
     user: Option<HeaderValue>,
     precondition: Option<HeaderValue>,
     undoes: Option<HeaderValue>,
+    packs_output: bool,
     /// The connection between two requests; `None` after a request that failed or was cancelled.
     connection: Option<Connection>,
 }
@@ -248,7 +249,17 @@ impl Client {
 
     fn over(connection: Connection, path: PathBuf, remote: Option<Remote>, read_only: bool) -> Self {
         let connection = Some(connection);
-        Self { path, remote, read_only, command: None, user: None, precondition: None, undoes: None, connection }
+        Self {
+            path,
+            remote,
+            read_only,
+            command: None,
+            user: None,
+            precondition: None,
+            undoes: None,
+            packs_output: false,
+            connection,
+        }
     }
 
     /// Sets the command of further requests, which the history of their changes shows.
@@ -264,6 +275,12 @@ impl Client {
     /// Sets or clears the precondition of further requests, as an undo plan names it.
     pub fn set_precondition(&mut self, precondition: Option<&str>) {
         self.precondition = precondition.and_then(|text| HeaderValue::from_str(text).ok());
+    }
+
+    /// Has long output of actions packed, for a caller that reads it only with `ActionResult::lines`.
+    #[doc(hidden)]
+    pub const fn pack_output(&mut self) {
+        self.packs_output = true;
     }
 
     /// Marks further requests as the undo of a change, which an undo plan names.
@@ -395,7 +412,7 @@ impl Client {
         let version = server.strip_prefix(SERVER_PREFIX).map(str::to_owned);
         let status = answer.status();
         let mut body = Limited::new(answer.into_body(), usize::try_from(DATABASE_BYTES_MAX).unwrap_or(usize::MAX));
-        let mut received = body::Body::default();
+        let mut received = body::Body::new(self.packs_output);
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|error| ClientError::Broken(error.to_string()))?;
             if let Some(data) = frame.data_ref() {
@@ -544,6 +561,7 @@ mod tests {
             user: None,
             precondition: None,
             undoes: None,
+            packs_output: false,
             connection: None,
             remote: None,
         };

@@ -67,19 +67,25 @@ fn housing<'a>(tree: &'a Tree, system: System<'a>) -> Option<Document<'a>> {
     }
     let managers = tree.apart(|| family::managers(tree, system)).0;
     let is_linked = |chassis: Document<'_>| system.document.leads_to("/Links/Chassis", chassis.path);
+    let is_bmc_board = |chassis: &Document<'_>| {
+        matches!(chassis.text("/ChassisType"), Some("Component" | "Module"))
+            && managers.iter().any(|manager| manager.leads_to("/Links/ManagerInChassis", chassis.path))
+    };
+    let is_only_card = |chassis: Document<'_>| {
+        chassis.text("/ChassisType") == Some("Card") && all.iter().all(|it| it.path == chassis.path || is_bmc_board(it))
+    };
     all.iter().copied().find(|chassis| {
         let is_shared = !system.owns(*chassis) || chassis.links("/Links/ComputerSystems").len() > 1;
         let is_of_board =
             !system.owns(*chassis) && system.boards.iter().any(|board| family::belongs_to(*chassis, *board));
-        let is_bmc_board = matches!(chassis.text("/ChassisType"), Some("Component" | "Module"))
-            && managers.iter().any(|manager| manager.leads_to("/Links/ManagerInChassis", chassis.path));
         // A card can be a whole node, as a DPU is. Other small chassis are components.
         let is_whole = !family::is_small(*chassis)
             || is_linked(*chassis)
+            || is_only_card(*chassis)
             || chassis.id() == system.document.id()
             || all.iter().any(|inner| is_linked(*inner) && family::is_in(*inner, *chassis));
         let is_of_several = is_shared && system.has_neighbours();
-        is_whole && !is_bmc_board && !is_of_board && !is_of_several
+        is_whole && !is_bmc_board(chassis) && !is_of_board && !is_of_several
     })
 }
 

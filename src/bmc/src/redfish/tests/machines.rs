@@ -280,3 +280,20 @@ fn the_controller_of_an_enclosure_has_sensors_but_no_power() {
     assert!(super::trouble(ask(&fake, "power")).starts_with("the BMC has no system"));
     assert_eq!(ask(&fake, "sensors"), said("Air: 20 degrees C"));
 }
+
+#[test]
+fn the_only_card_beside_the_board_of_the_bmc_is_the_node() {
+    let fake = Fake::good();
+    let link = |path: &str| json!({ "@odata.id": path });
+    let mut state = fake.state();
+    state.edit(SYSTEM, "/Model", Value::Null);
+    state.edit("/redfish/v1/Chassis/1U", "/ChassisType", "Component".into());
+    state.edit("/redfish/v1/Chassis/1U", "/Model", "Mezzanine".into());
+    state.edit("/redfish/v1/Managers/BMC", "/Links", json!({ "ManagerInChassis": link("/redfish/v1/Chassis/1U") }));
+    let card = json!({ "ChassisType": "Card", "Model": "DPU", "Links": { "ComputerSystems": [link(SYSTEM)] } });
+    state.documents.insert("/card".to_owned(), card);
+    let all = json!({ "Members": [link("/redfish/v1/Chassis/1U"), link("/card")] });
+    state.documents.insert("/redfish/v1/Chassis".to_owned(), all);
+    drop(state);
+    assert_eq!(ask(&fake, "inventory model"), said("model: DPU"));
+}
