@@ -4,6 +4,7 @@
 //! A program that only talks to the daemon can depend on `collective-client` alone.
 //!
 //! Every public path of an earlier release is still here. A renamed item keeps its old name as a hidden alias.
+//! What the documentation does not show is internal, and may change in any release.
 
 #[doc(inline)]
 pub use {

@@ -106,7 +106,7 @@ pub(super) enum LoopEvent {
 
 /// The event loop of one session, with everything that it owns.
 #[derive(Debug)]
-pub(super) struct Driver {
+pub(super) struct EventLoop {
     core: Core,
     machine: Arc<dyn Machine>,
     /// Handed over when the session ends.
@@ -178,7 +178,7 @@ pub(super) struct Driver {
     fatal: Option<StoreError>,
 }
 
-impl Driver {
+impl EventLoop {
     /// Starts a session: opens the network and starts the core.
     ///
     /// # Errors

@@ -64,7 +64,7 @@ use crate::admin::{AdminSockets, Counts, ServerCertificate, ServerThread};
 pub use announce::ANNOUNCE_FLAG;
 use auto_join::Joining;
 pub use demo::demo;
-use driver::{Driver, Ended};
+use driver::{Ended, EventLoop};
 pub use handler::PendingRequest;
 pub use init_process::run_as_first_process;
 use machine::{Host, Machine};
@@ -207,7 +207,7 @@ async fn run_sessions(
             biased;
             // Starting may wait for something that never answers, such as a name server.
             () = stop.clone() => return Ok(()),
-            driver = Driver::begin(config, machine.clone(), next, joining.clone()) => driver.context("cannot start the daemon")?,
+            driver = EventLoop::begin(config, machine.clone(), next, joining.clone()) => driver.context("cannot start the daemon")?,
         };
         if let Some(ready) = ready.take() {
             let _ = ready.send(driver.address());

@@ -11,7 +11,7 @@ use collective_types::time::Now;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::Driver;
+use super::EventLoop;
 use crate::handler::PendingRequest;
 
 /// How long one batch may take before the log mentions it. The fastest profile renews leases every 167 ms.
@@ -45,7 +45,7 @@ impl Batching {
     }
 }
 
-impl Driver {
+impl EventLoop {
     /// Passes an event to the core. Its effects follow at once, or with [`Self::complete_batch`] if it may share a batch.
     pub(super) fn handle(&mut self, event: Event) {
         let is_alone = !self.core.view().may_share_batch(&event);

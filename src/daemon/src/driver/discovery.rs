@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 
-use super::{Driver, LoopEvent, internal};
+use super::{EventLoop, LoopEvent, internal};
 use crate::admin::RequestOrigin;
 use crate::discovery::merge::merge;
 use crate::discovery::scan::{Scanned, scan};
@@ -47,7 +47,7 @@ pub(crate) enum DiscoveryEvent {
     AdoptionEnded,
 }
 
-impl Driver {
+impl EventLoop {
     pub(super) fn on_discovery_request(&mut self, asked: PendingRequest) {
         let PendingRequest { request, mut answer, .. } = asked;
         let Some(me) = self.core.view().name() else {

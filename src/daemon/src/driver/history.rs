@@ -12,7 +12,7 @@ use collective_types::name::MemberName;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use super::{Driver, LoopEvent};
+use super::{EventLoop, LoopEvent};
 use crate::handler::PendingRequest;
 
 /// How often a member looks whether it lacks something.
@@ -89,7 +89,7 @@ struct Copying {
     to_loop: mpsc::UnboundedSender<LoopEvent>,
 }
 
-impl Driver {
+impl EventLoop {
     /// Tells the core what the history has lost on the disk since the last look.
     pub(super) fn note_losses(&mut self, on_disk: BTreeMap<u8, u64>) {
         let losses = self.past_watch.take_losses(on_disk);

@@ -6,7 +6,7 @@ use collective_core::hooks::Source;
 use collective_db::ShardId;
 use collective_types::time::Instant;
 
-use super::Driver;
+use super::EventLoop;
 
 /// An event about another member, for whose hooks it is not known yet who runs them.
 #[derive(Debug)]
@@ -16,7 +16,7 @@ pub(super) struct Undecided {
     since: Instant,
 }
 
-impl Driver {
+impl EventLoop {
     /// Passes the shared actions and hooks on, if the settings have changed.
     pub(super) fn share_definitions(&mut self) {
         let digest = Some(self.core.view().documents().digest(ShardId::SETTINGS));

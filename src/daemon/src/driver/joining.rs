@@ -9,11 +9,11 @@ use collective_types::roster::Roster;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::{Driver, LoopEvent, internal};
+use super::{EventLoop, LoopEvent, internal};
 use crate::join_handshake::{self, ENROL_WITHIN, Enrolled};
 use crate::state::{self, PendingJoin, State};
 
-impl Driver {
+impl EventLoop {
     /// Answers `gencert` without `--rotate`, which leaves the key as it is.
     pub(super) fn keeps_its_key(&self) -> Response {
         let Some(me) = self.core.view().name() else { return internal("this member has no name").into() };

@@ -14,7 +14,7 @@ use collective_protocols::message::{Channel, Hello, Message};
 use collective_types::identity::Fingerprint;
 use tokio::time::Instant;
 
-use super::{Driver, GossipKit, LoopEvent, publish};
+use super::{EventLoop, GossipKit, LoopEvent, publish};
 use crate::join_handshake;
 
 /// How long to wait before restarting gossip.
@@ -39,7 +39,7 @@ impl RouteWatch {
     }
 }
 
-impl Driver {
+impl EventLoop {
     /// Notifies the core of where the members with several addresses are reachable.
     pub(super) fn note_routes(&mut self) {
         let routes = self.net.routes();
@@ -207,7 +207,7 @@ mod tests {
         });
         let machine: Arc<dyn Machine> = Arc::new(Host::default());
         let state = State::open(&config, machine.as_ref()).expect("a new member");
-        let mut driver = Driver::begin(&config, machine, state, Joining::default()).await.expect("a new life");
+        let mut driver = EventLoop::begin(&config, machine, state, Joining::default()).await.expect("a new life");
         let before = driver.gossip_kit.config.generation;
 
         driver.gossip.shutdown().await;

@@ -12,7 +12,7 @@ use collective_types::name::NodeName;
 use collective_types::time::{Instant, millis};
 use tokio::sync::{Semaphore, oneshot};
 
-use super::{Driver, LoopEvent, internal};
+use super::{EventLoop, LoopEvent, internal};
 use crate::actions::check_script;
 use crate::admin::ServerCertificate;
 use crate::file_scan::Found;
@@ -48,7 +48,7 @@ async fn with_permit(permits: &Semaphore, work: impl FnOnce() + Send + 'static) 
     let _ = tokio::task::spawn_blocking(work).await;
 }
 
-impl Driver {
+impl EventLoop {
     pub(super) fn on_request(&mut self, mut asked: PendingRequest) {
         // What another member would answer for itself, this one answers for itself.
         if let Request::At { member, question } = &asked.request

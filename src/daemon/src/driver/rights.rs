@@ -9,10 +9,10 @@ use tokio::sync::oneshot;
 
 use super::discovery::Gatherer;
 use super::requests::in_background;
-use super::{Driver, LoopEvent};
+use super::{EventLoop, LoopEvent};
 use crate::handler::PendingRequest;
 
-impl Driver {
+impl EventLoop {
     /// Handles a request from a client.
     ///
     /// A right may have been revoked and a secret replaced, so such requests pass the read barrier first (R14). So does an

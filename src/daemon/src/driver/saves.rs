@@ -4,10 +4,10 @@ use collective_core::event::{Event, Ticket};
 use collective_db::SnapshotDraft;
 use collective_store::{Report, StoredRecord};
 
-use super::{Driver, LoopEvent, SAVE_AGAIN};
+use super::{EventLoop, LoopEvent, SAVE_AGAIN};
 use crate::persist;
 
-impl Driver {
+impl EventLoop {
     pub(super) fn save(&mut self, ticket: Ticket, records: Vec<collective_protocols::record::Record>) {
         let records: Vec<_> = records.into_iter().flat_map(persist::encode).collect();
         if self.held_back.is_empty() {
@@ -115,7 +115,7 @@ mod tests {
         });
         let machine: Arc<dyn Machine> = Arc::new(Host::default());
         let state = State::open(&config, machine.as_ref()).expect("a new member");
-        let mut driver = Driver::begin(&config, machine, state, Joining::default()).await.expect("a new life");
+        let mut driver = EventLoop::begin(&config, machine, state, Joining::default()).await.expect("a new life");
         let asked = PendingRequest::default();
         let (home, _) = driver.storage.take().expect("a session has its storage");
         driver.storage = Some((home, Box::new(asked.clone())));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use collective_config::SetupItem;
 use collective_types::time::Instant;
 
-use super::Driver;
+use super::EventLoop;
 
 /// After this time without a poll, the boot service counts as stopped. A restart takes less.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
@@ -42,7 +42,7 @@ impl BootPolls {
     }
 }
 
-impl Driver {
+impl EventLoop {
     /// Returns whether this member has each item of the setup, except for those that are unknown or ignored.
     pub(super) fn local_setup(&mut self) -> BTreeMap<String, bool> {
         // A simulated machine has no setup.

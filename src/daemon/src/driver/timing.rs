@@ -2,9 +2,9 @@
 
 use collective_config::{Config, Profile};
 
-use super::Driver;
+use super::EventLoop;
 
-impl Driver {
+impl EventLoop {
     /// Reconfigures the network and gossip if the roster has a new timing.
     pub(super) fn follow_timing(&mut self) {
         let timing = self.core.view().roster().timing;
