@@ -94,7 +94,7 @@ fn a_backup_is_not_called_a_damaged_inventory_nor_a_new_node_unknown() {
 
 #[test]
 fn a_command_that_would_strand_nodes_or_services_is_stopped() {
-    let site = crate::test_member::TestMember::on_loopback("mgt1");
+    let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "n1"]);
     site.ok(&["group", "define", "frankfurt", "nodes=n1"]);
     site.ok(&["wait", "--managed"]);
@@ -109,7 +109,7 @@ fn a_command_that_would_strand_nodes_or_services_is_stopped() {
     site.ok(&["attrib", "--group", "frankfurt", "--clear", "collective.service.web"]);
     site.ok(&["hooks", "remove", "service.d/web"]);
 
-    let declined = crate::power::at_terminal(&site, "drain everything", "n\n");
-    assert!(declined.stdout.contains("No member would be left to manage 1 node"), "{declined:?}");
+    let (_, declined) = crate::power::at_terminal(&site, "drain everything", "n\n");
+    assert!(declined.contains("No member would be left to manage 1 node"), "{declined:?}");
     assert_eq!(site.member("mgt1")["manages"], 1);
 }

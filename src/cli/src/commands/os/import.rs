@@ -18,7 +18,6 @@ use super::progress::ProgressLine;
 use super::publish::{Publisher, temporary_dir};
 use super::readiness::require_architecture;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
-use crate::format::fold_for_people;
 use crate::render::shortened;
 use crate::timeouts::MANY_TIMEOUT;
 
