@@ -36,10 +36,9 @@ class Member:
     def __init__(self, home: Path, name: str = "mgt1") -> None:
         home.mkdir(exist_ok=True)
         self.home = home
-        flags = ["--name", name, "--listen", "127.0.0.1:0", "--config", self.file("empty.toml", "")]
-        flags += ["--state-dir", f"{home}/state", "--runtime-dir", f"{home}/run"]
+        command = ["env", f"BIN={BIN}", Path(__file__).with_name("start-member"), home, name, "127.0.0.1:0"]
         with open(home / "log", "w") as log:
-            self.daemon = subprocess.Popen([f"{BIN}/collectived", *flags], stderr=log, preexec_fn=hold_memory)  # noqa: PLW1509
+            self.daemon = subprocess.Popen(command, stderr=log, preexec_fn=hold_memory)  # noqa: PLW1509
 
     def __enter__(self) -> "Member":  # noqa: PYI034
         while self.run("node", "list").returncode != 0:

@@ -9,6 +9,7 @@ refused with upgrade advice, and their data must survive when they are upgraded.
 """
 
 import itertools
+import json
 import os
 import socket
 import subprocess
@@ -41,14 +42,13 @@ class Member:
         self.name, self.home, self.programs = name, lab / name, OLD
         self.daemon: subprocess.Popen[bytes] | None = None
         self.home.mkdir()
-        (self.home / "empty.toml").touch()
         with socket.socket(type=socket.SOCK_DGRAM) as probe:
             probe.bind(("127.0.0.1", 0))
             self.port = probe.getsockname()[1]
 
     def command(self, programs: Path) -> list[str]:
-        flags = ["--name", self.name, "--listen", f"127.0.0.1:{self.port}", "--config", f"{self.home}/empty.toml"]
-        return [f"{programs}/collectived", *flags, "--state-dir", f"{self.home}/state", "--runtime-dir", f"{self.home}/run"]
+        starter = str(Path(__file__).with_name("start-member"))
+        return ["env", f"BIN={programs}", starter, str(self.home), self.name, f"127.0.0.1:{self.port}"]
 
     def start(self, programs: Path, ready: str = "wait --quorum") -> None:
         """Starts the daemon, and waits until the command `ready` succeeds."""
@@ -194,6 +194,46 @@ def check_rolling_upgrade(members: list[Member], spare: Member) -> None:
     verify_backup(first.home / "backup.tar", spare, backed_up)
 
 
+def check_upgrade_with_site(members: list[Member], is_site_first: bool) -> None:
+    """Upgrades a collective whose last member is a site, while a job runs and clients write."""
+    first, _, _, branch = members
+    set_up(members[:3], OLD)
+    branch.start(OLD)
+    assert join(branch, first).returncode == 0
+    first.expect("node define fra[1-3]")
+    first.expect("site add fra --members mgt4 --nodes fra[1-3]")
+    calls = first.home / "calls"
+    action = first.home / "mark.toml"
+    action.write_text(f'command = ["/bin/sh", "-c", "echo $0 >>{calls}", "{{node}}"]')
+    first.expect(f"action add {action}")
+    first.expect("wait --converged --managed")
+    job = json.loads(first.expect("-o json run --detach --at-once 1 --every 1s n[1-40] mark"))["jobs"][0]["id"]
+
+    clients, finished = [Client(member) for member in members[:3]], threading.Event()
+    with ThreadPoolExecutor(len(clients)) as pool:
+        workers = [pool.submit(client.work, finished) for client in clients]
+        try:
+            for member in reversed(members) if is_site_first else members:
+                member.stop()
+                member.start(NEW)
+                for observer in members:
+                    observer.expect("wait --managed")
+                branch.expect(f"attrib fra1 custom.{member.name}=kept")
+                wait_for_more([client.writes for client in clients])
+        finally:
+            finished.set()
+    for worker in workers:
+        worker.result()
+    first.expect(f"jobs watch {job}")
+    assert sorted(calls.read_text().split()) == sorted(f"n{number}" for number in range(1, 41))
+    for member in members:
+        member.expect("wait --converged --managed")
+        assert member.expect("attrib fra1 custom").count("kept") == len(members)
+        for client in clients:
+            client.verify(member)
+    print(f"site {'first' if is_site_first else 'last'}: {sum(len(client.writes) for client in clients)} writes kept, the job ran once")
+
+
 def check_joining(founder: Member, joiner: Member, programs: tuple[Path, Path]) -> None:
     """Lets one release join a single member of the other. One of the last release has not migrated its documents yet."""
     founder.start(programs[0])
@@ -251,6 +291,9 @@ def check_skipped_release(members: list[Member], spare: Member, programs: Path) 
 def main() -> None:
     with laboratory(4) as members:
         check_rolling_upgrade(members[:3], members[3])
+    for is_site_first in True, False:
+        with laboratory(4) as members:
+            check_upgrade_with_site(members, is_site_first)
     for programs in (OLD, NEW), (NEW, OLD):
         with laboratory(2) as (founder, joiner):
             check_joining(founder, joiner, programs)

@@ -9,6 +9,7 @@ import tempfile
 import time
 
 BIN = os.path.abspath(os.environ.get("BIN", "target/release"))
+START_MEMBER = os.path.abspath(f"{os.path.dirname(__file__)}/../../tests/start-member")
 
 
 def apart():
@@ -59,8 +60,7 @@ class Site:
     def start(self, n):
         home = f"{self.lab}/mgt{n}"
         os.makedirs(home, exist_ok=True)
-        words = ["ip", "netns", "exec", f"m{n}", f"{BIN}/collectived", "--name", f"mgt{n}", "--listen", f"10.77.0.{n}:7461"]
-        words += ["--state-dir", f"{home}/state", "--runtime-dir", f"{home}/run"]
+        words = ["ip", "netns", "exec", f"m{n}", "env", f"BIN={BIN}", START_MEMBER, home, f"mgt{n}", f"10.77.0.{n}:7461"]
         self.daemons[n] = subprocess.Popen(words, stderr=open(f"{home}/log", "a"))
 
     def on(self, n, *words, person=None):

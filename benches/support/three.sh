@@ -1,7 +1,6 @@
 # Three members on loopback with the same nodes: sourced by the scripts in benches/.
 #
-# $lab holds their directories, and `on MEMBER ...` runs the command line on one of them. They end with the script. $wrap
-# is a command to start them with.
+# $lab holds their directories, and `on MEMBER ...` runs the command line on one of them. They end with the script.
 bin=${BIN:-target/release}
 lab=$(mktemp -d)
 port=$((20000 + RANDOM % 20000))
@@ -13,8 +12,7 @@ on() { "$bin/collective" --socket "$lab/$1/run/admin.sock" "${@:2}"; }
 # Starts a member, at the same address each time.
 start() {
     mkdir -p "$lab/$1"
-    ${wrap:-} "$bin/collectived" --name "$1" --listen "127.0.0.1:$((port + ${1#mgt}))" --state-dir "$lab/$1/state" \
-        --runtime-dir "$lab/$1/run" 2>>"$lab/$1/log" &
+    BIN=$bin "$(dirname "${BASH_SOURCE[0]}")/../../tests/start-member" "$lab/$1" "$1" "127.0.0.1:$((port + ${1#mgt}))" 2>>"$lab/$1/log" &
     members[$1]=$!
 }
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Self, TypeVar
 
 BIN = Path(os.environ.get("BIN", "target/debug")).resolve()
+START_MEMBER = Path(__file__).resolve().parent.parent / "start-member"
 NETWORK = "10.88.0.0/16"
 PATIENCE_SECONDS = 300
 T = TypeVar("T")
@@ -145,7 +146,7 @@ class Member(Host):
             f'state_dir = "{self.home}/state"\nruntime_dir = "{self.home}/run"\n'
             + (f'boot_pool = "{pool}"\n' if pool else "")
         )
-        self.daemon = self.spawn("daemon", BIN / "collectived", "--config", config)
+        self.daemon = self.spawn("daemon", "env", f"BIN={BIN}", START_MEMBER, self.home, self.name, f"{self.address}:7461")
         self.service = self.spawn(
             "boot", BIN / "collective", "os", "serve", "--config", config, "--state-dir", self.home / "boot"
         )
