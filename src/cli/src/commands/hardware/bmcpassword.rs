@@ -54,7 +54,11 @@ pub(crate) fn bmcpassword(cx: &mut Context<'_, '_>, args: BmcpasswordArgs) -> Re
         None => run.ask(cx, &order)?,
     };
     credit_shared_accounts(&mut ran);
-    run.finish(cx, &ran)
+    let code = run.finish(cx, &ran)?;
+    if !cx.is_confluent && ran.results.iter().any(|result| result.status == Some(0)) {
+        cx.note("earlier backups have the old passwords; take a new one: collective backup FILE")?;
+    }
+    Ok(code)
 }
 
 /// Passes the password in a secret attribute, because the audit log records the arguments of an action.
