@@ -1,0 +1,139 @@
+#!/usr/bin/env python3
+"""Measures the morning after a power cut: all nodes boot at once, until each is running with its secrets.
+
+usage: BIN=target/release benches/power-cut.py ROOT
+
+ROOT is a root file system, such as that of packaging/examples/images/debian-compute. NODES (1000) makes a run shorter. It needs
+root and sshd. A node is a source address that sends the requests of a boot. One real sshd answers for all nodes, and only stores
+what it receives. The baseline is `ssh` with 64 logins at a time, which sends the same bytes.
+"""
+
+import http.client
+import json
+import os
+import re
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests/boot"))
+from network import Lab, Member, run, until
+
+NODES = range(int(os.environ.get("NODES", "1000")))
+NODE_NETWORK, SWITCH = "10.88.64.0/18", "10.88.0.250"
+RATIO_MAX = 1.5
+
+
+def address(number: int) -> str:
+    return f"10.88.{64 + number // 250}.{1 + number % 250}"
+
+
+def start_sshd(lab: Lab, authority: str) -> None:
+    for key in "host", "plain":
+        run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", lab.dir / key)
+    (lab.dir / "received").mkdir()
+    (lab.dir / "authorized").write_text(f"cert-authority {authority}\n{(lab.dir / 'plain.pub').read_text()}")
+    (lab.dir / "sshd_config").write_text(
+        f"HostKey {lab.dir}/host\nAuthorizedKeysFile {lab.dir}/authorized\nStrictModes no\nMaxStartups 2000\nPidFile none\n"
+        f'LogLevel ERROR\nForceCommand set -- $SSH_CONNECTION; exec cat >"{lab.dir}/received/$3"\n'
+    )
+    Path("/run/sshd").mkdir(exist_ok=True)
+    lab.switch.spawn("sshd", "/usr/sbin/sshd", "-De", "-f", lab.dir / "sshd_config")
+    until("sshd listens", lambda: run("ssh-keyscan", "-t", "ed25519", address(0), check=False))
+
+
+def prepare(lab: Lab, first: Member, root: str) -> None:
+    rows = [f"n{n},02:00:00:00:{n >> 8:02x}:{n & 255:02x},{address(n)}\n" for n in NODES]
+    (lab.dir / "nodes.csv").write_text("node,net.hwaddr,net.ipv4_address\n" + "".join(rows))
+    first.collective("node", "import", lab.dir / "nodes.csv")
+    key = lab.dir / "overlay/etc/munge/munge.key"
+    key.parent.mkdir(parents=True)
+    key.write_bytes(os.urandom(1024))
+    key.chmod(0o400)
+    first.collective("os", "import", "compute", root, "--overlay", lab.dir / "overlay")
+    # Nobody starts these boots, so the nodes must be trusted in advance.
+    first.collective("attrib", "--group", "everything", "deployment.apiarmed=continuous", "--yes")
+    first.collective("deploy", "everything", "compute", "--prepare", "--yes")
+    first.collective("wait", "--converged", "--managed", "--timeout", "5m")
+
+
+def boot(member: Member, number: int, host_key: str) -> int:
+    """Boots one node, and returns how many of its requests have failed."""
+    failures = 0
+
+    def send(path: str, body: str | None = None) -> str:
+        nonlocal failures
+        while True:
+            connection = http.client.HTTPConnection(member.address, 7463, timeout=600, source_address=(address(number), 0))
+            try:
+                connection.request("GET" if body is None else "POST", path, body)
+                response = connection.getresponse()
+                text = response.read().decode()
+            except OSError as error:
+                text = str(error)
+            else:
+                if response.status == 200:
+                    return text
+            finally:
+                connection.close()
+            failures += 1
+            if number % 100 == 0:
+                print(f"  n{number}: {text.strip()}", flush=True)
+            time.sleep(5)
+
+    while not (own := re.search(r"collective\.self=(\S+)", send("/boot"))):
+        time.sleep(5)
+    send(f"{own[1]}/overlay.sh")
+    send(f"{own[1]}/hostkey", host_key)
+    send(f"{own[1]}/state", "running")
+    return failures
+
+
+def send_plainly(lab: Lab, first: Member, number: int) -> None:
+    options = ["-oBatchMode=yes", f"-oUserKnownHostsFile={lab.dir}/known", "-oIdentitiesOnly=yes", "-i", f"{lab.dir}/plain"]
+    command = ["nsenter", f"--net=/run/netns/{first.namespace}", "ssh", *options, f"root@{address(number)}", "sh"]
+    subprocess.run(command, input=(lab.dir / "received" / address(number)).read_bytes(), check=True)
+
+
+def main() -> int:
+    with Lab() as lab:
+        lab.switch.enter()
+        members = lab.start_members(3)
+        first = members[0]
+        lab.switch.ip(f"route add local {NODE_NETWORK} dev lo")
+        for member in members:
+            member.ip(f"route add {NODE_NETWORK} via {SWITCH}")
+        prepare(lab, first, sys.argv[1])
+        start_sshd(lab, first.collective("os", "ca").strip())
+        host_key = (lab.dir / "host.pub").read_text()
+        (lab.dir / "known").write_text(f"* {host_key}")
+
+        began = time.monotonic()
+        with ThreadPoolExecutor(len(NODES)) as pool:
+            failures = sum(pool.map(lambda number: boot(members[number % 3], number, host_key), NODES))
+        own = time.monotonic() - began
+        nodes = json.loads(first.collective("deploy", "everything", "-o", "json"))["nodes"]
+        running = sum(node["phase"] == "running" for node in nodes)
+        with_secrets = sum(b"munge.key" in path.read_bytes() for path in (lab.dir / "received").iterdir())
+        losses = sum(log.read_text().count("quorum is lost") for log in lab.dir.glob("*-daemon.log"))
+
+        began = time.monotonic()
+        with ThreadPoolExecutor(64) as pool:
+            list(pool.map(lambda number: send_plainly(lab, first, number), NODES))
+        plain = time.monotonic() - began
+    results = [
+        (running == with_secrets == len(NODES), f"{running} nodes are running, {with_secrets} have their secrets"),
+        (failures == 0, f"{failures} requests failed"),
+        (losses == 0, f"quorum was lost {losses} times"),
+        (own <= plain * RATIO_MAX, f"{own:.0f} s, ssh {plain:.0f} s: {own / plain:.2f} times (target: {RATIO_MAX})"),
+    ]
+    for is_met, text in results:
+        print("ok    " if is_met else "MISSED", text)
+    return int(not all(is_met for is_met, _ in results))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
