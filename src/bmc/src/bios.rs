@@ -93,7 +93,7 @@ fn show(selection: &str, access: &Access, machine: &mut Machine<'_>) -> Result<A
             wanted.insert(name, value.as_str());
         } else if selection.is_empty() {
             let text = format!("{typed}: no such setting (desired: {value})");
-            found.push(Line::Item { text, value: json!({ "setting": typed, "desired": value }) });
+            found.push(Line::Item { text, value: json!({ "setting": typed, "desired": value, "drifts": true }) });
         }
     }
     found.extend(names.into_iter().map(|name| line(&bios, name, wanted.get(name).copied())));
@@ -135,14 +135,17 @@ fn line(bios: &Bios, name: &str, desired: Option<&str>) -> Line {
     }
     let value = json!({
         "setting": name, "current": text_of(current), "pending": pending, "desired": desired,
-        "identifies_machine": identifies_machine(name),
+        "drifts": desired.is_some_and(|desired| !is_same(current, desired)), "identifies_machine": identifies_machine(name, current),
     });
     Line::Item { text, value }
 }
 
 /// Returns `NAME=VALUE` for the settings that other machines may share.
 fn assignments(bios: &Bios, names: &[&str], registry: Option<&Registry>) -> String {
-    let is_shared = |name: &&&str| !identifies_machine(name) && registry.is_none_or(|it| it.is_shared(name));
+    let is_shared = |name: &&&str| {
+        let is_writable = registry.map_or_else(|| !looks_read_only(name), |registry| registry.is_shared(name));
+        is_writable && !identifies_machine(name, &bios.current[**name])
+    };
     let values = names.iter().filter(is_shared).map(|name| (attribute_key(name), text_of(&bios.current[*name])));
     lines(values.filter(|(_, value)| !value.is_empty()).map(|(name, value)| format!("{name}={value}")))
 }
@@ -185,12 +188,22 @@ fn is_secret(name: &str, value: &Value) -> bool {
     value.is_null() || (is_text && SECRETS.iter().any(|part| plain(name).contains(part)))
 }
 
-fn identifies_machine(name: &str) -> bool {
+fn identifies_machine(name: &str, value: &Value) -> bool {
     let words = plain(name);
-    // Lenovo names the settings of a NIC after its MAC address.
-    let parts: Vec<_> = name.split(|letter: char| !letter.is_ascii_alphanumeric()).collect();
+    let is_named_so = name.ends_with("Ip") || name.ends_with("IP") || IDENTITY.iter().any(|part| words.contains(part));
+    // Lenovo names the settings of a NIC after its MAC address, and boot orders list such addresses.
+    is_named_so || has_address(name) || has_address(&text_of(value))
+}
+
+/// Returns whether a text contains a MAC address or a UUID, whose last part has twelve digits, too.
+fn has_address(text: &str) -> bool {
+    let parts: Vec<_> = text.split(|letter: char| !letter.is_ascii_alphanumeric()).collect();
     let is_hex = |part: &str, digits: usize| part.len() == digits && part.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let has_mac = parts.windows(6).any(|run| run.iter().all(|part| is_hex(part, 2)))
-        || parts.iter().any(|part| is_hex(part.trim_start_matches("MAC"), 12));
-    has_mac || name.ends_with("Ip") || name.ends_with("IP") || IDENTITY.iter().any(|part| words.contains(part))
+    parts.windows(6).any(|run| run.iter().all(|part| is_hex(part, 2)))
+        || parts.iter().any(|part| is_hex(part.trim_start_matches("MAC"), 12))
+}
+
+/// Returns whether a setting only describes the hardware, as far as its name shows. A registry knows better.
+fn looks_read_only(name: &str) -> bool {
+    ["version", "firmware", "brand", "modelname"].iter().any(|end| plain(name).ends_with(end))
 }

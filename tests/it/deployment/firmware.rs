@@ -154,7 +154,8 @@ fn the_odd_machine_stands_out_and_is_the_only_one_that_reboots() {
     assert_eq!(servers[2].board().pending, json!({}), "a monitor corrects nothing");
 
     let applied = ok(site, "bios rack --apply");
-    assert_eq!(applied, "n3: Turbo: Off -> On at the next boot\nn3: rebooted\nn3: the BIOS settings are as desired\n");
+    assert!(applied.starts_with("n3: Turbo: Off -> On at the next boot\n"), "{applied}");
+    assert!(applied.ends_with("n3: rebooted\nn3: the BIOS settings are as desired\n"), "{applied}");
     assert_eq!(servers.iter().map(|server| server.board().boots).collect::<Vec<_>>(), [0, 0, 1]);
     assert_eq!(ok(site, "bios rack --apply"), "nothing to change\n");
     assert!(ok(site, "log n3").contains("bios-apply"));

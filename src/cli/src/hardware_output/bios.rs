@@ -13,7 +13,9 @@ pub(crate) struct Setting {
     /// None if the BIOS lacks a desired setting.
     current: Option<String>,
     pub(crate) pending: Option<String>,
-    pub(crate) desired: Option<String>,
+    desired: Option<String>,
+    /// Whether the current value is not the desired one.
+    pub(crate) drifts: bool,
     /// Whether it differs between machines by its nature, like a serial number.
     #[serde(default)]
     pub(crate) identifies_machine: bool,

@@ -8,6 +8,7 @@ const PENDING: &str = "/redfish/v1/Systems/437XR1138R2/Bios/Settings";
 fn add_bios(fake: &Fake) {
     let attributes = json!({
         "BootMode": "Legacy", "Delay": 5, "Turbo": true, "Owner": "", "Cores": 8, "SerialNumber": "S1",
+        "HostId": "00112233-4455-6677-8899-AABBCCDDEEFF", "First": "PXE - 02:00:00:00:00:0A",
         "AdminPassword": "hush", "SetupPassword": null, "PasswordStatus": "Locked", "Nic_02_00_00_00_00_0A_Pxe": "On",
     });
     let settings = json!({ "SettingsObject": { "@odata.id": PENDING } });
@@ -92,6 +93,10 @@ fn identities_and_passwords_are_not_offered_to_other_machines() {
     let fake = with_bios(Fake::good());
     let shared = ask_as(&Access { prints_assignments: true, ..access(&fake) }, "bios show");
     assert_eq!(shared, said("BootMode=Legacy\nDelay=5\nPasswordStatus=Locked\nTurbo=true"));
+    fake.state().documents.remove("/en");
+    fake.state().edit(BIOS, "/Attributes", json!({ "Delay": 5, "SystemBiosVersion": "1.2" }));
+    assert_eq!(ask_as(&Access { prints_assignments: true, ..access(&fake) }, "bios show"), said("Delay=5"));
+    add_bios(&fake);
     let (shown, _) = ask(&fake, "bios show").expect("read");
     assert!(shown.contains("SerialNumber: S1") && !shown.contains("hush"), "{shown}");
 }

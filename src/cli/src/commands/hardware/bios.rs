@@ -28,7 +28,7 @@ const MASK: &str = "****";
 /// The arguments of `bios`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-collective bios rack1                      shows what differs, is pending, or is desired
+collective bios rack1                      shows what differs, is pending, or has drifted
 collective bios n1 --store rack1           makes the settings of n1 the desired ones of a group
 collective bios rack1 --apply --canary 1   stages them, reboots, and verifies them
 collective bios n1 BootMode=Uefi           stages a value, and stores it as bios.BootMode
@@ -120,7 +120,7 @@ fn show(
 #[derive(Default)]
 struct Comparison<'a> {
     nodes_by_line: BTreeMap<&'a str, Vec<&'a str>>,
-    is_managed: bool,
+    needs_attention: bool,
     identifies_machine: bool,
 }
 
@@ -132,7 +132,7 @@ fn by_setting(results: &[ActionResult], shows_all: bool) -> (String, usize) {
             let Some(found) = Setting::of(entry) else { continue };
             let comparison = settings.entry(found.setting).or_default();
             comparison.nodes_by_line.entry(entry.line).or_default().push(result.node.as_str());
-            comparison.is_managed |= found.pending.is_some() || found.desired.is_some();
+            comparison.needs_attention |= found.pending.is_some() || found.drifts;
             comparison.identifies_machine = found.identifies_machine;
         }
     }
@@ -142,7 +142,7 @@ fn by_setting(results: &[ActionResult], shows_all: bool) -> (String, usize) {
         let mut lines = Vec::from_iter(comparison.nodes_by_line);
         lines.sort_by_key(|(_, nodes)| std::cmp::Reverse(nodes.len()));
         let differs = lines[0].1.len() < answered && !comparison.identifies_machine;
-        if !(shows_all || answered == 1 || differs || comparison.is_managed) {
+        if !(shows_all || answered == 1 || differs || comparison.needs_attention) {
             hidden += 1;
             continue;
         }
@@ -199,6 +199,11 @@ fn assign(cx: &mut Context<'_, '_>, options: RunOptions, nodes: &str, words: &[S
         return Err(refuse(ErrorCode::Usage, "each setting needs a value, as in NAME=VALUE", hint));
     };
     let assignments: Vec<_> = values.iter().map(|(name, value)| assignment(&name.replace(' ', "_"), value)).collect();
+    // The daemon's refusal would repeat the value, which may be a password.
+    for (name, value) in &values {
+        let invalid = |why| refuse(ErrorCode::BadData, format!("the value of {name} {why}"), "");
+        schema::check_value(&format!("{BIOS}{name}"), value).map_err(invalid)?;
+    }
     // Nothing is staged that could not be stored afterwards.
     cx.request(&write(Target::Nodes(nodes.to_owned()), assignments.clone(), true), MANY_TIMEOUT)?;
     let order = ActionCall::new(nodes, BIOS_APPLY_ACTION, [serde_json::json!(values).to_string()]);
