@@ -303,3 +303,17 @@ fn an_export_respects_other_users_and_acls() {
     export("+chown", &shared.join("file"));
     assert_eq!(access(&shared.join("file")).1, 0, "another user cannot prepare a file for the export");
 }
+
+#[test]
+fn an_unrelated_file_is_not_replaced_unasked() {
+    let site = TestMember::on_loopback("mgt1");
+    let file = site.home().join("notes");
+    std::fs::write(&file, "my notes").expect("our directory");
+    let path = file.to_string_lossy();
+    assert!(site.refuses(&["backup", &path], 107).contains("content of another kind"));
+    assert_eq!(crate::power::at_terminal(&site, &format!("node export --to {path}"), "n\n").0, Some(107));
+    assert_eq!(std::fs::read_to_string(&file).expect("it is there"), "my notes");
+    std::fs::remove_file(&file).expect("our file");
+    site.ok(&["backup", &path]);
+    site.ok(&["backup", &path]);
+}

@@ -82,8 +82,13 @@ pub(crate) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<O
     Ok(note)
 }
 
-/// Asks before a file is replaced by content of another kind. The first bytes tell the kind.
+/// Like [`refuse_replacement`], but only at a terminal. Scripts write exports over the files of other programs on purpose.
 pub(crate) fn confirm_replacement(cx: &mut Context<'_, '_>, path: &Path, content: &[u8]) -> Result<(), Failure> {
+    if crate::prompts::is_interactive(cx) { refuse_replacement(cx, path, content) } else { Ok(()) }
+}
+
+/// Refuses to replace a file by content of another kind, unless the user agrees. The first bytes tell the kind.
+pub(crate) fn refuse_replacement(cx: &mut Context<'_, '_>, path: &Path, content: &[u8]) -> Result<(), Failure> {
     let mut old = Vec::new();
     // A file that cannot be read is reported when it is written.
     if !path.is_file() || File::open(path).and_then(|file| file.take(KIND_BYTES).read_to_end(&mut old)).is_err() {

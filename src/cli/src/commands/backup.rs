@@ -31,7 +31,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::restore::{RestoreArgs, restore};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
-use crate::output_file::{confirm_replacement, missing_folder, write_file};
+use crate::output_file::{missing_folder, refuse_replacement, write_file};
 
 /// How long saving all documents may take. The longest history takes half a minute, and on a busy member several times as long.
 const SAVED_WITHIN: Duration = Duration::from_secs(600);
@@ -100,7 +100,7 @@ pub(crate) fn backup(cx: &mut Context<'_, '_>, args: &BackupArgs) -> Result<u8, 
         cx.note(&format!("backed up {things}, with their history"))?;
     } else {
         let path = args.file.display();
-        confirm_replacement(cx, &args.file, &bytes)?;
+        refuse_replacement(cx, &args.file, &bytes)?;
         write_file(&args.file, &bytes, 0o600).map_err(|error| {
             refuse(ErrorCode::Failure, format!("cannot write {path}: {error}"), missing_folder(&args.file))
         })?;

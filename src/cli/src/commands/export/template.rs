@@ -19,7 +19,6 @@ use super::render::{RENDER_TIMEOUT, render};
 use super::{EXPORT_TIMEOUT, ExportArgs, cannot_write, read_fleet};
 use crate::context::{Context, Failure};
 use crate::output_file::{confirm_replacement, is_up_to_date, write_file};
-use crate::prompts::is_interactive;
 
 const PENDING_PROFILE: &str = "deployment.pendingprofile";
 
@@ -111,10 +110,7 @@ pub(super) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs, file: &Path) -
         cx.note(&format!("{} is up to date", path.display()))?;
         return Ok(0);
     }
-    // The purpose of a template is to replace the file of another program, so scripts are not stopped.
-    if is_interactive(cx) {
-        confirm_replacement(cx, path, &text)?;
-    }
+    confirm_replacement(cx, path, &text)?;
     if let Some(note) = write_file(path, &text, args.mode()).map_err(|error| cannot_write(path, &error))? {
         cx.note(&note)?;
     }
