@@ -90,8 +90,8 @@ fn has_given_domain(held: &Held<'_>, effect: &Effect<'_>, node: &NodeName, domai
     held.is_granted_group(&Right::Edit, &found.from) && stored.is_some_and(|stored| stored.eq_ignore_ascii_case(domain))
 }
 
-/// Checks that no node enters a noderange of others: one that has nodes but none of the user's, and on which a right or the
-/// trust between nodes rests.
+/// Checks that no node enters a noderange of others: one that has none of the user's nodes, and on which a right or the
+/// trust between nodes rests. An empty one is nobody's, unless the nodes of others trust it.
 fn check_foreign_ranges(held: &Held<'_>, effect: &Effect<'_>) -> Result<(), Refusal> {
     let before = effect.before;
     let mut ranges: BTreeSet<_> =
@@ -106,9 +106,12 @@ fn check_foreign_ranges(held: &Held<'_>, effect: &Effect<'_>) -> Result<(), Refu
     ranges.extend(before.nodes().filter_map(|node| before.node_attribute(node, TRUSTED_NODES)));
     let editable = held.nodes(before, &Right::Edit);
     let own: BTreeSet<_> = held.grants.iter().filter_map(|grant| grant.noderange).collect();
+    let others = before.nodes().filter(|node| !editable.contains(*node));
+    let mut trusted: BTreeSet<_> = others.filter_map(|node| before.node_attribute(node, TRUSTED_NODES)).collect();
+    trusted.extend(before.groups().filter_map(|group| before.group_attribute(group, TRUSTED_NODES)));
     for range in ranges.difference(&own) {
         let old = covered(before, range).unwrap_or_default();
-        if old.is_empty() || !old.is_disjoint(&editable) {
+        if (old.is_empty() && !trusted.contains(range)) || !old.is_disjoint(&editable) {
             continue;
         }
         let new = covered(&effect.after, range).unwrap_or_default();

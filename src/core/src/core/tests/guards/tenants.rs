@@ -75,6 +75,8 @@ fn no_node_enters_a_noderange_on_which_others_rely() {
             ("set n1 groups=rack1,gpu", OK),
         ],
     );
+    bench.prepare(&["set n3 ssh.trustnodes=~^submit"]);
+    bench.expect("ann", &[("define submit1 groups=rack1", DENIED), ("define other1 groups=rack1", OK)]);
 }
 
 #[test]
