@@ -113,3 +113,19 @@ fn an_administrator_logs_in_with_a_short_lived_certificate_and_the_reported_host
     assert!(answer.code == 7 && answer.stdout.contains(key) && answer.stdout.contains("-cert-v01"), "{answer:?}");
     assert!(answer.stdout.contains("HostName=127.0.0.101") && answer.stdout.ends_with("n1 uptime\n"), "{answer:?}");
 }
+
+#[test]
+fn disks_that_cannot_hold_the_system_are_refused_before_the_boot() {
+    let Some(rack) = Rack::start() else { return };
+    for (attributes, cause) in [
+        ("deployment.storage=sda,/dev/sda", "two different ones"),
+        ("deployment.storage=sda,sdb,sdc", "two different ones"),
+        (
+            "deployment.storage=sda disk.x.device=sda disk.x.mount=/a",
+            "disk.x.device names a disk that the system fills",
+        ),
+    ] {
+        ok(&rack.site, &format!("attrib n1 {attributes}"));
+        assert!(refuses(&rack.site, "deploy n1 compute --disk", 65).contains(cause), "{attributes}");
+    }
+}

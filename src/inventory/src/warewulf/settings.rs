@@ -78,6 +78,10 @@ pub(super) fn unused(tree: &Tree<'_>) -> Vec<String> {
     found.extend(
         overlays.filter(|name| name == "syncuser" || name == "fstab").map(|name| format!("the overlay {name}")),
     );
+    let networks = layers.below(NETWORKS);
+    let stays_down =
+        |name: &String| networks.below(name).text("onboot").is_some_and(|it| ["false", "no"].contains(&&*it));
+    found.extend(networks.keys().iter().any(stays_down).then(|| "onboot".to_owned()));
     found
 }
 
@@ -139,7 +143,10 @@ fn add_interfaces(networks: &Layers<'_>, attributes: &mut Attributes) {
     };
     for (network, name) in &all {
         let (device, tags) = (network.text("device"), network.below("tags"));
-        let mut values = vec![("ipv6_gateway", network.text("gateway6"))];
+        // A route tag is `NETWORK,GATEWAY`.
+        let routes = tags.keys().into_iter().filter(|key| key.starts_with("route")).filter_map(|key| tags.text(&key));
+        let routes: Vec<_> = routes.map(|route| route.replace(',', " via ")).collect();
+        let mut values = vec![("ipv6_gateway", network.text("gateway6")), ("routes", Some(routes.join(",")))];
         match network.text("type").unwrap_or_default().to_ascii_lowercase().as_str() {
             "bond" => {
                 let ports =
@@ -195,7 +202,7 @@ nodes:
       data: {type: bond, device: bond0}
       left: {device: en1, hwaddr: '52:54:00:00:00:02', tags: {master: bond0}}
       right: {device: en2, tags: {master: bond0}}
-      storage: {type: vlan, device: bond0.12}
+      storage: {type: vlan, device: bond0.12, tags: {route1: '10.9.0.0/16,10.2.0.1'}}
   n2: {profiles: [default]}
 ";
 
@@ -212,7 +219,7 @@ nodes:
             "disk.scratch.device=/dev/vdb disk.scratch.format=xfs disk.scratch.mount=/scratch disk.scratch.size=100M",
             "net.data.interface_names=left,en2 net.data.team_mode=lacp",
             "net.fabric.interface_names=ibp59s0 net.fabric.type=infiniband",
-            "net.storage.interface_names=bond0 net.storage.vlan_id=12",
+            "net.storage.interface_names=bond0 net.storage.routes=10.9.0.0/16 via 10.2.0.1 net.storage.vlan_id=12",
         ] {
             assert!(n1.contains(expected), "{expected} is not in {n1}");
         }

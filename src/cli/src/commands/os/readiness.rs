@@ -62,6 +62,13 @@ pub(super) fn require_image(
     preview: &Preview,
     record: Option<&Record>,
 ) -> Result<(), Failure> {
+    if preview.profile.name.ends_with(DISK_SUFFIX) {
+        for node in &preview.nodes {
+            let Some(why) = disk_obstacle(&node.settings.attributes) else { continue };
+            let hint = format!("collective attrib {} {STORAGE} disk", node.node);
+            return Err(refuse(ErrorCode::BadData, format!("nothing was deployed: {}: {why}", node.node), hint));
+        }
+    }
     if let Some(record) = record {
         let mut obstacles = image_obstacles(record, &preview.overlay);
         if preview.profile.name.ends_with(DISK_SUFFIX) && !record.missing_for_disk.is_empty() {
@@ -83,6 +90,18 @@ pub(super) fn require_image(
         require_architecture(cx, &preview.nodes, record, "nothing was deployed")?;
     }
     Findings::of(&preview.overlay, record).report(cx, "nothing was deployed")
+}
+
+/// Returns why an image cannot be written to the disks that a node names.
+fn disk_obstacle(attributes: &BTreeMap<String, String>) -> Option<String> {
+    let short = |disk: &str| disk.trim().trim_start_matches("/dev/").to_owned();
+    let disks: Vec<_> = attributes.get(STORAGE)?.split(',').map(short).collect();
+    if disks.len() > 2 || disks.get(1) == disks.first() {
+        return Some(format!("{STORAGE} must name one disk, or two different ones for a mirror"));
+    }
+    let mut scratch = attributes.iter().filter(|(name, _)| name.starts_with("disk.") && name.ends_with(".device"));
+    let (name, _) = scratch.find(|(_, disk)| !disk.is_empty() && disks.contains(&short(disk)))?;
+    Some(format!("{name} names a disk that the system fills"))
 }
 
 /// Fails if a node is known to have another architecture than an image: by its attribute, or by its last network boot.

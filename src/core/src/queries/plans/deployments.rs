@@ -173,8 +173,8 @@ struct Deployer<'a> {
 impl Deployer<'_> {
     fn arm(&self, nodes: &[NodeName], name: &str, anyway: bool, dry_run: bool) -> Result<PlannedWrite, Refusal> {
         let profile = self.data.profile_named(name)?;
-        self.refuse_undeployable(nodes, anyway)?;
         self.check_overlays(nodes, &profile)?;
+        self.refuse_undeployable(nodes, anyway)?;
         let (digest, version) = (self.data.digest_of(name), profile.version());
         let mut puts = Vec::new();
         for node in nodes {
