@@ -98,7 +98,7 @@ fn a_command_that_would_strand_nodes_or_services_is_stopped() {
     site.ok(&["node", "define", "n1"]);
     site.ok(&["group", "define", "frankfurt", "nodes=n1"]);
     site.ok(&["wait", "--managed"]);
-    let mistyped = site.refuses(&["site", "add", "fra", "--members", "mgt1", "--nodes", "frankfurd"], 105);
+    let mistyped = site.refuses(&["site", "add", "fra", "--members", "mgt1", "--nodes", "frankfurd"], 65);
     assert!(mistyped.contains("did you mean the group frankfurt?"), "{mistyped}");
 
     let hook = site.home().join("web");

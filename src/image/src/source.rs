@@ -59,7 +59,7 @@ pub(crate) fn root_of(options: Options<'_>, work: &Path) -> Result<Unpacked, Err
     } else if found.path().is_file() {
         let unpacked = new_root(&work.join("archive"))?;
         with_acls = unpack(found.path(), Kind::Whole, &unpacked, &mut budget, &|percent| {
-            (options.progress)("unpacking", percent)
+            (options.progress)("unpacking", percent);
         })?;
         found = unpacked;
     }

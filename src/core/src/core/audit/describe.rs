@@ -172,7 +172,22 @@ pub(super) fn of(request: &Request, me: &MemberName, command: &str) -> (String, 
         | Request::Scan { .. }
         | Request::Tokens
         | Request::CheckToken(_)
-        | Request::Endpoint => (String::new(), Vec::new()),
+        | Request::Endpoint
+        | Request::May { .. }
+        | Request::Preview { .. }
+        | Request::Attributes { .. }
+        | Request::AttributesAt { .. }
+        | Request::Documents { .. }
+        | Request::History { .. }
+        | Request::Conflicts { .. }
+        | Request::ListNodes { .. }
+        | Request::FindNodes { .. }
+        | Request::Resources { .. }
+        | Request::ListGroups { .. }
+        | Request::GroupAttributes { .. }
+        | Request::Expand { .. }
+        | Request::At { .. }
+        | Request::Jobs { .. } => (String::new(), Vec::new()),
         _ => (String::new(), Vec::new()),
     };
     let surplus = arguments.split_off(arguments.len().min(ARGUMENTS_MAX)).len();

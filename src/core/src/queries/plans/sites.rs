@@ -139,7 +139,7 @@ impl Planner {
             return Ok(());
         };
         let hint = format!("did you mean the group {group}? If {name} is a node, define it first");
-        Err(Refusal::new(ErrorCode::NotFound, format!("{name} is neither a node nor a group"), hint))
+        Err(Refusal::new(ErrorCode::BadData, format!("{name} is neither a node nor a group"), hint))
     }
 
     /// Returns the IDs that were renamed into or out of these names, also those of removed nodes, which may return.

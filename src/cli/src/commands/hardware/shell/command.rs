@@ -73,9 +73,9 @@ impl Command {
             let mut length = sign.len_utf8();
             if has_doubled_braces && (rest.starts_with("{{") || rest.starts_with("}}")) {
                 if quote.is_empty() {
-                    outline.push(sign)
+                    outline.push(sign);
                 } else {
-                    outline.push_quoted(sign)
+                    outline.push_quoted(sign);
                 }
                 parts.push(Part::Text(text[start..=at].to_owned()));
                 length = 2;
