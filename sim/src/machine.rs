@@ -214,11 +214,16 @@ impl Machine {
         }
     }
 
+    /// Returns whether a command may change it. A job powers a node on after a cycle that may never have begun.
+    pub(crate) fn is_changed_by(&self, command: Command) -> bool {
+        !command.is_read_only() && (command != Command::On || self.state == State::Off)
+    }
+
     /// Carries out an action that starts now. An accepted command takes effect even if the action is killed.
     pub(crate) fn execute(&mut self, time: u64, command: Command) -> Reply {
         self.advance(time);
         self.has_seen_action = true;
-        self.is_touched |= !command.is_read_only();
+        self.is_touched |= self.is_changed_by(command);
         let takes = self.draw_time(20, 800);
         let is_busy = self.defect == Some(Defect::BusyBmc) && (time < self.busy_until || self.one_in(8));
         let is_off = self.state == State::Off;

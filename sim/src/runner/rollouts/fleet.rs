@@ -31,7 +31,7 @@ impl Fleet {
     /// I23: carries out an action that starts now on one of the machines.
     pub(super) fn execute(&mut self, time: u64, node: &NodeName, command: Command) -> Option<Verdict<Reply>> {
         let machine = self.machines.get_mut(node)?;
-        if self.is_stopped && !machine.is_touched && !command.is_read_only() {
+        if self.is_stopped && !machine.is_touched && machine.is_changed_by(command) {
             let what = format!("{command:?} is the first change of {node}, although its job was stopped");
             return Some(Err((Rule::StopMeansStop, what)));
         }

@@ -163,7 +163,8 @@ impl Rollout {
 
     fn on_unknown(&mut self, node: usize, mut running: RunningStep, failure: Failure, now: Now) {
         let step = &self.steps[running.step];
-        running.was_tried |= step.is_action();
+        // A boot device that may have been set is no reason to reboot a node after its job has stopped.
+        running.was_tried |= step.is_action() && !matches!(step, Step::Run(Role::Preparation, _));
         let may_repeat = running.interrupted.is_some() || step.is_repeatable(&self.repeatable);
         if !(may_repeat && self.repeat(node, &running, RETRY_PAUSE)) {
             self.on_failure(node, running, failure, now);

@@ -463,6 +463,16 @@ fn a_cycle_in_two_steps_is_never_unknown_and_ends_with_the_node_on() {
 }
 
 #[test]
+fn a_boot_device_that_may_have_been_set_does_not_commit_a_node() {
+    let deploy = Some(collective_api::JobDeployment { profile: "os".to_owned(), ..Default::default() });
+    let mut job = Harness::new(1, JobSpec { run: None, deploy, ..paced("power", "on", 1) });
+    job.tasks();
+    assert_eq!(job.succeed(0), ["0 setboot network"]);
+    assert_eq!(job.lose(0), ["0 setboot network"]);
+    assert_eq!(job.order(JobOrder::Cancel), ["0 withdraw"]);
+}
+
+#[test]
 fn a_reset_that_has_timed_out_is_followed_by_power_on() {
     let mut job = Harness::new(1, paced("power", "reset", 1));
     job.tasks();
