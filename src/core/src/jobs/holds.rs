@@ -2,36 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{Refusal, Reservation};
+use collective_api::Reservation;
 use collective_db::Values;
 use collective_types::name::NodeName;
 use collective_types::time::{WallTime, time_text};
 
 use super::record::{JobName, NO_ATTEMPT, Progress, StoredJob};
-
-/// Why others must keep off a node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Hold {
-    pub(crate) reservation: Reservation,
-    /// The ID of the job, if the node's BMC may be installing firmware. `--anyway` does not override that.
-    updating_job: Option<String>,
-}
-
-impl Hold {
-    pub(crate) const fn is_firmware_update(&self) -> bool {
-        self.updating_job.is_some()
-    }
-
-    pub(crate) fn refusal(&self) -> Refusal {
-        let refusal = self.reservation.refusal();
-        let Some(id) = &self.updating_job else { return refusal };
-        Refusal {
-            message: format!("job {id} is updating its firmware, or does not know whether that has ended"),
-            hint: format!("see: collective jobs show {id}; only `power NODE off --anyway` interrupts an update"),
-            ..refusal
-        }
-    }
-}
+use crate::ownership::actions::Hold;
 
 /// Returns the IDs of the nodes that jobs hold. `except` is the job that asks.
 ///

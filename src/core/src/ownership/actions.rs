@@ -25,6 +25,7 @@ use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
 use collective_types::time::Instant;
 
+pub(crate) use self::reserved::Hold;
 use crate::action_results::ActionResults;
 use crate::calls::encoding::{self, ActionRequest, RequestedBy, Task};
 use crate::calls::{self, Asker, Call, Calls, Unsent};
@@ -70,7 +71,7 @@ pub(crate) struct Actions {
     /// Whether no further step of a job starts here.
     are_steps_held: bool,
     /// The nodes that jobs have in progress, by their IDs. It is current while [`Self::needs_job_holds`].
-    job_holds: BTreeMap<NodeName, crate::jobs::holds::Hold>,
+    job_holds: BTreeMap<NodeName, Hold>,
     /// Who has powered off one of those nodes, by its ID. Its job must not power it on again.
     powered_off: BTreeMap<NodeName, String>,
     /// The nodes that a power action has started since the last update.

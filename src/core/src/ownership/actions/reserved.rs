@@ -16,7 +16,30 @@ use crate::calls::encoding::Task;
 use crate::context::Context;
 use crate::data::Data;
 use crate::data::node_states::reservation_of;
-use crate::jobs::holds::Hold;
+
+/// Why others must keep off a node that a job has.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Hold {
+    pub(crate) reservation: Reservation,
+    /// The ID of the job, if the node's BMC may be installing firmware. `--anyway` does not override that.
+    pub(crate) updating_job: Option<String>,
+}
+
+impl Hold {
+    pub(crate) const fn is_firmware_update(&self) -> bool {
+        self.updating_job.is_some()
+    }
+
+    pub(crate) fn refusal(&self) -> Refusal {
+        let refusal = self.reservation.refusal();
+        let Some(id) = &self.updating_job else { return refusal };
+        Refusal {
+            message: format!("job {id} is updating its firmware, or does not know whether that has ended"),
+            hint: format!("see: collective jobs show {id}; only `power NODE off --anyway` interrupts an update"),
+            ..refusal
+        }
+    }
+}
 
 impl Batch {
     /// Returns whether reservations apply to it. Consoles stay open while machines are switched.
