@@ -115,6 +115,19 @@ fn refuses(site: &TestMember, line: &str, code: i32) -> String {
     site.refuses(&line.split(' ').collect::<Vec<_>>(), code)
 }
 
+/// Returns the command that runs the `sh` block under a heading of a guide, in the member's directory.
+fn block_of_guide(site: &TestMember, page: &str, heading: &str) -> Command {
+    let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).expect("the page");
+    let section = text.split_once(&format!("## {heading}\n")).expect("the heading").1;
+    let block = section.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next()).expect("a block");
+    // The test runs the boot service itself, because `os enable` would change /etc.
+    let prelude = format!(r#"collective() {{ [ "$1 $2" = "os enable" ] || {COLLECTIVE} "$@"; }}"#);
+    let mut shell = clean("sh");
+    shell.args(["-ec", &format!("{prelude}\n{block}")]).env("COLLECTIVE_SOCKET", site.socket());
+    shell.current_dir(site.home()).stdin(Stdio::null());
+    shell
+}
+
 /// Returns what the member tells its boot service about all nodes.
 fn boot_nodes(site: &TestMember) -> serde_json::Value {
     let body = r#"{"request":"boot-nodes","member":"mgt1","known":[]}"#;

@@ -20,7 +20,7 @@ fn loop_of_the_page() -> String {
     let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/how-to/upgrade.md"));
     let page = page.expect("the page");
     let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
-    blocks.filter(|block| block.starts_with("for ")).collect()
+    blocks.filter(|block| block.contains("for server in ")).collect()
 }
 
 /// The servers of the loop: programs with the names of the real ones, which do the same to the members under test.

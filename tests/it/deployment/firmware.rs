@@ -193,6 +193,21 @@ fn a_bad_file_stops_at_the_canary_and_a_good_one_reaches_the_baseline() {
 }
 
 #[test]
+fn the_guide_brings_a_rack_from_drift_to_order() {
+    let site = &member();
+    let _service = Service::start(site);
+    let servers = rack(site, 2);
+    ok(site, "group rename rack rack1");
+    servers[1].board().settings["Turbo"] = "Off".into();
+    fs::write(site.home().join("bios.bin"), "version-2.0").expect("our directory");
+    for heading in ["Make BIOS settings uniform", "Update firmware", "Watch for drift"] {
+        run(&mut block_of_guide(site, "docs/how-to/firmware.md", heading)).good();
+    }
+    assert_eq!(servers[1].board().settings["Turbo"], "On");
+    assert_eq!(ok(site, "run rack1 firmware-drift"), "n1: ok\nn2: ok\n");
+}
+
+#[test]
 fn the_example_action_follows_its_task() {
     let site = &member();
     let servers = rack(site, 2);

@@ -129,3 +129,48 @@ fn disks_that_cannot_hold_the_system_are_refused_before_the_boot() {
         assert!(refuses(&rack.site, "deploy n1 compute --disk", 65).contains(cause), "{attributes}");
     }
 }
+
+const WAREWULF_NODES: &str = "\
+nodeprofiles:
+  rack1: {system overlay: [wwinit, slurm], kernel: {args: [iommu=pt]}}
+nodes:
+  n1:
+    profiles: [rack1]
+    network devices: {default: {hwaddr: '02:00:00:00:00:01', ipaddr: 127.0.0.101}}
+";
+
+#[test]
+fn a_rack_moves_from_warewulf_and_back_as_the_guide_says() {
+    let Some(rack) = Rack::start() else { return };
+    let (site, home) = (&rack.site, rack.site.home());
+    let block = |heading| block_of_guide(site, "docs/how-to/warewulf.md", heading);
+    fs::write(home.join("nodes.conf"), WAREWULF_NODES).expect("our directory");
+    test_support::write_root_file_system(&home.join("rootfs"));
+    fs::create_dir_all(home.join("overlays/slurm/rootfs/etc")).expect("our directory");
+    fs::write(home.join("overlays/slurm/rootfs/etc/role.j2"), "{{ node.name }} computes").expect("our directory");
+    run(&mut block("Import the inventory and the image")).good();
+    assert_eq!(site.attribute("n1", "net.ipv4_method").as_deref(), Some("firmwarenone"));
+    assert!(run(&mut block("Convert the overlays")).good().contains("n1 computes"));
+
+    let mut deploy = Process(block("Move a rack").stdout(Stdio::null()).spawn().expect("a shell"));
+    rack.machines.wait_for("n1 power boot");
+    assert!(rack.service.boot(1).contains("iommu=pt") && rack.boot(1));
+    assert!(wait_for("the canary has succeeded", PATIENCE, || deploy.0.try_wait().expect("our own child")).success());
+
+    run(&mut block("Go back")).good();
+    assert_eq!(site.attribute("n1", "net.ipv4_method").as_deref(), Some("firmwarenone"));
+    wait_until("the image is not served", PATIENCE, || !rack.service.boot(1).contains("collective.self"));
+}
+
+#[test]
+fn the_guide_gives_a_group_its_overlays() {
+    let Some(rack) = Rack::start() else { return };
+    ok(&rack.site, "group define gpu nodes=n2");
+    rack.add_overlay("cuda", &[("etc/driver", "nvidia")]);
+    fs::create_dir(rack.site.home().join("slurm-files")).expect("our directory");
+    fs::write(rack.site.home().join("slurm-files/nodes.j2"), "{{ groups.gpu | join }} has GPUs")
+        .expect("our directory");
+    run(&mut block_of_guide(&rack.site, "docs/how-to/images.md", "Give groups their own files")).good();
+    let rendered = ok(&rack.site, "os render compute n2");
+    assert!(rendered.contains("n2 has GPUs") && rendered.contains("nvidia"), "{rendered}");
+}
