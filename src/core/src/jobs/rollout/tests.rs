@@ -464,7 +464,7 @@ fn a_cycle_in_two_steps_is_never_unknown_and_ends_with_the_node_on() {
 
 #[test]
 fn a_boot_device_that_may_have_been_set_does_not_commit_a_node() {
-    let deploy = Some(collective_api::JobDeployment { profile: "os".to_owned(), ..Default::default() });
+    let deploy = Some(JobDeployment { profile: "os".to_owned(), ..Default::default() });
     let mut job = Harness::new(1, JobSpec { run: None, deploy, ..paced("power", "on", 1) });
     job.tasks();
     assert_eq!(job.succeed(0), ["0 setboot network"]);
