@@ -52,7 +52,7 @@ impl Connection {
             };
             let command = "collective run NODES certificate | collective node import -";
             return Err(BmcError::Refused(format!(
-                "{what}: {command} (this sets pubkeys.tls_hardwaremanager={found})"
+                "{what}: `{command}`, or: collective attrib NODE pubkeys.tls_hardwaremanager={found}"
             )));
         }
         Ok(Self { stream: BufReader::new(stream) })
