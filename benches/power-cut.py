@@ -38,7 +38,8 @@ def start_sshd(lab: Lab, authority: str) -> None:
     (lab.dir / "authorized").write_text(f"cert-authority {authority}\n{(lab.dir / 'plain.pub').read_text()}")
     (lab.dir / "sshd_config").write_text(
         f"HostKey {lab.dir}/host\nAuthorizedKeysFile {lab.dir}/authorized\nStrictModes no\nMaxStartups 2000\nPidFile none\n"
-        f'LogLevel ERROR\nForceCommand set -- $SSH_CONNECTION; exec cat >"{lab.dir}/received/$3"\n'
+        # With another home, the shell reads none of root's start-up files.
+        f'SetEnv HOME={lab.dir}\nLogLevel ERROR\nForceCommand set -- $SSH_CONNECTION; exec cat >"{lab.dir}/received/$3"\n'
     )
     Path("/run/sshd").mkdir(exist_ok=True)
     lab.switch.spawn("sshd", "/usr/sbin/sshd", "-De", "-f", lab.dir / "sshd_config")

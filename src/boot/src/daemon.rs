@@ -20,6 +20,8 @@ const ACTIONS_MAX: usize = 16;
 /// How long the daemon may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 const ACTION_WITHIN: Duration = Duration::from_secs(60);
+/// How long an action waits for its turn. A node waits 90 s for the answer.
+const TURN_WITHIN: Duration = Duration::from_secs(75);
 
 pub(crate) struct Daemon {
     socket: PathBuf,
@@ -47,10 +49,10 @@ impl Daemon {
         C::parse(self.runtime.block_on(self.request(call.into(), ANSWER_WITHIN))?)
     }
 
-    /// Runs an action. It is refused if too many are running, because the node that waits for it will ask again.
+    /// Runs an action when its turn comes. It is refused before the node gives up waiting, and the node then asks again.
     pub(crate) fn run(&self, call: call::Run) -> Result<Ran, Refusal> {
-        let _permit =
-            self.actions.try_acquire().map_err(|_| Refusal::new(ErrorCode::TryAgain, "this member is busy", ""))?;
+        let turn = self.runtime.block_on(async { tokio::time::timeout(TURN_WITHIN, self.actions.acquire()).await });
+        let _permit = turn.map_err(|_| Refusal::new(ErrorCode::TryAgain, "this member is busy", ""))?;
         call::Run::parse(self.runtime.block_on(self.request(call.into(), ACTION_WITHIN))?)
     }
 
