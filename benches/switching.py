@@ -80,7 +80,7 @@ def monitor(minutes=2):
 
         def spent():
             """Returns the processor time of the daemons and their actions, in seconds."""
-            fields = [open(f"/proc/{daemon.pid}/stat").read().split()[13:17] for daemon in site.daemons.values()]
+            fields = [open(f"/proc/{daemon.process.pid}/stat").read().split()[13:17] for daemon in site.daemons.values()]
             return sum(int(ticks) for four in fields for ticks in four) / os.sysconf("SC_CLK_TCK")
 
         def states():

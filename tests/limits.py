@@ -8,8 +8,9 @@ import base64
 import http.client
 import json
 import os
-import resource
 import socket
+import ssl
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -21,24 +22,20 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
-BIN = Path(os.environ.get("BIN", "target/release")).resolve()
-MEMORY_BYTES = 10**9
+sys.dont_write_bytecode = True
+from members import Daemon
+
+# Limits the writable memory of a program, so that an allocation beyond it fails.
+HOLD_MEMORY = ["prlimit", f"--data={10**9}"]
+TENANT_API = "127.0.0.88:7464"
 
 
-def hold_memory() -> None:
-    """Limits the writable memory of this process, so that an allocation beyond it fails."""
-    resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES, MEMORY_BYTES))
+class Member(Daemon):
+    """A daemon that is held to 1 GB, like its commands."""
 
-
-class Member:
-    """A daemon in a directory of its own."""
-
-    def __init__(self, home: Path, name: str = "mgt1") -> None:
-        home.mkdir(exist_ok=True)
-        self.home = home
-        command = ["env", f"BIN={BIN}", Path(__file__).with_name("start-member"), home, name, "127.0.0.1:0"]
-        with open(home / "log", "w") as log:
-            self.daemon = subprocess.Popen(command, stderr=log, preexec_fn=hold_memory)  # noqa: PLW1509
+    def __init__(self, home: Path, name: str = "mgt1", *flags: str) -> None:
+        super().__init__(home, name, "127.0.0.1:0", HOLD_MEMORY, flags)
+        self.launch()
 
     def __enter__(self) -> "Member":  # noqa: PYI034
         while self.run("node", "list").returncode != 0:
@@ -47,11 +44,10 @@ class Member:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.daemon.kill()
-        self.daemon.wait()
+        self.stop(crash=True)
 
     def check_alive(self) -> None:
-        assert self.daemon.poll() is None, (self.home / "log").read_text()[-1000:]
+        assert self.process and self.process.poll() is None, self.log.read_text()[-1000:]
 
     def post(self, body: bytes, restore: bool = False) -> tuple[int, bytes]:
         """Sends a request, and returns the status and the beginning of the response."""
@@ -59,12 +55,12 @@ class Member:
         connection.sock = socket.socket(socket.AF_UNIX)
         headers = {"collective-deadline-ms": "900000"} | ({"collective-restore": "1"} if restore else {})
         try:
-            connection.sock.connect(f"{self.home}/run/admin.sock")
+            connection.sock.connect(str(self.socket))
             connection.request("POST", "/v1/requests", body, headers)
             response = connection.getresponse()
             return response.status, response.read(300)
         except OSError as error:
-            raise AssertionError(f"{error}: {(self.home / 'log').read_text()[-1000:]}") from error
+            raise AssertionError(f"{error}: {self.log.read_text()[-1000:]}") from error
         finally:
             connection.close()
 
@@ -78,7 +74,7 @@ class Member:
 
     def run(self, *words: str) -> subprocess.CompletedProcess[str]:
         """Runs a command. Its output goes to the file `out`."""
-        command = [f"{BIN}/collective", "-s", f"{self.home}/run/admin.sock", "--timeout", "15m", *words]
+        command = [*HOLD_MEMORY, *self.client_command("--timeout", "15m", *words)]
         with open(self.home / "out", "w") as out:
             return subprocess.run(
                 command,
@@ -86,7 +82,6 @@ class Member:
                 stdout=out,
                 stderr=subprocess.PIPE,
                 text=True,
-                preexec_fn=hold_memory,
                 check=False,
             )
 
@@ -105,7 +100,8 @@ class Member:
         self.expect(65, message, *words)
 
     def peak_mb(self) -> int:
-        status = Path(f"/proc/{self.daemon.pid}/status").read_text()
+        assert self.process
+        status = Path(f"/proc/{self.process.pid}/status").read_text()
         return int(status.split("VmHWM:")[1].split()[0]) * 1024 // 10**6
 
 
@@ -212,8 +208,17 @@ def import_and_restore(member: Member) -> None:
     member.accepts("backup", backup)
     with Member(member.home / "empty") as empty:
         # The command needs more memory than the daemon.
-        subprocess.run([f"{BIN}/collective", "-q", "-s", f"{empty.home}/run/admin.sock", "restore", backup], check=True)
+        subprocess.run(empty.client_command("-q", "restore", backup), check=True)
         print(f"  peak of the restore: {empty.peak_mb()} MB")
+
+
+def grow_to_three(first: Member, stack: ExitStack) -> list[Member]:
+    others = [stack.enter_context(Member(first.home / name, name)) for name in ("mgt2", "mgt3")]
+    address = json.loads(first.output("status", "-o", "json"))["members"][0]["address"]
+    for other in others:
+        other.accepts("join", address, "-i", first.output("invite", other.name).strip())
+    first.accepts("wait", "--voters", "3", "--converged")
+    return [first, *others]
 
 
 def concurrent_imports(member: Member) -> None:
@@ -227,12 +232,8 @@ def concurrent_imports(member: Member) -> None:
         ("imports", import_request(table, dry_run=False), 200),
     ]
     with ExitStack() as stack:
-        members = [member] + [stack.enter_context(Member(member.home / name, name)) for name in ("mgt2", "mgt3")]
-        address = json.loads(member.output("status", "-o", "json"))["members"][0]["address"]
-        for other in members[1:]:
-            other.accepts("join", address, "-i", member.output("invite", other.home.name).strip())
-        member.accepts("wait", "--converged")
-        losses = [each.output("events").count("quorum-lost") for each in members]
+        members = grow_to_three(member, stack)
+        losses = [each.quorum_losses() for each in members]
         for what, body, result in floods:
             is_restore = what == "announced restores"
             with ThreadPoolExecutor(24) as pool:
@@ -243,7 +244,76 @@ def concurrent_imports(member: Member) -> None:
             statuses = Counter(request.result()[0] for request in sent)
             print(f"  24 {what}: {dict(statuses)}, peak {member.peak_mb()} MB", flush=True)
             assert set(statuses) <= {result, 503} and (is_restore or result in statuses), statuses
-        assert losses == [each.output("events").count("quorum-lost") for each in members]
+        assert losses == [each.quorum_losses() for each in members]
+
+
+class Tenant:
+    """Submits the largest jobs with a token for one rack, and cancels them to make room for more."""
+
+    def __init__(self, member: Member) -> None:
+        self.token = member.output("token", "create", "tenant", "edit,run:shell,run:fail", "--nodes", "rack1").strip()
+        self.trust = ssl.create_default_context(cadata=member.output("token", "hosts", "--pem"))
+
+    def send(self, method: str, path: str, body: object = None) -> tuple[int, bytes]:
+        connection = http.client.HTTPSConnection(TENANT_API, context=self.trust)
+        try:
+            connection.request(method, path, body and json.dumps(body), {"Authorization": f"Bearer {self.token}"})
+            response = connection.getresponse()
+            return response.status, response.read()
+        except OSError:
+            # A member may refuse a large body before it has received all of it.
+            return 503, b""
+        finally:
+            connection.close()
+
+    def flood(self, until: float, nodes: int) -> Counter[int]:
+        statuses: Counter[int] = Counter()
+        while time.monotonic() < until:
+            # Random text cannot be compressed. The failing first step keeps the job from logging in anywhere.
+            arguments = {f"t{n}": ["", "", base64.b64encode(os.urandom(33 << 10)).decode()] for n in range(1, nodes + 1)}
+            job = {"nodes": f"t[1-{nodes}]", "before": {"action": "fail"}, "canary": 1}
+            job |= {"run": {"action": "shell", "arguments": ["", "", "true"]}, "node_arguments": arguments}
+            status, text = self.send("POST", "/v1/requests", {"request": "submit-job", "job": job})
+            statuses[status] += 1
+            if status == 200:
+                self.send("DELETE", f"/v1/jobs/{json.loads(text)['jobs'][0]['id']}")
+        return statuses
+
+
+def time_rollout(member: Member) -> float:
+    began = time.monotonic()
+    done = member.ask("run", "--canary", "1", "--at-once", "5", "--check", "work", "n[1-20]", "work")
+    assert done.returncode == 0, done.stderr
+    return time.monotonic() - began
+
+
+def jobs_of_a_tenant(member: Member) -> None:
+    """Lets a tenant submit the largest jobs for FLOOD seconds (600), while root runs one rollout after another."""
+    with ExitStack() as stack:
+        first = stack.enter_context(Member(member.home / "first", "mgt1", "--https", TENANT_API))
+        members = grow_to_three(first, stack)
+        for name, command in ("fail", "['/bin/false']"), ("work", "['/bin/sleep', '0.5']"):
+            first.accepts("action", "add", first.file(f"{name}.toml", f"command = {command}"))
+        first.accepts("group", "define", "rack1")
+        first.accepts("node", "define", "t[1-1300]", "groups=rack1")
+        first.accepts("node", "define", "n[1-20]")
+        first.accepts("wait", "--converged", "--managed")
+        tenant = Tenant(first)
+        losses = [each.quorum_losses() for each in members]
+        alone = statistics.median(time_rollout(first) for _ in range(3))
+        until = time.monotonic() + int(os.environ.get("FLOOD", "600"))
+        with ThreadPoolExecutor() as pool:
+            # These jobs are past the limit, just below it, and small enough for several to be stored.
+            floods = [pool.submit(tenant.flood, until, nodes) for nodes in (1_300, 700, 100, 20)]
+            times = []
+            while time.monotonic() < until:
+                times.append(time_rollout(first))
+        statuses = sum((flood.result() for flood in floods), Counter())
+        print(f"  submissions: {dict(statuses)}, peaks: {[each.peak_mb() for each in members]} MB")
+        print(f"  root's rollout: {alone:.1f} s alone, median {statistics.median(times):.1f} s, at most {max(times):.1f} s")
+        assert statuses[200] > 0
+        assert losses == [each.quorum_losses() for each in members]
+        assert max(times) <= 2 * alone
 
 
 def expensive_documents(member: Member) -> None:
@@ -284,6 +354,7 @@ CASES: list[Callable[[Member], None]] = [
     compressed_output,
     import_and_restore,
     concurrent_imports,
+    jobs_of_a_tenant,
     expensive_documents,
 ]
 

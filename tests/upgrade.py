@@ -13,58 +13,40 @@ import json
 import os
 import socket
 import subprocess
+import sys
 import tempfile
 import threading
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
+sys.dont_write_bytecode = True
+from members import BIN as NEW
+from members import Daemon, wait_until
+
 OLD = Path(os.environ["OLD"]).resolve()
-NEW = Path(os.environ.get("BIN", "target/release")).resolve()
 UNSUPPORTED = Path(os.environ["UNSUPPORTED"]).resolve() if "UNSUPPORTED" in os.environ else None
 # How many nodes each client may rename.
 RENAMES_MAX = 300
 
 
-def wait_until(what: str, condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 120
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out waiting until {what}"
-        time.sleep(0.1)
-
-
-class Member:
+class Member(Daemon):
     """A daemon that keeps its directory and port when it restarts."""
 
     def __init__(self, lab: Path, name: str) -> None:
-        self.name, self.home, self.programs = name, lab / name, OLD
-        self.daemon: subprocess.Popen[bytes] | None = None
-        self.home.mkdir()
         with socket.socket(type=socket.SOCK_DGRAM) as probe:
             probe.bind(("127.0.0.1", 0))
-            self.port = probe.getsockname()[1]
-
-    def command(self, programs: Path) -> list[str]:
-        starter = str(Path(__file__).with_name("start-member"))
-        return ["env", f"BIN={programs}", starter, str(self.home), self.name, f"127.0.0.1:{self.port}"]
+            super().__init__(lab / name, name, f"127.0.0.1:{probe.getsockname()[1]}")
 
     def start(self, programs: Path, ready: str = "wait --quorum") -> None:
         """Starts the daemon, and waits until the command `ready` succeeds."""
         self.programs = programs
-        with open(self.home / "log", "a") as log:
-            self.daemon = subprocess.Popen(self.command(programs), stderr=log)
+        self.launch()
         wait_until(f"`{ready}` succeeds on {self.name}", lambda: self.run(ready).returncode == 0)
 
-    def stop(self, crash: bool = False) -> None:
-        if self.daemon:
-            (self.daemon.kill if crash else self.daemon.terminate)()
-            self.daemon.wait()
-
     def run(self, line: str) -> subprocess.CompletedProcess[str]:
-        command = [f"{self.programs}/collective", "-s", f"{self.home}/run/admin.sock", *line.split()]
-        return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+        return self.ask(*line.split())
 
     def expect(self, line: str, code: int = 0) -> str:
         done = self.run(line)

@@ -6,10 +6,10 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
+from pathlib import Path
 
-BIN = os.path.abspath(os.environ.get("BIN", "target/release"))
-START_MEMBER = os.path.abspath(f"{os.path.dirname(__file__)}/../../tests/start-member")
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests"))
+from members import BIN, Daemon, wait_until
 
 
 def apart():
@@ -23,20 +23,15 @@ def sh(line):
     subprocess.run(line, shell=True, check=True)
 
 
-def wait_until(what, condition, within=120, every=0.05):
-    began = time.monotonic()
-    while not condition():
-        if time.monotonic() - began > within:
-            raise TimeoutError(what)
-        time.sleep(every)
-
-
 class Site:
     """Members 1 to N at 10.77.0.N. This script is 10.77.0.254."""
 
     def __init__(self, members):
-        self.members, self.daemons, self.others = range(1, members + 1), {}, []
+        self.members, self.others = range(1, members + 1), []
         self.lab = tempfile.mkdtemp(prefix="site-")
+        self.daemons = {
+            n: Daemon(Path(self.lab, f"mgt{n}"), f"mgt{n}", f"10.77.0.{n}:7461", ["ip", "netns", "exec", f"m{n}"]) for n in self.members
+        }
 
     def __enter__(self):
         sh("ip link add switch up type bridge && ip address add 10.77.0.254/24 dev switch")
@@ -52,21 +47,18 @@ class Site:
         return self
 
     def __exit__(self, *_):
-        for process in [*self.daemons.values(), *self.others]:
+        for daemon in self.daemons.values():
+            daemon.stop(crash=True)
+        for process in self.others:
             process.kill()
             process.wait()
         shutil.rmtree(self.lab, ignore_errors=True)
 
     def start(self, n):
-        home = f"{self.lab}/mgt{n}"
-        os.makedirs(home, exist_ok=True)
-        words = ["ip", "netns", "exec", f"m{n}", "env", f"BIN={BIN}", START_MEMBER, home, f"mgt{n}", f"10.77.0.{n}:7461"]
-        self.daemons[n] = subprocess.Popen(words, stderr=open(f"{home}/log", "a"))
+        self.daemons[n].launch()
 
     def on(self, n, *words, person=None):
-        env = {**os.environ, **({"SUDO_USER": person} if person else {})}
-        words = [f"{BIN}/collective", "--socket", f"{self.lab}/mgt{n}/run/admin.sock", *words]
-        return subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, env=env)
+        return self.daemons[n].ask(*words, env={"SUDO_USER": person} if person else None)
 
     def ok(self, n, *words):
         done = self.on(n, *words)
@@ -91,11 +83,11 @@ class Site:
             self.ok(n, "wait", *all_there, "--quorum", "--converged", "--managed", "--timeout", "5m")
 
     def quorum_losses(self):
-        return sum(open(f"{self.lab}/mgt{n}/log").read().count("quorum is lost") for n in self.members)
+        return sum(daemon.quorum_losses() for daemon in self.daemons.values())
 
     def fail(self, n, fault):
         """Brings a fault about, and returns what ends it."""
-        daemon = self.daemons[n]
+        daemon = self.daemons[n].process
         if fault == "cut":
             sh(f"ip link set port{n} nomaster")
             return lambda: sh(f"ip link set port{n} master switch")

@@ -14,7 +14,7 @@ media-uefi  the same with OVMF; it needs an ipxe.iso of 2021 or later in /etc/co
 stale     a finished, locked machine boots BOOTS times (20) beside a partitioned and a stopped member that have it armed
 debian    the example profile debian12 installs Debian, which boots from its disk and accepts `collective shell`
 
-Run it as root; BIN is the directory of the programs, and DEBIAN that of the installer's linux and initrd.gz.
+Run it as root; BIN is the directory of the programs (target/release), and DEBIAN that of the installer's linux and initrd.gz.
 The exit code is 69 if a tool is missing.
 """
 

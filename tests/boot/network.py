@@ -5,15 +5,16 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 import tempfile
-import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Self, TypeVar
 
-BIN = Path(os.environ.get("BIN", "target/debug")).resolve()
-START_MEMBER = Path(__file__).resolve().parent.parent / "start-member"
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+from members import BIN, Daemon, wait_until
+
 NETWORK = "10.88.0.0/16"
 PATIENCE_SECONDS = 300
 T = TypeVar("T")
@@ -31,12 +32,10 @@ def run(*argv: str | Path, check: bool = True) -> str:
 
 
 def until(what: str, condition: Callable[[], T | None], seconds: float = PATIENCE_SECONDS) -> T:
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        if found := condition():
-            return found
-        time.sleep(0.3)
-    raise Failure(f"timed out after {seconds} s: {what}")
+    try:
+        return wait_until(what, condition, seconds, every=0.3)
+    except TimeoutError as error:
+        raise Failure(error) from error
 
 
 def stop(process: subprocess.Popen[bytes]) -> None:
@@ -138,7 +137,7 @@ class Member(Host):
         self.url = f"http://{self.address}:7463"
         self.connect(f"{self.address}/16")
         self.home = lab.dir / self.name
-        self.home.mkdir()
+        self.programs = Daemon(self.home, self.name, f"{self.address}:7461")
         config = self.home / "collective.toml"
         # Long leases outlast an emulator that takes the processor.
         config.write_text(
@@ -146,14 +145,14 @@ class Member(Host):
             f'state_dir = "{self.home}/state"\nruntime_dir = "{self.home}/run"\n'
             + (f'boot_pool = "{pool}"\n' if pool else "")
         )
-        self.daemon = self.spawn("daemon", "env", f"BIN={BIN}", START_MEMBER, self.home, self.name, f"{self.address}:7461")
+        self.daemon = self.spawn("daemon", *self.programs.start_command())
         self.service = self.spawn(
             "boot", BIN / "collective", "os", "serve", "--config", config, "--state-dir", self.home / "boot"
         )
         until(f"{self.name} answers", lambda: self.collective("show", check=False))
 
     def collective(self, *words: str | Path, check: bool = True) -> str:
-        return self.run(BIN / "collective", "-s", self.home / "run/admin.sock", *words, check=check)
+        return self.run(*self.programs.client_command(*words), check=check)
 
     def metric(self, name: str) -> float:
         lines = self.curl(f"{self.url}/metrics").splitlines()
