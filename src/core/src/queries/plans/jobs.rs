@@ -114,6 +114,8 @@ impl Planner {
         key: Option<&str>,
         actions: &[ActionDescription],
     ) -> Result<Plan, Refusal> {
+        // This comes first, because the other steps copy the arguments while other submissions wait for the lock.
+        self.check_job_size(spec.node_arguments.values().flatten().map(String::len).sum())?;
         validate(spec, key)?;
         let (owner, generation) = (self.user(), self.roster.version.generation);
         let digest = short_hash(&serde_json::to_vec(spec).unwrap_or_default());

@@ -148,6 +148,24 @@ fn the_size_of_a_users_jobs_is_limited() {
 }
 
 #[test]
+fn a_cancelled_job_counts_against_the_size_for_ten_minutes() {
+    let mut bench = tenants();
+    bench.prepare(&["grant user:ann run:shell rack1"]);
+    let job_of = |mebibytes: usize| {
+        let arguments = json!({"n1": ["root", "x".repeat(mebibytes << 20)]});
+        let job = json!({"nodes": "n1", "run": {"action": "shell"}, "node_arguments": arguments});
+        format!("submit-job {}", json!({ "job": job }))
+    };
+    bench.expect("ann", &[(&job_of(9), USAGE)]);
+    let id = bench.ask("ann", &job_of(5))["jobs"][0]["id"].clone();
+    bench.ask("ann", &format!("abort-job {}", json!({ "job": id })));
+    bench.expect("ann", &[(&job_of(5), Some(ErrorCode::TryAgain)), (&slow_job("rack1"), OK)]);
+    bench.expect(ADMIN, &[(&job_of(9), OK)]);
+    bench.now.wall.0 += 601_000;
+    bench.expect("ann", &[(&job_of(5), OK)]);
+}
+
+#[test]
 fn each_user_has_idempotency_keys_of_their_own() {
     let mut bench = tenants();
     let job = json!({"nodes": "n1", "run": {"action": "sensors"}});

@@ -25,7 +25,12 @@ const ALL_FINISHED_MAX: usize = 1_000;
 /// How long a finished job is recent.
 const RECENT_MS: u64 = 24 * 3_600_000;
 /// The size of all stored jobs of one user.
-const BYTES_MAX: usize = 32 << 20;
+const BYTES_MAX: usize = 8 << 20;
+/// The same for an administrator.
+const ADMINISTRATOR_BYTES_MAX: usize = 32 << 20;
+/// For how long a job counts against that size even if it has finished. Otherwise a user could make the members replicate
+/// large jobs without a pause, by cancelling each at once.
+const CHARGED_MINUTES: u64 = 10;
 
 /// A finished job that this submission may delete.
 struct Finished {
@@ -35,6 +40,8 @@ struct Finished {
     is_needed: bool,
     is_recent: bool,
     has_key: bool,
+    /// Whether its size is part of [`Usage::own_bytes`].
+    is_charged: bool,
     updated_ms: u64,
 }
 
@@ -49,13 +56,26 @@ impl Finished {
 struct Usage {
     own_unfinished: usize,
     all_unfinished: usize,
-    /// The size of the user's unfinished jobs.
+    /// The size of those jobs of the user that are not deleted to make room for more bytes.
     own_bytes: usize,
     expired: Vec<JobName>,
     finished: Vec<Finished>,
 }
 
 impl Planner {
+    fn job_bytes_max(&self) -> usize {
+        if self.person().is_some() { BYTES_MAX } else { ADMINISTRATOR_BYTES_MAX }
+    }
+
+    /// Refuses a job that alone exceeds the user's quota.
+    pub(super) fn check_job_size(&self, bytes: usize) -> Result<(), Refusal> {
+        if bytes <= self.job_bytes_max() {
+            return Ok(());
+        }
+        let message = format!("the nodes and arguments of a job must not exceed {} MiB", self.job_bytes_max() >> 20);
+        Err(Refusal::new(ErrorCode::Usage, message, "select fewer nodes"))
+    }
+
     /// Returns the writes that delete old jobs for a new one with these values, or a refusal if it exceeds a quota.
     pub(super) fn make_room(
         &self,
@@ -64,19 +84,21 @@ impl Planner {
         site: Option<&SiteName>,
     ) -> Result<Vec<Put>, Refusal> {
         let new_bytes: usize = puts.iter().filter_map(|put| put.value.as_ref()).map(String::len).sum();
-        if new_bytes > BYTES_MAX {
-            let message = format!("the nodes and arguments of a job must not exceed {} MiB", BYTES_MAX >> 20);
-            return Err(Refusal::new(ErrorCode::Usage, message, "select fewer nodes"));
-        }
+        self.check_job_size(new_bytes)?;
         let Usage { own_unfinished, all_unfinished, own_bytes, expired: mut removed, mut finished } =
             self.usage_of(new.account(), site);
         let reserve = if new.limited_by.is_none() { ADMINISTRATOR_RESERVE } else { 0 };
-        let mut bytes = own_bytes + new_bytes;
-        if own_unfinished >= UNFINISHED_MAX || bytes > BYTES_MAX || all_unfinished >= ALL_UNFINISHED_MAX + reserve {
+        let (mut bytes, bytes_max) = (own_bytes + new_bytes, self.job_bytes_max());
+        if bytes > bytes_max {
             let message = format!(
-                "too many running and paused jobs: the limit is {UNFINISHED_MAX} and {} MiB per user, and \
-                 {ALL_UNFINISHED_MAX} in total",
-                BYTES_MAX >> 20
+                "your unfinished jobs and those of the last {CHARGED_MINUTES} minutes must not exceed {} MiB",
+                bytes_max >> 20
+            );
+            return Err(Refusal::new(ErrorCode::TryAgain, message, "try again later; to see them: collective jobs"));
+        }
+        if own_unfinished >= UNFINISHED_MAX || all_unfinished >= ALL_UNFINISHED_MAX + reserve {
+            let message = format!(
+                "too many running and paused jobs: the limit is {UNFINISHED_MAX} per user, and {ALL_UNFINISHED_MAX} in total"
             );
             return Err(Refusal::new(
                 ErrorCode::TryAgain,
@@ -89,8 +111,11 @@ impl Planner {
         for job in finished {
             let mut is_kept = all < ALL_FINISHED_MAX || job.is_recent || job.is_needed;
             if job.is_own {
-                bytes += job.name.stored_bytes(&self.values);
-                is_kept &= bytes <= BYTES_MAX && own < if job.has_valid_key() { KEYED_MAX } else { FINISHED_MAX };
+                if !job.is_charged {
+                    bytes += job.name.stored_bytes(&self.values);
+                    is_kept &= bytes <= bytes_max;
+                }
+                is_kept &= own < if job.has_valid_key() { KEYED_MAX } else { FINISHED_MAX };
                 own += 1;
             }
             if is_kept {
@@ -121,7 +146,13 @@ impl Planner {
                     usage.own_bytes += name.stored_bytes(&self.values);
                 }
             } else if is_local {
+                let age_ms = self.now.0.saturating_sub(job.definition.submitted_ms);
+                let is_charged = is_own && self.person().is_some() && age_ms < CHARGED_MINUTES * 60_000;
+                if is_charged {
+                    usage.own_bytes += name.stored_bytes(&self.values);
+                }
                 usage.finished.push(Finished {
+                    is_charged,
                     is_own,
                     is_needed: job.is_failed_rollout() || self.boot_data().is_holding_back(&job),
                     is_recent: self.now.0.saturating_sub(name.written_ms(&self.values)) < RECENT_MS,
