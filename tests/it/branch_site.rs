@@ -77,6 +77,19 @@ fn a_branch_gives_up_its_vote_and_its_outage_is_logged() {
 }
 
 #[test]
+fn draining_the_head_office_asks_although_a_site_has_a_member() {
+    let members = ["mgt1", "leeds1"].map(TestMember::on_loopback);
+    assemble(&members);
+    members[0].ok(&["node", "define", "n[1-2],lds1"]);
+    members[0].ok(&["site", "add", "leeds", "--members", "leeds1", "--nodes", "lds[1-9]"]);
+    wait_until("each has its nodes", PATIENCE, || {
+        members[0].member("mgt1")["manages"] == 2 && members[0].member("leeds1")["manages"] == 1
+    });
+    let (_, declined) = crate::power::at_terminal(&members[0], "drain mgt1", "n\n");
+    assert!(declined.contains("No member would be left to manage 2 nodes"), "{declined:?}");
+}
+
+#[test]
 fn a_site_owns_a_name_that_a_rename_had_given_before_it_was_added() {
     let site = TestMember::on_loopback("mgt1");
     site.ok(&["node", "define", "a1,a2,a3"]);

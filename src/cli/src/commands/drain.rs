@@ -45,10 +45,18 @@ fn confirm_last_managers(cx: &mut Context<'_, '_>, expression: &str) -> Result<(
     else {
         return Ok(());
     };
-    let all = cx.call(call::Members { expression: None }, ANSWER_TIMEOUT)?.members;
-    let mut others = all.iter().filter(|member| chosen.members.iter().all(|it| it.name != member.name));
-    let nodes: usize = all.iter().map(|member| member.manages).sum();
-    if nodes == 0 || others.any(can_take_over) {
+    let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
+    let is_chosen = |member: &&MemberStatus| chosen.members.iter().any(|it| it.name == member.name);
+    let (drained, others): (Vec<_>, Vec<_>) = status.members.iter().partition(is_chosen);
+    // The members of a site manage only its nodes, and the other members only the rest.
+    let site_of = |member: &MemberStatus| status.sites.iter().position(|site| site.members.contains(&member.name));
+    let mut nodes = 0;
+    for member in drained {
+        if !others.iter().any(|other| can_take_over(other) && site_of(other) == site_of(member)) {
+            nodes += member.manages;
+        }
+    }
+    if nodes == 0 {
         return Ok(());
     }
     if cx.confirm(&format!("No member would be left to manage {}. Continue?", count(nodes, "node")))? {
