@@ -9,6 +9,8 @@ const SCRIPT_PATH: &str = "/usr/libexec/collective/disks";
 const SCRIPT: &str = include_str!("disks.sh");
 /// GPT has room for 36 characters, and the label of a partition begins with `collective-`.
 const NAME_CHARS_MAX: usize = 25;
+const SYSTEM_DIRECTORIES: [&str; 10] =
+    ["/bin", "/dev", "/etc", "/lib", "/lib64", "/proc", "/run", "/sbin", "/sys", "/usr"];
 const SWAP: &str = "swap";
 
 /// One partition. Its values are validated, so a shell takes each as one plain word.
@@ -57,6 +59,9 @@ fn read<'a>(attributes: &'a Attributes, name: &'a str, others: &[Partition<'_>])
     }
     if format != SWAP && !(mount.starts_with('/') && is_plain(mount)) {
         return Err("its mount is not an absolute path below /".to_owned());
+    }
+    if format != SWAP && SYSTEM_DIRECTORIES.contains(&mount) {
+        return Err(format!("an empty file system at {mount} would hide the operating system"));
     }
     let device = format!("/dev/{device}");
     if size_mib.is_none() && others.iter().any(|other| other.device == device && other.size_mib.is_none()) {
@@ -133,6 +138,7 @@ mod tests {
             "a.mount=/s",
             "a.device=sdb;reboot a.mount=/s",
             "a.device=sdb a.mount=/",
+            "a.device=sdb a.mount=/etc/",
             "a.device=sdb a.mount=/$(id)",
             "a.device=sdb a.mount=/s a.size=12",
             "a.device=sdb a.mount=/s a.format=ext4;id",
