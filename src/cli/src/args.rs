@@ -104,7 +104,7 @@ pub(super) enum Command {
     },
     /// Run an action on nodes, each through its manager
     Run(run::RunArgs),
-    /// Show or control node power: status, on, off, shutdown, reset, cycle, boot or diag
+    /// Show or control node power: status, on, off, shutdown, reboot, reset, cycle, boot or diag
     Power(hardware::PowerArgs),
     /// Show or set the next boot device: default, network, hd, cd, usb, http, setup or floppy
     Setboot(hardware::SetbootArgs),

@@ -43,7 +43,10 @@ const WORDS: &[(&str, &str, &str)] = &[
     ("", "sel,reventlog", "for the BMC event log: collective eventlog NODES"),
     ("", "sol,rcons", "for the serial console: collective console NODE"),
     ("", "rflash", "to update firmware: collective firmware NODES update FILE"),
-    ("", "rspconfig,nodeapply,nodereseat,nodestorage,nodelicense,nodersync", "this is not built in, but an action can run another tool: collective help actions"),
+    ("", "nodeapply", "to update the files of running nodes: collective os sync NODES; to run a script: collective shell NODES COMMAND"),
+    ("", "confluent2hosts,confluent2dnsmasq,confluent2ansible,confluent2xcat,confluent2lxca", "to write the inventory for another tool: collective help node export"),
+    ("", "nodel2traceroute", "for the switch port of a node: collective node show NODE"),
+    ("", "rspconfig,dir2img,nodereseat,nodestorage,nodelicense,nodersync", "this is not built in, but an action can run another tool: collective help actions"),
     (",gen", "completion,bash,zsh,fish", "for shell completion: collective gen completions SHELL"),
     ("node,os", "ssh,power,console,health,sensors,deploy,attrib,reserve,move", "it is a command of its own: collective $WORD NODES"),
     ("action", "run", "to run an action: collective run NODES ACTION"),
@@ -221,6 +224,12 @@ pub(super) fn for_extra_argument(command: &str, word: &str) -> Option<String> {
 /// Returns the hint for a missing argument.
 pub(super) fn for_missing_argument(command: &str) -> Option<String> {
     hint_of(MISSING_ARGUMENTS, command, "")
+}
+
+/// Returns whether a word is probably meant as a right, and not as nodes or a user.
+pub(super) fn may_be_right(word: &str) -> bool {
+    const ACTIVITIES: [&str; 6] = ["power", "console", "shell", "read", "write", "admin"];
+    collective_nodes::schema::nearest(word, ACTIVITIES).is_some()
 }
 
 /// Returns the hint for a word that is no right.

@@ -127,7 +127,7 @@ fn invalid_value_hint(command: &TypedCommand, argument: &str, value: &str) -> Op
         return Some(format!("-o takes a format, not a file; {file_option}"));
     }
     let hint = order_hint(command, value).or_else(|| suggestions::for_unknown_word(&command.name, value));
-    if hint.is_none() && argument.contains("RIGHT") {
+    if hint.is_none() && argument.contains("RIGHT") && !suggestions::may_be_right(value) {
         return suggestions::for_stray_right(&command.name, value);
     }
     hint

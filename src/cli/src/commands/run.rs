@@ -21,6 +21,7 @@ use collective_api::{
     ActionResult, ActionSummary, Actions, ErrorCode, JobAction, JobSpec, LIST_ACTIONS, Ran, Request, Response, call,
     only_read,
 };
+use collective_nodes::schema;
 use collective_types::name::NodeName;
 
 use self::failures::Causes;
@@ -513,7 +514,14 @@ fn arguments_hint(cx: &mut Context<'_, '_>, order: &ActionCall) -> String {
     if is_node(cx, first) {
         return format!("separate nodes with commas: {nodes},{first}");
     }
-    suggestions::for_unknown_word(action, first).unwrap_or_else(|| format!("for usage: collective help {action}"))
+    if let Some(hint) = suggestions::for_unknown_word(action, first) {
+        return hint;
+    }
+    // The command may have operations that its action lacks, such as `reboot`.
+    match schema::nearest(first, suggestions::operations_of(action).iter().copied()) {
+        Some(meant) if meant != first => format!("did you mean {meant}?"),
+        _ => format!("for usage: collective help {action}"),
+    }
 }
 
 /// Returns the worst verdict on the machines. One that is critical counts more than others that do not say.
@@ -531,18 +539,27 @@ fn verdict(ran: &Ran) -> u8 {
 /// Returns the command that was probably meant, if an argument of the action is an option of `collective run`.
 fn with_options_first(nodes: &str, action: &str, arguments: &[String]) -> Option<String> {
     let run = RunArgs::augment_args(Global::augment_args(clap::Command::new("run")));
-    let (at, option) = arguments.iter().enumerate().find_map(|(at, word)| {
+    let (mut options, mut others) = (Vec::new(), Vec::new());
+    let mut words = arguments.iter().map(String::as_str);
+    while let Some(word) = words.next() {
         let name = word.split('=').next().unwrap_or(word);
         let is_meant = |option: &&Arg| {
             option.get_long().is_some_and(|long| name.strip_prefix("--") == Some(long))
                 || option.get_short().is_some_and(|short| name.strip_prefix('-') == Some(&short.to_string()))
         };
-        Some((at, run.get_arguments().find(is_meant)?))
-    })?;
-    let has_value = option.get_action().takes_values() && !arguments[at].contains('=');
-    let end = arguments.len().min(at + 1 + usize::from(has_value));
-    let words = arguments[at..end].iter().map(String::as_str).chain([nodes, action]);
-    let words = words.chain(arguments[..at].iter().chain(&arguments[end..]).map(String::as_str));
+        let Some(option) = run.get_arguments().find(is_meant) else {
+            others.push(word);
+            continue;
+        };
+        options.push(word);
+        if option.get_action().takes_values() && !word.contains('=') {
+            options.extend(words.next());
+        }
+    }
+    if options.is_empty() {
+        return None;
+    }
+    let words = options.into_iter().chain([nodes, action]).chain(others);
     let quoted = words.map(|word| if word.contains(' ') { format!("'{word}'") } else { word.to_owned() });
     Some(format!("collective run {}", quoted.collect::<Vec<_>>().join(" ")))
 }

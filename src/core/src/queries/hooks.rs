@@ -95,7 +95,7 @@ impl Planner {
             let users: Vec<_> = users.cloned().collect();
             if !users.is_empty() {
                 let message = format!("nothing was removed: the hook {hook} runs a service of {}", some_of(&users));
-                let hint = format!("stop it first: collective attrib NODES --clear {attribute}");
+                let hint = format!("stop it first: collective attrib NODES {attribute}=");
                 return Err(Refusal::new(ErrorCode::ConditionFailed, message, hint));
             }
         }

@@ -62,6 +62,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
             return Err(refuse(ErrorCode::NeedsForce, "nothing was changed", ""));
         }
     }
+    let had_hwaddr = clear.iter().any(|name| is_hwaddr(name));
     if !clear.is_empty() || !args.assignments.is_empty() {
         cx.change(&write(&name, args.assignments.clone(), clear, args.dry_run), MANY_TIMEOUT)?;
     }
@@ -84,7 +85,13 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
             return Ok(code);
         }
     }
-    cx.note(&format!("to check its interfaces before you deploy it: collective node show {name}"))?;
+    let stored = attributes_of(cx, &name)?;
+    let has_hwaddr = stored.attributes.iter().any(|(name, held)| is_hwaddr(name.as_str()) && held.value.is_some());
+    if had_hwaddr && !has_hwaddr {
+        cx.note(&format!("! {name} has no MAC address now; set net.hwaddr, or adopt its NIC: collective discover"))?;
+    } else {
+        cx.note(&format!("to check its interfaces before you deploy it: collective node show {name}"))?;
+    }
     Ok(0)
 }
 

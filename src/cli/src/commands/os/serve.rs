@@ -1,6 +1,7 @@
 //! `collective os serve` and `os enable`: runs the boot service, and names its networks.
 
 use std::fs::{self, Permissions};
+use std::io;
 use std::net::SocketAddrV4;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -67,12 +68,22 @@ pub(super) fn enable(cx: &mut Context<'_, '_>, networks: &[String], pools: &[Str
     // The service has a user of its own.
     fs::write(BOOT_CONFIG, text)
         .and_then(|()| fs::set_permissions(BOOT_CONFIG, Permissions::from_mode(0o644)))
-        .map_err(|error| refuse(ErrorCode::Permission, format!("cannot write {BOOT_CONFIG}: {error}"), "use sudo"))?;
+        .map_err(|error| {
+            refuse(ErrorCode::Permission, format!("cannot write {BOOT_CONFIG}: {error}"), hint_for(&error))
+        })?;
     if !Command::new("systemctl").args(["restart", UNIT]).status().is_ok_and(|status| status.success()) {
         let message = format!("{BOOT_CONFIG} is written, but {UNIT} did not start");
         return Err(refuse(ErrorCode::Failure, message, format!("systemctl status {UNIT}")));
     }
     cx.print_change(&Response::done(format!("this member serves network boots in {networks}")))
+}
+
+fn hint_for(error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => "use sudo",
+        io::ErrorKind::NotFound => "without the package, set `boot` in your configuration and run: collective os serve",
+        _ => "",
+    }
 }
 
 /// Serves until the process is stopped.

@@ -57,7 +57,9 @@ impl<'a> BootData<'a> {
             let is_wipe = name.ends_with(WIPE_SUFFIX);
             let name = stored_name(name);
             if is_wipe && self.profile(name).is_some() {
-                let message = format!("profile {name} cannot erase disks, which needs an image of release 0.6");
+                let message = format!(
+                    "profile {name} cannot erase disks: it is not an image, or was imported before release 0.6"
+                );
                 return Refusal::new(ErrorCode::Usage, message, "import an image: collective os import");
             }
             if self.profile(name).is_some() {

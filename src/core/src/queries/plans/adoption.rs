@@ -176,5 +176,9 @@ fn refuse_known(index: &IdentityIndex, node: &NodeName, keys: &BTreeSet<Key>) ->
 
 fn already_known(holders: &str, what: &str) -> Refusal {
     let message = format!("this machine is already known as {holders}, which has the same {what}");
-    Refusal::new(ErrorCode::Exists, message, format!("to give it another name: collective node rename {holders} NAME"))
+    Refusal::new(
+        ErrorCode::Exists,
+        message,
+        format!("to compare, or before you rename it: collective node show {holders}"),
+    )
 }
