@@ -52,12 +52,18 @@ impl Request {
 
     /// Returns whether the request changes what is stored. Actions do not count.
     pub const fn is_write(&self) -> bool {
-        matches!(row(self).effect, Effect::Writes)
+        matches!(row(self).effect, Effect::Writes | Effect::Revokes)
+    }
+
+    /// Returns whether the request withdraws a right or a token.
+    #[doc(hidden)]
+    pub const fn is_revocation(&self) -> bool {
+        matches!(row(self).effect, Effect::Revokes)
     }
 
     /// Returns whether the request changes data or members. The audit log records it as a change.
     pub const fn is_change(&self) -> bool {
-        matches!(row(self).effect, Effect::Writes | Effect::Manages)
+        matches!(row(self).effect, Effect::Writes | Effect::Revokes | Effect::Manages)
     }
 
     /// Returns whether it may be sent again although its outcome is unknown, because a repetition changes nothing.

@@ -23,7 +23,7 @@ pub enum Needs {
 /// What serves a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServedBy {
-    /// The daemon, which has the files, the network and the processes: `driver/requests.rs` there.
+    /// The daemon, which has the files, the network and the processes: `event_loop/requests.rs` there.
     Daemon,
     /// A read snapshot of the data, so that no lease waits for an answer about thousands of nodes:
     /// `queries/lookups/snapshot.rs` in the core.
@@ -98,6 +98,8 @@ pub(crate) enum Effect {
     Manages,
     /// It changes the database or the roster.
     Writes,
+    /// It writes to withdraw access, which lasts at a partitioned site until that site reconnects.
+    Revokes,
 }
 
 /// What the response reveals to a user who is not an administrator.
@@ -232,7 +234,7 @@ table! {
     // Rights.
     Rights { .. }                      => "rights",               Nothing,      Snapshot,  Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
     Grant { .. }                       => "grant",                Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
-    Revoke { .. }                      => "revoke",               Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    Revoke { .. }                      => "revoke",               Seat,         SETTINGS,  Admin,  Whole,  Any,    Revokes, Open,     Plan,    Brief;
     // Attributes. Those about the past take the time and memory of whole documents, so not everyone may ask.
     Attributes { stale, .. }           => "attributes",           read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
     AttributesAt { stale, .. }         => "attributes-at",        read(*stale), Snapshot,  Admin,  Site,   Any,    Reads,   Filtered, Never,   Brief;
@@ -329,7 +331,7 @@ table! {
     // The remote API.
     CreateToken { .. }                 => "create-token",         Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
     Tokens                             => "tokens",               Nothing,      Snapshot,  Admin,  Whole,  Any,    Reads,   Filtered, Never,   Brief;
-    RevokeToken { .. }                 => "revoke-token",         Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    RevokeToken { .. }                 => "revoke-token",         Seat,         SETTINGS,  Admin,  Whole,  Any,    Revokes, Open,     Plan,    Brief;
     CheckToken(_)                      => "check-token",          Quorum,       Snapshot,  Admin,  Site,   Any,    Reads,   Open,     Never,   Brief;
     Endpoint                           => "endpoint",             Nothing,      Daemon,    Admin,  Whole,  Asked,  Reads,   Open,     Never,   Brief;
 

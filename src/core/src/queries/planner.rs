@@ -36,7 +36,7 @@ use crate::queries::lookups::members_of;
 use crate::queries::lookups::undo::as_typed;
 use crate::queries::plain_writes::PlainWrite;
 use crate::queries::plans::jobs::{OtherMembers, is_job_request};
-use crate::queries::plans::site_access::{SiteAccess, is_revocation, needs_collective, refuse_alone};
+use crate::queries::plans::site_access::{SiteAccess, needs_collective, refuse_alone};
 use crate::queries::plans::{PlannedWrite, describe};
 use crate::queries::rights::needs::check_rights;
 use crate::view::CoreView;
@@ -222,7 +222,7 @@ impl Planner {
             // A removal that was announced and not completed must lose against this write, whenever it arrives.
             plan.redefined = self.values.cancel_removals(plan.stored().iter().chain(&plan.unchanged));
         }
-        let awaits_sites = copy.as_ref().is_some_and(is_revocation);
+        let awaits_sites = copy.as_ref().is_some_and(Request::is_revocation);
         if let Some(request) = copy {
             let owners = self.owners_written_by(&plan)?;
             if self.lacks_locks_of(&owners) {

@@ -183,7 +183,7 @@ impl Api {
         };
         let deadline = caller.deadline;
         let (is_write, began) = (request.is_write(), Instant::now());
-        let is_revocation = matches!(request, Request::RevokeToken { .. });
+        let revokes_token = matches!(request, Request::RevokeToken { .. });
         let is_change = request.is_change();
         let mut answer =
             timeout(deadline + GRACE, self.handler.request(request, by, deadline)).await.unwrap_or_else(|_| {
@@ -210,7 +210,7 @@ impl Api {
                 memory::release_free_pages();
             }
         }
-        if is_revocation {
+        if revokes_token {
             sleep(REVOCATION_DELAY).await;
         }
         answer

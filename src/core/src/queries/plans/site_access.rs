@@ -309,7 +309,7 @@ impl Planner {
             };
         }
         match self.unreachable_names() {
-            Some(sites) if *code == ErrorCode::NotFound && is_revocation(request) => {
+            Some(sites) if *code == ErrorCode::NotFound && request.is_revocation() => {
                 let message = format!(
                     "{message}; if it was revoked during the partition, it may still be in effect at {sites} \
                      until the partition ends"
@@ -332,10 +332,6 @@ impl Planner {
 pub(crate) fn refuse_alone(site: &SiteName, what: &str) -> Refusal {
     let message = format!("site {site} is partitioned from the collective, so it cannot {what}");
     Refusal::new(ErrorCode::NoQuorum, message, "repeat the command once the site has reconnected")
-}
-
-pub(crate) const fn is_revocation(request: &Request) -> bool {
-    matches!(request, Request::Revoke { .. } | Request::RevokeToken { .. })
 }
 
 /// Returns whether commands on the nodes of any owner may depend on a put, so that it needs the collective's lock.
