@@ -5,7 +5,7 @@ mod action_queue;
 mod answers;
 mod budget;
 mod gossip;
-mod jobs;
+mod invocations;
 mod joins;
 mod links;
 mod notes;
@@ -20,7 +20,7 @@ mod watch;
 use std::collections::BTreeMap;
 
 use collective_api::Standing;
-use collective_core::event::{Event, JobId, JoinId, RequestId};
+use collective_core::event::{Event, InvocationId, JoinId, RequestId};
 use collective_protocols::message::Channel;
 use collective_types::identity::{ClusterId, Fingerprint};
 use collective_types::planted::Bug;
@@ -105,9 +105,9 @@ pub(crate) struct World {
     /// Copies of disks and their keys, by the fault that restores them and the member.
     past: BTreeMap<(usize, usize), (Disk, Fingerprint)>,
     /// The numbers of the actions that each process started.
-    jobs: BTreeMap<(usize, JobId), u64>,
+    invocations: BTreeMap<(usize, InvocationId), u64>,
     /// The actions that wait for their turn, by the member, the life of its process and their ID.
-    action_queue: BTreeMap<(usize, u64, JobId), QueuedAction>,
+    action_queue: BTreeMap<(usize, u64, InvocationId), QueuedAction>,
     received: Received,
     /// A cache of the site of each key, as long as no two sites share one.
     keys: BTreeMap<Fingerprint, usize>,

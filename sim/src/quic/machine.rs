@@ -7,14 +7,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use collective_config::{Config, QUIC_PORT};
 use collective_core::core::Core;
 use collective_core::event::{Effect, Event};
-use collective_daemon::machine::{Interface, Jobs, Machine, MakeHello, Storage};
+use collective_daemon::machine::{Interface, Invoker, Machine, MakeHello, Storage};
 use collective_net::{Channel, EndpointSeeds, Identity, NetConfig, Resolver, Stall};
 use collective_types::time::{Instant, Now};
 use quinn::TimeSource;
 
 use super::cluster::Cluster;
 use super::crypto;
-use super::jobs::SimJobs;
+use super::invocations::SimInvoker;
 use super::process::Process;
 use super::storage::SimStorage;
 use super::wire::{self, Socket};
@@ -130,8 +130,8 @@ impl Machine for SimMachine {
         Ok(Box::new(SimStorage { cluster, member: self.member, process, disk }))
     }
 
-    fn jobs(&self, _: &Config) -> Box<dyn Jobs> {
-        Box::new(SimJobs::new(self.cluster.clone(), self.member, self.process.clone()))
+    fn jobs(&self, _: &Config) -> Box<dyn Invoker> {
+        Box::new(SimInvoker::new(self.cluster.clone(), self.member, self.process.clone()))
     }
 
     fn session_started(&self, core: &Core) {

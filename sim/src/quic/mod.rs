@@ -9,7 +9,7 @@ mod crypto;
 mod disk;
 mod entropy;
 pub(crate) mod handshakes;
-mod jobs;
+mod invocations;
 mod ledger;
 mod machine;
 mod platform;

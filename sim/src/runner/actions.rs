@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use collective_core::event::{Job, Work};
+use collective_core::event::{Invocation, Work};
 use collective_types::name::NodeName;
 use collective_types::time::Instant;
 
@@ -38,13 +38,14 @@ pub(crate) struct Action {
 }
 
 impl Action {
-    pub(crate) fn new(member: usize, job: &Job, until: Instant) -> Self {
-        let insists = matches!(&job.work, Work::Run { arguments, .. } if arguments.iter().any(|word| word == ANYWAY));
-        let serial = job.attributes.get(SERIAL).cloned();
-        let step = JobStep::of(&job.work);
-        let command = Command::of(&job.work);
-        let token = (step.is_some() || command.is_some()).then(|| job.token.clone());
-        Self { member, node: job.node.clone(), serial, until, insists, step, command, reply: None, token }
+    pub(crate) fn new(member: usize, invocation: &Invocation, until: Instant) -> Self {
+        let insists =
+            matches!(&invocation.work, Work::Run { arguments, .. } if arguments.iter().any(|word| word == ANYWAY));
+        let serial = invocation.attributes.get(SERIAL).cloned();
+        let step = JobStep::of(&invocation.work);
+        let command = Command::of(&invocation.work);
+        let token = (step.is_some() || command.is_some()).then(|| invocation.token.clone());
+        Self { member, node: invocation.node.clone(), serial, until, insists, step, command, reply: None, token }
     }
 
     fn is_read_only(&self) -> bool {
@@ -63,8 +64,8 @@ pub(crate) struct Reserved {
 impl Run {
     /// I10, I14: checks an action that starts now against what was acknowledged before its request. Its arguments are the
     /// time of the request and, in a round, the name that the request used and its own arguments.
-    pub(crate) fn check_action_data(&mut self, time: u64, member: usize, job: &Job) {
-        let Job { node, work: Work::Run { arguments, .. }, token, attributes } = job else { return };
+    pub(crate) fn check_action_data(&mut self, time: u64, member: usize, invocation: &Invocation) {
+        let Invocation { node, work: Work::Run { arguments, .. }, token, attributes } = invocation else { return };
         let Some(requested) = arguments.first().and_then(|time| time.parse().ok()) else { return };
         if let Some(target) = arguments.get(1) {
             if let Some(token) = token_of(token) {

@@ -38,11 +38,11 @@ impl Cores {
 
     /// Runs a task that drives the world. Whenever it and all tasks that it started wait, the world goes on until one of
     /// them has something to do.
-    pub(crate) fn run<T>(&self, driver: impl Future<Output = T>) -> T {
+    pub(crate) fn run<T>(&self, runner: impl Future<Output = T>) -> T {
         let cores = self.clone();
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.on_thread_park(move || cores.lock().run_until_woken()).build();
-        runtime.expect("a runtime without timers and sockets needs nothing").block_on(driver)
+        runtime.expect("a runtime without timers and sockets needs nothing").block_on(runner)
     }
 }
 

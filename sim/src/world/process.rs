@@ -23,7 +23,7 @@ use crate::release::Release;
 use crate::runner::View as _;
 use crate::trace::{Seen, seconds};
 
-/// How long an ending daemon waits for its last frames to be sent, as in `daemon::driver`.
+/// How long an ending daemon waits for its last frames to be sent, as in `daemon::event_loop`.
 const FAREWELL: u64 = 150 * MS;
 /// The longest time for which a turn stays open.
 const TURN: u64 = 2 * MS;
@@ -96,7 +96,7 @@ impl World {
         self.note(Some(at), || Seen::End { how: death.word().to_owned() });
         self.watch(at);
         self.stop_services(at, None);
-        self.jobs.retain(|(site, _), _| *site != at);
+        self.invocations.retain(|(site, _), _| *site != at);
         if death.is_dark() {
             self.services.retain(|_, served| served.member != at);
             self.actions.retain(|_, action| action.member != at);
@@ -288,15 +288,17 @@ impl World {
                     world.boot_later(EXCHANGE, at);
                 });
             }
-            Effect::Run { id, job, until } if job.work.is_for_node() => self.queue_or_run(at, id, job, until),
+            Effect::Run { id, job: invocation, until } if invocation.work.is_for_node() => {
+                self.queue_or_run(at, id, invocation, until);
+            }
             Effect::Withdraw { id } => self.withdraw(at, id),
             Effect::Serve { id, service, until } => self.serve(at, id, service, until),
-            Effect::Run { id, job, .. } => self.do_duty(at, id, job),
-            Effect::Extend { id, until } => self.extend_job(at, id, until),
-            Effect::Plan { id, job } => {
+            Effect::Run { id, job: invocation, .. } => self.do_duty(at, id, invocation),
+            Effect::Extend { id, until } => self.extend_invocation(at, id, until),
+            Effect::Plan { id, job: task } => {
                 let (life, takes) = (self.sites[at].life, self.run.mix.range(Purpose::Turn, id.0, 0, TURN));
                 self.then(takes, move |world| {
-                    if let Some(plan) = job.run()
+                    if let Some(plan) = task.run()
                         && world.sites[at].life == life
                     {
                         world.handle(at, Event::Planned { id, plan });

@@ -66,7 +66,7 @@ use crate::core::jobs::Jobs;
 use crate::core::wake::Derived;
 use crate::data::Data;
 use crate::data::data_keys::Keys;
-use crate::event::{EVERY_HOOK, Effect, Event, InitialState, JobId, MachineTrouble};
+use crate::event::{EVERY_HOOK, Effect, Event, InitialState, InvocationId, MachineTrouble};
 use crate::jobs::record::JobName;
 use crate::leases::Leases;
 use crate::leases::clocks::Clocks;
@@ -116,7 +116,7 @@ pub struct Core {
 
 impl Core {
     /// The job id with which [`Effect::Extend`] addresses all hooks that act for nodes.
-    pub const EVERY_HOOK: JobId = EVERY_HOOK;
+    pub const EVERY_HOOK: InvocationId = EVERY_HOOK;
 
     /// Starts a member from the contents of its store.
     ///
@@ -295,8 +295,8 @@ impl Core {
                 self.membership.on_join_proof(&mut self.cx, &mut self.peers, &self.leases, id, proof, from);
             }
             Event::JobDone { id, result } => {
-                if let Some(result) = self.questions.on_job_done(&mut self.cx, id, result) {
-                    self.actions.on_job_done(&mut self.cx, id, result, &mut self.states);
+                if let Some(result) = self.questions.on_invocation_done(&mut self.cx, id, result) {
+                    self.actions.on_invocation_done(&mut self.cx, id, result, &mut self.states);
                 }
             }
             Event::Service { id, news } => self.ownership.on_service(&self.cx, id, news, &mut self.states),

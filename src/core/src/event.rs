@@ -22,7 +22,7 @@ use collective_types::subnet::Subnet;
 use collective_types::time::Instant;
 
 use crate::action_results::ActionResults;
-use crate::planning::{PlanJob, Planned};
+use crate::planning::{PlanTask, Planned};
 
 /// Defines numbers that identify one kind of thing each.
 macro_rules! ids {
@@ -47,8 +47,11 @@ ids! {
     /// Identifies the join stream of one joiner; chosen by the daemon.
     JoinId;
     /// Identifies one run of an action; chosen by the core.
-    JobId;
+    InvocationId;
 }
+
+#[doc(hidden)]
+pub use {Invocation as Job, InvocationId as JobId};
 
 impl RequestId {
     /// The bit that marks the requests of job drivers. The daemon never counts this far.
@@ -67,9 +70,9 @@ impl RequestId {
 /// Identifies one save; chosen by the core. The store counts in the same numbers.
 pub type Ticket = u64;
 
-/// The job id with which [`Effect::Extend`] addresses all hooks that act for nodes. Each goes on as long as
+/// The ID with which [`Effect::Extend`] addresses all hooks that act for nodes. Each goes on as long as
 /// [`CoreView::acts_until`](super::view::CoreView::acts_until) says for its node.
-pub(crate) const EVERY_HOOK: JobId = JobId(0);
+pub(crate) const EVERY_HOOK: InvocationId = InvocationId(0);
 
 /// The voter settings of a member's own configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -190,11 +193,11 @@ pub enum Event {
         /// Fresh random bytes for the secret of an invitation.
         entropy: Box<[u8; 40]>,
     },
-    /// The job of an [`Effect::Plan`] is done.
+    /// The task of an [`Effect::Plan`] is done.
     Planned {
         /// The id of the request.
         id: RequestId,
-        /// The result of the job.
+        /// The result of the task.
         plan: Planned,
     },
     /// The draft of an [`Effect::EncodeSnapshot`] is encoded.
@@ -245,15 +248,15 @@ pub enum Event {
     },
     /// An action that ran here has ended.
     JobDone {
-        /// The job.
-        id: JobId,
+        /// The invocation.
+        id: InvocationId,
         /// Its result.
         result: ActionResult,
     },
     /// A service has started or ended here.
     Service {
         /// The id of its [`Effect::Serve`].
-        id: JobId,
+        id: InvocationId,
         /// What became of it.
         news: ServiceNews,
     },
@@ -346,12 +349,12 @@ pub enum Effect {
         /// The response.
         response: Response,
     },
-    /// Run this job outside the event loop, then report [`Event::Planned`].
+    /// Run this task outside the event loop, then report [`Event::Planned`].
     Plan {
         /// The request.
         id: RequestId,
-        /// The job.
-        job: PlanJob,
+        /// The task.
+        job: PlanTask,
     },
     /// Encode this draft outside the event loop, then report [`Event::SnapshotEncoded`].
     EncodeSnapshot(Box<SnapshotDraft>),
@@ -372,21 +375,21 @@ pub enum Effect {
     /// Run an action for a node that this member acts for.
     Run {
         /// The id to report.
-        id: JobId,
-        /// The job.
-        job: Job,
+        id: InvocationId,
+        /// The invocation.
+        job: Invocation,
         /// The deadline at which the action is killed. [`Effect::Extend`] moves it on while the lease is renewed.
         until: Instant,
     },
     /// Do not begin an action any more that still waits for its turn. One that has begun goes on.
     Withdraw {
-        /// The job.
-        id: JobId,
+        /// The invocation.
+        id: InvocationId,
     },
     /// Start a service, and stop it at the deadline, even if the daemon hangs or dies. Report both as [`Event::Service`].
     Serve {
         /// The id to report.
-        id: JobId,
+        id: InvocationId,
         /// The service.
         service: Service,
         /// The deadline. [`Effect::Extend`] moves it.
@@ -394,8 +397,8 @@ pub enum Effect {
     },
     /// Move the deadline of a running action or service. One that has passed ends it.
     Extend {
-        /// The job.
-        id: JobId,
+        /// The invocation.
+        id: InvocationId,
         /// The new deadline.
         until: Instant,
     },
@@ -452,7 +455,7 @@ pub enum Work {
         /// Its arguments.
         arguments: Vec<String>,
     },
-    /// Ping the BMC that an action would use for the job's node, which another member may manage. The status is that of
+    /// Ping the BMC that an action would use for the invocation's node, which another member may manage. The status is that of
     /// `bmc ping`.
     PingBmc {
         /// The name of the action.
@@ -484,7 +487,7 @@ impl Work {
     /// The message in the result of an action whose BMC did not answer the login, so that nothing was done. The core removes it.
     pub const BMC_UNREACHED: &str = "the BMC was not reached";
 
-    /// Returns whether it is done for a node. Otherwise the job names the member itself.
+    /// Returns whether it is done for a node. Otherwise the invocation names the member itself.
     pub const fn is_for_node(&self) -> bool {
         matches!(self, Self::Run { .. } | Self::Monitor { .. } | Self::ListActions)
     }
@@ -492,7 +495,7 @@ impl Work {
 
 /// Work on one node.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Job {
+pub struct Invocation {
     /// The node.
     pub node: NodeName,
     /// What to do.
@@ -503,19 +506,19 @@ pub struct Job {
     pub attributes: BTreeMap<String, String>,
 }
 
-impl Job {
-    /// Creates a job that concerns a member itself.
+impl Invocation {
+    /// Creates an invocation that concerns a member itself.
     pub fn of_member(member: &MemberName, work: Work) -> Self {
         Self { node: member.as_node(), work, token: String::new(), attributes: BTreeMap::new() }
     }
 }
 
-impl fmt::Debug for Job {
+impl fmt::Debug for Invocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { node, work, token, attributes } = self;
         let attributes: BTreeMap<_, _> =
             attributes.iter().map(|(name, value)| (name, secrets::shown(name, value))).collect();
-        f.debug_struct("Job")
+        f.debug_struct("Invocation")
             .field("node", node)
             .field("work", work)
             .field("token", token)

@@ -1,7 +1,7 @@
 //! The work on a command that runs outside the event loop, and its result.
 //!
 //! Resolving a noderange, checking rights and computing the changes take time that grows with the request and the
-//! database. The core therefore hands a snapshot to the daemon as a [`PlanJob`], and only applies the result, in chunks
+//! database. The core therefore hands a snapshot to the daemon as a [`PlanTask`], and only applies the result, in chunks
 //! of bounded size. For a write, the lock keeps the snapshot valid (R17).
 
 use std::collections::{BTreeSet, VecDeque};
@@ -21,14 +21,17 @@ type Work = Box<dyn FnOnce(Allowance) -> PlanResult + Send>;
 
 /// Plans one command, or those of one turn, from a snapshot. It depends on nothing else, so it may run on any thread at any time.
 #[derive(Clone, derive_more::Debug)]
-#[debug("PlanJob {{ holds_lock: {holds_lock}, .. }}")]
-pub struct PlanJob {
+#[debug("PlanTask {{ holds_lock: {holds_lock}, .. }}")]
+pub struct PlanTask {
     work: Arc<Mutex<Option<Work>>>,
     holds_lock: bool,
     is_bulk: bool,
 }
 
-impl PlanJob {
+#[doc(hidden)]
+pub use PlanTask as PlanJob;
+
+impl PlanTask {
     pub(crate) fn new(
         holds_lock: bool,
         is_bulk: bool,
@@ -37,7 +40,7 @@ impl PlanJob {
         Self { work: Arc::new(Mutex::new(Some(Box::new(work)))), holds_lock, is_bulk }
     }
 
-    /// Returns whether the command holds a write lock, so that other commands wait for this job.
+    /// Returns whether the command holds a write lock, so that other commands wait for this task.
     pub const fn holds_lock(&self) -> bool {
         self.holds_lock
     }
@@ -47,7 +50,7 @@ impl PlanJob {
         self.is_bulk
     }
 
-    /// Does the work. Returns `None` if a clone of this job has done it.
+    /// Does the work. Returns `None` if a clone of this task has done it.
     pub fn run(self) -> Option<Planned> {
         self.run_within(Allowance::default())
     }
@@ -59,13 +62,13 @@ impl PlanJob {
     }
 }
 
-impl PartialEq for PlanJob {
+impl PartialEq for PlanTask {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.work, &other.work)
     }
 }
 
-/// The result of a [`PlanJob`], which only the core reads.
+/// The result of a [`PlanTask`], which only the core reads.
 #[derive(Clone, derive_more::Debug)]
 #[debug("Planned")]
 pub struct Planned(pub(crate) Box<PlanResult>);

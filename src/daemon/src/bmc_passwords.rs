@@ -29,7 +29,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 pub(super) use self::resume::start;
-use crate::actions::Job;
+use crate::actions::Invocation;
 
 const USER: &str = "secret.hardwaremanagementuser";
 const PORT: &str = "hardwaremanagement.port";
@@ -68,9 +68,9 @@ struct Change<'a> {
     changed: BTreeMap<String, String>,
 }
 
-/// Returns whether a job is `bmc password`, and not a site's own action of the same name.
-pub(super) fn is_change(job: &Job) -> bool {
-    matches!(&job.argv[..], [program, word, ..] if program.ends_with("/bmc") && word == "password")
+/// Returns whether an invocation is `bmc password`, and not a site's own action of the same name.
+pub(super) fn is_change(invocation: &Invocation) -> bool {
+    matches!(&invocation.argv[..], [program, word, ..] if program.ends_with("/bmc") && word == "password")
 }
 
 impl PasswordStore {
@@ -78,20 +78,20 @@ impl PasswordStore {
         Arc::new(Self { socket, scan: Mutex::default() })
     }
 
-    /// Answers the steps of a job, and leaves the line to print on success in `summary`. This never completes: dropping it
-    /// when the job ends ensures that no write begins after this member has lost the node.
+    /// Answers the steps of an invocation, and leaves the line to print on success in `summary`. This never completes: dropping it
+    /// when the invocation ends ensures that no write begins after this member has lost the node.
     pub(super) async fn serve<T>(&self, node: &NodeName, stream: io::Result<UnixStream>, summary: &mut String) -> T {
         "password changed".clone_into(summary);
         if let Ok(stream) = stream {
             let mut change = Change { store: self, node, others: Vec::new(), changed: BTreeMap::new() };
-            let (from_job, mut to_job) = stream.into_split();
-            let mut lines = BufReader::new(from_job).lines();
+            let (from_invocation, mut to_invocation) = stream.into_split();
+            let mut lines = BufReader::new(from_invocation).lines();
             while let Ok(Some(line)) = lines.next_line().await
                 && let Ok(step) = serde_json::from_str(&line)
             {
                 let response =
                     change.perform(step, summary).await.unwrap_or_else(|error| json!({ "error": error.message }));
-                let _ = to_job.write_all(format!("{response}\n").as_bytes()).await;
+                let _ = to_invocation.write_all(format!("{response}\n").as_bytes()).await;
             }
         }
         pending().await
@@ -172,7 +172,7 @@ impl Change<'_> {
         Ok(json!({}))
     }
 
-    /// Finds the nodes that share the account, and returns the stored passwords. The job's own may be out of date.
+    /// Finds the nodes that share the account, and returns the stored passwords. The invocation's own may be out of date.
     async fn load(&mut self) -> Result<Value, Refusal> {
         // Reading secrets passes the read barrier, so this finds what the previous manager stored.
         let target = Target::Nodes(fold(&self.store.nodes_on_bmc_of(self.node).await?));

@@ -56,7 +56,7 @@ pub struct Consoles {
 
 /// How to start a session, if the node has none yet.
 pub(super) struct Session {
-    pub(super) command: actions::Job,
+    pub(super) command: actions::Invocation,
     pub(super) login: Option<Login>,
     pub(super) is_recorded: bool,
 }
@@ -114,11 +114,11 @@ impl Consoles {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Opens the console of a job's node, or joins those who have it open, until `unwanted` completes. Returns how the session
+    /// Opens the console of an invocation's node, or joins those who have it open, until `unwanted` completes. Returns how the session
     /// ended; for somebody who left before, that it went well.
     ///
     /// # Errors
-    /// [`Busy`] when too many jobs are queued already.
+    /// [`Busy`] when too many invocations are queued already.
     pub(super) async fn hold(
         self: &Arc<Self>,
         runner: &Runner,
@@ -218,8 +218,8 @@ impl Consoles {
     }
 }
 
-/// Connects a job with the returned stream.
-pub(super) fn connect(command: &mut actions::Job) -> io::Result<UnixStream> {
+/// Connects an invocation with the returned stream.
+pub(super) fn connect(command: &mut actions::Invocation) -> io::Result<UnixStream> {
     let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
     ours.set_nonblocking(true)?;
     command.terminal = Some(Terminal::new(theirs.into()));

@@ -19,7 +19,7 @@ use collective_types::roster::Roster;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::driver::LoopEvent;
+use super::event_loop::LoopEvent;
 use super::state;
 
 /// How long admission may take, without what follows. Servers that join at the same time are admitted in turn.

@@ -22,13 +22,13 @@ mod console_logging;
 mod consoles;
 mod demo;
 mod discovery;
-mod driver;
+mod event_loop;
 mod file_scan;
 mod handler;
 mod host_certificates;
 mod imports;
 mod init_process;
-mod jobs;
+mod invocations;
 mod join_handshake;
 mod logins;
 pub mod machine;
@@ -64,7 +64,7 @@ use crate::admin::{AdminSockets, Counts, ServerCertificate, ServerThread};
 pub use announce::ANNOUNCE_FLAG;
 use auto_join::Joining;
 pub use demo::demo;
-use driver::{Ended, EventLoop};
+use event_loop::{Ended, EventLoop};
 pub use handler::PendingRequest;
 pub use init_process::run_as_first_process;
 use machine::{Host, Machine};
@@ -191,7 +191,7 @@ pub fn run_on<'a>(
     })
 }
 
-/// Runs one driver after another.
+/// Runs one event loop after another.
 async fn run_sessions(
     config: &Config,
     (machine, joining): (Arc<dyn Machine>, Joining),
@@ -203,16 +203,16 @@ async fn run_sessions(
     let stop = stop.shared();
     let mut next = state;
     loop {
-        let mut driver = tokio::select! {
+        let mut event_loop = tokio::select! {
             biased;
             // Starting may wait for something that never answers, such as a name server.
             () = stop.clone() => return Ok(()),
-            driver = EventLoop::begin(config, machine.clone(), next, joining.clone()) => driver.context("cannot start the daemon")?,
+            event_loop = EventLoop::begin(config, machine.clone(), next, joining.clone()) => event_loop.context("cannot start the daemon")?,
         };
         if let Some(ready) = ready.take() {
-            let _ = ready.send(driver.address());
+            let _ = ready.send(event_loop.address());
         }
-        match driver.run(&mut requests, pin!(stop.clone())).await? {
+        match event_loop.run(&mut requests, pin!(stop.clone())).await? {
             Ended::Stopped => return Ok(()),
             Ended::Restart(state) => next = *state,
         }

@@ -1,6 +1,6 @@
 //! Limits failed BMC logins, because BMCs lock an account after a few.
 //!
-//! - While credentials are not known to work, one job logs in at a time. If it is rejected, the jobs that waited for it fail
+//! - While credentials are not known to work, one invocation logs in at a time. If it is rejected, the invocations that waited for it fail
 //!   without logging in.
 //! - After a rejection, automatic logins (monitors and recorded consoles) are paused. A later command of a user still runs, and
 //!   ends the pause if it succeeds.
@@ -20,7 +20,7 @@ use collective_types::name::NodeName;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, sleep};
 
-use crate::actions::{Busy, Job, Outcome, Runner, Status, Stream};
+use crate::actions::{Busy, Invocation, Outcome, Runner, Status, Stream};
 
 /// The exit status of `bmc` for a rejected login.
 pub(super) const REJECTED: i32 = 104;
@@ -30,13 +30,13 @@ const NO_ANSWER: i32 = 69;
 const LOGIN_NOTICE: &str = "bmc: logged in";
 /// Any other program is assumed to have logged in when it has run for this long.
 const LOGIN_ASSUMED_AFTER: Duration = Duration::from_secs(10);
-/// How long an urgent command, such as `power off`, waits for another job's login.
+/// How long an urgent command, such as `power off`, waits for another invocation's login.
 const URGENT_WAIT_MAX: Duration = Duration::from_secs(5);
 /// How long a console's login vouches for further ones. No queue limits how many of them would fail together.
 const CONSOLE_TRUSTED_FOR: Duration = Duration::from_secs(5);
 /// The delay before the only automatic retry. It is longer than the period in which BMCs usually count failed logins.
 const RETRY_AFTER: Duration = Duration::from_secs(30 * 60);
-/// Credentials that no job has used for this long are forgotten.
+/// Credentials that no invocation has used for this long are forgotten.
 const FORGET_AFTER: Duration = Duration::from_secs(24 * 3_600);
 
 /// What this member knows about the credentials that it has used. It is never printed: the keys contain passwords.
@@ -54,7 +54,7 @@ pub(super) struct Logins {
 /// One set of credentials on one BMC.
 struct Account {
     state: watch::Sender<State>,
-    /// Held by the job that tries the credentials.
+    /// Held by the invocation that tries the credentials.
     turn: Semaphore,
 }
 
@@ -67,7 +67,7 @@ struct State {
 
 #[derive(Default)]
 struct Access {
-    /// When a login last succeeded, unless a job has failed since.
+    /// When a login last succeeded, unless an invocation has failed since.
     accepted: Option<Instant>,
     pause: Option<Pause>,
 }
@@ -85,14 +85,14 @@ impl Pause {
     }
 }
 
-/// Why a job logs in.
+/// Why an invocation logs in.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Purpose {
     pub(super) is_automatic: bool,
     pub(super) is_console: bool,
 }
 
-/// The login of one job.
+/// The login of one invocation.
 #[derive(Clone)]
 pub(super) struct Login {
     account: Arc<Account>,
@@ -103,11 +103,11 @@ pub(super) struct Login {
 }
 
 impl Logins {
-    /// Returns the login of an action's job; none if it has no BMC credentials in its environment.
-    pub(super) fn begin(&mut self, action: &str, job: &Job, purpose: Purpose) -> Option<Login> {
-        let host = job.env.get("BMC_HOST")?;
-        let user = job.env.get("BMC_USER")?;
-        let variable = |name: &str| job.env.get(name).map_or("", String::as_str);
+    /// Returns the login of an action's invocation; none if it has no BMC credentials in its environment.
+    pub(super) fn begin(&mut self, action: &str, invocation: &Invocation, purpose: Purpose) -> Option<Login> {
+        let host = invocation.env.get("BMC_HOST")?;
+        let user = invocation.env.get("BMC_USER")?;
+        let variable = |name: &str| invocation.env.get(name).map_or("", String::as_str);
         // An account may work with one protocol and not with the other.
         let is_redfish =
             host.split_once("://").map_or(variable("BMC_METHOD") == "redfish", |(scheme, _)| scheme != "ipmi");
@@ -118,7 +118,8 @@ impl Logins {
         let began = Instant::now();
         let (account, used) = self.accounts.entry(key).or_insert_with(|| (Account::new(), began));
         *used = began;
-        let previous = self.last_used.insert((job.node.clone(), action.to_owned()), (Arc::clone(account), began));
+        let previous =
+            self.last_used.insert((invocation.node.clone(), action.to_owned()), (Arc::clone(account), began));
         // Credentials that were replaced after their rejection, and are now set again, deserve another try.
         if let Some((other, other_used)) = previous
             && !Arc::ptr_eq(&other, account)
@@ -146,22 +147,22 @@ impl Account {
     }
 }
 
-/// Runs a job as [`Runner::run_unless`] does. If it has a login, the rules of this module apply.
+/// Runs an invocation as [`Runner::run_unless`] does. If it has a login, the rules of this module apply.
 pub(super) async fn run(
     runner: &Runner,
-    job: Job,
+    invocation: Invocation,
     login: Option<&Login>,
     withdrawn: impl Future<Output = ()>,
     unwanted: impl Future<Output = ()>,
     on_line: impl FnMut(Stream, &str),
 ) -> Result<Outcome, Busy> {
     match login {
-        Some(login) => login.run(runner, job, withdrawn, unwanted, on_line).await,
-        None => runner.run_unless(job, withdrawn, unwanted, on_line).await,
+        Some(login) => login.run(runner, invocation, withdrawn, unwanted, on_line).await,
+        None => runner.run_unless(invocation, withdrawn, unwanted, on_line).await,
     }
 }
 
-/// What the output of a job says about its login.
+/// What the output of an invocation says about its login.
 #[derive(Default)]
 struct Evidence {
     has_logged_in: bool,
@@ -170,7 +171,7 @@ struct Evidence {
 }
 
 impl Login {
-    /// Returns why the job must not start, if it is automatic and its account is paused.
+    /// Returns why the invocation must not start, if it is automatic and its account is paused.
     pub(super) fn refusal(&self) -> Option<Refusal> {
         if !self.purpose.is_automatic {
             return None;
@@ -181,12 +182,12 @@ impl Login {
         Some(Refusal::new(ErrorCode::ProofFailed, message, hint))
     }
 
-    /// Returns whether the job has ended without an answer to its login, so that it has sent no command.
+    /// Returns whether the invocation has ended without an answer to its login, so that it has sent no command.
     pub(super) fn is_unanswered(&self) -> bool {
         self.is_unanswered.load(Ordering::Relaxed)
     }
 
-    /// Returns the rejection that keeps this job from logging in.
+    /// Returns the rejection that keeps this invocation from logging in.
     fn obstacle<'s>(&self, state: &'s State) -> Option<&'s Pause> {
         let console_pause = if self.purpose.is_console { state.consoles.pause.as_ref() } else { None };
         let applies = |pause: &&Pause| pause.since > self.began || self.purpose.is_automatic && !pause.is_retry_due();
@@ -213,16 +214,16 @@ impl Login {
     async fn run(
         &self,
         runner: &Runner,
-        mut job: Job,
+        mut invocation: Invocation,
         withdrawn: impl Future<Output = ()>,
         unwanted: impl Future<Output = ()>,
         mut on_line: impl FnMut(Stream, &str),
     ) -> Result<Outcome, Busy> {
-        let is_bmc = job.argv.first().is_some_and(|program| program.ends_with("/bmc"));
+        let is_bmc = invocation.argv.first().is_some_and(|program| program.ends_with("/bmc"));
         if is_bmc {
-            job.env.insert("BMC_LOGIN_NOTICE".to_owned(), LOGIN_NOTICE.to_owned());
+            invocation.env.insert("BMC_LOGIN_NOTICE".to_owned(), LOGIN_NOTICE.to_owned());
         }
-        let (node, is_urgent) = (job.node.clone(), job.is_urgent);
+        let (node, is_urgent) = (invocation.node.clone(), invocation.is_urgent);
         let (turn, has_turn) = (Mutex::new(None), Notify::new());
         let ready = async {
             tokio::select! {
@@ -267,12 +268,12 @@ impl Login {
         };
         let outcome = tokio::select! {
             biased;
-            outcome = runner.run_when(job, ready, withdrawn, unwanted, observe) => outcome?,
+            outcome = runner.run_when(invocation, ready, withdrawn, unwanted, observe) => outcome?,
             never = assume_login => never,
         };
         let is_unanswered = is_bmc && !evidence.has_logged_in && outcome.status == Status::Exited(NO_ANSWER);
         self.is_unanswered.store(is_unanswered, Ordering::Relaxed);
-        // The turn is still held, so the next job sees this result.
+        // The turn is still held, so the next invocation sees this result.
         match outcome.status {
             Status::Exited(REJECTED) => self.pause(node.as_ref(), evidence.last_error),
             // `health` also exits with its verdict, but prints nothing unless it has logged in.
@@ -309,7 +310,7 @@ impl Login {
     fn accept(&self) {
         self.account.state.send_modify(|state| {
             let access = self.access(state);
-            // A long job may have logged in before the password was changed.
+            // A long invocation may have logged in before the password was changed.
             if access.pause.as_ref().is_some_and(|pause| pause.since > self.began) {
                 return;
             }
@@ -335,9 +336,9 @@ mod tests {
     const RECORDER: Purpose = Purpose { is_automatic: true, is_console: true };
     const USER: Purpose = Purpose { is_automatic: false, is_console: false };
 
-    fn job(node: &str, host: &str, password: &str) -> Job {
+    fn invocation(node: &str, host: &str, password: &str) -> Invocation {
         let env = [("BMC_HOST", host), ("BMC_USER", "admin"), ("BMC_PASSWORD", password)];
-        Job {
+        Invocation {
             node: NodeName::new(node).ok(),
             device: None,
             is_urgent: false,
@@ -352,14 +353,14 @@ mod tests {
         }
     }
 
-    fn begin(logins: &mut Logins, job: &Job, purpose: Purpose) -> Login {
-        logins.begin("power", job, purpose).expect("it has credentials")
+    fn begin(logins: &mut Logins, invocation: &Invocation, purpose: Purpose) -> Login {
+        logins.begin("power", invocation, purpose).expect("it has credentials")
     }
 
-    /// Lets a job log in unless it is paused, and returns whether it did.
-    async fn logs_in_as(logins: &mut Logins, job: &Job, purpose: Purpose, is_accepted: bool) -> bool {
+    /// Lets an invocation log in unless it is paused, and returns whether it did.
+    async fn logs_in_as(logins: &mut Logins, invocation: &Invocation, purpose: Purpose, is_accepted: bool) -> bool {
         tokio::time::advance(Duration::from_secs(1)).await;
-        let login = begin(logins, job, purpose);
+        let login = begin(logins, invocation, purpose);
         let may_start = login.refusal().is_none();
         match (may_start, is_accepted) {
             (true, true) => login.accept(),
@@ -370,11 +371,11 @@ mod tests {
     }
 
     async fn logs_in(logins: &mut Logins, purpose: Purpose, is_accepted: bool) -> bool {
-        logs_in_as(logins, &job("n1", "bmc1", "a"), purpose, is_accepted).await
+        logs_in_as(logins, &invocation("n1", "bmc1", "a"), purpose, is_accepted).await
     }
 
     #[tokio::test]
-    async fn jobs_that_start_together_cost_one_failed_login_and_all_report_it() {
+    async fn invocations_that_start_together_cost_one_failed_login_and_all_report_it() {
         for purpose in [MONITOR, RECORDER, USER] {
             let (dir, runner, mut logins) =
                 (tempfile::tempdir().expect("writable"), Runner::new(8, 8), Logins::default());
@@ -382,11 +383,11 @@ mod tests {
             let script = format!("echo >>{}; echo wrong password >&2; exit 104", tries.display());
             let runs = (1..=8).map(|number| {
                 let argv = vec!["/bin/sh".to_owned(), "-c".to_owned(), script.clone()];
-                let job = Job { argv, ..job(&format!("n{number}"), "bmc1", "a") };
-                let (login, runner) = (begin(&mut logins, &job, purpose), &runner);
+                let invocation = Invocation { argv, ..invocation(&format!("n{number}"), "bmc1", "a") };
+                let (login, runner) = (begin(&mut logins, &invocation, purpose), &runner);
                 async move {
                     let mut output = String::new();
-                    let outcome = login.run(runner, job, pending(), pending(), |_, line| output += line).await;
+                    let outcome = login.run(runner, invocation, pending(), pending(), |_, line| output += line).await;
                     (outcome.expect("there is room").status, output)
                 }
             });
@@ -411,19 +412,23 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_pause_covers_all_systems_of_a_bmc_but_no_other_credentials() {
         let logins = &mut Logins::default();
-        assert!(logs_in_as(logins, &job("n1", "redfish://bmc1/redfish/v1/Systems/1", "a"), MONITOR, false).await);
-        assert!(!logs_in_as(logins, &job("n2", "redfish://bmc1/redfish/v1/Systems/2", "a"), MONITOR, true).await);
-        assert!(logs_in_as(logins, &job("n3", "redfish://bmc1", "b"), MONITOR, true).await);
-        assert!(logs_in_as(logins, &job("n4", "redfish://bmc2", "a"), MONITOR, true).await);
+        assert!(
+            logs_in_as(logins, &invocation("n1", "redfish://bmc1/redfish/v1/Systems/1", "a"), MONITOR, false).await
+        );
+        assert!(
+            !logs_in_as(logins, &invocation("n2", "redfish://bmc1/redfish/v1/Systems/2", "a"), MONITOR, true).await
+        );
+        assert!(logs_in_as(logins, &invocation("n3", "redfish://bmc1", "b"), MONITOR, true).await);
+        assert!(logs_in_as(logins, &invocation("n4", "redfish://bmc2", "a"), MONITOR, true).await);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_rejected_password_gets_one_more_try_each_time_it_is_set_again() {
         let logins = &mut Logins::default();
-        let on_both = |password| [job("n1", "bmc1", password), job("n2", "bmc1", password)];
+        let on_both = |password| [invocation("n1", "bmc1", password), invocation("n2", "bmc1", password)];
         for _ in 0..3 {
-            for job in on_both("old") {
-                assert!(logs_in_as(logins, &job, MONITOR, true).await);
+            for invocation in on_both("old") {
+                assert!(logs_in_as(logins, &invocation, MONITOR, true).await);
             }
             let [first, second] = on_both("new");
             assert!(logs_in_as(logins, &first, MONITOR, false).await);
@@ -440,9 +445,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_job_that_began_before_the_rejection_does_not_end_the_pause() {
+    async fn an_invocation_that_began_before_the_rejection_does_not_end_the_pause() {
         let logins = &mut Logins::default();
-        let slow = begin(logins, &job("n1", "bmc1", "a"), MONITOR);
+        let slow = begin(logins, &invocation("n1", "bmc1", "a"), MONITOR);
         assert!(logs_in(logins, MONITOR, false).await);
         slow.accept();
         assert!(!logs_in(logins, MONITOR, true).await);

@@ -19,7 +19,7 @@ use anyhow::anyhow;
 use collective_api::{ActionResult, Actions, LoggedEvent};
 use collective_config::Config;
 use collective_core::core::Core;
-use collective_core::event::{Effect, Event, Job, JobId, Service as NodeService, ServiceNews, Ticket};
+use collective_core::event::{Effect, Event, Invocation, InvocationId, Service as NodeService, ServiceNews, Ticket};
 use collective_core::hooks::Source;
 use collective_db::{ReadHistory, ShardId};
 use collective_net::{Identity, NetConfig, Switch};
@@ -36,7 +36,7 @@ use super::audit_events::AuditBuffer;
 use super::clock;
 use super::consoles::Consoles;
 use super::file_scan::{self, Found};
-use super::jobs::Commands;
+use super::invocations::Commands;
 use super::monitoring::Monitors;
 use super::persist;
 use super::systemd::Service;
@@ -115,7 +115,7 @@ pub trait Machine: fmt::Debug + Send + Sync {
     }
 
     /// Returns what runs actions and hooks for one session.
-    fn jobs(&self, config: &Config) -> Box<dyn Jobs>;
+    fn jobs(&self, config: &Config) -> Box<dyn Invoker>;
 
     /// Called every few seconds while the daemon waits for something and handles no events.
     fn waits(&self, _what: &str) {}
@@ -188,19 +188,22 @@ pub trait Storage: fmt::Debug + Send {
     fn saver(&self, store: Box<dyn Store>, report: Reporter) -> anyhow::Result<Box<dyn Saver>>;
 }
 
+#[doc(hidden)]
+pub use Invoker as Jobs;
+
 /// Runs actions and hooks for a member, beside its daemon.
-pub trait Jobs: fmt::Debug + Send + Sync {
+pub trait Invoker: fmt::Debug + Send + Sync {
     /// Starts an action of that member. It is killed when the right to act ends at `until`, unless that is extended.
-    fn run(&mut self, id: JobId, job: Job, member: MemberName, until: Instant, done: Done);
+    fn run(&mut self, id: InvocationId, invocation: Invocation, member: MemberName, until: Instant, done: Done);
 
     /// Tells which roster is in force, for the log.
     fn note_roster(&mut self, _roster: &collective_types::roster::Roster) {}
 
     /// Does not begin an action any more that still waits for its turn.
-    fn withdraw(&self, _id: JobId) {}
+    fn withdraw(&self, _id: InvocationId) {}
 
     /// Starts a service of that member. It is stopped at `until`, unless that is extended.
-    fn serve(&mut self, id: JobId, service: NodeService, member: MemberName, until: Instant, tell: TellService);
+    fn serve(&mut self, id: InvocationId, service: NodeService, member: MemberName, until: Instant, tell: TellService);
 
     /// Returns the actions that there are.
     fn actions(&self) -> Actions {
@@ -239,14 +242,14 @@ pub trait Jobs: fmt::Debug + Send + Sync {
     }
 
     /// Extends the time of an action or service, because the right to act for its node was renewed.
-    fn extend(&self, id: JobId, until: Instant);
+    fn extend(&self, id: InvocationId, until: Instant);
 
     /// Extends the time of hooks that act for nodes. `until` returns the end of the right to act for a node, if there is
     /// one.
     fn extend_hooks(&self, _until: &dyn Fn(&NodeName) -> Option<Instant>) {}
 
     /// Forgets an action that has ended.
-    fn forget(&mut self, id: JobId);
+    fn forget(&mut self, id: InvocationId);
 
     /// Kills everything that runs for a node.
     fn cease(&self, node: &NodeName);
@@ -289,7 +292,7 @@ const PRESENT_PAUSE: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(super) struct Host {
     switch: Option<Switch>,
-    /// The program that watches jobs from outside the daemon.
+    /// The program that watches invocations from outside the daemon.
     guard: Option<PathBuf>,
     /// Kept across sessions, so that the addresses stay and no other program can take them.
     sockets: Mutex<Vec<UdpSocket>>,
@@ -430,7 +433,7 @@ impl Machine for Host {
         }))
     }
 
-    fn jobs(&self, config: &Config) -> Box<dyn Jobs> {
+    fn jobs(&self, config: &Config) -> Box<dyn Invoker> {
         self.found.get_or_init(|| file_scan::watch(config));
         Box::new(Commands::new(
             config,

@@ -12,7 +12,7 @@ use collective_types::time::Instant;
 use futures_util::{StreamExt, stream};
 use tokio::sync::oneshot;
 
-use super::jobs::{Cause, judge, refusal_of};
+use super::invocations::{Cause, judge, refusal_of};
 use crate::actions::{self, Action, Authority, Captured, Runner, Stop};
 use crate::admin::Counts;
 

@@ -12,9 +12,9 @@ use collective_types::name::MemberName;
 use collective_types::time::Instant;
 
 use super::encoding::MemberQuery;
-use super::{Arrived, Asker, Calls, Unsent, begin_own_job, time_for_call};
+use super::{Arrived, Asker, Calls, Unsent, begin_own_invocation, time_for_call};
 use crate::context::Context;
-use crate::event::{JobId, RequestId, Work};
+use crate::event::{InvocationId, RequestId, Work};
 
 /// The questions that this member has put to members, and those that it answers.
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ pub(crate) struct MemberQueries {
     open: BTreeMap<RequestId, Open>,
     calls: Calls<RequestId>,
     /// The jobs in which the daemon finds this member's own answers.
-    jobs: BTreeMap<JobId, Asker>,
+    jobs: BTreeMap<InvocationId, Asker>,
     pub(crate) unsent: Unsent,
 }
 
@@ -61,7 +61,7 @@ impl MemberQueries {
             if let Some(work) = question.work()
                 && *member == cx.me
             {
-                self.jobs.insert(begin_own_job(cx, work, until), Asker::Request(request));
+                self.jobs.insert(begin_own_invocation(cx, work, until), Asker::Request(request));
             } else {
                 let what = question.command(&cx.name_of(*member), time_for_call(cx, until));
                 self.calls.begin(cx, *member, what, request);
@@ -86,7 +86,7 @@ impl MemberQueries {
         running: impl FnOnce(&Context) -> ActionResult,
     ) {
         if let Some(work) = question.work() {
-            self.jobs.insert(begin_own_job(cx, work, cx.now.boot + within), Asker::Call(from, call));
+            self.jobs.insert(begin_own_invocation(cx, work, cx.now.boot + within), Asker::Call(from, call));
         } else if question == MemberQuery::Running {
             self.unsent.answer(cx, from, call, vec![running(cx)]);
         } else {
@@ -95,7 +95,12 @@ impl MemberQueries {
     }
 
     /// Takes in an answer of this member itself. Returns the result of any other job.
-    pub(crate) fn on_job_done(&mut self, cx: &mut Context, id: JobId, result: ActionResult) -> Option<ActionResult> {
+    pub(crate) fn on_invocation_done(
+        &mut self,
+        cx: &mut Context,
+        id: InvocationId,
+        result: ActionResult,
+    ) -> Option<ActionResult> {
         match self.jobs.remove(&id) {
             Some(Asker::Request(request)) => self.on_answer(cx, request, cx.me, vec![result]),
             Some(Asker::Call(from, call)) => self.unsent.answer(cx, from, call, vec![result]),

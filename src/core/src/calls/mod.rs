@@ -26,7 +26,7 @@ use collective_types::time::Instant;
 
 use crate::action_results::ActionResults;
 use crate::context::Context;
-use crate::event::{Effect, Job, JobId, RequestId, Work};
+use crate::event::{Effect, Invocation, InvocationId, RequestId, Work};
 
 /// How much earlier another member must answer before this one gives up; never more than a quarter of the time left.
 const GRACE: Duration = Duration::from_millis(500);
@@ -224,9 +224,9 @@ pub(crate) fn time_for_call(cx: &Context, until: Instant) -> Duration {
 }
 
 /// Lets the daemon do work that concerns this member itself and no node.
-pub(crate) fn begin_own_job(cx: &mut Context, work: Work, until: Instant) -> JobId {
-    let id = JobId(cx.next_number());
-    let job = Job::of_member(&cx.name_of(cx.me), work);
-    cx.out.push(Effect::Run { id, job, until });
+pub(crate) fn begin_own_invocation(cx: &mut Context, work: Work, until: Instant) -> InvocationId {
+    let id = InvocationId(cx.next_number());
+    let invocation = Invocation::of_member(&cx.name_of(cx.me), work);
+    cx.out.push(Effect::Run { id, job: invocation, until });
     id
 }

@@ -298,6 +298,6 @@ pub(super) fn send_lines(cx: &mut Context) {
         for voter in cx.linked_grantors() {
             calls::tell(cx, voter, keep(&cx.name_of(voter), lines.clone(), WRITTEN_WITHIN));
         }
-        calls::begin_own_job(cx, Work::Keep { lines }, cx.now.boot + WRITTEN_WITHIN);
+        calls::begin_own_invocation(cx, Work::Keep { lines }, cx.now.boot + WRITTEN_WITHIN);
     }
 }

@@ -33,7 +33,7 @@ use collective_types::time::{Instant, Now, WallTime};
 use crate::core::Core;
 use crate::data::writes::{CHUNKS_AHEAD, OnConfirmed};
 use crate::election;
-use crate::event::{Effect, Event, InitialState, JobId, RequestId, Ticket, Work};
+use crate::event::{Effect, Event, InitialState, InvocationId, RequestId, Ticket, Work};
 use crate::queries::lookups::Answer;
 
 /// A single member.
@@ -49,11 +49,11 @@ struct Lone {
     /// Nodes for which an action was started.
     ran: Vec<NodeName>,
     /// The jobs of these actions.
-    jobs: Vec<JobId>,
-    /// Jobs that were ended before their time.
-    ended: Vec<JobId>,
-    /// Jobs that must not start any more.
-    withdrawn: Vec<JobId>,
+    jobs: Vec<InvocationId>,
+    /// Invocations that were ended before their time.
+    ended: Vec<InvocationId>,
+    /// Invocations that must not start any more.
+    withdrawn: Vec<InvocationId>,
     /// What the daemon says about its actions besides, such as [`Work::LIGHT`].
     class: Vec<String>,
     /// What it did for itself.

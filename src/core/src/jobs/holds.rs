@@ -39,9 +39,9 @@ pub(crate) fn held_nodes(values: &Values, generation: u64, except: Option<&JobNa
                 Progress::Unknown(failure) if holds_unknown && is_update(failure.step) => true,
                 _ => continue,
             };
-            if !held.get(&id).is_some_and(Hold::is_firmware_update) {
-                let updating_job = is_updating.then(|| job.name.id().to_owned());
-                held.insert(id, Hold { reservation: reservation.clone(), updating_job });
+            if !held.get(&id).is_some_and(|hold| hold.is_firmware_update) {
+                let job = job.name.id().to_owned();
+                held.insert(id, Hold { reservation: reservation.clone(), job, is_firmware_update: is_updating });
             }
         }
     }

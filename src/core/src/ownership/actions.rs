@@ -1,7 +1,7 @@
 //! Schedules actions on nodes: each is routed to the node's manager, and starts only while its lease holds (R5).
 //!
 //! ```text
-//!   request ─> routing ─┬─> local queue ─> audit record ─> starting ─> job ─> result
+//!   request ─> routing ─┬─> local queue ─> audit record ─> starting ─> invocation ─> result
 //!                 ^     └─> a call to the manager, which does the same ─> result
 //!                 └───────── nodes not yet started, while the client waits ───┘
 //! ```
@@ -31,18 +31,18 @@ use crate::calls::encoding::{self, ActionRequest, RequestedBy, Task};
 use crate::calls::{self, Asker, Call, Calls, Unsent};
 use crate::context::Context;
 use crate::data::Data;
-use crate::event::{Effect, JobId, RequestId};
+use crate::event::{Effect, InvocationId, RequestId};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
 use crate::ownership::actions::attempts::Attempts;
-use crate::ownership::actions::audit::{AuditStage, Begun, InternalJob, Keeping};
+use crate::ownership::actions::audit::{AuditStage, Begun, Duty, Keeping};
 use crate::ownership::actions::partial_results::PartialResults;
 use crate::ownership::actions::routing::{RemoteBatch, Unrouted};
 use crate::ownership::actions::second_opinion::SecondOpinions;
 use crate::ownership::actions::starting::{Lane, Permission, Running, Weight};
 use crate::ownership::states::{Found, States};
 use crate::peers::Peers;
-pub(crate) use starting::attributes_for_job;
+pub(crate) use starting::attributes_for_invocation;
 
 /// The hint for an action that may have done part of its work.
 const SEE_HOW_FAR: &str = "before running the action again, check what it did: collective log NODERANGE";
@@ -51,12 +51,12 @@ const SEE_HOW_FAR: &str = "before running the action again, check what it did: c
 #[derive(Debug, Default)]
 pub(crate) struct Actions {
     batches: BTreeMap<u64, Batch>,
-    /// The jobs that run here. They may outlive their batch.
-    jobs: BTreeMap<JobId, Running>,
-    /// The jobs that run here, but not on a node.
-    duties: BTreeMap<JobId, InternalJob>,
-    /// The audit records of the jobs that run here, until their processes are gone.
-    begun: BTreeMap<JobId, Begun>,
+    /// The invocations that run here. They may outlive their batch.
+    invocations: BTreeMap<InvocationId, Running>,
+    /// The invocations that run here, but not on a node.
+    duties: BTreeMap<InvocationId, Duty>,
+    /// The audit records of the invocations that run here, until their processes are gone.
+    begun: BTreeMap<InvocationId, Begun>,
     /// What is still to be written down about actions that have ended.
     ends: Vec<String>,
     /// The nodes for which other members were asked.
@@ -206,7 +206,7 @@ impl Actions {
             self.begin_no_more(cx, key, &Self::nobody_waits());
             self.batches.remove(&key);
             self.permissions.give_up(|call| call.purpose == key);
-            for id in self.jobs_of(key) {
+            for id in self.invocations_of(key) {
                 if !self.must_finish(id) {
                     self.kill(cx, id);
                 }
@@ -227,20 +227,21 @@ impl Actions {
         }
     }
 
-    /// Returns whether a job is a BMC operation that changes its node. These are short, and half a power cycle would leave the
+    /// Returns whether an invocation is a BMC operation that changes its node. These are short, and half a power cycle would leave the
     /// node off.
-    fn must_finish(&self, id: JobId) -> bool {
-        self.begun.contains_key(&id) && self.jobs.get(&id).is_some_and(|job| job.weight == Weight::Light)
+    fn must_finish(&self, id: InvocationId) -> bool {
+        self.begun.contains_key(&id)
+            && self.invocations.get(&id).is_some_and(|invocation| invocation.weight == Weight::Light)
     }
 
-    fn kill(&mut self, cx: &mut Context, id: JobId) {
-        self.jobs.remove(&id);
+    fn kill(&mut self, cx: &mut Context, id: InvocationId) {
+        self.invocations.remove(&id);
         cx.out.push(Effect::Extend { id, until: cx.now.boot });
     }
 
     /// Kills the actions of a batch here, and abandons those on other members. Their results no longer matter.
     fn end_actions(&mut self, cx: &mut Context, key: u64) {
-        for id in self.jobs_of(key) {
+        for id in self.invocations_of(key) {
             self.kill(cx, id);
         }
         self.stop_calls(cx, key);
@@ -256,7 +257,7 @@ impl Actions {
     /// Closes the nodes of a batch that wait here, for this reason. Actions that have begun go on: how long they may run is up
     /// to their own timeout, and half a firmware update does harm.
     fn begin_no_more(&mut self, cx: &mut Context, key: u64, why: &Refusal) {
-        self.jobs_of(key).into_iter().for_each(|id| cx.out.push(Effect::Withdraw { id }));
+        self.invocations_of(key).into_iter().for_each(|id| cx.out.push(Effect::Withdraw { id }));
         let Some(batch) = self.batches.get_mut(&key) else { return };
         let (queue, unlisted) = (std::mem::take(&mut batch.queue), std::mem::take(&mut batch.unlisted));
         let undispatched = std::mem::take(&mut batch.undispatched);
@@ -266,8 +267,8 @@ impl Actions {
         }
     }
 
-    fn jobs_of(&self, key: u64) -> Vec<JobId> {
-        self.jobs.iter().filter(|(_, job)| job.batch == key).map(|(id, _)| *id).collect()
+    fn invocations_of(&self, key: u64) -> Vec<InvocationId> {
+        self.invocations.iter().filter(|(_, invocation)| invocation.batch == key).map(|(id, _)| *id).collect()
     }
 
     fn open_batch(&mut self, cx: &mut Context, asker: Asker, order: ActionRequest) -> u64 {
@@ -298,7 +299,13 @@ impl Actions {
         key
     }
 
-    pub(crate) fn on_job_done(&mut self, cx: &mut Context, id: JobId, mut result: ActionResult, states: &mut States) {
+    pub(crate) fn on_invocation_done(
+        &mut self,
+        cx: &mut Context,
+        id: InvocationId,
+        mut result: ActionResult,
+        states: &mut States,
+    ) {
         if let Some(duty) = self.duties.remove(&id) {
             self.on_duty_done(cx, duty, result);
             return;
@@ -309,13 +316,13 @@ impl Actions {
         if is_unreached {
             self.second_opinions.begin(cx, id, result);
         } else {
-            self.finish_job(cx, id, result, states);
+            self.finish_invocation(cx, id, result, states);
         }
     }
 
-    /// Frees the place of a job, and passes its result on.
-    fn finish_job(&mut self, cx: &mut Context, id: JobId, mut result: ActionResult, states: &mut States) {
-        let Some(Running { batch, node, name, lane, attempt, .. }) = self.jobs.remove(&id) else { return };
+    /// Frees the place of an invocation, and passes its result on.
+    fn finish_invocation(&mut self, cx: &mut Context, id: InvocationId, mut result: ActionResult, states: &mut States) {
+        let Some(Running { batch, node, name, lane, attempt, .. }) = self.invocations.remove(&id) else { return };
         if let Some(attempt) = attempt {
             self.attempts.on_end(attempt, &result);
         }
@@ -346,8 +353,8 @@ impl Actions {
     pub(crate) fn stop(&mut self, cx: &mut Context) {
         let me = cx.name_of(cx.me);
         for key in self.batches.keys().copied().collect::<Vec<_>>() {
-            let here = self.jobs.values().filter(|job| job.batch == key);
-            let mut ended: Vec<_> = here.map(|job| (job.node.clone(), me.clone())).collect();
+            let here = self.invocations.values().filter(|invocation| invocation.batch == key);
+            let mut ended: Vec<_> = here.map(|invocation| (invocation.node.clone(), me.clone())).collect();
             for Call { member, purpose, .. } in self.elsewhere.iter().filter(|call| call.purpose.batch == key) {
                 ended.extend(purpose.nodes.iter().map(|node| (node.clone(), cx.name_of(*member))));
             }

@@ -25,7 +25,7 @@ use collective_types::time::Instant;
 use crate::context::Context;
 use crate::data::Data;
 use crate::data::node_states::family;
-use crate::event::{Effect, JobId, Service, ServiceNews};
+use crate::event::{Effect, InvocationId, Service, ServiceNews};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
 use crate::ownership::states::{Found, States};
@@ -123,7 +123,7 @@ enum Phase {
 /// A service from before its start until after its stop.
 #[derive(Debug)]
 struct Running {
-    id: JobId,
+    id: InvocationId,
     value: String,
     /// Its deadline; none once it is being stopped.
     until: Option<Instant>,
@@ -302,7 +302,7 @@ impl Ownership {
             if self.services.by_node.values().any(|other| other.running.get(name).is_some_and(is_stopping)) {
                 continue;
             }
-            let id = JobId(cx.next_number());
+            let id = InvocationId(cx.next_number());
             of_node
                 .running
                 .insert(name.clone(), Running { id, value: value.clone(), until: Some(until), phase: Phase::Starting });
@@ -347,7 +347,7 @@ impl Ownership {
     }
 
     /// Handles a report from the runner of a service.
-    pub(crate) fn on_service(&mut self, cx: &Context, id: JobId, news: ServiceNews, states: &mut States) {
+    pub(crate) fn on_service(&mut self, cx: &Context, id: InvocationId, news: ServiceNews, states: &mut States) {
         let mut all = self.services.by_node.iter_mut();
         let found = all.find_map(|(node, of_node)| {
             let name = of_node.running.iter().find(|(_, running)| running.id == id)?.0.clone();

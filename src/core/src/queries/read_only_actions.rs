@@ -13,7 +13,7 @@ use collective_nodes::{attributes, machines, noderange};
 use collective_types::name::{MemberName, NodeName};
 
 use crate::election::{Exclusion, Expressions};
-use crate::ownership::actions::attributes_for_job;
+use crate::ownership::actions::attributes_for_invocation;
 use crate::ownership::candidates::ElectionSnapshot;
 use crate::queries::refusals::refuse_range;
 use crate::view::CoreView;
@@ -69,7 +69,7 @@ impl OwnCopy {
         let allowed = ranked.iter().filter(|ranked| ranked.ruled_out != Some(Exclusion::Witness));
         let allowed: Vec<_> = allowed.map(|ranked| ranked.member.as_str()).collect();
         if allowed.contains(&self.member.as_str()) {
-            return Ok(attributes_for_job(&self.values, node, || self.keyring.clone()));
+            return Ok(attributes_for_invocation(&self.values, node, || self.keyring.clone()));
         }
         let message =
             format!("without quorum, {} can only query nodes for which it is a candidate manager", self.member);

@@ -1,11 +1,11 @@
-//! Assigns jobs to per-BMC queues, which limit the number of concurrent sessions on each BMC.
+//! Assigns invocations to per-BMC queues, which limit the number of concurrent sessions on each BMC.
 //!
 //! A BMC supports only a few sessions, so it gets one call at a time from each of its queues.
 
 use collective_nodes::addresses::bmc_key;
 use collective_types::power::POWER_QUERIES;
 
-use super::Job;
+use super::Invocation;
 
 /// The queues of a BMC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +39,7 @@ impl Queue {
     }
 }
 
-/// One queue of one BMC. It takes one job at a time.
+/// One queue of one BMC. It takes one invocation at a time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Device {
     address: String,
@@ -58,14 +58,16 @@ impl Device {
     }
 }
 
-/// Returns a job that pings the BMC which another job calls; none if that calls no BMC.
-pub fn ping_instead_of(mut job: Job) -> Option<Job> {
-    let device = Device { queue: Queue::Pings, ..job.device.take()? };
-    job.argv.truncate(1);
-    job.argv.push("ping".to_owned());
-    job.env.retain(|name, _| !["BMC_USER", "BMC_PASSWORD", "BMC_NEXT_PASSWORD", "BMC_KG"].contains(&name.as_str()));
+/// Returns an invocation that pings the BMC which another invocation calls; none if that calls no BMC.
+pub fn ping_instead_of(mut invocation: Invocation) -> Option<Invocation> {
+    let device = Device { queue: Queue::Pings, ..invocation.device.take()? };
+    invocation.argv.truncate(1);
+    invocation.argv.push("ping".to_owned());
+    invocation
+        .env
+        .retain(|name, _| !["BMC_USER", "BMC_PASSWORD", "BMC_NEXT_PASSWORD", "BMC_KG"].contains(&name.as_str()));
     // It does not act for the node, so its deadline does not follow a claim.
-    Some(Job { node: None, device: Some(device), is_urgent: true, ..job })
+    Some(Invocation { node: None, device: Some(device), is_urgent: true, ..invocation })
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Computes when a running job receives SIGTERM and when it is killed, from its deadline, its timeout and the clock.
+//! Computes when a running invocation receives SIGTERM and when it is killed, from its deadline, its timeout and the clock.
 
 use std::time::Duration;
 
@@ -7,14 +7,14 @@ use rustix::process::Signal;
 
 use super::Stop;
 
-/// How long before the deadline a job receives SIGTERM. Well below the time that a renewal adds to the shortest lease.
+/// How long before the deadline an invocation receives SIGTERM. Well below the time that a renewal adds to the shortest lease.
 pub const TERM_BEFORE: Duration = Duration::from_millis(400);
-/// How long before the deadline the remaining processes of a job are killed.
+/// How long before the deadline the remaining processes of an invocation are killed.
 pub const KILL_BEFORE: Duration = Duration::from_millis(100);
-/// How long after SIGTERM a job is killed, unless something requires it earlier.
+/// How long after SIGTERM an invocation is killed, unless something requires it earlier.
 pub(super) const GRACE: Duration = Duration::from_secs(2);
 
-/// The control state of a job, which the runner changes.
+/// The control state of an invocation, which the runner changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Control {
     /// When all its processes must have ended.
@@ -25,7 +25,7 @@ pub(super) struct Control {
 }
 
 impl Control {
-    /// Returns why the job must stop now, if it must. The timeout is not considered.
+    /// Returns why the invocation must stop now, if it must. The timeout is not considered.
     pub(super) fn stop(&self, now: Instant) -> Option<Stop> {
         if self.cancelled.is_some() {
             Some(Stop::Cancelled)
@@ -36,7 +36,7 @@ impl Control {
         }
     }
 
-    /// Cancels the job, and returns whether that changes anything.
+    /// Cancels the invocation, and returns whether that changes anything.
     pub(super) fn cancel(&mut self, grace: Duration) -> bool {
         let is_new = self.cancelled.is_none_or(|earlier| grace < earlier);
         if is_new {
@@ -54,12 +54,12 @@ impl Control {
     }
 }
 
-/// Returns when a job is killed that received SIGTERM at `since`.
+/// Returns when an invocation is killed that received SIGTERM at `since`.
 fn kill_at(since: Instant, kill_by: Instant, control: Control) -> Instant {
     (since + control.cancelled.unwrap_or(GRACE)).min(kill_by)
 }
 
-/// Follows one job from its start to its end.
+/// Follows one invocation from its start to its end.
 #[derive(Debug)]
 pub(super) struct Watchdog {
     times_out: Instant,
@@ -83,7 +83,7 @@ impl Watchdog {
         match self.phase {
             Phase::Running => {
                 let why = control.stop(now).or((now >= self.times_out).then_some(Stop::Timeout))?;
-                // A later renewal has no effect: a job that has received SIGTERM cannot continue.
+                // A later renewal has no effect: an invocation that has received SIGTERM cannot continue.
                 self.phase = Phase::Terminating { why, since: now, kill_by: control.kill_at() };
                 Some(Signal::TERM)
             }
@@ -104,12 +104,12 @@ impl Watchdog {
         }
     }
 
-    /// Returns whether the job was killed. Then only its end or the deadline is left to wait for.
+    /// Returns whether the invocation was killed. Then only its end or the deadline is left to wait for.
     pub(super) fn has_killed(&self) -> bool {
         matches!(self.phase, Phase::Killed { .. })
     }
 
-    /// Returns why the job was stopped.
+    /// Returns why the invocation was stopped.
     pub(super) fn stopped(&self) -> Option<Stop> {
         match self.phase {
             Phase::Running => None,
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_is_told_before_its_deadline_and_killed_before_it_too() {
+    fn an_invocation_is_told_before_its_deadline_and_killed_before_it_too() {
         let (mut watchdog, control) = (watchdog(), until(5_000));
         assert_eq!((watchdog.due(control, at(4_599)), watchdog.next(control)), (None, at(4_600)));
         assert_eq!((watchdog.due(control, at(4_600)), watchdog.next(control)), (Some(Signal::TERM), at(4_900)));
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewed_deadline_lets_a_job_go_on_to_its_timeout() {
+    fn a_renewed_deadline_lets_an_invocation_go_on_to_its_timeout() {
         let mut watchdog = watchdog();
         for renewed in (5_000..40_000).step_by(500) {
             let (control, now) = (until(renewed), at(renewed - 1_500));
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cancelled_job_is_told_at_once_and_killed_before_its_deadline() {
+    fn a_cancelled_invocation_is_told_at_once_and_killed_before_its_deadline() {
         for (deadline, killed) in [(60_000, 3_000), (2_000, 1_900)] {
             let control = Control { cancelled: Some(GRACE), ..until(deadline) };
             let mut watchdog = watchdog();
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_whose_node_has_moved_gets_no_more_time_not_even_if_it_was_cancelled_before() {
+    fn an_invocation_whose_node_has_moved_gets_no_more_time_not_even_if_it_was_cancelled_before() {
         let mut control = until(60_000);
         let mut watchdog = watchdog();
         assert!(control.cancel(GRACE));

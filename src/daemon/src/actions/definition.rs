@@ -1,4 +1,4 @@
-//! Loads action definitions, and prepares the job that runs one on a node. An action is a command that an administrator
+//! Loads action definitions, and prepares the invocation that runs one on a node. An action is a command that an administrator
 //! defines for nodes, in one TOML file each.
 
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use toml::Spanned;
 use super::script;
 use super::sources::files_in;
 use super::template::{Template, Values};
-use super::{Authority, Device, Job, OUTPUT_BYTES_MAX, Queue, TIMEOUT, environment, permissions, shipped};
+use super::{Authority, Device, Invocation, OUTPUT_BYTES_MAX, Queue, TIMEOUT, environment, permissions, shipped};
 
 /// The longest timeout that a definition may set.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
@@ -261,7 +261,7 @@ impl Actions {
         &self.problems
     }
 
-    /// Creates the job that runs an action on a node.
+    /// Creates the invocation that runs an action on a node.
     ///
     /// `attributes` returns the value of an attribute of the node.
     ///
@@ -274,7 +274,7 @@ impl Actions {
         arguments: &[String],
         authority: &Authority,
         attributes: &dyn Fn(&str) -> Option<String>,
-    ) -> Result<Job, ActionError> {
+    ) -> Result<Invocation, ActionError> {
         let action = self.get(name).ok_or_else(|| self.unknown(name))?;
         action.prepare(node, arguments, authority, attributes)
     }
@@ -353,7 +353,7 @@ impl Action {
         Ok(arguments)
     }
 
-    /// Creates the job that runs this action on a node; see [`Actions::prepare`].
+    /// Creates the invocation that runs this action on a node; see [`Actions::prepare`].
     ///
     /// # Errors
     /// [`ActionError`]; it names what is missing.
@@ -363,7 +363,7 @@ impl Action {
         arguments: &[String],
         authority: &Authority,
         attributes: &dyn Fn(&str) -> Option<String>,
-    ) -> Result<Job, ActionError> {
+    ) -> Result<Invocation, ActionError> {
         let arguments = &self.complete(arguments)?[..];
         let values = Values { action: &self.name, node, arguments, attributes, defaults: &self.defaults };
         let mut argv = vec![self.find_program()?];
@@ -388,7 +388,7 @@ impl Action {
         // The user of a BMC is often `root`, which a console shows in every prompt.
         let secrets = secrets.filter(|name| !self.terminal || *name != schema::resolve("bmcuser"));
         let part = |name: &str| env.get(name).map_or("", String::as_str);
-        Ok(Job {
+        Ok(Invocation {
             device: self.queue_with(arguments).map(|queue| Device::new(part("BMC_HOST"), part("BMC_PORT"), queue)),
             is_urgent: self.is_urgent_with(arguments),
             node: Some(node.clone()),
@@ -599,7 +599,7 @@ mod tests {
         Actions { actions: BTreeMap::from([("power".to_owned(), action)]), problems: Vec::new() }
     }
 
-    fn prepare(arguments: &[&str], attributes: &[(&str, &str)]) -> Result<Job, ActionError> {
+    fn prepare(arguments: &[&str], attributes: &[(&str, &str)]) -> Result<Invocation, ActionError> {
         let arguments: Vec<_> = arguments.iter().map(|&argument| argument.to_owned()).collect();
         let authority = Authority {
             member: MemberName::new("mgt1").expect("a name"),
@@ -615,9 +615,9 @@ mod tests {
         [("hardwaremanagement.manager", "10.0.0.1/24"), ("secret.hardwaremanagementpassword", "hush")];
 
     #[test]
-    fn a_job_has_its_arguments_filled_in_and_its_right_to_act_in_the_environment() {
-        let job = prepare(&["on"], &SET).expect("all there");
-        assert_eq!(job.argv, ["/bin/echo", "-H", "10.0.0.1", "power", "on"]);
+    fn an_invocation_has_its_arguments_filled_in_and_its_right_to_act_in_the_environment() {
+        let invocation = prepare(&["on"], &SET).expect("all there");
+        assert_eq!(invocation.argv, ["/bin/echo", "-H", "10.0.0.1", "power", "on"]);
         for (name, value) in [
             ("COLLECTIVE_TOKEN", "0.4.2"),
             ("COLLECTIVE_NODE", "n1"),
@@ -626,10 +626,13 @@ mod tests {
             ("COLLECTIVE_DEADLINE_MS", "7"),
             ("IPMI_PASSWORD", "hush"),
         ] {
-            assert_eq!(job.env[name], value, "{name}");
+            assert_eq!(invocation.env[name], value, "{name}");
         }
-        assert_eq!((job.timeout, job.deadline), (Duration::from_secs(300), Instant::from_nanos(7_000_000)));
-        assert!(!job.stdin.contains("hush"));
+        assert_eq!(
+            (invocation.timeout, invocation.deadline),
+            (Duration::from_secs(300), Instant::from_nanos(7_000_000))
+        );
+        assert!(!invocation.stdin.contains("hush"));
     }
 
     #[test]

@@ -1,8 +1,8 @@
-//! The guard: a watchdog process that kills jobs and stops services when the daemon cannot.
+//! The guard: a watchdog process that kills invocations and stops services when the daemon cannot.
 //!
-//! A daemon that is killed or suspended in the middle of a job cannot enforce the job's deadline, but the node fails
-//! over to another member when the lease expires. So a second process watches the jobs too. The daemon writes the
-//! running jobs and their deadlines to the guard's standard input. The guard kills a job at its deadline, and all jobs
+//! A daemon that is killed or suspended in the middle of an invocation cannot enforce the invocation's deadline, but the node fails
+//! over to another member when the lease expires. So a second process watches the invocations too. The daemon writes the
+//! running invocations and their deadlines to the guard's standard input. The guard kills an invocation at its deadline, and all invocations
 //! when that pipe closes. It stops services under the same conditions.
 //!
 //! ```text
@@ -29,7 +29,7 @@ use super::{clock, orphans, stop_files};
 
 /// The flag that runs the daemon's program as a guard.
 pub const GUARD_FLAG: &str = "--guard";
-/// How long before a deadline the guard kills a job. The daemon should have killed it by then.
+/// How long before a deadline the guard kills an invocation. The daemon should have killed it by then.
 const KILL_BEFORE: Duration = Duration::from_millis(50);
 /// How long after a deadline it stops a service. The daemon should have begun with that by then.
 const STOP_AFTER: Duration = Duration::from_millis(50);
@@ -63,10 +63,10 @@ impl Guard {
         &self.program
     }
 
-    /// Sends a job's deadline to the guard. Starts the guard if none is running.
+    /// Sends an invocation's deadline to the guard. Starts the guard if none is running.
     ///
     /// # Errors
-    /// When the guard cannot be started. The job must not be started then.
+    /// When the guard cannot be started. The invocation must not be started then.
     pub(super) fn watch(&self, id: &str, group: Option<Pid>, deadline: Instant) -> io::Result<()> {
         let group = group.map_or(0, |group| group.as_raw_nonzero().get());
         self.send((format!("until {id} {} {group}\n", deadline.as_nanos()), None))
@@ -88,9 +88,9 @@ impl Guard {
         Err(io::ErrorKind::BrokenPipe.into())
     }
 
-    /// Notifies the guard that no process of a job is left.
+    /// Notifies the guard that no process of an invocation is left.
     pub(super) fn done(&self, id: &str) {
-        // On an error there is no guard, so nothing watches the job any more.
+        // On an error there is no guard, so nothing watches the invocation any more.
         let _ = self.send((format!("done {id}\n"), None));
     }
 
@@ -140,7 +140,7 @@ impl Guard {
 /// Writes the lines to the guard until the daemon or the guard ends.
 async fn write(mut pipe: ChildStdin, mut lines: mpsc::UnboundedReceiver<Line>) {
     let mut batch = Vec::new();
-    // A lease renewal extends all jobs at once. Written one by one, the last of thousands would arrive too late.
+    // A lease renewal extends all invocations at once. Written one by one, the last of thousands would arrive too late.
     while lines.recv_many(&mut batch, usize::MAX).await > 0 {
         let text: String = batch.iter().map(|(line, _)| line.as_str()).collect();
         if pipe.write_all(text.as_bytes()).await.is_err() {
@@ -152,7 +152,7 @@ async fn write(mut pipe: ChildStdin, mut lines: mpsc::UnboundedReceiver<Line>) {
     }
 }
 
-/// One job that the guard watches.
+/// One invocation that the guard watches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Watched {
     deadline: Instant,
@@ -162,12 +162,12 @@ struct Watched {
 /// All that the guard watches.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Charges {
-    jobs: BTreeMap<String, Watched>,
+    invocations: BTreeMap<String, Watched>,
     /// The deadline of each service, by its file.
     services: BTreeMap<PathBuf, Instant>,
 }
 
-/// Watches the jobs of the daemon with that process id, which are read from standard input, until the input ends.
+/// Watches the invocations of the daemon with that process id, which are read from standard input, until the input ends.
 ///
 /// This is the main function of a guard process. At the end of the input, it kills everything that the daemon started.
 pub fn keep_watch(daemon: u32) {
@@ -196,9 +196,14 @@ pub fn keep_watch(daemon: u32) {
             }
         }
         let now = clock::now();
-        let is_late = |job: &Watched| now + KILL_BEFORE >= job.deadline;
-        let late: Vec<_> = watched.jobs.iter().filter(|(_, job)| is_late(job)).map(|(id, _)| id.clone()).collect();
-        kill(late.iter().filter_map(|id| watched.jobs.remove_entry(id)));
+        let is_late = |invocation: &Watched| now + KILL_BEFORE >= invocation.deadline;
+        let late: Vec<_> = watched
+            .invocations
+            .iter()
+            .filter(|(_, invocation)| is_late(invocation))
+            .map(|(id, _)| id.clone())
+            .collect();
+        kill(late.iter().filter_map(|id| watched.invocations.remove_entry(id)));
         watched.services.retain(|file, deadline| {
             let is_late = now >= *deadline + STOP_AFTER;
             stopping
@@ -207,20 +212,20 @@ pub fn keep_watch(daemon: u32) {
         });
         stopping.retain(|thread| !thread.is_finished());
     }
-    kill(watched.jobs.into_iter());
-    // A job may have been started that the guard has not received yet.
+    kill(watched.invocations.into_iter());
+    // An invocation may have been started that the guard has not received yet.
     orphans::kill_marked_by(daemon);
     stop_files::stop_each(watched.services.into_keys());
     stopping.into_iter().for_each(|thread| drop(thread.join()));
 }
 
-/// Kills the process groups of jobs, and then the processes that left them. That search is slow, so one serves all jobs.
-fn kill(jobs: impl Iterator<Item = (String, Watched)>) {
+/// Kills the process groups of invocations, and then the processes that left them. That search is slow, so one serves all invocations.
+fn kill(invocations: impl Iterator<Item = (String, Watched)>) {
     let mut ids = Vec::new();
-    for (id, job) in jobs {
-        // The kernel may have reused the id of a group that has ended. The group is still the job's if its first process
-        // carries the job's mark.
-        if let Some(group) = job.group.filter(|group| orphans::is_marked(*group, &id)) {
+    for (id, invocation) in invocations {
+        // The kernel may have reused the id of a group that has ended. The group is still the invocation's if its first process
+        // carries the invocation's mark.
+        if let Some(group) = invocation.group.filter(|group| orphans::is_marked(*group, &id)) {
             let _ = kill_process_group(group, Signal::KILL);
         }
         ids.push(id);
@@ -246,10 +251,10 @@ fn take_line(line: &str, watched: &mut Charges) {
     match words[..] {
         ["until", id, deadline, group] => {
             let (Ok(deadline), Ok(group)) = (deadline.parse(), group.parse()) else { return };
-            let job = Watched { deadline: Instant::from_nanos(deadline), group: Pid::from_raw(group) };
-            watched.jobs.insert(id.to_owned(), job);
+            let invocation = Watched { deadline: Instant::from_nanos(deadline), group: Pid::from_raw(group) };
+            watched.invocations.insert(id.to_owned(), invocation);
         }
-        ["done", id] => drop(watched.jobs.remove(id)),
+        ["done", id] => drop(watched.invocations.remove(id)),
         ["stop", deadline, ..] => {
             let (Ok(deadline), Some(file)) = (deadline.parse(), line.splitn(3, ' ').nth(2)) else { return };
             watched.services.insert(file.trim_end_matches('\n').into(), Instant::from_nanos(deadline));
@@ -267,8 +272,8 @@ mod tests {
         let mut watched = Charges::default();
         let mut text = b"stop 8 /run/a b\nuntil a 5 0\nuntil b 7 42\nnonsense\nuntil c x 1\ndone a\nuntil d 9".to_vec();
         take_lines(&mut text, &mut watched);
-        let job = Watched { deadline: Instant::from_nanos(7), group: Pid::from_raw(42) };
-        assert_eq!(watched.jobs, BTreeMap::from([("b".to_owned(), job)]));
+        let invocation = Watched { deadline: Instant::from_nanos(7), group: Pid::from_raw(42) };
+        assert_eq!(watched.invocations, BTreeMap::from([("b".to_owned(), invocation)]));
         assert_eq!(watched.services, BTreeMap::from([("/run/a b".into(), Instant::from_nanos(8))]));
         assert_eq!(text, b"until d 9");
     }

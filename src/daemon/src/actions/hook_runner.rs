@@ -144,9 +144,10 @@ impl Shared {
     /// Runs one hook to its end.
     async fn run(&self, start: Start, mut control: watch::Receiver<Control>) {
         let mut said = String::new();
-        let job = self.hooks.job(&start);
+        let invocation = self.hooks.job(&start);
         let outcome =
-            supervise(job, &mut control, self.guard.as_deref(), None, |_, line| line.clone_into(&mut said)).await;
+            supervise(invocation, &mut control, self.guard.as_deref(), None, |_, line| line.clone_into(&mut said))
+                .await;
         let (name, now) = (&start.hook.name, clock::now());
         let event = start.events.first().map_or("", |told| told.event.kind.word());
         let end = end_of(&outcome);

@@ -1,4 +1,4 @@
-//! Discovers hooks and builds their jobs. A hook is an executable in the hook directory, or a script shared by all
+//! Discovers hooks and builds their invocations. A hook is an executable in the hook directory, or a script shared by all
 //! members, that runs in response to an event.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use collective_core::hooks::{BATCH_DIR, Hook, SERVICE_DIR, Start, is_hook_file};
 
 use super::sources::files_in;
-use super::{Authority, Job, OUTPUT_BYTES_MAX, environment, health_check, permissions, script};
+use super::{Authority, Invocation, OUTPUT_BYTES_MAX, environment, health_check, permissions, script};
 
 /// The hooks of one directory, and those that all members share. Clones have the same.
 #[derive(Clone, Debug)]
@@ -135,10 +135,10 @@ impl Hooks {
         path.strip_prefix(&self.dir).unwrap_or(path).to_string_lossy().into_owned()
     }
 
-    /// Creates the job of one start of a hook.
+    /// Creates the invocation of one start of a hook.
     ///
     /// A hook that takes batches finds the nodes and their tokens only in its input.
-    pub fn job(&self, start: &Start) -> Job {
+    pub fn job(&self, start: &Start) -> Invocation {
         let first = start.events.first();
         let node = if !start.hook.takes_batches { first.and_then(|told| told.event.node.clone()) } else { None };
         let mut env = first.map_or_else(Default::default, |told| {
@@ -158,12 +158,12 @@ impl Hooks {
             env.insert("COLLECTIVE_STATE".to_owned(), change.state.replace('\0', ""));
         }
         let argv = match &start.hook.script {
-            // Without a program, the job tells that it was not started.
+            // Without a program, the invocation tells that it was not started.
             Some(text) => command_of(&start.hook.name, text).unwrap_or_default(),
             None => vec![self.dir.join(&start.hook.name).to_string_lossy().into_owned()],
         };
         let lines = start.events.iter().filter_map(|told| serde_json::to_string(&told.event).ok());
-        Job {
+        Invocation {
             node,
             device: None,
             is_urgent: false,

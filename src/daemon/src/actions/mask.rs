@@ -1,4 +1,4 @@
-//! Masks the secrets that a job was given wherever its output repeats them, verbatim or in a common encoding.
+//! Masks the secrets that an invocation was given wherever its output repeats them, verbatim or in a common encoding.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -14,7 +14,7 @@ const ANYWHERE_FROM_BYTES: usize = 6;
 /// How long a console must be silent before its last bytes are shown.
 const CONSOLE_PAUSE: Duration = Duration::from_millis(50);
 
-/// Finds the secrets of one job in its output.
+/// Finds the secrets of one invocation in its output.
 #[derive(Clone, Debug)]
 pub(crate) struct Mask {
     /// The texts to mask. None is empty or contains a line break.

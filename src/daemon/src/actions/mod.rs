@@ -2,7 +2,7 @@
 //! end by its deadline, except for the `stop` of a service.
 //!
 //! [`Hooks`] are executables that run on events, and [`Actions`] are commands that an administrator runs on nodes. Both
-//! create a [`Job`], which the [`Runner`] runs. No shell is involved: a command is an argument vector, and attribute
+//! create a [`Invocation`], which the [`Runner`] runs. No shell is involved: a command is an argument vector, and attribute
 //! values are never split or interpreted.
 
 mod bmc_queue;
@@ -54,19 +54,22 @@ pub use sources::sources;
 pub use stop_files::{STOP_FLAG, Stops};
 pub(crate) use template::look_up;
 
-/// The default limit of a job's output in bytes.
+/// The default limit of an invocation's output in bytes.
 pub const OUTPUT_BYTES_MAX: usize = 1 << 20;
-/// The default timeout of a job.
+/// The default timeout of an invocation.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
+
+#[doc(hidden)]
+pub use Invocation as Job;
 
 /// One command to run.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Job {
-    /// The node that the job acts for. The job's deadline moves with that node's claim.
+pub struct Invocation {
+    /// The node that the invocation acts for. The invocation's deadline moves with that node's claim.
     pub node: Option<NodeName>,
     /// The device that it calls, if that takes one call at a time.
     pub device: Option<Device>,
-    /// Whether it has places of its own in the runner, so that it never waits behind long jobs.
+    /// Whether it has places of its own in the runner, so that it never waits behind long invocations.
     pub is_urgent: bool,
     /// The executable, as an absolute path, and its arguments.
     pub argv: Vec<String>,
@@ -74,7 +77,7 @@ pub struct Job {
     pub env: BTreeMap<String, String>,
     /// The secrets in its environment. They are masked in its output.
     pub secrets: Vec<String>,
-    /// The data for the job's standard input: lines of JSON.
+    /// The data for the invocation's standard input: lines of JSON.
     pub stdin: String,
     /// When all its processes must have ended. R5: the end of the right to act, on CLOCK_BOOTTIME.
     pub deadline: Instant,
@@ -86,7 +89,7 @@ pub struct Job {
     pub terminal: Option<Terminal>,
 }
 
-/// The job's end of a connection with people.
+/// The invocation's end of a connection with people.
 #[derive(Clone, Debug)]
 pub struct Terminal(Arc<OwnedFd>);
 
@@ -107,7 +110,7 @@ impl PartialEq for Terminal {
     }
 }
 
-/// A job's right to act.
+/// An invocation's right to act.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authority {
     /// The member that acts.
@@ -127,7 +130,7 @@ pub enum Stream {
     Stderr,
 }
 
-/// Why a job was stopped.
+/// Why an invocation was stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
     /// The right to act was about to end.
@@ -138,7 +141,7 @@ pub enum Stop {
     Cancelled,
 }
 
-/// How the process of a job ended.
+/// How the process of an invocation ended.
 #[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Status {
     /// It exited with this code.
@@ -155,7 +158,7 @@ pub enum Status {
     Unkillable,
 }
 
-/// The outcome of a job.
+/// The outcome of an invocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
     /// How its process ended.
@@ -169,7 +172,7 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Returns whether the job ended by itself with exit code 0.
+    /// Returns whether the invocation ended by itself with exit code 0.
     pub fn is_success(&self) -> bool {
         self.status == Status::Exited(0) && self.stopped.is_none()
     }
@@ -179,7 +182,7 @@ impl Outcome {
     }
 }
 
-/// Returns the environment variables that every job has: those for finding programs, and the job's right to act.
+/// Returns the environment variables that every invocation has: those for finding programs, and the invocation's right to act.
 ///
 /// `COLLECTIVE_DEADLINE_MS` is on CLOCK_BOOTTIME, the clock that /proc/uptime shows. The lease may have been renewed
 /// since then.

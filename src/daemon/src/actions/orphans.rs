@@ -1,4 +1,4 @@
-//! Finds and kills processes that escaped their job's process group, by a marker in their environment.
+//! Finds and kills processes that escaped their invocation's process group, by a marker in their environment.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -11,7 +11,7 @@ use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
-/// The environment variable that identifies the processes of a job, even in another process group or session.
+/// The environment variable that identifies the processes of an invocation, even in another process group or session.
 pub(super) const MARK: &str = "COLLECTIVE_JOB";
 /// How many bytes of an environment are searched.
 const ENVIRONMENT_BYTES_MAX: u64 = 1 << 20;
@@ -20,15 +20,15 @@ const ENVIRONMENT_BYTES_MAX: u64 = 1 << 20;
 /// seconds.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The jobs for which the next search looks. Each is told how many of its processes were killed.
+/// The invocations for which the next search looks. Each is told how many of its processes were killed.
 static WAITING: Mutex<Vec<(String, oneshot::Sender<usize>)>> = Mutex::new(Vec::new());
-/// The marks that the last search found on processes of other jobs, so that it reads those of open consoles only once. The key
+/// The marks that the last search found on processes of other invocations, so that it reads those of open consoles only once. The key
 /// is the process ID and the inode number in /proc, which changes when the ID is reused.
 static MARKS: Mutex<BTreeMap<(i32, u64), String>> = Mutex::new(BTreeMap::new());
 /// Lets one search run at a time. Holds when the last one ended.
 static LAST_SEARCH: tokio::sync::Mutex<Option<Instant>> = tokio::sync::Mutex::const_new(None);
 
-/// Kills every process that carries the mark of job `id`, and returns how many there were. One search serves all jobs
+/// Kills every process that carries the mark of invocation `id`, and returns how many there were. One search serves all invocations
 /// that wait for it.
 ///
 /// A killed process that still exists has no environment any more, so only processes that may still run are counted. A
@@ -54,7 +54,7 @@ pub(super) async fn sweep(id: &str) -> usize {
     told.await.unwrap_or(0)
 }
 
-/// Kills every process that carries the mark of one of these jobs. Returns how many each job had.
+/// Kills every process that carries the mark of one of these invocations. Returns how many each invocation had.
 pub(super) fn kill_marked(ids: &[String]) -> Vec<usize> {
     let places: BTreeMap<&str, usize> = ids.iter().enumerate().map(|(place, id)| (id.as_str(), place)).collect();
     let mut counts = vec![0; ids.len()];
@@ -71,14 +71,14 @@ pub(super) fn kill_marked(ids: &[String]) -> Vec<usize> {
     counts
 }
 
-/// Kills every process that a job of the daemon with that process id started. Job ids begin with the daemon's process
+/// Kills every process that an invocation of the daemon with that process id started. Invocation ids begin with the daemon's process
 /// id.
 pub(super) fn kill_marked_by(daemon: u32) -> usize {
     let prefix = format!("{daemon}-");
     processes().filter(|(pid, _)| kill_if(*pid, |mark| mark.starts_with(&prefix))).count()
 }
 
-/// Returns whether a process carries the mark of job `id`.
+/// Returns whether a process carries the mark of invocation `id`.
 pub(super) fn is_marked(pid: Pid, id: &str) -> bool {
     mark_of(pid).is_some_and(|mark| mark == id)
 }
@@ -95,7 +95,7 @@ fn kill_if(pid: Pid, is_wanted: impl Fn(&str) -> bool) -> bool {
     mark_of(pid).is_some_and(|mark| is_wanted(&mark)) && pidfd_send_signal(process, Signal::KILL).is_ok()
 }
 
-/// Returns the ID of the job that a process belongs to.
+/// Returns the ID of the invocation that a process belongs to.
 fn mark_of(pid: Pid) -> Option<String> {
     let file = File::open(format!("/proc/{}/environ", pid.as_raw_nonzero())).ok()?;
     let mut environment = Vec::with_capacity(4_096);

@@ -1,4 +1,4 @@
-//! Captures the output of a job, splits it into lines, masks secrets, and truncates it to a size limit.
+//! Captures the output of an invocation, splits it into lines, masks secrets, and truncates it to a size limit.
 
 use std::collections::VecDeque;
 use std::io::BufRead as _;

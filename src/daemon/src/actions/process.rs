@@ -1,4 +1,4 @@
-//! Supervises the process of one job from start to exit: its process group, its input and output, and its deadline.
+//! Supervises the process of one invocation from start to exit: its process group, its input and output, and its deadline.
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -23,31 +23,31 @@ use super::deadline::{Control, Watchdog};
 use super::guard::Guard;
 use super::orphans;
 use super::output::{Lines, Output};
-use super::{Job, Mask, Outcome, Status, Stop, Stream};
+use super::{Invocation, Mask, Outcome, Status, Stop, Stream};
 
 /// How often a start is retried while the executable is still open for writing, and the pause before each retry.
 const BUSY_TRIES: u32 = 50;
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
-/// How long to wait for remaining output after all processes of the job were killed.
+/// How long to wait for remaining output after all processes of the invocation were killed.
 const DRAIN: Duration = Duration::from_millis(200);
-/// How much lower the priority of a job is than that of the daemon, as `nice` counts. A daemon without processor time
-/// loses its leases, and with them the right to run the job.
+/// How much lower the priority of an invocation is than that of the daemon, as `nice` counts. A daemon without processor time
+/// loses its leases, and with them the right to run the invocation.
 const NICER: i32 = 5;
 /// How long a start takes at most on a machine with processor time to spare, and the longest pause after a slower one.
 const QUICK_START: Duration = Duration::from_millis(3);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// How often the job of a console checks whether the machine was suspended. Thousands may be open, and the guard kills them
+/// How often the invocation of a console checks whether the machine was suspended. Thousands may be open, and the guard kills them
 /// in time after a suspend.
 const CONSOLE_TICK: Duration = Duration::from_secs(1);
 /// The pause between two searches for processes that left the group.
 const SWEEP_PAUSE: Duration = Duration::from_millis(5);
 
-/// Runs a job to its end. None of its processes is left when this returns, unless the outcome says so.
+/// Runs an invocation to its end. None of its processes is left when this returns, unless the outcome says so.
 ///
-/// The job ends with its first process. Background processes would outlive the deadline, so they are killed. Dropping
-/// the future kills the group. `permit` keeps the next job from starting, and is returned when the machine bears that.
+/// The invocation ends with its first process. Background processes would outlive the deadline, so they are killed. Dropping
+/// the future kills the group. `permit` keeps the next invocation from starting, and is returned when the machine bears that.
 pub(super) async fn supervise(
-    job: Job,
+    invocation: Invocation,
     control: &mut watch::Receiver<Control>,
     guard: Option<&Guard>,
     permit: Option<OwnedSemaphorePermit>,
@@ -57,21 +57,21 @@ pub(super) async fn supervise(
     if let Some(stop) = current.stop(clock::now()) {
         return too_late(stop);
     }
-    let id = job_id();
+    let id = invocation_id();
     let watch = Watch { guard, id: &id };
-    // The guard receives every job before it starts, so that no job runs unwatched. It needs the present deadline: the
-    // one from before the job waited may have passed, and then the guard would kill the job.
+    // The guard receives every invocation before it starts, so that no invocation runs unwatched. It needs the present deadline: the
+    // one from before the invocation waited may have passed, and then the guard would kill the invocation.
     if let Err(error) = watch.until(None, current.deadline) {
         return Outcome::not_started(format!("cannot start the watchdog process: {error}"), None);
     }
     let began = clock::now();
-    let started = Running::start(&job, &id, control).await;
+    let started = Running::start(&invocation, &id, control).await;
     return_later(permit, clock::now().since(began));
     match started {
-        Ok(running) => running.follow(&job, &watch, control, on_line).await,
+        Ok(running) => running.follow(&invocation, &watch, control, on_line).await,
         Err(Start::Stopped(stop)) => too_late(stop),
         Err(Start::Failed(error)) => {
-            let program = job.argv.first().map_or("", String::as_str);
+            let program = invocation.argv.first().map_or("", String::as_str);
             let hint = if error.raw_os_error() == Some(Errno::NOEXEC.raw_os_error()) {
                 "; a script must start with a shebang, such as #!/bin/sh"
             } else {
@@ -95,7 +95,7 @@ fn return_later(permit: Option<OwnedSemaphorePermit>, start_took: Duration) {
     }
 }
 
-/// The registration of one job with the guard. It ends when this value is dropped.
+/// The registration of one invocation with the guard. It ends when this value is dropped.
 struct Watch<'a> {
     guard: Option<&'a Guard>,
     id: &'a str,
@@ -115,7 +115,7 @@ impl Drop for Watch<'_> {
     }
 }
 
-/// Returns the outcome of a job that had to stop before it started.
+/// Returns the outcome of an invocation that had to stop before it started.
 pub(super) fn too_late(stop: Stop) -> Outcome {
     let reason = match stop {
         Stop::Cancelled => "it was cancelled",
@@ -124,8 +124,8 @@ pub(super) fn too_late(stop: Stop) -> Outcome {
     Outcome::not_started(reason, Some(stop))
 }
 
-/// Creates a job id that is unique on this machine.
-fn job_id() -> String {
+/// Creates an invocation id that is unique on this machine.
+fn invocation_id() -> String {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     format!("{}-{}-{}", std::process::id(), clock::now().as_nanos(), NEXT.fetch_add(1, Ordering::Relaxed))
 }
@@ -168,8 +168,8 @@ struct Running {
 }
 
 impl Running {
-    async fn start(job: &Job, id: &str, control: &watch::Receiver<Control>) -> Result<Self, Start> {
-        let (command, control) = (command_of(job, id)?, control.clone());
+    async fn start(invocation: &Invocation, id: &str, control: &watch::Receiver<Control>) -> Result<Self, Start> {
+        let (command, control) = (command_of(invocation, id)?, control.clone());
         // A start waits until the new process gets a processor. The thread that renews the leases must not.
         let (group, child) = spawn_blocking(move || spawn(command, &control)).await.map_err(io::Error::other)??;
         let pid = group.0.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
@@ -178,18 +178,18 @@ impl Running {
 
     async fn follow(
         mut self,
-        job: &Job,
+        invocation: &Invocation,
         watch: &Watch<'_>,
         control: &mut watch::Receiver<Control>,
         on_line: impl FnMut(Stream, &str),
     ) -> Outcome {
-        let mut output = Output::new(on_line, job.output_bytes_max, Mask::new(&job.secrets));
+        let mut output = Output::new(on_line, invocation.output_bytes_max, Mask::new(&invocation.secrets));
         let mut stdout = Lines::new(self.child.stdout.take(), Stream::Stdout);
         let mut stderr = Lines::new(self.child.stderr.take(), Stream::Stderr);
-        let mut input = Input::new(self.child.stdin.take(), job);
-        let mut watchdog = Watchdog::new(clock::now(), job.timeout);
+        let mut input = Input::new(self.child.stdin.take(), invocation);
+        let mut watchdog = Watchdog::new(clock::now(), invocation.timeout);
         let (mut open, mut sent_deadline) = (true, None);
-        let tick = if job.terminal.is_some() { CONSOLE_TICK } else { clock::TICK };
+        let tick = if invocation.terminal.is_some() { CONSOLE_TICK } else { clock::TICK };
         let exited = loop {
             let current = *control.borrow_and_update();
             if sent_deadline != Some(current.deadline) {
@@ -274,11 +274,12 @@ async fn sweep_up(id: &str, deadline: Instant) -> bool {
     }
 }
 
-fn command_of(job: &Job, id: &str) -> io::Result<Command> {
-    let (program, arguments) = job.argv.split_first().ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))?;
+fn command_of(invocation: &Invocation, id: &str) -> io::Result<Command> {
+    let (program, arguments) =
+        invocation.argv.split_first().ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))?;
     let mut command = Command::new(program);
-    command.args(arguments).env_clear().envs(&job.env).env(orphans::MARK, id).current_dir("/").process_group(0);
-    match &job.terminal {
+    command.args(arguments).env_clear().envs(&invocation.env).env(orphans::MARK, id).current_dir("/").process_group(0);
+    match &invocation.terminal {
         Some(terminal) => command.stdin(terminal.stdio()?).stdout(terminal.stdio()?),
         None => command.stdin(Stdio::piped()).stdout(Stdio::piped()),
     };
@@ -286,7 +287,7 @@ fn command_of(job: &Job, id: &str) -> io::Result<Command> {
     Ok(command)
 }
 
-/// Starts the first process of a job. This blocks.
+/// Starts the first process of an invocation. This blocks.
 fn spawn(mut command: Command, control: &watch::Receiver<Control>) -> Result<(Group, Child), Start> {
     let mut tries = 0;
     let child = loop {
@@ -304,7 +305,7 @@ fn spawn(mut command: Command, control: &watch::Receiver<Control>) -> Result<(Gr
         }
     };
     let pid = child.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
-    // If it fails, the job has ended already.
+    // If it fails, the invocation has ended already.
     let _ = getpriority_process(None).and_then(|own| setpriority_pgrp(pid, own + NICER));
     Ok((Group(pid), child))
 }
@@ -317,8 +318,8 @@ struct Input {
 }
 
 impl Input {
-    fn new(pipe: Option<ChildStdin>, job: &Job) -> Self {
-        Self { pipe, bytes: job.stdin.clone().into_bytes(), written: 0 }
+    fn new(pipe: Option<ChildStdin>, invocation: &Invocation) -> Self {
+        Self { pipe, bytes: invocation.stdin.clone().into_bytes(), written: 0 }
     }
 
     /// Writes the next bytes, and closes the pipe after the last one. This method is cancel safe.
@@ -326,7 +327,7 @@ impl Input {
         let Some(pipe) = &mut self.pipe else { return std::future::pending().await };
         match pipe.write(&self.bytes[self.written..]).await {
             Ok(written) if written > 0 && self.written + written < self.bytes.len() => self.written += written,
-            // Everything is written, or the job does not read its input.
+            // Everything is written, or the invocation does not read its input.
             _ => self.pipe = None,
         }
     }

@@ -1,4 +1,4 @@
-//! The job runner: limits how many jobs run concurrently, and extends their deadlines when the lease is renewed.
+//! The invocation runner: limits how many invocations run concurrently, and extends their deadlines when the lease is renewed.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -16,26 +16,26 @@ use super::clock;
 use super::deadline::{Control, GRACE};
 use super::guard::Guard;
 use super::process::{supervise, too_late};
-use super::{Device, Job, Outcome, Stop, Stream};
+use super::{Device, Invocation, Outcome, Stop, Stream};
 
-/// How many calls of management controllers run in place of one other job. They wait for answers most of the time.
+/// How many calls of management controllers run in place of one other invocation. They wait for answers most of the time.
 const CALLS_A_JOB: u32 = 4;
 
 /// The line that `bmc` is asked to print on standard error while it only waits for a node to shut down.
 const WAIT_NOTICE: &str = "--waiting--";
 
-/// How often a queued job checks whether it may still run. The interval is long because many jobs can be queued.
+/// How often a queued invocation checks whether it may still run. The interval is long because many invocations can be queued.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
-/// The job was refused because too many are queued already. Nothing was started.
+/// The invocation was refused because too many are queued already. Nothing was started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("too many jobs: {jobs} are already running or queued")]
+#[error("too many actions: {jobs} are already running or queued")]
 pub struct Busy {
-    /// The number of running and queued jobs.
+    /// The number of running and queued invocations.
     pub jobs: usize,
 }
 
-/// Runs jobs. Clones share the limits.
+/// Runs invocations. Clones share the limits.
 #[derive(Clone, Debug)]
 pub struct Runner(Arc<Inner>);
 
@@ -46,22 +46,22 @@ struct Inner {
     shutdowns: Lane,
     /// Consoles stay open for hours and take no places. They only take turns to start.
     consoles: Lane,
-    /// The queues of the devices that have jobs.
+    /// The queues of the devices that have invocations.
     devices: Mutex<BTreeMap<Device, Arc<Semaphore>>>,
     jobs_max: usize,
     next: AtomicU64,
     guard: Option<Arc<Guard>>,
-    /// The control state of each job, by its node and number. A node may lose its manager while thousands of jobs are
-    /// queued, so its jobs must be found quickly.
-    jobs: Mutex<BTreeMap<Place, watch::Sender<Control>>>,
+    /// The control state of each invocation, by its node and number. A node may lose its manager while thousands of invocations are
+    /// queued, so its invocations must be found quickly.
+    invocations: Mutex<BTreeMap<Place, watch::Sender<Control>>>,
 }
 
-/// The places for jobs of one urgency.
+/// The places for invocations of one urgency.
 #[derive(Debug)]
 struct Lane {
-    /// One for each call of a management controller that may run. Any other job takes as many as stand in its place.
+    /// One for each call of a management controller that may run. Any other invocation takes as many as stand in its place.
     permits: Semaphore,
-    /// Held by the job that starts next.
+    /// Held by the invocation that starts next.
     start: Arc<Semaphore>,
 }
 
@@ -70,28 +70,28 @@ impl Lane {
         Self { permits: Semaphore::new(permits), start: Arc::new(Semaphore::new(1)) }
     }
 
-    /// Waits until a job has its places, and the permit to start.
+    /// Waits until an invocation has its places, and the permit to start.
     async fn enter(&self, share: u32) -> (Option<SemaphorePermit<'_>>, Option<OwnedSemaphorePermit>) {
         let places = self.permits.acquire_many(share).await.ok();
         (places, Arc::clone(&self.start).acquire_owned().await.ok())
     }
 }
 
-/// The node that a job acts for, and the job's number.
+/// The node that an invocation acts for, and the invocation's number.
 type Place = (Option<NodeName>, u64);
 
 impl Runner {
-    /// Creates a runner of at most `concurrent` jobs at a time, as many urgent ones, and `queued` waiting ones.
+    /// Creates a runner of at most `concurrent` invocations at a time, as many urgent ones, and `queued` waiting ones.
     pub fn new(concurrent: usize, queued: usize) -> Self {
         Self::with_guard(concurrent, queued, None)
     }
 
-    /// Creates a runner whose jobs a guard process also watches: `program` with [`GUARD_FLAG`](super::GUARD_FLAG).
+    /// Creates a runner whose invocations a guard process also watches: `program` with [`GUARD_FLAG`](super::GUARD_FLAG).
     pub fn guarded(concurrent: usize, queued: usize, program: &Path) -> Self {
         Self::with_guard(concurrent, queued, Some(Arc::new(Guard::new(program))))
     }
 
-    /// Returns the guard process of this runner's jobs, if they have one.
+    /// Returns the guard process of this runner's invocations, if they have one.
     pub(super) fn guard(&self) -> Option<Arc<Guard>> {
         self.0.guard.clone()
     }
@@ -107,49 +107,49 @@ impl Runner {
             devices: Mutex::default(),
             jobs_max: concurrent.max(1) + queued,
             next: AtomicU64::new(0),
-            jobs: Mutex::default(),
+            invocations: Mutex::default(),
         }))
     }
 
-    /// Runs a job when its turn comes, and returns when none of its processes is left. Output lines are passed to
+    /// Runs an invocation when its turn comes, and returns when none of its processes is left. Output lines are passed to
     /// `on_line`, which must not block.
     ///
-    /// A job whose deadline comes before its turn is never started. Dropping the future kills the job.
+    /// An invocation whose deadline comes before its turn is never started. Dropping the future kills the invocation.
     ///
     /// # Errors
-    /// [`Busy`] when too many jobs are queued already.
-    pub async fn run(&self, job: Job, on_line: impl FnMut(Stream, &str)) -> Result<Outcome, Busy> {
-        self.run_unless(job, pending(), pending(), on_line).await
+    /// [`Busy`] when too many invocations are queued already.
+    pub async fn run(&self, invocation: Invocation, on_line: impl FnMut(Stream, &str)) -> Result<Outcome, Busy> {
+        self.run_unless(invocation, pending(), pending(), on_line).await
     }
 
-    /// Runs a job as [`Self::run`] does, and cancels it when `unwanted` completes. Once `withdrawn` has
+    /// Runs an invocation as [`Self::run`] does, and cancels it when `unwanted` completes. Once `withdrawn` has
     /// completed, it does not start any more.
     ///
     /// # Errors
-    /// [`Busy`] when too many jobs are queued already.
+    /// [`Busy`] when too many invocations are queued already.
     pub async fn run_unless(
         &self,
-        job: Job,
+        invocation: Invocation,
         withdrawn: impl Future<Output = ()>,
         unwanted: impl Future<Output = ()>,
         on_line: impl FnMut(Stream, &str),
     ) -> Result<Outcome, Busy> {
-        self.run_when(job, async {}, withdrawn, unwanted, on_line).await
+        self.run_when(invocation, async {}, withdrawn, unwanted, on_line).await
     }
 
-    /// Runs a job as [`Self::run_unless`] does, but not before `ready` completes. That is awaited once the job has its device.
+    /// Runs an invocation as [`Self::run_unless`] does, but not before `ready` completes. That is awaited once the invocation has its device.
     pub(crate) async fn run_when(
         &self,
-        mut job: Job,
+        mut invocation: Invocation,
         ready: impl Future<Output = ()>,
         withdrawn: impl Future<Output = ()>,
         unwanted: impl Future<Output = ()>,
         mut on_line: impl FnMut(Stream, &str),
     ) -> Result<Outcome, Busy> {
-        let (ticket, mut control) = self.enter(&job)?;
-        let changes = job.device.as_ref().and_then(Device::changes_of_shutdown);
+        let (ticket, mut control) = self.enter(&invocation)?;
+        let changes = invocation.device.as_ref().and_then(Device::changes_of_shutdown);
         if changes.is_some() {
-            job.env.insert("BMC_WAIT_NOTICE".to_owned(), WAIT_NOTICE.to_owned());
+            invocation.env.insert("BMC_WAIT_NOTICE".to_owned(), WAIT_NOTICE.to_owned());
         }
         let mut work = pin!(async {
             let ((_places, permit), _device, mut change_permit) = tokio::select! {
@@ -158,11 +158,11 @@ impl Runner {
                 () = withdrawn => return too_late(Stop::Cancelled),
                 permits = async {
                     // Whoever waits for a device keeps no others from running.
-                    let device_permit = self.0.wait_for(job.device.as_ref()).await;
+                    let device_permit = self.0.wait_for(invocation.device.as_ref()).await;
                     let change_permit = self.0.wait_for(changes.as_ref()).await;
                     ready.await;
-                    let lane = if job.is_urgent { &self.0.urgent } else { &self.0.usual };
-                    let (lane, share) = match (&job.device, &job.terminal) {
+                    let lane = if invocation.is_urgent { &self.0.urgent } else { &self.0.usual };
+                    let (lane, share) = match (&invocation.device, &invocation.terminal) {
                         (_, Some(_)) => (&self.0.consoles, 0),
                         (Some(_), None) if changes.is_some() => (&self.0.shutdowns, 1),
                         (Some(_), None) => (lane, 1),
@@ -178,7 +178,7 @@ impl Runner {
                     on_line(stream, line);
                 }
             };
-            supervise(job, &mut control, self.0.guard.as_deref(), permit, observe).await
+            supervise(invocation, &mut control, self.0.guard.as_deref(), permit, observe).await
         });
         tokio::select! {
             biased;
@@ -188,67 +188,68 @@ impl Runner {
         Ok(work.await)
     }
 
-    /// Extends the deadline of all jobs of a node, and returns their number. An earlier deadline has no effect.
+    /// Extends the deadline of all invocations of a node, and returns their number. An earlier deadline has no effect.
     pub fn renew(&self, node: &NodeName, deadline: Instant) -> usize {
         self.control(Some(node), |control| extend(control, deadline))
     }
 
-    /// Stops all jobs of a node that this member does not manage any more, and returns their number. Running jobs receive
-    /// SIGTERM and are killed at once. Queued jobs are never started.
+    /// Stops all invocations of a node that this member does not manage any more, and returns their number. Running invocations receive
+    /// SIGTERM and are killed at once. Queued invocations are never started.
     pub fn cancel(&self, node: &NodeName) -> usize {
         self.control(Some(node), |control| control.cancel(Duration::ZERO))
     }
 
-    /// Moves the jobs of renamed nodes to their new names, all at once.
+    /// Moves the invocations of renamed nodes to their new names, all at once.
     pub fn rename(&self, names: &BTreeMap<NodeName, NodeName>) {
-        let mut jobs = self.0.jobs();
+        let mut invocations = self.0.invocations();
         let renamed = |(node, number): Place| (node.map(|node| names.get(&node).cloned().unwrap_or(node)), number);
-        *jobs = std::mem::take(&mut *jobs).into_iter().map(|(place, control)| (renamed(place), control)).collect();
+        *invocations =
+            std::mem::take(&mut *invocations).into_iter().map(|(place, control)| (renamed(place), control)).collect();
     }
 
-    /// Stops all jobs, and returns their number.
+    /// Stops all invocations, and returns their number.
     pub fn cancel_all(&self) -> usize {
         self.control(None, |control| control.cancel(GRACE))
     }
 
-    /// Returns how many jobs are running or queued.
+    /// Returns how many invocations are running or queued.
     pub fn len(&self) -> usize {
-        self.0.jobs().len()
+        self.0.invocations().len()
     }
 
-    /// Returns whether no job is running or queued.
+    /// Returns whether no invocation is running or queued.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Changes the control state of the jobs of a node, or of all jobs, and returns their number.
+    /// Changes the control state of the invocations of a node, or of all invocations, and returns their number.
     fn control(&self, node: Option<&NodeName>, mut change: impl FnMut(&mut Control) -> bool) -> usize {
-        let jobs = self.0.jobs();
+        let invocations = self.0.invocations();
         let from = (node.cloned(), 0);
-        let chosen = jobs.range(from..).take_while(|((of, _), _)| node.is_none() || of.as_ref() == node);
+        let chosen = invocations.range(from..).take_while(|((of, _), _)| node.is_none() || of.as_ref() == node);
         chosen.map(|(_, control)| control.send_if_modified(&mut change)).count()
     }
 
-    fn enter(&self, job: &Job) -> Result<(Ticket, watch::Receiver<Control>), Busy> {
-        let (sender, control) = watch::channel(Control { deadline: job.deadline, cancelled: None });
-        let mut jobs = self.0.jobs();
-        if jobs.len() >= self.0.jobs_max {
-            return Err(Busy { jobs: jobs.len() });
+    fn enter(&self, invocation: &Invocation) -> Result<(Ticket, watch::Receiver<Control>), Busy> {
+        let (sender, control) = watch::channel(Control { deadline: invocation.deadline, cancelled: None });
+        let mut invocations = self.0.invocations();
+        if invocations.len() >= self.0.jobs_max {
+            return Err(Busy { jobs: invocations.len() });
         }
         let number = self.0.next.fetch_add(1, Ordering::Relaxed);
-        let place = (job.node.clone(), number);
-        jobs.insert(place.clone(), sender);
+        let place = (invocation.node.clone(), number);
+        invocations.insert(place.clone(), sender);
         Ok((Ticket { runner: self.clone(), place }, control))
     }
 }
 
 impl Inner {
-    /// Waits for a job's turn at a device, if it has one.
+    /// Waits for an invocation's turn at a device, if it has one.
     async fn wait_for(&self, device: Option<&Device>) -> Option<OwnedSemaphorePermit> {
         self.queue_of(device?).acquire_owned().await.ok()
     }
 
-    /// Returns the queue of a device, which takes one job at a time.
+    /// Returns the queue of a device, which takes one invocation at a time.
     fn queue_of(&self, device: &Device) -> Arc<Semaphore> {
         let mut devices = self.devices.lock().unwrap_or_else(PoisonError::into_inner);
         // Devices for which nobody waits are forgotten.
@@ -256,27 +257,27 @@ impl Inner {
         Arc::clone(devices.entry(device.clone()).or_insert_with(|| Arc::new(Semaphore::new(1))))
     }
 
-    fn jobs(&self) -> MutexGuard<'_, BTreeMap<Place, watch::Sender<Control>>> {
-        self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
+    fn invocations(&self) -> MutexGuard<'_, BTreeMap<Place, watch::Sender<Control>>> {
+        self.invocations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The entry of one job, which is removed when this value is dropped.
+/// The entry of one invocation, which is removed when this value is dropped.
 struct Ticket {
     runner: Runner,
     place: Place,
 }
 
 impl Ticket {
-    /// Returns where the job is listed now. Its node may have been renamed.
-    fn place_in(&self, jobs: &BTreeMap<Place, watch::Sender<Control>>) -> Place {
-        let moved = || jobs.keys().find(|(_, number)| *number == self.place.1);
-        if jobs.contains_key(&self.place) { &self.place } else { moved().unwrap_or(&self.place) }.clone()
+    /// Returns where the invocation is listed now. Its node may have been renamed.
+    fn place_in(&self, invocations: &BTreeMap<Place, watch::Sender<Control>>) -> Place {
+        let moved = || invocations.keys().find(|(_, number)| *number == self.place.1);
+        if invocations.contains_key(&self.place) { &self.place } else { moved().unwrap_or(&self.place) }.clone()
     }
 
     fn cancel(&self) {
-        let jobs = self.runner.0.jobs();
-        if let Some(control) = jobs.get(&self.place_in(&jobs)) {
+        let invocations = self.runner.0.invocations();
+        if let Some(control) = invocations.get(&self.place_in(&invocations)) {
             control.send_if_modified(|control| control.cancel(GRACE));
         }
     }
@@ -284,9 +285,9 @@ impl Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        let mut jobs = self.runner.0.jobs();
-        let place = self.place_in(&jobs);
-        jobs.remove(&place);
+        let mut invocations = self.runner.0.invocations();
+        let place = self.place_in(&invocations);
+        invocations.remove(&place);
     }
 }
 
@@ -297,7 +298,7 @@ pub(super) fn extend(control: &mut Control, deadline: Instant) -> bool {
     is_later
 }
 
-/// Waits until a queued job must not be started any more, and returns why.
+/// Waits until a queued invocation must not be started any more, and returns why.
 async fn ended(control: &mut watch::Receiver<Control>) -> Stop {
     loop {
         let current = *control.borrow_and_update();
@@ -306,7 +307,7 @@ async fn ended(control: &mut watch::Receiver<Control>) -> Stop {
         }
         tokio::select! {
             biased;
-            // The check is repeated when the job's turn comes.
+            // The check is repeated when the invocation's turn comes.
             () = tokio::time::sleep(current.term_at().since(clock::now()).min(LOOK_AGAIN)) => {}
             result = control.changed() => {
                 if result.is_err() {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use collective_core::event::{JobId, Service, ServiceNews};
+use collective_core::event::{InvocationId, Service, ServiceNews};
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::Instant;
 use tokio::sync::watch;
@@ -18,7 +18,7 @@ use super::hooks::ServiceHook;
 use super::process::supervise;
 use super::runner::extend;
 use super::stop_files::{self, StopCommand};
-use super::{Authority, Hooks, Job, OUTPUT_BYTES_MAX, Runner, Stop, Stops, TIMEOUT, clock, environment};
+use super::{Authority, Hooks, Invocation, OUTPUT_BYTES_MAX, Runner, Stop, Stops, TIMEOUT, clock, environment};
 
 /// How long a health check may run.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,7 +39,7 @@ pub struct ServiceRunner {
 }
 
 /// The node and the control state of each service.
-type Running = BTreeMap<JobId, (NodeName, watch::Sender<Control>)>;
+type Running = BTreeMap<InvocationId, (NodeName, watch::Sender<Control>)>;
 
 /// The result of `start` or `check`.
 #[derive(Debug)]
@@ -61,7 +61,7 @@ impl ServiceRunner {
     /// Starts a service, and stops it at `until` unless that is extended. `tell` receives every change of its state.
     pub fn serve(
         &self,
-        (id, service): (JobId, Service),
+        (id, service): (InvocationId, Service),
         member: MemberName,
         until: Instant,
         tell: impl Fn(ServiceNews) + Send + Sync + 'static,
@@ -95,7 +95,7 @@ impl ServiceRunner {
     }
 
     /// Moves the deadline of a service. One that has passed stops it.
-    pub fn extend(&self, id: JobId, until: Instant) {
+    pub fn extend(&self, id: InvocationId, until: Instant) {
         if let Some((_, control)) = self.running().get(&id) {
             control.send_if_modified(|it| if until <= clock::now() { it.cancel(GRACE) } else { extend(it, until) });
         }
@@ -130,7 +130,7 @@ impl ServiceRunner {
     ) -> Result<(), String> {
         let hook = self.hook_of(service).await?;
         let authority = Authority { member, token: service.token.clone(), deadline: control.borrow().deadline };
-        let Job { argv, mut env, .. } = self.job(&hook, ("stop", "manager-ceased"), service, &authority);
+        let Invocation { argv, mut env, .. } = self.invocation(&hook, ("stop", "manager-ceased"), service, &authority);
         // By then there is no right to act.
         env.remove("COLLECTIVE_DEADLINE_MS");
         let stop = StopCommand { argv, env };
@@ -142,7 +142,7 @@ impl ServiceRunner {
         keep()?;
         // Renewals reach the guard while the hook runs, too.
         let mut renewals = Box::pin(self.hold(&file, control.clone()));
-        let start = self.job(&hook, ("start", "manager-changed"), service, &authority);
+        let start = self.invocation(&hook, ("start", "manager-changed"), service, &authority);
         let mut starting = Box::pin(self.call(start, "start", &mut control));
         let (started, is_over) = tokio::select! {
             biased;
@@ -194,8 +194,10 @@ impl ServiceRunner {
                 continue;
             }
             authority.deadline = control.borrow().deadline;
-            let check =
-                Job { timeout: CHECK_TIMEOUT, ..self.job(&hook, ("check", "service-check"), service, &authority) };
+            let check = Invocation {
+                timeout: CHECK_TIMEOUT,
+                ..self.invocation(&hook, ("check", "service-check"), service, &authority)
+            };
             match self.call(check, "health check", &mut control).await {
                 HookResult::Failed(why) => return why,
                 HookResult::Interrupted => {}
@@ -216,15 +218,21 @@ impl ServiceRunner {
         spawn_blocking(move || hooks.of_service(&name)).await.map_err(|error| error.to_string())?
     }
 
-    /// Returns the job that calls a hook with a verb, and with the name of an event in its environment.
-    fn job(&self, hook: &ServiceHook, (verb, event): (&str, &str), service: &Service, authority: &Authority) -> Job {
+    /// Returns the invocation that calls a hook with a verb, and with the name of an event in its environment.
+    fn invocation(
+        &self,
+        hook: &ServiceHook,
+        (verb, event): (&str, &str),
+        service: &Service,
+        authority: &Authority,
+    ) -> Invocation {
         let mut env = environment(authority, Some(&service.node));
         env.insert("COLLECTIVE_EVENT".to_owned(), event.to_owned());
         env.extend(self.hooks.socket_variable());
         if let Some(guard) = &self.guard {
             env.insert("COLLECTIVE_DAEMON".to_owned(), guard.program().to_string_lossy().into_owned());
         }
-        Job {
+        Invocation {
             node: Some(service.node.clone()),
             device: None,
             is_urgent: true,
@@ -240,7 +248,7 @@ impl ServiceRunner {
     }
 
     /// Runs `start` or `check`. `step` names it in messages.
-    async fn call(&self, job: Job, step: &str, control: &mut watch::Receiver<Control>) -> HookResult {
+    async fn call(&self, invocation: Invocation, step: &str, control: &mut watch::Receiver<Control>) -> HookResult {
         let mut last_line = String::new();
         let mut warning = None;
         let on_line = |_, line: &str| {
@@ -249,7 +257,7 @@ impl ServiceRunner {
                 warning = Some(text.to_owned());
             }
         };
-        let outcome = supervise(job, control, self.guard.as_deref(), None, on_line).await;
+        let outcome = supervise(invocation, control, self.guard.as_deref(), None, on_line).await;
         match outcome.stopped {
             Some(Stop::Timeout) => HookResult::Failed(format!("its {step} timed out")),
             Some(Stop::Deadline | Stop::Cancelled) => HookResult::Interrupted,

@@ -1,4 +1,4 @@
-//! Tests of the job runner with real processes: their input, their output, and that none outlives its deadline.
+//! Tests of the invocation runner with real processes: their input, their output, and that none outlives its deadline.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -21,11 +21,11 @@ fn timed_out(outcome: &Outcome) -> bool {
     matches!(outcome.stopped, Some(Stop::Deadline | Stop::Timeout))
 }
 
-/// Creates a job that runs /bin/sh. The shell is the command under test; jobs themselves run without one.
-fn shell(script: &str, arguments: &[&str], deadline: Instant) -> Job {
+/// Creates an invocation that runs /bin/sh. The shell is the command under test; invocations themselves run without one.
+fn shell(script: &str, arguments: &[&str], deadline: Instant) -> Invocation {
     let mut argv: Vec<_> = ["/bin/sh", "-c", script, "sh"].map(str::to_owned).to_vec();
     argv.extend(arguments.iter().map(|&argument| argument.to_owned()));
-    Job {
+    Invocation {
         node: Some(node()),
         device: None,
         is_urgent: false,
@@ -48,20 +48,20 @@ fn authority(deadline: Instant) -> Authority {
     Authority { member: MemberName::new("mgt1").expect("a name"), token: "0.4.2".to_owned(), deadline }
 }
 
-async fn run(job: Job) -> (Outcome, Vec<String>) {
+async fn run(invocation: Invocation) -> (Outcome, Vec<String>) {
     let mut lines = Vec::new();
-    let outcome = runner().run(job, |_, line| lines.push(line.to_owned())).await.expect("not busy");
+    let outcome = runner().run(invocation, |_, line| lines.push(line.to_owned())).await.expect("not busy");
     (outcome, lines)
 }
 
-/// Starts a job and returns once it has written its first line.
+/// Starts an invocation and returns once it has written its first line.
 async fn started(
     runner: &Runner,
-    job: Job,
+    invocation: Invocation,
 ) -> (tokio::task::JoinHandle<Result<Outcome, Busy>>, mpsc::UnboundedReceiver<String>) {
     let (send, mut lines) = mpsc::unbounded_channel();
     let (runner, echo) = (runner.clone(), send.clone());
-    let task = tokio::spawn(async move { runner.run(job, |_, line| drop(send.send(line.to_owned()))).await });
+    let task = tokio::spawn(async move { runner.run(invocation, |_, line| drop(send.send(line.to_owned()))).await });
     let first = lines.recv().await.expect("a first line");
     echo.send(first).expect("the receiver is here");
     (task, lines)
@@ -78,7 +78,7 @@ fn pids(lines: &[String]) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn nothing_of_a_job_runs_past_its_deadline_not_even_what_hides() {
+async fn nothing_of_an_invocation_runs_past_its_deadline_not_even_what_hides() {
     // All ignore SIGTERM. One is in another session, which signals to the group do not reach.
     let script = r#"trap "" TERM
         sh -c 'trap "" TERM; echo pid $$; while :; do sleep 0.1; done' &
@@ -97,7 +97,7 @@ async fn nothing_of_a_job_runs_past_its_deadline_not_even_what_hides() {
 }
 
 #[tokio::test]
-async fn a_job_has_a_lower_priority_than_the_daemon() {
+async fn an_invocation_has_a_lower_priority_than_the_daemon() {
     let own = rustix::process::getpriority_process(None).expect("a priority");
     if own == 19 {
         return; // There is no lower one.
@@ -109,7 +109,7 @@ async fn a_job_has_a_lower_priority_than_the_daemon() {
 }
 
 #[tokio::test]
-async fn a_job_is_told_before_it_is_killed() {
+async fn an_invocation_is_told_before_it_is_killed() {
     let script = r#"trap 'echo told; exit 7' TERM; echo up; while :; do sleep 0.01; done"#;
     let (outcome, lines) = run(shell(script, &[], now() + Duration::from_millis(900))).await;
     assert_eq!((outcome.status, outcome.stopped), (Status::Exited(7), Some(Stop::Deadline)));
@@ -118,7 +118,7 @@ async fn a_job_is_told_before_it_is_killed() {
 }
 
 #[tokio::test]
-async fn a_renewed_job_runs_on_and_one_that_is_not_renewed_any_more_ends() {
+async fn a_renewed_invocation_runs_on_and_one_that_is_not_renewed_any_more_ends() {
     let runner = runner();
     let first_deadline = now() + Duration::from_millis(1_200);
     let (task, mut lines) =
@@ -135,10 +135,10 @@ async fn a_renewed_job_runs_on_and_one_that_is_not_renewed_any_more_ends() {
 }
 
 #[tokio::test]
-async fn a_timeout_ends_a_job_however_far_its_deadline_is() {
-    let mut job = shell("echo up; exec sleep 1000", &[], now() + LONG);
-    job.timeout = Duration::from_millis(100);
-    let (outcome, _) = run(job).await;
+async fn a_timeout_ends_an_invocation_however_far_its_deadline_is() {
+    let mut invocation = shell("echo up; exec sleep 1000", &[], now() + LONG);
+    invocation.timeout = Duration::from_millis(100);
+    let (outcome, _) = run(invocation).await;
     assert_eq!((outcome.status, outcome.stopped), (Status::Signaled(15), Some(Stop::Timeout)));
 }
 
@@ -148,13 +148,13 @@ async fn cancelling_stops_what_runs_and_what_waits_on_that_node_only() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mark = dir.path().join("started");
     let elsewhere = NodeName::new("n2").expect("a name");
-    let other = Job { node: Some(elsewhere.clone()), ..shell("echo up; exec sleep 1000", &[], now() + LONG) };
+    let other = Invocation { node: Some(elsewhere.clone()), ..shell("echo up; exec sleep 1000", &[], now() + LONG) };
     let (other, _other_lines) = started(&runner, other).await;
     let (task, _lines) = started(&runner, shell("echo up; exec sleep 1000", &[], now() + LONG)).await;
     let waiting = tokio::spawn({
-        let job = shell(": > \"$1\"", &[mark.to_str().expect("text")], now() + LONG);
+        let invocation = shell(": > \"$1\"", &[mark.to_str().expect("text")], now() + LONG);
         let runner = runner.clone();
-        async move { runner.run(job, |_, _| {}).await }
+        async move { runner.run(invocation, |_, _| {}).await }
     });
     while runner.len() < 3 {
         tokio::task::yield_now().await;
@@ -173,16 +173,16 @@ async fn cancelling_stops_what_runs_and_what_waits_on_that_node_only() {
     assert!(runner.is_empty());
 }
 
-/// A job that waited is older than its first deadline. The guard must not take it for one that ran too long.
+/// An invocation that waited is older than its first deadline. The guard must not take it for one that ran too long.
 #[tokio::test]
-async fn the_guard_is_told_the_renewed_deadline_of_a_job_that_waited() {
+async fn the_guard_is_told_the_renewed_deadline_of_an_invocation_that_waited() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let told = dir.path().join("told");
     let guard = hook(dir.path(), "guard", &format!("exec cat > {}", told.display()), 0o755);
     let runner = Runner::guarded(1, 1, &guard);
     let (first, _lines) = started(&runner, shell("echo up; exec sleep 1000", &[], now() + LONG)).await;
     let deadline = now() + Duration::from_millis(800);
-    let waits = Job { node: NodeName::new("n2").ok(), ..shell(":", &[], deadline) };
+    let waits = Invocation { node: NodeName::new("n2").ok(), ..shell(":", &[], deadline) };
     let waiting = tokio::spawn({
         let runner = runner.clone();
         async move { runner.run(waits, |_, _| {}).await }
@@ -209,7 +209,7 @@ async fn the_guard_is_told_the_renewed_deadline_of_a_job_that_waited() {
 }
 
 #[tokio::test]
-async fn more_jobs_than_may_wait_are_refused() {
+async fn more_invocations_than_may_wait_are_refused() {
     let runner = Runner::new(1, 0);
     let (task, _lines) = started(&runner, shell("echo up; exec sleep 1000", &[], now() + LONG)).await;
     let refused = runner.run(shell(":", &[], now() + LONG), |_, _| {}).await;
@@ -220,7 +220,7 @@ async fn more_jobs_than_may_wait_are_refused() {
 }
 
 #[tokio::test]
-async fn a_job_whose_deadline_passes_while_it_waits_is_never_started() {
+async fn an_invocation_whose_deadline_passes_while_it_waits_is_never_started() {
     let runner = Runner::new(1, 1);
     let (task, _lines) = started(&runner, shell("echo up; exec sleep 1000", &[], now() + LONG)).await;
     let outcome = runner.run(shell("echo no", &[], now() + Duration::from_millis(500)), |_, _| panic!("it ran")).await;
@@ -231,7 +231,7 @@ async fn a_job_whose_deadline_passes_while_it_waits_is_never_started() {
 }
 
 #[tokio::test]
-async fn a_job_whose_deadline_is_near_is_never_started() {
+async fn an_invocation_whose_deadline_is_near_is_never_started() {
     for deadline in [Instant::ZERO, now(), now() + TERM_BEFORE] {
         let (outcome, lines) = run(shell("echo no", &[], deadline)).await;
         assert!(matches!(outcome.status, Status::NotStarted(_)) && timed_out(&outcome), "{outcome:?}");
@@ -240,7 +240,7 @@ async fn a_job_whose_deadline_is_near_is_never_started() {
 }
 
 #[tokio::test]
-async fn what_a_job_leaves_in_the_background_ends_with_it() {
+async fn what_an_invocation_leaves_in_the_background_ends_with_it() {
     // In the group, in another session, and without the mark: each is found in a different way.
     let script = "sleep 1000 & echo pid $!; setsid sleep 1000 & echo pid $!; env -i sleep 1000 & echo pid $!; exit 3";
     let (outcome, lines) = run(shell(script, &[], now() + LONG)).await;
@@ -252,14 +252,14 @@ async fn what_a_job_leaves_in_the_background_ends_with_it() {
 }
 
 #[tokio::test]
-async fn a_job_that_is_dropped_is_killed() {
+async fn an_invocation_that_is_dropped_is_killed() {
     let runner = runner();
     let (task, mut lines) = started(&runner, shell("echo pid $$; exec sleep 1000", &[], now() + LONG)).await;
     let line = lines.recv().await.expect("a line");
     task.abort();
     let deadline = now() + LONG / 2;
     while !(is_gone(line.trim_start_matches("pid ")) && runner.is_empty()) {
-        assert!(now() < deadline, "the process of the dropped job is still running");
+        assert!(now() < deadline, "the process of the dropped invocation is still running");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -288,20 +288,21 @@ async fn hostile_values_arrive_as_they_are_each_as_one_argument() {
 #[tokio::test]
 async fn a_nul_or_a_missing_program_is_an_outcome_and_no_panic() {
     let nul = shell(":", &["a\0b"], now() + LONG);
-    let missing = Job { argv: vec!["/no/such/program".to_owned()], ..shell(":", &[], now() + LONG) };
-    let empty = Job { argv: Vec::new(), ..missing.clone() };
+    let missing = Invocation { argv: vec!["/no/such/program".to_owned()], ..shell(":", &[], now() + LONG) };
+    let empty = Invocation { argv: Vec::new(), ..missing.clone() };
     let huge = shell(":", &[&"x".repeat(1 << 20)], now() + LONG);
-    for job in [nul, missing, empty, huge] {
-        let (outcome, _) = run(job).await;
+    for invocation in [nul, missing, empty, huge] {
+        let (outcome, _) = run(invocation).await;
         assert!(matches!(outcome.status, Status::NotStarted(_)), "{outcome:?}");
     }
 }
 
 #[tokio::test]
-async fn a_flood_of_output_is_cut_and_the_job_is_not_held_up() {
-    let mut job = shell("i=0; while [ $i -lt 20000 ]; do echo 0123456789; i=$((i+1)); done; exit 5", &[], now() + LONG);
-    job.output_bytes_max = 1_000;
-    let (outcome, lines) = run(job).await;
+async fn a_flood_of_output_is_cut_and_the_invocation_is_not_held_up() {
+    let mut invocation =
+        shell("i=0; while [ $i -lt 20000 ]; do echo 0123456789; i=$((i+1)); done; exit 5", &[], now() + LONG);
+    invocation.output_bytes_max = 1_000;
+    let (outcome, lines) = run(invocation).await;
     assert_eq!((outcome.status, outcome.truncated), (Status::Exited(5), true));
     assert!(lines.iter().map(String::len).sum::<usize>() <= 1_000);
     assert_eq!(lines[0], "0123456789");
@@ -310,8 +311,8 @@ async fn a_flood_of_output_is_cut_and_the_job_is_not_held_up() {
 #[tokio::test]
 async fn both_outputs_are_told_apart() {
     let mut lines = Vec::new();
-    let job = shell("echo out; echo err >&2", &[], now() + LONG);
-    let outcome = runner().run(job, |stream, line| lines.push((stream, line.to_owned()))).await;
+    let invocation = shell("echo out; echo err >&2", &[], now() + LONG);
+    let outcome = runner().run(invocation, |stream, line| lines.push((stream, line.to_owned()))).await;
     assert!(outcome.expect("not busy").is_success());
     lines.sort_by(|a, b| a.1.cmp(&b.1));
     assert_eq!(lines, [(Stream::Stderr, "err".to_owned()), (Stream::Stdout, "out".to_owned())]);
@@ -320,7 +321,7 @@ async fn both_outputs_are_told_apart() {
 #[tokio::test]
 async fn a_large_input_arrives_whole_and_need_not_be_read() {
     let text = "x".repeat(1 << 20);
-    let with_input = |script| Job { stdin: text.clone(), ..shell(script, &[], now() + LONG) };
+    let with_input = |script| Invocation { stdin: text.clone(), ..shell(script, &[], now() + LONG) };
     let (outcome, lines) = run(with_input("wc -c")).await;
     assert!(outcome.is_success());
     assert_eq!(lines[0].trim(), text.len().to_string());
@@ -502,8 +503,8 @@ async fn an_action_runs_with_the_attributes_of_its_node() {
         "secret.password" => Some("hush".to_owned()),
         _ => None,
     };
-    let job = actions.prepare("power", &node(), &["on".to_owned()], &authority(now() + LONG), &attributes);
-    let (outcome, lines) = run(job.expect("all there")).await;
+    let invocation = actions.prepare("power", &node(), &["on".to_owned()], &authority(now() + LONG), &attributes);
+    let (outcome, lines) = run(invocation.expect("all there")).await;
     assert!(outcome.is_success());
     assert_eq!(lines.join("\n"), "$(id) '\"\n=on ********= ");
 }
@@ -515,8 +516,8 @@ async fn one_call_at_a_time_reaches_a_device_and_others_go_on() {
     let call = |device: &str| {
         let (runner, device) = (runner.clone(), Some(Device::new(device, "", Queue::Changes)));
         async move {
-            let job = Job { device, ..shell("sleep 0.3", &[], now() + LONG) };
-            runner.run(job, |_, _| ()).await.expect("there is room");
+            let invocation = Invocation { device, ..shell("sleep 0.3", &[], now() + LONG) };
+            runner.run(invocation, |_, _| ()).await.expect("there is room");
             began.elapsed()
         }
     };
@@ -529,8 +530,8 @@ async fn one_call_at_a_time_reaches_a_device_and_others_go_on() {
 async fn a_change_waits_for_the_command_of_a_shutdown_but_not_for_its_end() {
     let (runner, dir) = (runner(), tempfile::tempdir().expect("writable"));
     let call = |queue, script: &str| {
-        let job = shell(script, &[&dir.path().to_string_lossy()], now() + LONG);
-        Job { device: Some(Device::new("bmc1", "", queue)), ..job }
+        let invocation = shell(script, &[&dir.path().to_string_lossy()], now() + LONG);
+        Invocation { device: Some(Device::new("bmc1", "", queue)), ..invocation }
     };
     let script = "sleep 0.3; : >$1/sent; echo $BMC_WAIT_NOTICE >&2; until [ -e $1/forced ]; do sleep 0.05; done";
     let mut lines = Vec::new();

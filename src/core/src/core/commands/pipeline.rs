@@ -22,7 +22,7 @@ use crate::core::Core;
 use crate::data::read_barrier::Round;
 use crate::data::writes::{NewWrite, OnConfirmed, requested_by};
 use crate::event::{Effect, RequestId};
-use crate::planning::{Owners, Plan, PlanJob, PlanResult, PreparedWrite, Resolved, Subject};
+use crate::planning::{Owners, Plan, PlanResult, PlanTask, PreparedWrite, Resolved, Subject};
 use crate::queries::lookups::unserved;
 use crate::queries::plain_writes::PlainWrite;
 use crate::queries::planner::Planner;
@@ -370,12 +370,12 @@ pub(super) fn plan_job(
     holds_lock: bool,
     is_bulk: bool,
     work: impl FnOnce(Planner) -> PlanResult + Send + 'static,
-) -> PlanJob {
+) -> PlanTask {
     if PLAN_OUTSIDE_LOOP.prefers(true, || false) {
-        PlanJob::new(holds_lock, is_bulk, move |memory| work(planner.within(memory)))
+        PlanTask::new(holds_lock, is_bulk, move |memory| work(planner.within(memory)))
     } else {
         let result = work(planner);
-        PlanJob::new(holds_lock, is_bulk, move |_| result)
+        PlanTask::new(holds_lock, is_bulk, move |_| result)
     }
 }
 

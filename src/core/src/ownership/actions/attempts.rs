@@ -85,7 +85,8 @@ impl Actions {
         let mut closed = BTreeSet::new();
         for node in std::mem::take(&mut batch.queue) {
             let id = (attempt, inputs.data.documents.values().node_id(&node).clone());
-            let running = self.jobs.iter().find(|(_, job)| job.attempt.as_ref() == Some(&id)).map(|(id, _)| *id);
+            let running =
+                self.invocations.iter().find(|(_, running)| running.attempt.as_ref() == Some(&id)).map(|(id, _)| *id);
             if inputs.ownership.is_about_to_act(&node) || (running.is_some() && !is_withdrawal) {
                 later.push(node);
                 continue;
@@ -145,7 +146,7 @@ impl Actions {
 
     /// Returns whether a step of a job changes a node here, or its result is yet to be sent to the driver.
     pub(crate) fn has_unfinished_steps(&self) -> bool {
-        self.jobs.iter().any(|(id, job)| job.attempt.is_some() && self.begun.contains_key(id))
+        self.invocations.iter().any(|(id, running)| running.attempt.is_some() && self.begun.contains_key(id))
             || self.batches.values().any(|batch| batch.by.attempt.is_some() && !batch.results.is_empty())
     }
 

@@ -2,7 +2,7 @@
 //! recorded it. For the nodes of a site, its quorum has (R20).
 //!
 //! So every such action leaves a trace, and none starts on a member that has lost the majority without knowing it yet.
-//! The daemon classifies actions and writes the records to disk. Both are jobs, like the actions themselves.
+//! The daemon classifies actions and writes the records to disk. Both are invocations, like the actions themselves.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::calls::encoding::{self, Task};
 use crate::calls::{self, Arrived};
 use crate::context::{Context, Scope};
 use crate::data::read_barrier::Round;
-use crate::event::{JobId, Work};
+use crate::event::{InvocationId, Work};
 
 /// How long a majority may take to write an audit record down.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(10);
@@ -58,17 +58,17 @@ pub(super) enum AuditStage {
     Unneeded,
 }
 
-/// What a job is for that does not run on a node.
+/// What an invocation is for that does not run on a node.
 #[derive(Debug)]
-pub(super) enum InternalJob {
+pub(super) enum Duty {
     /// Finds out whether the action of a batch changes machines, and whether it is urgent.
     Classify(u64),
     /// Writes this member's copy of a batch's audit record.
     Keep(u64),
     /// Writes down how actions ended. Nobody waits for it.
     KeepEnds,
-    /// Pings the BMC that a job of this member did not reach.
-    Ping(JobId),
+    /// Pings the BMC that an invocation of this member did not reach.
+    Ping(InvocationId),
     /// Serves another member's call.
     Call(MemberId, u64),
 }
@@ -92,9 +92,9 @@ pub(super) struct Begun {
 }
 
 impl Actions {
-    /// Begins with a job that does not run on a node.
-    fn begin_duty(&mut self, cx: &mut Context, duty: InternalJob, work: Work, until: Instant) {
-        self.duties.insert(calls::begin_own_job(cx, work, until), duty);
+    /// Begins with an invocation that does not run on a node.
+    fn begin_duty(&mut self, cx: &mut Context, duty: Duty, work: Work, until: Instant) {
+        self.duties.insert(calls::begin_own_invocation(cx, work, until), duty);
     }
 
     /// Writes down lines of audit records for another member.
@@ -106,7 +106,7 @@ impl Actions {
         lines: Vec<String>,
         within: Duration,
     ) {
-        self.begin_duty(cx, InternalJob::Call(from, id), Work::Keep { lines }, cx.now.boot + within);
+        self.begin_duty(cx, Duty::Call(from, id), Work::Keep { lines }, cx.now.boot + within);
     }
 
     /// Takes in a response, if it says whether a member has written down a line. Its disk may be full.
@@ -118,11 +118,11 @@ impl Actions {
         }
     }
 
-    /// Handles the end of such a job.
-    pub(super) fn on_duty_done(&mut self, cx: &mut Context, duty: InternalJob, result: ActionResult) {
+    /// Handles the end of such an invocation.
+    pub(super) fn on_duty_done(&mut self, cx: &mut Context, duty: Duty, result: ActionResult) {
         let succeeded = result.status == Some(0);
         match duty {
-            InternalJob::Classify(key) => {
+            Duty::Classify(key) => {
                 if let Some(batch) = self.batches.get_mut(&key) {
                     batch.audit_stage = if succeeded { AuditStage::Unneeded } else { AuditStage::Needed };
                     let is = |word| result.output.iter().any(|line| line == word);
@@ -138,11 +138,11 @@ impl Actions {
                     }
                 }
             }
-            InternalJob::Keep(key) if succeeded => self.on_line_kept(key, cx.me),
+            Duty::Keep(key) if succeeded => self.on_line_kept(key, cx.me),
             // If this member's disk fails, the others may still be a majority.
-            InternalJob::Keep(_) | InternalJob::KeepEnds => {}
-            InternalJob::Ping(id) => self.second_opinions.note(id, cx.name_of(cx.me), Some(&result)),
-            InternalJob::Call(from, id) => self.unsent.answer(cx, from, id, vec![result]),
+            Duty::Keep(_) | Duty::KeepEnds => {}
+            Duty::Ping(id) => self.second_opinions.note(id, cx.name_of(cx.me), Some(&result)),
+            Duty::Call(from, id) => self.unsent.answer(cx, from, id, vec![result]),
         }
     }
 
@@ -161,7 +161,7 @@ impl Actions {
             AuditStage::Open => {
                 let work = Work::Classify { action: action.clone(), arguments: arguments.clone() };
                 *audit_stage = AuditStage::Asked;
-                self.begin_duty(cx, InternalJob::Classify(key), work, until);
+                self.begin_duty(cx, Duty::Classify(key), work, until);
                 false
             }
             AuditStage::Needed => {
@@ -244,7 +244,7 @@ impl Actions {
             AuditStage::Writing { id, missing, barrier: inputs.data.barrier.next_round(), scope, until };
         let others: Vec<_> = voters.into_iter().filter(|id| *id != cx.me && cx.links.contains_key(id)).collect();
         for line in lines {
-            self.begin_duty(cx, InternalJob::Keep(key), Work::Keep { lines: vec![line.clone()] }, until);
+            self.begin_duty(cx, Duty::Keep(key), Work::Keep { lines: vec![line.clone()] }, until);
             for voter in &others {
                 let what = encoding::keep(&cx.name_of(*voter), vec![line.clone()], WRITTEN_WITHIN);
                 self.keeping.begin(cx, *voter, what, Keeping { batch: key, until });
@@ -260,7 +260,7 @@ impl Actions {
     }
 
     /// Notes that an action of a batch begins, so that its end is written down, too.
-    pub(super) fn note_begin(&mut self, cx: &Context, id: JobId, key: u64, node: NodeName) {
+    pub(super) fn note_begin(&mut self, cx: &Context, id: InvocationId, key: u64, node: NodeName) {
         let Some(batch) = self.batches.get(&key) else { return };
         let (AuditStage::Kept(record_id), Task::Run { action, arguments }) = (&batch.audit_stage, &batch.task) else {
             return;
@@ -292,7 +292,7 @@ impl Actions {
     }
 
     /// Notes how an action ended.
-    pub(super) fn note_end(&mut self, cx: &Context, id: JobId, result: &ActionResult) {
+    pub(super) fn note_end(&mut self, cx: &Context, id: InvocationId, result: &ActionResult) {
         let Some(Begun { id, node, reservation, .. }) = self.begun.remove(&id) else { return };
         let said = || result.lines(true).filter(|line| !line.trim().is_empty()).last().map(str::to_owned);
         let error = match &result.error {
@@ -325,11 +325,11 @@ impl Actions {
                 calls::tell(cx, voter, encoding::keep(&cx.name_of(voter), lines.to_vec(), WRITTEN_WITHIN));
             }
         }
-        self.begin_duty(cx, InternalJob::KeepEnds, Work::Keep { lines }, cx.now.boot + WRITTEN_WITHIN);
+        self.begin_duty(cx, Duty::KeepEnds, Work::Keep { lines }, cx.now.boot + WRITTEN_WITHIN);
     }
 }
 
-/// Returns whether the daemon ended a job that had started, so that it may have done all of its work or none.
+/// Returns whether the daemon ended an invocation that had started, so that it may have done all of its work or none.
 fn was_killed(result: &ActionResult) -> bool {
     let codes = [ErrorCode::Indeterminate, ErrorCode::TimedOut, ErrorCode::NoQuorum];
     result.error.as_ref().is_some_and(|error| codes.contains(&error.code))

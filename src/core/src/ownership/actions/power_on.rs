@@ -4,7 +4,7 @@ use collective_api::ActionResult;
 use collective_types::name::NodeName;
 
 use super::Actions;
-use crate::event::{JobId, Work};
+use crate::event::{InvocationId, Work};
 
 /// What the built-in `power on` prints to stderr if it had nothing to do; see `power.toml`. No boot follows then.
 const ALREADY_ON: &str = "collective: already on";
@@ -16,15 +16,15 @@ pub(super) fn starts_node(work: &Work) -> bool {
 }
 
 impl Actions {
-    /// Notes the node of a finished job if that has started it, and removes the notice that says otherwise.
-    pub(super) fn note_power_on(&mut self, id: JobId, result: &mut ActionResult) {
-        let Some(job) = self.jobs.get(&id).filter(|job| job.starts_node) else { return };
+    /// Notes the node of a finished invocation if that has started it, and removes the notice that says otherwise.
+    pub(super) fn note_power_on(&mut self, id: InvocationId, result: &mut ActionResult) {
+        let Some(invocation) = self.invocations.get(&id).filter(|invocation| invocation.starts_node) else { return };
         if let Some(notice) = result.output.iter().position(|line| line == ALREADY_ON) {
             result.output.remove(notice);
             result.stderr.retain(|line| *line != notice);
             result.stderr.iter_mut().for_each(|line| *line -= usize::from(*line > notice));
         } else if result.status == Some(0) {
-            self.powered_on.push(job.name.clone());
+            self.powered_on.push(invocation.name.clone());
         }
     }
 

@@ -21,18 +21,19 @@ use crate::data::node_states::reservation_of;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hold {
     pub(crate) reservation: Reservation,
-    /// The ID of the job, if the node's BMC may be installing firmware. `--anyway` does not override that.
-    pub(crate) updating_job: Option<String>,
+    /// The ID of the job.
+    pub(crate) job: String,
+    /// Whether the node's BMC may be installing firmware. `--anyway` does not override that.
+    pub(crate) is_firmware_update: bool,
 }
 
 impl Hold {
-    pub(crate) const fn is_firmware_update(&self) -> bool {
-        self.updating_job.is_some()
-    }
-
     pub(crate) fn refusal(&self) -> Refusal {
-        let refusal = self.reservation.refusal();
-        let Some(id) = &self.updating_job else { return refusal };
+        let (id, refusal) = (&self.job, self.reservation.refusal());
+        if !self.is_firmware_update {
+            let hint = format!("wait for it, override with --anyway, or end it: collective jobs cancel --now {id}");
+            return Refusal { hint, ..refusal };
+        }
         Refusal {
             message: format!("job {id} is updating its firmware, or does not know whether that has ended"),
             hint: format!("see: collective jobs show {id}; only `power NODE off --anyway` interrupts an update"),
@@ -62,7 +63,7 @@ impl Batch {
 
     /// Returns whether it keeps off a node that a job holds. Of a firmware update, only fencing does not.
     fn heeds(&self, hold: &Hold) -> bool {
-        let overrides = if hold.is_firmware_update() {
+        let overrides = if hold.is_firmware_update {
             self.by.anyway && self.is_power_off()
         } else {
             self.by.anyway || self.is_power_off()
@@ -121,7 +122,9 @@ impl Actions {
         }
         if let Some((id, begun)) = under_way
             && let Some(reservation) = &begun.reservation
-            && ONE_CHANGE.forbids(!(batch.is_power_off() && self.jobs.get(id).is_some_and(|job| job.attempt.is_some())))
+            && ONE_CHANGE.forbids(
+                !(batch.is_power_off() && self.invocations.get(id).is_some_and(|running| running.attempt.is_some())),
+            )
         {
             // A job waits for the node.
             let code = if batch.by.attempt.is_some() { ErrorCode::NodeBusy } else { ErrorCode::NeedsForce };

@@ -14,9 +14,11 @@ use crate::ownership::actions::{Actions, Lane};
 impl Actions {
     /// Returns the nodes on which an action runs here that should end before another member takes them.
     pub(crate) fn busy_nodes(&self) -> BTreeSet<NodeName> {
-        let waited_for =
-            self.jobs.values().filter(|job| matches!(job.lane, Lane::Usual | Lane::Urgent | Lane::Shutdowns));
-        waited_for.map(|job| job.name.clone()).collect()
+        let waited_for = self
+            .invocations
+            .values()
+            .filter(|invocation| matches!(invocation.lane, Lane::Usual | Lane::Urgent | Lane::Shutdowns));
+        waited_for.map(|invocation| invocation.name.clone()).collect()
     }
 
     /// R19: keeps the actions of renamed nodes running. Consoles and monitors belong to a name, and end.
@@ -24,10 +26,10 @@ impl Actions {
         if names.is_empty() {
             return;
         }
-        for (id, job) in &mut self.jobs {
-            let Some(new) = names.get(&job.name) else { continue };
-            job.name = new.clone();
-            if matches!(job.lane, Lane::Consoles | Lane::Monitors) {
+        for (id, invocation) in &mut self.invocations {
+            let Some(new) = names.get(&invocation.name) else { continue };
+            invocation.name = new.clone();
+            if matches!(invocation.lane, Lane::Consoles | Lane::Monitors) {
                 cx.out.push(Effect::Extend { id: *id, until: cx.now.boot });
             }
         }
@@ -49,9 +51,9 @@ impl Actions {
                 running.entry(action).or_default().extend(&batch.open);
             }
         }
-        for job in self.jobs.values().filter(|job| !self.batches.contains_key(&job.batch)) {
+        for invocation in self.invocations.values().filter(|invocation| !self.batches.contains_key(&invocation.batch)) {
             // Its requester waited no longer, so its name is not known any more.
-            running.entry("an action").or_default().insert(&job.node);
+            running.entry("an action").or_default().insert(&invocation.node);
         }
         // People write `n[1-3]`.
         let fold =

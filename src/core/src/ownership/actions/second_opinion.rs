@@ -16,13 +16,13 @@ use collective_types::identity::MemberId;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::Instant;
 
-use super::audit::InternalJob;
-use super::{Actions, attributes_for_job};
+use super::audit::Duty;
+use super::{Actions, attributes_for_invocation};
 use crate::calls::encoding::{self, BmcPing, Task};
 use crate::calls::{Arrived, Calls};
 use crate::context::Context;
 use crate::data::Data;
-use crate::event::{Effect, Job, JobId, Work};
+use crate::event::{Effect, Invocation, InvocationId, Work};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
 use crate::ownership::service_failover::Standbys;
@@ -35,16 +35,16 @@ const PING_WITHIN: Duration = Duration::from_secs(6);
 /// The exit status of a ping without an answer.
 const NO_ANSWER: i32 = 69;
 
-/// The jobs whose results wait for a second opinion. They keep their places meanwhile, which limits the number of pings.
+/// The invocations whose results wait for a second opinion. They keep their places meanwhile, which limits the number of pings.
 #[derive(Debug, Default)]
 pub(super) struct SecondOpinions {
-    inquiries: BTreeMap<JobId, Inquiry>,
-    calls: Calls<JobId>,
+    inquiries: BTreeMap<InvocationId, Inquiry>,
+    calls: Calls<InvocationId>,
 }
 
 #[derive(Debug)]
 struct Inquiry {
-    /// The result of the job that did not reach the BMC.
+    /// The result of the invocation that did not reach the BMC.
     result: ActionResult,
     /// This member and the standbys that were asked; empty until they are.
     findings: BTreeMap<MemberName, Finding>,
@@ -70,13 +70,13 @@ enum Verdict {
 }
 
 impl SecondOpinions {
-    /// Holds back the result of a job that did not reach its BMC.
-    pub(super) fn begin(&mut self, cx: &Context, id: JobId, result: ActionResult) {
+    /// Holds back the result of an invocation that did not reach its BMC.
+    pub(super) fn begin(&mut self, cx: &Context, id: InvocationId, result: ActionResult) {
         self.inquiries.insert(id, Inquiry { result, findings: BTreeMap::new(), until: cx.now.boot + PING_WITHIN });
     }
 
     /// Takes in the result of a member's ping.
-    pub(super) fn note(&mut self, id: JobId, member: MemberName, result: Option<&ActionResult>) {
+    pub(super) fn note(&mut self, id: InvocationId, member: MemberName, result: Option<&ActionResult>) {
         let finding = match result.and_then(|result| result.status) {
             Some(0) => Finding::Reaches,
             Some(NO_ANSWER) => Finding::NoAnswer,
@@ -102,16 +102,17 @@ impl SecondOpinions {
 impl Actions {
     /// Pings a BMC for the manager of its node.
     pub(crate) fn on_ping_call(&mut self, cx: &mut Context, data: &Data, from: MemberId, call: u64, ping: BmcPing) {
-        self.ping(cx, data, ping, InternalJob::Call(from, call));
+        self.ping(cx, data, ping, Duty::Call(from, call));
     }
 
-    fn ping(&mut self, cx: &mut Context, data: &Data, ping: BmcPing, duty: InternalJob) {
+    fn ping(&mut self, cx: &mut Context, data: &Data, ping: BmcPing, duty: Duty) {
         let BmcPing { node, action, arguments } = ping;
-        let id = JobId(cx.next_number());
-        let attributes = attributes_for_job(data.documents.values(), &node, || data.keyring(cx.me));
-        let job = Job { node, work: Work::PingBmc { action, arguments }, token: String::new(), attributes };
+        let id = InvocationId(cx.next_number());
+        let attributes = attributes_for_invocation(data.documents.values(), &node, || data.keyring(cx.me));
+        let invocation =
+            Invocation { node, work: Work::PingBmc { action, arguments }, token: String::new(), attributes };
         self.duties.insert(id, duty);
-        cx.out.push(Effect::Run { id, job, until: cx.now.boot + PING_WITHIN });
+        cx.out.push(Effect::Run { id, job: invocation, until: cx.now.boot + PING_WITHIN });
     }
 
     /// Sends the pings of new inquiries, and concludes those that are complete.
@@ -131,12 +132,12 @@ impl Actions {
                 continue;
             }
             self.second_opinions.calls.give_up(|call| call.purpose == id);
-            // The job is gone if its client is.
-            let Some(node) = self.jobs.get(&id).map(|job| job.name.clone()) else { continue };
-            // Another job on the node may have found out first.
+            // The invocation is gone if its client is.
+            let Some(node) = self.invocations.get(&id).map(|invocation| invocation.name.clone()) else { continue };
+            // Another invocation on the node may have found out first.
             let standbys = if ownership.is_leaving(&node) { None } else { ownership.standbys(cx, leases, data, &node) };
             let Some(standbys) = standbys else {
-                self.finish_job(cx, id, for_next_manager(inquiry.result), states);
+                self.finish_invocation(cx, id, for_next_manager(inquiry.result), states);
                 continue;
             };
             if inquiry.findings.is_empty() {
@@ -155,24 +156,28 @@ impl Actions {
                 Verdict::Stay(Some(remark)) => add_to_error(&mut result, &remark),
                 Verdict::Stay(None) => {}
             }
-            self.finish_job(cx, id, result, states);
+            self.finish_invocation(cx, id, result, states);
         }
         if !puts.is_empty() {
             data.write_in_background(cx, puts);
         }
     }
 
-    /// Lets this member and some standbys ping the BMC of a job. Returns who was asked; nobody if there is no standby.
+    /// Lets this member and some standbys ping the BMC of an invocation. Returns who was asked; nobody if there is no standby.
     fn ask_standbys(
         &mut self,
         cx: &mut Context,
         data: &Data,
-        id: JobId,
+        id: InvocationId,
         node: &NodeName,
         standbys: &Standbys,
     ) -> BTreeMap<MemberName, Finding> {
         let mut findings = BTreeMap::new();
-        let task = self.jobs.get(&id).and_then(|job| self.batches.get(&job.batch)).map(|batch| batch.task.clone());
+        let task = self
+            .invocations
+            .get(&id)
+            .and_then(|invocation| self.batches.get(&invocation.batch))
+            .map(|batch| batch.task.clone());
         let Some(Task::Run { action, arguments }) = task else { return findings };
         let ping = BmcPing { node: node.clone(), action, arguments };
         for name in standbys.eligible.iter().chain(&standbys.backing_off).take(ASKED_MAX) {
@@ -183,7 +188,7 @@ impl Actions {
         }
         if !findings.is_empty() {
             findings.insert(cx.name_of(cx.me), Finding::Pending);
-            self.ping(cx, data, ping, InternalJob::Ping(id));
+            self.ping(cx, data, ping, Duty::Ping(id));
         }
         findings
     }

@@ -19,7 +19,7 @@ use super::{ActionInputs, Actions, Batch};
 use crate::calls::encoding::{self, Task};
 use crate::calls::{Arrived, Asker};
 use crate::context::Context;
-use crate::event::{Effect, Job, JobId, Work};
+use crate::event::{Effect, Invocation, InvocationId, Work};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
 
@@ -68,7 +68,7 @@ pub(super) enum Weight {
     Full = 4,
 }
 
-/// A job that runs here.
+/// An invocation that runs here.
 #[derive(Debug)]
 pub(super) struct Running {
     pub(super) batch: u64,
@@ -126,7 +126,12 @@ impl Actions {
         }
         let is_answered = |batch: &&Batch| !matches!(batch.permission, Permission::Asked(_)) || cx.stopping.is_some();
         let Some(batch) = self.batches.get(&key).filter(is_answered) else { return };
-        let taken: usize = self.jobs.values().filter(|job| job.lane == batch.lane).map(|job| job.weight as usize).sum();
+        let taken: usize = self
+            .invocations
+            .values()
+            .filter(|invocation| invocation.lane == batch.lane)
+            .map(|invocation| invocation.weight as usize)
+            .sum();
         let mut room = batch.lane.places().saturating_sub(taken) / batch.weight as usize;
         let mut later = Vec::new();
         let mut to_ask = Vec::new();
@@ -216,16 +221,17 @@ impl Actions {
         until: Instant,
     ) {
         let Some(Batch { lane, weight, by, .. }) = self.batches.get(&key) else { return };
-        let id = JobId(cx.next_number());
-        let attributes = attributes_for_job(inputs.data.documents.values(), &node, || inputs.data.keyring(cx.me));
+        let id = InvocationId(cx.next_number());
+        let attributes =
+            attributes_for_invocation(inputs.data.documents.values(), &node, || inputs.data.keyring(cx.me));
         let token = inputs.ownership.token(&node).map(|token| token.to_string()).unwrap_or_default();
         let starts_node = starts_node(&work);
-        let job = Job { token, attributes, node: node.clone(), work };
+        let invocation = Invocation { token, attributes, node: node.clone(), work };
         let attempt = by.attempt.map(|attempt| (attempt, inputs.data.documents.values().node_id(&node).clone()));
         if let Some(attempt) = &attempt {
             self.attempts.on_start(attempt.clone());
         }
-        self.jobs.insert(
+        self.invocations.insert(
             id,
             Running {
                 batch: key,
@@ -240,7 +246,7 @@ impl Actions {
         );
         self.note_power_off(cx, inputs.data, key, &node);
         self.note_begin(cx, id, key, node);
-        cx.out.push(Effect::Run { id, job, until });
+        cx.out.push(Effect::Run { id, job: invocation, until });
     }
 
     /// Asks the member on which the user waits whether the action may begin on these nodes, unless a question is under way.
@@ -270,9 +276,11 @@ impl Actions {
 
     /// Extends running actions after the lease was renewed.
     pub(crate) fn extend(&mut self, cx: &mut Context, leases: &Leases, ownership: &Ownership) {
-        for (id, job) in &mut self.jobs {
-            if let Some(until) = ownership.claim_valid_until(cx, leases, &job.name).filter(|until| *until > job.until) {
-                job.until = until;
+        for (id, invocation) in &mut self.invocations {
+            if let Some(until) =
+                ownership.claim_valid_until(cx, leases, &invocation.name).filter(|until| *until > invocation.until)
+            {
+                invocation.until = until;
                 cx.out.push(Effect::Extend { id: *id, until });
             }
         }
@@ -280,7 +288,7 @@ impl Actions {
 }
 
 /// Returns the effective attributes of a node, with its secrets in clear. `keyring` is called only if it has any.
-pub(crate) fn attributes_for_job(
+pub(crate) fn attributes_for_invocation(
     values: &Values,
     node: &NodeName,
     keyring: impl Fn() -> Keyring,

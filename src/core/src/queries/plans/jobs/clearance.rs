@@ -26,7 +26,7 @@ impl Planner {
                 objection.iter_mut().for_each(|refusal| refusal.code = ErrorCode::Permission);
             }
             if objection.is_none() {
-                let hold = held.get(&id).filter(|hold| !definition.spec.anyway || hold.is_firmware_update());
+                let hold = held.get(&id).filter(|hold| !definition.spec.anyway || hold.is_firmware_update);
                 objection = hold.map(|hold| Refusal { code, ..hold.refusal() });
             }
             ran.results.extend(objection.map(|refusal| ActionResult::not_run(id, None, refusal)));

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use collective_api::{ActionResult, Done, ErrorCode, JobAction, LIST_ACTIONS, Ran, Refusal, Request, Response, Target};
 use collective_core::core::Answer;
-use collective_core::event::{Event, Job, JobId, MachineTrouble, RequestId, Work};
-use collective_core::planning::PlanJob;
+use collective_core::event::{Event, Invocation, InvocationId, MachineTrouble, RequestId, Work};
+use collective_core::planning::PlanTask;
 use collective_types::name::NodeName;
 use collective_types::time::{Instant, millis};
 use tokio::sync::{Semaphore, oneshot};
@@ -116,7 +116,7 @@ impl EventLoop {
                 let request = self.describe_job(request);
                 self.pass_on(PendingRequest { request, by, within, answer });
             }
-            Request::Actions => drop(answer.send(Response::Actions(self.jobs.actions()).into())),
+            Request::Actions => drop(answer.send(Response::Actions(self.invoker.actions()).into())),
             Request::Configuration => {
                 let done = Done { changes: self.configuration_in_force(), ..Done::default() };
                 let _ = answer.send(Response::Done(done).into());
@@ -138,7 +138,7 @@ impl EventLoop {
             }
             Request::Run { ref nodes, ref action, ref arguments, .. } => {
                 let copy = self.core.view().own_copy_without_quorum();
-                match copy.and_then(|copy| Some((self.jobs.look(action, arguments)?, copy))) {
+                match copy.and_then(|copy| Some((self.invoker.look(action, arguments)?, copy))) {
                     Some((look, copy)) => look.begin(copy, nodes.clone(), within, answer),
                     None => self.pass_on(PendingRequest { request, by, within, answer }),
                 }
@@ -156,7 +156,7 @@ impl EventLoop {
                 self.note_machine_trouble();
                 let power = Some(JobAction::new("power", &[]));
                 let calls = [&job.before, &job.run, &job.check, &job.after, &power].into_iter().flatten();
-                let actions = calls.filter_map(|call| self.jobs.describe(&me, call)).collect();
+                let actions = calls.filter_map(|call| self.invoker.describe(&me, call)).collect();
                 Request::SubmitDescribedJob { job, idempotency_key, actions }
             }
             (request, _) => request,
@@ -167,7 +167,7 @@ impl EventLoop {
     fn check_shared(&self, request: &Request) -> Option<Response> {
         let (checked, hint) = match request.previewed() {
             Request::ShareAction { action, definition: Some(text), .. } => (
-                self.jobs.check(action, text),
+                self.invoker.check(action, text),
                 "an action is a TOML file that names a command or contains a script: collective help actions",
             ),
             Request::ShareHook { hook, script: Some(text) } => {
@@ -186,7 +186,7 @@ impl EventLoop {
     }
 
     /// Answers a question of another member about this one. The text goes back in pieces, like the output of an action.
-    pub(super) fn answer_member(&mut self, id: JobId, node: NodeName, question: Request, until: Instant) {
+    pub(super) fn answer_member(&mut self, id: InvocationId, node: NodeName, question: Request, until: Instant) {
         let (asked, answered) = PendingRequest::internal(question, until.since(self.machine.now().boot));
         let _ = self.to_loop.send(LoopEvent::Asked(asked));
         let to_loop = self.to_loop.clone();
@@ -196,13 +196,13 @@ impl EventLoop {
             let letters: Vec<char> = text.chars().collect();
             let output = letters.chunks(PIECE_CHARS).map(|piece| piece.iter().collect()).collect();
             let result = ActionResult { status: Some(0), output, ..ActionResult::new(node, None) };
-            let _ = to_loop.send(LoopEvent::JobDone(id, result));
+            let _ = to_loop.send(LoopEvent::InvocationDone(id, result));
         });
     }
 
     /// Answers about a console outside the loop: text may take a while to come.
     fn look_at_console(&self, request: Request, mut answer: oneshot::Sender<Answer>) {
-        let Some(consoles) = self.jobs.consoles() else {
+        let Some(consoles) = self.invoker.consoles() else {
             let refusal = Refusal::new(
                 ErrorCode::NotFound,
                 "consoles are not available on this member",
@@ -257,11 +257,11 @@ impl EventLoop {
     }
 
     /// Plans a command outside the loop.
-    pub(super) fn plan(&self, id: RequestId, job: PlanJob) {
-        let (to_loop, holds_lock) = (self.to_loop.clone(), job.holds_lock());
-        let permits = if job.is_bulk() { &IMPORT_PLANNERS } else { &RESOLVERS };
+    pub(super) fn plan(&self, id: RequestId, task: PlanTask) {
+        let (to_loop, holds_lock) = (self.to_loop.clone(), task.holds_lock());
+        let permits = if task.is_bulk() { &IMPORT_PLANNERS } else { &RESOLVERS };
         let work = move || {
-            if let Some(plan) = job.run_within(memory::allowance()) {
+            if let Some(plan) = task.run_within(memory::allowance()) {
                 let _ = to_loop.send(LoopEvent::Happened(Event::Planned { id, plan }));
             }
         };
@@ -364,10 +364,10 @@ impl EventLoop {
             let _ = answer.send(internal("this member has no name").into());
             return;
         };
-        let job = Job::of_member(&me, Work::ListActions);
+        let invocation = Invocation::of_member(&me, Work::ListActions);
         let done =
             |result| drop(answer.send(Response::Ran(Ran { schema: Default::default(), results: vec![result] }).into()));
-        self.jobs.run(JobId::default(), job, me, self.machine.now().boot, Box::new(done));
+        self.invoker.run(InvocationId::default(), invocation, me, self.machine.now().boot, Box::new(done));
     }
 
     /// Tells the core when the client that wants actions to run is gone. Returns the sender for the answer.

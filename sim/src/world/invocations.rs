@@ -1,7 +1,7 @@
 //! Simulates the actions and services that the cores request.
 
 use collective_api::{ActionResult, ErrorCode, Refusal};
-use collective_core::event::{Event, Job, JobId, Service, ServiceNews, Work};
+use collective_core::event::{Event, Invocation, InvocationId, Service, ServiceNews, Work};
 use collective_types::name::NodeName;
 use collective_types::time::Instant;
 use std::collections::BTreeMap;
@@ -19,33 +19,33 @@ const SERVICE_LOOK: u64 = 20 * MS;
 
 impl World {
     /// Starts an action for a core.
-    pub(super) fn run_job(&mut self, at: usize, id: JobId, job: Job, until: Instant) {
+    pub(super) fn run_invocation(&mut self, at: usize, id: InvocationId, invocation: Invocation, until: Instant) {
         let (time, sites) = (self.time, &self.sites);
-        self.run.check_action_data(time, at, &job);
-        let command = Command::of(&job.work);
-        let (action, node) = (Action::new(at, &job, until), job.node);
+        self.run.check_action_data(time, at, &invocation);
+        let command = Command::of(&invocation.work);
+        let (action, node) = (Action::new(at, &invocation, until), invocation.node);
         let (number, takes) = self.run.begin_action(time, action, &|at| sites[at].now(time).boot);
         let (end, life) = (self.sites[at].clock.when(until), self.sites[at].life);
         self.note(Some(at), || Seen::Action { node: node.to_string(), id: id.0, until: seconds(end), token: None });
         if let Some((command, reply)) = command.zip(self.actions[&number].reply.clone()) {
             self.tell(|| format!("m{at} runs {command:?} on {node}: {reply:?}"));
         }
-        self.jobs.insert((at, id), number);
-        self.then(takes.as_nanos() as u64, move |world| world.end_job(at, life, id));
+        self.invocations.insert((at, id), number);
+        self.then(takes.as_nanos() as u64, move |world| world.end_invocation(at, life, id));
     }
 
     /// Starts a service for a core.
-    pub(super) fn serve(&mut self, at: usize, id: JobId, service: Service, until: Instant) {
+    pub(super) fn serve(&mut self, at: usize, id: InvocationId, service: Service, until: Instant) {
         let (time, sites) = (self.time, &self.sites);
         let number = self.run.begin_service(time, (at, service, until), &|at| sites[at].now(time).boot);
-        self.jobs.insert((at, id), number);
+        self.invocations.insert((at, id), number);
         let life = self.sites[at].life;
         self.then(SERVICE_LOOK, move |world| world.look_at_service((at, life), id, ServiceNews::Started));
     }
 
     /// Tells a core that its service has started, and then looks again and again until it has stopped.
-    fn look_at_service(&mut self, (at, life): (usize, u64), id: JobId, news: ServiceNews) {
-        let Some(number) = self.jobs.get(&(at, id)).copied() else { return };
+    fn look_at_service(&mut self, (at, life): (usize, u64), id: InvocationId, news: ServiceNews) {
+        let Some(number) = self.invocations.get(&(at, id)).copied() else { return };
         if self.sites[at].life != life || !self.sites[at].is_up() {
             return;
         }
@@ -53,7 +53,7 @@ impl World {
         if news == ServiceNews::Started {
             self.handle(at, Event::Service { id, news });
         } else if self.run.services.get(&number).is_none_or(|served| served.is_gone(now)) {
-            self.jobs.remove(&(at, id));
+            self.invocations.remove(&(at, id));
             self.run.services.remove(&number);
             self.count("service stopped");
             return self.handle(at, Event::Service { id, news });
@@ -70,37 +70,37 @@ impl World {
     }
 
     /// Does what concerns the member itself. An action needs an audit record unless machines know it as read-only.
-    pub(super) fn do_duty(&mut self, at: usize, id: JobId, job: Job) {
-        let is_read_only = Command::of(&job.work).is_some_and(Command::is_read_only);
-        let status = Some(i32::from(matches!(job.work, Work::Classify { .. }) && !is_read_only));
+    pub(super) fn do_duty(&mut self, at: usize, id: InvocationId, invocation: Invocation) {
+        let is_read_only = Command::of(&invocation.work).is_some_and(Command::is_read_only);
+        let status = Some(i32::from(matches!(invocation.work, Work::Classify { .. }) && !is_read_only));
         let manager = Some(self.sites[at].name.clone());
-        let result = ActionResult { status, ..ActionResult::new(job.node, manager) };
+        let result = ActionResult { status, ..ActionResult::new(invocation.node, manager) };
         self.handle_later(MS, at, Event::JobDone { id, result });
     }
 
     /// Changes the deadline of an action, because the core renewed or gave up its lease.
-    pub(super) fn extend_job(&mut self, at: usize, id: JobId, until: Instant) {
+    pub(super) fn extend_invocation(&mut self, at: usize, id: InvocationId, until: Instant) {
         if self.extend_queued(at, id, until) {
             return;
         }
         let lease_ms = self.run.lease_ms(at);
-        if let Some(served) = self.jobs.get(&(at, id)).and_then(|number| self.run.services.get_mut(number)) {
+        if let Some(served) = self.invocations.get(&(at, id)).and_then(|number| self.run.services.get_mut(number)) {
             return served.stop_at(until, self.sites[at].now(self.time).boot, lease_ms);
         }
-        let action = self.jobs.get(&(at, id)).and_then(|number| self.run.actions.get_mut(number));
+        let action = self.invocations.get(&(at, id)).and_then(|number| self.run.actions.get_mut(number));
         action.into_iter().for_each(|action| action.until = until);
         let end = self.sites[at].clock.when(until).max(self.time);
         self.note(Some(at), || Seen::ActionUntil { id: id.0, until: seconds(end) });
     }
 
     /// Ends an action, either because it completed or because it was killed.
-    fn end_job(&mut self, at: usize, life: u64, id: JobId) {
+    fn end_invocation(&mut self, at: usize, life: u64, id: InvocationId) {
         if self.sites[at].life != life || !self.sites[at].is_up() {
             // The process that started this action has ended, so nobody receives the result. The watchdog kills the
             // action in time.
             return;
         }
-        let Some(number) = self.jobs.remove(&(at, id)) else { return };
+        let Some(number) = self.invocations.remove(&(at, id)) else { return };
         let Some(action) = self.actions.get(&number) else { return };
         let mut result = ActionResult::new(action.node.clone(), Some(self.sites[at].name.clone()));
         result.token.clone_from(&action.token);
@@ -122,10 +122,10 @@ impl World {
         self.withdraw_all_for(at, node);
         let life = self.sites[at].life;
         let is_for = |number: &u64| self.actions.get(number).is_some_and(|action| action.node == *node);
-        let theirs = self.jobs.iter().filter(|((site, _), number)| *site == at && is_for(number));
+        let theirs = self.invocations.iter().filter(|((site, _), number)| *site == at && is_for(number));
         for id in theirs.map(|((_, id), _)| *id).collect::<Vec<_>>() {
-            self.extend_job(at, id, Instant::from_nanos(0));
-            self.then(MS, move |world| world.end_job(at, life, id));
+            self.extend_invocation(at, id, Instant::from_nanos(0));
+            self.then(MS, move |world| world.end_invocation(at, life, id));
         }
     }
 

@@ -28,7 +28,7 @@ use collective_api::{ActionResult, ErrorCode, EventKind, LoggedEvent, Refusal, R
 use collective_config::Config;
 use collective_core::core::{Answer, Core};
 use collective_core::event::{
-    Effect, Event, InitialState, Intent, Job, JobId, JoinId, MachineTrouble, RequestId, Ticket, Work,
+    Effect, Event, InitialState, Intent, Invocation, InvocationId, JoinId, MachineTrouble, RequestId, Ticket, Work,
 };
 use collective_db::{Actor, ReadHistory};
 use collective_net::gossip::{Admission, Gossip, GossipConfig, GossipEvent, PeerTransport};
@@ -53,7 +53,7 @@ use self::network::RouteWatch;
 use super::auto_join::Joining;
 use super::handler::PendingRequest;
 use super::join_handshake::Enrolled;
-use super::machine::{Jobs, Machine, Storage, random};
+use super::machine::{Invoker, Machine, Storage, random};
 use super::state::{self, PendingJoin, State};
 use crate::shutdown_timer;
 
@@ -91,7 +91,7 @@ pub(super) enum LoopEvent {
     /// Gossip ended and must restart.
     GossipAgain,
     /// An action has ended.
-    JobDone(JobId, ActionResult),
+    InvocationDone(InvocationId, ActionResult),
     /// A request that a task has prepared, or that had to wait a moment.
     Asked(PendingRequest),
     /// A request has passed the read barrier, and its rights are still to be checked.
@@ -122,8 +122,8 @@ pub(super) struct EventLoop {
     gossip_events: mpsc::Receiver<GossipEvent>,
     /// Document frames, which wait until nothing more urgent is left. The network bounds their total size.
     bulk: VecDeque<(Fingerprint, Bytes)>,
-    jobs: Box<dyn Jobs>,
-    /// The digest of the settings from which the jobs have the shared actions and hooks.
+    invoker: Box<dyn Invoker>,
+    /// The digest of the settings from which the invoker has the shared actions and hooks.
     shared_digest: Option<[u8; 8]>,
     undecided: Vec<Undecided>,
     /// The facts to publish through gossip.
@@ -267,11 +267,11 @@ impl EventLoop {
         let (facts, facts_out) = watch::channel(Facts::default());
         let publisher = tokio::spawn(publish(gossip.clone(), facts_out));
 
-        let (jobs, past) = (machine.jobs(config), machine.past(config));
+        let (invoker, past) = (machine.jobs(config), machine.past(config));
         if let Some(at) = machine.restored_at(config) {
             core.note_restored(at);
         }
-        let mut driver = Self {
+        let mut event_loop = Self {
             core,
             machine,
             storage: Some((home, saver)),
@@ -283,7 +283,7 @@ impl EventLoop {
             gossip_in,
             gossip_events,
             bulk: VecDeque::new(),
-            jobs,
+            invoker,
             shared_digest: None,
             undecided: Vec::new(),
             facts,
@@ -321,9 +321,9 @@ impl EventLoop {
             halted: false,
             fatal: None,
         };
-        driver.warn_of_differing_profile();
-        driver.perform(effects);
-        Ok(driver)
+        event_loop.warn_of_differing_profile();
+        event_loop.perform(effects);
+        Ok(event_loop)
     }
 
     /// Returns the UDP address of QUIC.
@@ -344,12 +344,12 @@ impl EventLoop {
         let mut stopping = false;
         // When the core stops, while it still waits for the steps of jobs.
         let mut stop_at = None;
-        let (mut was_asked, mut has_job_ended) = (false, false);
+        let (mut was_asked, mut has_invocation_ended) = (false, false);
         loop {
             // Requests and network events take turns: an overloaded member still answers, and requests delay no peer.
             let may_ask = !std::mem::take(&mut was_asked) || self.net_events.is_empty();
-            // So do the ends of jobs. Each may start the next job, and thousands in a row may fail at once.
-            let is_own_turn = !std::mem::take(&mut has_job_ended) || self.net_events.is_empty();
+            // So do the ends of invocations. Each may start the next, and thousands in a row may fail at once.
+            let is_own_turn = !std::mem::take(&mut has_invocation_ended) || self.net_events.is_empty();
             tokio::select! {
                 biased;
                 () = &mut stop, if !stopping => {
@@ -361,7 +361,7 @@ impl EventLoop {
                     self.stop_core();
                 }
                 Some(event) = self.loop_events.recv(), if is_own_turn => {
-                    has_job_ended = matches!(event, LoopEvent::JobDone(..));
+                    has_invocation_ended = matches!(event, LoopEvent::InvocationDone(..));
                     if let Some(ended) = self.on_loop_event(event).await? {
                         return Ok(ended);
                     }
@@ -424,14 +424,14 @@ impl EventLoop {
 
     /// Lets the core hand over everything before this session ends.
     fn stop_core(&mut self) {
-        self.jobs.member_stops();
+        self.invoker.member_stops();
         self.handle(Event::Stop);
     }
 
     /// Performs effects in the order given.
     fn perform(&mut self, effects: Vec<Effect>) {
         self.share_definitions();
-        self.jobs.note_roster(self.core.view().roster());
+        self.invoker.note_roster(self.core.view().roster());
         for effect in effects {
             match effect {
                 Effect::Save { ticket, records } => self.save(ticket, records),
@@ -448,7 +448,7 @@ impl EventLoop {
                     }
                 }
                 Effect::Reply { id, response } => self.reply(id, response.into()),
-                Effect::Plan { id, job } => self.plan(id, job),
+                Effect::Plan { id, job: task } => self.plan(id, task),
                 Effect::EncodeSnapshot(draft) => self.encode_snapshot(*draft),
                 Effect::StreamResults { id, results } => self.reply(id, (*results).into()),
                 Effect::AnswerJoin { id, answer } => {
@@ -456,35 +456,35 @@ impl EventLoop {
                         let _ = stream.send(*answer);
                     }
                 }
-                Effect::Run { id, job: Job { work: Work::Answer { question }, node, .. }, until } => {
+                Effect::Run { id, job: Invocation { work: Work::Answer { question }, node, .. }, until } => {
                     self.answer_member(id, node, *question, until);
                 }
-                Effect::Run { id, job, until } => {
+                Effect::Run { id, job: invocation, until } => {
                     let to_loop = self.to_loop.clone();
                     // Only a member on the roster runs actions, so it has a name.
                     let Some(me) = self.core.view().name() else { continue };
-                    let done = move |result| drop(to_loop.send(LoopEvent::JobDone(id, result)));
-                    self.jobs.run(id, job, me, until, Box::new(done));
+                    let done = move |result| drop(to_loop.send(LoopEvent::InvocationDone(id, result)));
+                    self.invoker.run(id, invocation, me, until, Box::new(done));
                 }
-                Effect::Withdraw { id } => self.jobs.withdraw(id),
+                Effect::Withdraw { id } => self.invoker.withdraw(id),
                 Effect::Serve { id, service, until } => {
                     let to_loop = self.to_loop.clone();
                     let Some(me) = self.core.view().name() else { continue };
                     let tell = move |news| drop(to_loop.send(LoopEvent::Happened(Event::Service { id, news })));
-                    self.jobs.serve(id, service, me, until, Box::new(tell));
+                    self.invoker.serve(id, service, me, until, Box::new(tell));
                 }
                 Effect::Extend { id: Core::EVERY_HOOK, .. } => {
-                    self.jobs.extend_hooks(&|node| self.core.view().acts_until(node));
+                    self.invoker.extend_hooks(&|node| self.core.view().acts_until(node));
                 }
-                Effect::Extend { id, until } => self.jobs.extend(id, until),
-                Effect::Cease { node } => self.jobs.cease(&node),
-                Effect::Rename { names } => self.jobs.rename(&names),
+                Effect::Extend { id, until } => self.invoker.extend(id, until),
+                Effect::Cease { node } => self.invoker.cease(&node),
+                Effect::Rename { names } => self.invoker.rename(&names),
                 Effect::Happened { event, until } => {
                     log(&event);
                     if event.kind.is_about_member() {
                         self.await_hook_duty(&event);
                     }
-                    self.jobs.happened(&event, self.core.view().name(), until);
+                    self.invoker.happened(&event, self.core.view().name(), until);
                 }
                 Effect::SwitchIdentity { fingerprint } => self.switch_identity(fingerprint),
                 Effect::Halt => self.halted = true,
@@ -508,8 +508,8 @@ impl EventLoop {
             LoopEvent::JoinOpen(id, reply) => {
                 self.join_replies.insert(id, reply);
             }
-            LoopEvent::JobDone(id, result) => {
-                self.jobs.forget(id);
+            LoopEvent::InvocationDone(id, result) => {
+                self.invoker.forget(id);
                 self.handle(Event::JobDone { id, result });
             }
             LoopEvent::Asked(asked) => self.on_request(asked),
@@ -557,7 +557,7 @@ impl EventLoop {
 
     /// Lets the last frames leave, closes the network, and returns what the next session needs.
     async fn end(&mut self) -> anyhow::Result<(Box<dyn Storage>, Box<dyn Store>)> {
-        self.jobs.stop().await;
+        self.invoker.stop().await;
         tokio::time::sleep(CLOSE_AFTER).await;
         self.publisher.abort();
         if let Some(address_watch) = &self.address_watch {

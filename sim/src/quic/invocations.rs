@@ -1,4 +1,4 @@
-//! Implements the daemon's `Jobs` with simulated node actions and services.
+//! Implements the daemon's `Invoker` with simulated node actions and services.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use collective_api::{ActionResult, LoggedEvent};
-use collective_core::event::{Job, JobId, Service, ServiceNews, Work};
-use collective_daemon::machine::{Done, Jobs, TellService};
+use collective_core::event::{Invocation, InvocationId, Service, ServiceNews, Work};
+use collective_daemon::machine::{Done, Invoker, TellService};
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::Instant;
 use tokio::sync::Notify;
@@ -23,23 +23,23 @@ const SERVICE_LOOK: Duration = Duration::from_millis(20);
 
 /// The actions and services that one process of a member started.
 #[derive(Debug)]
-pub(super) struct SimJobs {
+pub(super) struct SimInvoker {
     cluster: Arc<Cluster>,
     member: usize,
     process: Process,
     /// The number of each action, and a notification for when it is killed.
-    started: BTreeMap<JobId, (u64, Arc<Notify>)>,
+    started: BTreeMap<InvocationId, (u64, Arc<Notify>)>,
     /// The number of each service.
-    served: BTreeMap<JobId, u64>,
+    served: BTreeMap<InvocationId, u64>,
 }
 
-impl SimJobs {
+impl SimInvoker {
     pub(super) fn new(cluster: Arc<Cluster>, member: usize, process: Process) -> Self {
         Self { cluster, member, process, started: BTreeMap::new(), served: BTreeMap::new() }
     }
 
     /// Moves the stops of the process's services that match.
-    fn stop_at(&self, until: Instant, is_meant: impl Fn(JobId, &NodeName) -> bool) {
+    fn stop_at(&self, until: Instant, is_meant: impl Fn(InvocationId, &NodeName) -> bool) {
         let state = &mut *self.cluster.lock();
         let now = state.sites[self.member].clock.now(state.time()).boot;
         let lease_ms = state.run.lease_ms(self.member);
@@ -62,17 +62,21 @@ impl SimJobs {
     }
 }
 
-impl Jobs for SimJobs {
-    fn run(&mut self, id: JobId, job: Job, member: MemberName, until: Instant, done: Done) {
-        if !job.work.is_for_node() {
+impl Invoker for SimInvoker {
+    fn run(&mut self, id: InvocationId, invocation: Invocation, member: MemberName, until: Instant, done: Done) {
+        if !invocation.work.is_for_node() {
             // All actions here change machines, so each needs an audit record.
-            let status = Some(i32::from(matches!(job.work, Work::Classify { .. })));
-            return done(ActionResult { token: Some(job.token), status, ..ActionResult::new(job.node, Some(member)) });
+            let status = Some(i32::from(matches!(invocation.work, Work::Classify { .. })));
+            return done(ActionResult {
+                token: Some(invocation.token),
+                status,
+                ..ActionResult::new(invocation.node, Some(member))
+            });
         }
         let (number, takes) = {
             let state = &mut *self.cluster.lock();
             let (time, sites) = (state.time(), &state.sites);
-            let action = Action::new(self.member, &job, until);
+            let action = Action::new(self.member, &invocation, until);
             state.run.begin_action(time, action, &|at| sites[at].clock.now(time).boot)
         };
         let killed = Arc::new(Notify::new());
@@ -86,11 +90,15 @@ impl Jobs for SimJobs {
                 let (time, sites) = (state.time(), &state.sites);
                 state.run.end_action(number, &|at| sites[at].clock.now(time).boot)
             };
-            done(ActionResult { token: Some(job.token), status, ..ActionResult::new(job.node, Some(member)) });
+            done(ActionResult {
+                token: Some(invocation.token),
+                status,
+                ..ActionResult::new(invocation.node, Some(member))
+            });
         });
     }
 
-    fn serve(&mut self, id: JobId, service: Service, _: MemberName, until: Instant, tell: TellService) {
+    fn serve(&mut self, id: InvocationId, service: Service, _: MemberName, until: Instant, tell: TellService) {
         let (cluster, member) = (self.cluster.clone(), self.member);
         let number = {
             let state = &mut *cluster.lock();
@@ -112,7 +120,7 @@ impl Jobs for SimJobs {
         });
     }
 
-    fn extend(&self, id: JobId, until: Instant) {
+    fn extend(&self, id: InvocationId, until: Instant) {
         self.stop_at(until, |served, _| served == id);
         if let Some((number, _)) = self.started.get(&id)
             && let Some(action) = self.cluster.lock().actions.get_mut(number)
@@ -121,7 +129,7 @@ impl Jobs for SimJobs {
         }
     }
 
-    fn forget(&mut self, id: JobId) {
+    fn forget(&mut self, id: InvocationId) {
         self.started.remove(&id);
     }
 

@@ -115,30 +115,30 @@ mod tests {
         });
         let machine: Arc<dyn Machine> = Arc::new(Host::default());
         let state = State::open(&config, machine.as_ref()).expect("a new member");
-        let mut driver = EventLoop::begin(&config, machine, state, Joining::default()).await.expect("a new life");
+        let mut event_loop = EventLoop::begin(&config, machine, state, Joining::default()).await.expect("a new life");
         let asked = PendingRequest::default();
-        let (home, _) = driver.storage.take().expect("a session has its storage");
-        driver.storage = Some((home, Box::new(asked.clone())));
-        driver.unsaved.clear();
+        let (home, _) = event_loop.storage.take().expect("a session has its storage");
+        event_loop.storage = Some((home, Box::new(asked.clone())));
+        event_loop.unsaved.clear();
         let submitted = || std::mem::take(&mut *asked.0.lock().expect("one thread"));
         let full = || StoreError::Full { path: "disk".into(), reason: "no space".into() };
 
         // Tickets that the core does not know, so that it requests nothing more.
         let tickets = [1_001, 1_002, 1_003, 1_004];
-        tickets[..3].iter().for_each(|ticket| driver.save(*ticket, Vec::new()));
+        tickets[..3].iter().for_each(|ticket| event_loop.save(*ticket, Vec::new()));
         assert_eq!(submitted(), tickets[..3]);
-        driver.on_store(Report::Failed { ticket: tickets[1], error: full() });
-        driver.save(tickets[3], Vec::new());
+        event_loop.on_store(Report::Failed { ticket: tickets[1], error: full() });
+        event_loop.save(tickets[3], Vec::new());
         assert_eq!(submitted().len(), 0, "a later write must not be durable without an earlier one");
         for _ in 0..2 {
-            driver.try_saves_again();
+            event_loop.try_saves_again();
             assert_eq!(submitted(), tickets[1..], "all that waits, in order");
-            driver.on_store(Report::Failed { ticket: tickets[1], error: full() });
+            event_loop.on_store(Report::Failed { ticket: tickets[1], error: full() });
         }
-        driver.try_saves_again();
-        driver.on_store(Report::Saved { tickets: tickets.to_vec() });
+        event_loop.try_saves_again();
+        event_loop.on_store(Report::Saved { tickets: tickets.to_vec() });
         submitted();
-        driver.try_saves_again();
-        assert!(submitted().is_empty() && driver.save_again.is_none(), "everything is stored");
+        event_loop.try_saves_again();
+        assert!(submitted().is_empty() && event_loop.save_again.is_none(), "everything is stored");
     }
 }

@@ -22,7 +22,7 @@ impl EventLoop {
         let digest = Some(self.core.view().documents().digest(ShardId::SETTINGS));
         if std::mem::replace(&mut self.shared_digest, digest) != digest {
             let view = self.core.view();
-            self.jobs.share(&view.shared_actions(), &view.shared_hooks());
+            self.invoker.share(&view.shared_actions(), &view.shared_hooks());
         }
     }
 
@@ -41,7 +41,7 @@ impl EventLoop {
             let is_here =
                 event.member.as_ref().map_or(Some(true), |it| view.runs_hooks_about(it, *source, *since, now));
             if is_here == Some(true) {
-                self.jobs.run_hooks(*source, event, me.clone());
+                self.invoker.run_hooks(*source, event, me.clone());
             }
             is_here.is_none()
         });

@@ -1,4 +1,4 @@
-//! Executes the jobs that the core requests, using the `actions` module: looks up the command, passes it the fencing
+//! Executes the invocations that the core requests, using the `actions` module: looks up the command, passes it the fencing
 //! token and deadline, and reports the result. It also reads and writes audit records for the core.
 
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use collective_api::{
 };
 use collective_client::transport::ADMIN_SOCKET;
 use collective_config::Config;
-use collective_core::event::{Job, JobId, Service, Work};
+use collective_core::event::{Invocation, InvocationId, Service, Work};
 use collective_core::hooks::Source;
 use collective_nodes::schema;
 use collective_types::name::{MemberName, NodeName};
@@ -27,7 +27,7 @@ use super::audit_events::AuditBuffer;
 use super::bmc_passwords::{self, PasswordStore};
 use super::consoles::{self, Consoles, Session};
 use super::logins::{self, Login, Logins, Purpose};
-use super::machine::{Done, Jobs, TellService};
+use super::machine::{Done, Invoker, TellService};
 use super::monitoring::Monitors;
 use super::read_only_actions::ReadOnlyAction;
 use crate::actions::{
@@ -41,7 +41,7 @@ const ACTIONS: (usize, usize) = (32, 4_000);
 /// How long a stopping daemon waits for the processes it killed.
 const STOP_WITHIN: Duration = Duration::from_millis(500);
 
-/// Runs jobs as commands of the operating system.
+/// Runs invocations as commands of the operating system.
 #[derive(Debug)]
 pub(super) struct Commands {
     actions_dir: PathBuf,
@@ -55,7 +55,7 @@ pub(super) struct Commands {
     monitors: Arc<Monitors>,
     logins: Logins,
     passwords: Arc<PasswordStore>,
-    running: BTreeMap<JobId, Running>,
+    running: BTreeMap<InvocationId, Running>,
     notes: Arc<AuditBuffer>,
     consoles: Arc<Consoles>,
     counts: Arc<Counts>,
@@ -123,11 +123,11 @@ impl Commands {
     }
 
     /// Finds out whether this member reaches the BMC that an action would use.
-    fn ping_bmc(&self, job: &Job, action: &str, arguments: &[String], authority: &Authority, done: Done) {
-        let attribute = |name: &str| actions::look_up(&job.attributes, name);
+    fn ping_bmc(&self, invocation: &Invocation, action: &str, arguments: &[String], authority: &Authority, done: Done) {
+        let attribute = |name: &str| actions::look_up(&invocation.attributes, name);
         let action = Actions::find(&self.actions_dir, &self.shared, action);
-        let command = action.and_then(|action| action.prepare(&job.node, arguments, authority, &attribute));
-        let mut result = ActionResult::new(job.node.clone(), Some(authority.member.clone()));
+        let command = action.and_then(|action| action.prepare(&invocation.node, arguments, authority, &attribute));
+        let mut result = ActionResult::new(invocation.node.clone(), Some(authority.member.clone()));
         let Some(ping) = command.ok().and_then(actions::ping_instead_of) else { return done(result) };
         let runner = self.runner.clone();
         tokio::spawn(async move {
@@ -140,10 +140,10 @@ impl Commands {
     }
 
     /// Works on this member's audit records, beside the loop.
-    fn keep_or_read(&self, job: Job, member: MemberName, done: Done) {
+    fn keep_or_read(&self, invocation: Invocation, member: MemberName, done: Done) {
         let notes = Arc::clone(&self.notes);
         tokio::task::spawn_blocking(move || {
-            let ended = match &job.work {
+            let ended = match &invocation.work {
                 Work::Keep { lines } => notes.audit_log().append(lines).map(|()| Vec::new()),
                 Work::ReadReceipts(query) => {
                     // No action waits for its audit record while somebody reads the log.
@@ -157,19 +157,21 @@ impl Commands {
                 tracing::error!(%error, "cannot read or write the audit log");
             }
             let status = Some(i32::from(ended.is_err()));
-            done(ActionResult { status, output: ended.unwrap_or_default(), ..result_of(job, member) });
+            done(ActionResult { status, output: ended.unwrap_or_default(), ..result_of(invocation, member) });
         });
     }
 }
 
-impl Jobs for Commands {
-    fn run(&mut self, id: JobId, job: Job, member: MemberName, until: Instant, done: Done) {
-        let authority = Authority { member: member.clone(), token: job.token.clone(), deadline: until };
-        let attribute = |name: &str| actions::look_up(&job.attributes, name);
-        let (action, arguments) = match &job.work {
+impl Invoker for Commands {
+    fn run(&mut self, id: InvocationId, invocation: Invocation, member: MemberName, until: Instant, done: Done) {
+        let authority = Authority { member: member.clone(), token: invocation.token.clone(), deadline: until };
+        let attribute = |name: &str| actions::look_up(&invocation.attributes, name);
+        let (action, arguments) = match &invocation.work {
             Work::Run { action, arguments } => (action.clone(), arguments.clone()),
             Work::Monitor { action } => (action.clone(), Vec::new()),
-            Work::ListActions => return done(listed(job, member, &Actions::load(&self.actions_dir, &self.shared))),
+            Work::ListActions => {
+                return done(listed(invocation, member, &Actions::load(&self.actions_dir, &self.shared)));
+            }
             Work::Classify { action, arguments } => {
                 // An action that cannot run is refused when it is to begin.
                 let action = Actions::find(&self.actions_dir, &self.shared, action);
@@ -182,54 +184,61 @@ impl Jobs for Commands {
                     ]
                 });
                 let output = words.filter(|(_, applies)| *applies).map(|(word, _)| word.to_owned()).collect();
-                return done(ActionResult { status: Some(i32::from(changes)), output, ..result_of(job, member) });
+                return done(ActionResult {
+                    status: Some(i32::from(changes)),
+                    output,
+                    ..result_of(invocation, member)
+                });
             }
-            Work::PingBmc { action, arguments } => return self.ping_bmc(&job, action, arguments, &authority, done),
+            Work::PingBmc { action, arguments } => {
+                return self.ping_bmc(&invocation, action, arguments, &authority, done);
+            }
             Work::Answer { .. } | Work::Keep { .. } | Work::ReadReceipts(_) => {
-                return self.keep_or_read(job, member, done);
+                return self.keep_or_read(invocation, member, done);
             }
         };
-        let is_monitor = matches!(job.work, Work::Monitor { .. });
+        let is_monitor = matches!(invocation.work, Work::Monitor { .. });
         // Read again each time, so that a corrected action needs no restart.
         let prepared = Actions::find(&self.actions_dir, &self.shared, &action).and_then(|found| {
             if is_monitor && !found.may_monitor() && !found.terminal {
                 return Err(ActionError::NoMonitor { action: found.name });
             }
-            let command = found.prepare(&job.node, &arguments, &authority, &attribute)?;
+            let command = found.prepare(&invocation.node, &arguments, &authority, &attribute)?;
             Ok((command, found.changes_with(&arguments), found.terminal))
         });
         let (mut command, changes, has_terminal) = match prepared {
             Ok(prepared) => prepared,
             // The console is opened again, which reports the error.
-            Err(_) if is_monitor && action == CONSOLE_ACTION => return done(result_of(job, member)),
+            Err(_) if is_monitor && action == CONSOLE_ACTION => return done(result_of(invocation, member)),
             Err(error) => {
                 if is_monitor {
-                    self.monitors.on_looked(&action, &job.node);
+                    self.monitors.on_looked(&action, &invocation.node);
                 }
                 if matches!(error, ActionError::Broken(_) | ActionError::Program { .. }) {
                     self.counts.action_broken(&action);
                 }
-                return done(refused(job, member, &error));
+                return done(refused(invocation, member, &error));
             }
         };
         let is_automatic = is_monitor || has_terminal && attribute("console.logging").as_deref() == Some("full");
         let login = self.logins.begin(&action, &command, Purpose { is_automatic, is_console: has_terminal });
         if let Some(refusal) = login.as_ref().and_then(Login::refusal) {
-            self.monitors.on_paused(&action, &job.node);
-            return done(ActionResult { error: Some(refusal), ..result_of(job, member) });
+            self.monitors.on_paused(&action, &invocation.node);
+            return done(ActionResult { error: Some(refusal), ..result_of(invocation, member) });
         }
         // Polling a console only asks whether its logins are paused.
         if is_monitor && has_terminal {
-            return done(result_of(job, member));
+            return done(result_of(invocation, member));
         }
         command.is_urgent &= !is_monitor;
         command.env.insert("COLLECTIVE_SOCKET".to_owned(), self.socket.to_string_lossy().into_owned());
         let (unwanted, withdrawn) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-        let running = Running { node: job.node.clone(), unwanted: unwanted.clone(), withdrawn: withdrawn.clone() };
+        let running =
+            Running { node: invocation.node.clone(), unwanted: unwanted.clone(), withdrawn: withdrawn.clone() };
         self.running.insert(id, running);
         // What is repeated every few seconds would hide all else in the log.
         if !is_monitor {
-            tracing::info!(node = %job.node, action, token = job.token, "action started");
+            tracing::info!(node = %invocation.node, action, token = invocation.token, "action started");
         }
         let (runner, stops, counts) = (self.runner.clone(), self.stops.clone(), self.counts.clone());
         let (monitors, passwords) = (self.monitors.clone(), self.passwords.clone());
@@ -249,7 +258,7 @@ impl Jobs for Commands {
             let outcome = match consoles {
                 Some(consoles) => {
                     let session = Session { command, login: login.clone(), is_recorded };
-                    consoles.hold(&runner, &job.node, session, until_unwanted, on_line).await
+                    consoles.hold(&runner, &invocation.node, session, until_unwanted, on_line).await
                 }
                 None if bmc_passwords::is_change(&command) => {
                     let (stream, mut summary) = (consoles::connect(&mut command), String::new());
@@ -264,7 +273,7 @@ impl Jobs for Commands {
                     let outcome = tokio::select! {
                         biased;
                         outcome = run => outcome,
-                        never = passwords.serve(&job.node, stream, &mut summary) => never,
+                        never = passwords.serve(&invocation.node, stream, &mut summary) => never,
                     };
                     if outcome.as_ref().is_ok_and(Outcome::is_success) {
                         on_line(Stream::Stdout, &summary);
@@ -288,9 +297,9 @@ impl Jobs for Commands {
                 }
                 Err(busy) => (None, Some(Refusal::new(ErrorCode::TryAgain, busy.to_string(), "try again shortly"))),
             };
-            let (manager, token) = (Some(member), Some(job.token));
+            let (manager, token) = (Some(member), Some(invocation.token));
             let (output, stderr) = captured.into_lines();
-            let mut result = ActionResult { node: job.node, manager, token, status, output, stderr, error };
+            let mut result = ActionResult { node: invocation.node, manager, token, status, output, stderr, error };
             let node = &result.node;
             if !is_monitor {
                 let trouble = result.error.as_ref().map(|error| error.message.as_str());
@@ -312,11 +321,11 @@ impl Jobs for Commands {
         });
     }
 
-    fn withdraw(&self, id: JobId) {
+    fn withdraw(&self, id: InvocationId) {
         self.running.get(&id).into_iter().for_each(|running| running.withdrawn.notify_one());
     }
 
-    fn serve(&mut self, id: JobId, service: Service, member: MemberName, until: Instant, tell: TellService) {
+    fn serve(&mut self, id: InvocationId, service: Service, member: MemberName, until: Instant, tell: TellService) {
         self.services.serve((id, service), member, until, tell);
     }
 
@@ -380,11 +389,11 @@ impl Jobs for Commands {
         ReadOnlyAction::new(action, arguments, &self.runner, &self.counts, self.socket.to_string_lossy().into_owned())
     }
 
-    fn forget(&mut self, id: JobId) {
+    fn forget(&mut self, id: InvocationId) {
         self.running.remove(&id);
     }
 
-    fn extend(&self, id: JobId, until: Instant) {
+    fn extend(&self, id: InvocationId, until: Instant) {
         if let Some(running) = self.running.get(&id) {
             if until <= actions::now() {
                 running.unwanted.notify_one();
@@ -450,22 +459,22 @@ impl Jobs for Commands {
     }
 }
 
-/// Returns the result of a job that has printed nothing yet.
-fn result_of(job: Job, member: MemberName) -> ActionResult {
-    ActionResult { token: Some(job.token), ..ActionResult::new(job.node, Some(member)) }
+/// Returns the result of an invocation that has printed nothing yet.
+fn result_of(invocation: Invocation, member: MemberName) -> ActionResult {
+    ActionResult { token: Some(invocation.token), ..ActionResult::new(invocation.node, Some(member)) }
 }
 
 /// Lists the actions of this member, one a line with name and description, then the problems with other files.
-fn listed(job: Job, member: MemberName, actions: &Actions) -> ActionResult {
+fn listed(invocation: Invocation, member: MemberName, actions: &Actions) -> ActionResult {
     let line = |action: &actions::Action| format!("{}\t{}", action.name, action.description);
     let broken = actions.problems().iter().map(|problem| format!("!\t{problem}"));
     let output = actions.list().map(line).chain(broken).collect();
-    ActionResult { status: Some(0), output, ..result_of(job, member) }
+    ActionResult { status: Some(0), output, ..result_of(invocation, member) }
 }
 
 /// Answers with what keeps an action from running.
-fn refused(job: Job, member: MemberName, error: &ActionError) -> ActionResult {
-    ActionResult { error: Some(refusal_of(&member, error)), ..result_of(job, member) }
+fn refused(invocation: Invocation, member: MemberName, error: &ActionError) -> ActionResult {
+    ActionResult { error: Some(refusal_of(&member, error)), ..result_of(invocation, member) }
 }
 
 /// Returns what keeps an action from running. What is wrong with the files of a member is told with its name: others may
@@ -484,7 +493,7 @@ pub(super) fn refusal_of(member: &MemberName, error: &ActionError) -> Refusal {
         }
         ActionError::MissingAttribute { node, attribute, .. } => {
             let hint = if schema::is_known(attribute.as_str()) {
-                format!("if it is an expression, see why it has no value: collective attrib {node} {attribute}")
+                format!("set it, or see why it has no value: collective attrib {node} {attribute}")
             } else {
                 "correct the placeholder in the definition of the action".to_owned()
             };
@@ -554,13 +563,13 @@ mod tests {
     }
 
     fn refusal(error: ActionError) -> Refusal {
-        let job = Job {
+        let invocation = Invocation {
             node: NodeName::new("n1").expect("a name"),
             work: Work::Run { action: "where".to_owned(), arguments: Vec::new() },
             token: String::new(),
             attributes: BTreeMap::new(),
         };
-        refused(job, member(), &error).error.expect("it is refused")
+        refused(invocation, member(), &error).error.expect("it is refused")
     }
 
     #[test]

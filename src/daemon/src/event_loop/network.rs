@@ -191,7 +191,7 @@ mod tests {
 
     use super::*;
     use crate::auto_join::Joining;
-    use crate::driver::Ended;
+    use crate::event_loop::Ended;
     use crate::machine::{Host, Machine};
     use crate::state::State;
 
@@ -207,16 +207,16 @@ mod tests {
         });
         let machine: Arc<dyn Machine> = Arc::new(Host::default());
         let state = State::open(&config, machine.as_ref()).expect("a new member");
-        let mut driver = EventLoop::begin(&config, machine, state, Joining::default()).await.expect("a new life");
-        let before = driver.gossip_kit.config.generation;
+        let mut event_loop = EventLoop::begin(&config, machine, state, Joining::default()).await.expect("a new life");
+        let before = event_loop.gossip_kit.config.generation;
 
-        driver.gossip.shutdown().await;
-        driver.on_gossip(GossipEvent::Ended("its task panicked".into()));
+        event_loop.gossip.shutdown().await;
+        event_loop.on_gossip(GossipEvent::Ended("its task panicked".into()));
         let (_asker, mut requests) = mpsc::channel(1);
         let stop = std::pin::pin!(tokio::time::sleep(GOSSIP_AGAIN * 2));
-        assert!(matches!(driver.run(&mut requests, stop).await, Ok(Ended::Stopped)));
+        assert!(matches!(event_loop.run(&mut requests, stop).await, Ok(Ended::Stopped)));
 
-        assert!(!driver.gossip_kit.is_due && driver.gossip_kit.config.generation > before);
-        assert_eq!(driver.gossip_kit.config.generation, driver.core.view().incarnation());
+        assert!(!event_loop.gossip_kit.is_due && event_loop.gossip_kit.config.generation > before);
+        assert_eq!(event_loop.gossip_kit.config.generation, event_loop.core.view().incarnation());
     }
 }
