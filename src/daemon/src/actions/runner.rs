@@ -137,7 +137,7 @@ impl Runner {
         self.run_when(invocation, async {}, withdrawn, unwanted, on_line).await
     }
 
-    /// Runs an invocation as [`Self::run_unless`] does, but not before `ready` completes. That is awaited once the invocation has its device.
+    /// Runs an invocation as [`Self::run_unless`] does, but not before `ready` completes. That is awaited once it has its device.
     pub(crate) async fn run_when(
         &self,
         mut invocation: Invocation,
