@@ -239,7 +239,7 @@ fn an_option_behind_the_action_that_does_not_fit_is_told_where_it_belongs() {
         ("anna --timeout 3s", "put options before the action: collective run --timeout 3s n1 where anna"),
         ("anna --timeout=3s", "collective run --timeout=3s n1 where anna"),
         ("anna -m 5 x", "collective run -m 5 n1 where anna x"),
-        ("-m 5 anna --timeout 3s", "collective run -m 5 --timeout 3s n1 where anna"),
+        ("anna -m 5 --timeout 3s", "collective run -m 5 --timeout 3s n1 where anna"),
         ("anna -v", "collective run -v n1 where anna"),
         ("anna --hard", "hint: for its arguments: collective action show where"),
     ] {
