@@ -128,6 +128,16 @@ fn a_whiteout_deletes_only_the_files_of_lower_layers() {
 }
 
 #[test]
+fn a_whiteout_without_a_file_name_is_refused_and_deletes_nothing() {
+    for whiteout in ["a/b/.wh.=", "a/b/.wh..=", "a/b/.wh...="] {
+        let dir = tempdir().expect("no error");
+        apply(&dir, Kind::Layer, &tar_of(&["a/b/kept="])).expect("no error");
+        assert!(apply(&dir, Kind::Layer, &tar_of(&[whiteout])).is_err(), "{whiteout}");
+        assert_eq!(files_in(&dir.path().join("root")), "a/b/kept", "{whiteout}");
+    }
+}
+
+#[test]
 fn no_entry_reaches_a_file_outside_of_the_root() {
     let dir = tempdir().expect("no error");
     let outside = dir.path().join("outside");
