@@ -143,6 +143,8 @@ fn names_that_differ_only_in_case_share_no_turn() {
 
 #[test]
 fn a_command_that_waits_for_all_members_shares_no_turn() {
-    let for_all = set("n2", "custom.a=1").replace("]}", r#"],"wait":"all"}"#);
-    assert_eq!(with_nodes().turns_of(&[set("n1", "custom.a=1"), for_all]), [1, 1]);
+    let (first, second) = (swap("n1", "", "x"), swap("n2", "", "x"));
+    let for_all = second.replace("]}", r#"],"wait":"all"}"#);
+    assert_eq!(with_nodes().turns_of(&[first.clone(), second]), [2]);
+    assert_eq!(with_nodes().turns_of(&[first, for_all]), [1, 1]);
 }
