@@ -2,7 +2,7 @@
 //! end by its deadline, except for the `stop` of a service.
 //!
 //! [`Hooks`] are executables that run on events, and [`Actions`] are commands that an administrator runs on nodes. Both
-//! create a [`Invocation`], which the [`Runner`] runs. No shell is involved: a command is an argument vector, and attribute
+//! create an [`Invocation`], which the [`Runner`] runs. No shell is involved: a command is an argument vector, and attribute
 //! values are never split or interpreted.
 
 mod bmc_queue;

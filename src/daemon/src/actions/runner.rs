@@ -18,8 +18,8 @@ use super::guard::Guard;
 use super::process::{supervise, too_late};
 use super::{Device, Invocation, Outcome, Stop, Stream};
 
-/// How many calls of management controllers run in place of one other invocation. They wait for answers most of the time.
-const CALLS_A_JOB: u32 = 4;
+/// How many BMC calls share the slot of one other invocation. They spend most of their time waiting for responses.
+const BMC_CALLS_PER_SLOT: u32 = 4;
 
 /// The line that `bmc` is asked to print on standard error while it only waits for a node to shut down.
 const WAIT_NOTICE: &str = "--waiting--";
@@ -56,10 +56,10 @@ struct Inner {
     invocations: Mutex<BTreeMap<Place, watch::Sender<Control>>>,
 }
 
-/// The places for invocations of one urgency.
+/// The concurrency slots for invocations of one urgency.
 #[derive(Debug)]
 struct Lane {
-    /// One for each call of a management controller that may run. Any other invocation takes as many as stand in its place.
+    /// A BMC call takes one permit. Any other invocation takes a whole slot, which is [`BMC_CALLS_PER_SLOT`] permits.
     permits: Semaphore,
     /// Held by the invocation that starts next.
     start: Arc<Semaphore>,
@@ -97,7 +97,7 @@ impl Runner {
     }
 
     fn with_guard(concurrent: usize, queued: usize, guard: Option<Arc<Guard>>) -> Self {
-        let permits = concurrent.clamp(1, Semaphore::MAX_PERMITS >> 3) * CALLS_A_JOB as usize;
+        let permits = concurrent.clamp(1, Semaphore::MAX_PERMITS >> 3) * BMC_CALLS_PER_SLOT as usize;
         Self(Arc::new(Inner {
             guard,
             usual: Lane::new(permits),
@@ -166,7 +166,7 @@ impl Runner {
                         (_, Some(_)) => (&self.0.consoles, 0),
                         (Some(_), None) if changes.is_some() => (&self.0.shutdowns, 1),
                         (Some(_), None) => (lane, 1),
-                        (None, None) => (lane, CALLS_A_JOB),
+                        (None, None) => (lane, BMC_CALLS_PER_SLOT),
                     };
                     (lane.enter(share).await, device_permit, change_permit)
                 } => permits,
