@@ -161,6 +161,8 @@ fn a_cancelled_job_counts_against_the_size_for_ten_minutes() {
     bench.ask("ann", &format!("abort-job {}", json!({ "job": id })));
     bench.expect("ann", &[(&job_of(5), Some(ErrorCode::TryAgain)), (&slow_job("rack1"), OK)]);
     bench.expect(ADMIN, &[(&job_of(9), OK)]);
+    let refusal = bench.send(ADMIN, request(&job_of(24))).expect_err("more than 32 MiB");
+    assert_eq!(refusal.message, "your unfinished jobs must not exceed 32 MiB");
     bench.now.wall.0 += 601_000;
     bench.expect("ann", &[(&job_of(5), OK)]);
 }

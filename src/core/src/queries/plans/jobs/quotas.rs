@@ -90,10 +90,11 @@ impl Planner {
         let reserve = if new.limited_by.is_none() { ADMINISTRATOR_RESERVE } else { 0 };
         let (mut bytes, bytes_max) = (own_bytes + new_bytes, self.job_bytes_max());
         if bytes > bytes_max {
-            let message = format!(
-                "your unfinished jobs and those of the last {CHARGED_MINUTES} minutes must not exceed {} MiB",
-                bytes_max >> 20
-            );
+            let counted = match self.person() {
+                Some(_) => format!("unfinished jobs and those of the last {CHARGED_MINUTES} minutes"),
+                None => "unfinished jobs".to_owned(),
+            };
+            let message = format!("your {counted} must not exceed {} MiB", bytes_max >> 20);
             return Err(Refusal::new(ErrorCode::TryAgain, message, "try again later; to see them: collective jobs"));
         }
         if own_unfinished >= UNFINISHED_MAX || all_unfinished >= ALL_UNFINISHED_MAX + reserve {
