@@ -115,6 +115,15 @@ fn an_address_of_a_member_a_pool_or_the_own_bmc_is_a_duplicate() {
 }
 
 #[test]
+fn the_address_of_a_member_needs_rights_for_all_nodes() {
+    let mut bench = Bench::with_boot_service();
+    bench.prepare(&["grant user:ann edit rack", "grant user:bob edit"]);
+    let take = "set n1 net.ipv4_address=10.0.0.250";
+    bench.expect("ann", &[("set n1 net.ipv4_address=10.0.0.249", OK), (take, DENIED)]);
+    bench.expect("bob", &[(take, OK)]);
+}
+
+#[test]
 fn a_member_without_a_boot_service_has_addresses_too() {
     let mut bench = Bench::new();
     bench.core.cx.addresses = ["10.0.0.250:7461", "127.0.0.1:7461"].map(|it| it.parse().expect("an address")).into();
