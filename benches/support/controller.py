@@ -1,4 +1,4 @@
-"""A management controller that says which member called it, and when.
+"""A simulated BMC that records which member called it, and when.
 
 usage: controller.py ipmi PORT LOG [ADDRESS...] | redfish CERTIFICATE LOG [ADDRESS...]
 

@@ -19,7 +19,7 @@ use super::{CONSOLE_ACTION, LIST_ACTIONS};
 pub enum Right {
     /// To ask machines, watch their consoles, and read the log. Every other right includes it for its nodes.
     Look,
-    /// To change machines through their controllers, type on their consoles, and reserve them.
+    /// To control nodes through their BMCs, type on their consoles, and reserve them.
     Switch,
     /// To deploy OS profiles to nodes. It includes [`Self::Switch`] for them.
     Deploy,

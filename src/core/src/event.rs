@@ -480,7 +480,7 @@ pub enum Work {
 impl Work {
     /// The answer to [`Work::Classify`] for an action that must not wait behind long ones.
     pub const URGENT: &str = "urgent";
-    /// The answer to [`Work::Classify`] for a call of a management controller, which mostly waits.
+    /// The answer to [`Work::Classify`] for a call of a BMC, which mostly waits.
     pub const LIGHT: &str = "light";
     /// The answer to [`Work::Classify`] for a graceful shutdown, behind which no forced operation may wait.
     pub const SHUTDOWN: &str = "shutdown";

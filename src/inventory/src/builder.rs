@@ -193,7 +193,7 @@ impl InventoryBuilder {
     }
 
     /// Stores a variable of another tool. It keeps its name, because playbooks use it, unless it says where the machine
-    /// or its controller is.
+    /// or its BMC is.
     pub(super) fn variable(&mut self, owner: &Owner, name: &str, value: &str, place: impl Display) {
         let known = self.name(name);
         let meant = match name.trim() {

@@ -251,7 +251,7 @@ pub(super) fn is_card(word: &str) -> bool {
     word == "ib" || is_numbered && ["eth", "eno", "ens", "enp", "em", "ib", "bond", "nic", "hsn"].contains(&kind)
 }
 
-/// Returns whether a word stands for a management controller, such as `bmc` or `iDRAC9`.
+/// Returns whether a word stands for a BMC, such as `bmc` or `iDRAC9`.
 pub(super) fn is_controller(word: &str) -> bool {
     let word = plain(word);
     let word = word.trim_end_matches(|sign: char| sign.is_ascii_digit());

@@ -231,7 +231,7 @@ impl<'a, 'r> Records<'a, 'r> {
             _ if self.reading.is_wanted(path) => Wanted::Told,
             _ if self.is_mapped_only => Wanted::Never,
             Some(ADDRESS) => Wanted::Address,
-            // `bmc.main` or `bmc.status` is not the controller itself.
+            // `bmc.main` or `bmc.status` is not the BMC itself.
             Some(CONTROLLER | GROUPS) if fields::column(last).is_none() => Wanted::Never,
             // The `id` of an object is that of its record in a database.
             Some(to) if last != "id" && ![NODE, "info.note"].contains(&to) => Wanted::Always,

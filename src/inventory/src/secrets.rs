@@ -113,7 +113,7 @@ fn has_assignment(value: &str) -> bool {
     assigned || value.contains("sshpass -p") || has_login_options(value)
 }
 
-/// Returns whether a text has the login of a management controller as options: `U:ops,P:...` or `-U ops -P ...`.
+/// Returns whether a text has the login of a BMC as options: `U:ops,P:...` or `-U ops -P ...`.
 fn has_login_options(value: &str) -> bool {
     let words = || value.split([' ', ',', '"', '\'']).filter(|word| !word.is_empty());
     let is_pair = words().any(|word| word.len() > 2 && word.starts_with("P:"))

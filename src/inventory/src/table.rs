@@ -36,7 +36,7 @@ pub(super) struct Row<'a> {
     pub(super) place: String,
     pub(super) cells: Vec<Cell<'a>>,
     pub(super) is_group: bool,
-    /// Whether it is about one network card or the controller of a node that has a row of its own.
+    /// Whether it is about one NIC or the BMC of a node that has a row of its own.
     pub(super) is_part: bool,
 }
 
@@ -152,7 +152,7 @@ impl<'a> Table<'a> {
         Ok(())
     }
 
-    /// Finds the rows that are about the controller or another card of a node: by a name such as `n1-bmc`, or by a column
+    /// Finds the rows that are about the BMC or another NIC of a node: by a name such as `n1-bmc`, or by a column
     /// of cards. Their addresses move to columns of their own, such as `IP bmc`.
     fn find_parts(&mut self, naming: usize, builder: &mut InventoryBuilder) {
         let goes = |at: usize, to| {
@@ -235,7 +235,7 @@ fn ip(text: &str) -> Option<IpAddr> {
     values::address_in(text).and_then(schema::address::read)
 }
 
-/// Passes one cell to the builder, given the place of its row and the address of the controller there.
+/// Passes one cell to the builder, given the location of its row and the address of the BMC there.
 fn take(
     owner: &Owner,
     name: &str,

@@ -26,7 +26,7 @@ pub const MANAGER: &str = "collective.manager";
 pub const CANDIDATES: &str = "collective.managercandidates";
 /// The attribute that accepts the risk of a node that only one member may manage.
 pub const SINGLE_MANAGER: &str = "collective.singlemanager";
-/// The attribute with the address of a node's management controller.
+/// The attribute with the address of a node's BMC.
 pub const CONTROLLER: &str = "hardwaremanagement.manager";
 
 /// The attribute with the unique number of a node.

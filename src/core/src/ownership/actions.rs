@@ -320,7 +320,7 @@ impl Actions {
         }
     }
 
-    /// Frees the place of an invocation, and passes its result on.
+    /// Frees the slots of an invocation, and passes its result on.
     fn finish_invocation(&mut self, cx: &mut Context, id: InvocationId, mut result: ActionResult, states: &mut States) {
         let Some(Running { batch, node, name, lane, attempt, .. }) = self.invocations.remove(&id) else { return };
         if let Some(attempt) = attempt {

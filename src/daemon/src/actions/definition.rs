@@ -23,7 +23,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 /// The maximum size of a definition in bytes.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
 
-/// The program that speaks to management controllers. Its calls wait in a [`Queue`] of the controller.
+/// The program that talks to BMCs. Its calls wait in a [`Queue`] of the BMC.
 const CONTROLLER_PROGRAM: &str = "bmc";
 /// The action that is urgent whatever program it starts.
 const POWER_ACTION: &str = "power";
@@ -294,7 +294,7 @@ impl Action {
         self.reads.iter().cloned().chain(none).collect()
     }
 
-    /// Returns whether it never waits behind long actions: it is `power`, or another short call of a controller.
+    /// Returns whether it never waits behind long actions: it is `power`, or another short call of a BMC.
     pub fn is_urgent_with(&self, arguments: &[String]) -> bool {
         self.name == POWER_ACTION || self.queue_with(arguments).is_some_and(|queue| queue != Queue::Surveys)
     }
@@ -304,7 +304,7 @@ impl Action {
         self.queue_with(arguments) == Some(Queue::Shutdowns)
     }
 
-    /// Returns whether it is a call of a management controller, which mostly waits for answers.
+    /// Returns whether it is a call of a BMC, which mostly waits for answers.
     pub fn is_light_with(&self, arguments: &[String]) -> bool {
         self.queue_with(arguments).is_some()
     }
@@ -315,7 +315,7 @@ impl Action {
         self.complete(&[]).is_ok() && !self.changes_with(&[]) && !self.terminal && self.name != "identify"
     }
 
-    /// Returns the queue in which it waits for a controller; none if it does not.
+    /// Returns the queue in which it waits for a BMC; none if it does not.
     fn queue_with(&self, arguments: &[String]) -> Option<Queue> {
         // A console stays open, and others must still be able to switch the machine off.
         if self.program != CONTROLLER_PROGRAM || self.terminal {

@@ -69,7 +69,7 @@ pub struct Invocation {
     pub node: Option<NodeName>,
     /// The device that it calls, if that takes one call at a time.
     pub device: Option<Device>,
-    /// Whether it has places of its own in the runner, so that it never waits behind long invocations.
+    /// Whether it has slots of its own in the runner, so that it never waits behind long invocations.
     pub is_urgent: bool,
     /// The executable, as an absolute path, and its arguments.
     pub argv: Vec<String>,

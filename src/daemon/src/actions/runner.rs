@@ -44,7 +44,7 @@ struct Inner {
     usual: Lane,
     urgent: Lane,
     shutdowns: Lane,
-    /// Consoles stay open for hours and take no places. They only take turns to start.
+    /// Consoles stay open for hours and take no slots. They only take turns to start.
     consoles: Lane,
     /// The queues of the devices that have invocations.
     devices: Mutex<BTreeMap<Device, Arc<Semaphore>>>,
@@ -53,7 +53,7 @@ struct Inner {
     guard: Option<Arc<Guard>>,
     /// The control state of each invocation, by its node and number. A node may lose its manager while thousands of invocations are
     /// queued, so its invocations must be found quickly.
-    invocations: Mutex<BTreeMap<Place, watch::Sender<Control>>>,
+    invocations: Mutex<BTreeMap<InvocationKey, watch::Sender<Control>>>,
 }
 
 /// The concurrency slots for invocations of one urgency.
@@ -70,15 +70,15 @@ impl Lane {
         Self { permits: Semaphore::new(permits), start: Arc::new(Semaphore::new(1)) }
     }
 
-    /// Waits until an invocation has its places, and the permit to start.
+    /// Waits until an invocation has its slots, and the permit to start.
     async fn enter(&self, share: u32) -> (Option<SemaphorePermit<'_>>, Option<OwnedSemaphorePermit>) {
-        let places = self.permits.acquire_many(share).await.ok();
-        (places, Arc::clone(&self.start).acquire_owned().await.ok())
+        let slots = self.permits.acquire_many(share).await.ok();
+        (slots, Arc::clone(&self.start).acquire_owned().await.ok())
     }
 }
 
 /// The node that an invocation acts for, and the invocation's number.
-type Place = (Option<NodeName>, u64);
+type InvocationKey = (Option<NodeName>, u64);
 
 impl Runner {
     /// Creates a runner of at most `concurrent` invocations at a time, as many urgent ones, and `queued` waiting ones.
@@ -152,7 +152,7 @@ impl Runner {
             invocation.env.insert("BMC_WAIT_NOTICE".to_owned(), WAIT_NOTICE.to_owned());
         }
         let mut work = pin!(async {
-            let ((_places, permit), _device, mut change_permit) = tokio::select! {
+            let ((_slots, permit), _device, mut change_permit) = tokio::select! {
                 biased;
                 stop = ended(&mut control) => return too_late(stop),
                 () = withdrawn => return too_late(Stop::Cancelled),
@@ -202,9 +202,10 @@ impl Runner {
     /// Moves the invocations of renamed nodes to their new names, all at once.
     pub fn rename(&self, names: &BTreeMap<NodeName, NodeName>) {
         let mut invocations = self.0.invocations();
-        let renamed = |(node, number): Place| (node.map(|node| names.get(&node).cloned().unwrap_or(node)), number);
+        let renamed =
+            |(node, number): InvocationKey| (node.map(|node| names.get(&node).cloned().unwrap_or(node)), number);
         *invocations =
-            std::mem::take(&mut *invocations).into_iter().map(|(place, control)| (renamed(place), control)).collect();
+            std::mem::take(&mut *invocations).into_iter().map(|(key, control)| (renamed(key), control)).collect();
     }
 
     /// Stops all invocations, and returns their number.
@@ -237,9 +238,9 @@ impl Runner {
             return Err(Busy { jobs: invocations.len() });
         }
         let number = self.0.next.fetch_add(1, Ordering::Relaxed);
-        let place = (invocation.node.clone(), number);
-        invocations.insert(place.clone(), sender);
-        Ok((Ticket { runner: self.clone(), place }, control))
+        let key = (invocation.node.clone(), number);
+        invocations.insert(key.clone(), sender);
+        Ok((Ticket { runner: self.clone(), key }, control))
     }
 }
 
@@ -257,7 +258,7 @@ impl Inner {
         Arc::clone(devices.entry(device.clone()).or_insert_with(|| Arc::new(Semaphore::new(1))))
     }
 
-    fn invocations(&self) -> MutexGuard<'_, BTreeMap<Place, watch::Sender<Control>>> {
+    fn invocations(&self) -> MutexGuard<'_, BTreeMap<InvocationKey, watch::Sender<Control>>> {
         self.invocations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -265,19 +266,19 @@ impl Inner {
 /// The entry of one invocation, which is removed when this value is dropped.
 struct Ticket {
     runner: Runner,
-    place: Place,
+    key: InvocationKey,
 }
 
 impl Ticket {
     /// Returns where the invocation is listed now. Its node may have been renamed.
-    fn place_in(&self, invocations: &BTreeMap<Place, watch::Sender<Control>>) -> Place {
-        let moved = || invocations.keys().find(|(_, number)| *number == self.place.1);
-        if invocations.contains_key(&self.place) { &self.place } else { moved().unwrap_or(&self.place) }.clone()
+    fn key_in(&self, invocations: &BTreeMap<InvocationKey, watch::Sender<Control>>) -> InvocationKey {
+        let moved = || invocations.keys().find(|(_, number)| *number == self.key.1);
+        if invocations.contains_key(&self.key) { &self.key } else { moved().unwrap_or(&self.key) }.clone()
     }
 
     fn cancel(&self) {
         let invocations = self.runner.0.invocations();
-        if let Some(control) = invocations.get(&self.place_in(&invocations)) {
+        if let Some(control) = invocations.get(&self.key_in(&invocations)) {
             control.send_if_modified(|control| control.cancel(GRACE));
         }
     }
@@ -286,8 +287,8 @@ impl Ticket {
 impl Drop for Ticket {
     fn drop(&mut self) {
         let mut invocations = self.runner.0.invocations();
-        let place = self.place_in(&invocations);
-        invocations.remove(&place);
+        let key = self.key_in(&invocations);
+        invocations.remove(&key);
     }
 }
 

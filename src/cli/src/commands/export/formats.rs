@@ -46,7 +46,7 @@ pub(crate) struct NodeValue {
     pub(crate) from: Option<String>,
 }
 
-/// Creates the targets of an exporter for management controllers, as Prometheus reads them from a file. Nodes without an
+/// Creates the targets of an exporter for BMCs, as Prometheus reads them from a file. Nodes without an
 /// address of theirs are left out.
 pub(crate) fn prometheus(fleet: &Fleet, managers: &BTreeMap<String, String>) -> String {
     let target = |node: &Node| {

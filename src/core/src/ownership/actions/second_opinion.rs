@@ -35,7 +35,7 @@ const PING_WITHIN: Duration = Duration::from_secs(6);
 /// The exit status of a ping without an answer.
 const NO_ANSWER: i32 = 69;
 
-/// The invocations whose results wait for a second opinion. They keep their places meanwhile, which limits the number of pings.
+/// The invocations whose results wait for a second opinion. They keep their slots meanwhile, which limits the number of pings.
 #[derive(Debug, Default)]
 pub(super) struct SecondOpinions {
     inquiries: BTreeMap<InvocationId, Inquiry>,

@@ -26,11 +26,11 @@ use crate::ownership::Ownership;
 /// How many actions of a batch start in one event. Leases wait for that.
 const STARTS_PER_EVENT: usize = 16;
 
-/// The actions that share places, so that they never wait behind others.
+/// The actions that share slots, so that they never wait behind others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lane {
     Usual,
-    /// Switching, and other short calls.
+    /// Power control, and other short calls.
     Urgent,
     /// Graceful shutdowns, which wait for operating systems.
     Shutdowns,
@@ -51,7 +51,7 @@ enum Readiness {
 }
 
 impl Lane {
-    const fn places(self) -> usize {
+    const fn slots(self) -> usize {
         match self {
             Self::Usual | Self::Urgent | Self::Shutdowns => 128,
             Self::Monitors => 64,
@@ -60,10 +60,10 @@ impl Lane {
     }
 }
 
-/// How many places an action takes.
+/// How many slots an action takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Weight {
-    /// A call of a management controller.
+    /// A call of a BMC.
     Light = 1,
     Full = 4,
 }
@@ -132,7 +132,7 @@ impl Actions {
             .filter(|invocation| invocation.lane == batch.lane)
             .map(|invocation| invocation.weight as usize)
             .sum();
-        let mut room = batch.lane.places().saturating_sub(taken) / batch.weight as usize;
+        let mut room = batch.lane.slots().saturating_sub(taken) / batch.weight as usize;
         let mut later = Vec::new();
         let mut to_ask = Vec::new();
         let mut started = 0;
