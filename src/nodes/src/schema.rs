@@ -15,6 +15,7 @@ use collective_types::name::AttributeName;
 
 pub use self::check_value as check_assigned;
 pub use self::definitions::DEFINITIONS;
+#[doc(hidden)]
 pub use self::effect::{Effect, effect};
 use super::expression::Expression;
 use super::interfaces::routes;
