@@ -68,7 +68,13 @@ pub(crate) fn missing(mut needed: BTreeSet<&'static str>) -> Vec<String> {
     needed.into_iter().filter(|name| find(name).is_none()).map(advice).collect()
 }
 
-fn advice(name: &str) -> String {
+/// Returns the known loaders that this machine lacks, whether or not a node needs them.
+pub(crate) fn absent() -> BTreeSet<String> {
+    IPXE.iter().chain(&SIGNED).filter(|(name, _)| find(name).is_none()).map(|(name, _)| (*name).to_owned()).collect()
+}
+
+/// Returns where to get a missing loader.
+pub(crate) fn advice(name: &str) -> String {
     let packages = match name {
         _ if SIGNED.iter().any(|(known, _)| *known == name) => "shim-signed and grub-efi-ARCH-signed (Debian)",
         UEFI_ARM64 => "ipxe (Debian 13), ipxe-bootimgs-aarch64 (RHEL) or ipxe-bootimgs (SUSE)",

@@ -58,6 +58,9 @@ pub struct Status {
     /// Advice for each boot loader that it lacks, although a node needs it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_loaders: Vec<String>,
+    /// The names of all boot loaders that it lacks. A node needs none before its deployment is armed.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) absent_loaders: BTreeSet<String>,
     /// What it does for the node in the request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<crate::NodeStatus>,
@@ -68,6 +71,12 @@ pub struct Status {
 }
 
 impl Status {
+    /// Returns advice if the service lacks the UEFI boot loader for this kind of node.
+    pub fn loader_advice(&self, is_arm: bool, is_secure: bool) -> Option<String> {
+        let loader = crate::loaders::for_uefi(is_arm, is_secure);
+        self.absent_loaders.contains(loader).then(|| crate::loaders::advice(loader))
+    }
+
     /// Returns the status of one file.
     pub fn of(&self, file: &ProfileFile) -> FileStatus {
         file.sha256.get(..KEY_CHARS).and_then(|key| self.files.get(key)).cloned().unwrap_or_default()

@@ -24,6 +24,10 @@ fn node_show_says_why_a_node_cannot_boot_and_deploy_refuses_it() {
     }
     ok(&site, "attrib n4 -c net.hwaddr");
     assert!(site.run(&["node", "show", "n4"]).stderr.contains("DHCP cannot recognize"));
+    let warnings = site.run(&["deploy", "n1,n4", "tiny", "--dry-run"]).stderr;
+    assert!(warnings.contains("! n4: DHCP cannot recognize"), "{warnings}");
+    let warnings = site.run(&["deploy", "n4", "tiny", "--dry-run", "--media"]).stderr;
+    assert!(!warnings.contains("DHCP cannot recognize"), "{warnings}");
 }
 
 #[test]

@@ -144,7 +144,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     let is_installer =
         is_image_to_disk || profiles.profiles.iter().any(|it| it.name == profile && it.kind == ProfileKind::Install);
     let machines = machine_range(cx, &noderange)?;
-    check_nodes(cx, &profile, &machines)?;
+    check_nodes(cx, &profile, &machines, media.is_none())?;
     if is_installer && (run_options.dry_run || (is_interactive(cx) && !run_options.yes)) {
         run_options.warning = Some(erased_disks(cx, &machines, &profile)?);
     } else if is_image_to_disk {

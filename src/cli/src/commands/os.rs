@@ -3,7 +3,7 @@
 mod add;
 mod authority;
 pub(crate) mod availability;
-mod bootable;
+pub(crate) mod bootable;
 mod firmware;
 mod fit;
 mod import;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use collective_api::{Deployments, ErrorCode, NodeSettings, call};
-use collective_boot::{Offer, RecentRequest};
+use collective_boot::{Offer, RecentRequest, Status};
 use collective_nodes::interfaces::links::{Link, links};
 use collective_nodes::interfaces::{IpSettings, Method};
 use collective_nodes::schema::CONTROLLER;
@@ -13,6 +13,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::commands::os::availability::poll_node;
+use crate::commands::os::bootable::pxe_warnings;
 use crate::commands::os::readiness::unapplied_of;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, refuse};
 use crate::format::{age, fold_for_people, table};
@@ -40,6 +41,7 @@ struct Boot {
     /// The members that would make each offer to a MAC address.
     offers: BTreeMap<Offer, Vec<MemberName>>,
     requests: Vec<(MemberName, RecentRequest)>,
+    statuses: Vec<Status>,
     silent: Vec<MemberName>,
 }
 
@@ -60,12 +62,9 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: ShowArgs) -> Result<u8, Failur
     }
     let attributes = settings.attributes.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     let found = links(node.as_str(), attributes, &mut Vec::new());
-    if !found.iter().map(|link| &link.interface).any(|it| it.is_bootable() && it.ethernet_addresses().next().is_some())
-    {
-        problems.push("DHCP cannot recognize the node until a bootable interface has a MAC address; set net.hwaddr, or use collective discover".to_owned());
-    }
     let rows: Vec<_> = found.iter().map(InterfaceRow::of).collect();
     let boot = ask_boot_services(cx, node.as_str(), &settings.candidates)?;
+    problems.extend(pxe_warnings(node.as_str(), &settings.attributes, &Vec::from_iter(&boot.statuses)));
     problems.extend(boot.silent.iter().map(|member| format!("the boot service of {member} does not respond")));
 
     let bmc = settings.attributes.get(CONTROLLER);
@@ -109,11 +108,12 @@ fn ask_boot_services(cx: &mut Context<'_, '_>, node: &str, candidates: &[MemberN
     }
     let mut boot = Boot::default();
     for (member, answer) in poll_node(cx, &profiles, Some(node)) {
-        let Some((_, status)) = answer else {
+        let Some((_, mut status)) = answer else {
             boot.silent.push(member);
             continue;
         };
-        let found = status.node.unwrap_or_default();
+        let found = status.node.take().unwrap_or_default();
+        boot.statuses.push(status);
         found.offers.into_iter().for_each(|offer| boot.offers.entry(offer).or_default().push(member.clone()));
         boot.requests.extend(found.requests.into_iter().map(|request| (member.clone(), request)));
     }

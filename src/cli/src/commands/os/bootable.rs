@@ -1,18 +1,27 @@
 //! Checks before a deployment that the boot services could boot each node.
 
+use std::collections::BTreeMap;
+
 use collective_api::{ErrorCode, GRUB_SCRIPT, NodeSettings, OsProfile, SECURE_BOOT, call};
 use collective_boot::{Network, Status};
+use collective_image::Architecture;
+use collective_nodes::interfaces::links::links;
 use collective_nodes::interfaces::{Method, interfaces, login};
 use collective_nodes::schema::boolean;
 
 use super::availability::poll_servers;
-use super::readiness::Problems;
+use super::readiness::{Problems, architecture_of};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::render::shortened;
 
 /// Refuses a deployment if a node is known to be unable to boot the profile. A service that is down may know more.
-pub(super) fn check(cx: &mut Context<'_, '_>, profile: &OsProfile, nodes: &[NodeSettings]) -> Result<(), Failure> {
+pub(super) fn check(
+    cx: &mut Context<'_, '_>,
+    profile: &OsProfile,
+    nodes: &[NodeSettings],
+    uses_pxe: bool,
+) -> Result<(), Failure> {
     let profiles = cx.call(call::Profiles, ANSWER_TIMEOUT)?;
     let servers = poll_servers(cx, &profiles);
     let mut obstacles = Vec::new();
@@ -21,6 +30,9 @@ pub(super) fn check(cx: &mut Context<'_, '_>, profile: &OsProfile, nodes: &[Node
         let own = node.settings.candidates.iter().filter_map(|member| servers.get(member));
         let statuses: Vec<_> = own.filter_map(|answer| Some(&answer.as_ref()?.1)).collect();
         obstacles.extend(obstacle(profile, node, &statuses).map(|why| (&node.node, why)));
+        if uses_pxe {
+            warnings.add(node, pxe_warnings(node.node.as_str(), &node.settings.attributes, &statuses));
+        }
         if profile.is_image() {
             warnings.add(node, login_warning(node, &statuses));
         }
@@ -30,6 +42,29 @@ pub(super) fn check(cx: &mut Context<'_, '_>, profile: &OsProfile, nodes: &[Node
     let which = if obstacles.len() > 1 { format!("; for {first}") } else { String::new() };
     let message = format!("nothing was deployed: {all} cannot boot{which}: {why}");
     Err(refuse(ErrorCode::BadData, message, format!("collective node show {first}")))
+}
+
+/// Returns why a node would not boot from these services by PXE. These are no reasons to refuse a deployment, because another
+/// DHCP server may know the node and provide its loader.
+pub(crate) fn pxe_warnings(node: &str, attributes: &BTreeMap<String, String>, services: &[&Status]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let found = links(node, attributes.iter().map(|(name, value)| (name.as_str(), value.as_str())), &mut Vec::new());
+    let mut bootable = found.iter().map(|link| &link.interface).filter(|interface| interface.is_bootable());
+    if !bootable.any(|interface| interface.ethernet_addresses().next().is_some()) {
+        let remedy = "set net.hwaddr, or use collective discover";
+        warnings.push(format!("DHCP cannot recognize the node until a bootable interface has a MAC address; {remedy}"));
+    }
+    let is_arm = architecture_of(attributes) == Some(Architecture::Aarch64);
+    for service in services {
+        if let Some(advice) = service.loader_advice(is_arm, has_secure_boot(attributes)) {
+            warnings.push(format!("on {}, {advice}", service.member));
+        }
+    }
+    warnings
+}
+
+fn has_secure_boot(attributes: &BTreeMap<String, String>) -> bool {
+    attributes.get(SECURE_BOOT).is_some_and(|value| boolean(value) == Some(true))
 }
 
 fn networks_of(services: &[&Status]) -> Vec<Network> {
@@ -50,7 +85,7 @@ fn login_warning(node: &NodeSettings, services: &[&Status]) -> Option<String> {
 
 fn obstacle(profile: &OsProfile, node: &NodeSettings, services: &[&Status]) -> Option<String> {
     let attributes = &node.settings.attributes;
-    let is_secure = attributes.get(SECURE_BOOT).is_some_and(|value| boolean(value) == Some(true));
+    let is_secure = has_secure_boot(attributes);
     if is_secure && !profile.templates.contains_key(GRUB_SCRIPT) {
         return Some(format!("Secure Boot needs a {GRUB_SCRIPT} in the profile"));
     }
@@ -89,4 +124,24 @@ fn obstacle(profile: &OsProfile, node: &NodeSettings, services: &[&Status]) -> O
         Some(network) => format!("its address {address} is the network or broadcast address of {network}"),
         None => format!("its address {address} is in no boot network of its candidates"),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_the_loader_that_a_node_needs_is_reported() {
+        let status = json!({ "member": "mgt1", "files": {}, "absent_loaders": ["ipxe-arm64.efi", "shimx64.efi"] });
+        let status: Status = serde_json::from_value(status).expect("a status");
+        let warnings = |name: &str, value: &str| {
+            let attributes = [("net.hwaddr", "02:00:00:00:00:01"), (name, value)];
+            pxe_warnings("n1", &attributes.map(|(name, value)| (name.into(), value.into())).into(), &[&status]).concat()
+        };
+        assert_eq!(warnings("id.architecture", "x86_64"), "");
+        assert!(warnings("id.architecture", "aarch64").starts_with("on mgt1, the boot loader ipxe-arm64.efi"));
+        assert!(warnings(SECURE_BOOT, "true").starts_with("on mgt1, the boot loader shimx64.efi"));
+    }
 }

@@ -180,10 +180,10 @@ pub(super) fn overlays_of(node: &NodeSettings) -> &str {
 
 /// Refuses a deployment unless every node can boot, and every template of the profile renders for it. Names the
 /// attributes that would not reach a node.
-pub(crate) fn check_nodes(cx: &mut Context<'_, '_>, name: &str, nodes: &str) -> Result<(), Failure> {
+pub(crate) fn check_nodes(cx: &mut Context<'_, '_>, name: &str, nodes: &str, uses_pxe: bool) -> Result<(), Failure> {
     let all = Preview::without_overlay(cx, name, Some(nodes))?;
     require_encryption(&all)?;
-    super::bootable::check(cx, &all.profile, &all.nodes)?;
+    super::bootable::check(cx, &all.profile, &all.nodes, uses_pxe)?;
     let record = load_record(cx, &all.profile)?;
     // A wipe applies no overlay and no setting.
     if name.ends_with(WIPE_SUFFIX) {

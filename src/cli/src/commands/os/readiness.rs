@@ -115,11 +115,10 @@ pub(super) fn require_architecture(
     let heard = heard_with_another(cx, of_image)?;
     let mut others = Vec::new();
     for node in nodes {
-        let is_other =
-            match node.settings.attributes.get(ARCHITECTURE).and_then(|word| word.parse::<Architecture>().ok()) {
-                Some(own) => own != of_image,
-                None => heard.contains(node.node.as_str()),
-            };
+        let is_other = match architecture_of(&node.settings.attributes) {
+            Some(own) => own != of_image,
+            None => heard.contains(node.node.as_str()),
+        };
         if is_other {
             others.push(node.node.as_str());
         }
@@ -134,6 +133,11 @@ pub(super) fn require_architecture(
         message,
         "give them an image of their own: collective os import NAME SOURCE --arch ARCH",
     ))
+}
+
+/// Returns the architecture that the attributes of a node name.
+pub(super) fn architecture_of(attributes: &Attributes) -> Option<Architecture> {
+    attributes.get(ARCHITECTURE)?.parse().ok()
 }
 
 /// Returns the nodes whose firmware has told a boot service another architecture than this one.
