@@ -187,6 +187,9 @@ fn what_cannot_run_is_refused_at_the_submission() {
     for mode in ["--yes", "--dry-run", "--detach"] {
         let refused = |option, action, code| site.refuses(&["power", "n1,n2", "reset", mode, option, action], code);
         assert!(refused("--check", "kernel", 64).contains("takes 1 argument"));
+        for check in ["shell uptime", "shell uname -r", "shell root uname -r", "shell systemctl is-active sshd"] {
+            assert!(refused("--check", check, 64).contains("'shell root \""), "{check}");
+        }
         assert!(refused("--after", "power stauts", 64).contains("stauts"));
         assert!(refused("--before", "kernel 6", 105).contains("custom.kernel of n2"));
     }
@@ -195,6 +198,9 @@ fn what_cannot_run_is_refused_at_the_submission() {
     assert_eq!(submit(&site, &job)["error"]["code"], "not_found");
     assert!(site.refuses(&words("shell --at-once 1 n[1-2] systemctl reboot"), 64).contains("power NODES reboot"));
     assert_eq!((site.json(&["jobs", "list"])["jobs"].clone(), machines.calls()), (json!([]), Vec::new()));
+    for check in ["shell root 'uname -r'", "shell root uptime 5"] {
+        site.ok(&["power", "n1", "reset", "--dry-run", "--check", check]);
+    }
     let preview = site.ok(&words("power n[1-4] reset --canary 1 --at-once 2 --check check --dry-run"));
     assert!(preview.contains("1 node first, 2 at a time, pause after 1 failure"), "{preview}");
 }
