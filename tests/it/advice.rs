@@ -113,3 +113,39 @@ fn a_command_that_would_strand_nodes_or_services_is_stopped() {
     assert!(declined.contains("No member would be left to manage 1 node"), "{declined:?}");
     assert_eq!(site.member("mgt1")["manages"], 1);
 }
+
+#[test]
+fn a_site_is_not_given_a_group_with_a_wrong_number() {
+    let member = Plan::new("mgt1").wan().start();
+    member.ok(&words("group define rack1,gpu1,fra"));
+    member.ok(&words("node define gpu01 groups=rack1"));
+    for (nodes, is_mistyped) in
+        [("rack2", true), ("rack[1-3]", true), ("rack1", false), ("gpu02", false), ("fra[1-3]", false)]
+    {
+        let output = member.run(&["site", "add", "north", "--members", "mgt1", "--dry-run", "--nodes", nodes]);
+        assert_eq!(output.stderr.contains("did you mean the group"), is_mistyped, "{nodes}: {}", output.stderr);
+    }
+}
+
+#[test]
+fn a_mistake_in_an_action_is_named_with_its_remedy() {
+    let member = Plan::new("mgt1").wan().start();
+    member.ok(&words("node define n1"));
+    member.ok(&words("wait --managed"));
+    let add = |name: &str, text: &str| {
+        let file = member.home().join(name);
+        std::fs::write(&file, text).expect("our directory");
+        member.run(&["action", "add", &file.to_string_lossy()]).stderr
+    };
+    assert!(add("plain.sh", "#!/bin/sh\necho hello\n").contains("this file is a script"));
+    add("words.toml", "command = ['echo hello']");
+    add("three.toml", "command = ['echo', '{0}', '{1}', '{2}']\n[defaults]\n2 = 'x'");
+    for (line, expected) in [
+        ("run n1 words", "each word as an item"),
+        ("run n1 three a", "takes 2 arguments, 1 given"),
+        ("run n1 three a b c d", "takes 3 arguments, 4 given"),
+    ] {
+        let output = member.run(&words(line));
+        assert!(output.stderr.contains(expected), "{line}: {output:?}");
+    }
+}

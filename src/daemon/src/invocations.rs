@@ -366,7 +366,13 @@ impl Invoker for Commands {
 
     fn check(&self, action: &str, definition: &str) -> Result<(), String> {
         let file = format!("{action}.toml");
-        actions::of_text(Path::new(&file), action, definition).map(drop).map_err(|problem| problem.to_string())
+        match actions::of_text(Path::new(&file), action, definition) {
+            Ok(_) => Ok(()),
+            Err(_) if definition.starts_with("#!") => {
+                Err(format!("this file is a script, but an action is TOML: put it in {file}, as script = '''...'''"))
+            }
+            Err(problem) => Err(problem.to_string()),
+        }
     }
 
     fn describe(&self, member: &MemberName, call: &JobAction) -> Option<ActionDescription> {

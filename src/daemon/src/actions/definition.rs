@@ -60,7 +60,7 @@ pub enum ActionError {
         action: String,
         /// How many were given.
         given: usize,
-        /// How many it takes.
+        /// How many it takes: at least, if too few were given, and otherwise at most.
         wanted: usize,
     },
     /// The first argument is none of those that the action takes.
@@ -338,7 +338,10 @@ impl Action {
         let missing = (arguments.len()..self.arguments).map(|number| self.defaults.get(&number.to_string()).cloned());
         let missing: Option<Vec<_>> = if arguments.len() <= self.arguments { missing.collect() } else { None };
         let Some(missing) = missing else {
-            let (given, wanted) = (arguments.len(), self.arguments);
+            let given = arguments.len();
+            let last_required =
+                (given..self.arguments).rfind(|number| !self.defaults.contains_key(&number.to_string()));
+            let wanted = last_required.map_or(self.arguments, |number| number + 1);
             return Err(ActionError::Arguments { action: self.name.clone(), given, wanted });
         };
         let arguments = [arguments, &missing].concat();
@@ -566,9 +569,9 @@ fn time(key: &str, value: &Spanned<toml::Value>) -> Result<Duration, (Option<usi
 
 /// Returns how to correct a value of the wrong type, as an addition to the parser's message.
 fn correction(message: &str, found: &str) -> String {
-    let plain = found.trim_matches('"');
-    if message.contains("expected a sequence") && plain.contains(['&', '|', ';', '<', '>', '$', '`']) {
-        "; no shell runs a command, so write this line as a script that begins with #!/bin/sh".to_owned()
+    let plain = found.strip_prefix(['"', '\'']).and_then(|rest| rest.strip_suffix(['"', '\''])).unwrap_or(found);
+    if message.contains("expected a sequence") && plain.contains(['&', '|', ';', '<', '>', '$', '`', '"', '\'']) {
+        "; no shell interprets this line, so put it in the key `script` instead, after the line #!/bin/sh".to_owned()
     } else if message.contains("expected a sequence") {
         let words: Vec<_> = plain.split_whitespace().map(|word| format!("{word:?}")).collect();
         format!("; write a list of arguments: [{}]", words.join(", "))
@@ -673,6 +676,9 @@ mod tests {
             ("command = [\"a\"]\nchanges = false\nmonitor = \"1s\"", 3, "at least \"5s\""),
             ("command = [\"a\", \"{0}\"]\nchanges = false\nmonitor = \"30s\"", 3, "without arguments"),
             ("command = \"ping -c 1\"", 1, "write a list of arguments: [\"ping\", \"-c\", \"1\"]"),
+            ("command = 'ping -c 1'", 1, "write a list of arguments: [\"ping\", \"-c\", \"1\"]"),
+            ("command = \"sleep 5 && ping x\"", 1, "the key `script`"),
+            ("command = \"echo 'a b'\"", 1, "the key `script`"),
             ("command = [\"ping\", 1]", 1, "write \"1\""),
             ("command = [\"a\"]\n[env]\nPORT = 623", 3, "write \"623\""),
             ("command = [\"a\"]\nquorum = \"yes\"", 2, "write true or false"),

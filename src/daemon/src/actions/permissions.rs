@@ -36,7 +36,9 @@ pub(crate) fn program(name: &str) -> Result<String, UnsafeFile> {
         let dirs = std::env::var_os("PATH").unwrap_or_default();
         let own = std::env::current_exe().ok().and_then(|program| program.parent().map(Path::to_owned));
         let dirs = std::env::split_paths(&dirs).filter(|dir| dir.is_absolute()).chain(own);
-        dirs.map(|dir| dir.join(name)).find(|path| path.is_file()).ok_or("was not found in PATH: install it")?
+        let remedy = if name.contains(' ') { "write each word as an item of the list" } else { "install it" };
+        let found = dirs.map(|dir| dir.join(name)).find(|path| path.is_file());
+        found.ok_or_else(|| format!("was not found in PATH: {remedy}"))?
     };
     executable(&path)?;
     // The path is used as it was found, because a program may behave differently under another name.

@@ -103,6 +103,7 @@ impl Planner {
         let mut nodes = BTreeSet::new();
         match noderange::expand_names(&parsed) {
             Ok(names) => {
+                self.refuse_missing_group(&names)?;
                 for name in names {
                     let node = NodeName::new(&name)
                         .map_err(|error| Refusal::new(ErrorCode::BadData, error.to_string(), ""))?;
@@ -138,8 +139,22 @@ impl Planner {
         let Some(group) = collective_nodes::schema::nearest_name(name, groups.iter().map(String::as_str)) else {
             return Ok(());
         };
-        let hint = format!("did you mean the group {group}? If {name} is a node, define it first");
-        Err(Refusal::new(ErrorCode::BadData, format!("{name} is neither a node nor a group"), hint))
+        Err(unknown_name(name, group))
+    }
+
+    /// Refuses an undefined name that is numbered like a group and unlike any node, such as `rack2` beside the group `rack1`.
+    fn refuse_missing_group(&self, names: &[String]) -> Result<(), Refusal> {
+        let groups: BTreeSet<_> = self.values.groups().map(GroupName::as_str).collect();
+        let mut series: BTreeMap<_, _> = groups.iter().filter_map(|group| Some((series_of(group)?, *group))).collect();
+        for prefix in self.values.nodes().filter_map(|node| series_of(node.as_str())) {
+            series.remove(prefix);
+        }
+        for name in names.iter().filter(|name| !groups.contains(name.as_str())) {
+            if let Some(group) = series_of(name).and_then(|prefix| series.get(prefix)) {
+                return Err(unknown_name(name, group));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the IDs that were renamed into or out of these names, also those of removed nodes, which may return.
@@ -169,6 +184,17 @@ impl Planner {
         }
         renamed
     }
+}
+
+/// Returns a name without the number at its end; none if it has no such number.
+fn series_of(name: &str) -> Option<&str> {
+    let prefix = name.trim_end_matches(|letter: char| letter.is_ascii_digit());
+    (prefix != name).then_some(prefix)
+}
+
+fn unknown_name(name: &str, similar_group: &str) -> Refusal {
+    let hint = format!("did you mean the group {similar_group}? If {name} is a node, define it first");
+    Refusal::new(ErrorCode::BadData, format!("{name} is neither a node nor a group"), hint)
 }
 
 impl CoreView<'_> {
