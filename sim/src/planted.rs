@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use anyhow::{Context, ensure};
-use collective_types::planted::{Bug, Planted};
+use collective_types::planted::{Planted, PlantedBug};
 
 use crate::check::Rule;
 use crate::cpu_time::Spent;
@@ -16,7 +16,7 @@ use crate::scenario::{Scenario, find, scenarios};
 /// How to find a bug.
 #[derive(Clone, Debug)]
 pub(crate) struct Find {
-    bug: Bug,
+    bug: PlantedBug,
     /// A scenario of the library, or one of [`DIRECTED`].
     scenario: &'static str,
     /// The seeds of which at least one must find it.
@@ -29,7 +29,7 @@ pub(crate) struct Find {
 type Clean = BTreeMap<(&'static str, u64), bool>;
 
 impl Find {
-    const fn new(bug: Bug, scenario: &'static str, seeds: Range<u64>, seed: u64) -> Self {
+    const fn new(bug: PlantedBug, scenario: &'static str, seeds: Range<u64>, seed: u64) -> Self {
         Self { bug, scenario, seeds, seed }
     }
 
@@ -48,7 +48,7 @@ impl Find {
 }
 
 /// Runs a scenario at the level that has the code of a bug; `None` if it cannot run there.
-fn run_for(bug: Bug, scenario: &Scenario, seed: u64) -> Option<Report> {
+fn run_for(bug: PlantedBug, scenario: &Scenario, seed: u64) -> Option<Report> {
     if quic::BELOW_THE_CORE.contains(&bug) {
         quic::play(scenario, None, seed, false).ok()
     } else {
@@ -56,13 +56,13 @@ fn run_for(bug: Bug, scenario: &Scenario, seed: u64) -> Option<Report> {
     }
 }
 
-fn is_clean(bug: Bug, sound: &Scenario, seed: u64) -> bool {
+fn is_clean(bug: PlantedBug, sound: &Scenario, seed: u64) -> bool {
     run_for(bug, sound, seed).is_some_and(|report| report.exit == 0)
 }
 
 /// Returns the first seed that shows a violation with the bug and none without it, and the violation.
 fn first_that_finds(
-    bug: Bug,
+    bug: PlantedBug,
     sound: &Scenario,
     mut seeds: impl Iterator<Item = u64>,
     mut is_clean: impl FnMut(u64) -> bool,
@@ -105,7 +105,7 @@ pub(crate) fn look_again(only: Option<&str>) -> anyhow::Result<u8> {
 /// # Errors
 /// Fails if there is no such bug or scenario.
 pub(crate) fn search(bug: &str, scenario: &str, (from, to): (u64, u64), budget_s: u64) -> anyhow::Result<u8> {
-    let named = Bug::ALL.iter().find(|named| named.name() == bug).context("there is no such bug")?;
+    let named = PlantedBug::ALL.iter().find(|named| named.name() == bug).context("there is no such bug")?;
     let sound = of_name(scenario)?;
     let spent = Spent::new();
     let seeds = (from..to).take_while(|_| spent.seconds() <= budget_s as f64);
@@ -141,87 +141,87 @@ const COMMANDS: &[(&str, &str)] = &scenarios! { "consistency": "no-faults" "full
 ///
 /// R7 is missing, because it has no visible effect while R2 waits. The model checker shows why it is needed.
 const TABLE: &[Find] = &[
-    Find::new(Bug::AnswersBeforeSaved, "unsaved-promises", 0..10, 0),
-    Find::new(Bug::OwnRosterFirst, "half-told", 0..15, 0),
-    Find::new(Bug::HalfDecides, "lonely-decision", 0..10, 0),
-    Find::new(Bug::VotesMoveAtOnce, "votes-in-a-row", 0..10, 0),
-    Find::new(Bug::LearnersVoteAtOnce, "joiner-dies", 0..10, 0),
-    Find::new(Bug::SharedClaims, "random", 0..40, 4),
-    Find::new(Bug::ManySessions, "two-machines", 0..15, 0),
-    Find::new(Bug::OldEpochGranted, "slow-to-learn", 0..10, 0),
-    Find::new(Bug::HalfIsQuorum, "random", 0..20, 0),
-    Find::new(Bug::NoMargin, "random", 0..20, 0),
-    Find::new(Bug::CountedFromAnswer, "random", 0..20, 0),
-    Find::new(Bug::UnconfirmedClaims, "random", 0..20, 2),
-    Find::new(Bug::ActingIsCached, "pause", 0..10, 0),
-    Find::new(Bug::NoQuietStart, "forgetful", 0..10, 0),
-    Find::new(Bug::RemovedGoesOn, "deleted-while-away", 0..10, 0),
-    Find::new(Bug::NoAmnesiaGuard, "old-disk", 0..40, 8),
-    Find::new(Bug::NoBackOff, "rush", 0..15, 3),
-    Find::new(Bug::EpochBeforeGeneration, "left-behind", 0..10, 0),
-    Find::new(Bug::SeatWithoutResync, "returning", 0..15, 0),
-    Find::new(Bug::VotesLeaveWritesBehind, "votes-and-writes", 0..10, 0),
-    Find::new(Bug::LaterWriteHidden, "full-disk", 0..10, 0),
-    Find::new(Bug::BarrierFailsOpen, "full-disk", 0..10, 0),
-    Find::new(Bug::NoWriteLock, "no-faults", 0..10, 0),
-    Find::new(Bug::UndoUnchecked, "no-faults", 0..10, 0),
-    Find::new(Bug::LateWriteWins, "unconfirmed-write", 0..10, 0),
-    Find::new(Bug::ClockForgotten, "fast-clock-once", 0..10, 0),
-    Find::new(Bug::ClockForgotten, "site-clock-set-back", 0..10, 0),
-    Find::new(Bug::LeaseByName, "renamed-unheard", 0..10, 0),
-    Find::new(Bug::OldNameWins, "write-under-old-name", 0..10, 0),
-    Find::new(Bug::NameUnchecked, "name-overruled", 0..10, 0),
-    Find::new(Bug::RivalsIgnored, "name-used-twice", 0..10, 0),
-    Find::new(Bug::PlannedInLoop, "large-commands", 0..1, 0),
-    Find::new(Bug::ServicesOverlap, "services", 0..10, 0),
-    Find::new(Bug::ShortWaitsAtOnce, "shortened-lease", 0..10, 0),
-    Find::new(Bug::FormerTimingDroppedEarly, "shortened-lease", 0..10, 0),
-    Find::new(Bug::ReservationUnheard, "reservations", 0..10, 4),
-    Find::new(Bug::ChangesOverlap, "reservations", 0..10, 0),
-    Find::new(Bug::AckedOnOneDisk, "random", 0..10, 0),
-    Find::new(Bug::AckedOnReceipt, "random", 0..10, 0),
-    Find::new(Bug::MajorityOfTheLinked, "random", 0..20, 3),
-    Find::new(Bug::UnchangedIsHeld, "said-again", 0..10, 0),
-    Find::new(Bug::StoredButRefused, "random", 0..20, 0),
-    Find::new(Bug::ShrinkingQuorum, "random", 0..10, 0),
-    Find::new(Bug::NoResync, "random", 0..20, 0),
-    Find::new(Bug::RemovedAuthorsRefused, "random", 0..20, 1),
-    Find::new(Bug::RequestsInAnyOrder, "overtaken", 0..10, 2),
-    Find::new(Bug::IncarnationTooEarly, "random", 0..20, 0),
-    Find::new(Bug::RosterNotStored, "random", 0..20, 0),
-    Find::new(Bug::AcceptedLeftOpen, "decided-unheard", 0..10, 1),
-    Find::new(Bug::GoneUntold, "two-part", 0..20, 11),
-    Find::new(Bug::BadCandidateStops, "bad-candidate", 0..10, 0),
-    Find::new(Bug::PassedOverForGood, "released-unseen", 0..10, 0),
-    Find::new(Bug::NotSticky, "manager-returns", 0..10, 0),
-    Find::new(Bug::RacedAfterPowerCut, "link-cut", 0..10, 1),
-    Find::new(Bug::DeadStayAvailable, "random", 0..20, 5),
-    Find::new(Bug::DeferredForgotten, "random", 0..10, 0),
-    Find::new(Bug::TermsUsedAgain, "random", 0..10, 0),
-    Find::new(Bug::LyingDisk, "random", 0..10, 0),
-    Find::new(Bug::UnknownRefused, "rolling-upgrade", 0..10, 0),
-    Find::new(Bug::NewerIsNoPeer, "rolling-upgrade", 0..10, 0),
-    Find::new(Bug::SiteMovesAtOnce, "site-manager-away", 0..10, 0),
-    Find::new(Bug::SiteMovesWithoutData, "site-behind", 0..10, 0),
-    Find::new(Bug::JointPhaseSkipped, "site-cancelled", 0..10, 0),
-    Find::new(Bug::HalfOfSiteSuffices, "site-pair", 0..10, 0),
-    Find::new(Bug::SiteNotAwaited, "site-partitioned", 0..10, 0),
-    Find::new(Bug::SiteNotLocked, "site-two-writers", 0..10, 0),
-    Find::new(Bug::SitesTakeCollectiveLock, "site-fault-stays-there", 0..10, 0),
-    Find::new(Bug::DependentCommandsShareTurn, "one-turn", 0..10, 0),
-    Find::new(Bug::OutsidersManageSite, "site-partitioned", 0..10, 0),
-    Find::new(Bug::ArmedAfterRecovery, "deployed-before-recovery", 0..10, 0),
-    Find::new(Bug::ArmedRecordWins, "deployed-unconfirmed", 0..10, 0),
-    Find::new(Bug::ReservedIsInstalled, "deployed-unconfirmed", 0..10, 0),
-    Find::new(Bug::JobStepsRepeated, "job-failovers", 0..10, 0),
-    Find::new(Bug::JobPaceForgotten, "job-failovers", 0..10, 0),
-    Find::new(Bug::StoppedJobGoesOn, "job-failovers", 0..10, 0),
-    Find::new(Bug::BegunNodesDropped, "job-failovers", 0..10, 0),
-    Find::new(Bug::BootNotAwaited, "rollouts", 0..10, 1),
-    Find::new(Bug::VersionSpreads, "rollouts", 0..10, 2),
-    Find::new(Bug::QueuedNodesGoOn, "rollouts", 0..10, 2),
-    Find::new(Bug::JobChangesVersion, "rollouts", 0..10, 5),
-    Find::new(Bug::NoTurns, "two-networks", 0..15, 0),
+    Find::new(PlantedBug::AnswersBeforeSaved, "unsaved-promises", 0..10, 0),
+    Find::new(PlantedBug::OwnRosterFirst, "half-told", 0..15, 0),
+    Find::new(PlantedBug::HalfDecides, "lonely-decision", 0..10, 0),
+    Find::new(PlantedBug::VotesMoveAtOnce, "votes-in-a-row", 0..10, 0),
+    Find::new(PlantedBug::LearnersVoteAtOnce, "joiner-dies", 0..10, 0),
+    Find::new(PlantedBug::SharedClaims, "random", 0..40, 4),
+    Find::new(PlantedBug::ManySessions, "two-machines", 0..15, 0),
+    Find::new(PlantedBug::OldEpochGranted, "slow-to-learn", 0..10, 0),
+    Find::new(PlantedBug::HalfIsQuorum, "random", 0..20, 0),
+    Find::new(PlantedBug::NoMargin, "random", 0..20, 0),
+    Find::new(PlantedBug::CountedFromAnswer, "random", 0..20, 0),
+    Find::new(PlantedBug::UnconfirmedClaims, "random", 0..20, 2),
+    Find::new(PlantedBug::ActingIsCached, "pause", 0..10, 0),
+    Find::new(PlantedBug::NoQuietStart, "forgetful", 0..10, 0),
+    Find::new(PlantedBug::RemovedGoesOn, "deleted-while-away", 0..10, 0),
+    Find::new(PlantedBug::NoAmnesiaGuard, "old-disk", 0..40, 8),
+    Find::new(PlantedBug::NoBackOff, "rush", 0..15, 3),
+    Find::new(PlantedBug::EpochBeforeGeneration, "left-behind", 0..10, 0),
+    Find::new(PlantedBug::SeatWithoutResync, "returning", 0..15, 0),
+    Find::new(PlantedBug::VotesLeaveWritesBehind, "votes-and-writes", 0..10, 0),
+    Find::new(PlantedBug::LaterWriteHidden, "full-disk", 0..10, 0),
+    Find::new(PlantedBug::BarrierFailsOpen, "full-disk", 0..10, 0),
+    Find::new(PlantedBug::NoWriteLock, "no-faults", 0..10, 0),
+    Find::new(PlantedBug::UndoUnchecked, "no-faults", 0..10, 0),
+    Find::new(PlantedBug::LateWriteWins, "unconfirmed-write", 0..10, 0),
+    Find::new(PlantedBug::ClockForgotten, "fast-clock-once", 0..10, 0),
+    Find::new(PlantedBug::ClockForgotten, "site-clock-set-back", 0..10, 0),
+    Find::new(PlantedBug::LeaseByName, "renamed-unheard", 0..10, 0),
+    Find::new(PlantedBug::OldNameWins, "write-under-old-name", 0..10, 0),
+    Find::new(PlantedBug::NameUnchecked, "name-overruled", 0..10, 0),
+    Find::new(PlantedBug::RivalsIgnored, "name-used-twice", 0..10, 0),
+    Find::new(PlantedBug::PlannedInLoop, "large-commands", 0..1, 0),
+    Find::new(PlantedBug::ServicesOverlap, "services", 0..10, 0),
+    Find::new(PlantedBug::ShortWaitsAtOnce, "shortened-lease", 0..10, 0),
+    Find::new(PlantedBug::FormerTimingDroppedEarly, "shortened-lease", 0..10, 0),
+    Find::new(PlantedBug::ReservationUnheard, "reservations", 0..10, 4),
+    Find::new(PlantedBug::ChangesOverlap, "reservations", 0..10, 0),
+    Find::new(PlantedBug::AckedOnOneDisk, "random", 0..10, 0),
+    Find::new(PlantedBug::AckedOnReceipt, "random", 0..10, 0),
+    Find::new(PlantedBug::MajorityOfTheLinked, "random", 0..20, 3),
+    Find::new(PlantedBug::UnchangedIsHeld, "said-again", 0..10, 0),
+    Find::new(PlantedBug::StoredButRefused, "random", 0..20, 0),
+    Find::new(PlantedBug::ShrinkingQuorum, "random", 0..10, 0),
+    Find::new(PlantedBug::NoResync, "random", 0..20, 0),
+    Find::new(PlantedBug::RemovedAuthorsRefused, "random", 0..20, 1),
+    Find::new(PlantedBug::RequestsInAnyOrder, "overtaken", 0..10, 2),
+    Find::new(PlantedBug::IncarnationTooEarly, "random", 0..20, 0),
+    Find::new(PlantedBug::RosterNotStored, "random", 0..20, 0),
+    Find::new(PlantedBug::AcceptedLeftOpen, "decided-unheard", 0..10, 1),
+    Find::new(PlantedBug::GoneUntold, "two-part", 0..20, 11),
+    Find::new(PlantedBug::BadCandidateStops, "bad-candidate", 0..10, 0),
+    Find::new(PlantedBug::PassedOverForGood, "released-unseen", 0..10, 0),
+    Find::new(PlantedBug::NotSticky, "manager-returns", 0..10, 0),
+    Find::new(PlantedBug::RacedAfterPowerCut, "link-cut", 0..10, 1),
+    Find::new(PlantedBug::DeadStayAvailable, "random", 0..20, 5),
+    Find::new(PlantedBug::DeferredForgotten, "random", 0..10, 0),
+    Find::new(PlantedBug::TermsUsedAgain, "random", 0..10, 0),
+    Find::new(PlantedBug::LyingDisk, "random", 0..10, 0),
+    Find::new(PlantedBug::UnknownRefused, "rolling-upgrade", 0..10, 0),
+    Find::new(PlantedBug::NewerIsNoPeer, "rolling-upgrade", 0..10, 0),
+    Find::new(PlantedBug::SiteMovesAtOnce, "site-manager-away", 0..10, 0),
+    Find::new(PlantedBug::SiteMovesWithoutData, "site-behind", 0..10, 0),
+    Find::new(PlantedBug::JointPhaseSkipped, "site-cancelled", 0..10, 0),
+    Find::new(PlantedBug::HalfOfSiteSuffices, "site-pair", 0..10, 0),
+    Find::new(PlantedBug::SiteNotAwaited, "site-partitioned", 0..10, 0),
+    Find::new(PlantedBug::SiteNotLocked, "site-two-writers", 0..10, 0),
+    Find::new(PlantedBug::SitesTakeCollectiveLock, "site-fault-stays-there", 0..10, 0),
+    Find::new(PlantedBug::DependentCommandsShareTurn, "one-turn", 0..10, 0),
+    Find::new(PlantedBug::OutsidersManageSite, "site-partitioned", 0..10, 0),
+    Find::new(PlantedBug::ArmedAfterRecovery, "deployed-before-recovery", 0..10, 0),
+    Find::new(PlantedBug::ArmedRecordWins, "deployed-unconfirmed", 0..10, 0),
+    Find::new(PlantedBug::ReservedIsInstalled, "deployed-unconfirmed", 0..10, 0),
+    Find::new(PlantedBug::JobStepsRepeated, "job-failovers", 0..10, 0),
+    Find::new(PlantedBug::JobPaceForgotten, "job-failovers", 0..10, 0),
+    Find::new(PlantedBug::StoppedJobGoesOn, "job-failovers", 0..10, 0),
+    Find::new(PlantedBug::BegunNodesDropped, "job-failovers", 0..10, 0),
+    Find::new(PlantedBug::BootNotAwaited, "rollouts", 0..10, 1),
+    Find::new(PlantedBug::VersionSpreads, "rollouts", 0..10, 2),
+    Find::new(PlantedBug::QueuedNodesGoOn, "rollouts", 0..10, 2),
+    Find::new(PlantedBug::JobChangesVersion, "rollouts", 0..10, 5),
+    Find::new(PlantedBug::NoTurns, "two-networks", 0..15, 0),
 ];
 
 #[cfg(test)]
@@ -243,8 +243,8 @@ mod tests {
 
     #[test]
     fn every_bug_but_one_is_in_the_table() {
-        let missing: Vec<_> = Bug::ALL.iter().filter(|bug| TABLE.iter().all(|find| find.bug != **bug)).collect();
-        assert_eq!(missing, [&Bug::NoSettling], "R7 cannot be seen while R2 waits");
+        let missing: Vec<_> = PlantedBug::ALL.iter().filter(|bug| TABLE.iter().all(|find| find.bug != **bug)).collect();
+        assert_eq!(missing, [&PlantedBug::NoSettling], "R7 cannot be seen while R2 waits");
         for rule in (1..=12).filter(|rule| ![7, 11].contains(rule)) {
             let is_of_rule = |find: &Find| find.bug.name().starts_with(&format!("R{rule}-"));
             assert!(TABLE.iter().any(is_of_rule), "R{rule}");

@@ -9,7 +9,7 @@ use clap::Args;
 use collective_api::Request;
 use collective_config::Profile;
 use collective_types::name::{NodeName, SiteName};
-use collective_types::planted::Bug;
+use collective_types::planted::PlantedBug;
 use collective_types::roster::Timing;
 use serde::{Deserialize, Serialize};
 
@@ -163,7 +163,7 @@ pub(crate) struct Expect {
     pub(crate) violates: Option<Rule>,
     /// A bug to plant, to verify that the checkers find it.
     #[serde(with = "As::<Option<Planted>>")]
-    pub(crate) planted: Option<Bug>,
+    pub(crate) planted: Option<PlantedBug>,
 }
 
 impl Default for Mesh {
@@ -221,7 +221,7 @@ impl Scenario {
     }
 
     /// Returns the same scenario with a bug planted.
-    pub(crate) fn with_bug(&self, bug: Bug) -> Self {
+    pub(crate) fn with_bug(&self, bug: PlantedBug) -> Self {
         Self { expect: Expect { planted: Some(bug), ..self.expect.clone() }, ..self.clone() }
     }
 
@@ -515,7 +515,7 @@ mod tests {
         let mut honest = three(&format!("{}{}{}{power}", slow(0), slow(1), slow(2)));
         honest.workload.every_ms = 100;
         assert_eq!(first_violation(&honest, 2), None);
-        let planted = honest.with_bug(Bug::LyingDisk);
+        let planted = honest.with_bug(PlantedBug::LyingDisk);
         assert_eq!(first_violation(&planted, 2).map(Rule::exit), Some(2), "a broken promise, or a lost write");
     }
 

@@ -183,7 +183,7 @@ fn plainer(kind: &Kind) -> Vec<Kind> {
 
 #[cfg(test)]
 mod tests {
-    use collective_types::planted::Bug;
+    use collective_types::planted::PlantedBug;
 
     use super::*;
     use crate::scenario::find;
@@ -205,7 +205,7 @@ mod tests {
         for (number, fault) in faults.iter_mut().enumerate() {
             fault.number = number as u64;
         }
-        let scenario = Scenario { faults, ..Scenario::new("noise", 3) }.with_bug(Bug::NoQuietStart);
+        let scenario = Scenario { faults, ..Scenario::new("noise", 3) }.with_bug(PlantedBug::NoQuietStart);
         let (seed, rule) =
             (0..9).find_map(|seed| Some((seed, run(&scenario, seed, false).first?))).expect("a seed that fails");
         let (shrunk, _) = shrink(&scenario, seed, rule, Duration::from_secs(30));

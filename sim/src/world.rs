@@ -23,7 +23,7 @@ use collective_api::Standing;
 use collective_core::event::{Event, InvocationId, JoinId, RequestId};
 use collective_protocols::message::Channel;
 use collective_types::identity::{ClusterId, Fingerprint};
-use collective_types::planted::Bug;
+use collective_types::planted::PlantedBug;
 use derive_more::{Deref, DerefMut};
 
 use crate::disk::Disk;
@@ -241,7 +241,7 @@ impl World {
                 if self.sites[at].life == life && self.sites[at].is_up() && !self.refuses_saves(at) {
                     let tickets = self.sites[at].disk.complete();
                     self.sync(at);
-                    if !self.planted.has(Bug::LyingDisk) {
+                    if !self.planted.contains(PlantedBug::LyingDisk) {
                         self.handle(at, Event::Saved { tickets });
                     }
                 }

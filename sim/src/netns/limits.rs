@@ -1,7 +1,7 @@
 //! Rejects scenario features that level `netns` cannot run, with their position in the scenario file.
 
 use anyhow::bail;
-use collective_types::planted::{Bug, Planted};
+use collective_types::planted::{Planted, PlantedBug};
 
 use super::ports::Between;
 use crate::fault::Fault;
@@ -23,7 +23,7 @@ const MISSING: [(&str, &str); 10] = [
 ];
 
 /// Bugs in parts that the simulator replaces, so that a real daemon cannot have them.
-const SIMULATED: [Bug; 2] = [Bug::LyingDisk, Bug::UnknownRefused];
+const SIMULATED: [PlantedBug; 2] = [PlantedBug::LyingDisk, PlantedBug::UnknownRefused];
 
 /// Faults that a bridge cannot cause, since its rules can only drop packets.
 const MORE_THAN_DROPPED: [&str; 8] = ["jam", "delay", "jitter", "reorder", "duplicate", "corrupt", "bandwidth", "mtu"];

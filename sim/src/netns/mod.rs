@@ -22,7 +22,7 @@ use anyhow::{Context, anyhow, bail, ensure};
 use collective_config::DaemonArgs;
 use collective_daemon::Options;
 use collective_daemon::actions::now;
-use collective_types::planted::{Bug, Planted};
+use collective_types::planted::{Planted, PlantedBug};
 use ring::digest;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -113,9 +113,9 @@ fn daemon_in(directory: Option<&Path>, this: &Path) -> anyhow::Result<PathBuf> {
     Ok(std::path::absolute(daemon)?)
 }
 
-fn bug_to_plant(name: &str) -> anyhow::Result<Bug> {
+fn bug_to_plant(name: &str) -> anyhow::Result<PlantedBug> {
     ensure!(Planted::POSSIBLE, "a release build plants no bugs; build it with `--features planted`");
-    let known = Bug::ALL.iter().copied().find(|bug| bug.name() == name);
+    let known = PlantedBug::ALL.iter().copied().find(|bug| bug.name() == name);
     known.with_context(|| format!("there is no bug {name} to plant; `collective-sim selftest` names them"))
 }
 
@@ -128,7 +128,7 @@ pub(crate) fn planted(bug: &str, guard: PathBuf, daemon: DaemonArgs) -> anyhow::
     let (config, _) = daemon.load(std::env::vars().collect())?;
     let options = Options { guard: Some(guard), ..Options::default() };
     // The daemon runs in this thread.
-    Planted::one(bug).in_thread();
+    Planted::only(bug).in_thread();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(collective_daemon::run(config, options))
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use collective_types::planted::Bug;
+use collective_types::planted::PlantedBug;
 use serde::de::{Error, SeqAccess, Unexpected, Visitor};
 use serde::{Deserializer, Serialize, Serializer};
 use toml::Value;
@@ -114,10 +114,10 @@ texts! {
         },
         |member| names::name(*member);
     /// A bug to plant.
-    Planted is Bug: "the name of a bug",
+    Planted is PlantedBug: "the name of a bug",
         |text| {
-            let names = || Bug::ALL.iter().map(|bug| format!("`{}`", bug.name())).collect::<Vec<_>>().join(", ");
-            let bug = Bug::ALL.iter().copied().find(|bug| bug.name() == text);
+            let names = || PlantedBug::ALL.iter().map(|bug| format!("`{}`", bug.name())).collect::<Vec<_>>().join(", ");
+            let bug = PlantedBug::ALL.iter().copied().find(|bug| bug.name() == text);
             bug.ok_or_else(|| format!("unknown bug `{text}`, expected one of {}", names()))
         },
         |bug| bug.name().to_owned();

@@ -23,7 +23,7 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use anyhow::{Context as _, bail};
-use collective_types::planted::{Bug, Planted};
+use collective_types::planted::{Planted, PlantedBug};
 
 use crate::check::Rule;
 use crate::mix::{Mix, Purpose};
@@ -36,7 +36,7 @@ use handshakes::HandshakeTest;
 use platform::Simulated;
 
 /// The bugs that are planted at this level, because level `core` does not run their code.
-pub(crate) const BELOW_THE_CORE: [Bug; 1] = [Bug::NoTurns];
+pub(crate) const BELOW_THE_CORE: [PlantedBug; 1] = [PlantedBug::NoTurns];
 
 /// The first panic in any task.
 static PANIC: Mutex<Option<String>> = Mutex::new(None);
@@ -65,7 +65,7 @@ pub(crate) fn play(
     let scenario = at_this_level(scenario, seed)?;
     // A new thread, whose random numbers are seeded from the start.
     let thread = std::thread::Builder::new().name("simulation".into()).spawn(move || {
-        scenario.expect.planted.map(Planted::one).unwrap_or_default().in_thread();
+        scenario.expect.planted.map(Planted::only).unwrap_or_default().in_thread();
         let mix = Mix::new(seed);
         entropy::seed_thread(mix.bytes(Purpose::Entropy, u64::MAX));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;

@@ -142,7 +142,7 @@ impl Run {
             usual: scenario.net,
             fsync: scenario.disk.fsync,
             active: Active::without(&scenario.mesh.unlinked),
-            planted: scenario.expect.planted.map(Planted::one).unwrap_or_default(),
+            planted: scenario.expect.planted.map(Planted::only).unwrap_or_default(),
             watched: vec![Watched::default(); scenario.machines()],
             held: vec![Held::default(); scenario.machines()],
             has_renames: requests.clone().any(|what| matches!(what, What::Rename { .. })),

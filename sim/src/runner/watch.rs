@@ -9,7 +9,7 @@ use collective_db::{Documents, Entity};
 use collective_protocols::lease::{LeaseAck, Verdict};
 use collective_types::identity::{Fingerprint, MemberId};
 use collective_types::name::{MemberName, NodeName};
-use collective_types::planted::Bug;
+use collective_types::planted::PlantedBug;
 use collective_types::roster::Roster;
 use collective_types::time::Instant;
 
@@ -114,7 +114,7 @@ impl Run {
             // A member that joins again starts with an empty database.
             self.histories.forget_member(at);
         }
-        let is_cached = self.planted.has(Bug::ActingIsCached);
+        let is_cached = self.planted.contains(PlantedBug::ActingIsCached);
         // A planted bug may concern single nodes, so only thousands of them are looked at together.
         let of_all = if self.nodes.len() > FEW_NODES { view.acts_for_all_until() } else { None };
         let until = |node: &NodeName| if is_cached { Some(FOREVER) } else { of_all.or_else(|| view.acts_until(node)) };

@@ -10,7 +10,7 @@ use collective_protocols::message::Message;
 use collective_protocols::record::Record;
 use collective_protocols::sync::SyncMessage;
 use collective_types::identity::Fingerprint;
-use collective_types::planted::Bug;
+use collective_types::planted::PlantedBug;
 use collective_types::time::Instant;
 
 use super::{Due, World, budget, words};
@@ -326,7 +326,7 @@ impl World {
         let site = &mut self.sites[at];
         let records = records.into_iter().map(|record| site.release.stored(record));
         site.disk.submit(ticket, records.collect());
-        if self.planted.has(Bug::LyingDisk) {
+        if self.planted.contains(PlantedBug::LyingDisk) {
             self.handle_later(0, at, Event::Saved { tickets: vec![ticket] });
         }
         self.sync(at);

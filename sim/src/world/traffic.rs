@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use collective_core::event::Event;
 use collective_protocols::message::{Channel, DATAGRAM_BYTES_MAX, Delivery, Message, MessageError};
 use collective_types::identity::Fingerprint;
-use collective_types::planted::Bug;
+use collective_types::planted::PlantedBug;
 
 use super::{Due, World};
 use crate::check::Rule;
@@ -156,7 +156,8 @@ impl World {
         // The bytes of the frame were hashed when it was sent.
         let of = [from as u32, channel as u32, frame.len() as u32].map(u32::to_le_bytes);
         self.trace(to, b"frame", of.as_flattened());
-        let is_known = |message: &Message| !self.planted.has(Bug::UnknownRefused) || message.encode() == frame;
+        let is_known =
+            |message: &Message| !self.planted.contains(PlantedBug::UnknownRefused) || message.encode() == frame;
         let read = Message::decode(channel, frame).and_then(|message| match is_known(&message) {
             true => Ok(message),
             false => Err(MessageError::Malformed("a field that is not known".to_owned())),

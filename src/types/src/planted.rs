@@ -15,15 +15,16 @@ thread_local! {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Planted(u128);
 
-macro_rules! bugs {
-    ($($(#[doc = $doc:literal])* $bug:ident = $name:literal),* $(,)?) => {
-        /// A safety rule that is switched off, or a mistake known from other systems.
+/// Declares an enum of bugs.
+macro_rules! bug_enum {
+    ($(#[$attribute:meta])* $type:ident: $($(#[doc = $doc:literal])* $bug:ident = $name:literal,)*) => {
+        $(#[$attribute])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum Bug {
+        pub enum $type {
             $($(#[doc = $doc])* $bug),*
         }
 
-        impl Bug {
+        impl $type {
             /// Every bug.
             pub const ALL: &[Self] = &[$(Self::$bug),*];
 
@@ -43,13 +44,30 @@ macro_rules! bugs {
 
             /// Returns whether the members of this thread have the bug; never in a release build.
             pub fn is_planted(self) -> bool {
-                Planted::POSSIBLE && Planted(IN_THREAD.get()).has(self)
+                Planted::POSSIBLE && Planted(IN_THREAD.get()).has_number(self as u32)
             }
         }
     };
 }
 
+/// Declares both enums. `Bug` was released as exhaustive, so it cannot grow. A bug has the same number in both.
+macro_rules! bugs {
+    ([$($released:tt)*] $($later:tt)*) => {
+        bug_enum! {
+            /// The planted bugs of release 0.5: a safety rule that is switched off, or a mistake known from other systems.
+            Bug: $($released)*
+        }
+        bug_enum! {
+            /// Any bug that the simulator can plant.
+            #[doc(hidden)]
+            #[non_exhaustive]
+            PlantedBug: $($released)* $($later)*
+        }
+    };
+}
+
 bugs! {
+    [
     /// R1: a voter answers a proposer before its record is durable.
     AnswersBeforeSaved = "R1-durable",
     /// R1: a proposer continues with its own roster, whatever was accepted before.
@@ -204,6 +222,8 @@ bugs! {
     ArmedRecordWins = "armed-record-wins",
     /// A node gets its installer although somebody else has reserved it since.
     ReservedIsInstalled = "reserved-is-installed",
+    ]
+    // Add new bugs at the end.
     /// A rollout takes a reset that the BMC has accepted for a new boot.
     BootNotAwaited = "boot-not-awaited",
     /// Nodes that wait in a manager's queue begin although their job has stopped.
@@ -223,6 +243,12 @@ impl Planted {
         Self(1 << bug as u64)
     }
 
+    /// Like [`Self::one`], for any bug.
+    #[doc(hidden)]
+    pub const fn only(bug: PlantedBug) -> Self {
+        Self(1 << bug as u64)
+    }
+
     /// Plants these bugs, and no others, in the members that run in this thread from now on.
     pub fn in_thread(self) {
         IN_THREAD.set(self.0);
@@ -230,7 +256,17 @@ impl Planted {
 
     /// Returns whether the set contains a bug; never in a release build.
     pub const fn has(self, bug: Bug) -> bool {
-        Self::POSSIBLE && self.0 & 1 << bug as u64 != 0
+        self.has_number(bug as u32)
+    }
+
+    /// Like [`Self::has`], for any bug.
+    #[doc(hidden)]
+    pub const fn contains(self, bug: PlantedBug) -> bool {
+        self.has_number(bug as u32)
+    }
+
+    const fn has_number(self, number: u32) -> bool {
+        Self::POSSIBLE && self.0 & 1 << number != 0
     }
 }
 
@@ -240,15 +276,24 @@ mod tests {
 
     #[test]
     fn what_is_planted_is_there_and_nothing_else() {
-        for (number, bug) in Bug::ALL.iter().enumerate() {
+        for (number, bug) in PlantedBug::ALL.iter().enumerate() {
             assert_eq!(*bug as usize, number);
-            assert!(Bug::ALL.iter().all(|other| Planted::one(*bug).has(*other) == (bug == other)));
-            assert!(!Planted::default().has(*bug));
+            assert!(PlantedBug::ALL.iter().all(|other| Planted::only(*bug).contains(*other) == (bug == other)));
+            assert!(!Planted::default().contains(*bug));
             assert!(bug.about().ends_with('.'), "{}", bug.name());
-            Planted::one(*bug).in_thread();
-            assert!(Bug::ALL.iter().all(|other| other.is_planted() == (bug == other)));
+            Planted::only(*bug).in_thread();
+            assert!(PlantedBug::ALL.iter().all(|other| other.is_planted() == (bug == other)));
         }
         Planted::default().in_thread();
-        assert!(Bug::ALL.len() <= 128);
+        assert!(PlantedBug::ALL.len() <= 128);
+    }
+
+    #[test]
+    fn the_released_enum_is_closed_and_plants_the_same_bugs() {
+        assert_eq!(Bug::ALL.last(), Some(&Bug::ReservedIsInstalled));
+        for (released, bug) in Bug::ALL.iter().zip(PlantedBug::ALL) {
+            assert_eq!(released.name(), bug.name());
+            assert!(Planted::one(*released).contains(*bug) && Planted::only(*bug).has(*released));
+        }
     }
 }

@@ -4,11 +4,11 @@
 //! shows which rule demands the check (docs/architecture.md lists the rules R1 to R20). The simulator can disable each
 //! safeguard to show what it prevents; see [`planted`](crate::planted).
 
-use crate::planted::Bug;
+use crate::planted::PlantedBug;
 
 /// One safeguard. It is in force unless the simulator planted the bug that it prevents.
 #[derive(Clone, Copy, Debug)]
-pub struct Safeguard(Bug);
+pub struct Safeguard(PlantedBug);
 
 impl Safeguard {
     /// Returns whether a required condition holds.
@@ -32,7 +32,7 @@ impl Safeguard {
 
 macro_rules! safeguards {
     ($($(#[doc = $doc:literal])* $name:ident = $bug:ident),* $(,)?) => {
-        $($(#[doc = $doc])* pub const $name: Safeguard = Safeguard(Bug::$bug);)*
+        $($(#[doc = $doc])* pub const $name: Safeguard = Safeguard(PlantedBug::$bug);)*
     };
 }
 

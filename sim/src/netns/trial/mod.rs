@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use collective_types::planted::Bug;
+use collective_types::planted::PlantedBug;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::daemon_in;
@@ -87,7 +87,7 @@ pub(crate) fn run(trial: &Trial) -> anyhow::Result<u8> {
         }
         None => home.tempdir()?,
     };
-    let planted = trial.planted.as_deref().map(super::bug_to_plant).transpose()?.map(Bug::name);
+    let planted = trial.planted.as_deref().map(super::bug_to_plant).transpose()?.map(PlantedBug::name);
     let setup = Setup { daemon, marker, planted, profile: "lan".to_owned(), home: home.path().to_owned() };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let code = runtime.block_on(perform(trial, &setup))?;

@@ -6,7 +6,7 @@ use collective_api::{ErrorCode, Refusal, Response};
 use collective_protocols::message::{Hello, Message, WIRE_MAX};
 use collective_protocols::record::Record;
 use collective_protocols::sync::SyncMessage;
-use collective_types::planted::{Bug, Planted};
+use collective_types::planted::{Planted, PlantedBug};
 
 use crate::context::AfterSave;
 use crate::core::Core;
@@ -16,11 +16,13 @@ use crate::view::CoreView;
 /// Applies the planted bugs to an event. An event that must be ignored becomes a wake-up.
 pub(super) fn inject_event_bugs(view: CoreView<'_>, event: Event) -> Event {
     match event {
-        Event::Removed { .. } if Bug::RemovedGoesOn.is_planted() => Event::Wake,
-        Event::Request { .. } if Bug::DeferredForgotten.is_planted() && view.leases.changing_over.is_some() => {
+        Event::Removed { .. } if PlantedBug::RemovedGoesOn.is_planted() => Event::Wake,
+        Event::Request { .. } if PlantedBug::DeferredForgotten.is_planted() && view.leases.changing_over.is_some() => {
             Event::Wake
         }
-        Event::LinkUp { peer, address, hello } if hello.wire_max > WIRE_MAX && Bug::NewerIsNoPeer.is_planted() => {
+        Event::LinkUp { peer, address, hello }
+            if hello.wire_max > WIRE_MAX && PlantedBug::NewerIsNoPeer.is_planted() =>
+        {
             Event::LinkUp { peer, address, hello: Hello { wire_min: hello.wire_max, ..hello } }
         }
         event => event,
@@ -33,27 +35,28 @@ impl Core {
         if !Planted::POSSIBLE {
             return;
         }
-        if Bug::AcceptedLeftOpen.is_planted() {
+        if PlantedBug::AcceptedLeftOpen.is_planted() {
             self.membership.left_open = None;
         }
-        if Bug::NoResync.is_planted() {
+        if PlantedBug::NoResync.is_planted() {
             self.data.comparisons.with.values_mut().for_each(|comparison| comparison.is_done = true);
             self.data.resynced.extend(self.data.comparisons.with.keys());
         }
         for effect in self.cx.out.take() {
             match effect {
                 Effect::Send { message: Message::Sync(SyncMessage::Compare { .. }), .. }
-                    if Bug::NoResync.is_planted() => {}
+                    if PlantedBug::NoResync.is_planted() => {}
                 Effect::Reply { id, response: Response::Error(refused) }
-                    if refused.error.code == ErrorCode::Indeterminate && Bug::StoredButRefused.is_planted() =>
+                    if refused.error.code == ErrorCode::Indeterminate && PlantedBug::StoredButRefused.is_planted() =>
                 {
                     let Refusal { message, hint, .. } = refused.error;
                     let response = Refusal::new(ErrorCode::NoQuorum, message, hint).into();
                     self.cx.out.push(Effect::Reply { id, response });
                 }
                 Effect::Save { ticket, mut records } => {
-                    records
-                        .retain(|record| !(matches!(record, Record::Roster(_)) && Bug::RosterNotStored.is_planted()));
+                    records.retain(|record| {
+                        !(matches!(record, Record::Roster(_)) && PlantedBug::RosterNotStored.is_planted())
+                    });
                     self.cx.out.push(Effect::Save { ticket, records });
                     self.act_before_saved(ticket);
                 }
@@ -67,15 +70,15 @@ impl Core {
         let Some(after) = self.cx.out.saves.get_mut(&ticket) else { return };
         let is_reply = |after: &mut AfterSave| matches!(after, AfterSave::Send(_, message) if matches!(**message, Message::Epoch(_)));
         let mut early = Vec::new();
-        if Bug::AnswersBeforeSaved.is_planted() {
+        if PlantedBug::AnswersBeforeSaved.is_planted() {
             early.extend(after.extract_if(.., is_reply));
         }
         for after in after {
             match after {
-                AfterSave::Incarnation(incarnation) if Bug::IncarnationTooEarly.is_planted() => {
+                AfterSave::Incarnation(incarnation) if PlantedBug::IncarnationTooEarly.is_planted() => {
                     self.cx.stamp.incarnation = *incarnation;
                 }
-                AfterSave::Received(ids) if Bug::AckedOnReceipt.is_planted() => {
+                AfterSave::Received(ids) if PlantedBug::AckedOnReceipt.is_planted() => {
                     let held = SyncMessage::durable(ids.clone()).into_iter();
                     let peers = self.cx.links.keys().copied();
                     let all = held.flat_map(|held| peers.clone().map(move |peer| (peer, held.clone())));
