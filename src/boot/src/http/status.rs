@@ -44,7 +44,10 @@ pub(super) fn answer(service: &Service, request: &Request) -> Response {
     status.has_quorum = service.is_current();
     status.has_signed_loaders = loaders::has_signed();
     status.missing_loaders = loaders::missing(needed_loaders(service));
-    status.absent_loaders = loaders::absent();
+    // Otherwise the TFTP server beside the other DHCP server has the loaders.
+    if service.options.dhcp {
+        status.absent_loaders = loaders::absent();
+    }
     status.networks = service.options.networks.iter().map(ToString::to_string).collect();
     status.full_pools = service.leases.full().iter().map(ToString::to_string).collect();
     if request.parameter("architectures").is_some() {

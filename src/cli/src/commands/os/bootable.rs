@@ -16,12 +16,13 @@ use crate::format::fold_for_people;
 use crate::render::shortened;
 
 /// Refuses a deployment if a node is known to be unable to boot the profile. A service that is down may know more.
+/// Returns warnings, which matter only if no later check refuses the deployment.
 pub(super) fn check(
     cx: &mut Context<'_, '_>,
     profile: &OsProfile,
     nodes: &[NodeSettings],
     uses_pxe: bool,
-) -> Result<(), Failure> {
+) -> Result<Vec<String>, Failure> {
     let profiles = cx.call(call::Profiles, ANSWER_TIMEOUT)?;
     let servers = poll_servers(cx, &profiles);
     let mut obstacles = Vec::new();
@@ -37,7 +38,7 @@ pub(super) fn check(
             warnings.add(node, login_warning(node, &statuses));
         }
     }
-    let Some((first, why)) = obstacles.first() else { return warnings.print(cx) };
+    let Some((first, why)) = obstacles.first() else { return Ok(warnings.into_warnings()) };
     let all = shortened(&fold_for_people(obstacles.iter().map(|(node, _)| node.as_str())));
     let which = if obstacles.len() > 1 { format!("; for {first}") } else { String::new() };
     let message = format!("nothing was deployed: {all} cannot boot{which}: {why}");

@@ -11,7 +11,7 @@ use collective_boot::templates::{Links, TemplateInput, Texts};
 use collective_nodes::secrets::HIDDEN;
 use collective_types::name::NodeName;
 
-use super::fit::{Findings, load_record};
+use super::fit::{Findings, load_record, print_warnings};
 use super::overlay::{Layers, unseal};
 use super::readiness::{require_encryption, require_image, warn_about_settings};
 use crate::commands::export::node_template::check_all;
@@ -183,12 +183,13 @@ pub(super) fn overlays_of(node: &NodeSettings) -> &str {
 pub(crate) fn check_nodes(cx: &mut Context<'_, '_>, name: &str, nodes: &str, uses_pxe: bool) -> Result<(), Failure> {
     let all = Preview::without_overlay(cx, name, Some(nodes))?;
     require_encryption(&all)?;
-    super::bootable::check(cx, &all.profile, &all.nodes, uses_pxe)?;
+    let warnings = super::bootable::check(cx, &all.profile, &all.nodes, uses_pxe)?;
     let record = load_record(cx, &all.profile)?;
     // A wipe applies no overlay and no setting.
     if name.ends_with(WIPE_SUFFIX) {
         check_templates(&all, "nothing was deployed")?;
-        return require_image(cx, &all, record.as_ref());
+        require_image(cx, &all, record.as_ref())?;
+        return print_warnings(cx, &warnings);
     }
     for mut preview in all.with_overlays(cx, &mut Layers::default())? {
         preview.try_unseal(cx)?;
@@ -197,7 +198,7 @@ pub(crate) fn check_nodes(cx: &mut Context<'_, '_>, name: &str, nodes: &str, use
         require_image(cx, &preview, record.as_ref())?;
         warn_about_settings(cx, &preview, record.as_ref(), nodes)?;
     }
-    Ok(())
+    print_warnings(cx, &warnings)
 }
 
 /// Returns the nodes that boot an image, from the network or from their disks.

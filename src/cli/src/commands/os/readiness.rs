@@ -36,11 +36,16 @@ impl<'a> Problems<'a> {
 
     /// Prints one warning for each problem.
     pub(super) fn print(self, cx: &mut Context<'_, '_>) -> Result<(), Failure> {
+        print_warnings(cx, &self.into_warnings())
+    }
+
+    /// Returns one warning for each problem.
+    pub(super) fn into_warnings(self) -> Vec<String> {
         let mut warnings = Vec::new();
         for (problem, nodes) in self.0 {
             warnings.push(format!("{}: {problem}", shortened(&fold_for_people(nodes))));
         }
-        print_warnings(cx, &warnings)
+        warnings
     }
 }
 
