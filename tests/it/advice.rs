@@ -115,6 +115,20 @@ fn a_command_that_would_strand_nodes_or_services_is_stopped() {
 }
 
 #[test]
+fn a_hook_without_its_directory_is_suggested() {
+    let member = TestMember::on_loopback("mgt1");
+    let hook = member.home().join("web");
+    crate::actions::script(&hook, "true");
+    member.ok(&["hooks", "add", "--service", &hook.to_string_lossy()]);
+    for command in ["show", "remove"] {
+        for name in ["web", "batch.d/web"] {
+            assert!(member.refuses(&["hooks", command, name], 105).contains("did you mean service.d/web?"));
+        }
+        assert!(member.refuses(&["hooks", command, "mail"], 105).contains("collective hooks list"));
+    }
+}
+
+#[test]
 fn a_site_is_not_given_a_group_with_a_wrong_number() {
     let member = Plan::new("mgt1").wan().start();
     member.ok(&words("group define rack1,gpu1,fra"));

@@ -61,7 +61,7 @@ pub use response::Response;
 pub use responses::*;
 pub use rights::{GrantedRight, Grantee, Person, Right, Rights, RightsSchema};
 pub use sites::*;
-pub use sources::{BATCH_DIR, OwnFile, SERVICE_DIR, Sources, is_hook_file};
+pub use sources::{BATCH_DIR, OwnFile, SERVICE_DIR, Sources, is_hook_file, unknown_hook};
 pub use table::{Lock, Named, Needs, ReadBarrier, ServedBy};
 pub use tokens::*;
 

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::{ErrorCode, Refusal};
+
 /// The files of one member, and the actions that its release has.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Sources {
@@ -40,6 +42,19 @@ pub const BATCH_DIR: &str = "batch.d";
 
 /// The subdirectory of the hooks that start and stop services. They get no other events.
 pub const SERVICE_DIR: &str = "service.d";
+
+/// Returns the error for a shared hook that does not exist. `is_shared` tells whether another name does.
+#[doc(hidden)]
+pub fn unknown_hook(hook: &str, is_shared: impl Fn(&str) -> bool) -> Refusal {
+    // `hooks add` puts the directory of its type before the name of the file.
+    let file = hook.rsplit('/').next().unwrap_or(hook);
+    let names = [file.to_owned(), format!("{BATCH_DIR}/{file}"), format!("{SERVICE_DIR}/{file}")];
+    let hint = match names.iter().find(|name| is_shared(name.as_str())) {
+        Some(name) => format!("did you mean {name}?"),
+        None => "list the hooks: collective hooks list".to_owned(),
+    };
+    Refusal::new(ErrorCode::NotFound, format!("shared hook {hook} not found"), hint)
+}
 
 /// Returns whether a file is meant as a hook: not a copy that an editor, a package manager or a person left beside it.
 pub fn is_hook_file(path: &Path) -> bool {

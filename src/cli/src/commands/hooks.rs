@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use collective_api::{Actions, BATCH_DIR, ErrorCode, OwnFile, Request, SERVICE_DIR, call, is_hook_file};
+use collective_api::{Actions, BATCH_DIR, ErrorCode, OwnFile, Request, SERVICE_DIR, call, is_hook_file, unknown_hook};
 use serde::Serialize;
 
 use super::config::load;
@@ -95,13 +95,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: HooksAction) -> Result<u8, F
         HooksAction::Show { hook } => {
             check_permission(cx, Request::ShareHook { hook: hook.clone(), script: None })?;
             let found = cx.call(call::Actions, ANSWER_TIMEOUT)?;
-            let missing = || {
-                refuse(
-                    ErrorCode::NotFound,
-                    format!("shared hook {hook} not found"),
-                    "list the hooks: collective hooks list",
-                )
-            };
+            let missing = || Failure::Refused(unknown_hook(&hook, |other| found.shared_hooks.contains_key(other)));
             cx.print_text(found.shared_hooks.get(&hook).ok_or_else(missing)?)?;
             Ok(0)
         }

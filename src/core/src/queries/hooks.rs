@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use collective_api::{ErrorCode, Refusal};
+use collective_api::{ErrorCode, Refusal, unknown_hook};
 use collective_db::internal_keys::HOOK_PREFIX;
 use collective_db::{Entity, Put};
 use collective_nodes::schema::SERVICE;
@@ -63,6 +63,10 @@ impl CoreView<'_> {
 }
 
 impl Planner {
+    fn has_shared_hook(&self, hook: &str) -> bool {
+        self.values.get(&Entity::Settings, &format!("{HOOK_PREFIX}{hook}")).is_some()
+    }
+
     /// Computes what stores or removes a shared hook. The daemon has checked its script.
     pub(crate) fn plan_share_hook(&self, hook: &str, script: Option<&String>) -> Result<PlannedWrite, Refusal> {
         let name = match hook.split_once('/') {
@@ -70,7 +74,7 @@ impl Planner {
             _ => hook,
         };
         // An earlier release may have accepted the name, and such a hook can still be replaced or removed.
-        let is_shared = self.values.get(&Entity::Settings, &format!("{HOOK_PREFIX}{hook}")).is_some();
+        let is_shared = self.has_shared_hook(hook);
         let is_valid = NodeName::new(name).is_ok() && is_hook_file(Path::new(name));
         if !is_valid && !is_shared {
             let hint = "use letters, digits, dots, dashes and underscores, without a backup suffix such as .bak";
@@ -80,13 +84,7 @@ impl Planner {
             (Some(_), true) => format!("replaced the hook {hook} on all members"),
             (Some(_), false) => format!("added the hook {hook} to all members"),
             (None, true) => format!("removed the hook {hook} from all members"),
-            (None, false) => {
-                return Err(Refusal::new(
-                    ErrorCode::NotFound,
-                    format!("shared hook {hook} not found"),
-                    "list the hooks: collective hooks list",
-                ));
-            }
+            (None, false) => return Err(unknown_hook(hook, |other| self.has_shared_hook(other))),
         };
         if script.is_none() && hook.strip_prefix(SERVICE_DIR).is_some_and(|rest| rest.starts_with('/')) {
             // Without its hook, a service could neither be stopped nor moved.
