@@ -17,7 +17,7 @@ fn a_missing_listener_is_reported_unless_it_is_ignored_or_on_a_witness_or_at_a_s
     let sites = [complete("mgt1"), complete("mgt2"), bare, Plan::new("arbiter")].map(|plan| plan.lan().start());
     assemble(&sites);
     sites[0].ok(&["role", "arbiter", "witness"]);
-    let expected = "mgt3 has no listener for the dashboard and metrics, unlike most other members";
+    let expected = "mgt3 has no listener for the dashboard and metrics, unlike most members that can take over";
     for site in [&sites[0], &sites[2]] {
         wait_until("the difference is reported", PATIENCE, || differences(site) == [expected]);
     }

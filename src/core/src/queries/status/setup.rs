@@ -49,7 +49,7 @@ impl CoreView<'_> {
             }
             let has = if names.len() == 1 { "has" } else { "have" };
             let names = folded(&names);
-            let message = format!("{names} {has} {}, unlike most other members", item.lack);
+            let message = format!("{names} {has} {}, unlike most members that can take over", item.lack);
             let hint = format!(
                 "On {names}, {}; if the difference is intended, configure `setup_ignore = [\"{}\"]` there",
                 item.remedy, item.name
