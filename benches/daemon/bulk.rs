@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use collective::proto::request::{Import, ImportFormat, Request};
 
-use crate::fleet::{Daemon, Fleet};
+use crate::fleet::{Daemon, Fleet, client_program};
 use crate::support::{Samples, Table, bytes, time};
 
 /// Returns the command line for a member.
 pub(crate) fn client(member: &Daemon, words: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_collective"));
+    let mut command = Command::new(client_program());
     command.arg("--socket").arg(member.socket()).args(["--timeout", "10m"]).args(words).stdout(Stdio::null());
     command
 }

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use collective::nodes::name::GroupName;
 use collective::proto::request::{Import, ImportFormat, Request, Target, Wait};
 
-use fleet::{Daemon, Fleet, pause_after, sent_on_loopback};
+use fleet::{Daemon, Fleet, client_program, pause_after, sent_on_loopback};
 use support::{Samples, Table, bytes, time};
 
 /// The size of the large database: nodes, and attributes of each node.
@@ -98,7 +98,7 @@ async fn show(table: &Table, fleet: &mut Fleet) -> anyhow::Result<()> {
     let socket = fleet.members[0].socket();
     let mut whole = Vec::new();
     for _ in 0..200 {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_collective"));
+        let mut command = Command::new(client_program());
         command.arg("--socket").arg(&socket).arg("show").stdout(Stdio::null());
         let start = Instant::now();
         anyhow::ensure!(command.status()?.success(), "show failed");
@@ -107,7 +107,7 @@ async fn show(table: &Table, fleet: &mut Fleet) -> anyhow::Result<()> {
     table.row("collective show, whole process, p50 / p99", Samples::new(whole).p50_p99(), "p50 <= 5 ms");
     let mut empty = Vec::new();
     for _ in 0..200 {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_collective"));
+        let mut command = Command::new(client_program());
         command.arg("--version").stdout(Stdio::null());
         let start = Instant::now();
         command.status()?;

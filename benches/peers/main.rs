@@ -143,7 +143,7 @@ async fn measure(mut side: impl Side, nodes: usize) -> anyhow::Result<Vec<Figure
     let swap = compare_and_set(&side, leader).await?;
     figures.push(("compare-and-set of one value, p50", swap.percentile(50).as_secs_f64(), seconds));
 
-    // Threads that wait for work end after ten seconds, and their processor time is no longer counted.
+    // Threads that wait for work end after ten seconds, which frees their memory.
     tokio::time::sleep(Duration::from_secs(15)).await;
     let resident = (0..3).map(|member| resident_bytes(side.process(member))).max().unwrap_or_default();
     figures.push(("resident memory, the largest member", resident as f64, bytes));

@@ -63,7 +63,7 @@ fn stages(side: &impl Side, author: usize) -> [(&'static str, Duration); 5] {
         members.iter().map(|member| fleet::cpu_of_threads(side.process(*member), thread)).sum()
     };
     [
-        (COST, of(&[0, 1, 2], "")),
+        (COST, (0..3).map(|member| fleet::cpu_of(side.process(member))).sum()),
         ("    the author: requests, planning, changes, network", of(&[author], "admin") + of(&[author], "collectived")),
         ("    the author: journal", of(&[author], "store")),
         ("    both others: network, checks, changes", of(&others, "collectived")),

@@ -10,6 +10,8 @@ use collective::admin::{ADMIN_SOCKET, Client};
 use collective::nodes::name::MemberName;
 use collective::proto::request::{Request, Response, Standing, Status, Target};
 use collective::proto::roster::Role;
+use nix::time::ClockId;
+use nix::unistd::Pid;
 
 /// How long any single step may take before the benchmark gives up.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -244,6 +246,11 @@ pub(crate) fn program() -> PathBuf {
     std::env::var_os("BIN").map_or_else(|| env!("CARGO_BIN_EXE_collectived").into(), in_folder)
 }
 
+/// Returns the command-line client that belongs to that daemon.
+pub(crate) fn client_program() -> PathBuf {
+    program().with_file_name("collective")
+}
+
 fn spawn(program: &Path, name: &str, state: &Path, runtime: &Path) -> anyhow::Result<Child> {
     let log = std::fs::File::options().create(true).append(true).open(state.join(LOG))?;
     // An empty file, so that the machine's own configuration has no effect.
@@ -329,12 +336,13 @@ pub(crate) fn status_kib_of(process: u32, key: &str) -> u64 {
     line.and_then(|line| line.split_whitespace().nth(1)?.parse().ok()).unwrap_or(0)
 }
 
-/// Returns the processor time that a process has used so far.
+/// Returns the processor time that a process has used so far, including that of its threads that have ended.
 pub(crate) fn cpu_of(process: u32) -> Duration {
-    cpu_of_threads(process, "")
+    let clock = ClockId::pid_cpu_clock_id(Pid::from_raw(process.cast_signed()));
+    clock.and_then(ClockId::now).expect("the process is running").into()
 }
 
-/// Returns the same for the threads whose names begin like this.
+/// Returns the processor time of the running threads whose names begin like this.
 pub(crate) fn cpu_of_threads(process: u32, name: &str) -> Duration {
     let tasks = std::fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
     let name_of = |task: &std::fs::DirEntry| std::fs::read_to_string(task.path().join("comm")).unwrap_or_default();
