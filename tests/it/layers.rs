@@ -36,10 +36,10 @@ fn each_part_of_the_core_imports_only_the_parts_below_it() {
 #[test]
 fn an_upward_import_is_found() {
     for (file, code, expected) in [
-        ("leases/mod.rs", "use crate::ownership::Ownership;", &["ownership"][..]),
-        ("leases/mod.rs", "use crate::{\n    event::Event,\n    ownership::{self, claims},\n};", &["ownership"; 2]),
+        ("leases.rs", "use crate::ownership::Ownership;", &["ownership"][..]),
+        ("leases.rs", "use crate::{\n    event::Event,\n    ownership::{self, claims},\n};", &["ownership"; 2]),
         ("leases/quorum.rs", "fn f(of: &super::super::core::Core) {}", &["core"]),
-        ("leases/mod.rs", "use super::{core as all, event};", &["core"]),
+        ("leases.rs", "use super::{core as all, event};", &["core"]),
         ("ownership/claims.rs", "use crate::leases::Leases;", &[]),
         ("ownership/claims.rs", "use super::{Ownership, failback::FailBacks};", &[]),
     ] {
@@ -87,7 +87,7 @@ fn upward_imports(file: &str, code: &str) -> Vec<String> {
 
 /// Returns the items of this crate that a source names, each as its path from the root.
 fn named_in(path: &str, code: &str) -> Vec<Vec<String>> {
-    let file = path.trim_end_matches(".rs").trim_end_matches("/mod");
+    let file = path.trim_end_matches(".rs");
     let here: Vec<String> = file.split('/').map(str::to_owned).collect();
     let mut found = Vec::new();
     for start in ["crate::", "super::"] {

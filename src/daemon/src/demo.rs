@@ -31,7 +31,7 @@ use tokio::time::Instant;
 
 use super::{Options, run};
 
-const INVENTORY: &str = include_str!("inventory.json");
+const INVENTORY: &str = include_str!("demo/inventory.json");
 const NAMES: [&str; 3] = ["mgt1", "mgt2", "mgt3"];
 /// How long one request may take, and how long a step waits for its result.
 const REQUEST_WITHIN: Duration = Duration::from_secs(5);
