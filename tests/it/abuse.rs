@@ -29,10 +29,10 @@ fn said_why(output: &Output, code: i32, words: &[&str]) {
 
 #[test]
 fn two_daemons_on_one_state_directory_are_refused() {
-    let site = TestMember::on_loopback("mgt1");
-    let output = site.fails_to_start();
+    let member = TestMember::on_loopback("mgt1");
+    let output = member.fails_to_start();
     said_why(&output, 1, &["in use", "--state-dir"]);
-    site.shows("Quorum: True\nLeader: mgt1\n");
+    member.shows("Quorum: True\nLeader: mgt1\n");
 }
 
 #[test]
@@ -56,68 +56,68 @@ fn two_daemons_on_one_address_are_refused() {
 
 #[test]
 fn a_state_directory_that_others_can_read_is_refused() {
-    let mut site = TestMember::on_loopback("mgt1");
-    site.stop();
-    let loose = [(site.state_dir(), 0o755, 0o700), (site.state_dir().join("identity.key"), 0o644, 0o600)];
+    let mut member = TestMember::on_loopback("mgt1");
+    member.stop();
+    let loose = [(member.state_dir(), 0o755, 0o700), (member.state_dir().join("identity.key"), 0o644, 0o600)];
     for (path, mode, right) in loose {
         std::fs::set_permissions(&path, Permissions::from_mode(mode)).expect("our own file");
-        said_why(&site.fails_to_start(), 1, &[&path.display().to_string(), "chmod"]);
+        said_why(&member.fails_to_start(), 1, &[&path.display().to_string(), "chmod"]);
         std::fs::set_permissions(&path, Permissions::from_mode(right)).expect("our own file");
     }
-    site.start();
-    site.shows("Quorum: True\nLeader: mgt1\n");
+    member.start();
+    member.shows("Quorum: True\nLeader: mgt1\n");
 }
 
 #[test]
 fn a_damaged_key_or_certificate_is_refused_and_left_alone() {
-    let mut site = TestMember::on_loopback("mgt1");
-    site.stop();
+    let mut member = TestMember::on_loopback("mgt1");
+    member.stop();
     for name in ["identity.key", "identity.crt"] {
-        let path = site.state_dir().join(name);
+        let path = member.state_dir().join(name);
         let right = std::fs::read(&path).expect("our own file");
         for wrong in [Vec::new(), vec![b'x'; right.len()], right[..right.len() / 2].to_vec()] {
             std::fs::write(&path, &wrong).expect("our own file");
-            said_why(&site.fails_to_start(), 1, &[&site.state_dir().display().to_string()]);
+            said_why(&member.fails_to_start(), 1, &[&member.state_dir().display().to_string()]);
             assert_eq!(std::fs::read(&path).expect("our own file"), wrong, "nothing was changed");
         }
         std::fs::write(&path, &right).expect("our own file");
     }
-    site.start();
-    site.shows("Quorum: True\nLeader: mgt1\n");
+    member.start();
+    member.shows("Quorum: True\nLeader: mgt1\n");
 }
 
 /// Damages the database of one of three members and starts it. It must not use damaged data or disturb the others.
 #[track_caller]
 fn damaged_database(damage: impl Fn(&mut Vec<u8>)) {
-    let mut sites = three();
-    sites[0].ok(&["node", "define", "n1", "custom.x=1"]);
-    sites[2].sees("n1", "custom.x", "1");
-    sites[2].stop();
-    let path = sites[2].state_dir().join("collective.redb");
+    let mut members = three();
+    members[0].ok(&["node", "define", "n1", "custom.x=1"]);
+    members[2].sees("n1", "custom.x", "1");
+    members[2].stop();
+    let path = members[2].state_dir().join("collective.redb");
     let mut bytes = std::fs::read(&path).expect("our own file");
     damage(&mut bytes);
     std::fs::write(&path, &bytes).expect("our own file");
 
-    sites[2].launch();
+    members[2].launch();
     wait_until("it starts with what it can read, or says why not", PATIENCE, || {
-        !sites[2].is_running() || sites[2].run(&["show"]).code == 0
+        !members[2].is_running() || members[2].run(&["show"]).code == 0
     });
 
-    let log = sites[2].log();
+    let log = members[2].log();
     assert!(!log.contains("panicked"), "{log}");
-    if sites[2].is_running() {
+    if members[2].is_running() {
         // The damaged database was set aside and reported. The others refill it, and the member keeps its key and its
         // roster entry.
         assert!(log.contains("keeps its key and membership"), "{log}");
-        let kept = std::fs::read_dir(sites[2].state_dir()).expect("our own directory").flatten();
+        let kept = std::fs::read_dir(members[2].state_dir()).expect("our own directory").flatten();
         assert!(kept.map(|entry| entry.file_name()).any(|name| name.to_string_lossy().contains("damaged")), "{log}");
-        settle(&sites.iter().collect::<Vec<_>>());
-        sites[2].sees("n1", "custom.x", "1");
+        settle(&members.iter().collect::<Vec<_>>());
+        members[2].sees("n1", "custom.x", "1");
     } else {
         assert!(log.lines().any(|line| line.starts_with("collectived: ")), "{log}");
     }
-    sites[0].ok(&["attrib", "n1", "custom.x=2"]);
-    sites[1].sees("n1", "custom.x", "2");
+    members[0].ok(&["attrib", "n1", "custom.x=2"]);
+    members[1].sees("n1", "custom.x", "2");
 }
 
 #[test]
@@ -132,8 +132,8 @@ fn a_truncated_database_is_set_aside_and_said_so() {
 
 #[test]
 fn random_bytes_on_the_quic_port_harm_nothing() {
-    let sites = three();
-    let target = sites[0].address();
+    let members = three();
+    let target = members[0].address();
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a socket on loopback");
     let mut random = ChaCha8Rng::seed_from_u64(7);
     let mut packet = [0_u8; 1_400];
@@ -148,18 +148,18 @@ fn random_bytes_on_the_quic_port_harm_nothing() {
         let _ = socket.send_to(&packet[..length], &target);
     }
 
-    sites[0].ok(&["node", "define", "n1"]);
-    sites[1].ok(&["attrib", "n1", "custom.x=1"]);
-    settle(&sites.iter().collect::<Vec<_>>());
-    assert!(!sites[0].log().contains("panicked"), "{}", sites[0].log());
+    members[0].ok(&["node", "define", "n1"]);
+    members[1].ok(&["attrib", "n1", "custom.x=1"]);
+    settle(&members.iter().collect::<Vec<_>>());
+    assert!(!members[0].log().contains("panicked"), "{}", members[0].log());
 }
 
 #[test]
 fn random_bytes_on_both_sockets_harm_nothing() {
-    let site = TestMember::on_loopback("mgt1");
+    let member = TestMember::on_loopback("mgt1");
     let mut random = ChaCha8Rng::seed_from_u64(11);
     let mut garbage = vec![0_u8; 20_000];
-    for socket in [site.socket(), site.status_socket()] {
+    for socket in [member.socket(), member.status_socket()] {
         for round in 0..60_usize {
             let Ok(mut stream) = UnixStream::connect(&socket) else { continue };
             stream.set_read_timeout(Some(Duration::from_secs(2))).expect("a live socket");
@@ -180,20 +180,20 @@ fn random_bytes_on_both_sockets_harm_nothing() {
     }
 
     // Silent clients do not block others.
-    let silent: Vec<_> = (0..40).filter_map(|_| UnixStream::connect(site.socket()).ok()).collect();
-    site.shows("Quorum: True\nLeader: mgt1\n");
-    site.ok(&["node", "define", "n1"]);
+    let silent: Vec<_> = (0..40).filter_map(|_| UnixStream::connect(member.socket()).ok()).collect();
+    member.shows("Quorum: True\nLeader: mgt1\n");
+    member.ok(&["node", "define", "n1"]);
     drop(silent);
-    assert!(!site.log().contains("panicked"), "{}", site.log());
+    assert!(!member.log().contains("panicked"), "{}", member.log());
 }
 
 #[test]
 fn the_status_socket_answers_who_reads_and_refuses_who_writes() {
-    let site = TestMember::on_loopback("mgt1");
-    let socket = site.status_socket().display().to_string();
+    let member = TestMember::on_loopback("mgt1");
+    let socket = member.status_socket().display().to_string();
     assert_eq!(collective(&["-s", &socket, "show"]).good(), "Quorum: True\nLeader: mgt1\n");
     let mode = |path| std::fs::metadata(path).expect("a socket").permissions().mode() & 0o777;
-    assert_eq!((mode(site.socket()), mode(site.status_socket())), (0o660, 0o666));
+    assert_eq!((mode(member.socket()), mode(member.status_socket())), (0o660, 0o666));
 
     for words in [
         &["node", "define", "n1"][..],
@@ -207,17 +207,17 @@ fn the_status_socket_answers_who_reads_and_refuses_who_writes() {
         all.extend(words);
         collective(&all).refused(77);
     }
-    assert_eq!(site.ok(&["node", "list"]), "");
+    assert_eq!(member.ok(&["node", "list"]), "");
 }
 
 #[test]
 fn a_wrong_socket_gets_one_clear_line() {
-    let site = Plan::new("mgt1").prepare();
-    let file = site.home().join("file");
+    let member = Plan::new("mgt1").prepare();
+    let file = member.home().join("file");
     std::fs::write(&file, "not a socket").expect("a file in our own directory");
-    let stale = site.home().join("stale.sock");
+    let stale = member.home().join("stale.sock");
     drop(std::os::unix::net::UnixListener::bind(&stale).expect("a socket in our own directory"));
-    let foreign = site.home().join("foreign.sock");
+    let foreign = member.home().join("foreign.sock");
     let listener = std::os::unix::net::UnixListener::bind(&foreign).expect("a socket in our own directory");
     let server = std::thread::spawn(move || {
         if let Ok((mut stream, _)) = listener.accept() {
@@ -225,7 +225,7 @@ fn a_wrong_socket_gets_one_clear_line() {
             let _ = stream.read(&mut [0; 1_024]);
         }
     });
-    for path in [&file, &stale, &foreign, &site.home().join("missing.sock"), &site.home().to_path_buf()] {
+    for path in [&file, &stale, &foreign, &member.home().join("missing.sock"), &member.home().to_path_buf()] {
         let text = collective(&["-s", &path.display().to_string(), "show"]).refused(69);
         assert!(text.contains("hint: "), "{text}");
     }
@@ -234,27 +234,27 @@ fn a_wrong_socket_gets_one_clear_line() {
 
 #[test]
 fn a_wrong_configuration_is_refused_with_file_and_line() {
-    let site = Plan::new("mgt1").prepare();
-    let file = site.home().join("collective.toml");
+    let member = Plan::new("mgt1").prepare();
+    let file = member.home().join("collective.toml");
     std::fs::write(&file, "name = \"mgt1\"\nlisten = \"nowhere\"\n").expect("a file in our own directory");
-    let output = given_up(site.daemon().arg("--config").arg(&file));
+    let output = given_up(member.daemon().arg("--config").arg(&file));
     said_why(&output, 78, &["collective.toml:2"]);
-    let output = given_up(site.daemon().env("COLLECTIVE_VOLUNTEER", "perhaps"));
+    let output = given_up(member.daemon().env("COLLECTIVE_VOLUNTEER", "perhaps"));
     said_why(&output, 78, &["COLLECTIVE_VOLUNTEER"]);
-    let output = given_up(site.daemon().arg("--frobnicate"));
+    let output = given_up(member.daemon().arg("--frobnicate"));
     assert_eq!(output.code, 64, "{output:?}");
 }
 
 #[test]
 fn a_state_directory_is_private_and_usable_whatever_the_umask() {
     for umask in ["000", "777"] {
-        let site = Plan::new("mgt1").prepare();
+        let member = Plan::new("mgt1").prepare();
         let script = r#"umask "$1" && exec "$2" init --name mgt1 --state-dir "$3""#;
         let mut init = clean("sh");
-        run(init.args(["-c", script, "sh", umask, COLLECTIVE]).arg(site.state_dir())).good();
+        run(init.args(["-c", script, "sh", umask, COLLECTIVE]).arg(member.state_dir())).good();
         let mode = |path: &Path| std::fs::metadata(path).expect("our own file").permissions().mode() & 0o777;
-        assert_eq!(mode(&site.state_dir()), 0o700, "umask {umask}");
-        let files: Vec<_> = std::fs::read_dir(site.state_dir()).expect("our own directory").flatten().collect();
+        assert_eq!(mode(&member.state_dir()), 0o700, "umask {umask}");
+        let files: Vec<_> = std::fs::read_dir(member.state_dir()).expect("our own directory").flatten().collect();
         assert!(files.len() >= 5, "{files:?}");
         for file in files {
             assert_eq!(mode(&file.path()), 0o600, "umask {umask}: {file:?}");
@@ -264,7 +264,7 @@ fn a_state_directory_is_private_and_usable_whatever_the_umask() {
 
 #[test]
 fn a_daemon_ends_in_good_order_when_it_is_interrupted_at_a_terminal() {
-    let mut site = TestMember::on_loopback("mgt1");
-    assert_eq!(site.interrupt(), 0);
-    assert!(!site.log().contains("shutdown timed out"), "{}", site.log());
+    let mut member = TestMember::on_loopback("mgt1");
+    assert_eq!(member.interrupt(), 0);
+    assert!(!member.log().contains("shutdown timed out"), "{}", member.log());
 }

@@ -94,24 +94,24 @@ fn a_backup_is_not_called_a_damaged_inventory_nor_a_new_node_unknown() {
 
 #[test]
 fn a_command_that_would_strand_nodes_or_services_is_stopped() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n1"]);
-    site.ok(&["group", "define", "frankfurt", "nodes=n1"]);
-    site.ok(&["wait", "--managed"]);
-    let mistyped = site.refuses(&["site", "add", "fra", "--members", "mgt1", "--nodes", "frankfurd"], 65);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n1"]);
+    member.ok(&["group", "define", "frankfurt", "nodes=n1"]);
+    member.ok(&["wait", "--managed"]);
+    let mistyped = member.refuses(&["site", "add", "fra", "--members", "mgt1", "--nodes", "frankfurd"], 65);
     assert!(mistyped.contains("did you mean the group frankfurt?"), "{mistyped}");
 
-    let hook = site.home().join("web");
+    let hook = member.home().join("web");
     crate::actions::script(&hook, "true");
-    site.ok(&["hooks", "add", "--service", &hook.to_string_lossy()]);
-    site.ok(&["attrib", "--group", "frankfurt", "collective.service.web=on"]);
-    assert!(site.refuses(&["hooks", "remove", "service.d/web"], 111).contains("runs a service of n1"));
-    site.ok(&["attrib", "--group", "frankfurt", "--clear", "collective.service.web"]);
-    site.ok(&["hooks", "remove", "service.d/web"]);
+    member.ok(&["hooks", "add", "--service", &hook.to_string_lossy()]);
+    member.ok(&["attrib", "--group", "frankfurt", "collective.service.web=on"]);
+    assert!(member.refuses(&["hooks", "remove", "service.d/web"], 111).contains("runs a service of n1"));
+    member.ok(&["attrib", "--group", "frankfurt", "--clear", "collective.service.web"]);
+    member.ok(&["hooks", "remove", "service.d/web"]);
 
-    let (_, declined) = crate::power::at_terminal(&site, "drain everything", "n\n");
+    let (_, declined) = crate::power::at_terminal(&member, "drain everything", "n\n");
     assert!(declined.contains("No member would be left to manage 1 node"), "{declined:?}");
-    assert_eq!(site.member("mgt1")["manages"], 1);
+    assert_eq!(member.member("mgt1")["manages"], 1);
 }
 
 #[test]

@@ -10,8 +10,8 @@ use crate::test_member::{COLLECTIVE, PATIENCE, TestMember, settle, three, wait_f
 
 #[test]
 fn every_request_that_names_what_is_not_there_says_so() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n1"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n1"]);
     for words in [
         &["attrib", "n9"][..],
         &["attrib", "n1", "nosuch.thing=1"],
@@ -25,20 +25,20 @@ fn every_request_that_names_what_is_not_there_says_so() {
         &["run", "n9", "power"],
         &["quorum", "--without", "mgt9"],
     ] {
-        site.refuses(words, 105);
+        member.refuses(words, 105);
     }
-    let text = site.refuses(&["ping", "mtg1"], 105);
+    let text = member.refuses(&["ping", "mtg1"], 105);
     assert!(text.contains("did you mean mgt1?"), "{text}");
 }
 
 #[test]
 fn what_cannot_be_understood_says_so() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n1"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n1"]);
     for words in
         [&["range", "expand", "n[1-"][..], &["node", "define", "b@d"], &["invite", "b@d"], &["attrib", "n1", "=1"]]
     {
-        site.refuses(words, 65);
+        member.refuses(words, 65);
     }
     for words in [
         &["frobnicate"][..],
@@ -49,10 +49,10 @@ fn what_cannot_be_understood_says_so() {
         &["show", "--output", "xml"],
         &["help", "nosuch"],
     ] {
-        site.refuses(words, 64);
+        member.refuses(words, 64);
     }
-    site.refuses(&["node", "define", "n1"], 108);
-    let error = site.run(&["node", "define", "n1", "-o", "json"]);
+    member.refuses(&["node", "define", "n1"], 108);
+    let error = member.run(&["node", "define", "n1", "-o", "json"]);
     assert_eq!(error.code, 108, "{error:?}");
     let document: serde_json::Value = serde_json::from_str(&error.stdout).expect("an error document");
     assert_eq!((&document["error"]["code"], &document["error"]["exit"]), (&"exists".into(), &108.into()));
@@ -60,96 +60,96 @@ fn what_cannot_be_understood_says_so() {
 
 #[test]
 fn wait_check_quorum_and_ping_answer_by_exit_code() {
-    let mut sites = three();
-    sites[0].ok(&["wait", "--quorum", "--members", "3", "--converged", "--timeout", "20s"]);
-    sites[0].refuses(&["wait", "--members", "4", "--timeout", "300ms"], 124);
-    assert_eq!(sites[0].run(&["quorum"]).code, 0);
-    assert_eq!(sites[0].run(&["quorum", "--without", "mgt2"]).code, 0);
-    assert_eq!(sites[0].run(&["quorum", "--without", "mgt[2-3]"]).code, 1);
-    sites[0].ok(&["ping", "mgt2"]);
-    let check = wait_for("all is well", PATIENCE, || Some(sites[0].run(&["check"])).filter(|check| check.code == 0));
+    let mut members = three();
+    members[0].ok(&["wait", "--quorum", "--members", "3", "--converged", "--timeout", "20s"]);
+    members[0].refuses(&["wait", "--members", "4", "--timeout", "300ms"], 124);
+    assert_eq!(members[0].run(&["quorum"]).code, 0);
+    assert_eq!(members[0].run(&["quorum", "--without", "mgt2"]).code, 0);
+    assert_eq!(members[0].run(&["quorum", "--without", "mgt[2-3]"]).code, 1);
+    members[0].ok(&["ping", "mgt2"]);
+    let check = wait_for("all is well", PATIENCE, || Some(members[0].run(&["check"])).filter(|check| check.code == 0));
     assert!(check.stdout.starts_with("COLLECTIVE OK - ") && check.stdout.contains(" | votes=3"), "{check:?}");
 
-    sites[2].kill();
-    wait_until("a lost member is a warning", PATIENCE, || sites[0].run(&["check"]).code == 1);
+    members[2].kill();
+    wait_until("a lost member is a warning", PATIENCE, || members[0].run(&["check"]).code == 1);
     // At first, the member is only silent, and not yet known to be down.
-    assert!([1, 124].contains(&sites[0].run(&["ping", "mgt3", "--timeout", "300ms"]).code));
-    sites[1].kill();
-    wait_until("a lost majority is critical", PATIENCE, || sites[0].run(&["check"]).code == 2);
-    assert_eq!(sites[0].run(&["quorum"]).code, 1);
-    let check = sites[1].run(&["check"]);
+    assert!([1, 124].contains(&members[0].run(&["ping", "mgt3", "--timeout", "300ms"]).code));
+    members[1].kill();
+    wait_until("a lost majority is critical", PATIENCE, || members[0].run(&["check"]).code == 2);
+    assert_eq!(members[0].run(&["quorum"]).code, 1);
+    let check = members[1].run(&["check"]);
     assert_eq!(check.code, 3, "{check:?}");
     assert!(check.stdout.starts_with("COLLECTIVE UNKNOWN - "), "{check:?}");
 }
 
 #[test]
 fn a_write_that_no_majority_confirms_is_told_apart() {
-    let sites = three();
-    sites[0].ok(&["node", "define", "n1"]);
-    settle(&sites.iter().collect::<Vec<_>>());
+    let members = three();
+    members[0].ok(&["node", "define", "n1"]);
+    settle(&members.iter().collect::<Vec<_>>());
     let output = wait_for("a write meets a majority that falls silent", PATIENCE, || {
-        sites[1].pause();
-        sites[2].pause();
-        let output = sites[0].run(&["attrib", "n1", "custom.x=1"]);
-        sites[1].resume();
-        sites[2].resume();
-        wait_until("all write again", PATIENCE, || sites[0].run(&["attrib", "n1", "custom.y=1"]).code == 0);
+        members[1].pause();
+        members[2].pause();
+        let output = members[0].run(&["attrib", "n1", "custom.x=1"]);
+        members[1].resume();
+        members[2].resume();
+        wait_until("all write again", PATIENCE, || members[0].run(&["attrib", "n1", "custom.y=1"]).code == 0);
         (output.code == 109).then_some(output)
     });
     let text = output.refused(109);
     assert!(text.contains("indeterminate"), "{text}");
     // The write was stored, and is readable once the others are back.
-    sites[2].sees("n1", "custom.x", "1");
+    members[2].sees("n1", "custom.x", "1");
     // A write that only waits for the local disk is not delayed.
-    sites[0].ok(&["attrib", "n1", "custom.z=1", "--wait", "local"]);
-    sites[0].ok(&["attrib", "n1", "custom.z=2", "--wait", "all"]);
+    members[0].ok(&["attrib", "n1", "custom.z=1", "--wait", "local"]);
+    members[0].ok(&["attrib", "n1", "custom.z=2", "--wait", "all"]);
 }
 
 #[test]
 fn a_daemon_that_is_stopped_is_not_waited_for_without_end() {
-    let site = TestMember::on_loopback("mgt1");
-    site.pause();
+    let member = TestMember::on_loopback("mgt1");
+    member.pause();
     let start = Instant::now();
-    site.refuses(&["show", "--timeout", "300ms"], 124);
+    member.refuses(&["show", "--timeout", "300ms"], 124);
     assert!(start.elapsed() < Duration::from_secs(5), "{:?}", start.elapsed());
-    site.resume();
-    site.shows("Quorum: True\nLeader: mgt1\n");
+    member.resume();
+    member.shows("Quorum: True\nLeader: mgt1\n");
 }
 
 #[test]
 fn events_tell_what_happened_in_order() {
-    let mut sites = three();
-    sites[2].kill();
-    let kinds = |site: &TestMember| -> Vec<String> {
-        let lines = site.ok(&["events", "-o", "jsonl"]);
+    let mut members = three();
+    members[2].kill();
+    let kinds = |member: &TestMember| -> Vec<String> {
+        let lines = member.ok(&["events", "-o", "jsonl"]);
         let event = |line| serde_json::from_str::<serde_json::Value>(line).expect("one object a line");
         lines.lines().map(|line| event(line)["kind"].as_str().unwrap_or_default().to_owned()).collect()
     };
-    wait_until("the loss is told", PATIENCE, || kinds(&sites[0]).iter().any(|kind| kind == "member-down"));
+    wait_until("the loss is told", PATIENCE, || kinds(&members[0]).iter().any(|kind| kind == "member-down"));
 
-    let logged = kinds(&sites[0]);
+    let logged = kinds(&members[0]);
     let place =
         |kind: &str| logged.iter().position(|other| other == kind).unwrap_or_else(|| panic!("{kind} in {logged:?}"));
     assert!(place("quorum-regained") < place("member-join"));
     assert!(place("member-join") < place("epoch-decided"));
     assert!(place("epoch-decided") < place("member-suspect"));
     assert!(place("member-suspect") < place("member-down"));
-    let only = sites[0].ok(&["events", "--kind", "member-down", "--no-header"]);
+    let only = members[0].ok(&["events", "--kind", "member-down", "--no-header"]);
     assert_eq!(only.lines().count(), 1, "{only}");
     assert!(only.contains("mgt3"), "{only}");
 }
 
 #[test]
 fn documents_have_the_shapes_that_others_script_against() {
-    let sites = three();
-    sites[0].ok(&["node", "define", "n1", "collective.managercandidates=mgt1"]);
+    let members = three();
+    members[0].ok(&["node", "define", "n1", "collective.managercandidates=mgt1"]);
     // The claim may be known before the record with its token.
     wait_until("the node is managed", PATIENCE, || {
-        let node = &sites[1].json(&["managers"])["nodes"][0];
+        let node = &members[1].json(&["managers"])["nodes"][0];
         node["manager"] == "mgt1" && node["token"].is_string()
     });
 
-    let status = sites[1].json(&["status"]);
+    let status = members[1].json(&["status"]);
     assert_eq!(status["schema"], "collective.status/1");
     assert_eq!((&status["self"], &status["standing"]), (&"mgt2".into(), &"seated".into()));
     assert_eq!(
@@ -159,16 +159,16 @@ fn documents_have_the_shapes_that_others_script_against() {
     for key in ["collective", "time", "view", "data", "members", "health"] {
         assert!(!status[key].is_null(), "{key} in {status}");
     }
-    let manager = &sites[1].json(&["managers"])["nodes"][0];
+    let manager = &members[1].json(&["managers"])["nodes"][0];
     assert_eq!((&manager["node"], &manager["desired"]), (&"n1".into(), &"mgt1".into()));
     assert_eq!(manager["candidates"], serde_json::json!(["mgt1"]));
     let token: Vec<_> = manager["token"].as_str().unwrap_or_default().split('.').map(str::to_owned).collect();
     assert!(token.len() == 3 && token.iter().all(|part| part.parse::<u64>().is_ok()), "{token:?}");
-    let range = sites[2].json(&["range", "expand", "n1"]);
+    let range = members[2].json(&["range", "expand", "n1"]);
     assert_eq!(range, serde_json::json!({"schema": "collective.range/1", "nodes": ["n1"], "folded": "n1"}));
-    let table = sites[1].ok(&["members", "--no-header"]);
+    let table = members[1].ok(&["members", "--no-header"]);
     assert_eq!(table.lines().count(), 3, "{table}");
-    assert_eq!(sites[1].ok(&["members", "-o", "names"]), "mgt1\nmgt2\nmgt3\n");
+    assert_eq!(members[1].ok(&["members", "-o", "names"]), "mgt1\nmgt2\nmgt3\n");
 }
 
 #[test]
@@ -209,105 +209,105 @@ impl TestMember {
 
 #[test]
 fn nodes_without_a_manager_are_told_with_the_cause_and_a_command_that_helps() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["attrib", "--group", "everything", "-c", "collective.managercandidates"]);
-    site.ok(&["node", "define", "n[1-3]"]);
-    let check = site.run(&["check"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["attrib", "--group", "everything", "-c", "collective.managercandidates"]);
+    member.ok(&["node", "define", "n[1-3]"]);
+    let check = member.run(&["check"]);
     assert_eq!(check.code, 2, "{check:?}");
     let cause = "0 of 3 nodes are managed; n1: neither collective.manager nor collective.managercandidates is set";
     assert!(check.stdout.starts_with(&format!("COLLECTIVE CRITICAL - {cause} (")), "{check:?}");
-    assert!(site.ok(&["status"]).contains(&format!("! {cause}. ")));
+    assert!(member.ok(&["status"]).contains(&format!("! {cause}. ")));
 
-    let advice = site.advice("unmanaged-nodes");
+    let advice = member.advice("unmanaged-nodes");
     assert_eq!(advice, "collective attrib --group everything collective.managercandidates='mgt1'");
-    site.types(&advice).good();
-    wait_until("all nodes are managed", PATIENCE, || site.run(&["check"]).code == 0);
+    member.types(&advice).good();
+    wait_until("all nodes are managed", PATIENCE, || member.run(&["check"]).code == 0);
 
-    site.ok(&["attrib", "n1", "collective.managercandidates="]);
-    wait_until("one node is parked", PATIENCE, || site.json(&["status"])["unmanaged"]["parked"] == 1);
-    site.ok(&["check"]);
+    member.ok(&["attrib", "n1", "collective.managercandidates="]);
+    wait_until("one node is parked", PATIENCE, || member.json(&["status"])["unmanaged"]["parked"] == 1);
+    member.ok(&["check"]);
 
-    site.ok(&["node", "define", "n4", "collective.managercandidates=mgt9"]);
-    let check = site.run(&["check"]).stdout;
+    member.ok(&["node", "define", "n4", "collective.managercandidates=mgt9"]);
+    let check = member.run(&["check"]).stdout;
     assert!(check.starts_with("COLLECTIVE WARNING - 1 of 4 nodes have no manager; n4: "), "it never had one: {check}");
 
-    site.ok(&["attrib", "n2", "collective.managercandidates=mgt9"]);
-    wait_until("a node has lost its manager", PATIENCE, || site.run(&["check"]).code == 2);
-    let check = site.run(&["check"]).stdout;
+    member.ok(&["attrib", "n2", "collective.managercandidates=mgt9"]);
+    wait_until("a node has lost its manager", PATIENCE, || member.run(&["check"]).code == 2);
+    let check = member.run(&["check"]).stdout;
     assert!(check.starts_with("COLLECTIVE CRITICAL - 2 of 4 nodes have no manager; n2: "), "{check}");
-    assert!(site.types(&site.advice("unmanaged-nodes")).good().contains("mgt9"));
+    assert!(member.types(&member.advice("unmanaged-nodes")).good().contains("mgt9"));
 }
 
 #[test]
 fn a_firewall_between_two_of_three_is_named_on_each_side() {
     let Some(lab) = Lab::build(3) else { return };
-    let sites = lab.three();
+    let members = lab.three();
     lab.cut(2, 3);
-    for (site, other) in [(&sites[1], "mgt3"), (&sites[2], "mgt2")] {
+    for (member, other) in [(&members[1], "mgt3"), (&members[2], "mgt2")] {
         let words = format!("! {other} is only reachable through mgt1: no direct traffic from 10.78.0.");
         for command in ["status", "members", "view"] {
-            wait_until(&format!("{command} of {} names it", site.name()), PATIENCE, || {
-                site.run(&[command]).stdout.contains(&words)
+            wait_until(&format!("{command} of {} names it", member.name()), PATIENCE, || {
+                member.run(&[command]).stdout.contains(&words)
             });
         }
-        let check = site.run(&["check"]);
+        let check = member.run(&["check"]);
         assert!(check.code == 1 && check.stdout.contains(&words[2..]), "{check:?}");
     }
-    assert!(!sites[0].ok(&["status"]).contains("only reachable"));
+    assert!(!members[0].ok(&["status"]).contains("only reachable"));
     lab.heal();
-    for site in &sites {
-        wait_until("all is well again", PATIENCE, || site.run(&["check"]).code == 0);
+    for member in &members {
+        wait_until("all is well again", PATIENCE, || member.run(&["check"]).code == 0);
     }
     // A single blocked direction separates the two. Each side reports what it observes.
     lab.deafen(2, 3);
     wait_until("the deaf one names it", PATIENCE, || {
-        sites[2].ok(&["status"]).contains("mgt2 is only reachable through mgt1")
+        members[2].ok(&["status"]).contains("mgt2 is only reachable through mgt1")
     });
     let words = "the connection to mgt3 works in one direction only";
-    wait_until("the one that is not heard names it", PATIENCE, || sites[1].ok(&["status"]).contains(words));
+    wait_until("the one that is not heard names it", PATIENCE, || members[1].ok(&["status"]).contains(words));
 }
 
 #[test]
 fn a_member_that_was_stopped_is_still_one_and_manages_nothing() {
-    let mut sites = three();
-    sites[0].ok(&["node", "define", "n[1-6]", "collective.managercandidates=mgt3"]);
-    wait_until("mgt3 manages them", PATIENCE, || sites[0].member("mgt3")["manages"] == 6);
-    assert_eq!(sites[2].stop(), 0);
-    wait_until("it is known", PATIENCE, || sites[0].ok(&["status"]).contains("! mgt3 was stopped. "));
-    let table = sites[0].ok(&["members", "mgt3", "--no-header"]);
+    let mut members = three();
+    members[0].ok(&["node", "define", "n[1-6]", "collective.managercandidates=mgt3"]);
+    wait_until("mgt3 manages them", PATIENCE, || members[0].member("mgt3")["manages"] == 6);
+    assert_eq!(members[2].stop(), 0);
+    wait_until("it is known", PATIENCE, || members[0].ok(&["status"]).contains("! mgt3 was stopped. "));
+    let table = members[0].ok(&["members", "mgt3", "--no-header"]);
     let words: Vec<_> = table.split_whitespace().collect();
     assert_eq!((words[0], words[1], words[4]), ("mgt3", "stopped", "0"), "{table}");
-    let advice = sites[0].advice("member-stopped");
+    let advice = members[0].advice("member-stopped");
     assert_eq!(advice, "Start collectived on it; if it is permanently lost: collective delete mgt3");
 
     // Without quorum, status does not recommend commands that would be refused.
-    sites[1].kill();
-    wait_until("quorum is lost", PATIENCE, || sites[0].run(&["quorum"]).code == 1);
-    wait_until("mgt2 is down", PATIENCE, || sites[0].member("mgt2")["state"] == "down");
-    let status = sites[0].ok(&["status"]);
+    members[1].kill();
+    wait_until("quorum is lost", PATIENCE, || members[0].run(&["quorum"]).code == 1);
+    wait_until("mgt2 is down", PATIENCE, || members[0].member("mgt2")["state"] == "down");
+    let status = members[0].ok(&["status"]);
     assert!(!status.contains("collective delete") && status.contains("collective recover --help"), "{status}");
 
-    sites[1].start();
+    members[1].start();
     wait_until("it may decide again", PATIENCE, || {
-        sites[0].status().is_some_and(|status| status["standing"] == "seated")
+        members[0].status().is_some_and(|status| status["standing"] == "seated")
     });
-    sites[0].types(advice.split_once(": ").expect("a command").1).good();
+    members[0].types(advice.split_once(": ").expect("a command").1).good();
 }
 
 #[test]
 fn a_planned_stop_causes_no_warning_and_a_change_one_line() {
-    let mut sites = three();
-    sites[0].ok(&["group", "define", "g1"]);
-    let log = sites[0].log();
+    let mut members = three();
+    members[0].ok(&["group", "define", "g1"]);
+    let log = members[0].log();
     let lines: Vec<_> = log.lines().filter(|line| line.contains("define-groups")).collect();
     assert!(lines.len() == 1 && lines[0].contains("change requested"), "{lines:?}");
 
-    sites[2].stop();
+    members[2].stop();
     let since = Instant::now();
     // It is called in vain for so long that a member that was not stopped would cause a warning.
     wait_until("it is called again and again", PATIENCE, || since.elapsed() > Duration::from_secs(9));
     let warnings: Vec<String> =
-        sites[0].log().lines().filter(|line| line.contains("WARN")).map(str::to_owned).collect();
+        members[0].log().lines().filter(|line| line.contains("WARN")).map(str::to_owned).collect();
     assert!(!warnings.iter().any(|line| line.contains("mgt3")), "{warnings:?}");
 }
 
@@ -329,10 +329,10 @@ fn a_vote_that_is_still_to_come_is_told() {
 
 #[test]
 fn what_goes_on_ends_with_its_reader() {
-    let site = TestMember::on_loopback("mgt1");
+    let member = TestMember::on_loopback("mgt1");
     for (words, code) in [(&["events", "-f"][..], 0), (&["status", "-w"], 0), (&["wait", "--members", "9"], 1)] {
         let mut child =
-            site.client().args(words).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("a client");
+            member.client().args(words).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("a client");
         let mut reader = BufReader::new(child.stdout.take().expect("a pipe"));
         if code == 0 {
             reader.read_line(&mut String::new()).expect("a line");
@@ -345,10 +345,10 @@ fn what_goes_on_ends_with_its_reader() {
 
 #[test]
 fn whoever_watches_attributes_is_told_of_secrets_and_of_nodes_that_go() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n[1-2]", "bmcpass=hush-one"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n[1-2]", "bmcpass=hush-one"]);
     let watch = ["attrib", "n1,n2", "bmcpass", "-w"];
-    let mut child = site.client().args(watch).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("a client");
+    let mut child = member.client().args(watch).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("a client");
     let mut reader = BufReader::new(child.stdout.take().expect("a pipe"));
     let mut line = || {
         let mut line = String::new();
@@ -358,12 +358,12 @@ fn whoever_watches_attributes_is_told_of_secrets_and_of_nodes_that_go() {
     assert_eq!([line(), line()].map(|line| line[..2].to_owned()), ["n1", "n2"]);
     // Times have whole seconds.
     std::thread::sleep(Duration::from_millis(1_100));
-    site.ok(&["attrib", "n2", "bmcpass=hush-two"]);
+    member.ok(&["attrib", "n2", "bmcpass=hush-two"]);
     assert_eq!(line(), "n2: secret.hardwaremanagementpassword: ********\n");
-    site.ok(&["node", "remove", "n2"]);
+    member.ok(&["node", "remove", "n2"]);
     assert!(line().starts_with("n2: secret.hardwaremanagementpassword:"), "it is gone");
     std::thread::sleep(Duration::from_millis(1_100));
-    site.ok(&["attrib", "n1", "bmcpass=hush-three"]);
+    member.ok(&["attrib", "n1", "bmcpass=hush-three"]);
     assert_eq!(line(), "n1: secret.hardwaremanagementpassword: ********\n");
     child.kill().expect("it runs");
     child.wait().expect("it ended");

@@ -11,24 +11,24 @@ fn head_office_and_branch() -> [TestMember; 4] {
         ("mgt3", "127.0.1.3:0"),
         ("leeds1", "127.0.2.1:0"),
     ];
-    let sites = members.map(|(name, listen)| Plan::new(name).listening(listen).start());
-    assemble(&sites);
-    sites
+    let servers = members.map(|(name, listen)| Plan::new(name).listening(listen).start());
+    assemble(&servers);
+    servers
 }
 
 #[test]
 fn a_branch_gives_up_its_vote_and_its_outage_is_logged() {
-    let mut sites = head_office_and_branch();
-    let addresses = sites[2].json(&["members", "mgt1"])["members"][0]["addresses"].to_string();
+    let mut members = head_office_and_branch();
+    let addresses = members[2].json(&["members", "mgt1"])["members"][0]["addresses"].to_string();
     assert!(addresses.contains("127.0.1.1:") && addresses.contains("127.0.1.11:"), "{addresses}");
-    assert!(sites[0].ok(&["status"]).contains("collective role leeds1 nonvoting"));
-    sites[0].ok(&["role", "leeds1", "nonvoting"]);
-    let voters = sites[0].run(&["voters"]);
+    assert!(members[0].ok(&["status"]).contains("collective role leeds1 nonvoting"));
+    members[0].ok(&["role", "leeds1", "nonvoting"]);
+    let voters = members[0].run(&["voters"]);
     assert!(voters.stdout.contains("leeds1 has no vote\n"), "{voters:?}");
     assert!(voters.stderr.contains("leeds1 has no vote because its role is nonvoting"), "{voters:?}");
 
-    sites[0].ok(&["group", "define", "leeds", "collective.managercandidates=leeds1", "location.rack=L1"]);
-    sites[0].ok(&[
+    members[0].ok(&["group", "define", "leeds", "collective.managercandidates=leeds1", "location.rack=L1"]);
+    members[0].ok(&[
         "node",
         "define",
         "lds[1-2]",
@@ -36,42 +36,42 @@ fn a_branch_gives_up_its_vote_and_its_outage_is_logged() {
         "bmc=10.0.1.{n1}",
         "net.eth0.ipv4_address=10.0.2.{n1}",
     ]);
-    sites[0].ok(&["wait", "--managed", "--converged"]);
+    members[0].ok(&["wait", "--managed", "--converged"]);
     let status_has = |texts: [&str; 2]| {
-        wait_until(texts[0], PATIENCE, || texts.iter().all(|text| sites[0].ok(&["status"]).contains(text)));
+        wait_until(texts[0], PATIENCE, || texts.iter().all(|text| members[0].ok(&["status"]).contains(text)));
     };
     status_has(["can lose 0 more", "2 nodes have no standby manager (leeds1)"]);
-    sites[0].ok(&["attrib", "--group", "leeds", "collective.singlemanager=true"]);
+    members[0].ok(&["attrib", "--group", "leeds", "collective.singlemanager=true"]);
     status_has(["can lose 1 more", "2 of 2 nodes managed"]);
-    assert_eq!(sites[0].json(&["status"])["tolerance"]["accepted"][0]["members"][0], "leeds1");
+    assert_eq!(members[0].json(&["status"])["tolerance"]["accepted"][0]["members"][0], "leeds1");
 
-    let wide = sites[0].ok(&["node", "list", "lds2", "-o", "wide"]);
+    let wide = members[0].ok(&["node", "list", "lds2", "-o", "wide"]);
     let rows: Vec<_> = wide.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
     assert_eq!(rows, ["NODE RACK ADDRESS BMC GROUPS MANAGER", "lds2 L1 10.0.2.2 10.0.1.2 leeds leeds1"]);
-    assert_eq!(sites[0].ok(&["node", "list", "-o", "wide", "-d", ","]), "lds1,lds2\n");
-    let chosen = sites[0].json(&["node", "list", "lds1", "--columns", "rack,serial"]);
+    assert_eq!(members[0].ok(&["node", "list", "-o", "wide", "-d", ","]), "lds1,lds2\n");
+    let chosen = members[0].json(&["node", "list", "lds1", "--columns", "rack,serial"]);
     assert_eq!(chosen["nodes"], serde_json::json!([{"node": "lds1", "rack": "L1", "serial": null}]));
 
-    sites[3].kill();
+    members[3].kill();
     wait_until("the outage is logged", PATIENCE, || {
-        sites[0].ok(&["log", "lds1"]).contains("no manager (last managed by leeds1)")
-            && sites[0].ok(&["log"]).contains("leeds1 is unreachable")
+        members[0].ok(&["log", "lds1"]).contains("no manager (last managed by leeds1)")
+            && members[0].ok(&["log"]).contains("leeds1 is unreachable")
     });
-    let summary = sites[0].ok(&["log", "--summary"]);
+    let summary = members[0].ok(&["log", "--summary"]);
     assert!(summary.starts_with("Broken now:\n  WARNING "), "the root cause comes first: {summary}");
     assert!(summary.contains("\n  CRITICAL") && summary.contains("Outages:\n"), "{summary}");
-    sites[0].ok(&["attrib", "lds[1-2]", "info.note=missed", "custom.owner=ops"]);
+    members[0].ok(&["attrib", "lds[1-2]", "info.note=missed", "custom.owner=ops"]);
 
-    sites[3].start();
-    wait_until("the recovery is logged", PATIENCE, || sites[1].ok(&["log", "lds1"]).contains("recovery lds1"));
-    assert_eq!(sites[1].ok(&["log", "lds1"]).matches("outage lds1").count(), 1);
-    let summary = sites[1].json(&["log", "--summary", "-n", "1", "lds1"]);
+    members[3].start();
+    wait_until("the recovery is logged", PATIENCE, || members[1].ok(&["log", "lds1"]).contains("recovery lds1"));
+    assert_eq!(members[1].ok(&["log", "lds1"]).matches("outage lds1").count(), 1);
+    let summary = members[1].json(&["log", "--summary", "-n", "1", "lds1"]);
     let commands: Vec<_> = summary["outages"].as_array().into_iter().flatten().map(|line| &line["command"]).collect();
     assert_eq!(commands, ["outage", "recovery"]);
     wait_until("the resync is counted", PATIENCE, || {
-        get(&sites[3], "/metrics").contains("collective_resync_values_changed_total 4\n")
+        get(&members[3], "/metrics").contains("collective_resync_values_changed_total 4\n")
     });
-    let events = sites[3].json(&["events"]);
+    let events = members[3].json(&["events"]);
     let events = events["events"].as_array().expect("a list");
     assert_eq!(events.iter().filter_map(|event| event["values_changed"].as_u64()).sum::<u64>(), 4);
 }
@@ -91,34 +91,34 @@ fn draining_the_head_office_asks_although_a_site_has_a_member() {
 
 #[test]
 fn a_site_owns_a_name_that_a_rename_had_given_before_it_was_added() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "a1,a2,a3"]);
-    site.ok(&["node", "remove", "a3", "--yes"]);
-    site.ok(&["node", "rename", "a1", "a3"]);
-    site.ok(&["node", "rename", "a2", "a4"]);
-    site.ok(&["site", "add", "north", "--members", "mgt1", "--nodes", "a[1-9]"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "a1,a2,a3"]);
+    member.ok(&["node", "remove", "a3", "--yes"]);
+    member.ok(&["node", "rename", "a1", "a3"]);
+    member.ok(&["node", "rename", "a2", "a4"]);
+    member.ok(&["site", "add", "north", "--members", "mgt1", "--nodes", "a[1-9]"]);
     for (name, to, next) in [("a3", "a5", "a6"), ("a4", "a7", "a8")] {
-        site.ok(&["node", "rename", name, to]);
-        site.ok(&["node", "define", name]);
-        assert_eq!(site.run(&["node", "rename", name, "outside"]).code, 65, "the new {name} belongs to the site");
-        site.ok(&["node", "rename", name, next]);
+        member.ok(&["node", "rename", name, to]);
+        member.ok(&["node", "define", name]);
+        assert_eq!(member.run(&["node", "rename", name, "outside"]).code, 65, "the new {name} belongs to the site");
+        member.ok(&["node", "rename", name, next]);
     }
 }
 
 #[test]
 fn no_node_is_renamed_if_one_would_cross_the_boundary_of_a_site() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "a[1-2],b[1-2]"]);
-    site.ok(&["site", "add", "north", "--members", "mgt1", "--nodes", "a[1-9],b9"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "a[1-2],b[1-2]"]);
+    member.ok(&["site", "add", "north", "--members", "mgt1", "--nodes", "a[1-9],b9"]);
     for (nodes, to, way) in
         [("a[1-2]", "a{n1+8}", "a10 would move it out of"), ("b[1-2]", "b{n1+7}", "b9 would move it into")]
     {
-        let refused = site.run(&["node", "rename", nodes, to, "--yes"]);
+        let refused = member.run(&["node", "rename", nodes, to, "--yes"]);
         assert!(refused.code == 65 && refused.stderr.contains(&format!("{way} site north")), "{refused:?}");
     }
     assert_eq!(
-        site.ok(&["range", "expand", "everything"]).split_whitespace().collect::<Vec<_>>(),
+        member.ok(&["range", "expand", "everything"]).split_whitespace().collect::<Vec<_>>(),
         ["a1", "a2", "b1", "b2"]
     );
-    site.ok(&["node", "rename", "a[1-2]", "a{n1+7}", "--yes"]);
+    member.ok(&["node", "rename", "a[1-2]", "a{n1+7}", "--yes"]);
 }

@@ -24,8 +24,8 @@ pub(crate) struct Visitor {
 }
 
 impl Visitor {
-    pub(crate) fn enter(site: &TestMember, words: &[&str]) -> Self {
-        let mut command = site.client();
+    pub(crate) fn enter(member: &TestMember, words: &[&str]) -> Self {
+        let mut command = member.client();
         command.arg("console").args(words).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut child = command.spawn().expect("the client is built");
         let (keys, mut output) = (child.stdin.take(), child.stdout.take().expect("it is piped"));
@@ -58,29 +58,29 @@ impl Drop for Visitor {
     }
 }
 
-pub(crate) fn share_machine(sites: &[TestMember]) {
-    let file = sites[0].home().join("console.toml");
+pub(crate) fn share_machine(members: &[TestMember]) {
+    let file = members[0].home().join("console.toml");
     std::fs::write(&file, MACHINE).expect("our own directory");
-    sites[0].ok(&["action", "add", &file.to_string_lossy()]);
+    members[0].ok(&["action", "add", &file.to_string_lossy()]);
 }
 
 #[test]
 fn a_console_is_shared_recorded_and_follows_its_node() {
-    let mut sites = three();
-    share_machine(&sites);
-    sites[0].ok(&["node", "define", "n1", "collective.managercandidates=mgt1,mgt2", "collective.manager=mgt1"]);
-    sites[2].ok(&["wait", "--managed", "--converged"]);
+    let mut members = three();
+    share_machine(&members);
+    members[0].ok(&["node", "define", "n1", "collective.managercandidates=mgt1,mgt2", "collective.manager=mgt1"]);
+    members[2].ok(&["wait", "--managed", "--converged"]);
 
-    let mut first = Visitor::enter(&sites[2], &["n1"]);
+    let mut first = Visitor::enter(&members[2], &["n1"]);
     first.sees("mgt1 is connected");
     first.type_line("h\u{e9}llo");
     first.sees("machine: h\u{e9}llo");
     // Who comes later sees what was printed, and cannot type without taking the keyboard.
-    let second = Visitor::enter(&sites[0], &["--watch", "n1"]);
+    let second = Visitor::enter(&members[0], &["--watch", "n1"]);
     second.sees("machine: h\u{e9}llo");
-    let refused = sites[0].run_with(&["console", "n1"], "ignored\n");
+    let refused = members[0].run_with(&["console", "n1"], "ignored\n");
     assert!(refused.code == 75 && refused.stderr.contains("--take"), "{refused:?}");
-    let mut third = Visitor::enter(&sites[1], &["--take", "n1"]);
+    let mut third = Visitor::enter(&members[1], &["--take", "n1"]);
     third.sees("machine: h\u{e9}llo");
     third.type_line("taken");
     for visitor in [&first, &second, &third] {
@@ -88,42 +88,44 @@ fn a_console_is_shared_recorded_and_follows_its_node() {
         assert!(!visitor.printed.lock().expect("whole").contains("ignored"));
     }
     // It does not keep the node from moving.
-    sites[0].ok(&["move", "--to", "mgt2", "n1"]);
+    members[0].ok(&["move", "--to", "mgt2", "n1"]);
     first.sees("mgt2 is connected");
-    sites[1].kill();
+    members[1].kill();
     wait_until("mgt1 is connected again", PATIENCE, || {
         first.printed.lock().expect("whole").matches("mgt1 is connected").count() == 2
     });
-    let log = sites[2].run(&["console", "--log", "n1"]);
+    let log = members[2].run(&["console", "--log", "n1"]);
     assert!(log.stdout.contains(" mgt1 machine: h\u{e9}llo\n") && log.code == 0, "{log:?}");
-    let entries = sites[2].json(&["log", "n1"])["entries"].as_array().cloned().unwrap_or_default();
+    let entries = members[2].json(&["log", "n1"])["entries"].as_array().cloned().unwrap_or_default();
     assert!(entries.iter().any(|entry| entry["action"] == "console" && entry["member"] == "mgt3"), "{entries:?}");
 }
 
 #[test]
 fn a_console_closes_when_the_member_that_opened_it_is_lost() {
-    let mut sites = three();
-    share_machine(&sites);
-    sites[0].ok(&["node", "define", "n1", "collective.managercandidates=mgt1"]);
-    sites[2].ok(&["wait", "--managed", "--converged"]);
-    let visitor = Visitor::enter(&sites[2], &["n1"]);
+    let mut members = three();
+    share_machine(&members);
+    members[0].ok(&["node", "define", "n1", "collective.managercandidates=mgt1"]);
+    members[2].ok(&["wait", "--managed", "--converged"]);
+    let visitor = Visitor::enter(&members[2], &["n1"]);
     visitor.sees("mgt1 is connected");
 
-    sites[2].kill();
+    members[2].kill();
     drop(visitor);
-    sites[2].start();
+    members[2].start();
     wait_until("the audit log has the end of the console", PATIENCE, || {
-        sites[0].json(&["log", "n1"])["entries"][0]["end"].is_object()
+        members[0].json(&["log", "n1"])["entries"][0]["end"].is_object()
     });
 }
 
 #[test]
 fn a_rename_closes_a_console_and_says_why() {
-    let site = member_with_consoles("n1");
+    let member = member_with_consoles("n1");
     let ended = std::thread::scope(|scope| {
-        let watching = scope.spawn(|| site.run(&["console", "--watch", "n1"]));
-        wait_until("the console is open", PATIENCE, || site.run(&["console", "--log", "n1"]).stdout.contains("login:"));
-        site.ok(&["node", "rename", "n1", "web"]);
+        let watching = scope.spawn(|| member.run(&["console", "--watch", "n1"]));
+        wait_until("the console is open", PATIENCE, || {
+            member.run(&["console", "--log", "n1"]).stdout.contains("login:")
+        });
+        member.ok(&["node", "rename", "n1", "web"]);
         watching.join().expect("the client ends")
     });
     assert!(ended.code == 105 && ended.stderr.contains("n1 was renamed to web"), "{ended:?}");
@@ -131,115 +133,116 @@ fn a_rename_closes_a_console_and_says_why() {
 
 #[test]
 fn without_a_terminal_what_is_typed_is_answered_and_the_command_ends() {
-    let site = TestMember::on_loopback("mgt1");
-    share_machine(std::slice::from_ref(&site));
-    site.ok(&["node", "define", "n1"]);
-    site.ok(&["wait", "--managed"]);
-    let mut visitor = Visitor::enter(&site, &["n1"]);
+    let member = TestMember::on_loopback("mgt1");
+    share_machine(std::slice::from_ref(&member));
+    member.ok(&["node", "define", "n1"]);
+    member.ok(&["wait", "--managed"]);
+    let mut visitor = Visitor::enter(&member, &["n1"]);
     visitor.type_line("one");
     visitor.type_line("two");
     visitor.keys = None;
     assert!(visitor.child.wait().expect("it runs").success());
     visitor.sees("machine: one\nmachine: two\n");
     wait_until("the session ends with its last visitor", PATIENCE, || {
-        site.json(&["log", "n1"])["entries"][0]["end"]["status"] == 0
+        member.json(&["log", "n1"])["entries"][0]["end"]["status"] == 0
     });
-    assert_eq!(site.run(&["console", "n2"]).code, 105);
+    assert_eq!(member.run(&["console", "n2"]).code, 105);
 
     // Without anybody, it is open only if it is to be recorded all the time.
-    let greetings = || site.ok(&["console", "--log", "n1"]).matches("mgt1 is connected").count();
+    let greetings = || member.ok(&["console", "--log", "n1"]).matches("mgt1 is connected").count();
     assert_eq!(greetings(), 1);
-    site.ok(&["attrib", "n1", "console.logging=full"]);
+    member.ok(&["attrib", "n1", "console.logging=full"]);
     wait_until("the console is opened", PATIENCE, || greetings() == 2);
-    assert!(site.ok(&["jobs"]).contains("console on n1"));
+    assert!(member.ok(&["jobs"]).contains("console on n1"));
 }
 
-fn define_action(site: &TestMember, name: &str, definition: &str) {
-    std::fs::write(site.home().join(format!("actions.d/{name}.toml")), definition).expect("our own directory");
+fn define_action(member: &TestMember, name: &str, definition: &str) {
+    std::fs::write(member.home().join(format!("actions.d/{name}.toml")), definition).expect("our own directory");
 }
 
 /// Starts a member that manages these nodes. Their consoles print one line, and the action `daemon` prints the daemon's PID.
 fn member_with_consoles(nodes: &str) -> TestMember {
-    let site = Plan::new("mgt1").wan().start();
-    define_action(&site, "console", "command = ['/bin/sh', '-c', 'echo login:; exec cat']\nterminal = true\n");
-    define_action(&site, "daemon", "command = ['/bin/sh', '-c', 'echo $PPID']\n");
-    site.ok(&["node", "define", nodes]);
-    site.ok(&["wait", "--managed"]);
-    site
+    let member = Plan::new("mgt1").wan().start();
+    define_action(&member, "console", "command = ['/bin/sh', '-c', 'echo login:; exec cat']\nterminal = true\n");
+    define_action(&member, "daemon", "command = ['/bin/sh', '-c', 'echo $PPID']\n");
+    member.ok(&["node", "define", nodes]);
+    member.ok(&["wait", "--managed"]);
+    member
 }
 
 /// Keeps the consoles of these nodes open until the connection is dropped.
-fn hold_consoles(site: &TestMember, nodes: &str) -> UnixStream {
-    let mut stream = UnixStream::connect(site.socket()).expect("listening");
+fn hold_consoles(member: &TestMember, nodes: &str) -> UnixStream {
+    let mut stream = UnixStream::connect(member.socket()).expect("listening");
     let request = posted(&json!({"request": "run", "nodes": nodes, "action": "console"}));
     let request = request.replacen("\r\n", "\r\ncollective-deadline-ms: 3600000\r\n", 1);
     stream.write_all(request.as_bytes()).expect("room");
     stream
 }
 
-fn recorded_consoles(site: &TestMember) -> usize {
-    std::fs::read_dir(site.state_dir().join("consoles")).map_or(0, Iterator::count)
+fn recorded_consoles(member: &TestMember) -> usize {
+    std::fs::read_dir(member.state_dir().join("consoles")).map_or(0, Iterator::count)
 }
 
 #[test]
 fn hundreds_of_open_consoles_block_neither_requests_nor_actions() {
     // More than the daemon's runtime has blocking threads.
-    let site = member_with_consoles("n[1-540]");
-    let mut held: Vec<_> = (1..=100).map(|number| hold_consoles(&site, &format!("n{number}"))).collect();
-    held.push(hold_consoles(&site, "n[101-540]"));
-    wait_until("all consoles are open", PATIENCE * 10, || recorded_consoles(&site) == 540);
+    let member = member_with_consoles("n[1-540]");
+    let mut held: Vec<_> = (1..=100).map(|number| hold_consoles(&member, &format!("n{number}"))).collect();
+    held.push(hold_consoles(&member, "n[101-540]"));
+    wait_until("all consoles are open", PATIENCE * 10, || recorded_consoles(&member) == 540);
 
-    site.ok(&["attrib", "n1", "info.note=x"]);
-    site.ok(&["run", "n1", "daemon"]);
-    Visitor::enter(&site, &["n540"]).sees("login:");
+    member.ok(&["attrib", "n1", "info.note=x"]);
+    member.ok(&["run", "n1", "daemon"]);
+    Visitor::enter(&member, &["n540"]).sees("login:");
 }
 
 #[test]
 fn a_console_past_the_open_file_limit_gets_a_clear_error_and_actions_still_run() {
-    let site = member_with_consoles("n[1-41]");
-    let pid = site.ok(&["run", "n1", "daemon"]).trim().trim_start_matches("n1: ").parse().ok().and_then(Pid::from_raw);
+    let member = member_with_consoles("n[1-41]");
+    let pid =
+        member.ok(&["run", "n1", "daemon"]).trim().trim_start_matches("n1: ").parse().ok().and_then(Pid::from_raw);
     let limit = Rlimit { current: Some(256), maximum: Some(256) };
     prlimit(Some(pid.expect("a PID")), Resource::Nofile, limit).expect("our own child");
-    let held = hold_consoles(&site, "n[1-40]");
-    wait_until("a console is refused", PATIENCE, || site.ok(&["log"]).contains("too many open consoles"));
+    let held = hold_consoles(&member, "n[1-40]");
+    wait_until("a console is refused", PATIENCE, || member.ok(&["log"]).contains("too many open consoles"));
 
-    let error = site.refuses(&["console", "n41"], 75);
+    let error = member.refuses(&["console", "n41"], 75);
     assert!(error.contains("too many open consoles for the daemon's limit of 256 open files"), "{error}");
-    site.ok(&["attrib", "n1", "info.note=x"]);
-    site.ok(&["run", "n1", "daemon"]);
+    member.ok(&["attrib", "n1", "info.note=x"]);
+    member.ok(&["run", "n1", "daemon"]);
 
     drop(held);
-    wait_until("a console opens again", PATIENCE, || site.run(&["console", "n41"]).stdout.contains("login:"));
+    wait_until("a console opens again", PATIENCE, || member.run(&["console", "n41"]).stdout.contains("login:"));
 }
 
 #[test]
 fn the_keyboard_passes_on_when_its_holder_is_killed() {
-    let site = member_with_consoles("n1");
-    let mut first = Visitor::enter(&site, &["n1"]);
+    let member = member_with_consoles("n1");
+    let mut first = Visitor::enter(&member, &["n1"]);
     first.type_line("first");
     first.sees("first");
-    assert_eq!(site.run_with(&["console", "n1"], "second\n").code, 75);
+    assert_eq!(member.run_with(&["console", "n1"], "second\n").code, 75);
     drop(first);
     wait_until("another user can type", PATIENCE, || {
-        site.run_with(&["console", "n1"], "second\n").stdout.contains("second")
+        member.run_with(&["console", "n1"], "second\n").stdout.contains("second")
     });
 }
 
 #[test]
 fn the_log_of_a_silent_console_gives_the_reason() {
-    let site = member_with_consoles("n[1-3]");
-    let note = |node: &str| site.run(&["console", "--log", node]).stderr;
+    let member = member_with_consoles("n[1-3]");
+    let note = |node: &str| member.run(&["console", "--log", node]).stderr;
     assert!(note("n1").contains("recorded while it is open"), "{}", note("n1"));
-    site.ok(&["attrib", "n1", "console.logging=none"]);
+    member.ok(&["attrib", "n1", "console.logging=none"]);
     assert!(note("n1").contains("disabled by console.logging=none"), "{}", note("n1"));
 
-    define_action(&site, "console", "command = ['/bin/echo', 'login:']\nterminal = true\n");
-    site.ok(&["console", "--watch", "n2"]);
-    wait_until("the session ends", PATIENCE, || site.json(&["log", "n2"])["entries"][0]["end"]["status"] == 0);
+    define_action(&member, "console", "command = ['/bin/echo', 'login:']\nterminal = true\n");
+    member.ok(&["console", "--watch", "n2"]);
+    wait_until("the session ends", PATIENCE, || member.json(&["log", "n2"])["entries"][0]["end"]["status"] == 0);
     assert_eq!(note("n2"), "");
-    define_action(&site, "console", "command = ['/bin/sh', '-c', 'echo SOL is off >&2; exit 1']\nterminal = true\n");
+    define_action(&member, "console", "command = ['/bin/sh', '-c', 'echo SOL is off >&2; exit 1']\nterminal = true\n");
     for (node, start) in [("n2", "recent output may be missing"), ("n3", "nothing was recorded")] {
-        assert_eq!(site.run(&["console", "--watch", node]).code, 1);
+        assert_eq!(member.run(&["console", "--watch", node]).code, 1);
         wait_until("the failure is named", PATIENCE, || note(node).contains("SOL is off"));
         assert!(note(node).starts_with(start), "{}", note(node));
     }

@@ -35,10 +35,10 @@ fn put_back(path: &Path, bytes: &[u8]) {
 
 /// Asserts that the daemon refuses to start, names the file and a solution, and changes nothing.
 #[track_caller]
-fn refuses(site: &TestMember, file: &str, words: &[&str]) {
-    let path = site.state_dir().join(file);
+fn refuses(member: &TestMember, file: &str, words: &[&str]) {
+    let path = member.state_dir().join(file);
     let before = std::fs::read(&path).ok();
-    let output = site.fails_to_start();
+    let output = member.fails_to_start();
     assert_eq!(output.code, 1, "{output:?}");
     let lines: Vec<_> = output.stderr.lines().filter(|line| line.starts_with("collectived: ")).collect();
     assert!(lines.len() == 1 && !output.stderr.contains("panicked"), "{output:?}");
@@ -50,107 +50,112 @@ fn refuses(site: &TestMember, file: &str, words: &[&str]) {
 
 #[test]
 fn a_member_alone_never_starts_without_its_data() {
-    let mut site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n1", "custom.x=1"]);
-    site.stop();
-    let [database, key] = ["collective.redb", "identity.key"].map(|name| site.state_dir().join(name));
+    let mut member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n1", "custom.x=1"]);
+    member.stop();
+    let [database, key] = ["collective.redb", "identity.key"].map(|name| member.state_dir().join(name));
     let [whole, right_key] = [&database, &key].map(|path| std::fs::read(path).expect("our own file"));
 
     let ways_out = ["No other member has a copy of the data", "Restore a copy", "mv "];
     for seed in 0..3 {
         flip_a_byte(&database, seed);
-        refuses(&site, "collective.redb", &ways_out);
+        refuses(&member, "collective.redb", &ways_out);
         std::fs::write(&database, &whole).expect("our own file");
     }
     for cut in [0, 100, whole.len() / 2] {
         std::fs::write(&database, &whole[..cut]).expect("our own file");
-        refuses(&site, "collective.redb", &ways_out);
+        refuses(&member, "collective.redb", &ways_out);
     }
     std::fs::remove_file(&database).expect("our own file");
-    refuses(&site, "collective.redb", &ways_out);
-    let said = run(clean(COLLECTIVE).args(["init", "--name", "mgt1", "--state-dir"]).arg(site.state_dir())).refused(1);
+    refuses(&member, "collective.redb", &ways_out);
+    let said =
+        run(clean(COLLECTIVE).args(["init", "--name", "mgt1", "--state-dir"]).arg(member.state_dir())).refused(1);
     assert!(said.contains("collective.redb is missing"), "{said}");
 
     let mut newer = whole.clone();
     (newer[64], newer[192]) = (4, 4);
     put_back(&database, &newer);
-    refuses(&site, "collective.redb", &["written by a newer version", "format 4", "supports 3"]);
+    refuses(&member, "collective.redb", &["written by a newer version", "format 4", "supports 3"]);
     put_back(&database, &whole);
 
     std::fs::remove_file(&key).expect("our own file");
-    refuses(&site, "identity.key", &ways_out);
+    refuses(&member, "identity.key", &ways_out);
 
     // With all files restored, the member continues as before.
     put_back(&key, &right_key);
-    site.start();
-    assert_eq!(site.attribute("n1", "custom.x").as_deref(), Some("1"));
+    member.start();
+    assert_eq!(member.attribute("n1", "custom.x").as_deref(), Some("1"));
 
     // The solution without a backup: move everything away, and keep it.
-    site.stop();
+    member.stop();
     flip_a_byte(&database, 9);
-    std::fs::rename(site.state_dir(), site.home().join("lost")).expect("our own directory");
-    site.start();
-    site.shows("Quorum: True\nLeader: mgt1\n");
+    std::fs::rename(member.state_dir(), member.home().join("lost")).expect("our own directory");
+    member.start();
+    member.shows("Quorum: True\nLeader: mgt1\n");
 }
 
 #[test]
 fn a_member_alone_without_a_copy_goes_on_with_what_can_be_read() {
-    let mut site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n[1-200]", "custom.x=1"]);
-    site.stop();
+    let mut member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n[1-200]", "custom.x=1"]);
+    member.stop();
     let recover = |words: &[&str]| {
-        run(clean(COLLECTIVE).args(["recover", "--keep", "mgt1"]).args(words).arg("--state-dir").arg(site.state_dir()))
+        run(clean(COLLECTIVE)
+            .args(["recover", "--keep", "mgt1"])
+            .args(words)
+            .arg("--state-dir")
+            .arg(member.state_dir()))
     };
     let needless = recover(&["--others-are-gone"]).refused(108);
     assert!(needless.contains("1 of 1 votes"), "{needless}");
 
-    flip_a_byte(&site.state_dir().join("collective.redb"), 4);
-    refuses(&site, "collective.redb", &["collective recover --keep mgt1"]);
+    flip_a_byte(&member.state_dir().join("collective.redb"), 4);
+    refuses(&member, "collective.redb", &["collective recover --keep mgt1"]);
     let asked = recover(&[]).refused(107);
     assert!(asked.contains("nodes can be recovered") && asked.contains("--others-are-gone"), "{asked}");
     assert!(recover(&["--others-are-gone"]).good().contains("recovered this member with"));
-    assert!(site.state_dir().join("collective.redb.damaged-1").exists());
+    assert!(member.state_dir().join("collective.redb.damaged-1").exists());
 
-    std::fs::remove_file(site.state_dir().join("identity.key")).expect("our own file");
-    refuses(&site, "identity.key", &["collective recover --keep mgt1"]);
+    std::fs::remove_file(member.state_dir().join("identity.key")).expect("our own file");
+    refuses(&member, "identity.key", &["collective recover --keep mgt1"]);
     let asked = recover(&[]).refused(107);
     assert!(asked.contains("a new one will be generated"), "{asked}");
     recover(&["--others-are-gone"]).good();
 
-    site.start();
-    site.shows("Quorum: True\nLeader: mgt1\n");
-    site.ok(&["node", "define", "n201"]);
+    member.start();
+    member.shows("Quorum: True\nLeader: mgt1\n");
+    member.ok(&["node", "define", "n201"]);
     let mut two = TestMember::on_loopback("mgt2");
-    two.join(&site);
-    settle(&[&site, &two]);
+    two.join(&member);
+    settle(&[&member, &two]);
     two.stop();
 }
 
 #[test]
 fn a_member_of_three_keeps_its_key_and_is_refilled_by_the_others() {
-    let mut sites = three();
-    sites[0].ok(&["node", "define", "n1", "custom.x=1"]);
-    sites[2].sees("n1", "custom.x", "1");
-    let key = std::fs::read(sites[2].state_dir().join("identity.key")).expect("our own file");
+    let mut members = three();
+    members[0].ok(&["node", "define", "n1", "custom.x=1"]);
+    members[2].sees("n1", "custom.x", "1");
+    let key = std::fs::read(members[2].state_dir().join("identity.key")).expect("our own file");
     let damages: [&dyn Fn(&Path); 3] = [
         &|database| flip_a_byte(database, 1),
         &|database| std::fs::write(database, "").expect("our own file"),
         &|database| std::fs::remove_file(database).expect("our own file"),
     ];
     for (round, damage) in damages.iter().enumerate() {
-        sites[2].stop();
-        damage(&sites[2].state_dir().join("collective.redb"));
-        sites[0].ok(&["attrib", "n1", &format!("custom.x=round-{round}")]);
-        sites[2].start();
-        sites[2].sees("n1", "custom.x", &format!("round-{round}"));
-        settle(&sites.iter().collect::<Vec<_>>());
-        assert_eq!(std::fs::read(sites[2].state_dir().join("identity.key")).expect("our own file"), key);
-        assert_eq!(sites[2].log().matches("keeps its key and membership").count(), round + 1, "{}", sites[2].log());
+        members[2].stop();
+        damage(&members[2].state_dir().join("collective.redb"));
+        members[0].ok(&["attrib", "n1", &format!("custom.x=round-{round}")]);
+        members[2].start();
+        members[2].sees("n1", "custom.x", &format!("round-{round}"));
+        settle(&members.iter().collect::<Vec<_>>());
+        assert_eq!(std::fs::read(members[2].state_dir().join("identity.key")).expect("our own file"), key);
+        assert_eq!(members[2].log().matches("keeps its key and membership").count(), round + 1, "{}", members[2].log());
     }
-    assert!(sites[2].state_dir().join("collective.redb.damaged-2").exists(), "the damaged files are kept");
+    assert!(members[2].state_dir().join("collective.redb.damaged-2").exists(), "the damaged files are kept");
     // The refilled member votes: without the other one, it is the second half of the majority.
-    sites[1].stop();
-    wait_until("writes go on", PATIENCE, || sites[0].run(&["attrib", "n1", "custom.x=last"]).code == 0);
+    members[1].stop();
+    wait_until("writes go on", PATIENCE, || members[0].run(&["attrib", "n1", "custom.x=last"]).code == 0);
 }
 
 #[test]
@@ -161,20 +166,21 @@ fn root_recovers_a_directory_of_the_daemons_user_and_leaves_it_everything() {
     }
     let user = 65_534;
     let [mut one, mut two, mut three] = three();
-    for site in [&mut one, &mut two, &mut three] {
-        site.kill();
+    for member in [&mut one, &mut two, &mut three] {
+        member.kill();
     }
-    let entries = |site: &TestMember| {
-        let entries = std::fs::read_dir(site.state_dir()).expect("our own directory");
-        entries.map(|entry| entry.expect("our own file").path()).chain([site.state_dir()]).collect::<Vec<_>>()
+    let entries = |member: &TestMember| {
+        let entries = std::fs::read_dir(member.state_dir()).expect("our own directory");
+        entries.map(|entry| entry.expect("our own file").path()).chain([member.state_dir()]).collect::<Vec<_>>()
     };
     entries(&one).iter().for_each(|path| chown(path, Some(user), Some(user)).expect("root may"));
 
     let mut recover = clean(COLLECTIVE);
     recover.args(["recover", "--keep", "mgt1", "--others-are-gone", "--state-dir"]).arg(one.state_dir());
     assert!(run(&mut recover).good().contains("kept mgt1, removed mgt2 and mgt3"));
-    let init =
-        |site: &TestMember| run(clean(COLLECTIVE).args(["init", "--name", "new", "--state-dir"]).arg(site.state_dir()));
+    let init = |member: &TestMember| {
+        run(clean(COLLECTIVE).args(["init", "--name", "new", "--state-dir"]).arg(member.state_dir()))
+    };
     assert!(init(&one).good().contains("mgt1 is already initialized"));
     for path in entries(&one) {
         assert_eq!(std::fs::metadata(&path).expect("our own file").uid(), user, "{}", path.display());
@@ -195,47 +201,47 @@ fn root_recovers_a_directory_of_the_daemons_user_and_leaves_it_everything() {
 
 #[test]
 fn a_member_that_is_called_otherwise_than_configured_says_so() {
-    let mut site = TestMember::on_loopback("mgt1");
-    site.stop();
+    let mut member = TestMember::on_loopback("mgt1");
+    member.stop();
     let mut copy = Plan::new("mgt2").prepare();
-    std::fs::rename(site.state_dir(), copy.state_dir()).expect("our own directories");
+    std::fs::rename(member.state_dir(), copy.state_dir()).expect("our own directories");
     copy.start();
     wait_until("it says how to change the name", PATIENCE, || copy.log().contains("collective rename mgt1 mgt2"));
 }
 
 #[test]
 fn a_voter_that_lost_a_write_makes_no_majority_without_it() {
-    let mut sites = three();
-    sites[0].ok(&["node", "define", "n1", "custom.x=1"]);
-    sites[2].sees("n1", "custom.x", "1");
+    let mut members = three();
+    members[0].ok(&["node", "define", "n1", "custom.x=1"]);
+    members[2].sees("n1", "custom.x", "1");
     // The write is on the second and the third member, which are a majority.
-    sites[0].pause();
-    wait_until("the others go on", PATIENCE, || sites[1].run(&["attrib", "n1", "custom.x=2"]).code == 0);
-    sites[2].stop();
-    flip_a_byte(&sites[2].state_dir().join("collective.redb"), 5);
-    sites[1].stop();
-    sites[0].resume();
-    sites[2].launch();
+    members[0].pause();
+    wait_until("the others go on", PATIENCE, || members[1].run(&["attrib", "n1", "custom.x=2"]).code == 0);
+    members[2].stop();
+    flip_a_byte(&members[2].state_dir().join("collective.redb"), 5);
+    members[1].stop();
+    members[0].resume();
+    members[2].launch();
 
-    let lacks = |site: &TestMember| {
-        let health = site.status()?["health"].as_array()?.clone();
+    let lacks = |member: &TestMember| {
+        let health = member.status()?["health"].as_array()?.clone();
         health.iter().find(|found| found["code"] == "refilling")?["message"].as_str().map(str::to_owned)
     };
     wait_until("it has compared with the first", PATIENCE, || {
-        lacks(&sites[2]).is_some_and(|message| message.contains("with 1 more"))
+        lacks(&members[2]).is_some_and(|message| message.contains("with 1 more"))
     });
-    wait_until("its grants from before the pause are over", PATIENCE, || sites[0].run(&["quorum"]).code == 1);
+    wait_until("its grants from before the pause are over", PATIENCE, || members[0].run(&["quorum"]).code == 1);
     // Longer than a quiet start and a lease.
     let until = Instant::now() + Duration::from_secs(4);
     while Instant::now() < until {
-        assert_eq!(sites[0].run(&["quorum"]).code, 1, "the first has quorum without the write");
+        assert_eq!(members[0].run(&["quorum"]).code, 1, "the first has quorum without the write");
         std::thread::sleep(Duration::from_millis(200));
     }
 
-    sites[1].launch();
-    settle(&sites.iter().collect::<Vec<_>>());
-    assert_eq!(lacks(&sites[2]), None);
-    for site in &sites {
-        site.sees("n1", "custom.x", "2");
+    members[1].launch();
+    settle(&members.iter().collect::<Vec<_>>());
+    assert_eq!(lacks(&members[2]), None);
+    for member in &members {
+        member.sees("n1", "custom.x", "2");
     }
 }

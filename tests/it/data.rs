@@ -7,60 +7,60 @@ const INVENTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/daemon/src/dem
 
 #[test]
 fn what_is_set_on_one_member_is_read_on_every_other() {
-    let sites = three();
-    sites[0].ok(&["node", "define", "n[1-3]"]);
+    let members = three();
+    members[0].ok(&["node", "define", "n[1-3]"]);
 
-    sites[0].ok(&["attrib", "n1", "custom.owner=anna"]);
-    sites[1].ok(&["attrib", "n1,n2", "custom.note=two words, a comma and ümlaut"]);
-    sites[2].ok(&["attrib", "n3", "custom.empty="]);
+    members[0].ok(&["attrib", "n1", "custom.owner=anna"]);
+    members[1].ok(&["attrib", "n1,n2", "custom.note=two words, a comma and ümlaut"]);
+    members[2].ok(&["attrib", "n3", "custom.empty="]);
 
-    for site in &sites {
-        site.sees("n1", "custom.owner", "anna");
-        site.sees("n2", "custom.note", "two words, a comma and ümlaut");
-        site.sees("n3", "custom.empty", "");
-        assert_eq!(site.ok(&["attrib", "n1", "custom.owner"]), "n1: custom.owner: anna\n");
-        assert_eq!(site.ok(&["node", "list"]), "n1\nn2\nn3\n");
+    for member in &members {
+        member.sees("n1", "custom.owner", "anna");
+        member.sees("n2", "custom.note", "two words, a comma and ümlaut");
+        member.sees("n3", "custom.empty", "");
+        assert_eq!(member.ok(&["attrib", "n1", "custom.owner"]), "n1: custom.owner: anna\n");
+        assert_eq!(member.ok(&["node", "list"]), "n1\nn2\nn3\n");
     }
 
-    assert_eq!(sites[0].ok(&["attrib", "n1", "owner"]), "n1: custom.owner: anna\n");
-    let without_equals = sites[0].run(&["attrib", "n1", "custom.owner", "4"]);
+    assert_eq!(members[0].ok(&["attrib", "n1", "owner"]), "n1: custom.owner: anna\n");
+    let without_equals = members[0].run(&["attrib", "n1", "custom.owner", "4"]);
     assert!(without_equals.stderr.contains("nothing was set: without =, 4 is"), "{without_equals:?}");
 
-    sites[2].ok(&["attrib", "n1", "-c", "custom.owner"]);
-    sites[2].ok(&["node", "remove", "n3"]);
-    for site in &sites {
-        wait_until("the attribute is gone", PATIENCE, || site.attribute("n1", "custom.owner").is_none());
-        wait_until("the node is gone", PATIENCE, || site.ok(&["node", "list"]) == "n1\nn2\n");
-        site.refuses(&["attrib", "n3"], 105);
+    members[2].ok(&["attrib", "n1", "-c", "custom.owner"]);
+    members[2].ok(&["node", "remove", "n3"]);
+    for member in &members {
+        wait_until("the attribute is gone", PATIENCE, || member.attribute("n1", "custom.owner").is_none());
+        wait_until("the node is gone", PATIENCE, || member.ok(&["node", "list"]) == "n1\nn2\n");
+        member.refuses(&["attrib", "n3"], 105);
     }
 }
 
 #[test]
 fn groups_hand_their_values_down_on_every_member() {
-    let sites = three();
-    sites[0].ok(&["node", "define", "n[1-3]"]);
-    sites[0].ok(&["group", "define", "rack1", "custom.rack=one", "custom.power=a"]);
-    sites[1].sees_group("rack1");
-    sites[1].ok(&["attrib", "n1,n2", "groups=rack1"]);
-    sites[2].sees("n1", "custom.rack", "one");
+    let members = three();
+    members[0].ok(&["node", "define", "n[1-3]"]);
+    members[0].ok(&["group", "define", "rack1", "custom.rack=one", "custom.power=a"]);
+    members[1].sees_group("rack1");
+    members[1].ok(&["attrib", "n1,n2", "groups=rack1"]);
+    members[2].sees("n1", "custom.rack", "one");
 
     // Values of the node override those of the group, and changes to the group still apply.
-    sites[2].ok(&["attrib", "n2", "custom.rack=own"]);
-    sites[2].ok(&["attrib", "--group", "rack1", "custom.power=b"]);
-    for site in &sites {
-        site.sees("n1", "custom.power", "b");
-        site.sees("n2", "custom.rack", "own");
-        let document = site.json(&["attrib", "n1", "custom.rack"]);
+    members[2].ok(&["attrib", "n2", "custom.rack=own"]);
+    members[2].ok(&["attrib", "--group", "rack1", "custom.power=b"]);
+    for member in &members {
+        member.sees("n1", "custom.power", "b");
+        member.sees("n2", "custom.rack", "own");
+        let document = member.json(&["attrib", "n1", "custom.rack"]);
         assert_eq!(document["schema"], "collective.attributes/1");
         assert_eq!(document["nodes"][0]["attributes"]["custom.rack"]["inherited_from"], "rack1");
-        assert_eq!(site.attribute("n3", "custom.rack"), None);
+        assert_eq!(member.attribute("n3", "custom.rack"), None);
     }
 
     // A group name is a noderange.
-    wait_until("the group has its nodes", PATIENCE, || sites[2].ok(&["range", "expand", "rack1"]) == "n1\nn2\n");
-    assert_eq!(sites[2].ok(&["range", "fold", "n1,n2,n3"]), "n[1:3]\n");
-    assert_eq!(sites[2].ok(&["range", "count", "rack1,-n1"]), "1\n");
-    assert!(sites[2].ok(&["group", "list"]).contains("rack1"));
+    wait_until("the group has its nodes", PATIENCE, || members[2].ok(&["range", "expand", "rack1"]) == "n1\nn2\n");
+    assert_eq!(members[2].ok(&["range", "fold", "n1,n2,n3"]), "n[1:3]\n");
+    assert_eq!(members[2].ok(&["range", "count", "rack1,-n1"]), "1\n");
+    assert!(members[2].ok(&["group", "list"]).contains("rack1"));
 }
 
 impl TestMember {
@@ -72,70 +72,70 @@ impl TestMember {
 
 #[test]
 fn an_inventory_of_ansible_is_taken_in_and_every_node_gets_a_manager() {
-    let sites = three();
+    let members = three();
 
-    let dry = sites[1].ok(&["node", "import", INVENTORY, "--dry-run"]);
+    let dry = members[1].ok(&["node", "import", INVENTORY, "--dry-run"]);
     assert!(!dry.is_empty());
-    assert_eq!(sites[1].ok(&["node", "list"]), "");
-    sites[1].ok(&["node", "import", INVENTORY]);
+    assert_eq!(members[1].ok(&["node", "list"]), "");
+    members[1].ok(&["node", "import", INVENTORY]);
 
-    for site in &sites {
-        wait_until("all nodes are there", PATIENCE, || site.ok(&["node", "list", "-o", "fold"]) == "n[1:12]\n");
-        site.sees("n7", "location.rack", "2");
-        site.sees("n12", "collective.managercandidates", "mgt[1-3]");
+    for member in &members {
+        wait_until("all nodes are there", PATIENCE, || member.ok(&["node", "list", "-o", "fold"]) == "n[1:12]\n");
+        member.sees("n7", "location.rack", "2");
+        member.sees("n12", "collective.managercandidates", "mgt[1-3]");
         wait_until("every node is managed", PATIENCE, || {
-            let managers = site.json(&["managers"]);
+            let managers = member.json(&["managers"]);
             let nodes = managers["nodes"].as_array().expect("a list").clone();
             nodes.len() == 12 && nodes.iter().all(|node| node["manager"].is_string())
         });
     }
-    assert_eq!(sites[2].ok(&["range", "expand", "rack2,-n[8-12]"]), "n7\n");
+    assert_eq!(members[2].ok(&["range", "expand", "rack2,-n[8-12]"]), "n7\n");
     // The hashes decide how many nodes each member manages. One of three may have none.
-    let by_member = sites[0].ok(&["managers", "--by-member"]);
+    let by_member = members[0].ok(&["managers", "--by-member"]);
     for name in ["mgt1", "mgt2", "mgt3"] {
         assert!(by_member.contains(name), "{by_member}");
     }
-    let why = sites[0].ok(&["managers", "n7", "--why"]);
+    let why = members[0].ok(&["managers", "n7", "--why"]);
     for word in ["n7", "manager", "candidates", "token", "reason"] {
         assert!(why.contains(word), "{word} in {why}");
     }
     // Importing the same inventory again changes nothing.
-    let again = sites[1].ok(&["node", "import", INVENTORY]);
+    let again = members[1].ok(&["node", "import", INVENTORY]);
     assert!(again.contains("no") || again.contains("0"), "{again}");
 }
 
 #[test]
 fn a_broken_inventory_changes_nothing() {
-    let site = TestMember::on_loopback("mgt1");
+    let member = TestMember::on_loopback("mgt1");
     for text in [r#"{"all": {"hosts": ["n1", "b@d name"]}}"#, "{", r#"{"all": 7}"#, "\u{0}\u{1}"] {
-        site.run_with(&["node", "import", "-", "--strict"], text).refused(65);
+        member.run_with(&["node", "import", "-", "--strict"], text).refused(65);
     }
-    assert_eq!(site.ok(&["node", "list"]), "");
-    site.refuses(&["node", "import", "/nonexistent/inventory.json"], 65);
+    assert_eq!(member.ok(&["node", "list"]), "");
+    member.refuses(&["node", "import", "/nonexistent/inventory.json"], 65);
 }
 
 #[test]
 fn concurrent_writers_lose_nothing() {
-    let sites = three();
-    sites[0].ok(&["node", "define", "n1"]);
-    for site in &sites {
-        wait_until("the node is there", PATIENCE, || site.ok(&["node", "list"]) == "n1\n");
+    let members = three();
+    members[0].ok(&["node", "define", "n1"]);
+    for member in &members {
+        wait_until("the node is there", PATIENCE, || member.ok(&["node", "list"]) == "n1\n");
     }
 
     std::thread::scope(|scope| {
-        for site in &sites {
+        for member in &members {
             scope.spawn(move || {
                 for round in 0..15 {
-                    site.ok(&["attrib", "n1", &format!("custom.{}-{round}={round}", site.name())]);
+                    member.ok(&["attrib", "n1", &format!("custom.{}-{round}={round}", member.name())]);
                 }
             });
         }
     });
 
-    for site in &sites {
-        for author in &sites {
+    for member in &members {
+        for author in &members {
             for round in 0..15 {
-                site.sees("n1", &format!("custom.{}-{round}", author.name()), &round.to_string());
+                member.sees("n1", &format!("custom.{}-{round}", author.name()), &round.to_string());
             }
         }
     }
@@ -143,59 +143,59 @@ fn concurrent_writers_lose_nothing() {
 
 #[test]
 fn a_write_that_touches_many_nodes_must_be_insisted_on() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n[1-501]"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n[1-501]"]);
 
-    let text = site.refuses(&["attrib", "n[1-501]", "custom.x=1"], 107);
+    let text = member.refuses(&["attrib", "n[1-501]", "custom.x=1"], 107);
     assert!(text.contains("--yes"), "{text}");
-    site.refuses(&["node", "remove", "n[1-501]"], 107);
+    member.refuses(&["node", "remove", "n[1-501]"], 107);
 
-    site.ok(&["attrib", "n[1-501]", "custom.x=1", "-y"]);
-    assert_eq!(site.attribute("n501", "custom.x").as_deref(), Some("1"));
-    site.ok(&["node", "remove", "n[1-501]", "--dry-run"]);
-    assert_eq!(site.ok(&["range", "count", "n[1-501]"]), "501\n");
+    member.ok(&["attrib", "n[1-501]", "custom.x=1", "-y"]);
+    assert_eq!(member.attribute("n501", "custom.x").as_deref(), Some("1"));
+    member.ok(&["node", "remove", "n[1-501]", "--dry-run"]);
+    assert_eq!(member.ok(&["range", "count", "n[1-501]"]), "501\n");
 }
 
 #[test]
 fn a_large_inventory_is_taken_in_while_the_collective_goes_on() {
     const NODES: usize = 4_000;
-    let sites = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
-    assemble(&sites);
+    let members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
+    assemble(&members);
     let columns: Vec<_> = (0..20).map(|column| format!("custom.a{column:02}")).collect();
     let mut text = format!("node,groups,collective.managercandidates,{}\n", columns.join(","));
     for node in 1..=NODES {
         let values: Vec<_> = (0..20).map(|column| format!("value-{column}-{node}")).collect();
         text += &format!("n{node},racks,mgt[1-3],{}\n", values.join(","));
     }
-    let file = sites[0].home().join("inventory.csv");
+    let file = members[0].home().join("inventory.csv");
     std::fs::write(&file, text).expect("a file in our own directory");
-    let since = sites.each_ref().map(|site| site.log().matches("QuorumLost").count());
+    let since = members.each_ref().map(|member| member.log().matches("QuorumLost").count());
 
-    let imported = sites[0].ok(&["node", "import", &file.display().to_string()]);
+    let imported = members[0].ok(&["node", "import", &file.display().to_string()]);
 
     assert!(imported.starts_with(&format!("{NODES} nodes and 1 group imported")), "{imported}");
-    settle(&sites.iter().collect::<Vec<_>>());
-    for (site, before) in sites.iter().zip(since) {
-        assert_eq!(site.ok(&["node", "list"]).lines().count(), NODES);
-        assert_eq!(site.attribute("n77", "custom.a19").as_deref(), Some("value-19-77"));
-        assert_eq!(site.log().matches("QuorumLost").count(), before, "{}", site.log());
+    settle(&members.iter().collect::<Vec<_>>());
+    for (member, before) in members.iter().zip(since) {
+        assert_eq!(member.ok(&["node", "list"]).lines().count(), NODES);
+        assert_eq!(member.attribute("n77", "custom.a19").as_deref(), Some("value-19-77"));
+        assert_eq!(member.log().matches("QuorumLost").count(), before, "{}", member.log());
     }
 }
 
 #[test]
 fn one_word_hits_no_more_than_was_meant() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n[1-3],grid"]);
-    site.ok(&["group", "define", "rack1"]);
-    site.ok(&["attrib", "n[1-3]", "groups=rack1"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n[1-3],grid"]);
+    member.ok(&["group", "define", "rack1"]);
+    member.ok(&["attrib", "n[1-3]", "groups=rack1"]);
 
     // A name belongs to either a node or a group.
-    let text = site.refuses(&["node", "define", "rack1"], 108);
+    let text = member.refuses(&["node", "define", "rack1"], 108);
     assert!(
         text.starts_with("collective: a group named rack1 already exists; nodes and groups need different names\n"),
         "{text}"
     );
-    let text = site.refuses(&["group", "define", "grid"], 108);
+    let text = member.refuses(&["group", "define", "grid"], 108);
     assert!(
         text.starts_with("collective: a node named grid already exists; nodes and groups need different names\n"),
         "{text}"
@@ -203,57 +203,57 @@ fn one_word_hits_no_more_than_was_meant() {
 
     // A group stands for its nodes, and removing them requires confirmation.
     for words in [&["node", "remove", "rack1"][..], &["node", "remove", "@rack1"], &["node", "remove", "n3,rack1"]] {
-        let text = site.refuses(words, 107);
+        let text = member.refuses(words, 107);
         assert!(text.contains("this would remove 3 nodes in the group rack1: n") && text.contains("--yes"), "{text}");
     }
-    site.refuses(&["node", "remove", "everything"], 107);
-    assert_eq!(site.ok(&["node", "list"]), "grid\nn1\nn2\nn3\n");
-    site.ok(&["attrib", "rack1", "custom.x=1"]);
-    site.ok(&["node", "remove", "rack1,-n1,-n2"]);
-    site.ok(&["node", "remove", "rack1", "-y"]);
-    assert_eq!(site.ok(&["node", "list"]), "grid\n");
+    member.refuses(&["node", "remove", "everything"], 107);
+    assert_eq!(member.ok(&["node", "list"]), "grid\nn1\nn2\nn3\n");
+    member.ok(&["attrib", "rack1", "custom.x=1"]);
+    member.ok(&["node", "remove", "rack1,-n1,-n2"]);
+    member.ok(&["node", "remove", "rack1", "-y"]);
+    assert_eq!(member.ok(&["node", "list"]), "grid\n");
 }
 
 #[test]
 fn a_command_given_twice_hits_no_other_nodes() {
-    let site = TestMember::on_loopback("mgt1");
+    let member = TestMember::on_loopback("mgt1");
     // An imported inventory may contain a node and a group of the same name.
     let inventory = r#"{"_meta": {"hostvars": {}}, "grid": {"hosts": ["grid", "a", "b"]}}"#;
-    site.run_with(&["node", "import", "-"], inventory).good();
-    assert_eq!(site.ok(&["range", "expand", "grid"]), "grid\n");
-    assert_eq!(site.ok(&["range", "expand", "@grid"]), "a\nb\ngrid\n");
-    site.ok(&["node", "remove", "grid", "-y"]);
+    member.run_with(&["node", "import", "-"], inventory).good();
+    assert_eq!(member.ok(&["range", "expand", "grid"]), "grid\n");
+    assert_eq!(member.ok(&["range", "expand", "@grid"]), "a\nb\ngrid\n");
+    member.ok(&["node", "remove", "grid", "-y"]);
     for words in [&["node", "remove", "grid", "-y"][..], &["attrib", "grid", "custom.x=1"]] {
-        let text = site.refuses(words, 105);
+        let text = member.refuses(words, 105);
         assert!(text.contains("the node grid no longer exists") && text.contains("write @grid"), "{text}");
     }
-    assert_eq!(site.ok(&["node", "list"]), "a\nb\n");
-    site.ok(&["attrib", "@grid", "custom.x=1"]);
+    assert_eq!(member.ok(&["node", "list"]), "a\nb\n");
+    member.ok(&["attrib", "@grid", "custom.x=1"]);
 
     // The same applies to a node whose name looks like a range.
-    site.ok(&["node", "define", "1-3,[1-3]"]);
-    site.ok(&["node", "remove", "1-3"]);
-    site.refuses(&["node", "remove", "1-3"], 105);
-    assert_eq!(site.ok(&["node", "list"]), "1\n2\n3\na\nb\n");
+    member.ok(&["node", "define", "1-3,[1-3]"]);
+    member.ok(&["node", "remove", "1-3"]);
+    member.refuses(&["node", "remove", "1-3"], 105);
+    assert_eq!(member.ok(&["node", "list"]), "1\n2\n3\na\nb\n");
 }
 
 #[test]
 fn a_new_name_with_dashes_is_one_name() {
-    let site = TestMember::on_loopback("mgt1");
-    let output = site.run(&["node", "define", "10-1-12-30"]);
+    let member = TestMember::on_loopback("mgt1");
+    let output = member.run(&["node", "define", "10-1-12-30"]);
     assert_eq!((output.code, &*output.stdout, &*output.stderr), (0, "1 node defined\n", ""));
-    let output = site.run(&["node", "define", "n1-3"]);
+    let output = member.run(&["node", "define", "n1-3"]);
     assert_eq!(output.stderr, "n1-3 is treated as a single name; for a range, write 'n[1-3]' in quotes\n");
-    site.ok(&["node", "define", "n1-n2"]);
-    site.ok(&["node", "define", "n[3-4]"]);
-    assert_eq!(site.ok(&["node", "list"]), "10-1-12-30\nn1\nn1-3\nn2\nn3\nn4\n");
+    member.ok(&["node", "define", "n1-n2"]);
+    member.ok(&["node", "define", "n[3-4]"]);
+    assert_eq!(member.ok(&["node", "list"]), "10-1-12-30\nn1\nn1-3\nn2\nn3\nn4\n");
 }
 
 #[test]
 fn a_dry_run_says_what_would_be() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n[1-2]", "custom.x=1"]);
-    site.ok(&["group", "define", "rack1"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n[1-2]", "custom.x=1"]);
+    member.ok(&["group", "define", "rack1"]);
     for (words, expected) in [
         (&["attrib", "n1", "custom.x=2"][..], "node n1: custom.x=2\n1 node would be set\n"),
         (&["attrib", "n1", "custom.x=1"], "nothing would change\n"),
@@ -261,20 +261,20 @@ fn a_dry_run_says_what_would_be() {
         (&["group", "remove", "rack1"], "group rack1: removed\n1 group would be removed\n"),
         (&["move", "n1", "--to", "mgt1"], "node n1: collective.manager=mgt1\n1 node would be managed by mgt1\n"),
     ] {
-        let said = site.ok(&[words, &["--dry-run"]].concat());
+        let said = member.ok(&[words, &["--dry-run"]].concat());
         assert!(said.ends_with(expected), "{words:?}: {said}");
     }
-    assert_eq!(site.attribute("n1", "custom.x").as_deref(), Some("1"));
-    assert_eq!(site.ok(&["node", "list"]), "n1\nn2\n");
+    assert_eq!(member.attribute("n1", "custom.x").as_deref(), Some("1"));
+    assert_eq!(member.ok(&["node", "list"]), "n1\nn2\n");
 }
 
 #[test]
 fn a_node_keeps_all_that_is_known_of_it_under_another_name() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["group", "define", "rack1", "custom.row=7"]);
-    site.ok(&["node", "define", "n[1-2]", "groups=rack1", "custom.x=1", "collective.managercandidates=mgt1"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["group", "define", "rack1", "custom.row=7"]);
+    member.ok(&["node", "define", "n[1-2]", "groups=rack1", "custom.x=1", "collective.managercandidates=mgt1"]);
     let term = |node: &str| {
-        let managers = site.json(&["managers", node]);
+        let managers = member.json(&["managers", node]);
         let token = managers["nodes"][0]["token"].as_str()?.rsplit('.').next()?.parse::<u64>().ok()?;
         (managers["nodes"][0]["manager"] == "mgt1").then_some(token)
     };
@@ -287,23 +287,23 @@ fn a_node_keeps_all_that_is_known_of_it_under_another_name() {
         (&["node", "rename", "n9", "n3"], 105),
         (&["node", "rename", "n1", "b@d"], 65),
     ] {
-        site.refuses(words, code);
+        member.refuses(words, code);
     }
-    assert_eq!(site.ok(&["node", "rename", "n1", "web"]), "n1 is now called web\n");
-    assert_eq!(site.ok(&["node", "list"]), "n2\nweb\n");
-    assert_eq!(site.attribute("web", "custom.x").as_deref(), Some("1"));
-    assert_eq!(site.attribute("web", "custom.row").as_deref(), Some("7"));
+    assert_eq!(member.ok(&["node", "rename", "n1", "web"]), "n1 is now called web\n");
+    assert_eq!(member.ok(&["node", "list"]), "n2\nweb\n");
+    assert_eq!(member.attribute("web", "custom.x").as_deref(), Some("1"));
+    assert_eq!(member.attribute("web", "custom.row").as_deref(), Some("7"));
     assert_eq!(wait_for("web is managed", PATIENCE, || term("web")), before, "its lease is unchanged");
-    site.ok(&["node", "rename", "web", "n1"]);
+    member.ok(&["node", "rename", "web", "n1"]);
     assert_eq!(wait_for("n1 is managed", PATIENCE, || term("n1")), before);
 }
 
 #[test]
 fn a_group_keeps_its_nodes_and_values_under_another_name() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["group", "define", "rack[1-2]", "custom.row=7", "secret.hardwaremanagementpassword=hush-7"]);
-    site.ok(&["node", "define", "n[1-3]", "groups=rack2,rack1"]);
-    site.ok(&["group", "define", "both", "noderange=rack1@rack2"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["group", "define", "rack[1-2]", "custom.row=7", "secret.hardwaremanagementpassword=hush-7"]);
+    member.ok(&["node", "define", "n[1-3]", "groups=rack2,rack1"]);
+    member.ok(&["group", "define", "both", "noderange=rack1@rack2"]);
     for (words, code) in [
         (&["group", "rename", "rack1", "rack2"][..], 108),
         (&["group", "rename", "rack1", "n1"], 108),
@@ -312,54 +312,54 @@ fn a_group_keeps_its_nodes_and_values_under_another_name() {
         (&["group", "rename", "everything", "all"], 65),
         (&["group", "rename", "rack1", "b@d"], 65),
     ] {
-        site.refuses(words, code);
+        member.refuses(words, code);
     }
-    let renamed = site.run(&["group", "rename", "rack1", "row1"]);
+    let renamed = member.run(&["group", "rename", "rack1", "row1"]);
     assert_eq!(renamed.stdout, "rack1 is now called row1\n");
     assert!(renamed.stderr.contains("the noderange of both still refers to rack1"), "{renamed:?}");
-    assert_eq!(site.ok(&["group", "list"]), "both\neverything\nrack2\nrow1\n");
-    assert_eq!(site.attribute("n3", "groups").as_deref(), Some("rack2,row1"), "the order stays");
-    assert_eq!(site.ok(&["range", "fold", "@row1"]), "n[1:3]\n");
-    let values = site.ok(&["attrib", "--group", "row1", "--reveal"]);
+    assert_eq!(member.ok(&["group", "list"]), "both\neverything\nrack2\nrow1\n");
+    assert_eq!(member.attribute("n3", "groups").as_deref(), Some("rack2,row1"), "the order stays");
+    assert_eq!(member.ok(&["range", "fold", "@row1"]), "n[1:3]\n");
+    let values = member.ok(&["attrib", "--group", "row1", "--reveal"]);
     assert!(values.contains("custom.row: 7") && values.contains("hush-7"), "{values}");
 
-    site.ok(&["attrib", "undo", "--group", "rack1"]);
-    assert_eq!(site.attribute("n3", "groups").as_deref(), Some("rack2,rack1"));
-    assert_eq!(site.ok(&["range", "fold", "@both"]), "n[1:3]\n");
+    member.ok(&["attrib", "undo", "--group", "rack1"]);
+    assert_eq!(member.attribute("n3", "groups").as_deref(), Some("rack2,rack1"));
+    assert_eq!(member.ok(&["range", "fold", "@both"]), "n[1:3]\n");
 }
 
 #[test]
 fn one_value_is_one_line_whatever_it_holds() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n[1-2]"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n[1-2]"]);
     let forged = "1\nn2: custom.x: forged";
-    site.ok(&["attrib", "n1", &format!("custom.x={forged}")]);
-    assert_eq!(site.ok(&["attrib", "n1,n2", "custom.x"]), "n1: custom.x: 1\\nn2: custom.x: forged\nn2: custom.x:\n");
-    assert_eq!(site.attribute("n1", "custom.x").as_deref(), Some(forged));
+    member.ok(&["attrib", "n1", &format!("custom.x={forged}")]);
+    assert_eq!(member.ok(&["attrib", "n1,n2", "custom.x"]), "n1: custom.x: 1\\nn2: custom.x: forged\nn2: custom.x:\n");
+    assert_eq!(member.attribute("n1", "custom.x").as_deref(), Some(forged));
 }
 
 #[test]
 fn a_file_of_assignments_may_have_several_a_line() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n1"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n1"]);
     let file = "# for n1\ncustom.x=1 custom.y=2\ncustom.note=\"two words\" custom.z=3\n";
-    site.run_with(&["attrib", "n1", "--set", "-"], file).good();
+    member.run_with(&["attrib", "n1", "--set", "-"], file).good();
     assert_eq!(
-        site.ok(&["attrib", "n1", "custom.*"]),
+        member.ok(&["attrib", "n1", "custom.*"]),
         "n1: custom.note: two words\nn1: custom.x: 1\nn1: custom.y: 2\nn1: custom.z: 3\n"
     );
-    let text = site.run_with(&["attrib", "n1", "--set", "-"], "custom.x=2\nnonsense\n").refused(65);
+    let text = member.run_with(&["attrib", "n1", "--set", "-"], "custom.x=2\nnonsense\n").refused(65);
     assert!(text.starts_with("collective: -:2: \"nonsense\" is not an assignment of the form name=value\n"), "{text}");
-    assert_eq!(site.attribute("n1", "custom.x").as_deref(), Some("1"));
+    assert_eq!(member.attribute("n1", "custom.x").as_deref(), Some("1"));
 }
 
 #[test]
 fn names_that_are_no_nodes_can_be_folded() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["group", "define", "rack1"]);
-    assert_eq!(site.ok(&["range", "fold", "x1", "x3", "x2"]), "x[1:3]\n");
-    site.refuses(&["range", "fold", "rack1,x1"], 105);
-    site.refuses(&["range", "expand", "x1"], 105);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["group", "define", "rack1"]);
+    assert_eq!(member.ok(&["range", "fold", "x1", "x3", "x2"]), "x[1:3]\n");
+    member.refuses(&["range", "fold", "rack1,x1"], 105);
+    member.refuses(&["range", "expand", "x1"], 105);
 }
 
 #[test]
@@ -392,24 +392,24 @@ fn two_members_can_change_one_node_at_the_same_moment() {
 
 #[test]
 fn a_node_that_is_removed_and_comes_back_gets_a_higher_token() {
-    let mut site = TestMember::on_loopback("mgt1");
-    let token = |site: &TestMember| {
+    let mut member = TestMember::on_loopback("mgt1");
+    let token = |member: &TestMember| {
         let token = || {
-            let managers = site.json(&["managers", "n1"]);
+            let managers = member.json(&["managers", "n1"]);
             let text = managers["nodes"][0]["token"].as_str()?.to_owned();
             Some(text.split('.').filter_map(|part| part.parse().ok()).collect::<Vec<u64>>())
         };
         wait_for("it is managed", PATIENCE, token)
     };
-    site.ok(&["node", "define", "n1", "collective.managercandidates=mgt1"]);
-    let before = token(&site);
-    site.ok(&["node", "remove", "n1"]);
-    let history = site.ok(&["attrib", "history", "n1"]);
+    member.ok(&["node", "define", "n1", "collective.managercandidates=mgt1"]);
+    let before = token(&member);
+    member.ok(&["node", "remove", "n1"]);
+    let history = member.ok(&["attrib", "history", "n1"]);
     assert!(history.contains("collective.managercandidates") && !history.contains("auto"), "{history}");
     // Voters forget the terms that they have seen.
-    site.stop();
-    site.start();
-    wait_until("it comes back", PATIENCE, || site.run(&["attrib", "undo", "n1"]).code == 0);
-    let after = token(&site);
+    member.stop();
+    member.start();
+    wait_until("it comes back", PATIENCE, || member.run(&["attrib", "undo", "n1"]).code == 0);
+    let after = token(&member);
     assert!(after > before, "{after:?} after {before:?}");
 }

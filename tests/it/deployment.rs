@@ -45,8 +45,8 @@ struct Service {
 }
 
 impl Service {
-    fn start(site: &TestMember) -> Self {
-        Self::start_with(site.client(), &site.home().join("boot"))
+    fn start(member: &TestMember) -> Self {
+        Self::start_with(member.client(), &member.home().join("boot"))
     }
 
     fn start_with(mut client: Command, dir: &Path) -> Self {
@@ -106,39 +106,39 @@ impl Service {
 }
 
 #[track_caller]
-fn ok(site: &TestMember, line: &str) -> String {
-    site.ok(&line.split(' ').collect::<Vec<_>>())
+fn ok(member: &TestMember, line: &str) -> String {
+    member.ok(&line.split(' ').collect::<Vec<_>>())
 }
 
 #[track_caller]
-fn refuses(site: &TestMember, line: &str, code: i32) -> String {
-    site.refuses(&line.split(' ').collect::<Vec<_>>(), code)
+fn refuses(member: &TestMember, line: &str, code: i32) -> String {
+    member.refuses(&line.split(' ').collect::<Vec<_>>(), code)
 }
 
 /// Returns the command that runs the `sh` block under a heading of a guide, in the member's directory.
-fn block_of_guide(site: &TestMember, page: &str, heading: &str) -> Command {
+fn block_of_guide(member: &TestMember, page: &str, heading: &str) -> Command {
     let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).expect("the page");
     let section = text.split_once(&format!("## {heading}\n")).expect("the heading").1;
     let block = section.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next()).expect("a block");
     // The test runs the boot service itself, because `os enable` would change /etc.
     let prelude = format!(r#"collective() {{ [ "$1 $2" = "os enable" ] || {COLLECTIVE} "$@"; }}"#);
     let mut shell = clean("sh");
-    shell.args(["-ec", &format!("{prelude}\n{block}")]).env("COLLECTIVE_SOCKET", site.socket());
-    shell.current_dir(site.home()).stdin(Stdio::null());
+    shell.args(["-ec", &format!("{prelude}\n{block}")]).env("COLLECTIVE_SOCKET", member.socket());
+    shell.current_dir(member.home()).stdin(Stdio::null());
     shell
 }
 
 /// Returns what the member tells its boot service about all nodes.
-fn boot_nodes(site: &TestMember) -> serde_json::Value {
+fn boot_nodes(member: &TestMember) -> serde_json::Value {
     let body = r#"{"request":"boot-nodes","member":"mgt1","known":[]}"#;
     let mut curl = clean("curl");
     curl.args(["-sf", "-H", "Content-Type: application/json", "-d", body, "http://localhost/v1/requests"]);
-    serde_json::from_str(&run(curl.arg("--unix-socket").arg(site.socket())).good()).expect("JSON")
+    serde_json::from_str(&run(curl.arg("--unix-socket").arg(member.socket())).good()).expect("JSON")
 }
 
 /// Writes a profile with one file, and returns its directory.
-fn write_profile(site: &TestMember, name: &str, kind: &str, boot_script: &str) -> String {
-    let dir = site.home().join(name);
+fn write_profile(member: &TestMember, name: &str, kind: &str, boot_script: &str) -> String {
+    let dir = member.home().join(name);
     let manifest = format!("kind = '{kind}'\n[files]\nlinux = {{ path = 'vmlinuz' }}\n");
     fs::create_dir_all(&dir).expect("our directory");
     for (file, text) in
@@ -150,36 +150,36 @@ fn write_profile(site: &TestMember, name: &str, kind: &str, boot_script: &str) -
 }
 
 /// Defines n1 to n4 and the profile `tiny`.
-fn prepare(site: &TestMember) {
-    ok(site, "node define n[1-4] net.ipv4_address=127.0.0.10{n1} net.hwaddr=02:00:00:00:00:0{n1} bmcpass=hush-bmc");
-    site.ok(&["os", "add", &write_profile(site, "tiny", "install", INSTALLER)]);
+fn prepare(member: &TestMember) {
+    ok(member, "node define n[1-4] net.ipv4_address=127.0.0.10{n1} net.hwaddr=02:00:00:00:00:0{n1} bmcpass=hush-bmc");
+    member.ok(&["os", "add", &write_profile(member, "tiny", "install", INSTALLER)]);
 }
 
 fn one_member() -> (TestMember, Service) {
-    let site = Plan::new("mgt1").wan().start();
-    let service = Service::start(&site);
-    prepare(&site);
-    (site, service)
+    let member = Plan::new("mgt1").wan().start();
+    let service = Service::start(&member);
+    prepare(&member);
+    (member, service)
 }
 
 #[track_caller]
-fn state(site: &TestMember, node: &str) -> String {
-    let found = &site.json(&["deploy", node])["nodes"][0];
+fn state(member: &TestMember, node: &str) -> String {
+    let found = &member.json(&["deploy", node])["nodes"][0];
     format!("{} {}", found["state"].as_str().unwrap_or("-"), found["detail"].as_str().unwrap_or_default())
 }
 
 #[test]
 fn a_node_is_installed_through_any_member_and_never_again_by_one_that_is_behind() {
-    let mut sites = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
-    assemble(&sites);
-    let services = sites.each_ref().map(Service::start);
-    prepare(&sites[0]);
-    wait_until("all members have the files", PATIENCE, || ok(&sites[1], "os list").contains("install  mgt[1-3]"));
-    ok(&sites[0], "attrib n1 deployment.lock=autolock crypted.rootpassword=hush-root");
-    ok(&sites[0], "attrib n4 collective.managercandidates=mgt2");
-    ok(&sites[0], "node define n5 net.ipv4_address=127.0.0.105 deployment.profile=live");
-    sites[0].ok(&["os", "add", &write_profile(&sites[0], "live", "diskless", "#!ipxe\nLIVE\n")]);
-    ok(&sites[0], "deploy n[1-4] tiny --prepare");
+    let mut members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
+    assemble(&members);
+    let services = members.each_ref().map(Service::start);
+    prepare(&members[0]);
+    wait_until("all members have the files", PATIENCE, || ok(&members[1], "os list").contains("install  mgt[1-3]"));
+    ok(&members[0], "attrib n1 deployment.lock=autolock crypted.rootpassword=hush-root");
+    ok(&members[0], "attrib n4 collective.managercandidates=mgt2");
+    ok(&members[0], "node define n5 net.ipv4_address=127.0.0.105 deployment.profile=live");
+    members[0].ok(&["os", "add", &write_profile(&members[0], "live", "diskless", "#!ipxe\nLIVE\n")]);
+    ok(&members[0], "deploy n[1-4] tiny --prepare");
     services[0].serves_no_installer(4);
 
     let words = services[2].install(1);
@@ -192,29 +192,29 @@ fn a_node_is_installed_through_any_member_and_never_again_by_one_that_is_behind(
     assert_eq!(services[1].get(1, "/self/answers").0, 403);
 
     // The serving member dies with n1 to n3 armed in its copy, and all three end meanwhile.
-    sites[2].kill();
+    members[2].kill();
     assert_eq!(services[2].post(&format!("{own}/state"), "done"), 503);
     wait_until("done is stored", PATIENCE, || services[0].post(&format!("{own}/state"), "done") == 200);
     assert_eq!(services[1].post(&format!("{own}/state"), "done"), 200, "a report may be repeated");
-    ok(&sites[0], "deploy n2 --cancel");
-    ok(&sites[1], "attrib n3 deployment.lock=locked");
-    sites[0].sees("n1", "deployment.lock", "locked");
-    sites[0].sees("n1", "deployment.profile", "tiny");
+    ok(&members[0], "deploy n2 --cancel");
+    ok(&members[1], "attrib n3 deployment.lock=locked");
+    members[0].sees("n1", "deployment.lock", "locked");
+    members[0].sees("n1", "deployment.profile", "tiny");
     let check = || (1..=3).for_each(|node| services.iter().for_each(|service| service.serves_no_installer(node)));
     check();
-    sites[0].kill();
-    sites[1].kill();
-    sites[2].start();
-    assert_eq!(ok(&sites[2], "deploy n[1-3] -o json").matches("\"state\": \"waiting\"").count(), 2, "it is behind");
+    members[0].kill();
+    members[1].kill();
+    members[2].start();
+    assert_eq!(ok(&members[2], "deploy n[1-3] -o json").matches("\"state\": \"waiting\"").count(), 2, "it is behind");
     check();
     assert!(services[2].boot(2).contains(&format!("{}/boot?retry", services[0].url)), "it names the others");
     wait_until("a diskless node boots without quorum", PATIENCE, || services[2].boot(5).contains("LIVE"));
-    sites[1].start();
+    members[1].start();
     wait_until("mgt3 has caught up", PATIENCE, || {
         check();
         services[2].boot(1).contains("nothing to boot")
     });
-    let log = ok(&sites[1], "log n1");
+    let log = ok(&members[1], "log n1");
     for entry in [" deploy n", "start-installation n1 from 127.0.0.101", "report-installation n1 done"] {
         assert!(log.contains(entry), "{log}");
     }
@@ -222,12 +222,12 @@ fn a_node_is_installed_through_any_member_and_never_again_by_one_that_is_behind(
 
 #[test]
 fn no_attribute_undo_or_restore_arms_a_deployment() {
-    let (site, service) = one_member();
-    ok(&site, "group define rack1");
-    ok(&site, "attrib n1 groups=rack1");
-    ok(&site, "attrib n1 deployment.pendingprofile=tiny");
+    let (member, service) = one_member();
+    ok(&member, "group define rack1");
+    ok(&member, "attrib n1 groups=rack1");
+    ok(&member, "attrib n1 deployment.pendingprofile=tiny");
     service.serves_no_installer(1);
-    let backup = site.home().join("backup.tar").display().to_string();
+    let backup = member.home().join("backup.tar").display().to_string();
     for (end, undo) in [
         ("deploy n1 --cancel", "attrib undo n1 -y"),
         ("attrib n1 deployment.pendingprofile=", "attrib n1 deployment.pendingprofile=tiny"),
@@ -235,205 +235,210 @@ fn no_attribute_undo_or_restore_arms_a_deployment() {
         ("attrib --group rack1 deployment.lock=locked", "attrib --group rack1 -c deployment.lock"),
         ("node remove n1", &format!("restore {backup} -y")),
     ] {
-        ok(&site, "deploy n1 tiny -p");
+        ok(&member, "deploy n1 tiny -p");
         let _ = fs::remove_file(&backup);
-        site.ok(&["backup", &backup]);
-        ok(&site, end);
+        member.ok(&["backup", &backup]);
+        ok(&member, end);
         service.serves_no_installer(1);
-        ok(&site, undo);
+        ok(&member, undo);
         // Only what the user types may make the node look armed.
         let is_typed = !undo.contains("undo") && !undo.contains("restore");
-        assert_eq!(site.attribute("n1", "deployment.pendingprofile").as_deref(), is_typed.then_some("tiny"), "{end}");
-        assert_ne!(site.attribute("n1", "deployment.state").as_deref(), Some("waiting"), "{end}");
+        assert_eq!(member.attribute("n1", "deployment.pendingprofile").as_deref(), is_typed.then_some("tiny"), "{end}");
+        assert_ne!(member.attribute("n1", "deployment.state").as_deref(), Some("waiting"), "{end}");
         service.serves_no_installer(1);
     }
-    ok(&site, "deploy n1 tiny -p");
-    ok(&site, "attrib n1 net.ipv4_address=127.0.0.101 net.hwaddr=02:00:00:00:00:01");
-    ok(&site, "node rename n1 gpu1");
+    ok(&member, "deploy n1 tiny -p");
+    ok(&member, "attrib n1 net.ipv4_address=127.0.0.101 net.hwaddr=02:00:00:00:00:01");
+    ok(&member, "node rename n1 gpu1");
     service.install(1);
 }
 
 #[test]
 fn a_deployment_ends_with_its_reason() {
-    let (site, service) = one_member();
-    ok(&site, "deploy n[1-3] tiny -p");
+    let (member, service) = one_member();
+    ok(&member, "deploy n[1-3] tiny -p");
     let old = service.install(1).remove(0);
     assert_eq!(service.post(&format!("{old}/state"), "partitioning\x1b[2J"), 200);
-    assert_eq!(state(&site, "n1"), "installing partitioning [2J");
+    assert_eq!(state(&member, "n1"), "installing partitioning [2J");
     service.install(1);
     service.serves_no_installer(1);
-    assert_eq!(state(&site, "n1"), "failed the installer started 2 times and did not finish");
-    ok(&site, "deploy n1 tiny -p");
+    assert_eq!(state(&member, "n1"), "failed the installer started 2 times and did not finish");
+    ok(&member, "deploy n1 tiny -p");
     assert_eq!(service.post(&format!("{old}/state"), "done"), 403);
-    assert_eq!(state(&site, "n1"), "waiting ");
+    assert_eq!(state(&member, "n1"), "waiting ");
 
     let own = service.install(2).remove(0);
     assert_eq!(service.post(&format!("{own}0/state"), "done"), 403);
     assert_eq!(service.post(&format!("{own}/state"), "failed no disk"), 200);
-    assert_eq!(state(&site, "n2"), "failed no disk");
-    assert_eq!(site.run(&["deploy", "n2", "--wait"]).code, 1);
+    assert_eq!(state(&member, "n2"), "failed no disk");
+    assert_eq!(member.run(&["deploy", "n2", "--wait"]).code, 1);
 
-    ok(&site, "node define x9 net.ipv4_address=127.0.0.103");
+    ok(&member, "node define x9 net.ipv4_address=127.0.0.103");
     assert!(service.boot(3).contains("n3 and x9 both have 127.0.0.103"));
-    site.ok(&["os", "add", &write_profile(&site, "typo", "install", "#!ipxe\nINSTALLER {{ node.location.rack }}\n")]);
-    assert!(refuses(&site, "deploy n4 typo -p", 65).contains("boot.ipxe, line 2"));
+    member.ok(&[
+        "os",
+        "add",
+        &write_profile(&member, "typo", "install", "#!ipxe\nINSTALLER {{ node.location.rack }}\n"),
+    ]);
+    assert!(refuses(&member, "deploy n4 typo -p", 65).contains("boot.ipxe, line 2"));
     for line in ["attrib n4 location.rack=r1", "deploy n4 typo -p", "attrib n4 -c location.rack"] {
-        ok(&site, line);
+        ok(&member, line);
     }
     service.serves_no_installer(4);
-    assert!(state(&site, "n4").starts_with("failed boot.ipxe, line 2"));
+    assert!(state(&member, "n4").starts_with("failed boot.ipxe, line 2"));
     service.wait_for_metric("collective_deployments{state=\"failed\"} 3");
 }
 
 #[test]
 fn deploy_reboots_the_nodes_unless_they_are_locked_or_reserved() {
-    let (site, service) = one_member();
-    let bin = site.home().join("bin");
+    let (member, service) = one_member();
+    let bin = member.home().join("bin");
     fs::create_dir(&bin).expect("our directory");
     script(&bin.join("bmc"), "echo $COLLECTIVE_NODE $* >>\"$(dirname \"$0\")/calls\"; echo $2");
     symlink(COLLECTIVE, bin.join("nodedeploy")).expect("our directory");
     let nodedeploy = |line: &str| {
         run(clean(&bin.join("nodedeploy").to_string_lossy())
-            .env("COLLECTIVE_SOCKET", site.socket())
+            .env("COLLECTIVE_SOCKET", member.socket())
             .args(line.split(' ')))
     };
-    ok(&site, "attrib n[1-4] bmc=127.0.1.{n1}");
-    ok(&site, "attrib n3 deployment.lock=locked");
-    ok(&site, "wait --managed");
-    run(site.client().env("SUDO_USER", "anna").args(["reserve", "n4", "--for", "1h", "burn-in"])).good();
-    assert!(refuses(&site, "deploy n[1-3] tiny --anyway", 107).contains("locked on n3"));
+    ok(&member, "attrib n[1-4] bmc=127.0.1.{n1}");
+    ok(&member, "attrib n3 deployment.lock=locked");
+    ok(&member, "wait --managed");
+    run(member.client().env("SUDO_USER", "anna").args(["reserve", "n4", "--for", "1h", "burn-in"])).good();
+    assert!(refuses(&member, "deploy n[1-3] tiny --anyway", 107).contains("locked on n3"));
     if nix::unistd::geteuid().is_root() {
-        assert!(refuses(&site, "deploy n1,n4 tiny", 107).contains("n4 is reserved by anna"));
+        assert!(refuses(&member, "deploy n1,n4 tiny", 107).contains("n4 is reserved by anna"));
     }
-    assert!(refuses(&site, "deploy n1 tinny", 105).contains("did you mean tiny?"));
-    refuses(&site, "deploy n[1-2] tiny -m 1", 107);
+    assert!(refuses(&member, "deploy n1 tinny", 105).contains("did you mean tiny?"));
+    refuses(&member, "deploy n[1-2] tiny -m 1", 107);
     nodedeploy("n1 tiny").refused(64);
-    ok(&site, "deploy n[1-2] tiny --dry-run");
-    assert_eq!(ok(&site, "deploy"), "");
+    ok(&member, "deploy n[1-2] tiny --dry-run");
+    assert_eq!(ok(&member, "deploy"), "");
 
-    ok(&site, "deploy n[1-2] tiny --at-once 1");
+    ok(&member, "deploy n[1-2] tiny --at-once 1");
     let calls = fs::read_to_string(bin.join("calls")).expect("the BMCs were called");
     assert!(calls.ends_with("n1 bootdev network\nn1 power boot\nn2 bootdev network\nn2 power boot\n"), "{calls}");
-    assert!(ok(&site, "deploy").contains("waiting  2      n[1-2]  tiny"));
-    assert!(refuses(&site, "os remove tiny", 107).contains("being deployed"));
+    assert!(ok(&member, "deploy").contains("waiting  2      n[1-2]  tiny"));
+    assert!(refuses(&member, "os remove tiny", 107).contains("being deployed"));
     nodedeploy("-c n2").good();
     assert_eq!(nodedeploy("n[1-2]").good(), "n1: pending: tiny\nn2: No profile pending or applied\n");
     nodedeploy("n2 -n tiny").good();
-    assert_eq!(state(&site, "n2"), "waiting ");
-    let page = run(clean("curl").args(["-sf", "http://localhost/", "--unix-socket"]).arg(site.status_socket())).good();
+    assert_eq!(state(&member, "n2"), "waiting ");
+    let page =
+        run(clean("curl").args(["-sf", "http://localhost/", "--unix-socket"]).arg(member.status_socket())).good();
     let row = r#"waiting</td><td class="nodes"><span class="whole">n[1-2]<"#;
     assert!(page.contains("OS deployments") && page.contains(row), "{page}");
 
     fs::remove_file(bin.join("calls")).expect("our directory");
-    ok(&site, "deploy n1 tiny --media");
+    ok(&member, "deploy n1 tiny --media");
     let calls = fs::read_to_string(bin.join("calls")).expect("the BMC was called");
     let url = format!("{}/media/n1.iso", service.url);
     assert_eq!(calls, format!("n1 media detach\nn1 media attach {url}\nn1 bootdev cd\nn1 power boot\n"));
     assert_eq!(service.get(9, "/media/n9.iso").0, 404);
-    refuses(&site, "deploy n1 tiny --media=127.0.0.1:7463", 64);
+    refuses(&member, "deploy n1 tiny --media=127.0.0.1:7463", 64);
 
-    ok(&site, "deploy n[1-2] --cancel");
+    ok(&member, "deploy n[1-2] --cancel");
     script(&bin.join("bmc"), "[ $COLLECTIVE_NODE.$2 != n2.attach ]");
-    assert_eq!(site.run(&["deploy", "n[1-2]", "tiny", "--media"]).code, 1);
-    assert!(state(&site, "n1") == "waiting " && state(&site, "n2").starts_with("cancelled"));
+    assert_eq!(member.run(&["deploy", "n[1-2]", "tiny", "--media"]).code, 1);
+    assert!(state(&member, "n1") == "waiting " && state(&member, "n2").starts_with("cancelled"));
 }
 
 /// Starts a member whose nodes have BMCs.
 fn one_member_with_machines() -> (TestMember, Service, Machines) {
-    let (site, service) = one_member();
-    let machines = Machines::install(std::slice::from_ref(&site));
-    ok(&site, "attrib n[1-4] bmc=127.0.1.{n1}");
-    ok(&site, "wait --managed");
-    (site, service, machines)
+    let (member, service) = one_member();
+    let machines = Machines::install(std::slice::from_ref(&member));
+    ok(&member, "attrib n[1-4] bmc=127.0.1.{n1}");
+    ok(&member, "wait --managed");
+    (member, service, machines)
 }
 
 #[test]
 fn an_interrupted_deployment_arms_only_the_nodes_that_it_reboots() {
-    let (site, _service, machines) = one_member_with_machines();
+    let (member, _service, machines) = one_member_with_machines();
     machines.set("hold n1 bootdev network");
-    let client = in_background(&site, &["deploy", "n[1-4]", "tiny", "--at-once", "1"]);
+    let client = in_background(&member, &["deploy", "n[1-4]", "tiny", "--at-once", "1"]);
     machines.wait_for("n1 bootdev network");
     interrupt(client);
     machines.clear("hold n1 bootdev network");
 
-    let id = ok(&site, "jobs list -o names");
-    assert_eq!(outcome(&site, id.trim()), "paused: done waiting waiting waiting");
+    let id = ok(&member, "jobs list -o names");
+    assert_eq!(outcome(&member, id.trim()), "paused: done waiting waiting waiting");
     assert_eq!(machines.calls(), ["n1 bootdev network", "n1 power boot"]);
-    assert!(ok(&site, "status").contains("Armed     n1 (1 node)"));
-    let warns = |line: &str| site.run(&line.split(' ').collect::<Vec<_>>()).stderr.contains("armed");
+    assert!(ok(&member, "status").contains("Armed     n1 (1 node)"));
+    let warns = |line: &str| member.run(&line.split(' ').collect::<Vec<_>>()).stderr.contains("armed");
     assert!(warns("power n[1-2] reset") && !warns("power n2 reset") && !warns("power n1 status"));
-    ok(&site, "deploy n1 --cancel");
-    assert!(!ok(&site, "status").contains("Armed"));
+    ok(&member, "deploy n1 --cancel");
+    assert!(!ok(&member, "status").contains("Armed"));
 }
 
 #[test]
 fn a_cancellation_keeps_a_job_from_deploying_its_waiting_nodes() {
-    let (site, service, machines) = one_member_with_machines();
+    let (member, service, machines) = one_member_with_machines();
     machines.set("hold n1 bootdev network");
-    let id = detach(&site, "deploy n[1-3] tiny --at-once 1 --max-failures 9");
+    let id = detach(&member, "deploy n[1-3] tiny --at-once 1 --max-failures 9");
     machines.wait_for("n1 bootdev network");
-    ok(&site, "deploy n[1-2] --cancel");
+    ok(&member, "deploy n[1-2] --cancel");
     machines.clear("hold n1 bootdev network");
     assert_eq!(service.post(&format!("{}/state", service.install(3)[0]), "done"), 200);
-    assert_eq!(outcome(&site, &id), "failed: failed failed done");
+    assert_eq!(outcome(&member, &id), "failed: failed failed done");
     assert_eq!(machines.calls(), ["n1 bootdev network", "n3 bootdev network", "n3 power boot"]);
     service.serves_no_installer(2);
 }
 
 #[test]
 fn a_paused_job_does_not_deploy_a_node_whose_deployment_was_cancelled() {
-    let (site, service, machines) = one_member_with_machines();
-    let id = detach(&site, "deploy n[1-2] tiny --at-once 1");
+    let (member, service, machines) = one_member_with_machines();
+    let id = detach(&member, "deploy n[1-2] tiny --at-once 1");
     assert_eq!(service.post(&format!("{}/state", service.install(1)[0]), "failed no disk"), 200);
-    assert_eq!(outcome(&site, &id), "paused: failed waiting");
-    ok(&site, "deploy n2 --cancel");
-    ok(&site, &format!("jobs resume {id}"));
-    assert!(outcome(&site, &id).ends_with("failed failed"));
+    assert_eq!(outcome(&member, &id), "paused: failed waiting");
+    ok(&member, "deploy n2 --cancel");
+    ok(&member, &format!("jobs resume {id}"));
+    assert!(outcome(&member, &id).ends_with("failed failed"));
     assert!(!machines.calls().iter().any(|call| call.starts_with("n2")));
 }
 
 #[test]
 fn a_failed_installation_stops_a_rollout() {
-    let (site, service, machines) = one_member_with_machines();
-    let id = detach(&site, "deploy n[1-3] tiny --at-once 1");
+    let (member, service, machines) = one_member_with_machines();
+    let id = detach(&member, "deploy n[1-3] tiny --at-once 1");
     assert_eq!(service.post(&format!("{}/state", service.install(1)[0]), "done"), 200);
     assert_eq!(service.post(&format!("{}/state", service.install(2)[0]), "failed no disk"), 200);
-    assert_eq!(outcome(&site, &id), "paused: done failed waiting");
-    assert!(ok(&site, &format!("jobs show {id}")).contains("no disk"));
+    assert_eq!(outcome(&member, &id), "paused: done failed waiting");
+    assert!(ok(&member, &format!("jobs show {id}")).contains("no disk"));
     assert!(!machines.calls().iter().any(|call| call.starts_with("n3")));
     service.serves_no_installer(3);
 }
 
 #[test]
 fn an_installation_asks_even_for_one_node_and_names_the_disks() {
-    let (site, _service, machines) = one_member_with_machines();
-    ok(&site, "attrib n1 deployment.storage=/dev/sdb");
+    let (member, _service, machines) = one_member_with_machines();
+    ok(&member, "attrib n1 deployment.storage=/dev/sdb");
     for (line, disks) in [
         ("deploy n1 tiny", "erases disk /dev/sdb on n1"),
         ("deploy n1 tiny --prepare", "erases disk /dev/sdb on n1"),
         ("deploy n2 tiny", "possibly all, on n2"),
     ] {
-        let (code, screen) = at_terminal(&site, line, "n\n");
+        let (code, screen) = at_terminal(&member, line, "n\n");
         assert!(code == Some(107) && screen.contains(disks) && screen.contains("[y/N]"), "{line}: {screen}");
     }
-    assert!(ok(&site, "deploy").is_empty() && machines.calls().is_empty());
-    assert_eq!(at_terminal(&site, "deploy n1 tiny", "y\n").0, Some(0));
-    assert_eq!(state(&site, "n1"), "waiting ");
+    assert!(ok(&member, "deploy").is_empty() && machines.calls().is_empty());
+    assert_eq!(at_terminal(&member, "deploy n1 tiny", "y\n").0, Some(0));
+    assert_eq!(state(&member, "n1"), "waiting ");
 }
 
 #[test]
 fn a_diskless_profile_boots_every_time_and_only_its_own_files_are_served() {
-    let (site, service) = one_member();
-    let dir = write_profile(&site, "live", "diskless", "#!ipxe\nLIVE {{ self_path }} {{ files.linux }}\n");
-    site.ok(&["os", "add", &dir]);
-    ok(&site, "attrib n1 crypted.rootpassword=hush-root net.ipv4_method=dhcp");
-    ok(&site, "deploy n1 live -p");
+    let (member, service) = one_member();
+    let dir = write_profile(&member, "live", "diskless", "#!ipxe\nLIVE {{ self_path }} {{ files.linux }}\n");
+    member.ok(&["os", "add", &dir]);
+    ok(&member, "attrib n1 crypted.rootpassword=hush-root net.ipv4_method=dhcp");
+    ok(&member, "deploy n1 live -p");
     // Another DHCP server has assigned the address, so only the MAC address identifies the node.
     let own = wait_for("n1 boots", PATIENCE, || {
         Some(service.get(9, "/boot?mac=02:00:00:00:00:01").1.split_once("LIVE ")?.1.split(' ').next()?.to_owned())
     });
     assert_eq!(service.get(9, &format!("{own}/answers")), (200, "n1 - []\n".to_owned()));
-    assert_eq!(states::phase(&site, "n1"), "started");
+    assert_eq!(states::phase(&member, "n1"), "started");
     assert!(service.get(9, "/boot").1.contains("/boot?mac=${netX/mac:hexhyp}"));
     assert_eq!(service.get(9, "/self/020000000001/answers"), (200, "n1 - []\n".to_owned()));
     let kernel = service.boot(1).split_whitespace().last().expect("a path").to_owned();
@@ -448,23 +453,23 @@ fn a_diskless_profile_boots_every_time_and_only_its_own_files_are_served() {
 
     fs::write(format!("{dir}/profile.toml"), "kind = 'diskless'\nfiles.linux = { path = 'vmlinuz', sha256 = '00' }")
         .expect("ours");
-    assert!(site.refuses(&["os", "add", &dir], 65).contains("linux: wrong SHA-256"));
-    assert!(refuses(&site, "os remove live", 107).contains("in use by n1"));
+    assert!(member.refuses(&["os", "add", &dir], 65).contains("linux: wrong SHA-256"));
+    assert!(refuses(&member, "os remove live", 107).contains("in use by n1"));
     for line in ["attrib n1 deployment.profile=", "os remove live", "os remove tiny"] {
-        ok(&site, line);
+        ok(&member, line);
     }
-    let files = site.home().join("boot/files");
+    let files = member.home().join("boot/files");
     wait_until("unused files are deleted", PATIENCE, || fs::read_dir(&files).expect("the store").next().is_none());
     assert_eq!(service.get(1, &kernel).0, 404);
 }
 
 #[test]
 fn the_shipped_profiles_render() {
-    let (site, service) = one_member();
+    let (member, service) = one_member();
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/examples/profiles");
-    let local = site.home().join("tiny/vmlinuz").display().to_string();
+    let local = member.home().join("tiny/vmlinuz").display().to_string();
     let disk = "/dev/disk/by-path/pci-0000:00:17.0-ata-1";
-    ok(&site, &format!("attrib n[1-3] deployment.storage={disk}"));
+    ok(&member, &format!("attrib n[1-3] deployment.storage={disk}"));
     for (node, name, files, templates) in [
         (1, "debian12", &["linux", "initrd"][..], &["preseed.cfg", "finish.sh"][..]),
         (2, "alma9", &["linux", "initrd"], &["kickstart.cfg", "finish.sh"]),
@@ -472,8 +477,8 @@ fn the_shipped_profiles_render() {
         (4, "diskless", &["linux", "initrd"], &[]),
     ] {
         let files = files.iter().map(|file| format!("--file={file}={local}"));
-        run(site.client().args(["os", "add"]).arg(examples.join(name)).args(files)).good();
-        ok(&site, &format!("deploy n{node} {name} -p"));
+        run(member.client().args(["os", "add"]).arg(examples.join(name)).args(files)).good();
+        ok(&member, &format!("deploy n{node} {name} -p"));
         let script = service.boot(node);
         assert!(script.contains(&format!("kernel --timeout 20000 --name linux {}/files/", service.url)), "{script}");
         for template in templates {
@@ -488,12 +493,12 @@ fn the_shipped_profiles_render() {
 
 #[test]
 fn a_template_that_exceeds_a_limit_is_stopped_and_the_service_continues() {
-    let (site, service) = one_member();
+    let (member, service) = one_member();
     let greedy = "{% set all = namespace(texts=[]) %}{% for a in range(100000) %}{% for b in range(100000) %}\
                   {% if a == 0 and b < 40 %}{% set all.texts = [all.texts, 'x' * 10000000] %}{% endif %}\
                   {% endfor %}{% endfor %}";
-    site.ok(&["os", "add", &write_profile(&site, "greedy", "diskless", greedy)]);
-    ok(&site, "attrib n1 deployment.profile=greedy");
+    member.ok(&["os", "add", &write_profile(&member, "greedy", "diskless", greedy)]);
+    ok(&member, "attrib n1 deployment.profile=greedy");
     wait_until("the template fails", PATIENCE, || service.get(1, "/self/boot.ipxe").1.contains("256 MiB of memory"));
 
     let process = format!("/proc/{}", service.process.0.id());
@@ -503,14 +508,14 @@ fn a_template_that_exceeds_a_limit_is_stopped_and_the_service_continues() {
     for thread in fs::read_dir(format!("{process}/task")).expect("the service runs").flatten() {
         assert_eq!(fs::read_to_string(thread.path().join("children")).unwrap_or_default(), "");
     }
-    ok(&site, "deploy n2 tiny -p");
+    ok(&member, "deploy n2 tiny -p");
     service.install(2);
 }
 
 /// Returns a client that runs as another user.
-fn client_of(site: &TestMember, uid: u32) -> Command {
-    let mut client = clean(&site.open_up().to_string_lossy());
-    client.uid(uid).gid(uid).arg("-s").arg(site.socket());
+fn client_of(member: &TestMember, uid: u32) -> Command {
+    let mut client = clean(&member.open_up().to_string_lossy());
+    client.uid(uid).gid(uid).arg("-s").arg(member.socket());
     client
 }
 
@@ -519,10 +524,10 @@ fn deploying_needs_its_own_right_for_each_node() {
     if !nix::unistd::geteuid().is_root() {
         return test_support::skip("only root can run commands as other users");
     }
-    let (site, _service) = one_member();
-    ok(&site, "rights grant 61001 deploy --nodes n[1-2]");
-    ok(&site, "rights grant 61002 switch,edit");
-    let add = format!("os add {}", site.home().join("tiny").display());
+    let (member, _service) = one_member();
+    ok(&member, "rights grant 61001 deploy --nodes n[1-2]");
+    ok(&member, "rights grant 61002 switch,edit");
+    let add = format!("os add {}", member.home().join("tiny").display());
     for (uid, line, code) in [
         (61_001, "deploy n[1-2] tiny -p", 0),
         (61_001, "deploy n[2-3] tiny -p", 77),
@@ -534,7 +539,7 @@ fn deploying_needs_its_own_right_for_each_node() {
         (61_002, "deploy n1 --cancel", 77),
         (61_003, "deploy", 0),
     ] {
-        let output = run(client_of(&site, uid).args(line.split(' ')));
+        let output = run(client_of(&member, uid).args(line.split(' ')));
         assert_eq!(output.code, code, "{uid}: {line}: {output:?}");
     }
 }
@@ -592,23 +597,23 @@ fn a_member_that_joins_later_logs_in_to_an_installed_node_and_checks_its_host_ke
 
 #[test]
 fn a_site_installs_its_nodes_without_the_collective() {
-    let mut sites = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
-    assemble(&sites);
-    let service = Service::start(&sites[2]);
-    prepare(&sites[2]);
-    ok(&sites[0], "site add north --members mgt3 --nodes n[1-2]");
-    ok(&sites[0], "wait --converged");
-    sites[0].kill();
-    sites[1].kill();
-    wait_until("north works alone", PATIENCE, || ok(&sites[2], "site list").contains("partitioned"));
+    let mut members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
+    assemble(&members);
+    let service = Service::start(&members[2]);
+    prepare(&members[2]);
+    ok(&members[0], "site add north --members mgt3 --nodes n[1-2]");
+    ok(&members[0], "wait --converged");
+    members[0].kill();
+    members[1].kill();
+    wait_until("north works alone", PATIENCE, || ok(&members[2], "site list").contains("partitioned"));
 
-    refuses(&sites[2], "deploy n3 tiny --prepare", 106);
-    ok(&sites[2], "deploy n1 tiny --prepare");
+    refuses(&members[2], "deploy n3 tiny --prepare", 106);
+    ok(&members[2], "deploy n1 tiny --prepare");
     let own = service.install(1).swap_remove(0);
     assert!(service.get(1, &format!("{own}/answers")).1.starts_with("n1 "));
     assert_eq!(service.post(&format!("{own}/state"), "done"), 200);
     service.serves_no_installer(1);
 
-    sites[0].start();
-    sites[0].sees("n1", "deployment.profile", "tiny");
+    members[0].start();
+    members[0].sees("n1", "deployment.profile", "tiny");
 }

@@ -9,94 +9,94 @@ fn words(line: &str) -> Vec<&str> {
 }
 
 fn rack() -> TestMember {
-    let site = Plan::new("mgt1").wan().start();
-    site.ok(&words("group define rack1 bmc=192.0.2.{n1}"));
-    site.ok(&words("node define n[1-8] groups=rack1"));
-    site
+    let member = Plan::new("mgt1").wan().start();
+    member.ok(&words("group define rack1 bmc=192.0.2.{n1}"));
+    member.ok(&words("node define n[1-8] groups=rack1"));
+    member
 }
 
-fn alerts(site: &TestMember) -> Vec<String> {
-    let health = site.json(&["status"])["health"].as_array().cloned().unwrap_or_default();
+fn alerts(member: &TestMember) -> Vec<String> {
+    let health = member.json(&["status"])["health"].as_array().cloned().unwrap_or_default();
     let duplicates = health.iter().filter(|check| check["code"] == "duplicate-address");
     duplicates.filter_map(|check| check["message"].as_str().map(str::to_owned)).collect()
 }
 
 #[test]
 fn a_script_is_warned_and_the_health_check_lists_the_duplicate_until_it_is_corrected() {
-    let site = rack();
-    assert!(alerts(&site).is_empty());
+    let member = rack();
+    assert!(alerts(&member).is_empty());
 
-    let output = site.run(&words("node rename n7 gpu1"));
+    let output = member.run(&words("node rename n7 gpu1"));
 
     assert_eq!(output.code, 0, "{output:?}");
     assert!(output.stderr.contains("manager of gpu1 changes from 192.0.2.7 to 192.0.2.1\n"), "{output:?}");
     assert!(output.stderr.contains("warning: gpu1 and n1 have the same BMC address 192.0.2.1\n"), "{output:?}");
-    assert_eq!(alerts(&site), ["duplicate BMC address 192.0.2.1: gpu1,n1"]);
-    assert_eq!(site.run(&["check"]).code, 1);
-    assert_eq!(site.run(&words("attrib gpu1 bmc=192.0.2.7")).stderr, "");
-    assert!(alerts(&site).is_empty());
-    assert!(site.run(&words("node rename n6 login")).stderr.contains("login loses its hardwaremanagement.manager"));
+    assert_eq!(alerts(&member), ["duplicate BMC address 192.0.2.1: gpu1,n1"]);
+    assert_eq!(member.run(&["check"]).code, 1);
+    assert_eq!(member.run(&words("attrib gpu1 bmc=192.0.2.7")).stderr, "");
+    assert!(alerts(&member).is_empty());
+    assert!(member.run(&words("node rename n6 login")).stderr.contains("login loses its hardwaremanagement.manager"));
 
     // A larger database is scanned in the background.
-    site.ok(&words("node define m[1-300] bmc=10.0.{n1/100}.{n1%100}"));
-    site.ok(&words("attrib m300 bmc=ipmi://10.0.0.1"));
-    wait_until("the duplicate is listed", PATIENCE, || alerts(&site) == ["duplicate BMC address 10.0.0.1: m[1,300]"]);
+    member.ok(&words("node define m[1-300] bmc=10.0.{n1/100}.{n1%100}"));
+    member.ok(&words("attrib m300 bmc=ipmi://10.0.0.1"));
+    wait_until("the duplicate is listed", PATIENCE, || alerts(&member) == ["duplicate BMC address 10.0.0.1: m[1,300]"]);
 }
 
 #[test]
 fn a_terminal_is_asked_first() {
-    let site = rack();
+    let member = rack();
     for line in ["node rename n7 gpu1", "node define m1 groups=rack1", "attrib n2 bmc=192.0.2.1"] {
-        let (code, screen) = at_terminal(&site, line, "n\n");
+        let (code, screen) = at_terminal(&member, line, "n\n");
         assert!(code == Some(107) && screen.contains("and n1 have the same BMC address"), "{line}: {screen}");
     }
-    assert!(alerts(&site).is_empty());
+    assert!(alerts(&member).is_empty());
     for (line, typed) in [("node rename n7 gpu7", ""), ("node rename n6 gpu1", "y\n"), ("node rename n5 gpu2 -y", "")] {
-        let (code, screen) = at_terminal(&site, line, typed);
+        let (code, screen) = at_terminal(&member, line, typed);
         assert_eq!((code, screen.contains("[y/N]")), (Some(0), !typed.is_empty()), "{line}: {screen}");
     }
-    assert_eq!(alerts(&site).len(), 2);
+    assert_eq!(alerts(&member).len(), 2);
 }
 
 #[test]
 fn a_malformed_address_is_refused_but_a_stored_one_is_restored_and_reaches_no_action() {
-    let site = rack();
+    let member = rack();
     for value in ["bmc=--version", "net.ipv4_address=a=b", "net.eth0.hwaddr=52:54:00", "ntp.servers=a,-b"] {
-        site.refuses(&["attrib", "n1", value], 65);
+        member.refuses(&["attrib", "n1", value], 65);
     }
-    let file = site.home().join("main.json");
-    let export = site.ok(&words("node export --format confluent"));
+    let file = member.home().join("main.json");
+    let export = member.ok(&words("node export --format confluent"));
     let document = export.replace("192.0.2.{n1}", "--version");
     let restore = serde_json::json!({ "format": "confluent", "replace": "all", "document": document });
     std::fs::write(&file, restore.to_string()).expect("our own directory");
     let mut curl = crate::test_member::clean("curl");
     curl.args(["-sf", "--noproxy", "*", "--data-binary", &format!("@{}", file.display()), "--unix-socket"]);
-    crate::test_member::run(curl.arg(site.socket()).arg("http://localhost/v1/requests/import")).good();
-    assert_eq!(site.attribute("n1", "hardwaremanagement.manager").as_deref(), Some("--version"));
+    crate::test_member::run(curl.arg(member.socket()).arg("http://localhost/v1/requests/import")).good();
+    assert_eq!(member.attribute("n1", "hardwaremanagement.manager").as_deref(), Some("--version"));
 
     let definition = "command = [\"/bin/echo\", \"got\", \"{bmc}\"]\nchanges = false\n";
-    std::fs::write(site.home().join("actions.d/say.toml"), definition).expect("our own directory");
-    site.ok(&["wait", "--managed"]);
-    let output = site.run(&words("run n1 say"));
+    std::fs::write(member.home().join("actions.d/say.toml"), definition).expect("our own directory");
+    member.ok(&["wait", "--managed"]);
+    let output = member.run(&words("run n1 say"));
     assert!(output.code != 0 && output.stderr.contains("hardwaremanagement.manager"), "{output:?}");
 }
 
 #[test]
 fn a_virtual_ip_of_two_nodes_runs_for_the_first_until_that_gives_it_up() {
-    let site = TestMember::on_loopback("mgt1");
-    let (dir, calls) = (site.home().join("hooks.d/service.d"), site.home().join("calls"));
+    let member = TestMember::on_loopback("mgt1");
+    let (dir, calls) = (member.home().join("hooks.d/service.d"), member.home().join("calls"));
     std::fs::create_dir_all(&dir).expect("our own directory");
     script(&dir.join("address"), &format!("echo $COLLECTIVE_NODE $1 >>{}", calls.display()));
-    managed(&site, "front", &["collective.service.address=192.0.2.50/24 eth0"]);
+    managed(&member, "front", &["collective.service.address=192.0.2.50/24 eth0"]);
     wait_until("it runs for front", PATIENCE, || lines_of(&calls).contains(&"front start".to_owned()));
 
-    let output = site.run(&words("node define portal collective.service.address=192.0.2.50/32"));
+    let output = member.run(&words("node define portal collective.service.address=192.0.2.50/32"));
 
     assert!(output.stderr.contains("portal and front have the same virtual IP 192.0.2.50"), "{output:?}");
-    let state = || site.run(&words("node list -l portal")).stdout;
+    let state = || member.run(&words("node list -l portal")).stdout;
     wait_until("portal reports the conflict", PATIENCE, || state().contains("front has the same virtual IP"));
     assert!(!lines_of(&calls).contains(&"portal start".to_owned()));
-    site.ok(&words("attrib front -c collective.service.address"));
+    member.ok(&words("attrib front -c collective.service.address"));
     wait_until("it runs for portal", PATIENCE, || lines_of(&calls).contains(&"portal start".to_owned()));
     let calls = lines_of(&calls);
     assert!(calls.windows(2).any(|pair| pair == ["front stop", "portal start"]), "{calls:?}");

@@ -4,8 +4,8 @@ use crate::test_member::{PATIENCE, TestMember, clean, run, wait_for};
 
 #[test]
 fn a_hook_of_a_takeover_has_the_deadline_of_the_lease() {
-    let site = TestMember::on_loopback("mgt1");
-    let (hook, noted) = (site.home().join("hook"), site.home().join("noted"));
+    let member = TestMember::on_loopback("mgt1");
+    let (hook, noted) = (member.home().join("hook"), member.home().join("noted"));
     let text = format!(
         "#!/bin/sh\ntest -z \"$COLLECTIVE_NODE\" || \
          echo $COLLECTIVE_DEADLINE_MS $(cut -d' ' -f1 /proc/uptime) > {}\n",
@@ -13,8 +13,8 @@ fn a_hook_of_a_takeover_has_the_deadline_of_the_lease() {
     );
     std::fs::write(&hook, text).expect("our own directory");
     // A file that this process writes may still be open in one of its children, and could not be executed.
-    run(clean("install").args(["-m", "700"]).arg(hook).arg(site.home().join("hooks.d/note"))).good();
-    site.ok(&["node", "define", "n1", "collective.managercandidates=mgt1"]);
+    run(clean("install").args(["-m", "700"]).arg(hook).arg(member.home().join("hooks.d/note"))).good();
+    member.ok(&["node", "define", "n1", "collective.managercandidates=mgt1"]);
     let text =
         wait_for("the hook ran", PATIENCE, || std::fs::read_to_string(&noted).ok().filter(|text| text.ends_with('\n')));
     let (deadline, uptime) = text.trim().split_once(' ').expect("two numbers");

@@ -28,50 +28,50 @@ fn next_holder(lab: &Lab, former: Option<usize>) -> usize {
 #[test]
 fn an_address_follows_the_manager_through_a_drain_a_cut_a_hang_and_a_crash() {
     let Some(lab) = Lab::build(3) else { return };
-    let mut sites = lab.three();
+    let mut members = lab.three();
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/examples/service.d/address");
-    sites[0].ok(&["hooks", "add", &example.to_string_lossy()]);
+    members[0].ok(&["hooks", "add", &example.to_string_lossy()]);
     let service = format!("collective.service.address={ADDRESS}/32 lo");
     // Hooks are slow beside other tests.
-    managed(&sites[0], "front", &["collective.managercandidates=mgt[1-3]", &service, "collective.servicetimeout=3s"]);
+    managed(&members[0], "front", &["collective.managercandidates=mgt[1-3]", &service, "collective.servicetimeout=3s"]);
     let mut holder = next_holder(&lab, None);
 
-    let drained = sites[holder].name().to_owned();
-    sites[0].ok(&["drain", &drained]);
+    let drained = members[holder].name().to_owned();
+    members[0].ok(&["drain", &drained]);
     holder = next_holder(&lab, Some(holder));
-    sites[0].ok(&["undrain", &drained]);
+    members[0].ok(&["undrain", &drained]);
 
     lab.isolate(holder + 1);
     holder = next_holder(&lab, Some(holder));
     lab.heal();
-    settle(&sites.each_ref());
+    settle(&members.each_ref());
 
     let hung = holder;
-    sites[hung].pause();
+    members[hung].pause();
     holder = next_holder(&lab, Some(hung));
-    sites[hung].resume();
-    settle(&sites.each_ref());
+    members[hung].resume();
+    settle(&members.each_ref());
 
-    sites[holder].kill();
+    members[holder].kill();
     holder = next_holder(&lab, Some(holder));
-    assert_eq!(manager(&sites[holder], "front").as_deref(), Some(sites[holder].name()));
+    assert_eq!(manager(&members[holder], "front").as_deref(), Some(members[holder].name()));
 }
 
 #[test]
 fn a_service_is_stopped_with_its_old_value_and_a_failure_is_its_state() {
-    let site = TestMember::on_loopback("mgt1");
-    let (dir, told) = (site.home().join("hooks.d/service.d"), site.home().join("told"));
+    let member = TestMember::on_loopback("mgt1");
+    let (dir, told) = (member.home().join("hooks.d/service.d"), member.home().join("told"));
     std::fs::create_dir_all(&dir).expect("our own directory");
     let fails = "[ \"$1 $2\" != 'start bad' ] || { echo no such thing; exit 1; }";
     script(&dir.join("thing"), &format!("echo $COLLECTIVE_EVENT $1 $2 >>{}; {fails}", told.display()));
-    managed(&site, "n1", &["collective.managercandidates=mgt1", "collective.service.thing=good"]);
-    wait_until("it has started", PATIENCE, || site.ok(&["status"]).contains("service.thing: 1 started"));
+    managed(&member, "n1", &["collective.managercandidates=mgt1", "collective.service.thing=good"]);
+    wait_until("it has started", PATIENCE, || member.ok(&["status"]).contains("service.thing: 1 started"));
 
-    site.ok(&["attrib", "n1", "collective.service.thing=bad"]);
+    member.ok(&["attrib", "n1", "collective.service.thing=bad"]);
 
-    wait_until("it has failed", PATIENCE, || site.ok(&["node", "list", "-l"]).contains("no such thing"));
+    wait_until("it has failed", PATIENCE, || member.ok(&["node", "list", "-l"]).contains("no such thing"));
     wait_until("the check fails", PATIENCE, || {
-        let check = site.run(&["check"]);
+        let check = member.run(&["check"]);
         check.code == 2 && check.stdout.contains("the service thing of n1 is down; n1: ")
     });
     let expected = [
@@ -81,16 +81,16 @@ fn a_service_is_stopped_with_its_old_value_and_a_failure_is_its_state() {
         "manager-ceased stop bad",
     ];
     assert_eq!(lines_of(&told)[..4], expected);
-    site.ok(&["attrib", "n1", "collective.service.thing=good"]);
-    wait_until("the check passes again", PATIENCE, || site.run(&["check"]).code == 0);
+    member.ok(&["attrib", "n1", "collective.service.thing=good"]);
+    wait_until("the check passes again", PATIENCE, || member.run(&["check"]).code == 0);
 }
 
 /// Shares the service hook `name`. It appends "MEMBER VERB" to the returned file, and then runs `body`.
-fn share_hook(site: &TestMember, name: &str, body: &str) -> PathBuf {
-    let hook = site.home().join(name);
-    let calls = site.home().join(format!("{name}.calls"));
+fn share_hook(member: &TestMember, name: &str, body: &str) -> PathBuf {
+    let hook = member.home().join(name);
+    let calls = member.home().join(format!("{name}.calls"));
     script(&hook, &format!("echo $COLLECTIVE_MEMBER $1 >>{}\n{body}", calls.display()));
-    site.ok(&["hooks", "add", "--service", &hook.to_string_lossy()]);
+    member.ok(&["hooks", "add", "--service", &hook.to_string_lossy()]);
     calls
 }
 
@@ -102,32 +102,32 @@ fn attempts(calls: &Path) -> Vec<(String, usize)> {
 }
 
 #[track_caller]
-fn await_state(site: &TestMember, node: &str, text: &str) {
-    wait_until(text, PATIENCE, || site.ok(&["node", "list", "-l", node]).contains(text));
+fn await_state(member: &TestMember, node: &str, text: &str) {
+    wait_until(text, PATIENCE, || member.ok(&["node", "list", "-l", node]).contains(text));
 }
 
 /// Starts members with leases that outlast a busy machine.
 fn members<const N: usize>(names: [&str; N]) -> [TestMember; N] {
-    let sites = names.map(|name| Plan::new(name).wan().start());
-    assemble(&sites);
-    sites
+    let servers = names.map(|name| Plan::new(name).wan().start());
+    assemble(&servers);
+    servers
 }
 
 #[test]
 fn only_a_hook_that_asks_for_health_checks_gets_them() {
-    let [site] = members(["mgt1"]);
-    let health = site.home().join("health");
+    let [member] = members(["mgt1"]);
+    let health = member.home().join("health");
     let body = format!(
         "# collective-check-interval: 1s\ncase $1 in start) echo true >{0} ;; check) . {0} ;; esac",
         health.display()
     );
-    let checked = share_hook(&site, "checked", &body);
-    let plain = share_hook(&site, "plain", "");
-    managed(&site, "n1", &["collective.manager=mgt1", "collective.service.checked=x", "collective.service.plain=x"]);
+    let checked = share_hook(&member, "checked", &body);
+    let plain = share_hook(&member, "plain", "");
+    managed(&member, "n1", &["collective.manager=mgt1", "collective.service.checked=x", "collective.service.plain=x"]);
     wait_until("it is checked", PATIENCE, || lines_of(&checked).contains(&"mgt1 check".to_owned()));
 
     std::fs::write(&health, "echo warning: running hot").expect("our own directory");
-    await_state(&site, "n1", "running hot");
+    await_state(&member, "n1", "running hot");
     assert_eq!(attempts(&checked), [("mgt1".to_owned(), 1)], "a warning is no failure");
 
     std::fs::write(&health, "exit 1").expect("our own directory");
@@ -137,31 +137,32 @@ fn only_a_hook_that_asks_for_health_checks_gets_them() {
     let mut calls = lines_of(&checked);
     calls.dedup();
     assert_eq!(calls, ["mgt1 start", "mgt1 check", "mgt1 stop", "mgt1 start", "mgt1 check"]);
-    assert!(site.ok(&["status"]).contains("service.checked: 1 started"));
+    assert!(member.ok(&["status"]).contains("service.checked: 1 started"));
     assert_eq!(lines_of(&plain), ["mgt1 start"]);
 }
 
 #[test]
 fn a_failing_service_tries_each_candidate_once_unless_it_cannot_be_stopped() {
-    let sites = members(["mgt1", "mgt2", "mgt3"]);
-    let site = &sites[0];
-    let picky = share_hook(site, "picky", "[ $1 = stop ] || [ $COLLECTIVE_MEMBER = $2 ]");
-    let broken = share_hook(site, "broken", "[ $1 = stop ]");
-    let stuck_body = format!("# collective-check-interval: 1s\n[ $1 = start ] && mkdir {}/once", site.home().display());
-    let stuck = share_hook(site, "stuck", &stuck_body);
+    let servers = members(["mgt1", "mgt2", "mgt3"]);
+    let server = &servers[0];
+    let picky = share_hook(server, "picky", "[ $1 = stop ] || [ $COLLECTIVE_MEMBER = $2 ]");
+    let broken = share_hook(server, "broken", "[ $1 = stop ]");
+    let stuck_body =
+        format!("# collective-check-interval: 1s\n[ $1 = start ] && mkdir {}/once", server.home().display());
+    let stuck = share_hook(server, "stuck", &stuck_body);
     let placement =
         ["collective.managercandidates=mgt[1-3]", "collective.managerpolicy=ordered", "collective.manager=mgt1"];
     for (node, service) in [("n1", "picky=mgt3"), ("n2", "broken=x"), ("n3", "stuck=x")] {
-        managed(site, node, &[&placement[..], &[&format!("collective.service.{service}")]].concat());
+        managed(server, node, &[&placement[..], &[&format!("collective.service.{service}")]].concat());
     }
     let tried =
-        |counts: [usize; 3]| -> Vec<_> { sites.iter().map(|site| site.name().to_owned()).zip(counts).collect() };
+        |counts: [usize; 3]| -> Vec<_> { servers.iter().map(|server| server.name().to_owned()).zip(counts).collect() };
 
-    await_state(site, "n1", "started");
+    await_state(server, "n1", "started");
     assert_eq!(attempts(&picky), tried([3, 3, 1]));
 
     // A member on which it has never failed is preferred.
-    site.ok(&["move", "n1", "--to", "mgt1"]);
+    server.ok(&["move", "n1", "--to", "mgt1"]);
     wait_until("it is back on mgt3", PATIENCE, || attempts(&picky).len() > 4);
     assert_eq!(attempts(&picky)[3..], [("mgt1".to_owned(), 3), ("mgt3".to_owned(), 1)]);
 

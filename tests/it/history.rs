@@ -21,41 +21,41 @@ const SETUP: [&[&str]; 8] = [
 ];
 
 fn prepared(name: &str) -> TestMember {
-    let site = TestMember::on_loopback(name);
-    SETUP.iter().for_each(|words| drop(site.ok(words)));
-    site
+    let member = TestMember::on_loopback(name);
+    SETUP.iter().for_each(|words| drop(member.ok(words)));
+    member
 }
 
 /// Returns all nodes with their values, and the nodes of the group that is defined by a noderange.
-fn everything(site: &TestMember) -> (Value, String) {
-    let mut found = site.json(&["attrib", "everything"]);
-    (found["nodes"].take(), site.ok(&["range", "expand", "@pair"]))
+fn everything(member: &TestMember) -> (Value, String) {
+    let mut found = member.json(&["attrib", "everything"]);
+    (found["nodes"].take(), member.ok(&["range", "expand", "@pair"]))
 }
 
 #[test]
 fn what_is_exported_comes_in_again_equal() {
-    let (site, other) = (prepared("mgt1"), TestMember::on_loopback("mgt2"));
-    let file = site.home().join("nodes.json");
+    let (member, other) = (prepared("mgt1"), TestMember::on_loopback("mgt2"));
+    let file = member.home().join("nodes.json");
     let file = file.to_str().expect("text");
-    site.ok(&["node", "export", "--to", file]);
+    member.ok(&["node", "export", "--to", file]);
 
     other.ok(&["node", "import", "--strict", file]);
 
-    assert_eq!(everything(&other), everything(&site));
-    assert_eq!(other.ok(&["group", "list"]), site.ok(&["group", "list"]));
+    assert_eq!(everything(&other), everything(&member));
+    assert_eq!(other.ok(&["group", "list"]), member.ok(&["group", "list"]));
     // The values of a group apply to its nodes there, too.
     other.ok(&["attrib", "--group", "rack1", "location.rack=r9"]);
     assert_eq!(other.attribute("n2", "location.rack").as_deref(), Some("r9"));
-    let again = site.home().join("again.json");
-    site.ok(&["node", "export", "--to", again.to_str().expect("text")]);
+    let again = member.home().join("again.json");
+    member.ok(&["node", "export", "--to", again.to_str().expect("text")]);
     assert_eq!(std::fs::read(again).expect("readable"), std::fs::read(file).expect("readable"));
 }
 
 #[test]
 fn a_folder_for_confluent_has_what_its_restore_wants() {
-    let site = prepared("mgt1");
-    let folder = site.home().join("dump");
-    site.ok(&["node", "export", "n1", "--to", &format!("{}/", folder.display())]);
+    let member = prepared("mgt1");
+    let folder = member.home().join("dump");
+    member.ok(&["node", "export", "n1", "--to", &format!("{}/", folder.display())]);
     let read = |name: &str| -> Value {
         serde_json::from_slice(&std::fs::read(folder.join(name)).expect("readable")).expect("JSON")
     };
@@ -65,13 +65,13 @@ fn a_folder_for_confluent_has_what_its_restore_wants() {
     assert_eq!(main["nodegroups"]["rack1"]["nodes"], serde_json::json!(["n1"]));
     assert!(read("globals.json")["max_node_index"].is_u64());
     for format in ["confluent", "ansible", "csv"] {
-        let text = site.ok(&["node", "export", "n1", "--format", format]);
+        let text = member.ok(&["node", "export", "n1", "--format", format]);
         assert!(text.contains("example.org"), "what n1 inherits from everything: {text}");
     }
 
     // Confluent refuses the whole folder because of one unknown attribute, or one boolean that is given as text.
-    site.ok(&["attrib", "n1", "hardwaremanagement.type=x", "net.bootable={custom.boot}", "custom.boot=yes"]);
-    let stderr = site.run(&["node", "export", "n1", "--to", &format!("{}/", folder.display())]).stderr;
+    member.ok(&["attrib", "n1", "hardwaremanagement.type=x", "net.bootable={custom.boot}", "custom.boot=yes"]);
+    let stderr = member.run(&["node", "export", "n1", "--to", &format!("{}/", folder.display())]).stderr;
     assert!(stderr.contains("will ignore them: hardwaremanagement.type"), "{stderr}");
     let main = read("main.json");
     assert_eq!(main["nodes"]["n1"].get("hardwaremanagement.type"), None);
@@ -85,11 +85,11 @@ fn a_folder_for_confluent_has_what_its_restore_wants() {
 
 #[test]
 fn changes_are_told_and_undone_and_earlier_values_shown() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n1", "location.rack=r1", "custom.owner=ann"]);
-    site.ok(&["attrib", "n1", "location.rack=r7", "location.u=3"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n1", "location.rack=r1", "custom.owner=ann"]);
+    member.ok(&["attrib", "n1", "location.rack=r7", "location.u=3"]);
 
-    let history = site.json(&["attrib", "history", "n1"]);
+    let history = member.json(&["attrib", "history", "n1"]);
     let written = history["written"].as_array().expect("a list");
     let of = |value: &Value| {
         format!("{}={}", value["attribute"].as_str().unwrap_or(""), value["value"].as_str().unwrap_or("-"))
@@ -104,48 +104,48 @@ fn changes_are_told_and_undone_and_earlier_values_shown() {
     let asked: BTreeSet<_> = written.iter().map(|value| (value["user"].as_str(), value["command"].as_str())).collect();
     assert_eq!(asked, [(Some(&*me), Some("attrib")), (Some(&*me), Some("node define"))].into(), "{history}");
 
-    site.ok(&["attrib", "undo", "n1"]);
-    let shown = site.ok(&["attrib", "history", "n1"]);
+    member.ok(&["attrib", "undo", "n1"]);
+    let shown = member.ok(&["attrib", "history", "n1"]);
     assert!(shown.lines().last().is_some_and(|line| line.contains(&format!("{me}@mgt1  attrib undo "))), "{shown}");
-    assert_eq!(site.attribute("n1", "location.rack").as_deref(), Some("r1"));
-    assert_eq!(site.attribute("n1", "location.u"), None);
+    assert_eq!(member.attribute("n1", "location.rack").as_deref(), Some("r1"));
+    assert_eq!(member.attribute("n1", "location.u"), None);
 
     // Times have a resolution of one second, so the removal must be dated later.
     std::thread::sleep(Duration::from_secs(2));
     let before = humantime::format_rfc3339_seconds(SystemTime::now() - Duration::from_secs(1)).to_string();
-    site.ok(&["node", "remove", "n1"]);
-    assert!(site.ok(&["attrib", "n1", "--at", &before]).contains("custom.owner: ann"));
-    site.refuses(&["attrib", "n1"], 105);
-    site.ok(&["attrib", "undo", "n1"]);
-    assert_eq!(site.attribute("n1", "custom.owner").as_deref(), Some("ann"));
+    member.ok(&["node", "remove", "n1"]);
+    assert!(member.ok(&["attrib", "n1", "--at", &before]).contains("custom.owner: ann"));
+    member.refuses(&["attrib", "n1"], 105);
+    member.ok(&["attrib", "undo", "n1"]);
+    assert_eq!(member.attribute("n1", "custom.owner").as_deref(), Some("ann"));
 
-    site.refuses(&["attrib", "history", "n9"], 105);
-    site.refuses(&["attrib", "n1", "location.rack=r2", "--at", "1h"], 64);
+    member.refuses(&["attrib", "history", "n9"], 105);
+    member.refuses(&["attrib", "n1", "location.rack=r2", "--at", "1h"], 64);
 }
 
 #[test]
 fn a_backup_gives_back_some_nodes_or_everything_elsewhere() {
-    let site = prepared("mgt1");
-    site.ok(&["attrib", "n1", "bmcpass=hush-1"]);
-    let (saved, groups) = (everything(&site), site.ok(&["group", "list"]));
-    let file = site.home().join("backup.tar");
+    let member = prepared("mgt1");
+    member.ok(&["attrib", "n1", "bmcpass=hush-1"]);
+    let (saved, groups) = (everything(&member), member.ok(&["group", "list"]));
+    let file = member.home().join("backup.tar");
     let file = file.to_str().expect("text");
-    site.ok(&["backup", file, "--secrets"]);
+    member.ok(&["backup", file, "--secrets"]);
     assert_eq!(std::fs::metadata(file).map(|found| found.permissions().mode() & 0o777).ok(), Some(0o600));
 
-    site.ok(&["group", "define", "later"]);
-    site.ok(&["attrib", "n1", "groups,=later", "custom.text=other", "custom.later=1", "bmcpass=hush-2"]);
-    site.ok(&["attrib", "n3", "custom.later=1"]);
-    site.ok(&["node", "remove", "n2"]);
-    let dry = site.ok(&["restore", file, "n1", "--dry-run"]);
+    member.ok(&["group", "define", "later"]);
+    member.ok(&["attrib", "n1", "groups,=later", "custom.text=other", "custom.later=1", "bmcpass=hush-2"]);
+    member.ok(&["attrib", "n3", "custom.later=1"]);
+    member.ok(&["node", "remove", "n2"]);
+    let dry = member.ok(&["restore", file, "n1", "--dry-run"]);
     assert!(dry.contains("node n1: custom.later cleared") && !dry.contains("hush"), "{dry}");
-    let before = site.ok(&["attrib", "n1"]);
-    assert_eq!(site.ok(&["restore", file, "n[1-2]"]), "2 nodes and 0 groups restored\n");
-    site.ok(&["attrib", "undo", "n1"]);
-    assert_eq!(site.ok(&["attrib", "n1"]), before, "a restore is one change");
-    assert_eq!(site.attribute("n3", "custom.later").as_deref(), Some("1"), "nobody asked for it");
-    site.ok(&["restore", file]);
-    assert_eq!(everything(&site), saved);
+    let before = member.ok(&["attrib", "n1"]);
+    assert_eq!(member.ok(&["restore", file, "n[1-2]"]), "2 nodes and 0 groups restored\n");
+    member.ok(&["attrib", "undo", "n1"]);
+    assert_eq!(member.ok(&["attrib", "n1"]), before, "a restore is one change");
+    assert_eq!(member.attribute("n3", "custom.later").as_deref(), Some("1"), "nobody asked for it");
+    member.ok(&["restore", file]);
+    assert_eq!(everything(&member), saved);
 
     let other = TestMember::on_loopback("mgt2");
     other.ok(&["restore", file]);
@@ -153,7 +153,7 @@ fn a_backup_gives_back_some_nodes_or_everything_elsewhere() {
     assert_eq!(other.ok(&["group", "list"]), groups, "also those without anything");
     assert!(other.ok(&["attrib", "n1", "bmcpass", "--reveal"]).ends_with(": hush-1\n"));
 
-    let cut = site.home().join("cut.tar");
+    let cut = member.home().join("cut.tar");
     std::fs::write(&cut, &std::fs::read(file).expect("readable")[..40_000]).expect("our own directory");
     let refused = other.refuses(&["restore", cut.to_str().expect("text")], 65);
     assert!(refused.contains("cut.tar: not a backup"), "{refused}");
@@ -161,75 +161,75 @@ fn a_backup_gives_back_some_nodes_or_everything_elsewhere() {
 
 #[test]
 fn a_restore_of_some_nodes_leaves_the_groups_of_others_alone() {
-    let site = prepared("mgt1");
-    let file = site.home().join("backup.tar");
+    let member = prepared("mgt1");
+    let file = member.home().join("backup.tar");
     let file = file.to_str().expect("text");
-    site.ok(&["backup", file]);
-    site.ok(&["attrib", "--group", "rack1", "location.rack=r9"]);
-    site.ok(&["attrib", "n1", "custom.text=other"]);
+    member.ok(&["backup", file]);
+    member.ok(&["attrib", "--group", "rack1", "location.rack=r9"]);
+    member.ok(&["attrib", "n1", "custom.text=other"]);
 
-    let output = site.run(&["restore", file, "n1"]);
+    let output = member.run(&["restore", file, "n1"]);
     assert!(output.stderr.contains("existing groups are left unchanged: rack1"), "{output:?}");
-    assert!(site.attribute("n1", "custom.text").is_some_and(|text| text.starts_with("a \"b\"")));
-    assert_eq!(site.attribute("n2", "location.rack").as_deref(), Some("r9"), "nobody asked for it");
+    assert!(member.attribute("n1", "custom.text").is_some_and(|text| text.starts_with("a \"b\"")));
+    assert_eq!(member.attribute("n2", "location.rack").as_deref(), Some("r9"), "nobody asked for it");
 
     // What is gone is made again; a dry run says so, and changes nothing.
-    site.ok(&["group", "remove", "rack1"]);
-    let dry = site.ok(&["restore", file, "--dry-run"]);
+    member.ok(&["group", "remove", "rack1"]);
+    let dry = member.ok(&["restore", file, "--dry-run"]);
     assert!(dry.contains("group rack1: created") && dry.contains("node n2: groups=rack1"), "{dry}");
-    site.refuses(&["attrib", "--group", "rack1"], 105);
-    site.ok(&["restore", file, "n2"]);
-    assert_eq!(site.attribute("n2", "location.rack").as_deref(), Some("1-2"));
-    assert_eq!(site.attribute("n3", "groups").as_deref(), Some("apart"), "nobody asked for it");
+    member.refuses(&["attrib", "--group", "rack1"], 105);
+    member.ok(&["restore", file, "n2"]);
+    assert_eq!(member.attribute("n2", "location.rack").as_deref(), Some("1-2"));
+    assert_eq!(member.attribute("n3", "groups").as_deref(), Some("apart"), "nobody asked for it");
 }
 
 #[test]
 fn a_group_that_followed_a_noderange_does_so_again() {
-    let site = prepared("mgt1");
-    let saved = everything(&site);
-    let file = site.home().join("backup.tar");
+    let member = prepared("mgt1");
+    let saved = everything(&member);
+    let file = member.home().join("backup.tar");
     let file = file.to_str().expect("text");
-    site.ok(&["backup", file]);
-    site.ok(&["attrib", "--group", "pair", "noderange="]);
-    site.ok(&["attrib", "--group", "pair", "custom.own=1"]);
-    site.ok(&["attrib", "--group", "rack1", "-c", "*"]);
-    site.ok(&["attrib", "--group", "rack1", "noderange=n2"]);
-    let dry = site.ok(&["restore", file, "--dry-run"]);
+    member.ok(&["backup", file]);
+    member.ok(&["attrib", "--group", "pair", "noderange="]);
+    member.ok(&["attrib", "--group", "pair", "custom.own=1"]);
+    member.ok(&["attrib", "--group", "rack1", "-c", "*"]);
+    member.ok(&["attrib", "--group", "rack1", "noderange=n2"]);
+    let dry = member.ok(&["restore", file, "--dry-run"]);
     assert!(dry.contains("group pair: noderange=n1,n3") && dry.contains("group rack1: noderange cleared"), "{dry}");
-    site.ok(&["restore", file]);
-    assert_eq!(everything(&site), saved);
+    member.ok(&["restore", file]);
+    assert_eq!(everything(&member), saved);
 }
 
 #[test]
 fn a_change_of_a_group_is_undone_with_its_nodes() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n[1-3]"]);
-    site.ok(&["group", "define", "g", "custom.x=1", "nodes=n[1-2]"]);
-    site.ok(&["attrib", "--group", "g", "custom.x=2"]);
-    site.ok(&["attrib", "--group", "g", "nodes=n3"]);
-    site.ok(&["attrib", "undo", "--group", "g"]);
-    assert_eq!(site.ok(&["attrib", "--group", "g", "nodes", "custom.x"]), "g: custom.x: 2\ng: nodes: n[1:2]\n");
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n[1-3]"]);
+    member.ok(&["group", "define", "g", "custom.x=1", "nodes=n[1-2]"]);
+    member.ok(&["attrib", "--group", "g", "custom.x=2"]);
+    member.ok(&["attrib", "--group", "g", "nodes=n3"]);
+    member.ok(&["attrib", "undo", "--group", "g"]);
+    assert_eq!(member.ok(&["attrib", "--group", "g", "nodes", "custom.x"]), "g: custom.x: 2\ng: nodes: n[1:2]\n");
 
-    site.ok(&["group", "remove", "g"]);
-    let dry = site.ok(&["attrib", "undo", "--group", "g", "--dry-run"]);
+    member.ok(&["group", "remove", "g"]);
+    let dry = member.ok(&["attrib", "undo", "--group", "g", "--dry-run"]);
     assert!(dry.starts_with("g would be defined again with custom.x=2, nodes,=n"), "{dry}");
-    site.ok(&["attrib", "undo", "--group", "g"]);
-    assert_eq!(site.ok(&["attrib", "--group", "g", "nodes"]), "g: nodes: n[1:2]\n");
+    member.ok(&["attrib", "undo", "--group", "g"]);
+    assert_eq!(member.ok(&["attrib", "--group", "g", "nodes"]), "g: nodes: n[1:2]\n");
 
-    site.ok(&["attrib", "--group", "g", "nodes,=n3"]);
-    site.ok(&["attrib", "--group", "g", "custom.x=3"]);
-    site.ok(&["attrib", "undo", "--group", "g"]);
-    assert_eq!(site.ok(&["attrib", "--group", "g", "nodes", "custom.x"]), "g: custom.x: 2\ng: nodes: n[1:3]\n");
-    site.ok(&["attrib", "undo", "--group", "g"]);
-    assert_eq!(site.ok(&["attrib", "--group", "g", "nodes", "custom.x"]), "g: custom.x: 2\ng: nodes: n[1:2]\n");
+    member.ok(&["attrib", "--group", "g", "nodes,=n3"]);
+    member.ok(&["attrib", "--group", "g", "custom.x=3"]);
+    member.ok(&["attrib", "undo", "--group", "g"]);
+    assert_eq!(member.ok(&["attrib", "--group", "g", "nodes", "custom.x"]), "g: custom.x: 2\ng: nodes: n[1:3]\n");
+    member.ok(&["attrib", "undo", "--group", "g"]);
+    assert_eq!(member.ok(&["attrib", "--group", "g", "nodes", "custom.x"]), "g: custom.x: 2\ng: nodes: n[1:2]\n");
 
-    site.ok(&["attrib", "n1", "custom.x=old"]);
-    site.ok(&["attrib", "n1", "custom.x=new"]);
-    site.ok(&["node", "rename", "n1", "web1"]);
-    site.ok(&["attrib", "undo", "web1", "custom.x"]);
-    assert_eq!(site.attribute("web1", "custom.x").as_deref(), Some("old"));
-    site.ok(&["attrib", "undo", "web1"]);
-    assert_eq!(site.ok(&["node", "list"]), "n1\nn2\nn3\n");
+    member.ok(&["attrib", "n1", "custom.x=old"]);
+    member.ok(&["attrib", "n1", "custom.x=new"]);
+    member.ok(&["node", "rename", "n1", "web1"]);
+    member.ok(&["attrib", "undo", "web1", "custom.x"]);
+    assert_eq!(member.attribute("web1", "custom.x").as_deref(), Some("old"));
+    member.ok(&["attrib", "undo", "web1"]);
+    assert_eq!(member.ok(&["node", "list"]), "n1\nn2\nn3\n");
 }
 
 #[test]
@@ -262,21 +262,21 @@ fn a_member_without_quorum_saves_and_tells_what_it_has() {
 
 #[test]
 fn a_group_gets_its_nodes_from_its_own_side() {
-    let site = prepared("mgt1");
-    site.ok(&["group", "define", "gpu", "nodes=n[1-2]"]);
-    assert_eq!(site.attribute("n1", "groups").as_deref(), Some("gpu,rack1"));
-    site.ok(&["attrib", "--group", "gpu", "nodes,=n3", "nodes^=n1"]);
-    assert_eq!(site.ok(&["attrib", "--group", "gpu", "nodes"]), "gpu: nodes: n[2:3]\n");
-    site.ok(&["attrib", "--group", "gpu", "-c", "nodes"]);
-    assert_eq!(site.attribute("n2", "groups").as_deref(), Some("rack1"));
-    assert!(site.refuses(&["attrib", "n1", "nodes"], 65).contains("set groups,=GROUP on the nodes"));
+    let member = prepared("mgt1");
+    member.ok(&["group", "define", "gpu", "nodes=n[1-2]"]);
+    assert_eq!(member.attribute("n1", "groups").as_deref(), Some("gpu,rack1"));
+    member.ok(&["attrib", "--group", "gpu", "nodes,=n3", "nodes^=n1"]);
+    assert_eq!(member.ok(&["attrib", "--group", "gpu", "nodes"]), "gpu: nodes: n[2:3]\n");
+    member.ok(&["attrib", "--group", "gpu", "-c", "nodes"]);
+    assert_eq!(member.attribute("n2", "groups").as_deref(), Some("rack1"));
+    assert!(member.refuses(&["attrib", "n1", "nodes"], 65).contains("set groups,=GROUP on the nodes"));
 }
 
 #[test]
 fn a_backup_is_of_one_moment_while_nodes_are_renamed_and_changed() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n[1-20]", "custom.round=0"]);
-    let folder = site.home().join("backups");
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n[1-20]", "custom.round=0"]);
+    let folder = member.home().join("backups");
     std::fs::create_dir(&folder).expect("a fresh folder");
     let is_over = std::sync::atomic::AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -284,15 +284,15 @@ fn a_backup_is_of_one_moment_while_nodes_are_renamed_and_changed() {
             for round in 1.. {
                 let (from, to) = if round % 2 == 1 { ("n", "m") } else { ("m", "n") };
                 let number = (round - 1) / 2 % 20 + 1;
-                site.ok(&["node", "rename", &format!("{from}{number}"), &format!("{to}{number}")]);
-                site.ok(&["attrib", "everything", &format!("custom.round={round}")]);
+                member.ok(&["node", "rename", &format!("{from}{number}"), &format!("{to}{number}")]);
+                member.ok(&["attrib", "everything", &format!("custom.round={round}")]);
                 if is_over.load(std::sync::atomic::Ordering::SeqCst) {
                     return;
                 }
             }
         });
         for number in 0..5 {
-            site.ok(&["backup", folder.join(number.to_string()).to_str().expect("text")]);
+            member.ok(&["backup", folder.join(number.to_string()).to_str().expect("text")]);
         }
         is_over.store(true, std::sync::atomic::Ordering::SeqCst);
     });
@@ -307,15 +307,15 @@ fn a_backup_is_of_one_moment_while_nodes_are_renamed_and_changed() {
 
 #[test]
 fn a_backup_has_every_write_that_was_acknowledged_before_it() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n[1-20]"]);
-    let file = site.home().join("backup.tar");
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n[1-20]"]);
+    let file = member.home().join("backup.tar");
     let file = file.to_str().expect("text");
     let written = std::sync::atomic::AtomicUsize::new(0);
     let (done, before) = std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
             for number in 1..=60 {
-                site.ok(&["attrib", &format!("n{}", number % 20 + 1), &format!("custom.w{number}={number}")]);
+                member.ok(&["attrib", &format!("n{}", number % 20 + 1), &format!("custom.w{number}={number}")]);
                 written.store(number, std::sync::atomic::Ordering::SeqCst);
             }
         });
@@ -323,7 +323,7 @@ fn a_backup_has_every_write_that_was_acknowledged_before_it() {
             std::thread::sleep(Duration::from_millis(5));
         }
         let before = written.load(std::sync::atomic::Ordering::SeqCst);
-        site.ok(&["backup", file]);
+        member.ok(&["backup", file]);
         (writer.join(), before)
     });
     done.expect("all writes are taken");
@@ -339,61 +339,61 @@ fn a_backup_has_every_write_that_was_acknowledged_before_it() {
 
 #[test]
 fn a_command_that_changed_many_says_how_to_undo_it_and_that_works() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["group", "define", "gpu", "bmcpass=hush"]);
-    site.ok(&["node", "define", "g[1-4]", "groups=gpu", "custom.owner=ann"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["group", "define", "gpu", "bmcpass=hush"]);
+    member.ok(&["node", "define", "g[1-4]", "groups=gpu", "custom.owner=ann"]);
     let undo = |said: &str| {
         let words = said.lines().find_map(|line| line.strip_prefix("to undo it: collective ")).expect("a command");
         words.split(' ').map(str::to_owned).collect::<Vec<_>>()
     };
-    let changed = site.run(&["attrib", "gpu", "custom.owner=oops"]);
+    let changed = member.run(&["attrib", "gpu", "custom.owner=oops"]);
     let undo_change = undo(&changed.stderr);
-    site.ok(&["attrib", "g4", "custom.owner=bob"]);
-    site.ok(&undo_change.iter().map(String::as_str).collect::<Vec<_>>());
-    let owner = |node| site.attribute(node, "custom.owner");
+    member.ok(&["attrib", "g4", "custom.owner=bob"]);
+    member.ok(&undo_change.iter().map(String::as_str).collect::<Vec<_>>());
+    let owner = |node| member.attribute(node, "custom.owner");
     assert_eq!((owner("g1").as_deref(), owner("g4").as_deref()), (Some("ann"), Some("bob")));
 
-    let removed = site.run(&["node", "remove", "-y", "gpu"]);
-    assert_eq!(site.ok(&["node", "list"]), "");
-    site.ok(&["attrib", "undo", "--group", "gpu"]);
-    assert_eq!(site.ok(&["node", "list"]).lines().count(), 4);
+    let removed = member.run(&["node", "remove", "-y", "gpu"]);
+    assert_eq!(member.ok(&["node", "list"]), "");
+    member.ok(&["attrib", "undo", "--group", "gpu"]);
+    assert_eq!(member.ok(&["node", "list"]).lines().count(), 4);
     assert_eq!(owner("g4").as_deref(), Some("bob"));
-    assert!(site.ok(&["attrib", "--group", "gpu", "bmcpass", "--reveal"]).contains("hush"));
+    assert!(member.ok(&["attrib", "--group", "gpu", "bmcpass", "--reveal"]).contains("hush"));
 
     // Undoing it once more finds nothing, and an undo can be undone, which removes nodes only if that is wanted.
     let again = undo(&removed.stderr);
     let again: Vec<&str> = again.iter().map(String::as_str).collect();
-    assert_eq!(site.run(&again).code, 65);
-    let change = site.ok(&["-o", "json", "attrib", "history", "g1"]);
+    assert_eq!(member.run(&again).code, 65);
+    let change = member.ok(&["-o", "json", "attrib", "history", "g1"]);
     let change = change.rsplit("\"change\": \"").next().and_then(|rest| rest.split('"').next()).expect("a change");
     let redo = ["attrib", "undo", "--change", change];
-    assert_eq!(site.run(&redo).code, 107);
-    site.ok(&[&redo[..], &["-y"]].concat());
-    assert_eq!(site.ok(&["node", "list"]), "");
+    assert_eq!(member.run(&redo).code, 107);
+    member.ok(&[&redo[..], &["-y"]].concat());
+    assert_eq!(member.ok(&["node", "list"]), "");
 }
 
 #[test]
 fn what_left_the_memory_is_in_the_history_after_a_restart_and_on_a_member_that_joins_later() {
-    let mut site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n1", "custom.owner=ann"]);
+    let mut member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n1", "custom.owner=ann"]);
     let text = |number: u32| format!("{number} {}", "x".repeat(30_000));
     for number in 0..12 {
-        site.ok(&["attrib", "n1", &format!("custom.text={}", text(number))]);
+        member.ok(&["attrib", "n1", &format!("custom.text={}", text(number))]);
     }
-    let written = |site: &TestMember| -> Vec<String> {
-        let history = site.json(&["attrib", "history", "n1", "custom.text"]);
+    let written = |member: &TestMember| -> Vec<String> {
+        let history = member.json(&["attrib", "history", "n1", "custom.text"]);
         let values = history["written"].as_array().expect("a list");
         values.iter().map(|value| value["value"].as_str().expect("a value")[..2].trim().to_owned()).collect()
     };
     let all: Vec<_> = (0..12).map(|number: u32| number.to_string()).collect();
-    assert_eq!(written(&site), all);
-    assert!(site.state_dir().join("history").is_dir(), "that many changes do not stay in the database");
-    site.kill();
-    site.start();
-    site.ok(&["wait", "--quorum"]);
-    assert_eq!(written(&site), all);
-    site.ok(&["attrib", "undo", "n1"]);
-    assert_eq!(site.attribute("n1", "custom.text"), Some(text(10)));
+    assert_eq!(written(&member), all);
+    assert!(member.state_dir().join("history").is_dir(), "that many changes do not stay in the database");
+    member.kill();
+    member.start();
+    member.ok(&["wait", "--quorum"]);
+    assert_eq!(written(&member), all);
+    member.ok(&["attrib", "undo", "n1"]);
+    assert_eq!(member.attribute("n1", "custom.text"), Some(text(10)));
 
     // What another one had by itself is no part of the history here.
     let other = TestMember::on_loopback("mgt2");
@@ -402,15 +402,15 @@ fn what_left_the_memory_is_in_the_history_after_a_restart_and_on_a_member_that_j
         other.ok(&["attrib", "n1", &format!("custom.text={}", text(number))]);
     }
     assert!(other.state_dir().join("history").is_dir());
-    let token = site.ok(&["-q", "invite", "mgt2"]);
-    other.ok(&["join", &site.address(), "-i", token.trim(), "--replace"]);
+    let token = member.ok(&["-q", "invite", "mgt2"]);
+    other.ok(&["join", &member.address(), "-i", token.trim(), "--replace"]);
     other.ok(&["wait", "--quorum", "--converged"]);
     assert_eq!(other.attribute("n1", "custom.text"), Some(text(10)));
     // It copies the history of the other one in the background.
-    wait_until("the history to be whole", PATIENCE, || written(&other) == written(&site));
+    wait_until("the history to be whole", PATIENCE, || written(&other) == written(&member));
     assert_eq!(other.run(&["attrib", "history", "n1"]).stderr, "");
     other.ok(&["attrib", "undo", "n1", "custom.owner"]);
-    assert_eq!(site.attribute("n1", "custom.owner"), None);
+    assert_eq!(member.attribute("n1", "custom.owner"), None);
 }
 
 #[test]
@@ -422,8 +422,8 @@ fn a_history_that_gave_way_to_a_full_disk_is_missed_and_comes_back() {
     for number in 0..12 {
         one.ok(&["attrib", "n1", &format!("custom.text={number} {}", "x".repeat(30_000))]);
     }
-    let written = |site: &TestMember| {
-        let history = site.json(&["attrib", "history", "n1", "custom.text", "--stale"]);
+    let written = |member: &TestMember| {
+        let history = member.json(&["attrib", "history", "n1", "custom.text", "--stale"]);
         history["written"].as_array().map_or(0, Vec::len)
     };
     wait_until("both have all", PATIENCE, || written(&two) == 12);

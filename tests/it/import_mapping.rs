@@ -6,15 +6,15 @@ const GUESTS: &[u8] = b"VM,Host,Kommentar,Passwort,Cabinet\nweb,hv1,old,hush-1,7
 
 /// Runs the command that an answer names behind these words.
 #[track_caller]
-fn run_named(site: &TestMember, answer: &Output, words: &str) {
+fn run_named(member: &TestMember, answer: &Output, words: &str) {
     let command = answer.stderr.lines().find_map(|line| line.strip_prefix(words)?.strip_prefix(": collective "));
-    site.ok(&command.unwrap_or_else(|| panic!("{answer:?}")).split(' ').collect::<Vec<_>>());
+    member.ok(&command.unwrap_or_else(|| panic!("{answer:?}")).split(' ').collect::<Vec<_>>());
 }
 
 #[test]
 fn the_reading_is_short_and_shows_guesses_but_no_secrets() {
-    let site = TestMember::on_loopback("mgt1");
-    let shown = site.import("vms.csv", GUESTS, &["--dry-run"]).stderr;
+    let member = TestMember::on_loopback("mgt1");
+    let shown = member.import("vms.csv", GUESTS, &["--dry-run"]).stderr;
     let words = shown.split_whitespace().collect::<Vec<_>>().join(" ");
     for part in ["read as a table", "VM -> node web (guessed)", "Host -> custom.Host hv1", "Passwort ********"] {
         assert!(words.contains(part), "{part} in {shown}");
@@ -23,70 +23,70 @@ fn the_reading_is_short_and_shows_guesses_but_no_secrets() {
 
     let cells = |word: &str| (0..200).map(|column| format!(",{word}{column}")).collect::<String>();
     let wide = format!("node{}\nn1{}\n", cells("Column "), cells("\u{202e}value "));
-    let shown = site.import("wide.csv", wide.as_bytes(), &[]).stderr;
+    let shown = member.import("wide.csv", wide.as_bytes(), &[]).stderr;
     assert!(shown.lines().count() <= 13 && shown.contains("more; -v shows all"), "{shown}");
     assert!(!shown.contains('\u{202e}'), "{shown}");
 }
 
 #[test]
 fn corrections_are_kept_in_a_file() {
-    let site = TestMember::on_loopback("mgt1");
-    let file = site.home().join("site.toml").display().to_string();
+    let member = TestMember::on_loopback("mgt1");
+    let file = member.home().join("site.toml").display().to_string();
     let flags = ["--column", "Host=custom.host", "--column", "Kommentar=", "--group-by", "rack", "--dry-run"];
-    let first = site.import("vms.csv", GUESTS, &[&flags[..], &["--save-reading", &file]].concat());
+    let first = member.import("vms.csv", GUESTS, &[&flags[..], &["--save-reading", &file]].concat());
     assert!(first.stderr.contains("skipped: Kommentar"), "{first:?}");
 
-    let second = site.import("vms.csv", GUESTS, &["--reading", &file]);
+    let second = member.import("vms.csv", GUESTS, &["--reading", &file]);
 
     assert!(second.code == 0 && !second.stderr.contains("guessed"), "{second:?}");
-    assert_eq!(site.ok(&["attrib", "rack7", "custom.host"]), "web: custom.host: hv1\n");
-    assert!(!site.ok(&["attrib", "everything"]).contains("old"));
-    assert!(site.import("vms.csv", GUESTS, &["--column", "Host=location.rak"]).refused(64).contains("location.rack"));
-    site.import("hosts.csv", b"Hostname,rack\nn1,7\n", &["--save-reading", &file, "--dry-run"]).good();
+    assert_eq!(member.ok(&["attrib", "rack7", "custom.host"]), "web: custom.host: hv1\n");
+    assert!(!member.ok(&["attrib", "everything"]).contains("old"));
+    assert!(member.import("vms.csv", GUESTS, &["--column", "Host=location.rak"]).refused(64).contains("location.rack"));
+    member.import("hosts.csv", b"Hostname,rack\nn1,7\n", &["--save-reading", &file, "--dry-run"]).good();
     assert!(std::fs::read_to_string(&file).expect("a reading").contains("Hostname = \"node\""));
-    let refused = site.import("vms.csv", GUESTS, &["--column", "Hots="]);
+    let refused = member.import("vms.csv", GUESTS, &["--column", "Hots="]);
     assert!(refused.code == 65 && refused.stderr.contains("did you mean \"Host\""), "{refused:?}");
-    let refused = site.import("vms.csv", GUESTS, &["--group-by", "site"]);
+    let refused = member.import("vms.csv", GUESTS, &["--group-by", "site"]);
     assert!(refused.code == 65 && refused.stderr.contains("correct --group-by"), "{refused:?}");
     std::fs::write(&file, "[columns]\nHots = \"\"\n").expect("our directory");
-    let warned = site.import("vms.csv", GUESTS, &["--reading", &file, "--dry-run"]);
+    let warned = member.import("vms.csv", GUESTS, &["--reading", &file, "--dry-run"]);
     assert!(warned.code == 0 && warned.stderr.contains("no column \"Hots\""), "{warned:?}");
     std::fs::write(&file, "[colums]\n").expect("our directory");
-    assert!(site.import("vms.csv", GUESTS, &["--reading", &file]).refused(65).contains("line 1"));
+    assert!(member.import("vms.csv", GUESTS, &["--reading", &file]).refused(65).contains("line 1"));
 }
 
 #[test]
 fn a_second_import_names_what_it_changes_or_leaves_it() {
-    let site = TestMember::on_loopback("mgt1");
-    site.import("hosts.csv", b"node,serial\nn9,J2\nn10,J3001\n", &[]).good();
-    site.ok(&["attrib", "n10", "id.serial=NEWBOARD"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.import("hosts.csv", b"node,serial\nn9,J2\nn10,J3001\n", &[]).good();
+    member.ok(&["attrib", "n10", "id.serial=NEWBOARD"]);
     let table = b"node,serial\nn9,J2\nn10,J3001\nn11,J4\n";
 
-    assert_eq!(site.import("hosts.csv", table, &["--new-only"]).good(), "1 node and 0 groups imported\n");
-    assert_eq!(site.ok(&["attrib", "n[10-11]", "id.serial"]), "n10: id.serial: NEWBOARD\nn11: id.serial: J4\n");
+    assert_eq!(member.import("hosts.csv", table, &["--new-only"]).good(), "1 node and 0 groups imported\n");
+    assert_eq!(member.ok(&["attrib", "n[10-11]", "id.serial"]), "n10: id.serial: NEWBOARD\nn11: id.serial: J4\n");
 
-    let again = site.import("hosts.csv", table, &[]);
+    let again = member.import("hosts.csv", table, &[]);
     assert!(again.stderr.contains("1 value changed: n10 id.serial NEWBOARD -> J3001\n"), "{again:?}");
-    run_named(&site, &again, "to undo it");
-    assert_eq!(site.ok(&["attrib", "n10", "id.serial"]), "n10: id.serial: NEWBOARD\n");
+    run_named(&member, &again, "to undo it");
+    assert_eq!(member.ok(&["attrib", "n10", "id.serial"]), "n10: id.serial: NEWBOARD\n");
 }
 
 #[test]
 fn pruning_stays_within_the_groups_of_the_file() {
-    let site = TestMember::on_loopback("mgt1");
-    site.import("all.csv", b"node,groups\nn1,a own\nn2,a\nn3,a\nn4,b\nother,own\n", &[]).good();
+    let member = TestMember::on_loopback("mgt1");
+    member.import("all.csv", b"node,groups\nn1,a own\nn2,a\nn3,a\nn4,b\nother,own\n", &[]).good();
     let (table, all) = ("node,groups\nn1,b\nn2,a\nn4,b\n", "n1\nn2\nn3\nn4\nother\n");
-    let tried = site.import("now.csv", table.as_bytes(), &["--prune", "--dry-run"]);
+    let tried = member.import("now.csv", table.as_bytes(), &["--prune", "--dry-run"]);
     assert!(tried.stdout.contains("node n3: removed"), "{tried:?}");
-    assert_eq!(site.import("now.csv", format!("{table}n 3,a\n").as_bytes(), &["--prune"]).code, 107);
-    assert_eq!(site.import("now.csv", b"node\nn1\n", &["--prune"]).code, 64);
-    assert_eq!(site.ok(&["node", "list"]), all);
+    assert_eq!(member.import("now.csv", format!("{table}n 3,a\n").as_bytes(), &["--prune"]).code, 107);
+    assert_eq!(member.import("now.csv", b"node\nn1\n", &["--prune"]).code, 64);
+    assert_eq!(member.ok(&["node", "list"]), all);
 
-    let done = site.import("now.csv", table.as_bytes(), &["--prune"]);
+    let done = member.import("now.csv", table.as_bytes(), &["--prune"]);
 
-    assert_eq!(site.ok(&["node", "list"]), "n1\nn2\nn4\nother\n");
-    assert_eq!(site.ok(&["range", "expand", "a"]), "n2\n");
-    assert_eq!(site.ok(&["range", "expand", "own"]), "n1\nother\n");
-    run_named(&site, &done, "to undo the removal");
-    assert_eq!(site.ok(&["node", "list"]), all);
+    assert_eq!(member.ok(&["node", "list"]), "n1\nn2\nn4\nother\n");
+    assert_eq!(member.ok(&["range", "expand", "a"]), "n2\n");
+    assert_eq!(member.ok(&["range", "expand", "own"]), "n1\nother\n");
+    run_named(&member, &done, "to undo the removal");
+    assert_eq!(member.ok(&["node", "list"]), all);
 }

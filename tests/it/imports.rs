@@ -42,45 +42,45 @@ fn every_format_says_the_same() {
         ("lsdef.stanza", b"web1:\n    objtype=node\n    groups=all,web\n    rack=r1\n\nweb2:\n    objtype=node\n    groups=all,web\n    rack=r1\n"),
         ("genders", b"web[1-2] web,rack=r1\n"),
     ];
-    let site = TestMember::on_loopback("mgt1");
+    let member = TestMember::on_loopback("mgt1");
     for (name, bytes) in files {
-        site.import(name, bytes, &[]).good();
+        member.import(name, bytes, &[]).good();
         assert_eq!(
-            site.inventory(),
+            member.inventory(),
             ["web: web1 web2", "web1: location.rack: r1", "web2: location.rack: r1"],
             "{name}"
         );
-        site.ok(&["node", "remove", "web1,web2"]);
-        site.ok(&["group", "remove", "web"]);
+        member.ok(&["node", "remove", "web1,web2"]);
+        member.ok(&["group", "remove", "web"]);
     }
 }
 
 #[test]
 fn what_does_not_fit_is_told_at_once_and_the_rest_comes_in() {
-    let site = TestMember::on_loopback("mgt1");
+    let member = TestMember::on_loopback("mgt1");
     let table =
         "node,groups,type,rootpw,collective.manager\nn1,web,server,hush-1,mgt1\nOld Printer,,,,\nn2,-x,cx22,,mgt9\n";
-    let strict = site.import("hosts.csv", table.as_bytes(), &["--strict"]);
+    let strict = member.import("hosts.csv", table.as_bytes(), &["--strict"]);
     assert!(
         strict.code == 65 && strict.stderr.contains("Old Printer") && strict.stderr.contains("\"-x\""),
         "{strict:?}"
     );
-    assert_eq!(site.ok(&["node", "list", "-q"]), "");
+    assert_eq!(member.ok(&["node", "list", "-q"]), "");
 
-    let tried = site.import("hosts.csv", table.as_bytes(), &["--dry-run"]);
+    let tried = member.import("hosts.csv", table.as_bytes(), &["--dry-run"]);
     assert!(
         tried.code == 0 && tried.stdout.contains("would import 2 nodes") && tried.stdout.contains("node n1: created"),
         "{tried:?}"
     );
-    assert_eq!(site.ok(&["node", "list", "-q"]), "");
+    assert_eq!(member.ok(&["node", "list", "-q"]), "");
 
-    let done = site.import("hosts.csv", table.as_bytes(), &[]);
+    let done = member.import("hosts.csv", table.as_bytes(), &[]);
     for expected in ["line 2, rootpw", "line 3, node", "\"-x\"", "stored as custom.type", "collective.manager=mgt9"] {
         assert!(done.stderr.contains(expected), "{expected} in {done:?}");
     }
     assert!(!done.stderr.contains("hush"), "{done:?}");
     assert_eq!(
-        site.inventory(),
+        member.inventory(),
         [
             "web: n1",
             "n1: collective.manager: mgt1",
@@ -93,26 +93,34 @@ fn what_does_not_fit_is_told_at_once_and_the_rest_comes_in() {
 
 #[test]
 fn what_was_exported_as_a_table_changes_nothing_when_it_comes_back() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["group", "define", "rack1", "location.rack=r1", "bmc=10.0.1.{n1+100}", "bmcpass=hush-1"]);
-    site.ok(&["node", "define", "n[1-2]", "groups=rack1", "custom.number={n1}"]);
-    let table = site.ok(&["node", "export", "--format", "csv", "--secrets"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["group", "define", "rack1", "location.rack=r1", "bmc=10.0.1.{n1+100}", "bmcpass=hush-1"]);
+    member.ok(&["node", "define", "n[1-2]", "groups=rack1", "custom.number={n1}"]);
+    let table = member.ok(&["node", "export", "--format", "csv", "--secrets"]);
     assert!(table.contains("10.0.1.101,r1,hush-1"), "{table}");
 
-    let done = site.import("nodes.csv", table.as_bytes(), &[]);
+    let done = member.import("nodes.csv", table.as_bytes(), &[]);
 
     assert!(done.code == 0 && done.stdout.starts_with("nothing changed: 2 nodes"), "{done:?}");
-    site.ok(&["attrib", "--group", "rack1", "location.rack=r2"]);
-    assert_eq!(site.ok(&["attrib", "n2", "location.rack"]), "n2: location.rack: r2\n");
+    member.ok(&["attrib", "--group", "rack1", "location.rack=r2"]);
+    assert_eq!(member.ok(&["attrib", "n2", "location.rack"]), "n2: location.rack: r2\n");
 }
 
 /// Nodes and groups that need care: groups that are not in the order of their names, expressions, own values like those
 /// of a group, blanks that hide a value, text in braces, and secrets.
-fn fill(site: &TestMember) {
-    site.ok(&["group", "define", "dc", "location.row=3", "custom.site=x", "bmc=10.0.{location.row}.{n1+100}"]);
-    site.ok(&["group", "define", "db", "custom.site=y", "custom.token=abc", "bmcpass=hush-1", "ntp.servers=10.0.0.1"]);
-    site.ok(&["group", "define", "odd", "noderange=n1,n3"]);
-    site.ok(&[
+fn fill(member: &TestMember) {
+    member.ok(&["group", "define", "dc", "location.row=3", "custom.site=x", "bmc=10.0.{location.row}.{n1+100}"]);
+    member.ok(&[
+        "group",
+        "define",
+        "db",
+        "custom.site=y",
+        "custom.token=abc",
+        "bmcpass=hush-1",
+        "ntp.servers=10.0.0.1",
+    ]);
+    member.ok(&["group", "define", "odd", "noderange=n1,n3"]);
+    member.ok(&[
         "node",
         "define",
         "n[1-3]",
@@ -120,78 +128,78 @@ fn fill(site: &TestMember) {
         "net.ipv4_address=192.0.2.{n1}/24",
         "crypted.rootpassword=hush-1",
     ]);
-    site.ok(&["node", "define", "n4", "groups=dc,db", "net.ipv4_address=192.0.2.4", "custom.none={n2}"]);
-    site.ok(&["attrib", "n1", "location.row=3", "custom.text={{n1}}", "custom.site=", "info.note=Password: tell"]);
-    site.ok(&["attrib", "n2", "custom.dash=-", "custom.blank=n/a", "custom.padded= x ", "custom.lines=a\nb,\"c\""]);
-    site.ok(&["attrib", "--group", "everything", "dns.domain=example.org", "custom.tag={{x}}"]);
+    member.ok(&["node", "define", "n4", "groups=dc,db", "net.ipv4_address=192.0.2.4", "custom.none={n2}"]);
+    member.ok(&["attrib", "n1", "location.row=3", "custom.text={{n1}}", "custom.site=", "info.note=Password: tell"]);
+    member.ok(&["attrib", "n2", "custom.dash=-", "custom.blank=n/a", "custom.padded= x ", "custom.lines=a\nb,\"c\""]);
+    member.ok(&["attrib", "--group", "everything", "dns.domain=example.org", "custom.tag={{x}}"]);
 }
 
 /// Exports everything in a format.
-fn export(site: &TestMember, format: &str) -> String {
-    site.ok(&["node", "export", "--format", format, "--secrets"])
+fn export(member: &TestMember, format: &str) -> String {
+    member.ok(&["node", "export", "--format", format, "--secrets"])
 }
 
 #[test]
 fn what_was_exported_changes_nothing_when_it_comes_back() {
-    let site = TestMember::on_loopback("mgt1");
-    fill(&site);
+    let member = TestMember::on_loopback("mgt1");
+    fill(&member);
     for format in ["ansible", "confluent", "csv"] {
-        let text = export(&site, format);
-        let done = site.import(format, text.as_bytes(), &["--dry-run"]);
+        let text = export(&member, format);
+        let done = member.import(format, text.as_bytes(), &["--dry-run"]);
         assert!(done.code == 0 && done.stdout.starts_with("nothing would change"), "{format}: {done:?}\n{text}");
-        let done = site.import(format, text.as_bytes(), &[]);
+        let done = member.import(format, text.as_bytes(), &[]);
         assert!(done.code == 0 && done.stdout.starts_with("nothing changed"), "{format}: {done:?}");
     }
 }
 
 #[test]
 fn an_export_makes_the_same_nodes_in_an_empty_collective() {
-    let site = TestMember::on_loopback("mgt1");
-    fill(&site);
-    let values = |site: &TestMember| site.ok(&["attrib", "everything", "--reveal"]);
-    let origins = |site: &TestMember| {
-        let lines = site.ok(&["attrib", "everything", "-b", "--reveal"]);
+    let member = TestMember::on_loopback("mgt1");
+    fill(&member);
+    let values = |member: &TestMember| member.ok(&["attrib", "everything", "--reveal"]);
+    let origins = |member: &TestMember| {
+        let lines = member.ok(&["attrib", "everything", "-b", "--reveal"]);
         // When it was written differs.
         lines.lines().map(|line| line.split("written by").next().unwrap_or_default().to_owned()).collect::<Vec<_>>()
     };
     for format in ["ansible", "confluent", "csv"] {
         let other = TestMember::on_loopback("mgt1");
-        other.import(format, export(&site, format).as_bytes(), &[]).good();
+        other.import(format, export(&member, format).as_bytes(), &[]).good();
         if format == "csv" {
-            let text = |site: &TestMember| {
-                let lines = values(site);
+            let text = |member: &TestMember| {
+                let lines = values(member);
                 // A table has no blanks and no expressions, and an import keeps what looks like a secret as one.
                 let is_held = |line: &&str| {
                     !line.ends_with(": ") && !["custom.none", "token", "note"].iter().any(|word| line.contains(word))
                 };
                 lines.lines().filter(is_held).map(str::to_owned).collect::<Vec<_>>()
             };
-            assert_eq!(text(&other), text(&site));
+            assert_eq!(text(&other), text(&member));
         } else {
-            assert_eq!(values(&other), values(&site), "{format}");
-            assert_eq!(origins(&other), origins(&site), "{format}");
+            assert_eq!(values(&other), values(&member), "{format}");
+            assert_eq!(origins(&other), origins(&member), "{format}");
         }
     }
 }
 
 #[test]
 fn a_password_that_is_stored_already_is_no_change() {
-    let site = TestMember::on_loopback("mgt1");
+    let member = TestMember::on_loopback("mgt1");
     let table = "node,groups,crypted.rootpassword,crypted.grubpassword\nn1,web,hush-1,boot\nn2,web,hush-1,boot\n";
-    site.import("hosts.csv", table.as_bytes(), &[]).good();
-    let again = site.import("hosts.csv", table.as_bytes(), &[]);
+    member.import("hosts.csv", table.as_bytes(), &[]).good();
+    let again = member.import("hosts.csv", table.as_bytes(), &[]);
     assert!(again.stdout.starts_with("nothing changed"), "{again:?}");
-    let other = site.import("hosts.csv", table.replace("n2,web,hush-1", "n2,web,tell").as_bytes(), &["--dry-run"]);
+    let other = member.import("hosts.csv", table.replace("n2,web,hush-1", "n2,web,tell").as_bytes(), &["--dry-run"]);
     assert_eq!(other.stdout, "node n2: crypted.rootpassword=********\nwould import 2 nodes and 1 group\n");
 
-    let set = |password| site.ok(&["attrib", "n[1-2]", &format!("crypted.rootpassword={password}"), "--dry-run"]);
+    let set = |password| member.ok(&["attrib", "n[1-2]", &format!("crypted.rootpassword={password}"), "--dry-run"]);
     assert_eq!(set("hush-1"), "nothing would change\n");
     assert!(set("tell").starts_with("node n1: crypted.rootpassword=********\n"));
 }
 
 #[test]
 fn rows_about_groups_in_tables_of_xcat_set_attributes_of_the_group() {
-    let site = TestMember::on_loopback("mgt1");
+    let member = TestMember::on_loopback("mgt1");
     let list = "#node,groups,status,comments,disable\n\"n1\",\"compute,all\",,,\n\"n2\",\"compute,all\",,,\n";
     let ipmi =
         "#node,bmc,username,password,comments,disable\n\"compute\",,\"admin\",\"hush-1\",,\n\"n1\",\"10.0.0.1\",,,,\n";
@@ -203,16 +211,16 @@ fn rows_about_groups_in_tables_of_xcat_set_attributes_of_the_group() {
     let both = format!("{ipmi}{list}");
     for files in [&[list, ipmi][..], &[&*both][..]] {
         for text in files {
-            site.import("table.csv", text.as_bytes(), &[]).good();
+            member.import("table.csv", text.as_bytes(), &[]).good();
         }
-        let found = site.inventory();
+        let found = member.inventory();
         assert_eq!(found[..3], expected, "{found:?}");
         assert_eq!(
-            site.ok(&["attrib", "--group", "compute", "bmcuser", "--reveal"]),
+            member.ok(&["attrib", "--group", "compute", "bmcuser", "--reveal"]),
             "compute: secret.hardwaremanagementuser: admin\n"
         );
-        site.ok(&["node", "remove", "n1,n2"]);
-        site.ok(&["group", "remove", "compute"]);
+        member.ok(&["node", "remove", "n1,n2"]);
+        member.ok(&["group", "remove", "compute"]);
     }
 }
 
@@ -233,15 +241,15 @@ fn no_format_stores_a_value_that_attrib_refuses() {
             r#"{"_meta": {"hostvars": {"n1": {}}, "collective": {"hosts": {"n1": {"NAME": "VALUE"}}}}, "all": {"hosts": ["n1"]}}"#,
         ),
     ];
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n1"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n1"]);
     for (name, value) in [("net.ib0.hwaddr", "52:54:00:00:0g:11"), ("hardwaremanagement.manager", "-oProxy")] {
-        site.refuses(&["attrib", "n1", &format!("{name}={value}")], 65);
+        member.refuses(&["attrib", "n1", &format!("{name}={value}")], 65);
         for (file, text) in files {
             let text = text.replace("NAME", name).replace("VALUE", value);
-            assert!(site.import(file, text.as_bytes(), &["--strict"]).refused(65).contains(value), "{file}");
-            assert!(site.import(file, text.as_bytes(), &[]).stderr.contains(value), "{file}");
-            assert_eq!(site.attribute("n1", name), None, "{file}");
+            assert!(member.import(file, text.as_bytes(), &["--strict"]).refused(65).contains(value), "{file}");
+            assert!(member.import(file, text.as_bytes(), &[]).stderr.contains(value), "{file}");
+            assert_eq!(member.attribute("n1", name), None, "{file}");
         }
     }
 }
@@ -252,22 +260,22 @@ fn restore_and_undo_bring_back_addresses_that_an_earlier_release_accepted() {
     let values: serde_json::Map<_, _> = old.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect();
     let document = serde_json::json!({"nodegroups": {}, "nodes": {"n1": values}, "collective": {}}).to_string();
     let restore = serde_json::json!({"format": "confluent", "replace": "all", "document": document}).to_string();
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n1"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n1"]);
     let mut curl = clean("curl");
     curl.args(["-sf", "--noproxy", "*", "-d", &restore, "http://localhost/v1/requests/import", "--unix-socket"]);
-    run(curl.arg(site.socket())).good();
-    let backup = site.home().join("backup.tar").display().to_string();
-    site.ok(&["backup", &backup]);
+    run(curl.arg(member.socket())).good();
+    let backup = member.home().join("backup.tar").display().to_string();
+    member.ok(&["backup", &backup]);
 
     let (overwrite, remove) = ("attrib n1 net.hwaddr= net.ipv4_gateway=", "node remove n1");
     let restore = format!("restore {backup} n1 --yes");
     for (change, back) in [(overwrite, "attrib undo n1"), (remove, "attrib undo n1"), (overwrite, &restore)] {
         for line in [change, &format!("{back} --dry-run"), back] {
-            site.ok(&line.split(' ').collect::<Vec<_>>());
+            member.ok(&line.split(' ').collect::<Vec<_>>());
         }
         for (name, value) in old {
-            assert_eq!(site.attribute("n1", name).as_deref(), Some(value), "{change}, {back}");
+            assert_eq!(member.attribute("n1", name).as_deref(), Some(value), "{change}, {back}");
         }
     }
 }

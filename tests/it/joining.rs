@@ -6,15 +6,15 @@ use crate::test_member::{PATIENCE, Plan, TestMember, assemble, clean, collective
 
 #[test]
 fn the_line_of_the_man_page_joins_three_members_that_all_show_one_another() {
-    let sites = ["mgt1", "mgt2", "mgt3"].map(TestMember::on_loopback);
-    sites[0].shows("Quorum: True\nLeader: mgt1\n");
+    let members = ["mgt1", "mgt2", "mgt3"].map(TestMember::on_loopback);
+    members[0].shows("Quorum: True\nLeader: mgt1\n");
 
     // The second member invites the third, because every member can invite.
-    assemble(&sites);
+    assemble(&members);
 
-    for site in &sites {
-        site.shows("Quorum: True\nLeader: mgt1\nActive collective members:\n    mgt2\n    mgt3\n");
-        let show = site.json(&["show"]);
+    for member in &members {
+        member.shows("Quorum: True\nLeader: mgt1\nActive collective members:\n    mgt2\n    mgt3\n");
+        let show = member.json(&["show"]);
         assert_eq!(show["schema"], "collective.show/1");
         assert_eq!(show["quorum"], true);
         assert_eq!(show["leader"], "mgt1");
@@ -26,19 +26,19 @@ fn the_line_of_the_man_page_joins_three_members_that_all_show_one_another() {
 
 #[test]
 fn a_nonvoting_member_is_marked_and_a_lost_one_is_listed_offline() {
-    let mut sites = ["mgt1", "mgt2", "mgt3"].map(TestMember::on_loopback);
-    sites[1].join(&sites[0]);
-    sites[2].join_with(&sites[0], "-n");
-    sites[0].shows("Quorum: True\nLeader: mgt1\nActive collective members:\n    mgt2\n    mgt3 (nonvoting)\n");
+    let mut members = ["mgt1", "mgt2", "mgt3"].map(TestMember::on_loopback);
+    members[1].join(&members[0]);
+    members[2].join_with(&members[0], "-n");
+    members[0].shows("Quorum: True\nLeader: mgt1\nActive collective members:\n    mgt2\n    mgt3 (nonvoting)\n");
 
-    sites[2].kill();
+    members[2].kill();
 
     let text = "Quorum: True\nLeader: mgt1\nActive collective members:\n    mgt2\n\
                 Offline collective members:\n    mgt3 (nonvoting)\n";
-    sites[0].shows(text);
-    sites[1].shows(text);
-    assert_eq!(sites[0].json(&["show"])["offline"], serde_json::json!(["mgt3"]));
-    assert_eq!(sites[0].json(&["show"])["nonvoting"], serde_json::json!(["mgt3"]));
+    members[0].shows(text);
+    members[1].shows(text);
+    assert_eq!(members[0].json(&["show"])["offline"], serde_json::json!(["mgt3"]));
+    assert_eq!(members[0].json(&["show"])["nonvoting"], serde_json::json!(["mgt3"]));
 }
 
 #[test]
@@ -165,8 +165,8 @@ fn a_member_with_nodes_of_its_own_joins_only_when_told_to_replace_them() {
 fn two_servers_with_one_token_race_and_one_wins() {
     let [one, left, right] = ["mgt1", "left", "right"].map(TestMember::on_loopback);
     let (address, token) = (one.address(), one.ok(&["invite", "mgt2"]));
-    let race = |site: &TestMember| {
-        let mut client = site.client();
+    let race = |member: &TestMember| {
+        let mut client = member.client();
         client.args(["join", &address, "-i", token.trim()]);
         std::thread::spawn(move || run(&mut client).code)
     };
@@ -187,8 +187,8 @@ fn servers_with_one_token_for_several_all_get_in_at_the_same_moment_and_stay() {
 
     // First two groups of two, as tests of similar systems do, then all others at once.
     for group in [&late[..2], &late[2..4], &late[4..]] {
-        let race = |site: &TestMember| {
-            let mut client = site.client();
+        let race = |member: &TestMember| {
+            let mut client = member.client();
             client.args(["join", &address, "-i", token.trim()]);
             std::thread::spawn(move || run(&mut client))
         };
@@ -279,9 +279,9 @@ fn s10_a_joiner_that_dies_at_once_costs_no_quorum() {
 
 #[test]
 fn a_client_without_a_daemon_is_told_which_socket_it_tried() {
-    let site = Plan::new("mgt1").prepare();
+    let member = Plan::new("mgt1").prepare();
     for words in [&["show"][..], &["attrib", "n1"], &["invite", "mgt2"], &["join", "mgt1", "-i", "x"]] {
-        let text = site.refuses(words, 69);
+        let text = member.refuses(words, 69);
         assert!(text.contains("admin.sock"), "{text}");
     }
     // The same with a socket from the environment variable.
@@ -293,16 +293,16 @@ fn a_client_without_a_daemon_is_told_which_socket_it_tried() {
 
 #[test]
 fn members_of_three_survive_a_clean_stop_of_one_without_a_gap() {
-    let mut sites = three();
-    sites[0].ok(&["node", "define", "n[1-3]"]);
+    let mut members = three();
+    members[0].ok(&["node", "define", "n[1-3]"]);
 
-    assert_eq!(sites[0].stop(), 0);
+    assert_eq!(members[0].stop(), 0);
 
-    sites[1].ok(&["attrib", "n1", "custom.x=1"]);
-    sites[2].ok(&["attrib", "n2", "custom.x=2"]);
-    sites[0].start();
-    sites[0].sees("n1", "custom.x", "1");
-    sites[0].sees("n2", "custom.x", "2");
+    members[1].ok(&["attrib", "n1", "custom.x=1"]);
+    members[2].ok(&["attrib", "n2", "custom.x=2"]);
+    members[0].start();
+    members[0].sees("n1", "custom.x", "1");
+    members[0].sees("n2", "custom.x", "2");
 }
 
 #[test]
@@ -327,22 +327,24 @@ fn a_member_with_seeds_and_a_token_joins_by_itself_once_one_of_them_is_there() {
 
 /// Waits until a member lists just these invitations.
 #[track_caller]
-fn lists(site: &TestMember, names: &str) {
-    wait_until(&format!("{} lists {names:?}", site.name()), PATIENCE, || site.ok(&["invites", "-o", "names"]) == names);
+fn lists(member: &TestMember, names: &str) {
+    wait_until(&format!("{} lists {names:?}", member.name()), PATIENCE, || {
+        member.ok(&["invites", "-o", "names"]) == names
+    });
 }
 
 #[test]
 fn an_invitation_works_at_every_member_while_its_maker_is_down() {
-    let mut sites = three();
-    let token = sites[0].ok(&["invite", "rack", "--reusable", "3"]);
-    let file = sites[1].home().join("token");
+    let mut members = three();
+    let token = members[0].ok(&["invite", "rack", "--reusable", "3"]);
+    let file = members[1].home().join("token");
     std::fs::write(&file, &token).expect("a file in our own directory");
-    sites.iter().for_each(|site| lists(site, "rack\n"));
-    let seeds = format!("{},{}", sites[0].address(), sites[2].address());
-    sites[0].kill();
+    members.iter().for_each(|member| lists(member, "rack\n"));
+    let seeds = format!("{},{}", members[0].address(), members[2].address());
+    members[0].kill();
 
     let [named, unnamed, late] = ["mgt4", "mgt5", "mgt7"].map(TestMember::on_loopback);
-    named.ok(&["join", &sites[2].address(), "-i", token.trim()]);
+    named.ok(&["join", &members[2].address(), "-i", token.trim()]);
     // The token has the address of a second member.
     unnamed.ok(&["join", "-i", token.trim()]);
     let seeded = Plan::new("mgt6").seeded(&seeds, &file).start();
@@ -354,35 +356,35 @@ fn an_invitation_works_at_every_member_while_its_maker_is_down() {
 
 #[test]
 fn an_invitation_ends_everywhere_when_it_is_revoked_anywhere_or_its_maker_is_deleted() {
-    let (mut sites, late) = (three(), TestMember::on_loopback("mgt4"));
-    let revoked = sites[0].ok(&["invite", "mgt4"]);
-    lists(&sites[1], "mgt4\n");
-    sites[1].ok(&["invites", "revoke", "mgt4"]);
-    for site in &sites {
-        lists(site, "");
-        late.refuses(&["join", &site.address(), "-i", revoked.trim()], 104);
+    let (mut members, late) = (three(), TestMember::on_loopback("mgt4"));
+    let revoked = members[0].ok(&["invite", "mgt4"]);
+    lists(&members[1], "mgt4\n");
+    members[1].ok(&["invites", "revoke", "mgt4"]);
+    for member in &members {
+        lists(member, "");
+        late.refuses(&["join", &member.address(), "-i", revoked.trim()], 104);
     }
 
-    let orphaned = sites[2].ok(&["invite", "mgt4"]);
-    lists(&sites[0], "mgt4\n");
-    sites[2].stop();
-    sites[0].ok(&["delete", "mgt3", "--force"]);
-    lists(&sites[0], "");
-    let text = late.refuses(&["join", &sites[0].address(), "-i", orphaned.trim()], 104);
+    let orphaned = members[2].ok(&["invite", "mgt4"]);
+    lists(&members[0], "mgt4\n");
+    members[2].stop();
+    members[0].ok(&["delete", "mgt3", "--force"]);
+    lists(&members[0], "");
+    let text = late.refuses(&["join", &members[0].address(), "-i", orphaned.trim()], 104);
     assert!(text.contains("does not know this invitation"), "{text}");
 }
 
 #[test]
 fn an_invitation_that_is_revoked_without_quorum_ends_elsewhere_when_that_is_back() {
-    let mut sites = ["mgt1", "mgt2"].map(TestMember::on_loopback);
-    assemble(&sites);
-    sites[0].ok(&["invite", "mgt3"]);
-    sites[1].stop();
-    wait_until("quorum is lost", PATIENCE, || sites[0].json(&["status"])["standing"] == "isolated");
+    let mut members = ["mgt1", "mgt2"].map(TestMember::on_loopback);
+    assemble(&members);
+    members[0].ok(&["invite", "mgt3"]);
+    members[1].stop();
+    wait_until("quorum is lost", PATIENCE, || members[0].json(&["status"])["standing"] == "isolated");
 
-    let output = sites[0].run(&["invites", "revoke", "mgt3"]);
+    let output = members[0].run(&["invites", "revoke", "mgt3"]);
 
     assert!(output.code == 0 && output.stderr.contains("this member has no quorum"), "{output:?}");
-    sites[1].start();
-    sites.iter().for_each(|site| lists(site, ""));
+    members[1].start();
+    members.iter().for_each(|member| lists(member, ""));
 }

@@ -72,9 +72,9 @@ impl Lab {
     /// Creates a collective of three voters in this network, `mgt1` to `mgt3`.
     #[track_caller]
     pub(crate) fn three(&self) -> [TestMember; 3] {
-        let sites = [1, 2, 3].map(|member| self.plan(member).start());
-        assemble(&sites);
-        sites
+        let members = [1, 2, 3].map(|member| self.plan(member).start());
+        assemble(&members);
+        members
     }
 
     #[track_caller]

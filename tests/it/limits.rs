@@ -9,72 +9,72 @@ use serde_json::json;
 use crate::test_member::{COLLECTIVE, Plan, TestMember, assemble, clean, run};
 
 /// Defines an action that only reads, and gets the BMC password as `$PW`.
-fn define_action(site: &TestMember, name: &str, script: &str) {
+fn define_action(member: &TestMember, name: &str, script: &str) {
     let rest = "changes = false\nenv = { PW = '{bmcpass}' }\ndefaults = { bmcpass = '' }";
     let definition = format!("script = '''#!/bin/sh\n{script}'''\n{rest}");
-    fs::write(site.home().join(format!("actions.d/{name}.toml")), definition).expect("our own directory");
+    fs::write(member.home().join(format!("actions.d/{name}.toml")), definition).expect("our own directory");
 }
 
 #[test]
 fn a_secret_that_an_action_repeats_is_neither_shown_nor_stored() {
-    let site = TestMember::on_loopback("mgt1");
+    let member = TestMember::on_loopback("mgt1");
     define_action(
-        &site,
+        &member,
         "flash",
         "printf %s \"$PW\" | base64; echo \"cannot open https://admin:$PW@bmc/\" >&2; exit 1",
     );
     let console = "script = '''#!/bin/sh\necho \"sent $PW\"'''\nterminal = true\nenv = { PW = '{bmcpass}' }";
-    fs::write(site.home().join("actions.d/console.toml"), console).expect("our own directory");
-    site.ok(&["node", "define", "n1", "bmcpass=hush-2026"]);
-    site.ok(&["wait", "--managed"]);
-    let output = site.run(&["run", "n1", "flash"]);
+    fs::write(member.home().join("actions.d/console.toml"), console).expect("our own directory");
+    member.ok(&["node", "define", "n1", "bmcpass=hush-2026"]);
+    member.ok(&["wait", "--managed"]);
+    let output = member.run(&["run", "n1", "flash"]);
     assert!(output.stdout == "n1: ********\n" && output.stderr.contains("admin:********@bmc"), "{output:?}");
-    site.ok(&["run", "n1", "console"]);
-    assert!(site.ok(&["console", "n1", "--log"]).contains("sent ********"));
+    member.ok(&["run", "n1", "console"]);
+    assert!(member.ok(&["console", "n1", "--log"]).contains("sent ********"));
 }
 
 #[test]
 fn much_output_arrives_whole_from_another_member() {
-    let sites = ["mgt1", "mgt2"].map(|name| Plan::new(name).wan().start());
-    assemble(&sites);
+    let members = ["mgt1", "mgt2"].map(|name| Plan::new(name).wan().start());
+    assemble(&members);
     let lines = 1..=40_000;
     // One node is slow, so that the results of the others are sent early and in pieces.
-    define_action(&sites[1], "count", "[ $COLLECTIVE_NODE = n1 ] && sleep 1; seq 40000");
-    sites[0].ok(&["node", "define", "n[1-7]", "collective.managercandidates=mgt2"]);
-    sites[0].ok(&["wait", "--managed", "--converged"]);
+    define_action(&members[1], "count", "[ $COLLECTIVE_NODE = n1 ] && sleep 1; seq 40000");
+    members[0].ok(&["node", "define", "n[1-7]", "collective.managercandidates=mgt2"]);
+    members[0].ok(&["wait", "--managed", "--converged"]);
     let mut expected = String::new();
     for node in 1..=7 {
         lines.clone().for_each(|line| writeln!(expected, "n{node}: {line}").expect("memory"));
     }
-    assert!(sites[0].ok(&["run", "n[1-7]", "count"]) == expected);
+    assert!(members[0].ok(&["run", "n[1-7]", "count"]) == expected);
 }
 
 #[test]
 fn requests_are_served_at_their_limits_and_refused_past_them() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n1"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n1"]);
     let names: Vec<_> = (0..=1_000).map(|number| format!("custom.a{number}")).collect();
-    let read = |names: &[String]| run(site.client().args(["attrib", "n1"]).args(names));
+    let read = |names: &[String]| run(member.client().args(["attrib", "n1"]).args(names));
     assert_eq!(read(&names[1..]).good().lines().count(), 1_000);
     assert!(read(&names).refused(65).contains("the limit is 1000"));
     read(&["*".repeat(256)]).good();
     assert!(read(&["*".repeat(257)]).refused(65).contains("longer than 256 bytes"));
 
     let patterns = |count| vec![r"~\w{4}"; count].join(",");
-    assert!(site.ok(&["members", &patterns(8)]).contains("mgt1"));
-    assert!(site.refuses(&["members", &patterns(9)], 65).contains("limited to 64 patterns"));
+    assert!(member.ok(&["members", &patterns(8)]).contains("mgt1"));
+    assert!(member.refuses(&["members", &patterns(9)], 65).contains("limited to 64 patterns"));
 
     let value = format!("custom.a={}", "x".repeat(65_536));
-    assert!(site.refuses(&["node", "define", "m[1-2049]", &value], 65).contains("128 MiB"));
+    assert!(member.refuses(&["node", "define", "m[1-2049]", &value], 65).contains("128 MiB"));
 }
 
 #[test]
 fn a_template_is_stopped_at_its_limits() {
-    let site = TestMember::on_loopback("mgt1");
-    let (template, target) = (site.home().join("t.j2"), site.home().join("out"));
+    let member = TestMember::on_loopback("mgt1");
+    let (template, target) = (member.home().join("t.j2"), member.home().join("out"));
     let export = |text: &str, timeout: &str| {
         fs::write(&template, text).expect("our own directory");
-        run(site
+        run(member
             .client()
             .args(["node", "export", "--timeout", timeout, "--template"])
             .arg(&template)
@@ -98,8 +98,8 @@ fn the_history_names_the_person_behind_root() {
     if !Uid::effective().is_root() || fs::read_to_string("/proc/self/loginuid").is_err() {
         return test_support::skip("only root can start a login session, and only if the kernel has auditing");
     }
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n1"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n1"]);
     let sessions = [
         ("SUDO_USER", "ann", "ann"),
         ("DOAS_USER", "bo", "bo"),
@@ -114,11 +114,11 @@ fn the_history_names_the_person_behind_root() {
             "-",
             COLLECTIVE,
         ]);
-        let output = run(login.arg("-s").arg(site.socket()).args(["attrib", "n1", &format!("info.note={number}")]));
+        let output = run(login.arg("-s").arg(member.socket()).args(["attrib", "n1", &format!("info.note={number}")]));
         if output.code == 99 {
             return test_support::skip("the login user of this session cannot be changed");
         }
-        let history = site.json(&["attrib", "history", "n1", "info.note"]);
+        let history = member.json(&["attrib", "history", "n1", "info.note"]);
         let written = history["written"].as_array().expect("a list");
         let entry =
             written.iter().find(|entry| entry["value"].as_str() == Some(&number.to_string())).expect("the change");
@@ -128,15 +128,15 @@ fn the_history_names_the_person_behind_root() {
 
 #[test]
 fn a_request_that_needs_more_memory_than_is_left_is_refused_and_others_are_served() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n[1-2000]", "collective.managercandidates=nobody"]);
-    site.leave_memory(100);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n[1-2000]", "collective.managercandidates=nobody"]);
+    member.leave_memory(100);
     let post = |name: &str, body: &str| {
-        let file = site.home().join("body");
+        let file = member.home().join("body");
         fs::write(&file, body).expect("our own directory");
         let mut curl = clean("curl");
         curl.args(["-s", "--noproxy", "*", "-H", "collective-restore: 1", "-w", "%{http_code}", "--unix-socket"]);
-        curl.arg(site.socket()).arg("--data-binary").arg(format!("@{}", file.display()));
+        curl.arg(member.socket()).arg("--data-binary").arg(format!("@{}", file.display()));
         run(curl.arg(format!("http://localhost/v1/requests/{name}"))).good()
     };
     let import = |document: String| json!({"document": document, "dry_run": true}).to_string();
@@ -160,5 +160,5 @@ fn a_request_that_needs_more_memory_than_is_left_is_refused_and_others_are_serve
     }
     let response = post("import", &format!("[{}0]", "0,".repeat(1_000_000)));
     assert!(response.ends_with("400") && response.contains("more than 1000000 JSON values"), "{response}");
-    site.import("nodes.csv", b"node,custom.a\nn[1-2000],1\n", &[]).good();
+    member.import("nodes.csv", b"node,custom.a\nn[1-2000],1\n", &[]).good();
 }

@@ -18,14 +18,14 @@ impl Drop for Daemon {
 
 #[test]
 fn a_part_of_the_program_can_have_its_own_level() {
-    let mut sites = ["mgt1", "mgt2"].map(TestMember::on_loopback);
-    assemble(&sites);
-    let seed = sites[1].address();
-    sites.iter_mut().for_each(TestMember::kill);
+    let mut members = ["mgt1", "mgt2"].map(TestMember::on_loopback);
+    assemble(&members);
+    let seed = members[1].address();
+    members.iter_mut().for_each(TestMember::kill);
 
     // The network layer reports that the seed does not answer, and the API server reports each request.
-    let log = sites[0].home().join("filtered.log");
-    let mut command = sites[0].daemon();
+    let log = members[0].home().join("filtered.log");
+    let mut command = members[0].daemon();
     command.env("COLLECTIVE_LOG", "off,collective::net=debug,collective::admin=debug").env("COLLECTIVE_SEEDS", seed);
     let _daemon = Daemon(command.stderr(File::create(&log).expect("a log file")).spawn().expect("the daemon starts"));
     let targets = || -> Vec<String> {
@@ -35,7 +35,7 @@ fn a_part_of_the_program_can_have_its_own_level() {
     };
     let parts = ["collective_net", "collective_daemon::admin"];
     wait_until("both parts have logged", PATIENCE, || {
-        sites[0].run(&["show"]);
+        members[0].run(&["show"]);
         parts.iter().all(|part| targets().iter().any(|target| target.starts_with(part)))
     });
     let mut others = targets();

@@ -22,37 +22,37 @@ cat "$COLLECTIVE_NODE.$1" 2>/dev/null || echo "$2""#;
 /// Runs the command here.
 const SSH: &str = r#"cd "$(dirname "$0")/.."; for last; do :; done; exec sh -c "$last""#;
 
-fn site_with(nodes: &str) -> TestMember {
-    let site = Plan::new("mgt1").wan().start();
-    std::fs::create_dir(site.home().join("bin")).expect("our own directory");
-    script(&site.home().join("bin/bmc"), BMC);
-    script(&site.home().join("bin/ssh"), SSH);
-    site.ok(&["node", "define", nodes, "bmc=bmc-{node}"]);
-    site.ok(&["wait", "--managed"]);
-    site
+fn member_with(nodes: &str) -> TestMember {
+    let member = Plan::new("mgt1").wan().start();
+    std::fs::create_dir(member.home().join("bin")).expect("our own directory");
+    script(&member.home().join("bin/bmc"), BMC);
+    script(&member.home().join("bin/ssh"), SSH);
+    member.ok(&["node", "define", nodes, "bmc=bmc-{node}"]);
+    member.ok(&["wait", "--managed"]);
+    member
 }
 
-fn says(site: &TestMember, file: &str, lines: &[&str]) {
-    std::fs::write(site.home().join(file), lines.join("\n") + "\n").expect("our own directory");
+fn says(member: &TestMember, file: &str, lines: &[&str]) {
+    std::fs::write(member.home().join(file), lines.join("\n") + "\n").expect("our own directory");
 }
 
-fn calls(site: &TestMember, part: &str) -> Vec<String> {
-    let calls = std::fs::read_to_string(site.home().join("calls")).unwrap_or_default();
+fn calls(member: &TestMember, part: &str) -> Vec<String> {
+    let calls = std::fs::read_to_string(member.home().join("calls")).unwrap_or_default();
     calls.lines().filter(|call| call.contains(part)).map(str::to_owned).collect()
 }
 
 /// Runs one of Confluent's commands.
-fn confluent(site: &TestMember, line: &str) -> Output {
+fn confluent(member: &TestMember, line: &str) -> Output {
     let (name, words) = line.split_once(' ').expect("a command and its nodes");
-    run(clean(COLLECTIVE).arg0(name).args(words.split(' ')).env("COLLECTIVE_SOCKET", site.socket()))
+    run(clean(COLLECTIVE).arg0(name).args(words.split(' ')).env("COLLECTIVE_SOCKET", member.socket()))
 }
 
 /// Keeps calls of `bmc` from ending, until it is dropped.
 struct Gate(File);
 
 impl Gate {
-    fn close(site: &TestMember, call: &str) -> Self {
-        let file = File::create(site.home().join(format!("gate.{call}"))).expect("our own directory");
+    fn close(member: &TestMember, call: &str) -> Self {
+        let file = File::create(member.home().join(format!("gate.{call}"))).expect("our own directory");
         flock(&file, FlockOperation::LockExclusive).expect("nobody has it");
         Self(file)
     }
@@ -64,30 +64,30 @@ impl Drop for Gate {
     }
 }
 
-fn begin(site: &TestMember, words: &[&str]) -> Child {
-    site.client().args(words).stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the client is built")
+fn begin(member: &TestMember, words: &[&str]) -> Child {
+    member.client().args(words).stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the client is built")
 }
 
 #[test]
 fn power_waits_for_no_inventory_and_insisting_changes_wait_for_each_other() {
-    let site = site_with("n[1-140]");
-    let (inventories, switching_off) = (Gate::close(&site, "inventory."), Gate::close(&site, "power.off"));
-    let mut waiting = vec![begin(&site, &["inventory", "n1"])];
-    wait_until("n1 is read", PATIENCE, || calls(&site, "inventory").len() == 1);
-    waiting.push(begin(&site, &["sensors", "n1"]));
-    wait_until("its sensors are asked for", PATIENCE, || site.log().contains(r#""action":"sensors""#));
-    waiting.push(begin(&site, &["inventory", "n[2-140]"]));
+    let member = member_with("n[1-140]");
+    let (inventories, switching_off) = (Gate::close(&member, "inventory."), Gate::close(&member, "power.off"));
+    let mut waiting = vec![begin(&member, &["inventory", "n1"])];
+    wait_until("n1 is read", PATIENCE, || calls(&member, "inventory").len() == 1);
+    waiting.push(begin(&member, &["sensors", "n1"]));
+    wait_until("its sensors are asked for", PATIENCE, || member.log().contains(r#""action":"sensors""#));
+    waiting.push(begin(&member, &["inventory", "n[2-140]"]));
     // One of the 128 places is that of the sensors.
-    wait_until("all places are taken", PATIENCE, || calls(&site, "inventory").len() == 127);
+    wait_until("all places are taken", PATIENCE, || calls(&member, "inventory").len() == 127);
 
-    assert_eq!(site.ok(&["power", "--timeout", "20s", "n1", "on"]), "n1: on\n");
-    waiting.push(begin(&site, &["power", "n1", "off"]));
-    wait_until("n1 is being switched off", PATIENCE, || calls(&site, "power off").len() == 1);
-    waiting.push(begin(&site, &["setboot", "n1", "hd", "--anyway"]));
-    wait_until("the next change is asked for", PATIENCE, || site.log().contains(r#""action":"setboot""#));
-    assert_eq!(site.ok(&["power", "--timeout", "20s", "n1"]), "n1: off\n");
-    assert_eq!(calls(&site, "n1 "), ["n1 inventory", "n1 power on", "n1 power off", "n1 power status"]);
-    assert_eq!(calls(&site, "inventory").len(), 127);
+    assert_eq!(member.ok(&["power", "--timeout", "20s", "n1", "on"]), "n1: on\n");
+    waiting.push(begin(&member, &["power", "n1", "off"]));
+    wait_until("n1 is being switched off", PATIENCE, || calls(&member, "power off").len() == 1);
+    waiting.push(begin(&member, &["setboot", "n1", "hd", "--anyway"]));
+    wait_until("the next change is asked for", PATIENCE, || member.log().contains(r#""action":"setboot""#));
+    assert_eq!(member.ok(&["power", "--timeout", "20s", "n1"]), "n1: off\n");
+    assert_eq!(calls(&member, "n1 "), ["n1 inventory", "n1 power on", "n1 power off", "n1 power status"]);
+    assert_eq!(calls(&member, "inventory").len(), 127);
 
     drop((inventories, switching_off));
     for mut command in waiting {
@@ -97,11 +97,11 @@ fn power_waits_for_no_inventory_and_insisting_changes_wait_for_each_other() {
 
 #[test]
 fn what_machines_say_is_stored_in_one_change() {
-    let site = site_with("n[1-4]");
+    let member = member_with("n[1-4]");
     let mac = |number: u8| format!("mac: 52:54:00:00:00:0{number}");
-    says(&site, "n1.inventory", &["model: X{n1}", "serial: NEW", "uuid: 0a-0b", &mac(1), &mac(2), &mac(3), &mac(9)]);
-    says(&site, "n2.inventory", &["serial: =0012", "model: a{b", &mac(4), &mac(9), "not read: disks"]);
-    site.ok(&[
+    says(&member, "n1.inventory", &["model: X{n1}", "serial: NEW", "uuid: 0a-0b", &mac(1), &mac(2), &mac(3), &mac(9)]);
+    says(&member, "n2.inventory", &["serial: =0012", "model: a{b", &mac(4), &mac(9), "not read: disks"]);
+    member.ok(&[
         "attrib",
         "n1",
         "id.serial=OLD",
@@ -109,12 +109,12 @@ fn what_machines_say_is_stored_in_one_change() {
         "net.pxe.hwaddr=52-54-00-00-00-01",
         "net.nic1.mtu=9000",
     ]);
-    site.ok(&["attrib", "n2", "net.hwaddr=52:54:00:00:00:08"]);
-    site.ok(&["attrib", "n3", "bmc=silent", "id.serial=KEPT"]);
-    site.ok(&["attrib", "n4", "net.ib.hwaddr=52:54:00:00:00:03"]);
-    let before = site.ok(&["attrib", "everything"]);
+    member.ok(&["attrib", "n2", "net.hwaddr=52:54:00:00:00:08"]);
+    member.ok(&["attrib", "n3", "bmc=silent", "id.serial=KEPT"]);
+    member.ok(&["attrib", "n4", "net.ib.hwaddr=52:54:00:00:00:03"]);
+    let before = member.ok(&["attrib", "everything"]);
 
-    let tried = site.run(&["inventory", "n[1-3]", "--store", "--dry-run"]);
+    let tried = member.run(&["inventory", "n[1-3]", "--store", "--dry-run"]);
     assert_eq!(
         tried.stdout.lines().collect::<Vec<_>>(),
         [
@@ -135,26 +135,26 @@ fn what_machines_say_is_stored_in_one_change() {
         tried.stderr.contains("returned no inventory: n3") && tried.stderr.contains("n2: not read: disks"),
         "{tried:?}"
     );
-    assert_eq!(site.ok(&["attrib", "everything"]), before);
+    assert_eq!(member.ok(&["attrib", "everything"]), before);
 
-    let stored = confluent(&site, "nodeinventory n[1-3] -s -o json");
+    let stored = confluent(&member, "nodeinventory n[1-3] -s -o json");
     let document: serde_json::Value = serde_json::from_str(&stored.stdout).expect("one document");
     assert_eq!(stored.code, 1);
     assert_eq!(document["unanswered"], json!([{"node": "n3", "message": "the controller does not answer"}]));
     for value in document["values"].as_array().expect("a list") {
         let text = |key: &str| value[key].as_str().expect("a text");
-        assert_eq!(site.attribute(text("node"), text("attribute")).as_deref(), Some(text("new")));
+        assert_eq!(member.attribute(text("node"), text("attribute")).as_deref(), Some(text("new")));
     }
-    assert_eq!(site.attribute("n3", "id.serial").as_deref(), Some("KEPT"));
-    assert!(site.ok(&["inventory", "n1,n2", "--store"]).ends_with("nothing new to store\n"));
+    assert_eq!(member.attribute("n3", "id.serial").as_deref(), Some("KEPT"));
+    assert!(member.ok(&["inventory", "n1,n2", "--store"]).ends_with("nothing new to store\n"));
 
-    site.ok(&["attrib", "undo", "--change", document["change"].as_str().expect("a label")]);
-    assert_eq!(site.ok(&["attrib", "everything"]), before);
+    member.ok(&["attrib", "undo", "--change", document["change"].as_str().expect("a label")]);
+    assert_eq!(member.ok(&["attrib", "everything"]), before);
 }
 
 #[test]
 fn confluents_words_reach_the_controller() {
-    let site = site_with("n[1-2]");
+    let member = member_with("n[1-2]");
     for (line, printed, call) in [
         ("nodesetboot n1 net -u", "n1: net\n", "n1 bootdev net uefi"),
         ("nodesetboot --persist n1 usb", "n1: usb\n", "n1 bootdev usb persistent"),
@@ -168,71 +168,71 @@ fn confluents_words_reach_the_controller() {
         ("nodemedia n1 detachall", "n1: detach\n", "n1 media detach"),
         ("nodebmcpassword n1 admin hush-new", "n1: password changed\n", "n1 password set admin"),
     ] {
-        assert_eq!(confluent(&site, line).good(), printed, "{line}");
-        assert_eq!(calls(&site, "").last().map(String::as_str), Some(call));
+        assert_eq!(confluent(&member, line).good(), printed, "{line}");
+        assert_eq!(calls(&member, "").last().map(String::as_str), Some(call));
     }
-    assert!(confluent(&site, "nodesensors -i 5 n1").refused(64).contains("watch"));
+    assert!(confluent(&member, "nodesensors -i 5 n1").refused(64).contains("watch"));
 
-    assert!(confluent(&site, "nodeboot n2 -u").refused(64).contains("device"));
+    assert!(confluent(&member, "nodeboot n2 -u").refused(64).contains("device"));
 
-    site.ok(&["attrib", "n2", "bmc=silent"]);
-    assert_eq!(confluent(&site, "nodeboot n2 hd").code, 1);
-    assert_eq!(calls(&site, "n2"), ["n2 bootdev hd"], "it would start from another device");
+    member.ok(&["attrib", "n2", "bmc=silent"]);
+    assert_eq!(confluent(&member, "nodeboot n2 hd").code, 1);
+    assert_eq!(calls(&member, "n2"), ["n2 bootdev hd"], "it would start from another device");
 
     // A site's own action, which knows neither of the words.
-    action(std::slice::from_ref(&site), "setboot", "echo own $1", ", \"{0}\"");
-    assert_eq!(site.ok(&["setboot", "n1", "pxe"]), "n1: own pxe\n");
-    assert_eq!(site.ok(&["setboot", "-u", "n1", "network"]), "n1: own network\n");
+    action(std::slice::from_ref(&member), "setboot", "echo own $1", ", \"{0}\"");
+    assert_eq!(member.ok(&["setboot", "n1", "pxe"]), "n1: own pxe\n");
+    assert_eq!(member.ok(&["setboot", "-u", "n1", "network"]), "n1: own network\n");
 }
 
 #[test]
 fn answers_come_in_the_forms_that_confluents_options_ask_for() {
-    let site = site_with("n[1-2]");
-    says(&site, "n1.sensors", &["Inlet: -3.5 degrees C (warning)", "=cmd|x: a \"b\", c", "Fan: 40 %", "not read: a"]);
-    says(&site, "n2.sensors", &["Inlet: no reading", "Fan: 900 RPM", "PSU (critical)"]);
+    let member = member_with("n[1-2]");
+    says(&member, "n1.sensors", &["Inlet: -3.5 degrees C (warning)", "=cmd|x: a \"b\", c", "Fan: 40 %", "not read: a"]);
+    says(&member, "n2.sensors", &["Inlet: no reading", "Fan: 900 RPM", "PSU (critical)"]);
     assert_eq!(
-        confluent(&site, "nodesensors -c n1,n2").good().lines().collect::<Vec<_>>(),
+        confluent(&member, "nodesensors -c n1,n2").good().lines().collect::<Vec<_>>(),
         [
             r#"node,"=""=cmd|x""",Fan (%),Fan (RPM),Inlet (degrees C),PSU"#,
             r#"n1,"a ""b"", c",40,N/A,-3.5,N/A"#,
             "n2,N/A,N/A,900,no reading,critical",
         ]
     );
-    assert_eq!(confluent(&site, "nodesensors -s n2").good(), "n2: Fan: 900 RPM\n");
+    assert_eq!(confluent(&member, "nodesensors -s n2").good(), "n2: Fan: 900 RPM\n");
 
-    says(&site, "n1.events", &["2001-01-01T00:00:00Z a", "no-time b", "2999-01-01T00:00:00Z c", "not read: d"]);
+    says(&member, "n1.events", &["2001-01-01T00:00:00Z a", "no-time b", "2999-01-01T00:00:00Z c", "not read: d"]);
     let last = "n1: 2999-01-01T00:00:00Z c\nn1: not read: d\n";
-    assert_eq!(confluent(&site, "nodeeventlog -l 1 n1").good(), last);
-    assert_eq!(confluent(&site, "nodeeventlog -t 2d n1").good(), last);
-    site.refuses(&["eventlog", "-l", "1", "n1", "clear"], 64);
+    assert_eq!(confluent(&member, "nodeeventlog -l 1 n1").good(), last);
+    assert_eq!(confluent(&member, "nodeeventlog -t 2d n1").good(), last);
+    member.refuses(&["eventlog", "-l", "1", "n1", "clear"], 64);
 
-    says(&site, "n1.inventory", &["serial: S1", "mac: 52:54:00:00:00:01"]);
+    says(&member, "n1.inventory", &["serial: S1", "mac: 52:54:00:00:00:01"]);
     let document: serde_json::Value =
-        serde_json::from_str(&confluent(&site, "nodeinventory -j n1").good()).expect("JSON");
+        serde_json::from_str(&confluent(&member, "nodeinventory -j n1").good()).expect("JSON");
     let information = json!({"Serial Number": "S1", "MAC Address 1": "52:54:00:00:00:01"});
     assert_eq!(document["n1"]["System"]["information"], information);
 }
 
 #[test]
 fn a_command_for_a_shell_has_the_attributes_of_each_node() {
-    let site = site_with("n[1-3]");
-    site.ok(&["attrib", "n1,n2", "info.note=it's $(echo {node})"]);
-    let output = site.run(&["shell", "n[1-3]", "echo {n1} {info.note} | cat"]);
+    let member = member_with("n[1-3]");
+    member.ok(&["attrib", "n1,n2", "info.note=it's $(echo {node})"]);
+    let output = member.run(&["shell", "n[1-3]", "echo {n1} {info.note} | cat"]);
     assert_eq!(output.stdout, "n1: 1 it's $(echo n1)\nn2: 2 it's $(echo n2)\n");
     assert!(output.code == 105 && output.stderr.contains("info.note, which is not set for n3"), "{output:?}");
-    assert_eq!(confluent(&site, "nodeshell -n -x -t 5 n1 echo {node}").good(), "{node}\n");
-    assert_eq!(site.ok(&["shell", "n1", "wc -c"]), "n1: 0\n", "the command has no input");
+    assert_eq!(confluent(&member, "nodeshell -n -x -t 5 n1 echo {node}").good(), "{node}\n");
+    assert_eq!(member.ok(&["shell", "n1", "wc -c"]), "n1: 0\n", "the command has no input");
 
     // A second command at the same time would find the directory.
     let alone = "mkdir alone && sleep 0.1 && rmdir alone && echo ok";
-    assert_eq!(confluent(&site, &format!("nodeshell -f 1 --fold n[1-3] {alone}")).good(), "n[1-3]: ok\n");
+    assert_eq!(confluent(&member, &format!("nodeshell -f 1 --fold n[1-3] {alone}")).good(), "n[1-3]: ok\n");
 }
 
 #[test]
 fn an_option_is_applied_or_refused_by_its_name() {
-    let site = site_with("n[1-2]");
-    site.ok(&["discover", "saw", "52:54:00:00:00:01"]);
-    let change = site.json(&["attrib", "n[1-2]", "custom.a=1", "custom.b=1"]);
+    let member = member_with("n[1-2]");
+    member.ok(&["discover", "saw", "52:54:00:00:00:01"]);
+    let change = member.json(&["attrib", "n[1-2]", "custom.a=1", "custom.b=1"]);
     let undo =
         format!("collective attrib undo n[1-2] custom.a --change {}", change["change"].as_str().expect("a label"));
     for (line, name) in [
@@ -253,38 +253,38 @@ fn an_option_is_applied_or_refused_by_its_name() {
         ("collective node import nodes.csv --password-file x", "--password-file"),
         (&undo, "custom.a"),
     ] {
-        let output = confluent(&site, line);
+        let output = confluent(&member, line);
         assert!(output.code == 64 && output.stderr.contains(name), "{line}: {output:?}");
     }
-    assert!(site.ok(&["discover"]).contains("52:54:00:00:00:01"));
-    script(&site.home().join("bin/ssh"), "echo \"$@\"");
-    assert!(confluent(&site, "nodeshell -t 5 n1 true").good().contains("ConnectTimeout=5 "));
+    assert!(member.ok(&["discover"]).contains("52:54:00:00:00:01"));
+    script(&member.home().join("bin/ssh"), "echo \"$@\"");
+    assert!(confluent(&member, "nodeshell -t 5 n1 true").good().contains("ConnectTimeout=5 "));
 }
 
 #[test]
 fn a_question_after_the_command_reaches_no_machine() {
-    let site = site_with("n[1-2]");
-    action(std::slice::from_ref(&site), "say", "cd \"$(dirname \"$0\")\"; echo say $* >>calls", ", \"{0}\", \"{1}\"");
+    let member = member_with("n[1-2]");
+    action(std::slice::from_ref(&member), "say", "cd \"$(dirname \"$0\")\"; echo say $* >>calls", ", \"{0}\", \"{1}\"");
     for (line, printed) in [
         ("shell n[1-2] echo >>calls --help", "Usage: collective shell"),
         ("run n[1-2] say a --help", "Usage: collective run"),
     ] {
-        let output = site.run(&line.split(' ').collect::<Vec<_>>());
+        let output = member.run(&line.split(' ').collect::<Vec<_>>());
         assert!(output.stdout.contains(printed) && output.stderr.contains("put -- before"), "{line}: {output:?}");
     }
-    let (code, screen) = at_terminal(&site, "run n1 say a --dry-run", "");
+    let (code, screen) = at_terminal(&member, "run n1 say a --dry-run", "");
     assert!(code == Some(64) && screen.contains("nothing was done"), "{screen}");
-    assert_eq!(calls(&site, ""), [""; 0]);
+    assert_eq!(calls(&member, ""), [""; 0]);
     for line in ["shell n1 -- echo >>calls a --help", "shell n1 echo >>calls b --dry-run -h", "run n1 say -- c --help"]
     {
-        site.ok(&line.split(' ').collect::<Vec<_>>());
+        member.ok(&line.split(' ').collect::<Vec<_>>());
     }
-    assert_eq!(calls(&site, ""), ["a --help", "b --dry-run -h", "say c --help"]);
+    assert_eq!(calls(&member, ""), ["a --help", "b --dry-run -h", "say c --help"]);
 }
 
 #[test]
 fn machines_are_reached_by_their_addresses_and_only_one_that_was_asked_is_silent() {
-    let site = site_with("n[1-4]");
+    let member = member_with("n[1-4]");
     let ping = r#"for last; do :; done
 case $last in
 10.1.1.1) ;;
@@ -292,9 +292,9 @@ case $last in
 10.1.1.3) echo "ping: connect: Network is unreachable" >&2; exit 2 ;;
 *) echo "ping: $last: Name or service not known" >&2; exit 2 ;;
 esac"#;
-    script(&site.home().join("bin/ping"), ping);
-    site.ok(&["attrib", "n[1-3]", "net.ipv4_address=10.1.1.{n1}/24"]);
-    let alive = site.run(&["alive", "n[1-4]"]);
+    script(&member.home().join("bin/ping"), ping);
+    member.ok(&["attrib", "n[1-3]", "net.ipv4_address=10.1.1.{n1}/24"]);
+    let alive = member.run(&["alive", "n[1-4]"]);
     assert_eq!(alive.stdout, "n1: ping\nn2: no_ping\n");
     for said in ["n3: mgt1 cannot ping the node: Network is unreachable", "n4: the name cannot be resolved"] {
         assert!(alive.stderr.contains(said), "{alive:?}");
@@ -303,32 +303,32 @@ esac"#;
     // The configuration of ssh has a HostName for n2.
     let ssh = r#"for last; do :; done
 if [ "$1" != -G ]; then shift 8; echo "$*"; elif [ $last = n2 ]; then echo hostname gate; else echo hostname $last; fi"#;
-    script(&site.home().join("bin/ssh"), ssh);
+    script(&member.home().join("bin/ssh"), ssh);
     assert_eq!(
-        site.ok(&["shell", "n1,n2,n4", "id"]),
+        member.ok(&["shell", "n1,n2,n4", "id"]),
         "n1: -o HostName=10.1.1.1 -o HostKeyAlias=n1 -- n1 id\nn2: -- n2 id\nn4: -- n4 id\n"
     );
 }
 
 #[test]
 fn a_critical_machine_decides_the_exit_code_beside_a_silent_one() {
-    let site = site_with("n[1-2]");
+    let member = member_with("n[1-2]");
     let bmc = r#"[ "$COLLECTIVE_NODE" = n1 ] && { echo critical; exit 2; }; echo "no answer" >&2; exit 69"#;
-    script(&site.home().join("bin/bmc"), bmc);
+    script(&member.home().join("bin/bmc"), bmc);
     for (nodes, code) in [("n2", 3), ("n1,n2", 2)] {
-        assert_eq!(site.run(&["health", nodes]).code, code, "{nodes}");
+        assert_eq!(member.run(&["health", nodes]).code, code, "{nodes}");
     }
 }
 
 #[test]
 fn firmware_folds_identical_nodes_and_never_runs_an_update() {
-    let site = site_with("n[1-3]");
-    action(std::slice::from_ref(&site), "firmware", "echo updated", "");
+    let member = member_with("n[1-3]");
+    action(std::slice::from_ref(&member), "firmware", "echo updated", "");
     for (node, bios) in [("n1", "BIOS: 2"), ("n2", "BIOS: 1"), ("n3", "BIOS: 2")] {
-        says(&site, &format!("{node}.firmware"), &[bios, "BMC: 7"]);
+        says(&member, &format!("{node}.firmware"), &[bios, "BMC: 7"]);
     }
-    let folded = site.ok(&["firmware", "n[1-3]", "--fold"]);
+    let folded = member.ok(&["firmware", "n[1-3]", "--fold"]);
     assert_eq!(folded, "n2: BIOS: 1\nn1,n3: BIOS: 2\nn[1-3]: BMC: 7\n");
-    assert_eq!(confluent(&site, "nodefirmware n2 list").good(), "n2: BIOS: 1\nn2: BMC: 7\n");
-    assert!(confluent(&site, "nodefirmware n2 update bios.bin").refused(65).contains("bios.bin"));
+    assert_eq!(confluent(&member, "nodefirmware n2 list").good(), "n2: BIOS: 1\nn2: BMC: 7\n");
+    assert!(confluent(&member, "nodefirmware n2 update bios.bin").refused(65).contains("bios.bin"));
 }

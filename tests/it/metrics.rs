@@ -9,8 +9,8 @@ use std::process::Command;
 use crate::test_member::{PATIENCE, TestMember, assemble, run, three, wait_until};
 
 /// Returns the body of the answer to a GET request on the socket that anybody may read.
-pub(crate) fn get(site: &TestMember, path: &str) -> String {
-    let mut stream = UnixStream::connect(site.status_socket()).expect("the daemon listens");
+pub(crate) fn get(member: &TestMember, path: &str) -> String {
+    let mut stream = UnixStream::connect(member.status_socket()).expect("the daemon listens");
     write!(stream, "GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").expect("a short request");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("a text");
@@ -41,15 +41,15 @@ fn names(text: &str) -> BTreeSet<&str> {
 /// run cannot be asked.
 fn alerts(running: &[&TestMember], silent: &[&str]) -> BTreeSet<String> {
     let mut series = BTreeMap::new();
-    for site in running {
-        for line in get(site, "/metrics").lines().filter(|line| !line.starts_with('#')) {
+    for member in running {
+        for line in get(member, "/metrics").lines().filter(|line| !line.starts_with('#')) {
             let (name, value) = line.rsplit_once(' ').expect("a value");
             let (name, labels) = name.split_once('{').unwrap_or((name, "}"));
             let comma = if labels == "}" { "" } else { "," };
-            let name = format!("{name}{{job=\"collective\",instance=\"{}\"{comma}{labels}", site.name());
+            let name = format!("{name}{{job=\"collective\",instance=\"{}\"{comma}{labels}", member.name());
             series.insert(name, value.to_owned());
         }
-        series.insert(format!("up{{job=\"collective\",instance=\"{}\"}}", site.name()), "1".to_owned());
+        series.insert(format!("up{{job=\"collective\",instance=\"{}\"}}", member.name()), "1".to_owned());
     }
     for name in silent {
         series.insert(format!("up{{job=\"collective\",instance=\"{name}\"}}"), "0".to_owned());
@@ -83,26 +83,26 @@ fn alerts_fire_for_the_faults_that_they_name() {
     if Command::new("promtool").arg("--version").output().is_err() {
         return test_support::skip("promtool is not installed");
     }
-    let mut sites = three();
-    sites[0].ok(&["node", "define", "n[1-4]"]);
-    sites[0].ok(&["wait", "--managed", "--converged"]);
+    let mut members = three();
+    members[0].ok(&["node", "define", "n[1-4]"]);
+    members[0].ok(&["wait", "--managed", "--converged"]);
     wait_until("nobody has a finding", PATIENCE, || {
-        sites.iter().all(|site| !get(site, "/metrics").contains("collective_finding{"))
+        members.iter().all(|member| !get(member, "/metrics").contains("collective_finding{"))
     });
     let fired = |running: &[&TestMember], silent: &[&str]| alerts(running, silent).into_iter().collect::<Vec<_>>();
-    assert_eq!(fired(&[&sites[0], &sites[1], &sites[2]], &[]), [""; 0]);
-    sites[0].ok(&["attrib", "n4", "collective.managercandidates=mgt9"]);
-    wait_until("n4 has no manager", PATIENCE, || get(&sites[0], "/metrics").contains("collective_nodes_stranded 1"));
-    assert_eq!(fired(&[&sites[0]], &[]), ["CollectiveNodesUnmanaged"]);
-    sites[0].ok(&["attrib", "n4", "-c", "collective.managercandidates"]);
-    sites[2].kill();
-    wait_until("it is missed", PATIENCE, || get(&sites[0], "/metrics").contains("collective_failure_tolerance 0"));
+    assert_eq!(fired(&[&members[0], &members[1], &members[2]], &[]), [""; 0]);
+    members[0].ok(&["attrib", "n4", "collective.managercandidates=mgt9"]);
+    wait_until("n4 has no manager", PATIENCE, || get(&members[0], "/metrics").contains("collective_nodes_stranded 1"));
+    assert_eq!(fired(&[&members[0]], &[]), ["CollectiveNodesUnmanaged"]);
+    members[0].ok(&["attrib", "n4", "-c", "collective.managercandidates"]);
+    members[2].kill();
+    wait_until("it is missed", PATIENCE, || get(&members[0], "/metrics").contains("collective_failure_tolerance 0"));
     wait_until("the nodes have failed over, and only the member is missed", PATIENCE, || {
-        fired(&[&sites[0]], &["mgt3"]) == ["CollectiveMemberSilent", "CollectiveQuorumAtRisk"]
+        fired(&[&members[0]], &["mgt3"]) == ["CollectiveMemberSilent", "CollectiveQuorumAtRisk"]
     });
-    sites[1].kill();
-    wait_until("quorum is lost", PATIENCE, || get(&sites[0], "/metrics").contains("collective_quorum 0"));
-    let fired = fired(&[&sites[0]], &["mgt2", "mgt3"]);
+    members[1].kill();
+    wait_until("quorum is lost", PATIENCE, || get(&members[0], "/metrics").contains("collective_quorum 0"));
+    let fired = fired(&[&members[0]], &["mgt2", "mgt3"]);
     assert!(
         ["CollectiveFinding", "CollectiveNoQuorum"].iter().all(|alert| fired.iter().any(|it| it == alert)),
         "{fired:?}"
@@ -111,17 +111,17 @@ fn alerts_fire_for_the_faults_that_they_name() {
 
 #[test]
 fn alerts_and_dashboard_use_metrics_that_there_are() {
-    let sites = [TestMember::on_loopback("mgt1"), TestMember::on_loopback("mgt2")];
-    assemble(&sites);
-    let action = sites[0].home().join("actions.d/nothing.toml");
+    let members = [TestMember::on_loopback("mgt1"), TestMember::on_loopback("mgt2")];
+    assemble(&members);
+    let action = members[0].home().join("actions.d/nothing.toml");
     std::fs::write(action, "command = [\"/bin/true\"]\n").expect("a file");
-    sites[0].ok(&["node", "define", "n1", "collective.managercandidates=mgt1"]);
-    sites[0].ok(&["wait", "--managed"]);
-    sites[0].ok(&["run", "n1", "nothing"]);
-    let has_round_trip = || get(&sites[0], "/metrics").contains("collective_peer_round_trip_seconds{");
+    members[0].ok(&["node", "define", "n1", "collective.managercandidates=mgt1"]);
+    members[0].ok(&["wait", "--managed"]);
+    members[0].ok(&["run", "n1", "nothing"]);
+    let has_round_trip = || get(&members[0], "/metrics").contains("collective_peer_round_trip_seconds{");
     wait_until("a round trip was measured", PATIENCE, has_round_trip);
     // Two members can lose none, which is a finding.
-    let text = get(&sites[0], "/metrics");
+    let text = get(&members[0], "/metrics");
     let found = names(&text);
     for file in ["alerts.yml", "dashboard.json"] {
         let wanted = packaged(file);
@@ -138,56 +138,56 @@ fn alerts_and_dashboard_use_metrics_that_there_are() {
 
 #[test]
 fn actions_that_never_succeed_are_counted_from_zero() {
-    let site = TestMember::on_loopback("mgt1");
+    let member = TestMember::on_loopback("mgt1");
     let has = |action: &str, result: &str, count: u32| {
         let line = format!("collective_actions_total{{action=\"{action}\",result=\"{result}\"}} {count}\n");
-        get(&site, "/metrics").contains(&line)
+        get(&member, "/metrics").contains(&line)
     };
-    site.ok(&["node", "define", "n1"]);
-    site.ok(&["wait", "--managed"]);
+    member.ok(&["node", "define", "n1"]);
+    member.ok(&["wait", "--managed"]);
     assert!(has("power", "failed", 0) && has("power", "ok", 0));
     for (action, program) in [("failing", "/bin/false"), ("missing", "/no/such/program")] {
-        let file = site.home().join(format!("actions.d/{action}.toml"));
+        let file = member.home().join(format!("actions.d/{action}.toml"));
         std::fs::write(file, format!("command = ['{program}']\n")).expect("a file");
-        assert_ne!(site.run(&["run", "n1", action]).code, 0);
-        assert!(has(action, "failed", 1) && has(action, "ok", 0), "{}", get(&site, "/metrics"));
+        assert_ne!(member.run(&["run", "n1", action]).code, 0);
+        assert!(has(action, "failed", 1) && has(action, "ok", 0), "{}", get(&member, "/metrics"));
     }
 }
 
 #[test]
 fn the_page_says_what_status_says_and_finds_a_node() {
-    let mut sites = three();
-    sites[0].ok(&["node", "define", "n[1-4]", "custom.owner=Anna"]);
-    sites[0].ok(&["wait", "--managed", "--converged"]);
+    let mut members = three();
+    members[0].ok(&["node", "define", "n[1-4]", "custom.owner=Anna"]);
+    members[0].ok(&["wait", "--managed", "--converged"]);
     wait_until("the page says that all is well", PATIENCE, || {
-        get(&sites[1], "/").contains("<h1>Healthy</h1><p>All 4 nodes are managed. 1 member can fail")
+        get(&members[1], "/").contains("<h1>Healthy</h1><p>All 4 nodes are managed. 1 member can fail")
     });
-    sites[2].kill();
+    members[2].kill();
     wait_until("the page tells the fault", PATIENCE, || {
-        let status = sites[0].json(&["status"]);
+        let status = members[0].json(&["status"]);
         let findings = status["health"].as_array().cloned().unwrap_or_default();
-        let page = get(&sites[0], "/");
+        let page = get(&members[0], "/");
         // Their figures change from one second to the next.
         let is_told = |finding: &serde_json::Value| {
             page.contains(finding["hint"].as_str().unwrap_or_default().split(": ").last().unwrap_or_default())
         };
         findings.len() > 1 && page.contains("mgt3 is down") && findings.iter().all(is_told)
     });
-    sites[0].ok(&["wait", "--managed"]);
-    let manager = sites[0].json(&["managers", "n3"])["nodes"][0]["manager"].as_str().expect("it has one").to_owned();
-    let page = get(&sites[0], "/?node=n3");
+    members[0].ok(&["wait", "--managed"]);
+    let manager = members[0].json(&["managers", "n3"])["nodes"][0]["manager"].as_str().expect("it has one").to_owned();
+    let page = get(&members[0], "/?node=n3");
     assert!(page.contains(&format!("<h2>n3</h2><dl><dt>Manager</dt><dd><strong>{manager}</strong>")), "{page}");
     let values = ["bmc=10.0.1.{n1}", "id.serial=J3{n1}X", "net.eth0.hwaddr=52:54:00:ab:cd:0{n1}", "location.rack=R7"];
-    sites[0].ok(&[&["attrib", "n[1-4]", "info.note=<water>"][..], &values].concat());
+    members[0].ok(&[&["attrib", "n[1-4]", "info.note=<water>"][..], &values].concat());
     for typed in ["N3", "10.0.1.3", "j33x", "52-54-00-AB-CD-03"] {
-        let page = get(&sites[0], &format!("/?node={typed}"));
+        let page = get(&members[0], &format!("/?node={typed}"));
         let facts = ["<h2>n3</h2>", "rack R7", "&lt;water&gt;", "<dd>not monitored"];
         assert!(facts.iter().all(|fact| page.contains(fact)), "{typed}: {page}");
     }
-    assert!(get(&sites[0], "/?node=EveryThing").contains("<h2>4 nodes</h2>"));
-    wait_until("the rack is drawn", PATIENCE, || get(&sites[0], "/?rack=R7").contains("<h2>Rack R7</h2>"));
-    assert!(get(&sites[0], "/?node=Anna").contains("<h2>Not found</h2>"), "other attributes are not searched");
-    assert!(get(&sites[0], "/?node=custom.owner%3DAnna").contains("<h2>Not found</h2>"), "attributes select nothing");
+    assert!(get(&members[0], "/?node=EveryThing").contains("<h2>4 nodes</h2>"));
+    wait_until("the rack is drawn", PATIENCE, || get(&members[0], "/?rack=R7").contains("<h2>Rack R7</h2>"));
+    assert!(get(&members[0], "/?node=Anna").contains("<h2>Not found</h2>"), "other attributes are not searched");
+    assert!(get(&members[0], "/?node=custom.owner%3DAnna").contains("<h2>Not found</h2>"), "attributes select nothing");
     let user = std::env::var("USER").unwrap_or_else(|_| "root@".to_owned());
     assert!(!page.contains("Anna") && !page.contains(&format!("{user}@")), "{page}");
 }

@@ -3,27 +3,27 @@
 use crate::test_member::{PATIENCE, TestMember, three, wait_until};
 
 /// Runs one command on each member at once, and returns their exit codes.
-pub(crate) fn at_once(sites: &[TestMember; 3], commands: [String; 3]) -> [i32; 3] {
+pub(crate) fn at_once(members: &[TestMember; 3], commands: [String; 3]) -> [i32; 3] {
     std::thread::scope(|scope| {
         let run = |number: usize| {
-            let (site, words) = (&sites[number], commands[number].split(' ').collect::<Vec<_>>());
-            scope.spawn(move || site.run(&words).code)
+            let (member, words) = (&members[number], commands[number].split(' ').collect::<Vec<_>>());
+            scope.spawn(move || member.run(&words).code)
         };
         [0, 1, 2].map(run).map(|running| running.join().expect("a thread"))
     })
 }
 
-fn names(site: &TestMember, noderange: &str) -> Vec<String> {
-    site.run(&["node", "list", noderange]).stdout.lines().map(str::to_owned).collect()
+fn names(member: &TestMember, noderange: &str) -> Vec<String> {
+    member.run(&["node", "list", noderange]).stdout.lines().map(str::to_owned).collect()
 }
 
 #[test]
 fn of_two_groups_that_get_one_name_the_second_is_refused_and_keeps_its_nodes() {
-    let sites = three();
-    sites[0].ok(&["group", "define", "x[1-8],z[1-8],extra[1-8]"]);
-    sites[0].ok(&["node", "define", "a[1-20]", "groups=x1,x2,x3,x4,x5,x6,x7,x8"]);
-    sites[0].ok(&["node", "define", "b[1-20]", "groups=z1,z2,z3,z4,z5,z6,z7,z8"]);
-    let (a, b) = (names(&sites[0], "x1"), names(&sites[0], "z1"));
+    let members = three();
+    members[0].ok(&["group", "define", "x[1-8],z[1-8],extra[1-8]"]);
+    members[0].ok(&["node", "define", "a[1-20]", "groups=x1,x2,x3,x4,x5,x6,x7,x8"]);
+    members[0].ok(&["node", "define", "b[1-20]", "groups=z1,z2,z3,z4,z5,z6,z7,z8"]);
+    let (a, b) = (names(&members[0], "x1"), names(&members[0], "z1"));
     for round in 1..=8 {
         let [x, z, y, extra] = ["x", "z", "y", "extra"].map(|name| format!("{name}{round}"));
         let commands = [
@@ -31,33 +31,35 @@ fn of_two_groups_that_get_one_name_the_second_is_refused_and_keeps_its_nodes() {
             format!("group rename {z} {y}"),
             format!("attrib everything groups,={extra}"),
         ];
-        let (of_a, of_b) = match at_once(&sites, commands) {
+        let (of_a, of_b) = match at_once(&members, commands) {
             [0, 108, 0] => (&y, &z),
             [108, 0, 0] => (&x, &y),
             codes => panic!("exactly one gets the name: {codes:?}"),
         };
         wait_until("each group has its own nodes everywhere", PATIENCE, || {
-            sites.iter().all(|site| names(site, of_a) == a && names(site, of_b) == b && names(site, &extra).len() == 40)
+            members
+                .iter()
+                .all(|member| names(member, of_a) == a && names(member, of_b) == b && names(member, &extra).len() == 40)
         });
     }
 }
 
 #[test]
 fn of_three_orders_that_end_one_name_only_the_first_counts() {
-    let sites = three();
-    sites[0].ok(&["node", "define", "n[1-8]"]);
+    let members = three();
+    members[0].ok(&["node", "define", "n[1-8]"]);
     for round in 1..=8 {
         let [old, one, two] = ["n", "one", "two"].map(|name| format!("{name}{round}"));
         let commands =
             [format!("node rename {old} {one}"), format!("node rename {old} {two}"), format!("node remove {old}")];
-        let left = match at_once(&sites, commands) {
+        let left = match at_once(&members, commands) {
             [0, 105, 105] => vec![one],
             [105, 0, 105] => vec![two],
             [105, 105, 0] => Vec::new(),
             codes => panic!("exactly one finds the node: {codes:?}"),
         };
         wait_until("all members show what that one did", PATIENCE, || {
-            sites.iter().all(|site| names(site, &format!("~^[a-z]+{round}$")) == left)
+            members.iter().all(|member| names(member, &format!("~^[a-z]+{round}$")) == left)
         });
     }
 }

@@ -10,9 +10,9 @@ use crate::metrics::get;
 use crate::test_member::{COLLECTIVE, Output, PATIENCE, TestMember, clean, run, three, wait_until};
 
 /// Defines nodes, and waits until all are managed.
-pub(crate) fn managed(site: &TestMember, nodes: &str, assignments: &[&str]) {
-    site.ok(&[&["node", "define", nodes], assignments].concat());
-    site.ok(&["wait", "--managed", "--converged", "--timeout", "60s"]);
+pub(crate) fn managed(member: &TestMember, nodes: &str, assignments: &[&str]) {
+    member.ok(&[&["node", "define", nodes], assignments].concat());
+    member.ok(&["wait", "--managed", "--converged", "--timeout", "60s"]);
 }
 
 pub(crate) fn lines_of(file: &Path) -> Vec<String> {
@@ -20,44 +20,44 @@ pub(crate) fn lines_of(file: &Path) -> Vec<String> {
 }
 
 /// Defines the action `work`, which notes its node and member, and ends once a gate is there. Returns both files.
-fn work(sites: &[TestMember]) -> (PathBuf, PathBuf) {
-    let (begun, gate) = (sites[0].home().join("begun"), sites[0].home().join("gate"));
+fn work(members: &[TestMember]) -> (PathBuf, PathBuf) {
+    let (begun, gate) = (members[0].home().join("begun"), members[0].home().join("gate"));
     let note = format!("echo $COLLECTIVE_NODE $COLLECTIVE_MEMBER >>{}", begun.display());
-    action(sites, "work", &format!("{note}; until [ -e {} ]; do sleep 0.2; done", gate.display()), "");
+    action(members, "work", &format!("{note}; until [ -e {} ]; do sleep 0.2; done", gate.display()), "");
     (begun, gate)
 }
 
 /// Runs an action that must end with this exit code, and returns what it said on standard error.
-fn fails(site: &TestMember, words: &[&str], code: i32) -> String {
-    let output = run(site.client().args(words));
+fn fails(member: &TestMember, words: &[&str], code: i32) -> String {
+    let output = run(member.client().args(words));
     assert_eq!(output.code, code, "{output:?}");
     output.stderr
 }
 
-pub(crate) fn in_background(site: &TestMember, words: &[&str]) -> Child {
-    let mut client = site.client();
+pub(crate) fn in_background(member: &TestMember, words: &[&str]) -> Child {
+    let mut client = member.client();
     client.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts")
 }
 
 /// Runs a command as root does for a person; none if the tests do not run as root.
-fn with_sudo(site: &TestMember, person: &str, words: &[&str]) -> Option<Output> {
-    rustix::process::geteuid().is_root().then(|| run(site.client().env("SUDO_USER", person).args(words)))
+fn with_sudo(member: &TestMember, person: &str, words: &[&str]) -> Option<Output> {
+    rustix::process::geteuid().is_root().then(|| run(member.client().env("SUDO_USER", person).args(words)))
 }
 
 /// Runs a command line at a terminal on which this is typed. Returns its exit code and the screen.
-pub(crate) fn at_terminal(site: &TestMember, line: &str, typed: &str) -> (Option<i32>, String) {
-    answer(begin_at_terminal(site, line), typed)
+pub(crate) fn at_terminal(member: &TestMember, line: &str, typed: &str) -> (Option<i32>, String) {
+    answer(begin_at_terminal(member, line), typed)
 }
 
-fn begin_at_terminal(site: &TestMember, line: &str) -> Child {
-    let line = format!("{COLLECTIVE} --socket {} {line}", site.socket().display());
+fn begin_at_terminal(member: &TestMember, line: &str) -> Child {
+    let line = format!("{COLLECTIVE} --socket {} {line}", member.socket().display());
     let mut script = clean("script");
     script.args(["-qec", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("util-linux")
 }
 
 /// Begins a command line at a terminal, and returns it with the screen once it asks.
-fn until_asked(site: &TestMember, line: &str) -> (Child, String) {
-    let (mut asking, mut screen) = (begin_at_terminal(site, line), Vec::new());
+fn until_asked(member: &TestMember, line: &str) -> (Child, String) {
+    let (mut asking, mut screen) = (begin_at_terminal(member, line), Vec::new());
     while !screen.ends_with(b"[y/N]") {
         let mut letter = [0];
         asking.stdout.as_mut().expect("piped").read_exact(&mut letter).expect("it asks");
@@ -75,50 +75,50 @@ fn answer(mut script: Child, typed: &str) -> (Option<i32>, String) {
 
 #[test]
 fn at_a_terminal_it_names_what_it_would_hit_and_asks() {
-    let sites = [TestMember::on_loopback("mgt1")];
-    let (site, switched) = (&sites[0], sites[0].home().join("switched"));
+    let members = [TestMember::on_loopback("mgt1")];
+    let (member, switched) = (&members[0], members[0].home().join("switched"));
     let power = format!("[ $1 = status ] || echo $COLLECTIVE_NODE >>{}; echo on", switched.display());
-    action(&sites, "power", &power, ", \"{0}\"]\nreads = [\"status\"");
-    site.ok(&["group", "define", "gpu"]);
-    managed(site, "n[1-3]", &["location.rack=R7", "groups=gpu"]);
-    site.ok(&["reserve", "n3", "--for", "1h", "water leak"]);
+    action(&members, "power", &power, ", \"{0}\"]\nreads = [\"status\"");
+    member.ok(&["group", "define", "gpu"]);
+    managed(member, "n[1-3]", &["location.rack=R7", "groups=gpu"]);
+    member.ok(&["reserve", "n3", "--for", "1h", "water leak"]);
 
-    let shown = site.ok(&["power", "gpu", "off", "--dry-run"]);
+    let shown = member.ok(&["power", "gpu", "off", "--dry-run"]);
     for part in ["power off would affect 3 nodes: n[1-3]", "R7 (3)", "gpu (3)", "3 on", "n3 by ", ": water leak"] {
         assert!(shown.contains(part), "{part} in {shown}");
     }
-    let (code, screen) = at_terminal(site, "power gpu off", "n\n");
+    let (code, screen) = at_terminal(member, "power gpu off", "n\n");
     assert!(code == Some(107) && screen.contains(&format!("{shown}Continue? [y/N]")), "{screen}");
     for line in ["setboot gpu hd", "eventlog gpu clear", "bmcreset gpu", "shell gpu true", "run gpu power reset"] {
-        let (code, screen) = at_terminal(site, line, "\n");
+        let (code, screen) = at_terminal(member, line, "\n");
         assert!(code == Some(107) && screen.contains("would affect 3 nodes"), "{line}: {screen}");
     }
     assert_eq!(lines_of(&switched), [""; 0]);
 
     for (line, typed, nodes) in [("power gpu off", "y\n", 3), ("power n1 off", "", 4), ("power gpu status", "", 4)] {
-        let (code, screen) = at_terminal(site, line, typed);
+        let (code, screen) = at_terminal(member, line, typed);
         assert_eq!((code, lines_of(&switched).len()), (Some(0), nodes), "{line}: {screen}");
     }
-    site.ok(&["power", "gpu", "off"]);
+    member.ok(&["power", "gpu", "off"]);
     assert_eq!(lines_of(&switched).len(), 7, "a script is not asked");
 }
 
 #[test]
 fn a_yes_holds_for_the_machines_that_were_shown() {
-    let sites = [TestMember::on_loopback("mgt1")];
-    let (site, switched) = (&sites[0], sites[0].home().join("switched"));
-    action(&sites, "flash", &format!("echo $COLLECTIVE_NODE >>{}", switched.display()), "");
-    managed(site, "n[1-4]", &[]);
-    site.ok(&["attrib", "n[1-3]", "custom.state=old"]);
+    let members = [TestMember::on_loopback("mgt1")];
+    let (member, switched) = (&members[0], members[0].home().join("switched"));
+    action(&members, "flash", &format!("echo $COLLECTIVE_NODE >>{}", switched.display()), "");
+    managed(member, "n[1-4]", &[]);
+    member.ok(&["attrib", "n[1-3]", "custom.state=old"]);
     // Without root, the user cannot be somebody else; an action under way holds back everybody.
-    let go = site.home().join("go");
-    action(&sites, "hold", &format!("until [ -e {} ]; do sleep 0.05; done", go.display()), "");
-    let holding = begin_at_terminal(site, "run n3 hold");
-    wait_until("n3 is held", PATIENCE, || site.ok(&["reserve"]).contains("hold"));
+    let go = member.home().join("go");
+    action(&members, "hold", &format!("until [ -e {} ]; do sleep 0.05; done", go.display()), "");
+    let holding = begin_at_terminal(member, "run n3 hold");
+    wait_until("n3 is held", PATIENCE, || member.ok(&["reserve"]).contains("hold"));
 
-    let (asking, screen) = until_asked(site, "run custom.state=old flash");
+    let (asking, screen) = until_asked(member, "run custom.state=old flash");
     assert!(screen.contains("would affect 2 nodes") && screen.contains("skipped   1 node: n3"), "{screen}");
-    site.ok(&["attrib", "n4", "custom.state=old"]);
+    member.ok(&["attrib", "n4", "custom.state=old"]);
     std::fs::write(&go, "").expect("a file");
     assert_eq!(answer(holding, "").0, Some(0));
 
@@ -128,9 +128,9 @@ fn a_yes_holds_for_the_machines_that_were_shown() {
     nodes.sort();
     assert_eq!(nodes, ["n1", "n2"]);
 
-    let (asking, _) = until_asked(site, "run n1,n2 flash");
-    site.ok(&["node", "remove", "n2"]);
-    site.ok(&["group", "define", "n2", "noderange=n[3-4]"]);
+    let (asking, _) = until_asked(member, "run n1,n2 flash");
+    member.ok(&["node", "remove", "n2"]);
+    member.ok(&["group", "define", "n2", "noderange=n[3-4]"]);
     let (code, screen) = answer(asking, "y\n");
     assert!(code == Some(107) && screen.contains("changed while waiting for confirmation"), "{screen}");
     assert_eq!(lines_of(&switched).len(), 2);
@@ -138,66 +138,66 @@ fn a_yes_holds_for_the_machines_that_were_shown() {
 
 #[test]
 fn a_second_change_is_refused_while_one_is_under_way() {
-    let sites = three();
-    let (begun, gate) = work(&sites);
-    action(&sites, "step", "echo done", "");
-    action(&sites, "whole", &format!("{COLLECTIVE} run $COLLECTIVE_NODE step"), "");
-    managed(&sites[0], "n1", &["collective.managercandidates=mgt2"]);
-    assert_eq!(sites[0].ok(&["run", "n1", "whole"]), "n1: n1: done\n", "an action does not hold back its own steps");
+    let members = three();
+    let (begun, gate) = work(&members);
+    action(&members, "step", "echo done", "");
+    action(&members, "whole", &format!("{COLLECTIVE} run $COLLECTIVE_NODE step"), "");
+    managed(&members[0], "n1", &["collective.managercandidates=mgt2"]);
+    assert_eq!(members[0].ok(&["run", "n1", "whole"]), "n1: n1: done\n", "an action does not hold back its own steps");
 
-    let first = in_background(&sites[0], &["run", "n1", "work"]);
+    let first = in_background(&members[0], &["run", "n1", "work"]);
     wait_until("it has begun", PATIENCE, || !lines_of(&begun).is_empty());
-    let refusal = fails(&sites[2], &["run", "n1", "step"], 107);
+    let refusal = fails(&members[2], &["run", "n1", "step"], 107);
     assert!(
         refusal.contains("n1: work is already running, started by ") && refusal.contains("@mgt1 at 20"),
         "{refusal}"
     );
-    let listed = sites[2].ok(&["reserve"]);
+    let listed = members[2].ok(&["reserve"]);
     assert!(listed.contains("finished  work  n1"), "{listed}");
-    sites[2].ok(&["run", "--anyway", "n1", "step"]);
+    members[2].ok(&["run", "--anyway", "n1", "step"]);
 
     std::fs::write(gate, "").expect("our own directory");
     assert!(first.wait_with_output().expect("it ends").status.success());
-    sites[2].ok(&["run", "n1", "step"]);
+    members[2].ok(&["run", "n1", "step"]);
 }
 
 #[test]
 fn a_reservation_holds_for_all_but_its_owner_also_after_a_takeover() {
-    let mut sites = three();
-    action(&sites, "step", "echo done", "");
-    managed(&sites[0], "n[1-2]", &["collective.managercandidates=mgt2,mgt3", "collective.managerpolicy=ordered"]);
-    let Some(made) = with_sudo(&sites[0], "anna", &["reserve", "n1", "--for", "2h", "water <leak>"]) else { return };
+    let mut members = three();
+    action(&members, "step", "echo done", "");
+    managed(&members[0], "n[1-2]", &["collective.managercandidates=mgt2,mgt3", "collective.managerpolicy=ordered"]);
+    let Some(made) = with_sudo(&members[0], "anna", &["reserve", "n1", "--for", "2h", "water <leak>"]) else { return };
     assert!(made.good().starts_with("1 node reserved for anna until 20"));
-    let is_refused = |site: &TestMember| {
-        let output = site.run(&["run", "n[1-2]", "step"]);
+    let is_refused = |member: &TestMember| {
+        let output = member.run(&["run", "n[1-2]", "step"]);
         assert_eq!((output.code, &*output.stdout), (107, "n2: done\n"), "{output:?}");
         assert!(output.stderr.contains("n1: reserved by anna@mgt1 since 20"), "{output:?}");
         assert!(output.stderr.contains("1 of 2 nodes failed; to retry: collective "), "{output:?}");
     };
-    is_refused(&sites[2]);
-    let status = sites[0].ok(&["status"]);
+    is_refused(&members[2]);
+    let status = members[0].ok(&["status"]);
     assert!(status.contains("Reserved  n1 by anna@mgt1 until"), "{status}");
-    wait_until("the dashboard shows it", PATIENCE, || get(&sites[0], "/").contains("water &lt;leak&gt;"));
-    assert!(!get(&sites[0], "/").contains("anna"));
+    wait_until("the dashboard shows it", PATIENCE, || get(&members[0], "/").contains("water &lt;leak&gt;"));
+    assert!(!get(&members[0], "/").contains("anna"));
 
-    sites[1].kill();
-    let is_taken_over = |node| manager(&sites[0], node).as_deref() == Some("mgt3");
+    members[1].kill();
+    let is_taken_over = |node| manager(&members[0], node).as_deref() == Some("mgt3");
     wait_until("the nodes are taken over", PATIENCE, || is_taken_over("n1") && is_taken_over("n2"));
-    is_refused(&sites[0]);
-    with_sudo(&sites[2], "anna", &["run", "n1", "step"]).expect("root").good();
-    assert!(sites[2].refuses(&["release", "n1"], 107).contains("--anyway"));
+    is_refused(&members[0]);
+    with_sudo(&members[2], "anna", &["run", "n1", "step"]).expect("root").good();
+    assert!(members[2].refuses(&["release", "n1"], 107).contains("--anyway"));
 
-    with_sudo(&sites[2], "anna", &["reserve", "n1", "--for", "1s", "nearly dry"]).expect("root").good();
-    wait_until("it ends by itself", PATIENCE, || sites[0].run(&["run", "n1", "step"]).code == 0);
+    with_sudo(&members[2], "anna", &["reserve", "n1", "--for", "1s", "nearly dry"]).expect("root").good();
+    wait_until("it ends by itself", PATIENCE, || members[0].run(&["run", "n1", "step"]).code == 0);
 }
 
 #[test]
 fn what_a_lost_manager_had_not_begun_is_begun_by_the_next_one() {
     let Some(lab) = Lab::build(3) else { return };
-    let sites = lab.three();
-    let (begun, gate) = work(&sites);
-    managed(&sites[0], "n[1-40]", &["collective.managercandidates=mgt2,mgt3", "collective.managerpolicy=ordered"]);
-    let client = in_background(&sites[0], &["run", "n[1-40]", "work"]);
+    let members = lab.three();
+    let (begun, gate) = work(&members);
+    managed(&members[0], "n[1-40]", &["collective.managercandidates=mgt2,mgt3", "collective.managerpolicy=ordered"]);
+    let client = in_background(&members[0], &["run", "n[1-40]", "work"]);
     wait_until("as many run as may", PATIENCE, || lines_of(&begun).len() == 32);
 
     lab.isolate(2);
@@ -216,54 +216,54 @@ fn what_a_lost_manager_had_not_begun_is_begun_by_the_next_one() {
 
 #[test]
 fn nothing_begins_after_the_member_of_the_user_has_died() {
-    let mut sites = three();
-    let (begun, gate) = work(&sites);
-    managed(&sites[0], "n[1-40]", &["collective.managercandidates=mgt2"]);
-    let client = in_background(&sites[0], &["run", "n[1-40]", "work"]);
+    let mut members = three();
+    let (begun, gate) = work(&members);
+    managed(&members[0], "n[1-40]", &["collective.managercandidates=mgt2"]);
+    let client = in_background(&members[0], &["run", "n[1-40]", "work"]);
     wait_until("as many run as may", PATIENCE, || lines_of(&begun).len() == 32);
 
-    sites[0].kill();
+    members[0].kill();
     assert!(!client.wait_with_output().expect("it ends").status.success());
     std::fs::write(gate, "").expect("our own directory");
 
-    wait_until("nothing is under way", PATIENCE * 2, || sites[1].ok(&["-q", "jobs"]).is_empty());
+    wait_until("nothing is under way", PATIENCE * 2, || members[1].ok(&["-q", "jobs"]).is_empty());
     assert_eq!(lines_of(&begun).len(), 32);
 }
 
 #[test]
 fn a_batch_that_runs_when_the_member_of_the_user_dies_is_the_last_of_its_job() {
-    let mut sites = three();
-    let (begun, gate) = work(&sites);
-    managed(&sites[0], "n[1-2]", &["collective.managercandidates=mgt2"]);
-    let client = in_background(&sites[0], &["run", "--at-once", "1", "n[1-2]", "work"]);
+    let mut members = three();
+    let (begun, gate) = work(&members);
+    managed(&members[0], "n[1-2]", &["collective.managercandidates=mgt2"]);
+    let client = in_background(&members[0], &["run", "--at-once", "1", "n[1-2]", "work"]);
     wait_until("the first batch runs", PATIENCE, || lines_of(&begun).len() == 1);
 
-    sites[0].kill();
+    members[0].kill();
     let output = client.wait_with_output().expect("it ends");
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(109) && said.contains("lost contact with the job"), "{output:?}");
 
     std::fs::write(gate, "").expect("our own directory");
-    let id = sites[1].ok(&["jobs", "list", "-o", "names"]);
-    let outcome = crate::jobs::outcome(&sites[1], id.trim());
+    let id = members[1].ok(&["jobs", "list", "-o", "names"]);
+    let outcome = crate::jobs::outcome(&members[1], id.trim());
     assert!(outcome.starts_with("paused: ") && outcome.ends_with(" waiting"), "{outcome}");
     assert_eq!(lines_of(&begun), ["n1 mgt2"]);
 }
 
 #[test]
 fn a_later_batch_spares_the_node_that_has_taken_a_selected_name() {
-    let sites = [TestMember::on_loopback("mgt1")];
-    let (site, begun, gate) = (&sites[0], sites[0].home().join("begun"), sites[0].home().join("gate"));
+    let members = [TestMember::on_loopback("mgt1")];
+    let (member, begun, gate) = (&members[0], members[0].home().join("begun"), members[0].home().join("gate"));
     let script =
         format!("echo $COLLECTIVE_NODE >>{}; until [ -e {} ]; do sleep 0.05; done", begun.display(), gate.display());
-    action(&sites, "power", &script, ", \"{0}\"");
-    managed(site, "n[1-3]", &["collective.managercandidates=mgt1"]);
+    action(&members, "power", &script, ", \"{0}\"");
+    managed(member, "n[1-3]", &["collective.managercandidates=mgt1"]);
 
     std::thread::scope(|scope| {
-        let running = scope.spawn(|| site.run(&["power", "n[1-2]", "off", "--at-once", "1"]));
+        let running = scope.spawn(|| member.run(&["power", "n[1-2]", "off", "--at-once", "1"]));
         wait_until("the first batch runs", PATIENCE, || lines_of(&begun) == ["n1"]);
-        site.ok(&["node", "rename", "n2", "old"]);
-        site.ok(&["node", "rename", "n3", "n2"]);
+        member.ok(&["node", "rename", "n2", "old"]);
+        member.ok(&["node", "rename", "n3", "n2"]);
         std::fs::write(&gate, "").expect("our own directory");
         running.join().expect("it ends").good();
     });
@@ -272,13 +272,13 @@ fn a_later_batch_spares_the_node_that_has_taken_a_selected_name() {
 
 #[test]
 fn machines_are_switched_in_groups_and_a_cause_is_told_once() {
-    let sites = [TestMember::on_loopback("mgt1")];
-    let (site, times) = (&sites[0], sites[0].home().join("times"));
+    let members = [TestMember::on_loopback("mgt1")];
+    let (member, times) = (&members[0], members[0].home().join("times"));
     let failing = "case $COLLECTIVE_NODE in n[45]) echo \"10.0.0.${COLLECTIVE_NODE#n}: no answer\" >&2; exit 69;; esac";
-    action(&sites, "power", &format!("date +%s%3N >>{}; {failing}", times.display()), ", \"{0}\"");
-    managed(site, "n[1-5]", &["collective.managercandidates=mgt1"]);
+    action(&members, "power", &format!("date +%s%3N >>{}; {failing}", times.display()), ", \"{0}\"");
+    managed(member, "n[1-5]", &["collective.managercandidates=mgt1"]);
 
-    let said = fails(site, &["power", "n[1-5]", "on", "--at-once", "2", "--every", "300ms"], 1);
+    let said = fails(member, &["power", "n[1-5]", "on", "--at-once", "2", "--every", "300ms"], 1);
 
     assert!(said.contains("n[4-5]: ...: no answer (exit status 69)\n"), "{said}");
     assert!(said.contains("2 of 5 nodes were not changed; to retry: collective "), "{said}");
@@ -287,6 +287,6 @@ fn machines_are_switched_in_groups_and_a_cause_is_told_once() {
     times.sort_unstable();
     assert!(times[2] - times[1] >= 300 && times[4] - times[3] >= 300, "{times:?}");
 
-    let said = fails(site, &["power", "n[1-3]", "on", "--every", "1h", "--timeout", "3s"], 124);
+    let said = fails(member, &["power", "n[1-3]", "on", "--every", "1h", "--timeout", "3s"], 124);
     assert!(said.contains("-3]: the time ran out before the action could start"), "{said}");
 }

@@ -4,9 +4,9 @@
 use crate::test_member::{Output, PATIENCE, TestMember, clean, run, settle, three, wait_until};
 
 /// Runs `collective recover` on a member's state directory.
-fn recover(site: &TestMember, words: &str) -> Output {
+fn recover(member: &TestMember, words: &str) -> Output {
     let mut command = clean(crate::test_member::COLLECTIVE);
-    run(command.arg("recover").args(words.split(' ')).arg("--state-dir").arg(site.state_dir()))
+    run(command.arg("recover").args(words.split(' ')).arg("--state-dir").arg(member.state_dir()))
 }
 
 #[test]
@@ -77,8 +77,8 @@ fn a_member_with_an_old_disk_is_named_everywhere_and_joins_again() {
     std::fs::rename(&copy, &state).expect("our own directory");
     three.start();
 
-    let is_named = |site: &TestMember| {
-        let status = site.status().unwrap_or_default();
+    let is_named = |member: &TestMember| {
+        let status = member.status().unwrap_or_default();
         let is_about_it = |finding: &serde_json::Value| {
             finding["code"] == "old-disk" && finding["message"].as_str().is_some_and(|text| text.starts_with("mgt3 "))
         };
@@ -101,8 +101,8 @@ fn a_member_with_an_old_disk_is_named_everywhere_and_joins_again() {
     let token = one.ok(&["-q", "invite", "mgt3"]);
     three.ok(&["join", &one.address(), "-i", token.trim()]);
     settle(&[&one, &two, &three]);
-    let findings = |site: &TestMember| site.json(&["status"])["health"].to_string();
+    let findings = |member: &TestMember| member.json(&["status"])["health"].to_string();
     wait_until("nobody names it any more", PATIENCE, || {
-        [&one, &two, &three].into_iter().all(|site| !findings(site).contains("old-disk"))
+        [&one, &two, &three].into_iter().all(|member| !findings(member).contains("old-disk"))
     });
 }

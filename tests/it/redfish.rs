@@ -123,12 +123,12 @@ fn json_and_csv_keep_values_that_their_lines_make_ambiguous() {
         };
         Some(("200 OK", document.to_string()))
     });
-    let site = Plan::new("mgt1").wan().start();
+    let member = Plan::new("mgt1").wan().start();
     let bmc = format!("bmc=https://{}", service.address);
     let pin = format!("pubkeys.tls_hardwaremanager={}", service.pin);
-    site.ok(&["node", "define", "n1", &bmc, "bmcuser=admin", "bmcpass=hush-secret", &pin]);
-    site.ok(&["wait", "--managed"]);
-    let result = |command| site.json(&[command, "n1"])["results"][0].clone();
+    member.ok(&["node", "define", "n1", &bmc, "bmcuser=admin", "bmcpass=hush-secret", &pin]);
+    member.ok(&["wait", "--managed"]);
+    let result = |command| member.json(&[command, "n1"])["results"][0].clone();
 
     let sensors = result("sensors");
     let expected = json!([
@@ -137,18 +137,18 @@ fn json_and_csv_keep_values_that_their_lines_make_ambiguous() {
     ]);
     assert_eq!(sensors["sensors"], expected);
     assert_eq!(sensors["output"], json!(["PSU1: 12 V rail: 11 V", "Cell: 3: no reading"]));
-    assert_eq!(site.ok(&["sensors", "n1", "--csv"]), "node,Cell: 3,PSU1: 12 V rail (V)\nn1,no reading,11\n");
-    assert_eq!(site.ok(&["sensors", "n1", "--csv", "--skipnumberless"]), "node,PSU1: 12 V rail (V)\nn1,11\n");
-    assert_eq!(site.ok(&["sensors", "n1"]), "n1: PSU1: 12 V rail: 11 V\nn1: Cell: 3: no reading\n");
+    assert_eq!(member.ok(&["sensors", "n1", "--csv"]), "node,Cell: 3,PSU1: 12 V rail (V)\nn1,no reading,11\n");
+    assert_eq!(member.ok(&["sensors", "n1", "--csv", "--skipnumberless"]), "node,PSU1: 12 V rail (V)\nn1,11\n");
+    assert_eq!(member.ok(&["sensors", "n1"]), "n1: PSU1: 12 V rail: 11 V\nn1: Cell: 3: no reading\n");
     assert_eq!(result("firmware")["firmware"], json!([{"component": "BIOS", "version": "U1: 2.0", "state": "active"}]));
     let inventory = &result("inventory")["inventory"];
     assert_eq!(inventory["processors"], json!([{"count": 2, "model": "Z80, 4"}]));
     assert_eq!((&inventory["memory_gib"], &inventory["part_number"]), (&json!(64), &json!("P7")));
 
     // Like the built-in action of 0.5, this one takes no second argument.
-    let custom = site.home().join("sensors.toml");
+    let custom = member.home().join("sensors.toml");
     std::fs::write(&custom, "command = ['/bin/echo', '{0}: 7 V']\nchanges = false\ndefaults = { 0 = 'All' }\n")
         .expect("written");
-    site.ok(&["action", "add", &custom.to_string_lossy()]);
-    assert_eq!(site.ok(&["sensors", "n1", "--csv"]), "node,All (V)\nn1,7\n");
+    member.ok(&["action", "add", &custom.to_string_lossy()]);
+    assert_eq!(member.ok(&["sensors", "n1", "--csv"]), "node,All (V)\nn1,7\n");
 }

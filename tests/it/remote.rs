@@ -18,7 +18,7 @@ use crate::test_member::{COLLECTIVE, Output, PATIENCE, Plan, TestMember, assembl
 
 /// Members with the HTTPS API.
 struct Cluster {
-    sites: Vec<TestMember>,
+    members: Vec<TestMember>,
     hosts: Vec<String>,
 }
 
@@ -32,27 +32,28 @@ fn unused_address() -> String {
 impl Cluster {
     fn start(members: usize, adjust: fn(Plan) -> Plan) -> Self {
         let hosts: Vec<_> = (0..members).map(|_| format!("{}:7464", unused_address())).collect();
-        let mut sites = Vec::new();
+        let mut servers = Vec::new();
         for (index, host) in hosts.iter().enumerate() {
-            let site = adjust(Plan::new(&format!("mgt{}", index + 1))).with_variable("COLLECTIVE_HTTPS", host).start();
-            std::fs::create_dir(site.home().join("bin")).expect("a directory");
-            script(&site.home().join("bin/bmc"), BMC);
-            script(&site.home().join("bin/ssh"), "true");
-            sites.push(site);
+            let member =
+                adjust(Plan::new(&format!("mgt{}", index + 1))).with_variable("COLLECTIVE_HTTPS", host).start();
+            std::fs::create_dir(member.home().join("bin")).expect("a directory");
+            script(&member.home().join("bin/bmc"), BMC);
+            script(&member.home().join("bin/ssh"), "true");
+            servers.push(member);
         }
-        assemble(&sites);
-        let cluster = Self { sites, hosts };
-        let certificates = cluster.sites[0].ok(&["token", "hosts", "--pem"]);
+        assemble(&servers);
+        let cluster = Self { servers, hosts };
+        let certificates = cluster.members[0].ok(&["token", "hosts", "--pem"]);
         std::fs::write(cluster.file("collective.pem"), certificates).expect("written");
         cluster
     }
 
     fn file(&self, name: &str) -> String {
-        self.sites[0].home().join(name).display().to_string()
+        self.members[0].home().join(name).display().to_string()
     }
 
     fn token(&self, arguments: &str) -> String {
-        self.sites[0].ok(&words(format!("token create {arguments}").trim())).trim().to_owned()
+        self.members[0].ok(&words(format!("token create {arguments}").trim())).trim().to_owned()
     }
 
     /// Returns a program whose environment directs the client to all members.
@@ -84,10 +85,10 @@ impl Cluster {
 #[test]
 fn the_table_of_rights_holds_for_tokens() {
     let cluster = Cluster::start(3, Plan::wan);
-    define_racks(&cluster.sites[0]);
+    define_racks(&cluster.members[0]);
     let tokens = PEOPLE.map(|(id, rights)| cluster.token(&format!("t{id} {rights}")));
-    for site in &cluster.sites {
-        site.ok(&["wait", "--converged", "--managed"]);
+    for member in &cluster.members {
+        member.ok(&["wait", "--converged", "--managed"]);
     }
     for (number, (line, allowed)) in COMMANDS.iter().enumerate() {
         for (place, (token, sign)) in tokens.iter().zip(allowed.chars()).enumerate() {
@@ -108,36 +109,36 @@ fn missing_expired_and_revoked_tokens_get_401_and_are_never_logged() {
     assert_eq!(statuses(""), ["401"; 3]);
     assert_eq!(statuses(&format!("{token}x")), ["401"; 3]);
     assert_eq!(statuses(&token), ["200"; 3]);
-    cluster.sites[2].ok(&["token", "revoke", "ci"]);
+    cluster.members[2].ok(&["token", "revoke", "ci"]);
     assert_eq!(statuses(&token), ["401"; 3]);
     assert_eq!(statuses(&brief), ["200"; 3]);
 
-    let expiring = cluster.sites[0].json(&["token", "create", "expiring", "--expires", "1s"]);
+    let expiring = cluster.members[0].json(&["token", "create", "expiring", "--expires", "1s"]);
     wait_until("the token expires", PATIENCE, || test_time_ms() > expiring["expires_ms"].as_u64().expect("a time"));
     assert_eq!(statuses(expiring["token"].as_str().expect("a token")), ["401"; 3]);
 
     let secret = token.rsplit('.').next().expect("a secret");
     let error = cluster.run(0, &token, "node list").refused(77);
-    let audit = cluster.sites[0].ok(&["log", "-o", "json"]);
+    let audit = cluster.members[0].ok(&["log", "-o", "json"]);
     assert!(audit.contains("token/ci") && !audit.contains(secret) && !error.contains(secret), "{audit}{error}");
-    for site in &cluster.sites {
-        let found = run(clean("grep").args(["-rlF", "-D", "skip", "-e", secret]).arg(site.home()));
+    for server in &cluster.members {
+        let found = run(clean("grep").args(["-rlF", "-D", "skip", "-e", secret]).arg(server.home()));
         assert_eq!(found.stdout, "");
     }
 }
 
 #[test]
 fn the_health_check_and_a_metric_warn_before_a_token_expires() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["token", "create", "lasting"]);
-    site.ok(&["token", "create", "brief", "--expires", "1h"]);
-    site.ok(&["check"]);
-    site.ok(&["token", "revoke", "brief"]);
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["token", "create", "lasting"]);
+    member.ok(&["token", "create", "brief", "--expires", "1h"]);
+    member.ok(&["check"]);
+    member.ok(&["token", "revoke", "brief"]);
     let expires_ms =
-        site.json(&["token", "create", "fence", "--expires", "5d"])["expires_ms"].as_f64().expect("a time");
-    let check = site.run(&["check"]);
+        member.json(&["token", "create", "fence", "--expires", "5d"])["expires_ms"].as_f64().expect("a time");
+    let check = member.run(&["check"]);
     assert!(check.code == 1 && check.stdout.contains("1 API token will expire within 14 days"), "{check:?}");
-    let metrics = crate::metrics::get(&site, "/metrics");
+    let metrics = crate::metrics::get(&member, "/metrics");
     assert!(metrics.contains(&format!("collective_token_expiry_timestamp_seconds {}", expires_ms / 1e3)), "{metrics}");
 }
 
@@ -171,18 +172,18 @@ fn a_write_loop_loses_and_doubles_nothing_while_each_member_is_killed() {
         let writer = scope.spawn(write);
         for member in 0..3 {
             progress();
-            cluster.sites[member].kill();
+            cluster.members[member].kill();
             progress();
-            cluster.sites[member].start();
+            cluster.members[member].start();
             wait_until("the member votes again", PATIENCE, || {
-                cluster.sites[member].member(&format!("mgt{}", member + 1))["starting"] == false
+                cluster.members[member].member(&format!("mgt{}", member + 1))["starting"] == false
             });
         }
         stop.store(true, Ordering::Relaxed);
         writer.join().expect("the writer ends")
     });
-    settle(&cluster.sites.iter().collect::<Vec<_>>());
-    let stored = cluster.sites[0].ok(&["node", "list", "-o", "names"]);
+    settle(&cluster.members.iter().collect::<Vec<_>>());
+    let stored = cluster.members[0].ok(&["node", "list", "-o", "names"]);
     for (number, output) in outcomes.iter().enumerate() {
         let exists = stored.lines().any(|name| name == format!("n{number}"));
         match output.code {
@@ -222,22 +223,22 @@ fn imports_actions_consoles_and_backups_work_remotely() {
 #[test]
 fn a_console_ends_when_its_token_is_revoked() {
     let cluster = Cluster::start(1, Plan::wan);
-    let site = &cluster.sites[0];
-    site.ok(&words("node define n1 bmc=10.0.0.1"));
-    site.ok(&words("wait --managed"));
+    let member = &cluster.members[0];
+    member.ok(&words("node define n1 bmc=10.0.0.1"));
+    member.ok(&words("wait --managed"));
     let mut command = cluster.command(COLLECTIVE, &cluster.token("viewer look"));
     command.args(words("console n1 --watch --timeout 60s")).stdin(Stdio::null()).stdout(Stdio::piped());
     let mut console = command.stderr(Stdio::null()).spawn().expect("it starts");
     let greeted = console.stdout.as_mut().expect("a pipe").read_exact(&mut [0]);
-    site.ok(&words("token revoke viewer"));
+    member.ok(&words("token revoke viewer"));
     assert_eq!((greeted.ok(), console.wait().expect("it ends").code()), (Some(()), Some(77)));
 }
 
 #[test]
 fn renames_and_revocations_name_the_tokens_that_they_affect() {
     let cluster = Cluster::start(1, Plan::wan);
-    let notes = |line| cluster.sites[0].run(&words(line)).stderr;
-    cluster.sites[0].ok(&words("group define rack1"));
+    let notes = |line| cluster.members[0].run(&words(line)).stderr;
+    cluster.members[0].ok(&words("group define rack1"));
     cluster.run(0, &cluster.token("parent all"), "token create child edit --nodes rack1").good();
     assert!(notes("group rename rack1 row1").contains("token/child still refers to rack1"));
     assert!(notes("token revoke parent").contains("token revoke child"));
@@ -246,15 +247,15 @@ fn renames_and_revocations_name_the_tokens_that_they_affect() {
 #[test]
 fn a_token_inherits_nothing_from_an_earlier_one_of_its_name() {
     let cluster = Cluster::start(1, Plan::wan);
-    let site = &cluster.sites[0];
-    site.ok(&words("node define n[1-2] bmc=10.0.0.{n1}"));
-    site.ok(&words("wait --managed"));
+    let member = &cluster.members[0];
+    member.ok(&words("node define n[1-2] bmc=10.0.0.{n1}"));
+    member.ok(&words("wait --managed"));
     // Each round begins with the reservation and the child of the previous token.
     let mut earlier = cluster.token("ci all");
     for child in ["first", "second"] {
         cluster.run(0, &earlier, &format!("token create {child} look")).good();
         cluster.run(0, &earlier, "reserve n1 --for 1h repair").good();
-        site.ok(&words("token revoke ci"));
+        member.ok(&words("token revoke ci"));
         let token = cluster.token("ci switch");
         assert_eq!(cluster.run(0, &token, &format!("token revoke {child}")).code, 77);
         assert!(!cluster.run(0, &token, "token list").good().contains(child));
@@ -263,33 +264,33 @@ fn a_token_inherits_nothing_from_an_earlier_one_of_its_name() {
         for line in ["reserve n2 --for 1h mine", "power n2 off", "release n2", "rights check switch"] {
             cluster.run(0, &token, line).good();
         }
-        site.ok(&words("rights check --user token/ci switch"));
-        assert!(site.ok(&words("log --user token/ci n2")).contains("token/ci~"));
-        site.ok(&words("token revoke ci"));
+        member.ok(&words("rights check --user token/ci switch"));
+        assert!(member.ok(&words("log --user token/ci n2")).contains("token/ci~"));
+        member.ok(&words("token revoke ci"));
         earlier = cluster.token("ci all");
     }
 }
 
 #[test]
 fn ssh_reaches_the_socket_of_the_first_member_that_responds() {
-    let site = TestMember::on_loopback("mgt1");
+    let server = TestMember::on_loopback("mgt1");
     let stand_in = r#"while [ "$1" != -- ]; do shift; done
 [ "$2" = mgt1 ] || { echo "no route to $2" >&2; exit 255; }
 echo a login banner
 exec sh -c "$3""#;
-    script(&site.home().join("ssh"), stand_in);
+    script(&server.home().join("ssh"), stand_in);
     let programs = Path::new(COLLECTIVE).parent().expect("a directory").display();
-    let path = format!("{}:{programs}:/usr/bin:/bin", site.home().display());
+    let path = format!("{}:{programs}:/usr/bin:/bin", server.home().display());
     let define =
         |hosts: &str| run(clean(COLLECTIVE).env("PATH", &path).args(["--host", hosts, "node", "define", "n1"]));
     assert!(define("ssh://down").stderr.contains("no route to down"));
     let stalled = TestMember::on_loopback("stalled");
     stalled.pause();
-    let [first, second] = [&stalled, &site].map(|member| format!("ssh://mgt1{}", member.socket().display()));
+    let [first, second] = [&stalled, &server].map(|member| format!("ssh://mgt1{}", member.socket().display()));
     let defined = define(&format!("ssh://down,{first},{second}"));
     stalled.resume();
     defined.good();
-    assert_eq!(site.ok(&["node", "list", "-o", "names"]), "n1\n");
+    assert_eq!(server.ok(&["node", "list", "-o", "names"]), "n1\n");
 }
 
 #[test]
@@ -304,12 +305,12 @@ fn the_site_certificate_is_trusted_only_by_its_fingerprint_or_ca_file() {
     let path = |name: &str| dir.path().join(name).display().to_string();
     let plan = Plan::new("mgt1").with_variable("COLLECTIVE_HTTPS", &format!("{address}:7464"));
     let plan = plan.with_variable("COLLECTIVE_HTTPS_CERTIFICATE", &path("crt"));
-    let site = plan.with_variable("COLLECTIVE_HTTPS_KEY", &path("key")).start();
-    let token = site.ok(&["token", "create", "ci"]);
+    let member = plan.with_variable("COLLECTIVE_HTTPS_KEY", &path("key")).start();
+    let token = member.ok(&["token", "create", "ci"]);
     let status = |name: &str, value: &str| {
         run(clean(COLLECTIVE).env("COLLECTIVE_API_TOKEN", &token).env(name, value).args(["--host", &address, "status"]))
     };
-    let hosts = site.json(&["token", "hosts"]);
+    let hosts = member.json(&["token", "hosts"]);
     status("COLLECTIVE_FINGERPRINT", hosts["hosts"][0]["fingerprint"].as_str().expect("a fingerprint")).good();
     status("COLLECTIVE_CA_FILE", &path("crt")).good();
     for wrong in ["0".repeat(64), String::new()] {
@@ -351,7 +352,7 @@ fn a_slow_request_is_cut_off_and_connections_over_the_limit_are_rejected() {
 
     wait_until("a further connection from the same address is rejected", PATIENCE, || {
         let _idle: Vec<_> = (0..256).map(|_| TcpStream::connect(&cluster.hosts[0]).expect("accepted")).collect();
-        cluster.sites[0].ok(&["status"]);
+        cluster.members[0].ok(&["status"]);
         cluster.http_status(0, &token, "/v1/status", &[]) == "503"
     });
     wait_until("the address is served again", PATIENCE, || cluster.http_status(0, &token, "/v1/status", &[]) == "200");
@@ -369,7 +370,7 @@ fn a_thousand_silent_clients_are_closed_and_cost_no_quorum() {
         client.read(&mut [0; 512]).map_or_else(|error| error.kind() == ErrorKind::WouldBlock, |length| length > 0)
     };
     wait_until("the member closes all connections", PATIENCE, || {
-        assert_eq!(cluster.sites[0].json(&["status"])["quorum"]["quorate"], true);
+        assert_eq!(cluster.members[0].json(&["status"])["quorum"]["quorate"], true);
         !clients.iter().any(is_open)
     });
     cluster.run(0, &cluster.token("ci edit"), "node define n1").good();
@@ -378,17 +379,17 @@ fn a_thousand_silent_clients_are_closed_and_cost_no_quorum() {
 #[test]
 fn the_job_of_a_token_pauses_when_the_token_is_revoked() {
     let cluster = Cluster::start(1, Plan::wan);
-    let (site, gate) = (&cluster.sites[0], cluster.file("gate"));
+    let (member, gate) = (&cluster.members[0], cluster.file("gate"));
     let hold = format!("touch {gate}.$COLLECTIVE_NODE; until [ -e {gate} ]; do sleep 0.05; done");
-    crate::actions::action(&cluster.sites, "flash", &hold, "");
-    crate::power::managed(site, "n[1-2]", &[]);
+    crate::actions::action(&cluster.members, "flash", &hold, "");
+    crate::power::managed(member, "n[1-2]", &[]);
     let token = cluster.token("ci all");
     let id = cluster.run(0, &token, "run --at-once 1 --detach -o names n[1-2] flash").good();
     wait_until("n1 has begun", PATIENCE, || Path::new(&format!("{gate}.n1")).exists());
-    site.ok(&words("token revoke ci"));
+    member.ok(&words("token revoke ci"));
     // A new token of the same name is another owner.
     cluster.token("ci all");
     std::fs::write(&gate, "").expect("our own directory");
-    assert_eq!(crate::jobs::outcome(site, id.trim()), "paused: done waiting");
-    assert!(site.run(&["jobs", "show", id.trim()]).stderr.contains("was revoked or has expired"));
+    assert_eq!(crate::jobs::outcome(member, id.trim()), "paused: done waiting");
+    assert!(member.run(&["jobs", "show", id.trim()]).stderr.contains("was revoked or has expired"));
 }

@@ -5,10 +5,10 @@ use crate::actions::script;
 use crate::power::at_terminal;
 use crate::test_member::{PATIENCE, Plan, TestMember, wait_until};
 
-fn share_fans(site: &TestMember, word: &str) {
-    let file = site.home().join("fans.toml");
+fn share_fans(member: &TestMember, word: &str) {
+    let file = member.home().join("fans.toml");
     std::fs::write(&file, format!("command = [\"/bin/echo\", \"{word}\"]\n")).expect("our own directory");
-    site.ok(&["action", "add", &file.to_string_lossy()]);
+    member.ok(&["action", "add", &file.to_string_lossy()]);
 }
 
 #[test]
@@ -49,38 +49,38 @@ fn new_servers_get_actions_hooks_and_secrets_back_and_hear_what_they_do_not() {
 
 #[test]
 fn a_terminal_is_asked_before_a_restore_sets_values_back_and_a_script_is_not() {
-    let [site, new] = ["mgt1", "mgt2"].map(TestMember::on_loopback);
-    site.ok(&["node", "define", "n[1-2]", "id.serial=OLD"]);
-    share_fans(&site, "full");
-    let file = site.home().join("all.tar").display().to_string();
-    site.ok(&["backup", &file]);
+    let [member, new] = ["mgt1", "mgt2"].map(TestMember::on_loopback);
+    member.ok(&["node", "define", "n[1-2]", "id.serial=OLD"]);
+    share_fans(&member, "full");
+    let file = member.home().join("all.tar").display().to_string();
+    member.ok(&["backup", &file]);
     assert_eq!(at_terminal(&new, &format!("restore {file}"), "n\n").0, Some(0), "it has nothing to lose");
 
-    site.ok(&["attrib", "n2", "id.serial=NEW"]);
-    share_fans(&site, "half");
-    let (code, screen) = at_terminal(&site, &format!("restore {file}"), "n\n");
+    member.ok(&["attrib", "n2", "id.serial=NEW"]);
+    share_fans(&member, "half");
+    let (code, screen) = at_terminal(&member, &format!("restore {file}"), "n\n");
     assert!(screen.contains("n2 id.serial NEW -> OLD") && screen.contains("undone: action fans"), "{screen}");
-    assert_eq!((code, site.attribute("n2", "id.serial").as_deref()), (Some(107), Some("NEW")));
-    assert!(site.ok(&["action", "show", "fans"]).contains("half"));
+    assert_eq!((code, member.attribute("n2", "id.serial").as_deref()), (Some(107), Some("NEW")));
+    assert!(member.ok(&["action", "show", "fans"]).contains("half"));
     for (options, typed) in [("", "y\n"), ("-y", "n\n"), ("n2", "n\n"), ("</dev/null", "n\n")] {
-        site.ok(&["attrib", "n2", "id.serial=NEW"]);
-        let (code, screen) = at_terminal(&site, &format!("restore {file} {options}"), typed);
+        member.ok(&["attrib", "n2", "id.serial=NEW"]);
+        let (code, screen) = at_terminal(&member, &format!("restore {file} {options}"), typed);
         assert!(code == Some(0) && screen.contains("to undo it"), "{options}: {screen}");
-        assert_eq!(site.attribute("n2", "id.serial").as_deref(), Some("OLD"));
+        assert_eq!(member.attribute("n2", "id.serial").as_deref(), Some("OLD"));
     }
-    assert!(site.ok(&["action", "show", "fans"]).contains("full"));
+    assert!(member.ok(&["action", "show", "fans"]).contains("full"));
 }
 
 #[test]
 fn a_terminal_is_asked_before_a_group_is_removed_with_its_values() {
-    let site = TestMember::on_loopback("mgt1");
-    site.ok(&["node", "define", "n[1-2]"]);
-    site.ok(&["group", "define", "g[1-3]", "nodes=n1,n2", "collective.managercandidates=mgt1"]);
-    site.ok(&["group", "define", "empty"]);
-    let (code, screen) = at_terminal(&site, "group remove g1", "n\n");
+    let member = TestMember::on_loopback("mgt1");
+    member.ok(&["node", "define", "n[1-2]"]);
+    member.ok(&["group", "define", "g[1-3]", "nodes=n1,n2", "collective.managercandidates=mgt1"]);
+    member.ok(&["group", "define", "empty"]);
+    let (code, screen) = at_terminal(&member, "group remove g1", "n\n");
     assert!(code == Some(107) && screen.contains("2 nodes") && screen.contains("candidates=mgt1"), "{screen}");
     for (line, typed) in [("g1", "y\n"), ("g2 -y", "n\n"), ("g3 </dev/null", "n\n"), ("empty", "n\n")] {
-        let (code, screen) = at_terminal(&site, &format!("group remove {line}"), typed);
+        let (code, screen) = at_terminal(&member, &format!("group remove {line}"), typed);
         assert!(code == Some(0) && screen.contains("1 group removed"), "{line}: {screen}");
     }
 }
@@ -113,16 +113,16 @@ fn names_and_values_that_an_import_would_skip_are_restored() {
 
 #[test]
 fn a_restore_and_past_values_follow_renames() {
-    let site = TestMember::on_loopback("mgt1");
-    let ok = |line: &str| site.ok(&line.split(' ').collect::<Vec<_>>());
+    let member = TestMember::on_loopback("mgt1");
+    let ok = |line: &str| member.ok(&line.split(' ').collect::<Vec<_>>());
     ok("group define rack1 custom.rack=old");
     ok("node define n[1-4] groups=rack1 id.serial=S{n1}");
     ok("attrib n1 id.serial=A");
     ok("attrib n2 id.serial=B");
-    let file = site.home().join("all.tar").display().to_string();
-    site.ok(&["backup", &file]);
-    let taken = site.json(&["status"])["time"].as_str().expect("a time").to_owned();
-    wait_until("the next second begins", PATIENCE, || site.json(&["status"])["time"] != *taken);
+    let file = member.home().join("all.tar").display().to_string();
+    member.ok(&["backup", &file]);
+    let taken = member.json(&["status"])["time"].as_str().expect("a time").to_owned();
+    wait_until("the next second begins", PATIENCE, || member.json(&["status"])["time"] != *taken);
     for line in
         ["node rename n1 web", "node rename n2 n1", "node remove n3", "node rename n4 n3", "group rename rack1 row1"]
     {
@@ -132,23 +132,23 @@ fn a_restore_and_past_values_follow_renames() {
     ok("attrib --group row1 custom.rack=new");
     assert_eq!(ok(&format!("attrib web id.serial --at {taken}")), "n1: id.serial: A\n");
 
-    let restored = site.run(&["restore", &file]);
+    let restored = member.run(&["restore", &file]);
     assert!(restored.stderr.contains("now has the same name: n3"), "{restored:?}");
     assert_eq!(ok("node list"), "n1\nn3\nweb\n");
     assert_eq!(ok("attrib web,n1 id.serial"), "web: id.serial: A\nn1: id.serial: B\n");
-    assert_eq!(site.attribute("web", "custom.rack").as_deref(), Some("old"));
-    site.refuses(&["node", "list", "rack1"], 105);
-    assert_eq!(site.run(&["restore", &file, "n3"]).code, 108);
+    assert_eq!(member.attribute("web", "custom.rack").as_deref(), Some("old"));
+    member.refuses(&["node", "list", "rack1"], 105);
+    assert_eq!(member.run(&["restore", &file, "n3"]).code, 108);
 
     // Renames before a backup change nothing, also where names were swapped or used again.
     for line in ["node rename web t", "node rename n1 web", "node rename t n1", "group define rack1", "node define n4"]
     {
         ok(line);
     }
-    site.ok(&["backup", &file]);
-    assert!(site.ok(&["restore", &file]).starts_with("nothing changed"));
+    member.ok(&["backup", &file]);
+    assert!(member.ok(&["restore", &file]).starts_with("nothing changed"));
     ok("node rename n1 gpu");
     ok("attrib gpu,web id.serial=NEW");
-    site.ok(&["restore", &file, "n1"]);
+    member.ok(&["restore", &file, "n1"]);
     assert_eq!(ok("attrib gpu,web id.serial"), "gpu: id.serial: A\nweb: id.serial: NEW\n");
 }

@@ -62,11 +62,11 @@ pub(crate) const COMMANDS: [(&str, &str); 32] = [
 ];
 
 fn start(name: &str) -> TestMember {
-    let site = Plan::new(name).wan().start();
-    std::fs::create_dir(site.home().join("bin")).expect("our own directory");
-    script(&site.home().join("bin/bmc"), BMC);
-    script(&site.home().join("bin/ssh"), "true");
-    site
+    let member = Plan::new(name).wan().start();
+    std::fs::create_dir(member.home().join("bin")).expect("our own directory");
+    script(&member.home().join("bin/bmc"), BMC);
+    script(&member.home().join("bin/ssh"), "true");
+    member
 }
 
 pub(crate) fn words(line: &str) -> Vec<&str> {
@@ -74,10 +74,10 @@ pub(crate) fn words(line: &str) -> Vec<&str> {
 }
 
 /// Defines two racks of two nodes, whose groups have the addresses and passwords of the controllers.
-pub(crate) fn define_racks(site: &TestMember) {
+pub(crate) fn define_racks(member: &TestMember) {
     for (rack, nodes) in [(1, "n[1-2]"), (2, "n[3-4]")] {
-        site.ok(&words(&format!("group define rack{rack} bmc=10.0.{rack}.{{n1}} bmcpass=hush-{rack}")));
-        site.ok(&words(&format!("node define {nodes} groups=rack{rack}")));
+        member.ok(&words(&format!("group define rack{rack} bmc=10.0.{rack}.{{n1}} bmcpass=hush-{rack}")));
+        member.ok(&words(&format!("node define {nodes} groups=rack{rack}")));
     }
 }
 
@@ -86,18 +86,18 @@ fn five_people_may_what_their_rights_say_on_every_member() {
     if !Uid::effective().is_root() {
         return test_support::skip("only root can run commands as other users");
     }
-    let sites = ["mgt1", "mgt2", "mgt3"].map(start);
-    assemble(&sites);
-    define_racks(&sites[0]);
+    let members = ["mgt1", "mgt2", "mgt3"].map(start);
+    assemble(&members);
+    define_racks(&members[0]);
     for (id, rights) in PEOPLE.iter().filter(|(_, rights)| !rights.is_empty()) {
-        sites[0].ok(&words(&format!("rights grant {id} {rights}")));
+        members[0].ok(&words(&format!("rights grant {id} {rights}")));
     }
-    let programs = sites.each_ref().map(TestMember::open_up);
-    sites.iter().for_each(|site| drop(site.ok(&["wait", "--converged", "--managed"])));
+    let programs = members.each_ref().map(TestMember::open_up);
+    members.iter().for_each(|server| drop(server.ok(&["wait", "--converged", "--managed"])));
     let ask = |id: u32, member: usize, line: &str| {
         let mut command = clean(&programs[member].to_string_lossy());
         // Only root may speak for others.
-        run(command.uid(id).gid(id).env("SUDO_USER", "root").arg("-s").arg(sites[member].socket()).args(words(line)))
+        run(command.uid(id).gid(id).env("SUDO_USER", "root").arg("-s").arg(members[member].socket()).args(words(line)))
     };
 
     for (number, (line, allowed)) in COMMANDS.iter().enumerate() {
@@ -107,7 +107,8 @@ fn five_people_may_what_their_rights_say_on_every_member() {
         }
     }
 
-    let calls = sites.each_ref().map(|site| std::fs::read_to_string(site.home().join("calls")).unwrap_or_default());
+    let calls =
+        members.each_ref().map(|server| std::fs::read_to_string(server.home().join("calls")).unwrap_or_default());
     let mut switched: Vec<_> =
         calls.iter().flat_map(|calls| calls.lines()).filter(|call| call.contains("power o")).collect();
     switched.sort_unstable();
@@ -117,14 +118,14 @@ fn five_people_may_what_their_rights_say_on_every_member() {
         refused.contains("61002 may not run `power off` on n[3:4]: 61002 has `switch` only for rack1"),
         "{refused}"
     );
-    assert!(sites[2].ok(&["log", "n2"]).contains("61002@mgt"));
+    assert!(members[2].ok(&["log", "n2"]).contains("61002@mgt"));
     assert!(ask(61_002, 0, "rights check switch n1").good().contains("group:61002"));
 
     // What is revoked on one member is refused on another at once.
-    sites[0].ok(&words("rights revoke 61002"));
+    members[0].ok(&words("rights revoke 61002"));
     ask(61_002, 2, "power n1 off").refused(77);
     wait_until("the log has the rights", PATIENCE, || {
-        let log = sites[1].ok(&words("log --grep rights"));
+        let log = members[1].ok(&words("log --grep rights"));
         log.contains("rights grant group:61002 switch --nodes rack1") && log.contains("rights revoke group:61002")
     });
 }
@@ -134,9 +135,9 @@ struct Limited(TestMember);
 
 impl Limited {
     fn with(grants: &[&str]) -> Self {
-        let site = start("mgt1");
-        define_racks(&site);
-        let limited = Self(site);
+        let member = start("mgt1");
+        define_racks(&member);
+        let limited = Self(member);
         grants.iter().for_each(|grant| drop(limited.0.ok(&words(&format!("rights grant {} {grant}", me())))));
         limited
     }
@@ -175,20 +176,20 @@ fn me() -> String {
 
 #[test]
 fn who_may_edit_some_nodes_changes_no_others_in_any_way() {
-    let site = Limited::with(&["edit --nodes rack1"]);
-    site.0.ok(&words("attrib rack2 info.note=theirs"));
-    let theirs = site.0.json(&words("attrib rack2 info.note=again"))["change"].as_str().expect("a label").to_owned();
-    site.0.ok(&words("reserve n2 --for 1h water"));
-    assert!(site.0.run(&words("node remove n2 --dry-run")).stderr.contains("the reservation of n2 by "));
-    let both = site.import("both.csv", "node,info.note\nn1,a\nn3,b\n");
-    site.tries(&[
+    let member = Limited::with(&["edit --nodes rack1"]);
+    member.0.ok(&words("attrib rack2 info.note=theirs"));
+    let theirs = member.0.json(&words("attrib rack2 info.note=again"))["change"].as_str().expect("a label").to_owned();
+    member.0.ok(&words("reserve n2 --for 1h water"));
+    assert!(member.0.run(&words("node remove n2 --dry-run")).stderr.contains("the reservation of n2 by "));
+    let both = member.import("both.csv", "node,info.note\nn1,a\nn3,b\n");
+    member.tries(&[
         ("attrib rack1 info.note=mine", ""),
         ("attrib undo n1", ""),
         ("attrib --group rack1 location.room=hall", ""),
         ("node define n5 groups=rack1", ""),
         ("node rename n5 n6", ""),
         ("move n6 --to mgt1", ""),
-        (&site.import("own.csv", "node,info.note\nn1,a\n"), ""),
+        (&member.import("own.csv", "node,info.note\nn1,a\n"), ""),
         ("node remove n6", ""),
         ("attrib undo n6", ""),
         ("attrib everything info.note=x", "may not change n[3:4]"),
@@ -214,11 +215,11 @@ fn who_may_edit_some_nodes_changes_no_others_in_any_way() {
 
 #[test]
 fn who_may_edit_all_nodes_gets_at_no_secret_no_program_and_no_further_right() {
-    let site = Limited::with(&["edit", "switch --nodes rack1,web[1-9]"]);
-    site.0.ok(&words("node define odd bmc={custom.where} custom.where=10.0.9.1 bmcpass=hush-odd"));
-    site.0.ok(&words("node define db1"));
+    let member = Limited::with(&["edit", "switch --nodes rack1,web[1-9]"]);
+    member.0.ok(&words("node define odd bmc={custom.where} custom.where=10.0.9.1 bmcpass=hush-odd"));
+    member.0.ok(&words("node define db1"));
     let sent = "password of";
-    site.tries(&[
+    member.tries(&[
         ("node define bare bmc=192.0.2.1", ""),
         ("group define rack3 location.rack=r3", ""),
         ("group rename rack2 row2", ""),
@@ -229,7 +230,7 @@ fn who_may_edit_all_nodes_gets_at_no_secret_no_program_and_no_further_right() {
         ("attrib n1 bmcpass=hush-1 --dry-run", "may not set secrets"),
         ("attrib --group rack1 -c bmcpass", "secret.hardwaremanagementpassword of group rack1"),
         ("attrib n1 bmcpass --reveal", "may not read secrets"),
-        (&site.import("secret.csv", "node,bmcpass\nn1,guess\n"), "may not set secrets"),
+        (&member.import("secret.csv", "node,bmcpass\nn1,guess\n"), "may not set secrets"),
         ("attrib n1 bmc=192.0.2.1", sent),
         ("attrib n1 hardwaremanagement.port=8443", sent),
         ("attrib --group rack1 bmc=192.0.2.1", sent),
@@ -241,49 +242,51 @@ fn who_may_edit_all_nodes_gets_at_no_secret_no_program_and_no_further_right() {
         ("node rename db1 web1", "`switch` for web1"),
         ("rights grant night all", "the right `all`"),
     ]);
-    site.0.ok(&words("attrib --group everything bmcpass=hush-all"));
-    site.tries(&[("node remove bare", ""), ("attrib undo bare", "")]);
-    site.0.ok(&words(&format!("rights grant {} secrets", me())));
-    site.tries(&[("attrib n1 bmc=192.0.2.1 bmcpass=hush-new", "")]);
+    member.0.ok(&words("attrib --group everything bmcpass=hush-all"));
+    member.tries(&[("node remove bare", ""), ("attrib undo bare", "")]);
+    member.0.ok(&words(&format!("rights grant {} secrets", me())));
+    member.tries(&[("attrib n1 bmc=192.0.2.1 bmcpass=hush-new", "")]);
 }
 
 #[test]
 fn a_value_brings_no_node_under_a_right_that_compares_values() {
-    let site = Limited::with(&["edit"]);
-    site.0.ok(&words("attrib n1 custom.team=lab"));
-    site.0.ok(&words(&format!("rights grant {} switch --nodes custom.team=lab", me())));
-    site.tries(&[("attrib n3 info.note=x", ""), ("attrib n3 custom.team=lab", "`switch` for n3")]);
+    let member = Limited::with(&["edit"]);
+    member.0.ok(&words("attrib n1 custom.team=lab"));
+    member.0.ok(&words(&format!("rights grant {} switch --nodes custom.team=lab", me())));
+    member.tries(&[("attrib n3 info.note=x", ""), ("attrib n3 custom.team=lab", "`switch` for n3")]);
 }
 
 #[test]
 fn a_right_does_not_grow_when_what_it_excludes_is_renamed() {
-    let site = Limited::with(&["switch --nodes everything,-rack2"]);
-    site.0.ok(&["wait", "--managed"]);
-    site.tries(&[("power n1 off", ""), ("power n3 off", "only for everything,-rack2")]);
-    assert!(site.0.run(&words("group rename rack2 row2")).stderr.contains("still refers to rack2, and will apply"));
-    site.tries(&[("power n3 off", "rack2 no longer exists")]);
-    assert!(site.0.ok(&["rights"]).contains("0: rack2 no longer exists"));
+    let member = Limited::with(&["switch --nodes everything,-rack2"]);
+    member.0.ok(&["wait", "--managed"]);
+    member.tries(&[("power n1 off", ""), ("power n3 off", "only for everything,-rack2")]);
+    assert!(member.0.run(&words("group rename rack2 row2")).stderr.contains("still refers to rack2, and will apply"));
+    member.tries(&[("power n3 off", "rack2 no longer exists")]);
+    assert!(member.0.ok(&["rights"]).contains("0: rack2 no longer exists"));
 }
 
 #[test]
 fn rights_count_on_their_own_socket_only_and_show_no_scripts() {
-    let site = Limited::with(&["switch"]);
-    let file = site.0.home().join("fans.toml");
+    let member = Limited::with(&["switch"]);
+    let file = member.0.home().join("fans.toml");
     std::fs::write(&file, "command = [\"echo\", \"the token\"]\nchanges = false\n").expect("our own directory");
-    site.0.ok(&["action", "add", &file.to_string_lossy()]);
-    wait_until("the action is there", PATIENCE, || site.0.run(&words("action show fans")).stdout.contains("the token"));
-    site.run("action show fans").refused(77);
-    assert!(!site.run("action list -o json").good().contains("the token"));
-    site.tries(&[("run n1 fans", "the right `run:fans`")]);
+    member.0.ok(&["action", "add", &file.to_string_lossy()]);
+    wait_until("the action is there", PATIENCE, || {
+        member.0.run(&words("action show fans")).stdout.contains("the token")
+    });
+    member.run("action show fans").refused(77);
+    assert!(!member.run("action list -o json").good().contains("the token"));
+    member.tries(&[("run n1 fans", "the right `run:fans`")]);
     // People forward the status socket to their browsers.
-    run(clean(COLLECTIVE).arg("-s").arg(site.0.status_socket()).args(words("power n1 off"))).refused(77);
+    run(clean(COLLECTIVE).arg("-s").arg(member.0.status_socket()).args(words("power n1 off"))).refused(77);
 }
 
 #[test]
 fn granting_and_revoking_say_what_holds_afterwards() {
-    let site = start("mgt1");
-    define_racks(&site);
-    let said = |line: &str| site.ok(&words(line));
+    let member = start("mgt1");
+    define_racks(&member);
+    let said = |line: &str| member.ok(&words(line));
     assert_eq!(
         said("rights grant night switch,edit --nodes rack1"),
         "group:night has `switch`, `edit` for rack1 (2 nodes now)\n"
@@ -296,14 +299,14 @@ fn granting_and_revoking_say_what_holds_afterwards() {
             .collect::<Vec<_>>()
     };
     assert_eq!(rows(), ["group:night switch,edit rack1 2", "group:night switch n3 1"]);
-    site.refuses(&words("rights grant night switch --nodes rakc1"), 105);
-    site.refuses(&words("rights grant night secrets --nodes rack1"), 64);
-    site.refuses(&words("rights revoke night switch --nodes n1"), 105);
-    site.refuses(&words("rights revoke night look"), 105);
+    member.refuses(&words("rights grant night switch --nodes rakc1"), 105);
+    member.refuses(&words("rights grant night secrets --nodes rack1"), 64);
+    member.refuses(&words("rights revoke night switch --nodes n1"), 105);
+    member.refuses(&words("rights revoke night look"), 105);
     said("rights revoke night switch --nodes rack1");
     assert_eq!(rows(), ["group:night switch n3 1", "group:night edit rack1 2"]);
     said("rights grant night switch");
-    site.refuses(&words("rights grant night switch --nodes n1"), 108);
+    member.refuses(&words("rights grant night switch --nodes n1"), 108);
     said("rights revoke night");
     assert!(rows().is_empty());
 }
@@ -318,32 +321,32 @@ fn a_restore_brings_rights_to_new_servers_but_none_that_was_revoked_since() {
     {
         old.ok(&words(line));
     }
-    for (site, granted) in [(&old, "group:night\n"), (&new, "group:guest\ngroup:night\n")] {
-        site.ok(&["restore", &file]);
-        assert_eq!(site.ok(&words("rights -o names")), granted);
+    for (member, granted) in [(&old, "group:night\n"), (&new, "group:guest\ngroup:night\n")] {
+        member.ok(&["restore", &file]);
+        assert_eq!(member.ok(&words("rights -o names")), granted);
     }
 }
 
 #[test]
 fn the_roles_in_a_dump_of_confluent_become_rights_once() {
-    let site = Limited::with(&["edit"]);
-    let import = site.import(
+    let member = Limited::with(&["edit"]);
+    let import = member.import(
         "main.json",
         r#"{"nodegroups": {}, "nodes": {"n9": {"groups": []}}, "usergroups": {"helpdesk": {"role": "Monitor"}},
             "users": {"ann": {"role": "Administrator"}, "bo": {"role": "Operator"}, "cy": {"role": "Stub"}, "di": {}}}"#,
     );
     let granted = || {
-        let rights = site.0.json(&["rights"])["rights"].as_array().cloned().unwrap_or_default();
+        let rights = member.0.json(&["rights"])["rights"].as_array().cloned().unwrap_or_default();
         let others = rights.into_iter().filter(|granted| granted["to"] != me().as_str());
         others.map(|granted| format!("{} {}", granted["to"], granted["right"]).replace('"', "")).collect::<Vec<_>>()
     };
-    assert!(site.run(&import).stderr.contains("users and their roles are skipped"));
-    assert!(site.0.run(&words(&format!("{import} --dry-run"))).stderr.contains("user:ann gets `all`"));
+    assert!(member.run(&import).stderr.contains("users and their roles are skipped"));
+    assert!(member.0.run(&words(&format!("{import} --dry-run"))).stderr.contains("user:ann gets `all`"));
     assert!(granted().is_empty());
 
-    assert!(site.0.run(&words(&import)).stderr.contains("user:cy gets no right for the role Stub"));
+    assert!(member.0.run(&words(&import)).stderr.contains("user:cy gets no right for the role Stub"));
     assert_eq!(granted(), ["group:helpdesk look", "user:ann all", "user:bo switch", "user:bo edit"]);
-    site.0.ok(&words("rights revoke user:ann"));
-    site.0.ok(&words(&import));
+    member.0.ok(&words("rights revoke user:ann"));
+    member.0.ok(&words(&import));
     assert_eq!(granted(), ["group:helpdesk look", "user:bo switch", "user:bo edit"]);
 }

@@ -32,12 +32,12 @@ struct Servers {
 impl Servers {
     /// Starts the loop. `ssh` runs a command with the socket of that member, and the programs that restart the service
     /// ask the test to do it.
-    fn start(sites: &[TestMember], text: &str) -> Self {
-        let home = sites[0].home().join("servers");
+    fn start(members: &[TestMember], text: &str) -> Self {
+        let home = members[0].home().join("servers");
         std::fs::create_dir(&home).expect("a fresh folder");
         std::os::unix::fs::symlink(COLLECTIVE, home.join("collective")).expect("a fresh folder");
-        for site in sites {
-            std::os::unix::fs::symlink(site.socket(), home.join(site.name())).expect("a fresh folder");
+        for member in members {
+            std::os::unix::fs::symlink(member.socket(), home.join(member.name())).expect("a fresh folder");
         }
         let at = home.display();
         let ssh = format!(
@@ -50,7 +50,7 @@ impl Servers {
         }
         let path = format!("{at}:{}", std::env::var("PATH").unwrap_or_default());
         let mut shell = clean("sh");
-        shell.args(["-c", text]).env("PATH", path).env("COLLECTIVE_SOCKET", sites[0].socket());
+        shell.args(["-c", text]).env("PATH", path).env("COLLECTIVE_SOCKET", members[0].socket());
         let log = std::fs::File::create(home.join("said")).expect("a fresh folder");
         let shell = shell.stdin(Stdio::null()).stdout(log.try_clone().expect("a second handle")).stderr(log);
         Self { child: shell.spawn().expect("a shell"), home }
@@ -87,15 +87,15 @@ fn the_loop_of_the_page_restarts_all_members_and_loses_nothing() {
     let text = loop_of_the_page();
     assert!(text.contains("ssh"), "the page has no loop");
     // A busy machine may not renew the shortest leases in time.
-    let sites = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
-    assemble(&sites);
-    define_nodes(&sites);
-    action(&sites, "slow", "sleep 0.3; echo done", "");
-    let sockets = [0, 1, 2].map(|at| sites[at].socket());
+    let members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
+    assemble(&members);
+    define_nodes(&members);
+    action(&members, "slow", "sleep 0.3; echo done", "");
+    let sockets = [0, 1, 2].map(|at| members[at].socket());
     // Clients use a living member: the restart of a member waits for the client that has just chosen it.
     let in_use = [0, 1, 2].map(|_| RwLock::new(()));
-    let (mut sites, is_over) = (sites, AtomicBool::new(false));
-    let mut servers = Servers::start(&sites, &text);
+    let (mut members, is_over) = (members, AtomicBool::new(false));
+    let mut servers = Servers::start(&members, &text);
     let current = servers.home.join("current");
 
     let ask = |words: &[&str]| loop {
@@ -129,12 +129,12 @@ fn the_loop_of_the_page_restarts_all_members_and_loses_nothing() {
             if start.elapsed() > LOOP_WITHIN {
                 break None;
             }
-            for (site, in_use) in sites.iter_mut().zip(&in_use) {
-                if servers.asks_for(site.name()) {
+            for (member, in_use) in members.iter_mut().zip(&in_use) {
+                if servers.asks_for(member.name()) {
                     let _alone = in_use.write();
-                    site.stop();
-                    site.start();
-                    servers.is_restarted(site.name());
+                    member.stop();
+                    member.start();
+                    servers.is_restarted(member.name());
                 }
             }
             sleep(Duration::from_millis(20));
@@ -145,13 +145,13 @@ fn the_loop_of_the_page_restarts_all_members_and_loses_nothing() {
 
     let said = servers.said();
     assert_eq!(code, Some(0), "{said}");
-    for site in &sites {
-        let log = site.log();
-        assert!(log.matches("quorum is held").count() > 1, "{} was restarted: {said}", site.name());
-        assert!(!log.contains("quorum is lost"), "{} lost quorum: {said}\n{log}", site.name());
-        wait_until("every node is managed", PATIENCE, || managers(site).iter().all(|(_, manager)| manager.is_some()));
+    for member in &members {
+        let log = member.log();
+        assert!(log.matches("quorum is held").count() > 1, "{} was restarted: {said}", member.name());
+        assert!(!log.contains("quorum is lost"), "{} lost quorum: {said}\n{log}", member.name());
+        wait_until("every node is managed", PATIENCE, || managers(member).iter().all(|(_, manager)| manager.is_some()));
         if text.contains("collective rebalance") {
-            assert_eq!(["mgt1", "mgt2", "mgt3"].map(|name| manages(site, name)), [4; 3], "{said}");
+            assert_eq!(["mgt1", "mgt2", "mgt3"].map(|name| manages(member, name)), [4; 3], "{said}");
         }
     }
     for (what, outputs) in [("write", writes), ("action", runs)] {
@@ -162,14 +162,14 @@ fn the_loop_of_the_page_restarts_all_members_and_loses_nothing() {
 
 #[test]
 fn documents_are_exchanged_although_others_go_on_writing() {
-    let sites = three();
-    sites[0].ok(&["node", "define", "n[1-2]"]);
-    let writers = [Writer::start(&sites[0], "n1"), Writer::start(&sites[1], "n2")];
+    let members = three();
+    members[0].ok(&["node", "define", "n[1-2]"]);
+    let writers = [Writer::start(&members[0], "n1"), Writer::start(&members[1], "n2")];
     for round in 0..5 {
         let value = round.to_string();
-        sites[1].ok(&["attrib", "n1", &format!("custom.seen={value}")]);
-        sites[2].ok(&["wait", "--converged", "--timeout", "10s"]);
-        assert_eq!(sites[2].attribute("n1", "custom.seen"), Some(value), "it was there before the wait began");
+        members[1].ok(&["attrib", "n1", &format!("custom.seen={value}")]);
+        members[2].ok(&["wait", "--converged", "--timeout", "10s"]);
+        assert_eq!(members[2].attribute("n1", "custom.seen"), Some(value), "it was there before the wait began");
     }
     for writer in writers {
         assert!(writer.finish().iter().filter(|write| write.accepted()).count() > 5, "they went on writing");

@@ -6,8 +6,8 @@ use crate::test_member::three;
 
 #[test]
 fn a_node_moves_to_a_candidate_that_reaches_its_bmc_and_not_back_at_once() {
-    let sites = three();
-    let (routes, commands) = (sites[0].home().join("routes"), sites[0].home().join("commands"));
+    let members = three();
+    let (routes, commands) = (members[0].home().join("routes"), members[0].home().join("commands"));
     // The BMCs answer the members that the file of routes names. That of `lost` falls silent after the login.
     let bmc = format!(
         r#"silent() {{ echo "the BMC does not answer" >&2; exit 69; }}
@@ -17,14 +17,14 @@ grep -qw "$COLLECTIVE_MEMBER" {} || silent
         routes.display(),
         commands.display()
     );
-    for site in &sites {
-        std::fs::create_dir(site.home().join("bin")).expect("our own directory");
-        script(&site.home().join("bin/bmc"), &bmc);
+    for member in &members {
+        std::fs::create_dir(member.home().join("bin")).expect("our own directory");
+        script(&member.home().join("bin/bmc"), &bmc);
     }
     let order = ["collective.managercandidates=mgt1,mgt2,mgt3", "collective.managerpolicy=ordered", "bmc=bmc-{node}"];
-    managed(&sites[0], "n1,pinned,confined,lost", &order);
-    sites[0].ok(&["attrib", "pinned", "collective.manager=mgt1", "--wait", "all"]);
-    sites[0].ok(&["attrib", "confined", "collective.managercandidates=mgt1,mgt2", "--wait", "all"]);
+    managed(&members[0], "n1,pinned,confined,lost", &order);
+    members[0].ok(&["attrib", "pinned", "collective.manager=mgt1", "--wait", "all"]);
+    members[0].ok(&["attrib", "confined", "collective.managercandidates=mgt1,mgt2", "--wait", "all"]);
 
     for (reaching, node, error, next_manager) in [
         ("", "n1", "does not answer; no member reaches it (tried from mgt1, mgt2, mgt3)", "mgt1"),
@@ -35,9 +35,9 @@ grep -qw "$COLLECTIVE_MEMBER" {} || silent
         ("mgt1", "n1", "mgt1 reaches it, but the node cannot move there yet", "mgt3"),
     ] {
         std::fs::write(&routes, reaching).expect("our own directory");
-        let output = sites[1].run(&["power", node, "off"]);
+        let output = members[1].run(&["power", node, "off"]);
         assert!(output.code == i32::from(!error.is_empty()) && output.stderr.contains(error), "{node}: {output:?}");
-        assert_eq!(manager(&sites[1], node).as_deref(), Some(next_manager), "{node}");
+        assert_eq!(manager(&members[1], node).as_deref(), Some(next_manager), "{node}");
     }
     assert_eq!(lines_of(&commands), ["n1 off mgt3"]);
 }

@@ -5,16 +5,16 @@ use std::fs;
 use crate::secret_leaks::{expect_no_secret, files_with};
 use crate::test_member::{PATIENCE, TestMember, collective, three, wait_until};
 
-fn revealed(site: &TestMember, node: &str) -> Option<String> {
-    let found = site.run(&["attrib", node, "bmcpass", "--reveal", "-o", "json"]);
+fn revealed(member: &TestMember, node: &str) -> Option<String> {
+    let found = member.run(&["attrib", node, "bmcpass", "--reveal", "-o", "json"]);
     let document: serde_json::Value = serde_json::from_str(&found.stdout).ok()?;
     let value = &document["nodes"][0]["attributes"]["secret.hardwaremanagementpassword"]["value"];
     value.as_str().map(str::to_owned)
 }
 
 /// Returns the key with which the password of a node or a group is sealed.
-fn key(site: &TestMember, of: &[&str]) -> String {
-    let history = site.json(&[&["attrib", "history"], of, &["bmcpass"]].concat());
+fn key(member: &TestMember, of: &[&str]) -> String {
+    let history = member.json(&[&["attrib", "history"], of, &["bmcpass"]].concat());
     let sealed = history["written"].as_array().and_then(|written| written.last()?["sealed"].as_str());
     sealed.and_then(|sealed| sealed.split(':').nth(1)).expect("a sealed value").to_owned()
 }
@@ -22,22 +22,22 @@ fn key(site: &TestMember, of: &[&str]) -> String {
 #[test]
 fn a_secret_is_read_on_every_member_and_on_no_disk() {
     let [first, second, gone] = three();
-    let sites = [&first, &second, &gone];
-    sites[1].ok(&["node", "define", "n[1-2]", "custom.owner=ann-ordinary"]);
-    sites[1].ok(&["node", "define", "m[1-20]", "bmcpass=hush-old"]);
-    sites[1].ok(&["attrib", "n1", "bmcpass=hush-hush {n1}", "crypted.rootpassword=hush-root"]);
+    let members = [&first, &second, &gone];
+    members[1].ok(&["node", "define", "n[1-2]", "custom.owner=ann-ordinary"]);
+    members[1].ok(&["node", "define", "m[1-20]", "bmcpass=hush-old"]);
+    members[1].ok(&["attrib", "n1", "bmcpass=hush-hush {n1}", "crypted.rootpassword=hush-root"]);
     first.ok(&["group", "define", "g", "custom.a=1", "bmcpass=hush-group"]);
     first.ok(&["backup", first.home().join("backup.tar").to_str().expect("text")]);
-    for site in sites {
-        wait_until("everybody has the key", PATIENCE, || revealed(site, "n1").is_some());
-        assert_eq!(revealed(site, "n1").as_deref(), Some("hush-hush {n1}"));
-        assert!(!files_with(&site.state_dir(), "ann-ordinary").is_empty(), "what is no secret can be found");
-        expect_no_secret(site.home());
-        assert!(site.ok(&["attrib", "n1"]).contains("secret.hardwaremanagementpassword: ********"));
+    for member in members {
+        wait_until("everybody has the key", PATIENCE, || revealed(member, "n1").is_some());
+        assert_eq!(revealed(member, "n1").as_deref(), Some("hush-hush {n1}"));
+        assert!(!files_with(&member.state_dir(), "ann-ordinary").is_empty(), "what is no secret can be found");
+        expect_no_secret(member.home());
+        assert!(member.ok(&["attrib", "n1"]).contains("secret.hardwaremanagementpassword: ********"));
     }
-    assert!(sites[0].ok(&["attrib", "n1", "crypted.rootpassword", "--reveal"]).contains(": $6$"));
-    assert!(sites[0].ok(&["events"]).contains("asked for secrets of n1"));
-    let status = sites[0].status_socket();
+    assert!(members[0].ok(&["attrib", "n1", "crypted.rootpassword", "--reveal"]).contains(": $6$"));
+    assert!(members[0].ok(&["events"]).contains("asked for secrets of n1"));
+    let status = members[0].status_socket();
     collective(&["-s", status.to_str().expect("text"), "attrib", "n1", "--reveal"]).refused(77);
 
     // A removed member still has the key, so the others switch to a new one.
@@ -68,20 +68,20 @@ fn a_secret_is_read_on_every_member_and_on_no_disk() {
 
 #[test]
 fn secrets_are_undone_exported_and_imported_without_being_shown() {
-    let (site, other) = (TestMember::on_loopback("mgt1"), TestMember::on_loopback("mgt2"));
-    site.ok(&["node", "define", "n1", "bmcpass=hush-first", "custom.nodesecret.vault=hush-pa=ss {x}"]);
-    site.run_with(&["attrib", "n1", "--set", "-"], "custom.a=1\nbmcpass=hush-second\n").good();
-    assert!(!site.ok(&["attrib", "n1", "bmcpass=hush-third", "--dry-run"]).contains("third"));
-    assert!(site.ok(&["attrib", "n1", "bmcpass=hush-second", "--dry-run"]).contains("nothing would change"));
-    assert!(!site.ok(&["attrib", "history", "n1"]).contains("second"));
-    site.ok(&["attrib", "undo", "n1"]);
-    assert_eq!(revealed(&site, "n1").as_deref(), Some("hush-first"));
-    site.ok(&["node", "rename", "n1", "web1"]);
-    assert_eq!(revealed(&site, "web1").as_deref(), Some("hush-first"));
+    let (member, other) = (TestMember::on_loopback("mgt1"), TestMember::on_loopback("mgt2"));
+    member.ok(&["node", "define", "n1", "bmcpass=hush-first", "custom.nodesecret.vault=hush-pa=ss {x}"]);
+    member.run_with(&["attrib", "n1", "--set", "-"], "custom.a=1\nbmcpass=hush-second\n").good();
+    assert!(!member.ok(&["attrib", "n1", "bmcpass=hush-third", "--dry-run"]).contains("third"));
+    assert!(member.ok(&["attrib", "n1", "bmcpass=hush-second", "--dry-run"]).contains("nothing would change"));
+    assert!(!member.ok(&["attrib", "history", "n1"]).contains("second"));
+    member.ok(&["attrib", "undo", "n1"]);
+    assert_eq!(revealed(&member, "n1").as_deref(), Some("hush-first"));
+    member.ok(&["node", "rename", "n1", "web1"]);
+    assert_eq!(revealed(&member, "web1").as_deref(), Some("hush-first"));
 
-    assert!(!site.ok(&["node", "export"]).contains("first"));
-    let folder = site.in_clear("dump");
-    site.ok(&["node", "export", "--secrets", "--to", &format!("{}/", folder.display())]);
+    assert!(!member.ok(&["node", "export"]).contains("first"));
+    let folder = member.in_clear("dump");
+    member.ok(&["node", "export", "--secrets", "--to", &format!("{}/", folder.display())]);
     other.ok(&["node", "import", "--strict", folder.to_str().expect("text")]);
     assert_eq!(revealed(&other, "web1").as_deref(), Some("hush-first"));
     assert!(other.ok(&["attrib", "web1", "custom.nodesecret.vault", "--reveal"]).contains("hush-pa=ss {x}"));
@@ -89,14 +89,14 @@ fn secrets_are_undone_exported_and_imported_without_being_shown() {
 
 #[test]
 fn a_folder_for_confluent_can_be_protected_by_a_password() {
-    let (site, other) = (TestMember::on_loopback("mgt1"), TestMember::on_loopback("mgt2"));
-    site.ok(&["node", "define", "n1", "bmcpass=hush-first"]);
-    let (folder, file) = (site.home().join("dump"), site.home().join("password"));
+    let (member, other) = (TestMember::on_loopback("mgt1"), TestMember::on_loopback("mgt2"));
+    member.ok(&["node", "define", "n1", "bmcpass=hush-first"]);
+    let (folder, file) = (member.home().join("dump"), member.home().join("password"));
     let (folder, password) = (format!("{}/", folder.display()), file.to_str().expect("text"));
     fs::write(&file, "Kupfer & Öl 42\n").expect("writable");
-    site.refuses(&["node", "export", "--password-file", password], 64);
+    member.refuses(&["node", "export", "--password-file", password], 64);
 
-    site.ok(&["node", "export", "--password-file", password, "--to", &folder]);
+    member.ok(&["node", "export", "--password-file", password, "--to", &folder]);
 
     let main = fs::read_to_string(format!("{folder}main.json")).expect("readable");
     assert!(main.contains("cryptvalue") && !main.contains("first"), "{main}");
@@ -106,10 +106,10 @@ fn a_folder_for_confluent_can_be_protected_by_a_password() {
 
 #[test]
 fn a_secret_that_an_action_gets_is_in_no_log() {
-    let site = TestMember::on_loopback("mgt1");
+    let member = TestMember::on_loopback("mgt1");
     let definition = "command = [\"/usr/bin/printenv\", \"PASSWORD\"]\nenv = { PASSWORD = \"{bmcpass}\" }\n";
-    fs::write(site.home().join("actions.d/pass.toml"), definition).expect("our own directory");
-    site.ok(&["node", "define", "n1", "bmcpass=hush-hush", "collective.managercandidates=mgt1"]);
-    wait_until("the node is managed", PATIENCE, || site.run(&["run", "n1", "pass"]).stdout == "n1: ********\n");
-    assert!(site.log().contains("action started"), "{}", site.log());
+    fs::write(member.home().join("actions.d/pass.toml"), definition).expect("our own directory");
+    member.ok(&["node", "define", "n1", "bmcpass=hush-hush", "collective.managercandidates=mgt1"]);
+    wait_until("the node is managed", PATIENCE, || member.run(&["run", "n1", "pass"]).stdout == "n1: ********\n");
+    assert!(member.log().contains("action started"), "{}", member.log());
 }

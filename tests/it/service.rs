@@ -166,32 +166,32 @@ impl Manager {
 
 #[test]
 fn a_service_manager_is_told_how_it_is() {
-    let site = Plan::new("mgt1").prepare();
-    let path = site.home().join("notify");
+    let member = Plan::new("mgt1").prepare();
+    let path = member.home().join("notify");
     let manager = Manager(UnixDatagram::bind(&path).expect("a fresh path"));
     manager.0.set_read_timeout(Some(Duration::from_millis(200))).expect("not zero");
     // systemd sets the process id of the daemon, which the shell becomes through `exec`.
     let mut command = clean("sh");
-    let real = site.daemon();
+    let real = member.daemon();
     command.args(["-c", r#"WATCHDOG_PID=$$ exec "$@""#, "sh"]).arg(real.get_program()).args(real.get_args());
     command.envs(real.get_envs().filter_map(|(name, value)| Some((name, value?))));
     let mut daemon = Daemon::start(command.env("NOTIFY_SOCKET", &path).env("WATCHDOG_USEC", "400000"));
 
     manager.is_told("READY=1");
-    assert_eq!(site.run(&["show"]).code, 0, "it is ready when it answers");
+    assert_eq!(member.run(&["show"]).code, 0, "it is ready when it answers");
     manager.is_told("STATUS=quorate 1/1, can lose 0; 0 nodes");
     manager.is_told("WATCHDOG=1");
     // Notifications queue up meanwhile, as with a service manager that hangs. The daemon does not wait for it.
     let other = TestMember::on_loopback("mgt2");
-    other.join(&site);
-    site.ok(&["node", "define", "n[1-3]", "collective.managercandidates=mgt1"]);
+    other.join(&member);
+    member.ok(&["node", "define", "n[1-3]", "collective.managercandidates=mgt1"]);
     manager.is_told("STATUS=quorate 2/2, can lose 0; 3 nodes");
 
     // An action of the member cannot send notifications in its name.
-    let action = site.home().join("actions.d/env.toml");
+    let action = member.home().join("actions.d/env.toml");
     std::fs::write(action, "command = [\"env\"]\n").expect("a fresh directory");
     let variables = wait_for("the action runs", PATIENCE, || {
-        let output = site.run(&["run", "n1", "env"]);
+        let output = member.run(&["run", "n1", "env"]);
         (output.code == 0).then_some(output.stdout)
     });
     assert!(variables.contains("COLLECTIVE_") && !variables.contains("NOTIFY_SOCKET"), "{variables}");
@@ -203,11 +203,11 @@ fn a_service_manager_is_told_how_it_is() {
 
 #[test]
 fn the_journal_gets_lines_that_people_read() {
-    let site = Plan::new("mgt1").prepare();
-    let path = site.home().join("journal");
+    let member = Plan::new("mgt1").prepare();
+    let path = member.home().join("journal");
     let journal = File::create(&path).expect("a fresh path");
     let found = journal.metadata().expect("it is there");
-    let mut command = site.daemon();
+    let mut command = member.daemon();
     command.env("JOURNAL_STREAM", format!("{}:{}", found.dev(), found.ino())).stdout(Stdio::null()).stderr(journal);
     let _daemon = Daemon(command.spawn().expect("it can be run"));
     let line = wait_for("it logs", PATIENCE, || {

@@ -2,8 +2,8 @@
 
 use crate::test_member::{PATIENCE, Plan, TestMember, assemble, wait_until};
 
-fn differences(site: &TestMember) -> Vec<String> {
-    let status = site.json(&["status"]);
+fn differences(member: &TestMember) -> Vec<String> {
+    let status = member.json(&["status"]);
     let checks = status["health"].as_array().into_iter().flatten().filter(|check| check["code"] == "setup-differs");
     checks.map(|check| check["message"].as_str().unwrap_or_default().to_owned()).collect()
 }
@@ -14,18 +14,18 @@ fn a_missing_listener_is_reported_unless_it_is_ignored_or_on_a_witness_or_at_a_s
         Plan::new(name).with_variable("COLLECTIVE_HTTP", "127.0.0.1:0").with_variable("COLLECTIVE_HTTPS", "127.0.0.1:0")
     };
     let bare = Plan::new("mgt3").with_variable("COLLECTIVE_SETUP_IGNORE", "https");
-    let sites = [complete("mgt1"), complete("mgt2"), bare, Plan::new("arbiter")].map(|plan| plan.lan().start());
-    assemble(&sites);
-    sites[0].ok(&["role", "arbiter", "witness"]);
+    let members = [complete("mgt1"), complete("mgt2"), bare, Plan::new("arbiter")].map(|plan| plan.lan().start());
+    assemble(&members);
+    members[0].ok(&["role", "arbiter", "witness"]);
     let expected = "mgt3 has no listener for the dashboard and metrics, unlike most members that can take over";
-    for site in [&sites[0], &sites[2]] {
-        wait_until("the difference is reported", PATIENCE, || differences(site) == [expected]);
+    for member in [&members[0], &members[2]] {
+        wait_until("the difference is reported", PATIENCE, || differences(member) == [expected]);
     }
     wait_until("the check warns", PATIENCE, || {
-        let check = sites[0].run(&["check"]);
+        let check = members[0].run(&["check"]);
         check.code == 1 && check.stdout.contains(expected)
     });
-    sites[0].ok(&["wait", "--quorum", "--converged"]);
-    sites[0].ok(&["site", "add", "north", "--members", "mgt3", "--nodes", "n[1-9]"]);
-    wait_until("a site may differ", PATIENCE, || differences(&sites[0]).is_empty());
+    members[0].ok(&["wait", "--quorum", "--converged"]);
+    members[0].ok(&["site", "add", "north", "--members", "mgt3", "--nodes", "n[1-9]"]);
+    wait_until("a site may differ", PATIENCE, || differences(&members[0]).is_empty());
 }

@@ -199,9 +199,9 @@ impl Plan {
     /// Starts the daemon and waits until it answers.
     #[track_caller]
     pub(crate) fn start(self) -> TestMember {
-        let mut site = self.prepare();
-        site.start();
-        site
+        let mut member = self.prepare();
+        member.start();
+        member
     }
 
     /// Creates the directories without starting the daemon.
@@ -234,7 +234,7 @@ impl TestMember {
     }
 
     pub(crate) fn home(&self) -> &Path {
-        self.home.as_ref().expect("the directory lives as long as the site").path()
+        self.home.as_ref().expect("the directory lives as long as the member").path()
     }
 
     pub(crate) fn state_dir(&self) -> PathBuf {
@@ -544,26 +544,26 @@ impl Drop for TestMember {
 /// Creates a collective of three voters, `mgt1` to `mgt3`.
 #[track_caller]
 pub(crate) fn three() -> [TestMember; 3] {
-    let sites = ["mgt1", "mgt2", "mgt3"].map(TestMember::on_loopback);
-    assemble(&sites);
-    sites
+    let members = ["mgt1", "mgt2", "mgt3"].map(TestMember::on_loopback);
+    assemble(&members);
+    members
 }
 
 /// Joins each member to the one before it, and waits until all vote and hold the same documents.
 #[track_caller]
-pub(crate) fn assemble(sites: &[TestMember]) {
-    for pair in sites.windows(2) {
+pub(crate) fn assemble(members: &[TestMember]) {
+    for pair in members.windows(2) {
         pair[1].join(&pair[0]);
     }
-    settle(&sites.iter().collect::<Vec<_>>());
+    settle(&members.iter().collect::<Vec<_>>());
 }
 
 /// Waits until these members see each other alive, all vote, and all hold the same documents.
 #[track_caller]
-pub(crate) fn settle(sites: &[&TestMember]) {
-    for site in sites {
-        wait_until(&format!("{} sees {} members settled", site.name(), sites.len()), PATIENCE, || {
-            site.status().is_some_and(|status| is_settled(&status, sites.len()))
+pub(crate) fn settle(members: &[&TestMember]) {
+    for member in members {
+        wait_until(&format!("{} sees {} members settled", member.name(), members.len()), PATIENCE, || {
+            member.status().is_some_and(|status| is_settled(&status, members.len()))
         });
     }
 }

@@ -4,21 +4,21 @@ use serde_json::Value;
 
 use crate::test_member::{PATIENCE, Plan, TestMember, assemble, settle, wait_until};
 
-fn await_profile(site: &TestMember, profile: &str) {
-    let what = format!("{} uses {profile}", site.name());
-    wait_until(&what, PATIENCE, || site.status().is_some_and(|status| status["profile"] == profile));
+fn await_profile(member: &TestMember, profile: &str) {
+    let what = format!("{} uses {profile}", member.name());
+    wait_until(&what, PATIENCE, || member.status().is_some_and(|status| status["profile"] == profile));
 }
 
-fn reports_differing_profile(site: &TestMember) -> bool {
-    let status = site.json(&["status"]);
+fn reports_differing_profile(member: &TestMember) -> bool {
+    let status = member.json(&["status"]);
     status["health"].as_array().expect("health checks").iter().any(|check| check["code"] == "profile-differs")
 }
 
 #[test]
 fn a_running_collective_changes_its_timing_in_both_directions() {
-    let mut sites = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
-    assemble(&sites);
-    let [mgt1, mgt2, mgt3] = &mut sites;
+    let mut members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
+    assemble(&members);
+    let [mgt1, mgt2, mgt3] = &mut members;
     mgt1.ok(&["node", "define", "n[1-6]"]);
     assert!(!reports_differing_profile(mgt1));
 
@@ -36,47 +36,47 @@ fn a_running_collective_changes_its_timing_in_both_directions() {
     settle(&[mgt1, mgt2, mgt3]);
 
     mgt1.ok(&["timing", "local", "--force"]);
-    for site in &sites {
-        await_profile(site, "local");
-        wait_until("gossip uses the new interval", PATIENCE, || site.log().contains("gossip restarted"));
-        wait_until("the long leases have expired", PATIENCE, || site.json(&["timing"])["former_lease_ms"].is_null());
+    for member in &members {
+        await_profile(member, "local");
+        wait_until("gossip uses the new interval", PATIENCE, || member.log().contains("gossip restarted"));
+        wait_until("the long leases have expired", PATIENCE, || member.json(&["timing"])["former_lease_ms"].is_null());
     }
-    settle(&sites.each_ref());
-    wait_until("all nodes are managed", PATIENCE, || sites[0].json(&["status"])["managed"] == 6);
+    settle(&members.each_ref());
+    wait_until("all nodes are managed", PATIENCE, || members[0].json(&["status"])["managed"] == 6);
 }
 
 #[test]
 fn a_new_member_follows_its_configuration_until_its_roster_changes() {
-    let mut site = Plan::new("mgt1").lan().start();
-    site.ok(&["node", "define", "n1"]);
-    site.restart_with_profile(Some("wan"));
-    assert_eq!(site.json(&["status"])["lease_ms"], 6_000);
-    assert_eq!(site.json(&["status"])["data"]["nodes"], 1);
-    site.restart_with_profile(None);
-    assert_eq!(site.json(&["timing"])["profile"], "wan", "the default does not replace a chosen profile");
-    assert!(!reports_differing_profile(&site));
+    let mut member = Plan::new("mgt1").lan().start();
+    member.ok(&["node", "define", "n1"]);
+    member.restart_with_profile(Some("wan"));
+    assert_eq!(member.json(&["status"])["lease_ms"], 6_000);
+    assert_eq!(member.json(&["status"])["data"]["nodes"], 1);
+    member.restart_with_profile(None);
+    assert_eq!(member.json(&["timing"])["profile"], "wan", "the default does not replace a chosen profile");
+    assert!(!reports_differing_profile(&member));
 
-    site.ok(&["timing", "lan"]);
-    site.restart_with_profile(Some("wan"));
-    assert_eq!(site.json(&["timing"])["profile"], "lan");
-    assert!(reports_differing_profile(&site));
+    member.ok(&["timing", "lan"]);
+    member.restart_with_profile(Some("wan"));
+    assert_eq!(member.json(&["timing"])["profile"], "lan");
+    assert!(reports_differing_profile(&member));
 }
 
 #[test]
 fn config_shows_the_profile_in_force_and_warns_if_the_file_differs() {
-    let site = Plan::new("mgt1").wan().start();
-    let path = site.home().join("collective.toml");
+    let member = Plan::new("mgt1").wan().start();
+    let path = member.home().join("collective.toml");
     let file = path.to_str().expect("a UTF-8 path");
-    let shown = || -> Value { site.json(&["config", "show", file])["values"]["profile"].clone() };
+    let shown = || -> Value { member.json(&["config", "show", file])["values"]["profile"].clone() };
 
     std::fs::write(&path, "").expect("a writable directory");
     assert_eq!(shown(), serde_json::json!({"value": "wan", "origin": "the collective"}));
-    assert_eq!(site.run(&["config", "check", file]).stderr, "");
+    assert_eq!(member.run(&["config", "check", file]).stderr, "");
 
     std::fs::write(&path, "profile = \"lan\"\n").expect("a writable directory");
     assert_eq!(shown(), serde_json::json!({"value": "wan", "origin": "the collective", "configured": "lan"}));
     for words in [&["config", "check", file][..], &["config", "show", file], &["init", "--profile", "lan"]] {
-        let output = site.run(words);
+        let output = member.run(words);
         assert!(output.stderr.contains("sets profile lan, but the collective uses wan"), "{output:?}");
         assert_eq!(output.code, 0);
     }

@@ -7,43 +7,43 @@ use crate::metrics::get;
 use crate::test_member::{COLLECTIVE, PATIENCE, TestMember, assemble, clean, run, three, wait_until};
 
 /// Starts two sites with two servers and their own nodes each, and a fifth server.
-fn two_sites() -> [TestMember; 5] {
-    let sites = ["mgt1", "mgt2", "mgt3", "mgt4", "mgt5"].map(TestMember::on_loopback);
-    assemble(&sites);
-    sites[0].ok(&["node", "define", "fra[1-2]", "collective.managercandidates=mgt[1-2]"]);
-    sites[0].ok(&["node", "define", "muc[1-3]", "collective.managercandidates=mgt3,mgt4"]);
-    sites[0].ok(&["wait", "--managed", "--converged"]);
-    sites
+fn two_members() -> [TestMember; 5] {
+    let members = ["mgt1", "mgt2", "mgt3", "mgt4", "mgt5"].map(TestMember::on_loopback);
+    assemble(&members);
+    members[0].ok(&["node", "define", "fra[1-2]", "collective.managercandidates=mgt[1-2]"]);
+    members[0].ok(&["node", "define", "muc[1-3]", "collective.managercandidates=mgt3,mgt4"]);
+    members[0].ok(&["wait", "--managed", "--converged"]);
+    members
 }
 
 #[test]
 fn managers_count_for_how_many_servers_may_fail() {
-    let mut sites = two_sites();
+    let mut members = two_members();
     let weak = "losing mgt3 and mgt4 leaves 3 nodes without a manager, losing mgt1 and mgt2 leaves 2";
     let all_is_well = format!("COLLECTIVE OK - 5 of 5 votes, 3 needed, can lose 1 more; {weak} | ");
-    wait_until("all votes count", PATIENCE, || sites[0].run(&["check"]).stdout.starts_with(&all_is_well));
-    assert_eq!(sites[0].json(&["status"])["quorum"]["failure_tolerance"], 2, "this key is about votes");
-    assert!(sites[0].ok(&["status"]).contains(weak) && get(&sites[0], "/").to_lowercase().contains(weak));
-    let metrics = get(&sites[0], "/metrics");
+    wait_until("all votes count", PATIENCE, || members[0].run(&["check"]).stdout.starts_with(&all_is_well));
+    assert_eq!(members[0].json(&["status"])["quorum"]["failure_tolerance"], 2, "this key is about votes");
+    assert!(members[0].ok(&["status"]).contains(weak) && get(&members[0], "/").to_lowercase().contains(weak));
+    let metrics = get(&members[0], "/metrics");
     assert!(metrics.contains("collective_servers_may_fail 1"), "{metrics}");
     assert!(metrics.contains("collective_nodes_at_risk{members=\"mgt3,mgt4\"} 3"), "{metrics}");
-    let without = sites[0].ok(&["quorum", "--without", "mgt4"]);
+    let without = members[0].ok(&["quorum", "--without", "mgt4"]);
     assert!(without.contains("can lose 0 more\n  losing mgt3 leaves 3 nodes without a manager\n"), "{without}");
-    assert!(sites[0].ok(&["quorum", "--without", "mgt[3-4]"]).contains("! 3 nodes would have no manager"));
+    assert!(members[0].ok(&["quorum", "--without", "mgt[3-4]"]).contains("! 3 nodes would have no manager"));
 
-    sites[2].kill();
-    sites[3].kill();
+    members[2].kill();
+    members[3].kill();
     let lost = "COLLECTIVE CRITICAL - 3 of 5 nodes have no manager; only mgt[3-4] may manage 3 of them, such as muc1 (";
-    wait_until("it is critical", PATIENCE, || sites[0].run(&["check"]).stdout.starts_with(lost));
-    assert!(get(&sites[0], "/").contains("<h1>Critical</h1>"));
+    wait_until("it is critical", PATIENCE, || members[0].run(&["check"]).stdout.starts_with(lost));
+    assert!(get(&members[0], "/").contains("<h1>Critical</h1>"));
 }
 
 #[test]
 fn an_even_number_of_votes_is_warned_of_with_the_command_that_mends_it() {
-    let sites = two_sites();
+    let members = two_members();
     let warning = "mgt[1-2] and mgt[3-4] have 2 votes each: if the link between them";
     let warns = |at: usize, words: &[&str]| {
-        let said = sites[at].run(words);
+        let said = members[at].run(words);
         assert_eq!(said.code, 0, "{said:?}");
         said.stderr.contains(warning)
     };
@@ -51,47 +51,47 @@ fn an_even_number_of_votes_is_warned_of_with_the_command_that_mends_it() {
     assert!(warns(0, &["delete", "mgt5", "--dry-run"]));
     assert!(warns(0, &["role", "mgt5", "nonvoting"]));
     assert!(warns(0, &["voters"]));
-    assert!(sites[0].ok(&["status"]).contains("both lose quorum. Add a voter: collective role mgt5 voter"));
+    assert!(members[0].ok(&["status"]).contains("both lose quorum. Add a voter: collective role mgt5 voter"));
     assert!(!warns(0, &["role", "mgt5", "voter"]));
-    sites[4].ok(&["wait", "--voters", "5", "--quorum", "--managed"]);
+    members[4].ok(&["wait", "--voters", "5", "--quorum", "--managed"]);
     assert!(warns(4, &["leave"]));
     wait_until("it is a hint, and no alarm", PATIENCE, || {
-        sites[0].ok(&["status"]).contains(warning) && sites[0].run(&["check"]).code == 0
+        members[0].ok(&["status"]).contains(warning) && members[0].run(&["check"]).code == 0
     });
 }
 
 #[test]
 fn without_quorum_machines_are_looked_at_and_never_changed() {
-    let mut sites = three();
-    let (asked, file) = (sites[0].home().join("asked"), sites[0].home().join("power.toml"));
+    let mut members = three();
+    let (asked, file) = (members[0].home().join("asked"), members[0].home().join("power.toml"));
     let script = format!("echo \"$1\" >>{}; [ \"${{PASSWORD#*-}}\" = 1 ] && echo on", asked.display());
     let rest = "args = ['{0}', '{1}']\nreads = ['', 'status']\ndefaults = { 0 = 'status', 1 = '' }";
     let definition = format!("script = '''#!/bin/sh\n{script}'''\n{rest}\nenv = {{ PASSWORD = '{{bmcpass}}' }}");
     std::fs::write(&file, definition).expect("our own directory");
-    sites[0].ok(&["action", "add", &file.to_string_lossy()]);
-    sites[0].ok(&["node", "define", "n1", "bmcpass=hush-1"]);
-    sites[0].ok(&["node", "define", "far", "bmcpass=hush-1", "collective.managercandidates=mgt[2-3]"]);
-    sites[0].ok(&["wait", "--managed", "--converged"]);
-    assert!(!sites[0].run(&["power", "n1"]).stderr.contains("STALE"));
+    members[0].ok(&["action", "add", &file.to_string_lossy()]);
+    members[0].ok(&["node", "define", "n1", "bmcpass=hush-1"]);
+    members[0].ok(&["node", "define", "far", "bmcpass=hush-1", "collective.managercandidates=mgt[2-3]"]);
+    members[0].ok(&["wait", "--managed", "--converged"]);
+    assert!(!members[0].run(&["power", "n1"]).stderr.contains("STALE"));
     std::fs::remove_file(&asked).expect("it was asked");
-    sites[1].kill();
-    sites[2].kill();
-    wait_until("both are missed", PATIENCE, || sites[0].ok(&["members"]).matches(" down ").count() == 2);
-    wait_until("quorum is lost", PATIENCE, || sites[0].run(&["quorum"]).code == 1);
+    members[1].kill();
+    members[2].kill();
+    wait_until("both are missed", PATIENCE, || members[0].ok(&["members"]).matches(" down ").count() == 2);
+    wait_until("quorum is lost", PATIENCE, || members[0].run(&["quorum"]).code == 1);
 
-    let looked = sites[0].run(&["power", "n1", "status"]);
+    let looked = members[0].run(&["power", "n1", "status"]);
     assert!(
         looked.code == 0 && looked.stdout == "n1: on\n" && looked.stderr.contains("! STALE: no quorum"),
         "{looked:?}"
     );
-    assert_eq!(sites[0].json(&["power", "n1"])["results"][0]["token"], "0.0.0");
+    assert_eq!(members[0].json(&["power", "n1"])["results"][0]["token"], "0.0.0");
     for change in [&["power", "n1", "off"][..], &["run", "n1", "power", "", "off"], &["identify", "n1"]] {
-        sites[0].refuses(change, 106);
+        members[0].refuses(change, 106);
     }
-    let far = sites[0].run(&["power", "far"]);
+    let far = members[0].run(&["power", "far"]);
     assert!(far.code == 106 && far.stderr.contains("run the command on mgt[2-3]"), "{far:?}");
     assert_eq!(std::fs::read_to_string(&asked).expect("it was asked"), "status\nstatus\n");
-    let log = sites[0].run(&["console", "n1", "--log"]);
+    let log = members[0].run(&["console", "n1", "--log"]);
     assert!(log.code == 0 && log.stderr.contains("STALE") && log.stderr.contains("mgt2 is unreachable"), "{log:?}");
 }
 
@@ -101,19 +101,19 @@ fn a_simulation_says_what_users_lose_with_the_votes_that_there_are() {
     if !programs.join("collective-sim").exists() {
         return test_support::skip("the simulator is not built; cargo test --workspace builds it");
     }
-    let sites = three();
-    sites[0].ok(&["node", "define", "n[1-3]"]);
-    let faults = sites[0].home().join("faults.toml");
+    let members = three();
+    members[0].ok(&["node", "define", "n[1-3]"]);
+    let faults = members[0].home().join("faults.toml");
     let text = "[workload]\nfor = \"10s\"\n[[fault]]\nat = \"2s\"\nfor = \"6s\"\nisolate = \"mgt3\"\n";
     std::fs::write(&faults, text).expect("our own directory");
-    let play = || sites[0].run(&["what-if", "--simulate", &faults.to_string_lossy()]);
+    let play = || members[0].run(&["what-if", "--simulate", &faults.to_string_lossy()]);
     let good = play();
     assert!(
         good.code == 0 && good.stdout.contains(" mgt3 cannot write\n") && !good.stdout.contains("seed"),
         "{good:?}"
     );
 
-    sites[0].ok(&["role", "mgt1", "nonvoting"]);
+    members[0].ok(&["role", "mgt1", "nonvoting"]);
     let bad = play();
     assert!(bad.code == 1 && bad.stdout.starts_with("from 2 s to "), "{bad:?}");
     assert!(bad.stdout.contains(" s no member can write or manage nodes; 3 nodes wait"), "{bad:?}");

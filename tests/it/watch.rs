@@ -66,9 +66,9 @@ pub(crate) struct Writer(Loop<Write>);
 
 impl Writer {
     /// Starts to write to a node. The attributes are called `custom.MEMBER-N`.
-    pub(crate) fn start(site: &TestMember, node: &str) -> Self {
-        let (name, node) = (site.name().to_owned(), node.to_owned());
-        let socket = site.socket();
+    pub(crate) fn start(member: &TestMember, node: &str) -> Self {
+        let (name, node) = (member.name().to_owned(), node.to_owned());
+        let socket = member.socket();
         Self(Loop::start(move |round| {
             let attribute = format!("custom.{name}-{round}");
             let asked = Instant::now();
@@ -116,9 +116,9 @@ struct Sample {
 
 impl ActingWatch {
     /// Starts to watch these members.
-    pub(crate) fn start(sites: &[&TestMember]) -> Self {
-        let watch = |site: &&TestMember| {
-            let (name, socket) = (site.name().to_owned(), site.socket());
+    pub(crate) fn start(members: &[&TestMember]) -> Self {
+        let watch = |member: &&TestMember| {
+            let (name, socket) = (member.name().to_owned(), member.socket());
             let me = name.clone();
             let poll = Loop::start(move |_| {
                 let asked = Instant::now();
@@ -130,7 +130,7 @@ impl ActingWatch {
             });
             (name, poll)
         };
-        Self(sites.iter().map(watch).collect())
+        Self(members.iter().map(watch).collect())
     }
 
     /// Stops the watch. Fails if two members acted for one node at the same time.
@@ -179,8 +179,8 @@ pub(crate) struct Runs(Loop<Output>);
 
 impl Runs {
     /// Starts to run an action on nodes.
-    pub(crate) fn start(site: &TestMember, nodes: &str, action: &str) -> Self {
-        let (socket, nodes, action) = (site.socket(), nodes.to_owned(), action.to_owned());
+    pub(crate) fn start(member: &TestMember, nodes: &str, action: &str) -> Self {
+        let (socket, nodes, action) = (member.socket(), nodes.to_owned(), action.to_owned());
         Self(Loop::start(move |_| {
             let mut client = crate::test_member::clean(crate::test_member::COLLECTIVE);
             let output = run(client.arg("-s").arg(&socket).args(["run", &nodes, &action, "--timeout", "3s"]));

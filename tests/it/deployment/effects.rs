@@ -55,8 +55,8 @@ fn example(name: &str, effect: Effect) -> String {
 
 /// Returns all that n1 would receive: its files, and what only its DHCP replies depend on.
 fn received(rack: &Rack) -> String {
-    let files = rack.site.json(&["os", "render", "compute/disk", "n1"])["files"].to_string();
-    let nodes = boot_nodes(&rack.site);
+    let files = rack.member.json(&["os", "render", "compute/disk", "n1"])["files"].to_string();
+    let nodes = boot_nodes(&rack.member);
     let buckets = nodes["buckets"].as_array().expect("a list");
     let mut all = buckets.iter().flat_map(|bucket| bucket["nodes"].as_array().expect("a list"));
     let node = all.find(|node| node["node"] == "n1").expect("it is defined");
@@ -66,21 +66,21 @@ fn received(rack: &Rack) -> String {
 
 /// Returns what a sync sends, without the certificate, which differs each time; nothing if it fails.
 fn synced(rack: &Rack) -> String {
-    let _ = fs::remove_file(rack.site.home().join("sent"));
-    rack.site.run(&["os", "sync", "n1"]);
-    let sent = fs::read_to_string(rack.site.home().join("sent")).unwrap_or_default();
-    let _ = fs::remove_file(rack.site.home().join("sent"));
+    let _ = fs::remove_file(rack.member.home().join("sent"));
+    rack.member.run(&["os", "sync", "n1"]);
+    let sent = fs::read_to_string(rack.member.home().join("sent")).unwrap_or_default();
+    let _ = fs::remove_file(rack.member.home().join("sent"));
     sent.lines().filter(|line| !line.starts_with("install_certificate '")).collect()
 }
 
 #[test]
 fn each_attribute_that_claims_to_reach_a_node_changes_what_it_receives() {
     let Some(rack) = Rack::start() else { return };
-    let site = &rack.site;
-    ok(site, &format!("attrib n1 {BASE}"));
-    ok(site, "attrib --group everything disk.scratch.device=sdc disk.scratch.mount=/scratch");
+    let member = &rack.member;
+    ok(member, &format!("attrib n1 {BASE}"));
+    ok(member, "attrib --group everything disk.scratch.device=sdc disk.scratch.mount=/scratch");
     rack.add_overlay("extra", &[("etc/extra", "x")]);
-    ok(site, "deploy n1 compute");
+    ok(member, "deploy n1 compute");
     assert!(rack.boot(1));
     let (plain, plain_sync) = (received(&rack), synced(&rack));
     assert!(plain == received(&rack) && plain_sync == synced(&rack), "without a change, nothing differs");
@@ -89,14 +89,14 @@ fn each_attribute_that_claims_to_reach_a_node_changes_what_it_receives() {
     let (secrets, others): (Vec<_>, Vec<_>) = reaching.partition(|it| is_sealed(it.name));
     for definition in others {
         let assignment = example(definition.name, definition.effect());
-        site.ok(&["attrib", "n1", &assignment]);
+        member.ok(&["attrib", "n1", &assignment]);
         assert_ne!(received(&rack), plain, "{assignment} changes nothing");
-        site.ok(&["attrib", "n1", "--clear", assignment.split('=').next().expect("a name")]);
+        member.ok(&["attrib", "n1", "--clear", assignment.split('=').next().expect("a name")]);
     }
     assert_eq!(received(&rack), plain);
     for definition in secrets {
         let before = synced(&rack);
-        site.ok(&["attrib", "n1", &example(definition.name, definition.effect())]);
+        member.ok(&["attrib", "n1", &example(definition.name, definition.effect())]);
         assert_ne!(synced(&rack), before, "{} changes nothing", definition.name);
     }
 }
@@ -104,16 +104,16 @@ fn each_attribute_that_claims_to_reach_a_node_changes_what_it_receives() {
 #[test]
 fn each_attribute_without_effect_changes_nothing_and_is_named() {
     let Some(rack) = Rack::start() else { return };
-    let site = &rack.site;
+    let member = &rack.member;
     let plain = received(&rack);
-    assert!(!site.run(&["deploy", "n1", "compute", "--prepare", "--dry-run"]).stderr.contains("! "));
+    assert!(!member.run(&["deploy", "n1", "compute", "--prepare", "--dry-run"]).stderr.contains("! "));
     let unused: Vec<_> = DEFINITIONS.iter().filter(|definition| definition.effect() == Effect::None).collect();
     let assignments: Vec<_> = unused.iter().map(|definition| example(definition.name, Effect::None)).collect();
-    ok(site, &format!("attrib n1 {}", assignments.join(" ")));
+    ok(member, &format!("attrib n1 {}", assignments.join(" ")));
     assert_eq!(received(&rack), plain);
-    let help = ok(site, "help attributes");
+    let help = ok(member, "help attributes");
     for command in ["node show n1", "os render compute n1", "deploy n1 compute --prepare"] {
-        let output = site.run(&command.split(' ').collect::<Vec<_>>());
+        let output = member.run(&command.split(' ').collect::<Vec<_>>());
         assert_eq!(output.code, 0, "{output:?}");
         for definition in &unused {
             assert!(output.stderr.contains(&format!("{}: it is stored, but", definition.name)), "{output:?}");
@@ -125,19 +125,19 @@ fn each_attribute_without_effect_changes_nothing_and_is_named() {
 #[test]
 fn no_disk_is_written_without_the_encryption_that_its_node_asks_for() {
     let Some(rack) = Rack::start() else { return };
-    let site = &rack.site;
-    ok(site, "deploy n2 compute --disk --prepare");
-    ok(site, "attrib n[1-2] deployment.encryptboot=tpm2");
+    let member = &rack.member;
+    ok(member, "deploy n2 compute --disk --prepare");
+    ok(member, "attrib n[1-2] deployment.encryptboot=tpm2");
     for line in ["deploy n1 compute --disk --prepare", "deploy n1 tiny --prepare"] {
-        assert!(refuses(site, line, 65).contains("would not encrypt"), "{line}");
+        assert!(refuses(member, line, 65).contains("would not encrypt"), "{line}");
     }
     wait_until("an armed node is not served", PATIENCE, || rack.service.boot(2).contains("would not encrypt"));
-    assert!(state(site, "n2").starts_with("failed"));
+    assert!(state(member, "n2").starts_with("failed"));
 
     let script = "#!ipxe\nINSTALLER luks={{ node.deployment.encryptboot }}\n";
-    site.ok(&["os", "add", &write_profile(site, "luks", "install", script)]);
-    ok(site, "attrib n1 net.routes=10.9.0.0/16");
-    let output = site.run(&["deploy", "n1", "luks", "--prepare"]);
+    member.ok(&["os", "add", &write_profile(member, "luks", "install", script)]);
+    ok(member, "attrib n1 net.routes=10.9.0.0/16");
+    let output = member.run(&["deploy", "n1", "luks", "--prepare"]);
     assert!(output.code == 0 && !output.stderr.contains("encryptboot"), "{output:?}");
     assert!(output.stderr.contains("net.routes: it has no effect, because no template"), "{output:?}");
     assert_eq!(rack.service.install(1), ["luks=tpm2"]);

@@ -97,7 +97,7 @@ impl Family {
             return test_support::skip("a node's root needs root and the package openssh-server");
         }
         let Some(rack) = Rack::start() else { return };
-        let (site, home) = (&rack.site, rack.site.home());
+        let (member, home) = (&rack.member, rack.member.home());
         self.write_root(&home.join("family"));
         for (path, text) in [
             ("etc/fstab", "files:/home /home nfs defaults 0 0\n"),
@@ -108,20 +108,20 @@ impl Family {
         }
         let dir = home.display();
         ok(
-            site,
+            member,
             &format!("os import family {dir}/family --overlay {dir}/overlay --busybox {dir}/root/usr/bin/busybox"),
         );
-        ok(site, "attrib n1 -c crypted.rootpassword");
+        ok(member, "attrib n1 -c crypted.rootpassword");
         rack.add_overlay(
             "users",
             &[("etc/passwd.append", "ann:x:900:900::/home/ann:/bin/sh"), ("etc/motd", "hello\n")],
         );
         rack.add_overlay("more", &[("etc/passwd.append", "bob:x:901:900::/:/bin/sh\r\n")]);
-        ok(site, "attrib n1 deployment.overlays=users,more ssh.trustnodes=n[1-2]");
-        ok(site, "deploy n1 family --disk");
+        ok(member, "attrib n1 deployment.overlays=users,more ssh.trustnodes=n[1-2]");
+        ok(member, "deploy n1 family --disk");
         let own = rack.begin_boot(1);
 
-        let files = &site.json(&["os", "show", "family"])["files"];
+        let files = &member.json(&["os", "show", "family"])["files"];
         let url = |name: &str| format!("/files/{}", files[name]["sha256"].as_str().expect("a hash"));
         assert_eq!(rack.service.get(1, &url("linux")).1, self.kernels[0]);
         rack.service.curl("127.0.0.101", &url("collective-rootfs"), &["-o", &format!("{dir}/rootfs")]);
@@ -151,7 +151,7 @@ impl Family {
         assert_eq!(rack.service.post(&format!("{own}/hostkey"), &host_key), 200);
         let answer = rack.service.curl("127.0.0.99", &format!("{own}/state"), &["--data-binary", "running"]);
         assert_eq!(answer.0, 200, "{answer:?}");
-        ok(site, "os sync n1");
+        ok(member, "os sync n1");
 
         let settings =
             inside("/usr/sbin/sshd -T -f $(ls /etc/ssh/sshd_config /usr/etc/ssh/sshd_config 2>/dev/null | head -n 1)");
@@ -162,23 +162,23 @@ impl Family {
             inside("cut -d: -f1 /etc/passwd /etc/shadow | grep -xE 'sshd|ann|bob' | xargs"),
             "sshd ann bob sshd ann bob\n"
         );
-        let preview = ok(site, "os sync n1 --dry-run");
+        let preview = ok(member, "os sync n1 --dry-run");
         assert!(preview.ends_with("n1: no changes\n"), "{preview}");
         rack.add_overlay(
             "more",
             &[("etc/passwd.append", "ann:x:902:900::/:/bin/sh"), ("etc/motd", "bye\n"), ("etc/new", "")],
         );
         inside("echo leaked >/etc/munge/munge.key");
-        let changes = ok(site, "os sync n1 --dry-run");
+        let changes = ok(member, "os sync n1 --dry-run");
         for line in ["changed: /etc/motd", "  +bye", "changed: /etc/munge/munge.key", "new: /etc/new", "  +ann:x:902"] {
             assert!(changes.contains(&format!("n1: {line}")), "{line}: {changes}");
         }
         assert!(!changes.contains("leaked") && inside("cat /etc/motd") == "hello\n", "{changes}");
-        ok(site, "os sync n1");
+        ok(member, "os sync n1");
         assert_eq!(inside("grep ^ann: /etc/passwd | cut -d: -f3"), "902\n");
         let certificate = "/etc/ssh/ssh_host_ed25519_key-cert.pub";
         let old = inside(&format!("cat {certificate}"));
-        ok(site, "run n1 os-sync certificate");
+        ok(member, "run n1 os-sync certificate");
         assert_ne!(inside(&format!("cat {certificate}")), old);
         assert!(inside(&format!("ssh-keygen -Lf {certificate}")).contains("Valid: from"));
         let mounts = inside("cut -d' ' -f1,2 /etc/fstab");

@@ -4,36 +4,36 @@ use super::*;
 
 #[test]
 fn node_show_says_why_a_node_cannot_boot_and_deploy_refuses_it() {
-    let (site, service) = one_member();
-    ok(&site, "attrib n2 net.ipv4_address=10.77.0.2");
-    let error = refuses(&site, "deploy n[1-2] tiny -p", 65);
+    let (member, service) = one_member();
+    ok(&member, "attrib n2 net.ipv4_address=10.77.0.2");
+    let error = refuses(&member, "deploy n[1-2] tiny -p", 65);
     assert!(error.contains("n2 cannot boot") && error.contains("10.77.0.2 is in no boot network"), "{error}");
-    ok(&site, "attrib n2 net.ipv4_address=127.0.0.255");
-    assert!(refuses(&site, "deploy n2 tiny -p", 65).contains("broadcast address of 127.0.0.0/24"));
-    ok(&site, "attrib n2 net.ipv4_address=127.0.0.102 net.hwaddr=ff:ff:ff:ff:ff:ff");
-    refuses(&site, "deploy n2 tiny -p", 65);
-    ok(&site, "attrib n3 deployment.secureboot=true");
-    assert!(refuses(&site, "deploy n3 tiny -p", 65).contains("boot.grub"));
-    assert_eq!(ok(&site, "deploy"), "");
+    ok(&member, "attrib n2 net.ipv4_address=127.0.0.255");
+    assert!(refuses(&member, "deploy n2 tiny -p", 65).contains("broadcast address of 127.0.0.0/24"));
+    ok(&member, "attrib n2 net.ipv4_address=127.0.0.102 net.hwaddr=ff:ff:ff:ff:ff:ff");
+    refuses(&member, "deploy n2 tiny -p", 65);
+    ok(&member, "attrib n3 deployment.secureboot=true");
+    assert!(refuses(&member, "deploy n3 tiny -p", 65).contains("boot.grub"));
+    assert_eq!(ok(&member, "deploy"), "");
 
-    ok(&site, "attrib n1 net.ib0.ipv4_address=10.9.0.1/16 net.data.vlan_id=7 net.data.ipv4_address=10.7.0.1");
+    ok(&member, "attrib n1 net.ib0.ipv4_address=10.9.0.1/16 net.data.vlan_id=7 net.data.ipv4_address=10.7.0.1");
     wait_until("n1 is known", PATIENCE, || service.boot(1).contains("nothing to boot"));
-    let shown = ok(&site, "node show n1");
+    let shown = ok(&member, "node show n1");
     for text in ["02:00:00:00:00:01", "10.9.0.1/16", "VLAN 7", "boot_dhcp is off", "n1 has nothing to boot"] {
         assert!(shown.contains(text), "{text}: {shown}");
     }
-    ok(&site, "attrib n4 -c net.hwaddr");
-    assert!(site.run(&["node", "show", "n4"]).stderr.contains("DHCP cannot recognize"));
-    let warnings = site.run(&["deploy", "n1,n4", "tiny", "--dry-run"]).stderr;
+    ok(&member, "attrib n4 -c net.hwaddr");
+    assert!(member.run(&["node", "show", "n4"]).stderr.contains("DHCP cannot recognize"));
+    let warnings = member.run(&["deploy", "n1,n4", "tiny", "--dry-run"]).stderr;
     assert!(warnings.contains("! n4: DHCP cannot recognize"), "{warnings}");
-    let warnings = site.run(&["deploy", "n4", "tiny", "--dry-run", "--media"]).stderr;
+    let warnings = member.run(&["deploy", "n4", "tiny", "--dry-run", "--media"]).stderr;
     assert!(!warnings.contains("DHCP cannot recognize"), "{warnings}");
 }
 
 #[test]
 fn a_change_that_ends_a_lease_warns() {
-    let (site, _service) = one_member();
-    let warns = |line: &str| site.run(&line.split(' ').collect::<Vec<_>>()).stderr.contains("ends a DHCP lease of n");
+    let (member, _service) = one_member();
+    let warns = |line: &str| member.run(&line.split(' ').collect::<Vec<_>>()).stderr.contains("ends a DHCP lease of n");
     assert!(!warns("attrib n1 net.ib0.ipv4_address=10.9.0.1") && !warns("attrib n1 net.ipv4_address=127.0.0.111"));
     assert!(warns("attrib n1 -c net.hwaddr") && !warns("attrib n1 -c net.ipv4_address"));
     wait_until("the boot networks are known", PATIENCE, || warns("attrib n2 net.ipv4_address=10.77.0.2 --dry-run"));
@@ -42,17 +42,17 @@ fn a_change_that_ends_a_lease_warns() {
 
 #[test]
 fn grub_gets_its_script_only_as_a_counted_start() {
-    let (site, service) = one_member();
-    let dir = write_profile(&site, "signed", "install", INSTALLER);
+    let (member, service) = one_member();
+    let dir = write_profile(&member, "signed", "install", INSTALLER);
     fs::write(format!("{dir}/boot.grub"), "INSTALLER {{ self_path }}\n").expect("our directory");
-    site.ok(&["os", "add", &dir]);
+    member.ok(&["os", "add", &dir]);
     let boot = || service.get(1, "/boot/grub/02:00:00:00:00:01").1;
     wait_until("n1 is known", PATIENCE, || boot().ends_with("nothing to boot from the network\nexit\n"));
-    ok(&site, "deploy n1 signed -p");
+    ok(&member, "deploy n1 signed -p");
     let script = boot();
     assert!(script.contains("set address=127.0.0.101\nset netmask=255.255.255.0\n"), "{script}");
     let own = script.split_whitespace().last().expect("a path");
-    assert_eq!(state(&site, "n1"), "installing ");
+    assert_eq!(state(&member, "n1"), "installing ");
     assert_eq!(service.get(1, &format!("{own}/boot.grub")).0, 403);
 }
 
@@ -68,7 +68,7 @@ fn https_serves_only_virtual_media() {
 
 #[test]
 fn a_temporary_address_is_reserved_for_one_machine() {
-    let (site, service) = one_member();
+    let (member, service) = one_member();
     service.wait_for_metric("collective_boot_full_pools 0");
     let lease = |last: u8, declined: bool| {
         let body = format!(
@@ -76,7 +76,7 @@ fn a_temporary_address_is_reserved_for_one_machine() {
         );
         let mut curl = clean("curl");
         curl.args(["-sf", "-H", "Content-Type: application/json", "-d", &body, "http://localhost/v1/requests"]);
-        run(curl.arg("--unix-socket").arg(site.socket())).code == 0
+        run(curl.arg("--unix-socket").arg(member.socket())).code == 0
     };
     assert_eq!([lease(1, false), lease(1, false), lease(2, false), lease(2, true)], [true, true, false, false]);
     assert_eq!([lease(1, true), lease(1, false)], [true, false], "something else uses a declined address");
@@ -84,18 +84,21 @@ fn a_temporary_address_is_reserved_for_one_machine() {
 
 #[test]
 fn adoption_keeps_every_nic_and_tells_sleds_and_switches_apart() {
-    let site = TestMember::on_loopback("mgt1");
+    let member = TestMember::on_loopback("mgt1");
     let uuid = "--uuid 4c4c4544-0042-3510-8052-b4c04f503701";
-    ok(&site, "node define n[1-2] net.data.switch=leaf net.data.switchport=swp{n1}");
-    ok(&site, "attrib n[1-2] net.bmc.switch=oob net.bmc.switchport=swp{n1}");
+    ok(&member, "node define n[1-2] net.data.switch=leaf net.data.switchport=swp{n1}");
+    ok(&member, "attrib n[1-2] net.bmc.switch=oob net.bmc.switchport=swp{n1}");
     for number in [1, 2] {
-        ok(&site, &format!("discover saw 52:54:00:00:00:0{number} --pxe {uuid} --switch leaf --port swp{number}:100"));
-        ok(&site, &format!("discover saw 52:54:00:00:03:0{number} --pxe"));
+        ok(
+            &member,
+            &format!("discover saw 52:54:00:00:00:0{number} --pxe {uuid} --switch leaf --port swp{number}:100"),
+        );
+        ok(&member, &format!("discover saw 52:54:00:00:03:0{number} --pxe"));
     }
-    ok(&site, "discover adopt");
-    assert_eq!(ok(&site, "discover").matches("(adopted)").count(), 2);
-    assert_eq!(site.attribute("n2", "net.data.hwaddr").as_deref(), Some("52:54:00:00:00:02"));
-    assert_eq!([site.attribute("n1", "net.bmc.hwaddr"), site.attribute("n1", "id.uuid")], [None, None]);
-    ok(&site, "discover adopt 52:54:00:00:03:01 52:54:00:00:03:02 --as n3");
-    assert_eq!(site.attribute("n3", "net.hwaddr").as_deref(), Some("52:54:00:00:03:01,52:54:00:00:03:02"));
+    ok(&member, "discover adopt");
+    assert_eq!(ok(&member, "discover").matches("(adopted)").count(), 2);
+    assert_eq!(member.attribute("n2", "net.data.hwaddr").as_deref(), Some("52:54:00:00:00:02"));
+    assert_eq!([member.attribute("n1", "net.bmc.hwaddr"), member.attribute("n1", "id.uuid")], [None, None]);
+    ok(&member, "discover adopt 52:54:00:00:03:01 52:54:00:00:03:02 --as n3");
+    assert_eq!(member.attribute("n3", "net.hwaddr").as_deref(), Some("52:54:00:00:03:01,52:54:00:00:03:02"));
 }

@@ -17,36 +17,36 @@ fn receives(rack: &Rack, node: u8, text: &str) -> bool {
 #[test]
 fn nodes_share_an_image_with_the_overlays_of_their_groups() {
     let Some(rack) = Rack::start() else { return };
-    let site = &rack.site;
-    ok(site, "group define gpu nodes=n2 custom.cpus=64 deployment.overlays=base,cuda");
-    ok(site, "attrib --group everything deployment.overlays=base");
-    assert!(site.refuses(&["deploy", "n1", "compute"], 65).contains("base, which is no overlay"));
+    let member = &rack.member;
+    ok(member, "group define gpu nodes=n2 custom.cpus=64 deployment.overlays=base,cuda");
+    ok(member, "attrib --group everything deployment.overlays=base");
+    assert!(member.refuses(&["deploy", "n1", "compute"], 65).contains("base, which is no overlay"));
     rack.add_overlay("base", &[("etc/role", "plain node"), ("etc/slurm.conf.j2", SLURM)]);
     rack.add_overlay("cuda", &[("etc/role", "node with GPUs")]);
-    ok(site, "deploy n[1-2] compute");
+    ok(member, "deploy n[1-2] compute");
     assert!(receives(&rack, 1, "plain node") && receives(&rack, 2, "node with GPUs"));
     let slurm =
         "NodeName=n1 CPUs=1\nNodeName=n2 CPUs=64\nNodeName=n3 CPUs=1\nNodeName=n4 CPUs=1\nPartitionName=gpu Nodes=n2\n";
-    assert_eq!(ok(site, "os render compute n1 /etc/slurm.conf"), slurm);
+    assert_eq!(ok(member, "os render compute n1 /etc/slurm.conf"), slurm);
     assert!(receives(&rack, 1, slurm));
 
     // Its versions are its own.
-    let image = site.json(&["os", "show", "compute"])["versions"].as_array().map(Vec::len);
+    let image = member.json(&["os", "show", "compute"])["versions"].as_array().map(Vec::len);
     rack.add_overlay("cuda", &[("etc/role", "a newer driver")]);
     assert!(receives(&rack, 2, "a newer driver"));
-    ok(site, "os rollback cuda");
+    ok(member, "os rollback cuda");
     assert!(receives(&rack, 2, "node with GPUs"));
-    assert_eq!(site.json(&["os", "show", "compute"])["versions"].as_array().map(Vec::len), image);
-    site.refuses(&["os", "remove", "cuda"], 107);
-    site.refuses(&["deploy", "n1", "cuda"], 64);
+    assert_eq!(member.json(&["os", "show", "compute"])["versions"].as_array().map(Vec::len), image);
+    member.refuses(&["os", "remove", "cuda"], 107);
+    member.refuses(&["deploy", "n1", "cuda"], 64);
 }
 
 #[test]
 fn a_named_overlay_is_refused_unless_it_fits_its_nodes() {
     let Some(rack) = Rack::start() else { return };
-    let site = &rack.site;
+    let member = &rack.member;
     rack.add_overlay("base", &[("etc/role", "plain")]);
-    ok(site, "attrib n1 deployment.overlays=base deployment.profile=compute");
+    ok(member, "attrib n1 deployment.overlays=base deployment.profile=compute");
     for (file, text, cause) in [
         ("a.j2", "{{ node.custom.missing }}", "undefined"),
         ("hosts.ww", "{{ .Id }}", "Warewulf"),
@@ -56,23 +56,26 @@ fn a_named_overlay_is_refused_unless_it_fits_its_nodes() {
         fs::write(dir.path().join("kept"), "")
             .and_then(|()| fs::write(dir.path().join(file), text))
             .expect("our files");
-        assert!(site.refuses(&["os", "overlay", "base", &dir.path().to_string_lossy()], 65).contains(cause), "{file}");
+        assert!(
+            member.refuses(&["os", "overlay", "base", &dir.path().to_string_lossy()], 65).contains(cause),
+            "{file}"
+        );
     }
-    assert_eq!(ok(site, "os render compute n1 /etc/role"), "plain");
+    assert_eq!(ok(member, "os render compute n1 /etc/role"), "plain");
 }
 
 #[test]
 fn a_wipe_respects_the_lock_and_records_the_serial_numbers() {
     let Some(rack) = Rack::start() else { return };
-    let (site, home) = (&rack.site, rack.site.home().display());
-    assert!(site.refuses(&["deploy", "n1", "compute", "--wipe"], 65).contains("blkdiscard"));
-    fs::write(site.home().join("root/usr/sbin/blkdiscard"), "").expect("our directory");
-    ok(site, &format!("os import compute {home}/root --busybox {home}/root/usr/bin/busybox"));
-    ok(site, "attrib n1 deployment.lock=locked deployment.profile=compute/disk");
-    site.refuses(&["deploy", "n1", "compute", "--wipe"], 107);
-    ok(site, "attrib n1 deployment.lock=unlocked");
-    assert!(ok(site, "deploy n1 compute --wipe --dry-run").contains("erases all local disks of n1"));
-    ok(site, "deploy n1 compute --wipe");
+    let (member, home) = (&rack.member, rack.member.home().display());
+    assert!(member.refuses(&["deploy", "n1", "compute", "--wipe"], 65).contains("blkdiscard"));
+    fs::write(member.home().join("root/usr/sbin/blkdiscard"), "").expect("our directory");
+    ok(member, &format!("os import compute {home}/root --busybox {home}/root/usr/bin/busybox"));
+    ok(member, "attrib n1 deployment.lock=locked deployment.profile=compute/disk");
+    member.refuses(&["deploy", "n1", "compute", "--wipe"], 107);
+    ok(member, "attrib n1 deployment.lock=unlocked");
+    assert!(ok(member, "deploy n1 compute --wipe --dry-run").contains("erases all local disks of n1"));
+    ok(member, "deploy n1 compute --wipe");
     let script = wait_for("the wipe is served", PATIENCE, || {
         Some(rack.service.boot(1)).filter(|script| script.contains("collective.target=wipe"))
     });
@@ -80,17 +83,17 @@ fn a_wipe_respects_the_lock_and_records_the_serial_numbers() {
     for report in ["erased /dev/sda, serial number WX41, by secure discard", "done"] {
         assert_eq!(rack.service.post(&format!("{own}/state"), report), 200);
     }
-    assert_eq!(phase(site, "n1"), "done");
-    assert!(!ok(site, "attrib n1 deployment.profile").contains("compute"));
-    wait_until("the log has the disk", PATIENCE, || ok(site, "log n1 -o json").contains("serial number WX41"));
+    assert_eq!(phase(member, "n1"), "done");
+    assert!(!ok(member, "attrib n1 deployment.profile").contains("compute"));
+    wait_until("the log has the disk", PATIENCE, || ok(member, "log n1 -o json").contains("serial number WX41"));
     assert!(!rack.service.boot(1).contains("collective.target"), "a disk is not erased twice");
 }
 
 #[test]
 fn kernel_arguments_are_no_commands_of_ipxe() {
     let Some(rack) = Rack::start() else { return };
-    rack.site.ok(&["attrib", "n1", "custom.kernelargs=memmap=64K$0x18 && shell #x"]);
-    let rendered = rack.site.run(&["os", "render", "compute", "n1", "boot.ipxe"]);
+    rack.member.ok(&["attrib", "n1", "custom.kernelargs=memmap=64K$0x18 && shell #x"]);
+    let rendered = rack.member.run(&["os", "render", "compute", "n1", "boot.ipxe"]);
     assert!(rendered.stdout.contains(" memmap=64K$0x18 shell && initrd"), "{rendered:?}");
     assert!(rendered.stderr.contains("&& has no effect"), "{rendered:?}");
 }
@@ -98,17 +101,17 @@ fn kernel_arguments_are_no_commands_of_ipxe() {
 #[test]
 fn an_administrator_logs_in_with_a_short_lived_certificate_and_the_reported_host_key() {
     let Some(rack) = Rack::start() else { return };
-    let site = &rack.site;
-    assert!(refuses(site, "ssh n1", 105).contains("no host key"));
-    ok(site, "deploy n1 compute");
+    let member = &rack.member;
+    assert!(refuses(member, "ssh n1", 105).contains("no host key"));
+    ok(member, "deploy n1 compute");
     let host_key = rack.new_host_key();
     assert!(rack.finish_boot(&rack.begin_boot(1), &host_key));
-    let bin = site.home().join("own");
+    let bin = member.home().join("own");
     fs::create_dir(&bin).expect("our directory");
     let show = r#"for word; do case $word in UserKnown*) cat "${word#*=}" ;; IdentityFile*) cat "${word#*=}-cert.pub" ;; esac; done"#;
     script(&bin.join("ssh"), &format!("{show}; echo \"$*\"; exit 7"));
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap_or_default());
-    let answer = run(site.client().env("PATH", path).args(["ssh", "n1", "uptime"]));
+    let answer = run(member.client().env("PATH", path).args(["ssh", "n1", "uptime"]));
     let key = host_key.split(' ').nth(1).expect("a key");
     assert!(answer.code == 7 && answer.stdout.contains(key) && answer.stdout.contains("-cert-v01"), "{answer:?}");
     assert!(answer.stdout.contains("HostName=127.0.0.101") && answer.stdout.ends_with("n1 uptime\n"), "{answer:?}");
@@ -125,8 +128,8 @@ fn disks_that_cannot_hold_the_system_are_refused_before_the_boot() {
             "disk.x.device names a disk that the system fills",
         ),
     ] {
-        ok(&rack.site, &format!("attrib n1 {attributes}"));
-        assert!(refuses(&rack.site, "deploy n1 compute --disk", 65).contains(cause), "{attributes}");
+        ok(&rack.member, &format!("attrib n1 {attributes}"));
+        assert!(refuses(&rack.member, "deploy n1 compute --disk", 65).contains(cause), "{attributes}");
     }
 }
 
@@ -142,14 +145,14 @@ nodes:
 #[test]
 fn a_rack_moves_from_warewulf_and_back_as_the_guide_says() {
     let Some(rack) = Rack::start() else { return };
-    let (site, home) = (&rack.site, rack.site.home());
-    let block = |heading| block_of_guide(site, "docs/how-to/warewulf.md", heading);
+    let (member, home) = (&rack.member, rack.member.home());
+    let block = |heading| block_of_guide(member, "docs/how-to/warewulf.md", heading);
     fs::write(home.join("nodes.conf"), WAREWULF_NODES).expect("our directory");
     test_support::write_root_file_system(&home.join("rootfs"));
     fs::create_dir_all(home.join("overlays/slurm/rootfs/etc")).expect("our directory");
     fs::write(home.join("overlays/slurm/rootfs/etc/role.j2"), "{{ node.name }} computes").expect("our directory");
     run(&mut block("Import the inventory and the image")).good();
-    assert_eq!(site.attribute("n1", "net.ipv4_method").as_deref(), Some("firmwarenone"));
+    assert_eq!(member.attribute("n1", "net.ipv4_method").as_deref(), Some("firmwarenone"));
     assert!(run(&mut block("Convert the overlays")).good().contains("n1 computes"));
 
     let mut deploy = Process(block("Move a rack").stdout(Stdio::null()).spawn().expect("a shell"));
@@ -158,19 +161,19 @@ fn a_rack_moves_from_warewulf_and_back_as_the_guide_says() {
     assert!(wait_for("the canary has succeeded", PATIENCE, || deploy.0.try_wait().expect("our own child")).success());
 
     run(&mut block("Go back")).good();
-    assert_eq!(site.attribute("n1", "net.ipv4_method").as_deref(), Some("firmwarenone"));
+    assert_eq!(member.attribute("n1", "net.ipv4_method").as_deref(), Some("firmwarenone"));
     wait_until("the image is not served", PATIENCE, || !rack.service.boot(1).contains("collective.self"));
 }
 
 #[test]
 fn the_guide_gives_a_group_its_overlays() {
     let Some(rack) = Rack::start() else { return };
-    ok(&rack.site, "group define gpu nodes=n2");
+    ok(&rack.member, "group define gpu nodes=n2");
     rack.add_overlay("cuda", &[("etc/driver", "nvidia")]);
-    fs::create_dir(rack.site.home().join("slurm-files")).expect("our directory");
-    fs::write(rack.site.home().join("slurm-files/nodes.j2"), "{{ groups.gpu | join }} has GPUs")
+    fs::create_dir(rack.member.home().join("slurm-files")).expect("our directory");
+    fs::write(rack.member.home().join("slurm-files/nodes.j2"), "{{ groups.gpu | join }} has GPUs")
         .expect("our directory");
-    run(&mut block_of_guide(&rack.site, "docs/how-to/images.md", "Give groups their own files")).good();
-    let rendered = ok(&rack.site, "os render compute n2");
+    run(&mut block_of_guide(&rack.member, "docs/how-to/images.md", "Give groups their own files")).good();
+    let rendered = ok(&rack.member, "os render compute n2");
     assert!(rendered.contains("n2 has GPUs") && rendered.contains("nvidia"), "{rendered}");
 }

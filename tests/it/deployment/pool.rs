@@ -58,11 +58,11 @@ fn the_pool_offers_no_address_that_is_known_or_in_use() {
     let network = "ip link set lo up; ip link add lan type veth peer name far; ip link set lan up; ip link set far up
         for last in 1 2 203; do ip address add 10.0.0.$last/24 dev lan; done";
     run(clean("sh").args(["-ec", network])).good();
-    let site = Plan::new("mgt1").wan().start();
-    ok(&site, "node define n1 net.hwaddr=02:00:00:00:00:01 net.ipv4_address=10.0.0.11");
-    ok(&site, "attrib n1 bmc=10.0.0.200 net.ipv4_gateway=10.0.0.201 dns.servers=10.0.0.202");
-    let mut serve = site.client();
-    serve.args(["os", "serve", "--state-dir"]).arg(site.home().join("boot"));
+    let member = Plan::new("mgt1").wan().start();
+    ok(&member, "node define n1 net.hwaddr=02:00:00:00:00:01 net.ipv4_address=10.0.0.11");
+    ok(&member, "attrib n1 bmc=10.0.0.200 net.ipv4_gateway=10.0.0.201 dns.servers=10.0.0.202");
+    let mut serve = member.client();
+    serve.args(["os", "serve", "--state-dir"]).arg(member.home().join("boot"));
     serve.env("COLLECTIVE_BOOT", "10.0.0.0/24").env("COLLECTIVE_BOOT_POOL", "10.0.0.200-10.0.0.210");
     let _service = Process(serve.stderr(Stdio::null()).spawn().expect("it starts"));
     let relay = Relay::new();
@@ -77,16 +77,16 @@ fn the_pool_offers_no_address_that_is_known_or_in_use() {
     relay.send(10, REQUEST, &[50, 4, 10, 0, 0, 99]);
     assert_eq!(relay.offer(7, &[], 10), 204);
 
-    ok(&site, "node define n2 bmc=10.0.0.204");
+    ok(&member, "node define n2 bmc=10.0.0.204");
     wait_until("the machine has lost the BMC's address", PATIENCE, || relay.offer(7, &[], 9) == 206);
 
     // The firmware of n1 says that it is ARM64, by the option 93.
-    test_support::write_root_file_system(&site.home().join("root"));
-    let root = site.home().join("root").display().to_string();
-    site.ok(&["os", "import", "compute", &root, "--busybox", &format!("{root}/usr/bin/busybox")]);
-    ok(&site, "deploy n1 compute --prepare");
+    test_support::write_root_file_system(&member.home().join("root"));
+    let root = member.home().join("root").display().to_string();
+    member.ok(&["os", "import", "compute", &root, "--busybox", &format!("{root}/usr/bin/busybox")]);
+    ok(&member, "deploy n1 compute --prepare");
     assert_eq!(relay.offer(1, &[93, 2, 0, 11], 9), 11);
-    assert!(refuses(&site, "deploy n1 compute --prepare", 65).contains("not the architecture of n1"));
+    assert!(refuses(&member, "deploy n1 compute --prepare", 65).contains("not the architecture of n1"));
     run(clean("ip").args(["address", "add", "10.0.0.11/24", "dev", "lan"])).good();
     let mut curl = clean("curl");
     curl.args(["-sS", "--noproxy", "*", "--interface", "10.0.0.11", "http://10.0.0.1:7463/boot?mac=02-00-00-00-00-01"]);

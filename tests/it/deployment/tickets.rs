@@ -4,26 +4,26 @@ use super::*;
 
 #[test]
 fn only_a_get_request_from_the_node_itself_starts_its_installer() {
-    let (site, service) = one_member();
-    ok(&site, "attrib n3 net.ipv4_method=dhcp");
-    ok(&site, "deploy n[1-4] tiny -p");
+    let (member, service) = one_member();
+    ok(&member, "attrib n3 net.ipv4_method=dhcp");
+    ok(&member, "deploy n[1-4] tiny -p");
     let path = |node: u8| format!("/boot?mac=02-00-00-00-00-0{node}");
     assert_eq!(service.curl("127.0.0.101", &path(1), &["--head"]).0, 404);
     for (from, node) in [("127.0.0.109", 1), ("127.0.0.101", 9), ("127.0.0.101", 2), ("127.0.1.103", 3)] {
         assert!(!service.curl(from, &path(node), &[]).1.contains("INSTALLER"), "{from} as n{node}");
     }
-    assert_eq!(["n1", "n2", "n3"].map(|node| state(&site, node)), ["waiting "; 3]);
+    assert_eq!(["n1", "n2", "n3"].map(|node| state(&member, node)), ["waiting "; 3]);
 
     // The machine may be the other node.
-    ok(&site, "node define x9 net.hwaddr=02:00:00:00:00:04");
+    ok(&member, "node define x9 net.hwaddr=02:00:00:00:00:04");
     service.serves_no_installer(4);
-    assert!(state(&site, "n4").starts_with("failed n4 and x9 both have"));
+    assert!(state(&member, "n4").starts_with("failed n4 and x9 both have"));
 }
 
 #[test]
 fn a_ticket_opens_the_templates_and_reports_of_its_own_installation_until_that_ends() {
-    let (site, service) = one_member();
-    ok(&site, "deploy n[1-2] tiny -p");
+    let (member, service) = one_member();
+    ok(&member, "deploy n[1-2] tiny -p");
     let [first, own, other] = [1, 1, 2].map(|node| service.install(node).remove(0));
     assert_ne!(first, own, "each start has its own ticket");
     let forged = format!("{}{}", &own[..own.len() - 32], &other[other.len() - 32..]);
@@ -40,11 +40,11 @@ fn a_ticket_opens_the_templates_and_reports_of_its_own_installation_until_that_e
     assert_eq!(service.curl("127.0.1.101", &report, &["--data-binary", "done"]).0, 403);
 
     assert_eq!(service.post(&report, "done partitioning"), 200);
-    assert_eq!(state(&site, "n1"), "installing done partitioning");
+    assert_eq!(state(&member, "n1"), "installing done partitioning");
     assert_eq!(service.post(&report, "done"), 200);
     assert_eq!([service.get(1, &answers).0, service.get(1, &format!("{first}/answers")).0], [403; 2]);
-    assert_eq!(state(&site, "n2"), "installing ");
-    ok(&site, "deploy n2 --cancel");
+    assert_eq!(state(&member, "n2"), "installing ");
+    ok(&member, "deploy n2 --cancel");
     assert_eq!(
         [service.get(2, &format!("{other}/answers")).0, service.post(&format!("{other}/state"), "done")],
         [403; 2]

@@ -7,12 +7,12 @@ use crate::lab::Lab;
 use crate::test_member::{PATIENCE, TestMember, settle, three, wait_until};
 
 /// Races for one machine while `disturb` runs. Returns the nodes whose adoption was acknowledged.
-fn race(sites: &[TestMember; 3], round: u32, disturb: impl FnOnce()) -> Vec<String> {
+fn race(members: &[TestMember; 3], round: u32, disturb: impl FnOnce()) -> Vec<String> {
     thread::scope(|scope| {
-        let attempts = sites.each_ref().map(|site| {
+        let attempts = members.each_ref().map(|member| {
             scope.spawn(move || {
-                let node = format!("{}-n{round}", site.name());
-                (site.run(&["discover", "adopt", &mac(round), "--as", &node]).code == 0).then_some(node)
+                let node = format!("{}-n{round}", member.name());
+                (member.run(&["discover", "adopt", &mac(round), "--as", &node]).code == 0).then_some(node)
             })
         });
         disturb();
@@ -21,21 +21,21 @@ fn race(sites: &[TestMember; 3], round: u32, disturb: impl FnOnce()) -> Vec<Stri
 }
 
 /// Returns the nodes that have the MAC address of a round.
-fn holders(site: &TestMember, round: u32) -> Vec<String> {
-    let found = site.ok(&["attrib", "everything", "net.hwaddr"]);
+fn holders(member: &TestMember, round: u32) -> Vec<String> {
+    let found = member.ok(&["attrib", "everything", "net.hwaddr"]);
     let lines = found.lines().filter(|line| line.ends_with(&mac(round)));
     lines.filter_map(|line| Some(line.split_once(':')?.0.to_owned())).collect()
 }
 
 #[test]
 fn exactly_one_of_three_adoptions_wins() {
-    let sites = three();
+    let members = three();
     for round in 1..=50 {
-        sites.iter().for_each(|site| saw(site, round, ""));
-        let winners = race(&sites, round, || ());
+        members.iter().for_each(|member| saw(member, round, ""));
+        let winners = race(&members, round, || ());
         assert_eq!(winners.len(), 1, "round {round}: {winners:?}");
         // A majority has the adoption, which need not include this member.
-        let reader = &sites[round as usize % 3];
+        let reader = &members[round as usize % 3];
         reader.ok(&["wait", "--converged"]);
         assert_eq!(holders(reader, round), winners);
     }
@@ -44,21 +44,21 @@ fn exactly_one_of_three_adoptions_wins() {
 /// Isolates each member in turn, alternately before and during the race.
 fn race_with_partitions(rounds: u32) {
     let Some(lab) = Lab::build(3) else { return };
-    let sites = lab.three();
+    let members = lab.three();
     for round in 1..=rounds {
-        sites.iter().for_each(|site| saw(site, round, ""));
+        members.iter().for_each(|member| saw(member, round, ""));
         let isolated = round as usize % 3 + 1;
         if round % 2 == 0 {
             lab.isolate(isolated);
         }
-        let winners = race(&sites, round, || lab.isolate(isolated));
+        let winners = race(&members, round, || lab.isolate(isolated));
         lab.heal();
-        settle(&sites.each_ref());
+        settle(&members.each_ref());
         wait_until("all members agree", PATIENCE, || {
-            sites.iter().all(|site| site.run(&["wait", "--converged"]).code == 0)
+            members.iter().all(|member| member.run(&["wait", "--converged"]).code == 0)
         });
-        for site in &sites {
-            let holders = holders(site, round);
+        for member in &members {
+            let holders = holders(member, round);
             assert_eq!(holders.len(), 1, "round {round}: {holders:?}; acknowledged: {winners:?}");
             assert!(winners.iter().all(|winner| holders.contains(winner)), "round {round}: {winners:?}, {holders:?}");
         }

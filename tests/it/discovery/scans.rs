@@ -40,8 +40,8 @@ fn dell(serial: &str, number: u32) -> String {
     json!({ "RedfishVersion": "1.6.0", "Oem": oem }).to_string()
 }
 
-fn password(site: &TestMember, node: &str) -> String {
-    let found = site.json(&["attrib", node, "bmcpass", "--reveal"]);
+fn password(member: &TestMember, node: &str) -> String {
+    let found = member.json(&["attrib", node, "bmcpass", "--reveal"]);
     found["nodes"][0]["attributes"]["secret.hardwaremanagementpassword"]["value"].as_str().expect("set").to_owned()
 }
 
@@ -50,7 +50,7 @@ fn a_scan_finds_bmcs_without_credentials_and_counts_malformed_responses() {
     if is_missing("ipmi_sim") || !is_isolated() {
         return;
     }
-    let (site, _ipmi) = (start(), Simulator::on_standard_port());
+    let (member, _ipmi) = (start(), Simulator::on_standard_port());
     let bmcs = [redfish("127.0.0.2", dell("AB12CD3", 2)), redfish("127.0.0.3", dell("AB12CD4", 3))];
     let _broken = redfish("127.0.0.4", "{\"Redfish".to_owned());
     let noise = UdpSocket::bind("127.0.0.5:623").expect("a free port");
@@ -59,10 +59,10 @@ fn a_scan_finds_bmcs_without_credentials_and_counts_malformed_responses() {
             let _ = noise.send_to(b"\x06\x00\xff", sender);
         }
     });
-    site.ok(&words("node define n2 id.serial=AB12CD3 bmcuser=admin bmcpass=hush-2"));
-    site.ok(&words(&format!("node define n3 net.bmc.hwaddr={} bmcuser=admin bmcpass=hush-3", mac(3))));
+    member.ok(&words("node define n2 id.serial=AB12CD3 bmcuser=admin bmcpass=hush-2"));
+    member.ok(&words(&format!("node define n3 net.bmc.hwaddr={} bmcuser=admin bmcpass=hush-3", mac(3))));
 
-    let scan = site.run(&words("discover scan 127.0.0.0/29"));
+    let scan = member.run(&words("discover scan 127.0.0.0/29"));
     assert!(scan.stderr.contains("skipped: 2 malformed responses"), "{scan:?}");
     assert_eq!(
         rows(&scan.good()),
@@ -72,15 +72,15 @@ fn a_scan_finds_bmcs_without_credentials_and_counts_malformed_responses() {
             "127.0.0.3 52:54:00:00:00:03 Redfish mgt1 - n3 (by MAC)",
         ]
     );
-    site.ok(&words("discover adopt --no-inventory"));
-    assert_eq!(site.attribute("n2", "hardwaremanagement.manager").as_deref(), Some("127.0.0.2"));
-    assert_eq!(site.attribute("n2", "hardwaremanagement.method").as_deref(), Some("redfish"));
-    assert_eq!(site.attribute("n3", "pubkeys.tls_hardwaremanager").as_ref(), Some(&bmcs[1].pin));
+    member.ok(&words("discover adopt --no-inventory"));
+    assert_eq!(member.attribute("n2", "hardwaremanagement.manager").as_deref(), Some("127.0.0.2"));
+    assert_eq!(member.attribute("n2", "hardwaremanagement.method").as_deref(), Some("redfish"));
+    assert_eq!(member.attribute("n3", "pubkeys.tls_hardwaremanager").as_ref(), Some(&bmcs[1].pin));
     assert_eq!(
         bmcs[0].requests_with(""),
         ["GET /redfish/v1/ HTTP/1.1\r\nHost: 127.0.0.2:443\r\nAccept: application/json\r\nConnection: close\r\n\r\n"]
     );
-    assert!(site.run(&words("discover scan 127.0.0.0/19")).stderr.replace(',', "").contains("4096"));
+    assert!(member.run(&words("discover scan 127.0.0.0/19")).stderr.replace(',', "").contains("4096"));
 }
 
 #[test]
@@ -88,18 +88,18 @@ fn adoption_changes_the_password_only_after_a_successful_login() {
     if is_missing("ipmi_sim") || !is_isolated() {
         return;
     }
-    let (site, ipmi) = (start(), Simulator::on_standard_port());
+    let (member, ipmi) = (start(), Simulator::on_standard_port());
     let locked = redfish("127.0.0.2", dell("AB12CD3", 2));
-    site.ok(&words(&format!("node define n1 bmcuser=admin bmcpass={PASSWORD}")));
-    site.ok(&words("node define n2 id.serial=AB12CD3 bmcuser=admin bmcpass=hush-wrong"));
-    site.ok(&words("discover scan 127.0.0.0/29"));
+    member.ok(&words(&format!("node define n1 bmcuser=admin bmcpass={PASSWORD}")));
+    member.ok(&words("node define n2 id.serial=AB12CD3 bmcuser=admin bmcpass=hush-wrong"));
+    member.ok(&words("discover scan 127.0.0.0/29"));
 
-    site.ok(&words("discover adopt 127.0.0.1 --as n1 --new-password --dry-run"));
+    member.ok(&words("discover adopt 127.0.0.1 --as n1 --new-password --dry-run"));
     assert!(ipmi.accepts(PASSWORD));
-    site.ok(&words("discover adopt 127.0.0.1 --as n1 --new-password"));
-    assert!(ipmi.accepts(&password(&site, "n1")) && !ipmi.accepts(PASSWORD));
+    member.ok(&words("discover adopt 127.0.0.1 --as n1 --new-password"));
+    assert!(ipmi.accepts(&password(&member, "n1")) && !ipmi.accepts(PASSWORD));
 
-    let refused = site.run(&words("discover adopt --new-password"));
+    let refused = member.run(&words("discover adopt --new-password"));
     assert!(refused.code == 1 && refused.stderr.contains("the BMC password of n2 is unchanged"), "{refused:?}");
     // One login tries basic authentication, and then a session.
     assert_eq!(["Authorization", "hush-wrong"].map(|text| locked.requests_with(text).len()), [1, 1]);

@@ -12,7 +12,7 @@ use crate::actions::script;
 use crate::test_member::{COLLECTIVE, PATIENCE, Plan, TestMember, assemble, clean, run, wait_until};
 
 pub(super) struct Testbed {
-    sites: Vec<TestMember>,
+    members: Vec<TestMember>,
     /// The UDP address of each member.
     addresses: Vec<String>,
     _bmcs: Bmcs,
@@ -33,27 +33,30 @@ impl Testbed {
             Some(2 | 3) => 3,
             _ => 1,
         };
-        let mut sites = Vec::new();
+        let mut members = Vec::new();
         for number in 1..=count {
-            let mut site = Plan::new(&format!("mgt{number}")).lan().prepare();
-            symlink(&bin, site.home().join("bin")).expect("a fresh directory");
-            std::fs::write(site.home().join("collective.toml"), "").expect("a fresh directory");
-            site.start();
-            sites.push(site);
+            let mut member = Plan::new(&format!("mgt{number}")).lan().prepare();
+            symlink(&bin, member.home().join("bin")).expect("a fresh directory");
+            std::fs::write(member.home().join("collective.toml"), "").expect("a fresh directory");
+            member.start();
+            members.push(member);
         }
-        assemble(&sites[..count.min(3)]);
-        define_rack(&sites[0], count > 1);
-        let addresses = sites.iter().map(TestMember::address).collect();
-        Self { sites, addresses, _bmcs: bmcs, directory }
+        assemble(&members[..count.min(3)]);
+        define_rack(&members[0], count > 1);
+        let addresses = members.iter().map(TestMember::address).collect();
+        Self { members, addresses, _bmcs: bmcs, directory }
     }
 
     /// Creates a file that a guide shows. A file in `/etc/collective` is created on every member.
     pub(super) fn create(&self, path: &str, text: &str) {
-        for site in &self.sites {
-            let path = self.directory.path().join(self.localize(site, path));
-            assert!(path.starts_with(site.home()) || path.starts_with(&self.directory), "{path:?} is outside the test");
+        for member in &self.members {
+            let path = self.directory.path().join(self.localize(member, path));
+            assert!(
+                path.starts_with(member.home()) || path.starts_with(&self.directory),
+                "{path:?} is outside the test"
+            );
             std::fs::create_dir_all(path.parent().expect("a directory")).expect("our own directory");
-            let text = self.localize(site, text);
+            let text = self.localize(member, text);
             match text.strip_prefix("#!/bin/sh\n") {
                 Some(commands) => script(&path, commands),
                 None => std::fs::write(&path, text).expect("our own directory"),
@@ -65,20 +68,20 @@ impl Testbed {
     ///
     /// On a terminal, confirmations are answered with `y`, and password prompts with the password of the BMCs.
     pub(super) fn run(&mut self, member: &str, command: &str, on_terminal: bool) -> (i32, String) {
-        let index = self.sites.iter().position(|site| site.name() == member).expect("a member from mgt1 to mgt4");
+        let index = self.members.iter().position(|server| server.name() == member).expect("a member from mgt1 to mgt4");
         if let Some(verb) = command.strip_prefix("systemctl ") {
-            return (systemctl(&mut self.sites[index], verb), String::new());
+            return (systemctl(&mut self.members[index], verb), String::new());
         }
-        let site = &self.sites[index];
-        let command = self.localize(site, command);
+        let server = &self.members[index];
+        let command = self.localize(server, command);
         let mut shell = clean(if on_terminal { "script" } else { "sh" });
         let path = std::env::var("PATH").unwrap_or_default();
         shell
             .current_dir(&self.directory)
             .env("PATH", format!("{}/bin:{path}", self.directory.path().display()))
-            .env("COLLECTIVE_SOCKET", site.socket())
-            .env("COLLECTIVE_STATE_DIR", site.state_dir())
-            .env("COLLECTIVE_CONFIG", site.home().join("collective.toml"))
+            .env("COLLECTIVE_SOCKET", server.socket())
+            .env("COLLECTIVE_STATE_DIR", server.state_dir())
+            .env("COLLECTIVE_CONFIG", server.home().join("collective.toml"))
             .envs([("NO_COLOR", "1"), ("TZ", "UTC"), ("SHELL", "/bin/sh")]);
         let (code, mut output) = if on_terminal {
             answer_prompts(shell.args(["-qec", &command, "/dev/null"]))
@@ -87,7 +90,7 @@ impl Testbed {
             let output = run(shell.args(["-c", &format!("echo | {{ {command}\n}} 2>&1")]));
             (output.code, output.stdout)
         };
-        for (shown, actual) in self.translations(site) {
+        for (shown, actual) in self.translations(server) {
             output = output.replace(&actual, &shown);
         }
         // Whether a command reports that it is waiting depends on the load.
@@ -97,15 +100,15 @@ impl Testbed {
         (code, output.replace(&format!("{}@", user.name), "root@"))
     }
 
-    fn localize(&self, site: &TestMember, text: &str) -> String {
-        self.translations(site).iter().fold(text.to_owned(), |text, (shown, actual)| text.replace(shown, actual))
+    fn localize(&self, member: &TestMember, text: &str) -> String {
+        self.translations(member).iter().fold(text.to_owned(), |text, (shown, actual)| text.replace(shown, actual))
     }
 
     /// Returns the paths and addresses of the guides, each with its counterpart in the test.
-    fn translations(&self, site: &TestMember) -> Vec<(String, String)> {
+    fn translations(&self, member: &TestMember) -> Vec<(String, String)> {
         let paths: [(&str, PathBuf); 3] = [
-            ("/var/lib/collective", site.state_dir()),
-            ("/etc/collective", site.home().to_owned()),
+            ("/var/lib/collective", member.state_dir()),
+            ("/etc/collective", member.home().to_owned()),
             ("/usr/share/doc/collective/examples", Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/examples")),
         ];
         let paths = paths.into_iter().map(|(shown, actual)| (shown.to_owned(), actual.display().to_string()));
@@ -114,7 +117,7 @@ impl Testbed {
     }
 }
 
-fn define_rack(site: &TestMember, has_peers: bool) {
+fn define_rack(member: &TestMember, has_peers: bool) {
     let password = format!("bmcpass={PASSWORD}");
     let mut group = vec!["group", "define", "rack1", "location.rack=r1", "bmc=10.0.1.{n1}", "bmcuser=admin", &password];
     if has_peers {
@@ -128,15 +131,15 @@ fn define_rack(site: &TestMember, has_peers: bool) {
     ];
     for command in commands {
         // 108: an earlier attempt took effect although it was not confirmed.
-        wait_until(&command.join(" "), PATIENCE, || matches!(site.run(command).code, 0 | 108));
+        wait_until(&command.join(" "), PATIENCE, || matches!(member.run(command).code, 0 | 108));
     }
 }
 
 /// Does what systemd would do with the daemon.
-fn systemctl(site: &mut TestMember, arguments: &str) -> i32 {
+fn systemctl(member: &mut TestMember, arguments: &str) -> i32 {
     match arguments {
-        "stop collectived" => assert_eq!(site.stop(), 0),
-        "start collectived" => site.start(),
+        "stop collectived" => assert_eq!(member.stop(), 0),
+        "start collectived" => member.start(),
         _ => panic!("`systemctl {arguments}` needs a package test"),
     }
     0

@@ -75,29 +75,29 @@ fn the_console_uses_ssh_only_with_the_pinned_host_key() {
     let server = Server::start();
     let machine = "printf login:; while read -r line; do echo \"machine: $line\"; done";
     let bmc = bmc_without_ipmi(json!({ "Port": server.port, "ConsoleEntryCommand": machine }));
-    let site = Plan::new("mgt1").wan().start();
+    let member = Plan::new("mgt1").wan().start();
     let (address, pin) = (format!("bmc=https://{}", bmc.address), format!("pubkeys.tls_hardwaremanager={}", bmc.pin));
-    site.ok(&["node", "define", "n1", &address, &pin, "bmcuser=admin", "bmcpass=hush-wrong"]);
-    site.ok(&["wait", "--managed"]);
-    let error = || site.run(&["console", "--watch", "n1"]).stderr;
+    member.ok(&["node", "define", "n1", &address, &pin, "bmcuser=admin", "bmcpass=hush-wrong"]);
+    member.ok(&["wait", "--managed"]);
+    let error = || member.run(&["console", "--watch", "n1"]).stderr;
 
     let assignment = format!("pubkeys.ssh_hardwaremanager={}", server.fingerprint());
     assert!(error().contains(&assignment), "{}", error());
-    site.ok(&["attrib", "n1", "pubkeys.ssh_hardwaremanager=SHA256:other"]);
+    member.ok(&["attrib", "n1", "pubkeys.ssh_hardwaremanager=SHA256:other"]);
     assert!(error().contains("is not the expected one"), "{}", error());
     assert_eq!(server.logins("password for"), 0);
 
-    site.ok(&["attrib", "n1", &assignment]);
+    member.ok(&["attrib", "n1", &assignment]);
     assert!(error().contains("wrong user or password"));
     assert_eq!(server.logins("Failed password"), 1);
 
-    site.ok(&["attrib", "n1", &format!("bmcpass={PASSWORD}")]);
-    let mut visitor = Visitor::enter(&site, &["n1"]);
+    member.ok(&["attrib", "n1", &format!("bmcpass={PASSWORD}")]);
+    let mut visitor = Visitor::enter(&member, &["n1"]);
     visitor.sees("login:");
     visitor.type_line("~.");
     visitor.sees("machine: ~.");
     drop(visitor);
-    wait_until("the session ends", PATIENCE, || site.ok(&["jobs"]).lines().all(|line| !line.contains("console on")));
+    wait_until("the session ends", PATIENCE, || member.ok(&["jobs"]).lines().all(|line| !line.contains("console on")));
 }
 
 #[test]

@@ -42,8 +42,8 @@ fn media_are_attached_and_detached_on_sushy_tools() {
     let images = Server::start(&mut in_home("python3", "-m http.server --bind 127.0.0.1"));
     let bmc =
         Server::start(&mut in_home("sushy-emulator", "--fake -i 127.0.0.1 --ssl-key key --ssl-certificate cert -p"));
-    let site = Plan::new("mgt1").wan().start();
-    site.ok(&[
+    let member = Plan::new("mgt1").wan().start();
+    member.ok(&[
         "node",
         "define",
         "n1",
@@ -51,18 +51,18 @@ fn media_are_attached_and_detached_on_sushy_tools() {
         "bmcuser=admin",
         "bmcpass=hush-1",
     ]);
-    site.ok(&["wait", "--managed"]);
-    let certificate = site.ok(&["run", "n1", "certificate"]);
-    site.ok(&["attrib", "n1", &certificate.trim().trim_start_matches("n1: ").replace(": ", "=")]);
+    member.ok(&["wait", "--managed"]);
+    let certificate = member.ok(&["run", "n1", "certificate"]);
+    member.ok(&["attrib", "n1", &certificate.trim().trim_start_matches("n1: ").replace(": ", "=")]);
     let url = |file: &str| format!("http://127.0.0.1:{}/{file}", images.port);
 
-    let missing = site.run(&["media", "n1", "attach", &url("missing.iso")]);
+    let missing = member.run(&["media", "n1", "attach", &url("missing.iso")]);
     assert!(missing.code == 1 && missing.stderr.contains("404"), "{missing:?}");
-    assert!(site.ok(&["media", "n1"]).contains("n1: Cd: empty\n"));
-    assert_eq!(site.ok(&["media", "n1", "attach", &url("os.iso")]), "n1: attached to Cd\n");
-    assert!(site.ok(&["media", "n1"]).contains(&format!("n1: Cd: {}\n", url("os.iso"))));
-    assert_eq!(site.ok(&["media", "n1", "detach"]), "n1: detached from Cd\n");
+    assert!(member.ok(&["media", "n1"]).contains("n1: Cd: empty\n"));
+    assert_eq!(member.ok(&["media", "n1", "attach", &url("os.iso")]), "n1: attached to Cd\n");
+    assert!(member.ok(&["media", "n1"]).contains(&format!("n1: Cd: {}\n", url("os.iso"))));
+    assert_eq!(member.ok(&["media", "n1", "detach"]), "n1: detached from Cd\n");
 
-    let unsupported = site.run(&["bmcpassword", "n1"]);
+    let unsupported = member.run(&["bmcpassword", "n1"]);
     assert!(unsupported.code == 1 && unsupported.stderr.contains("no Redfish AccountService"), "{unsupported:?}");
 }

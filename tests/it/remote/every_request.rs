@@ -262,7 +262,7 @@ fn a_preview_predicts_its_write_or_refuses_it() {
 #[test]
 fn a_token_for_one_rack_neither_changes_nor_reveals_another() {
     let cluster = Cluster::start(1, Plan::wan);
-    let member = &cluster.sites[0];
+    let member = &cluster.members[0];
     define_targets(member);
     member.ok(&words("reserve n1 --for 1h only-in-the-past"));
     let token = cluster.token("tenant look,switch,edit,deploy --nodes own");

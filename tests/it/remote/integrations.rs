@@ -13,10 +13,10 @@ cat "$file" 2>/dev/null || echo on"#;
 
 fn start(rights: &str) -> (Cluster, String) {
     let cluster = Cluster::start(1, Plan::wan);
-    script(&cluster.sites[0].home().join("bin/bmc"), POWER);
-    define_racks(&cluster.sites[0]);
-    cluster.sites[0].ok(&words("attrib n1 net.ipv4_address=127.0.0.1 net.hwaddr=02:00:00:00:00:01"));
-    cluster.sites[0].ok(&["wait", "--managed"]);
+    script(&cluster.members[0].home().join("bin/bmc"), POWER);
+    define_racks(&cluster.members[0]);
+    cluster.members[0].ok(&words("attrib n1 net.ipv4_address=127.0.0.1 net.hwaddr=02:00:00:00:00:01"));
+    cluster.members[0].ok(&["wait", "--managed"]);
     let token = cluster.token(&format!("tool {rights}"));
     (cluster, token)
 }
@@ -59,9 +59,9 @@ fn slurm_suspends_and_resumes_nodes() {
     let (cluster, token) = start("switch");
     for (program, expected) in [("suspend", "n1: off\nn2: off\n"), ("resume", "n1: on\nn2: on\n")] {
         run(cluster.command(&format!("{EXAMPLES}/automation/slurm-{program}"), &token).arg("n[1-2,9],rack2")).good();
-        assert_eq!(cluster.sites[0].ok(&["power", "n[1-2],n4"]), format!("{expected}n4: on\n"));
+        assert_eq!(cluster.members[0].ok(&["power", "n[1-2],n4"]), format!("{expected}n4: on\n"));
     }
-    script(&cluster.sites[0].home().join("bin/bmc"), "echo $2");
+    script(&cluster.members[0].home().join("bin/bmc"), "echo $2");
     let mut resume = cluster.command(&format!("{EXAMPLES}/automation/slurm-resume"), &token);
     assert_eq!(run(resume.arg("n1")).good(), "n1: on\n");
     assert_eq!(run(resume.env("SLURM_JOB_ID", "7")).good(), "n1: boot\n");
@@ -71,32 +71,32 @@ fn slurm_suspends_and_resumes_nodes() {
 fn slurm_reboots_nodes_through_a_job() {
     let (cluster, token) = start("switch");
     run(cluster.command(&format!("{EXAMPLES}/automation/slurm-reboot"), &token).args(["n1,n9", "a-feature"])).good();
-    let power = cluster.sites[0].home().join("n1.power");
+    let power = cluster.members[0].home().join("n1.power");
     wait_until("n1 is on again", PATIENCE, || std::fs::read_to_string(&power).is_ok_and(|state| state == "on\n"));
-    assert_eq!(cluster.sites[0].json(&["jobs", "list"])["jobs"].as_array().map(Vec::len), Some(1));
+    assert_eq!(cluster.members[0].json(&["jobs", "list"])["jobs"].as_array().map(Vec::len), Some(1));
 }
 
 /// Starts a member with the Slurm actions. Its `scontrol` shows the file `record`, and appends changes to `updates`.
 fn start_with_slurm() -> Cluster {
     let (cluster, _) = start("");
-    let home = cluster.sites[0].home();
+    let home = cluster.members[0].home();
     let scontrol = r#"cd "$(dirname "$0")/.."; if [ $1 = show ]; then cat record; else echo "$3" >>updates; fi"#;
     script(&home.join("bin/scontrol"), scontrol);
     script(&home.join("bin/squeue"), "true");
     for step in ["drain", "check", "undrain"] {
-        cluster.sites[0].ok(&["action", "add", &format!("{EXAMPLES}/automation/slurm-{step}.toml")]);
+        cluster.members[0].ok(&["action", "add", &format!("{EXAMPLES}/automation/slurm-{step}.toml")]);
     }
     cluster
 }
 
 /// Runs an action on a node with this state and reason. Returns its exit code and its changes in Slurm.
 fn run_slurm_step(cluster: &Cluster, step: &str, state: &str, reason: &str) -> (i32, String) {
-    let home = cluster.sites[0].home();
+    let home = cluster.members[0].home();
     let reason = if reason.is_empty() { String::new() } else { format!("   Reason={reason}\n") };
     let record = format!("NodeName=n1\n   State={state} Weight=1\n   BootTime=200 SlurmdStartTime=210\n{reason}");
     std::fs::write(home.join("record"), record).expect("written");
     std::fs::write(home.join("updates"), "").expect("written");
-    let code = cluster.sites[0].run(&words(&format!("run -y n1 slurm-{step}"))).code;
+    let code = cluster.members[0].run(&words(&format!("run -y n1 slurm-{step}"))).code;
     (code, std::fs::read_to_string(home.join("updates")).expect("written above").trim().to_owned())
 }
 
@@ -126,7 +126,7 @@ fn the_slurm_steps_return_only_their_own_nodes_to_service() {
 fn the_slurm_drain_fails_unless_the_node_is_known_to_be_idle() {
     let cluster = start_with_slurm();
     for squeue in ["echo 17", "exit 1"] {
-        script(&cluster.sites[0].home().join("bin/squeue"), squeue);
+        script(&cluster.members[0].home().join("bin/squeue"), squeue);
         assert_eq!(run_slurm_step(&cluster, "drain 0", "MIXED", ""), (1, "State=DRAIN".to_owned()), "{squeue}");
     }
 }
@@ -138,7 +138,7 @@ fn the_fence_agent_succeeds_only_if_one_node_is_confirmed_off() {
         let line = format!("printf '%s\\n' {options} | {EXAMPLES}/automation/fence_collective");
         run(cluster.command("sh", &token).args(["-c", &line])).code
     };
-    cluster.sites[0].ok(&words("reserve n1 --for 1h repair"));
+    cluster.members[0].ok(&words("reserve n1 --for 1h repair"));
     for (options, expected) in [
         ("action=monitor", 0),
         ("action=validate-all power_timeout=20s", 0),
@@ -169,7 +169,7 @@ fn the_monitor_of_the_fence_agent_fails_if_it_could_not_fence() {
     };
     assert_eq!([monitor(&may_look, ""), monitor(&may_look, "n1")], [1, 1]);
     assert_eq!([monitor(&may_switch, ""), monitor(&may_switch, "n1,n2"), monitor(&may_switch, "n1,n3")], [0, 0, 1]);
-    script(&cluster.sites[0].home().join("bin/bmc"), "exit 104");
+    script(&cluster.members[0].home().join("bin/bmc"), "exit 104");
     assert_eq!(monitor(&may_switch, "n1"), 1);
 }
 

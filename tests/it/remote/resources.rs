@@ -166,9 +166,9 @@ fn rights_apply(tenant: &Client<'_>) {
     let mut own = tenant.get("nodes/n1");
     own.body["attributes"]["custom.note"] = json!("mine");
     tenant.expect(200, "PUT nodes/n1", &own.if_match, own.body);
-    let site = &tenant.cluster.sites[tenant.member];
-    assert!(site.ok(&words("attrib n1 bmcpass --reveal")).contains("hush-2"));
-    assert!(site.ok(&words("log n1")).contains("token/tenant"));
+    let member = &tenant.cluster.members[tenant.member];
+    assert!(member.ok(&words("attrib n1 bmcpass --reveal")).contains("hush-2"));
+    assert!(member.ok(&words("log n1")).contains("token/tenant"));
     tenant.expect(403, "PATCH nodes/n1", "", json!({ "attributes": { "bmcpass": "hush-3" } }));
     for route in ["PUT nodes/m1", "PATCH nodes/m1", "PUT nodes/m2"] {
         tenant.expect(403, route, "", json!({}));
@@ -178,7 +178,7 @@ fn rights_apply(tenant: &Client<'_>) {
 }
 
 fn pages_have_each_item_once(writer: &Client<'_>, reader: &Client<'_>) {
-    writer.cluster.sites[0].ok(&words("node define n[2-11]"));
+    writer.cluster.members[0].ok(&words("node define n[2-11]"));
     let names = reader.list("nodes?limit=4", "name");
     assert_eq!(json!(names), reader.get("nodes").body["nodes"]);
     assert_eq!(reader.list("nodes?limit=2&nodes=n10,rack1,n9", "name"), ["n1", "n9", "n10"]);
@@ -186,7 +186,7 @@ fn pages_have_each_item_once(writer: &Client<'_>, reader: &Client<'_>) {
     reader.expect(400, "GET nodes?limit=1001", "", Value::Null);
 
     let large = format!("custom.large={}", "x".repeat(60_000));
-    writer.cluster.sites[0].ok(&["node", "define", "x[1-20]", &large]);
+    writer.cluster.members[0].ok(&["node", "define", "x[1-20]", &large]);
     let page = reader.get("nodes?limit=1000").body;
     assert!(page["next_cursor"].is_string(), "{} has no limit in bytes", page["folded"]);
 }

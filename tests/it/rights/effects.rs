@@ -32,12 +32,12 @@ impl Limited {
 
 #[test]
 fn a_node_gets_no_address_of_another_rack() {
-    let site = Limited::with(&["edit --nodes rack1"]);
-    site.as_root(&[
+    let member = Limited::with(&["edit --nodes rack1"]);
+    member.as_root(&[
         "attrib n3 net.ipv4_address=10.9.0.3 net.hwaddr=52:54:00:00:00:03",
         "attrib n2 net.ipv4_address=10.9.0.{custom.host} custom.host=2",
     ]);
-    site.tries(&[
+    member.tries(&[
         ("attrib n1 net.ib0.ipv4_address=10.9.0.3/16", "the IP address 10.9.0.3 of n3"),
         ("attrib n1 net.ipv4_address=10.0.2.4", "the IP address 10.0.2.4 of n4"),
         ("attrib n1 net.hwaddr=5254.0000.0003", "the MAC address 52:54:00:00:00:03 of n3"),
@@ -47,14 +47,14 @@ fn a_node_gets_no_address_of_another_rack() {
         ("attrib n1 net.ipv4_address=10.9.0.2", ""),
     ]);
     // A duplicate that exists already does not block other changes.
-    site.as_root(&["attrib n1 net.ipv4_address=10.9.0.3"]);
-    site.tries(&[("attrib n1 net.hwaddr=52:54:00:00:00:01", ""), ("node rename n1 n5", "")]);
+    member.as_root(&["attrib n1 net.ipv4_address=10.9.0.3"]);
+    member.tries(&[("attrib n1 net.hwaddr=52:54:00:00:00:01", ""), ("node rename n1 n5", "")]);
 }
 
 #[test]
 fn a_secret_gets_no_new_destination_by_a_detour() {
-    let site = Limited::with(&["edit"]);
-    site.as_root(&[
+    let member = Limited::with(&["edit"]);
+    member.as_root(&[
         "group define vault bmcpass=hush-vault",
         "group define spare bmc=10.0.5.{n1}",
         "group define named bmc={node} bmcpass=hush-named",
@@ -62,7 +62,7 @@ fn a_secret_gets_no_new_destination_by_a_detour() {
         "node define k1 groups=spare bmcpass=hush-k1",
         "node define db1 secret.adminpassword=hush-db net.ipv4_address=10.9.0.1",
     ]);
-    site.tries(&[
+    member.tries(&[
         ("attrib n1 groups,=vault", "password of n1 is sent"),
         ("node define n9 groups=vault,rack1", "password of n9 is sent"),
         ("node define n9 groups=rack1 hardwaremanagement.port=8443", "password of n9 is sent"),
@@ -83,15 +83,15 @@ fn a_secret_gets_no_new_destination_by_a_detour() {
 
 #[test]
 fn a_node_inherits_no_hash_or_ssh_authority_of_other_nodes() {
-    let site = Limited::with(&["edit --nodes rack1,spare"]);
-    site.as_root(&[
+    let member = Limited::with(&["edit --nodes rack1,spare"]);
+    member.as_root(&[
         "attrib --group everything secret.sshauthority=hush-all crypted.grubpassword=hush-all",
         "group define finance,empty,shared,spare crypted.rootpassword=hush-root",
         "group define secure secret.sshauthority=hush-secure",
         "attrib n3 groups,=finance,secure",
         "attrib n2,n4 groups,=shared",
     ]);
-    site.tries(&[
+    member.tries(&[
         ("attrib n1 groups,=finance", "give n1 the crypted.rootpassword of another group"),
         ("attrib n1 groups,=empty", "give n1 the crypted.rootpassword of another group"),
         ("attrib n1 groups,=secure", "give n1 the secret.sshauthority of another group"),
@@ -103,16 +103,16 @@ fn a_node_inherits_no_hash_or_ssh_authority_of_other_nodes() {
         ("attrib n1 groups,=shared net.ipv4_address=10.9.0.1", ""),
         ("node define n5 groups=spare net.ipv4_address=10.9.0.5", ""),
     ]);
-    site.as_root(&[&format!("rights grant {} edit", me())]);
-    site.tries(&[("attrib n1 groups,=finance", ""), ("attrib n1 groups^=finance", "")]);
-    site.as_root(&[&format!("rights grant {} deploy --nodes n1", me())]);
-    site.tries(&[("attrib n1 groups,=finance", "give n1 the crypted.rootpassword")]);
+    member.as_root(&[&format!("rights grant {} edit", me())]);
+    member.tries(&[("attrib n1 groups,=finance", ""), ("attrib n1 groups^=finance", "")]);
+    member.as_root(&[&format!("rights grant {} deploy --nodes n1", me())]);
+    member.tries(&[("attrib n1 groups,=finance", "give n1 the crypted.rootpassword")]);
 }
 
 #[test]
 fn the_ports_and_discovered_machines_of_another_rack_are_hidden_and_cannot_be_taken() {
-    let site = Limited::with(&["edit --nodes rack1"]);
-    site.as_root(&[
+    let member = Limited::with(&["edit --nodes rack1"]);
+    member.as_root(&[
         "node define sw2 net.ipv4_address=10.9.0.2",
         "attrib n[1-4] net.switch=sw2 net.switchport=p{n1} id.serial=S{n1}",
         "discover saw 52:54:00:00:00:01 --pxe --switch sw2 --port p1",
@@ -124,16 +124,16 @@ fn the_ports_and_discovered_machines_of_another_rack_are_hidden_and_cannot_be_ta
     let seen =
         |text: String| ["00:01", "00:03", "00:04", "00:09"].map(|end| text.contains(&format!("52:54:00:00:{end}")));
     for request in ["discover", "sightings"] {
-        assert_eq!(seen(site.request("users.sock", json!({"request": request}))), [true, false, false, true]);
+        assert_eq!(seen(member.request("users.sock", json!({"request": request}))), [true, false, false, true]);
     }
     for (socket, is_seen) in [("admin.sock", true), ("users.sock", false), ("status.sock", false)] {
-        assert_eq!(seen(site.request(socket, json!({"request": "events"}))), [is_seen; 4], "{socket}");
+        assert_eq!(seen(member.request(socket, json!({"request": "events"}))), [is_seen; 4], "{socket}");
     }
     let machine = json!({"node": "n2", "sighting": {"kind": "pxe", "hwaddr": "52:54:00:00:00:03"}});
-    let adoption = site.request("users.sock", json!({"request": "adopt", "machines": [machine]}));
+    let adoption = member.request("users.sock", json!({"request": "adopt", "machines": [machine]}));
     assert!(adoption.contains("give n2 the discovered machine of n3"), "{adoption}");
-    site.as_root(&["discover saw 52:54:00:00:01:03 --pxe --switch sw2 --port p3"]);
-    site.tries(&[
+    member.as_root(&["discover saw 52:54:00:00:01:03 --pxe --switch sw2 --port p3"]);
+    member.tries(&[
         ("attrib n2 net.hwaddr=52:54:00:00:01:03", "the discovered machine of n3"),
         ("attrib n2 net.switchport=P3", "the switch port"),
         ("attrib n2 net.a.switch=10.9.0.2 net.a.switchport=p3", "the switch port 10.9.0.2:p3 of n3"),
@@ -142,8 +142,8 @@ fn the_ports_and_discovered_machines_of_another_rack_are_hidden_and_cannot_be_ta
         ("discover adopt", ""),
     ]);
     // A duplicate that exists already does not block other changes.
-    site.as_root(&["attrib n2 net.switchport=p3"]);
-    site.tries(&[("attrib n2 id.serial=S22", "")]);
+    member.as_root(&["attrib n2 net.switchport=p3"]);
+    member.tries(&[("attrib n2 id.serial=S22", "")]);
 }
 
 #[test]
@@ -151,14 +151,14 @@ fn tokens_have_a_quota_per_owner_that_expired_ones_do_not_fill() {
     if !Uid::effective().is_root() {
         return test_support::skip("only root can act for other users");
     }
-    let site = Limited::with(&["look"]);
+    let member = Limited::with(&["look"]);
     let create = |name: &str, ttl_ms: u64| {
-        site.request("users.sock", json!({"request": "create-token", "name": name, "rights": [], "ttl_ms": ttl_ms}))
+        member.request("users.sock", json!({"request": "create-token", "name": name, "rights": [], "ttl_ms": ttl_ms}))
     };
     create("brief", 1);
     create("reused", 1);
     let create_as_anna = |name: &str| {
-        let created = run(site.0.client().env("SUDO_USER", "anna").args(["token", "create", name]));
+        let created = run(member.0.client().env("SUDO_USER", "anna").args(["token", "create", name]));
         assert_eq!(created.code, 0, "{created:?}");
     };
     create_as_anna("reused");
@@ -166,20 +166,20 @@ fn tokens_have_a_quota_per_owner_that_expired_ones_do_not_fill() {
         assert!(create(&format!("job{number}"), 3_600_000).contains("clt."), "{number}");
     }
     assert!(create("surplus", 3_600_000).contains("too many valid tokens"));
-    assert!(!site.0.ok(&["token", "list"]).contains("brief"));
+    assert!(!member.0.ok(&["token", "list"]).contains("brief"));
     create_as_anna("urgent");
 }
 
 #[test]
 fn inherited_services_and_monitors_need_their_rights() {
-    let site = Limited::with(&["edit --nodes rack1"]);
-    site.as_root(&[
+    let member = Limited::with(&["edit --nodes rack1"]);
+    member.as_root(&[
         "group define front collective.service.web=on",
         "group define watched collective.monitor.fans=1h",
         "attrib --group rack1 collective.monitor.leaks=1h",
         "attrib n2 groups,=front",
     ]);
-    site.tries(&[
+    member.tries(&[
         ("attrib n1 groups,=front", "the right `programs`"),
         ("attrib n2 groups=rack1", "the right `programs`"),
         ("node remove n2", "the right `programs`"),
@@ -191,44 +191,44 @@ fn inherited_services_and_monitors_need_their_rights() {
 
 #[test]
 fn a_restore_needs_only_the_rights_for_what_it_changes() {
-    let site = Limited::with(&["edit --nodes rack1"]);
-    let file = site.0.home().join("backup.tar").display().to_string();
-    site.as_root(&["attrib n1 info.note=good", &format!("backup {file}"), "attrib n1,n3 info.note=bad"]);
-    site.tries(&[(&format!("restore {file} n3"), "may not change n3"), (&format!("restore {file} n1"), "")]);
-    assert_eq!(site.0.attribute("n1", "info.note").as_deref(), Some("good"));
-    site.as_root(&[&format!("rights grant {} edit,secrets", me())]);
-    site.tries(&[(&format!("restore {file}"), "")]);
-    assert_eq!(site.0.attribute("n3", "info.note"), None);
+    let member = Limited::with(&["edit --nodes rack1"]);
+    let file = member.0.home().join("backup.tar").display().to_string();
+    member.as_root(&["attrib n1 info.note=good", &format!("backup {file}"), "attrib n1,n3 info.note=bad"]);
+    member.tries(&[(&format!("restore {file} n3"), "may not change n3"), (&format!("restore {file} n1"), "")]);
+    assert_eq!(member.0.attribute("n1", "info.note").as_deref(), Some("good"));
+    member.as_root(&[&format!("rights grant {} edit,secrets", me())]);
+    member.tries(&[(&format!("restore {file}"), "")]);
+    assert_eq!(member.0.attribute("n3", "info.note"), None);
 }
 
 #[test]
 fn the_history_of_other_nodes_stays_hidden_even_if_their_name_is_reused() {
-    let site = Limited::with(&["edit --nodes rack1"]);
-    site.as_root(&[
+    let member = Limited::with(&["edit --nodes rack1"]);
+    member.as_root(&[
         "group define retired",
         "node define m5 groups=retired info.note=private",
         "attrib n3 info.note=private",
     ]);
     let time = end_second();
-    site.as_root(&["attrib n3 info.note=public", "node remove m5"]);
+    member.as_root(&["attrib n3 info.note=public", "node remove m5"]);
     end_second();
     let reveals = |line: &str| {
-        let output = site.run(line);
+        let output = member.run(line);
         (output.stdout + &output.stderr).contains("private")
     };
     for line in ["attrib undo m5 --dry-run", "attrib undo n3 --dry-run", "log retired", "log n1,retired"] {
         assert!(!reveals(line), "{line}");
     }
-    site.tries(&[("attrib history --group retired", "which has no nodes"), ("node define m5 groups=rack1", "")]);
+    member.tries(&[("attrib history --group retired", "which has no nodes"), ("node define m5 groups=rack1", "")]);
     let at = format!("attrib m5,info.note=~priv --at {time}");
     for line in
         ["attrib history m5", "attrib history m5 info.note", "attrib undo m5 info.note --dry-run", "log m5", &at]
     {
         assert!(!reveals(line), "{line}");
     }
-    assert!(site.run("attrib history m5").good().contains("rack1"));
-    assert!(site.run("log m5").good().contains("node define"));
-    let history = site.request("users.sock", json!({"request": "history", "target": {"group": "rack1"}}));
+    assert!(member.run("attrib history m5").good().contains("rack1"));
+    assert!(member.run("log m5").good().contains("node define"));
+    let history = member.request("users.sock", json!({"request": "history", "target": {"group": "rack1"}}));
     assert!(history.contains("hardwaremanagementpassword") && !history.contains("sealed"), "{history}");
 }
 
@@ -237,16 +237,21 @@ fn running_actions_of_other_racks_and_their_output_stay_hidden() {
     if !Uid::effective().is_root() {
         return test_support::skip("only root can send requests on behalf of other users");
     }
-    let site = Limited::with(&["look --nodes rack1"]);
-    let gate = site.0.home().join("gate");
-    action(std::slice::from_ref(&site.0), "hold", &format!("until [ -e {} ]; do sleep 0.1; done", gate.display()), "");
-    site.as_root(&["wait --managed"]);
+    let member = Limited::with(&["look --nodes rack1"]);
+    let gate = member.0.home().join("gate");
+    action(
+        std::slice::from_ref(&member.0),
+        "hold",
+        &format!("until [ -e {} ]; do sleep 0.1; done", gate.display()),
+        "",
+    );
+    member.as_root(&["wait --managed"]);
     let run = json!({"request": "run", "nodes": "n1,n3", "action": "hold", "number": 7});
 
     let (listed, so_far) = std::thread::scope(|scope| {
-        scope.spawn(|| site.request("admin.sock", run));
-        wait_until("both actions run", PATIENCE, || site.0.ok(&["reserve"]).contains("n[1,3]"));
-        let seen = (site.run("reserve"), site.request("users.sock", json!({"request": "run-so-far", "number": 7})));
+        scope.spawn(|| member.request("admin.sock", run));
+        wait_until("both actions run", PATIENCE, || member.0.ok(&["reserve"]).contains("n[1,3]"));
+        let seen = (member.run("reserve"), member.request("users.sock", json!({"request": "run-so-far", "number": 7})));
         std::fs::write(gate, "").expect("our own directory");
         seen
     });
@@ -258,35 +263,35 @@ fn running_actions_of_other_racks_and_their_output_stay_hidden() {
 
 #[test]
 fn reservations_and_discovered_machines_of_other_racks_stay_hidden() {
-    let site = Limited::with(&["look --nodes rack1"]);
-    site.as_root(&["reserve n1,n3 --for 1h burn-in", "reserve n4 --for 1h repair"]);
+    let member = Limited::with(&["look --nodes rack1"]);
+    member.as_root(&["reserve n1,n3 --for 1h burn-in", "reserve n4 --for 1h repair"]);
     for command in ["reserve", "status", "reserve -o json"] {
-        let listed = site.run(command).good();
+        let listed = member.run(command).good();
         assert!(listed.contains("burn-in") && !listed.contains("n[1,3]") && !listed.contains("repair"), "{listed}");
     }
-    site.as_root(&["attrib n1 net.hwaddr=02:00:00:00:00:01", "attrib n3 net.hwaddr=02:00:00:00:00:03"]);
+    member.as_root(&["attrib n1 net.hwaddr=02:00:00:00:00:01", "attrib n3 net.hwaddr=02:00:00:00:00:03"]);
     for last in ["01", "03", "09"] {
-        site.as_root(&[&format!("discover saw 02:00:00:00:00:{last} --pxe")]);
+        member.as_root(&[&format!("discover saw 02:00:00:00:00:{last} --pxe")]);
     }
-    let listed = site.run("discover").good();
+    let listed = member.run("discover").good();
     assert_eq!([":01", ":03", ":09"].map(|last| listed.contains(last)), [true, false, true], "{listed}");
 }
 
 #[test]
 fn a_rename_that_widens_a_right_warns() {
-    let site = Limited::with(&[]);
-    site.as_root(&["group define open noderange=rack1,-n1", "rights grant user:anna switch --nodes open"]);
-    let warnings = |line| site.0.run(&words(line)).stderr;
+    let member = Limited::with(&[]);
+    member.as_root(&["group define open noderange=rack1,-n1", "rights grant user:anna switch --nodes open"]);
+    let warnings = |line| member.0.run(&words(line)).stderr;
     assert!(!warnings("node rename n2 n8").contains("the right"));
     assert!(warnings("node rename n1 n9").contains("gives user:anna the right `switch` for n9, through open"));
 }
 
 #[test]
 fn a_rename_reveals_no_earlier_node_of_that_name_and_moves_no_own_secret() {
-    let site = Limited::with(&["edit --nodes rack1"]);
-    site.as_root(&["attrib n3 custom.plan=private", "node rename n3 n30", "attrib n2 bmcpass=hush-own"]);
+    let member = Limited::with(&["edit --nodes rack1"]);
+    member.as_root(&["attrib n3 custom.plan=private", "node rename n3 n30", "attrib n2 bmcpass=hush-own"]);
     end_second();
-    site.tries(&[("node rename n1 n3", ""), ("node rename n2 n20", "where the BMC password of n20 is sent")]);
-    let log = site.request("users.sock", json!({"request": "log", "nodes": "n3", "since_ms": 0}));
+    member.tries(&[("node rename n1 n3", ""), ("node rename n2 n20", "where the BMC password of n20 is sent")]);
+    let log = member.request("users.sock", json!({"request": "log", "nodes": "n3", "since_ms": 0}));
     assert!(log.contains("rename") && !log.contains("private"), "{log}");
 }

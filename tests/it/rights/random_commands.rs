@@ -91,8 +91,8 @@ const CHOICES: [(&str, &[&str]); 7] = [
 /// The effective values of all nodes, with secrets in plain text.
 type State = BTreeMap<String, BTreeMap<String, String>>;
 
-fn state(site: &Limited) -> State {
-    let found = site.0.json(&words("attrib everything --reveal"));
+fn state(member: &Limited) -> State {
+    let found = member.0.json(&words("attrib everything --reveal"));
     let mut state = State::new();
     for node in found["nodes"].as_array().expect("a list of nodes") {
         let values = node["attributes"].as_object().expect("attributes").iter();
@@ -176,15 +176,15 @@ pub(super) fn end_second() -> String {
 fn random_commands_of_a_user_with_one_rack_affect_and_reveal_nothing_else() {
     let seed = std::env::var("RIGHTS_SEED").map_or(1, |seed| seed.parse().expect("a number"));
     let mut random = ChaCha8Rng::seed_from_u64(seed);
-    let site = Limited(start("mgt1"));
-    SETUP.iter().for_each(|line| drop(site.0.ok(&words(line))));
+    let member = Limited(start("mgt1"));
+    SETUP.iter().for_each(|line| drop(member.0.ok(&words(line))));
     let time = end_second();
-    site.0.ok(&words("attrib rack2 info.note=public custom.owner=public"));
-    site.0.ok(&words(&format!("rights grant {} edit,switch --nodes rack1", me())));
-    let backup = site.0.home().join("backup.tar").display().to_string();
-    site.0.ok(&["backup", &backup]);
-    let file = site.0.home().join("nodes.csv").display().to_string();
-    let first = state(&site);
+    member.0.ok(&words("attrib rack2 info.note=public custom.owner=public"));
+    member.0.ok(&words(&format!("rights grant {} edit,switch --nodes rack1", me())));
+    let backup = member.0.home().join("backup.tar").display().to_string();
+    member.0.ok(&["backup", &backup]);
+    let file = member.0.home().join("nodes.csv").display().to_string();
+    let first = state(&member);
 
     let mut violated = BTreeMap::new();
     let mut succeeded = 0;
@@ -193,14 +193,14 @@ fn random_commands_of_a_user_with_one_rack_affect_and_reveal_nothing_else() {
         let line = fill(&mut random, template).replace("TIME", &time).replace("BACKUP", &backup).replace("FILE", &file);
         let row = fill(&mut random, "NAME,\"GROUP,rack1\"\n");
         std::fs::write(&file, format!("node,groups\n{row}")).expect("our own directory");
-        let output = site.run(&line);
+        let output = member.run(&line);
         let mut found = Vec::new();
         if output.stdout.contains(PRIVATE) || output.stderr.contains(PRIVATE) {
             found.push("the history of another node is shown");
         }
         if output.code == 0 {
             succeeded += 1;
-            found.extend(violations(&first, state(&site)));
+            found.extend(violations(&first, state(&member)));
         }
         for property in found {
             violated.entry(property).or_insert_with(|| format!("step {step}: {line}"));
@@ -208,8 +208,8 @@ fn random_commands_of_a_user_with_one_rack_affect_and_reveal_nothing_else() {
     }
 
     assert!(violated.is_empty(), "seed {seed}: {violated:#?}");
-    assert_eq!(violations(&first, state(&site)), [""; 0], "seed {seed}: a failed command had an effect");
-    let calls = std::fs::read_to_string(site.0.home().join("calls")).unwrap_or_default();
+    assert_eq!(violations(&first, state(&member)), [""; 0], "seed {seed}: a failed command had an effect");
+    let calls = std::fs::read_to_string(member.0.home().join("calls")).unwrap_or_default();
     assert!(!calls.lines().any(|call| ["n11 ", "n12 ", "v20 "].iter().any(|it| call.starts_with(it))), "{calls}");
     assert!(succeeded > STEPS / 10, "seed {seed}: only {succeeded} commands succeeded");
 }
