@@ -42,7 +42,7 @@ impl Cluster {
             servers.push(member);
         }
         assemble(&servers);
-        let cluster = Self { servers, hosts };
+        let cluster = Self { members: servers, hosts };
         let certificates = cluster.members[0].ok(&["token", "hosts", "--pem"]);
         std::fs::write(cluster.file("collective.pem"), certificates).expect("written");
         cluster

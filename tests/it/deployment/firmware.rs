@@ -142,7 +142,7 @@ fn files(servers: &[Server]) -> Vec<usize> {
 
 #[test]
 fn the_odd_machine_stands_out_and_is_the_only_one_that_reboots() {
-    let member = &member();
+    let member = &start_member();
     let servers = rack(member, 3);
     servers[2].board().settings["Turbo"] = "Off".into();
     assert_eq!(ok(member, "bios rack"), "n[1-2]: Turbo: On\nn3: Turbo: Off\n");
@@ -170,7 +170,7 @@ fn the_odd_machine_stands_out_and_is_the_only_one_that_reboots() {
 
 #[test]
 fn a_bad_file_stops_at_the_canary_and_a_good_one_reaches_the_baseline() {
-    let member = &member();
+    let member = &start_member();
     let _service = Service::start(member);
     let servers = rack(member, 3);
     ok(member, "attrib --group rack firmware.bios=2.0 collective.monitor.firmware-drift=5s");
@@ -194,7 +194,7 @@ fn a_bad_file_stops_at_the_canary_and_a_good_one_reaches_the_baseline() {
 
 #[test]
 fn the_guide_brings_a_rack_from_drift_to_order() {
-    let member = &member();
+    let member = &start_member();
     let _service = Service::start(member);
     let servers = rack(member, 2);
     ok(member, "group rename rack rack1");
@@ -209,7 +209,7 @@ fn the_guide_brings_a_rack_from_drift_to_order() {
 
 #[test]
 fn the_example_action_follows_its_task() {
-    let member = &member();
+    let member = &start_member();
     let servers = rack(member, 2);
     member.ok(&["action", "add", concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/examples/firmware-update.toml")]);
     let update = |url| member.run(&["run", "-y", "--canary", "1", "rack", "firmware-update", url]).code;
@@ -302,7 +302,7 @@ fn fifty_bmcs_are_updated_through_ten_kills() {
 
 #[test]
 fn a_replaced_board_keeps_its_place_and_loses_its_identity() {
-    let member = &member();
+    let member = &start_member();
     let _old = rack(member, 1);
     ok(member, "attrib n1 location.u=7 net.hwaddr=02:00:00:00:00:01 id.serial=SN1X pubkeys.ssh=old bmcpass=hush-old");
     let new = Server::start(2);
