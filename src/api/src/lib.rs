@@ -21,6 +21,7 @@ mod deployments;
 mod discovery;
 mod events;
 mod jobs;
+mod json;
 mod keys;
 mod node_states;
 mod openapi;

@@ -54,7 +54,7 @@ impl Body {
 
     pub(crate) fn finish(mut self) -> Result<Response, serde_json::Error> {
         if !self.text.starts_with(RUN_HEAD) {
-            return super::read(&self.text);
+            return Response::from_json(&self.text);
         }
         let mut last: Ran = serde_json::from_slice(&self.text)?;
         self.results.append(&mut last.results);

@@ -317,7 +317,7 @@ impl Client {
         if self.read_only && !request.is_read_only() {
             return Err(ClientError::ReadOnly { path: self.path.clone(), request: request.kind() });
         }
-        let body = serde_json::to_vec(request).map_err(|error| ClientError::Broken(error.to_string()))?;
+        let body = request.to_json().map(String::into_bytes).map_err(|error| ClientError::Broken(error.to_string()))?;
         let mut message = hyper::Request::post("/v1/requests")
             .header(header::HOST, "localhost")
             .header(header::CONTENT_TYPE, "application/json")
@@ -447,26 +447,6 @@ fn is_for_console(request: &Request) -> bool {
     }
 }
 
-/// Decodes an answer. Frequent ones, and those that grow with the number of nodes, are recognised by their first bytes. For
-/// the others, one kind after another is tried, which takes several times the memory of the answer.
-fn read(text: &[u8]) -> Result<Response, serde_json::Error> {
-    let begins =
-        |schema: &str| text.strip_prefix(br#"{"schema":""#).is_some_and(|rest| rest.starts_with(schema.as_bytes()));
-    if begins("collective.done/1\"") {
-        serde_json::from_slice(text).map(Response::Done)
-    } else if begins("collective.console/1\"") {
-        serde_json::from_slice(text).map(Response::Console)
-    } else if begins("collective.attributes/1\"") {
-        serde_json::from_slice(text).map(Response::Attributes)
-    } else if begins("collective.managers/1\"") {
-        serde_json::from_slice(text).map(Response::Managers)
-    } else if begins("collective.documents/1\"") {
-        serde_json::from_slice(text).map(Response::Documents)
-    } else {
-        serde_json::from_slice(text)
-    }
-}
-
 /// Connects to a socket, or to the one beside it that this user may use. Also returns the path of that socket.
 async fn dial_permitted(path: &Path) -> Result<(UnixStream, PathBuf), ClientError> {
     match dial(path).await {
@@ -577,9 +557,9 @@ mod tests {
         let managers = r#"{"schema":"collective.managers/1","stale":true,"nodes":[]}"#;
         for text in [attributes, managers, r#"{"schema":"collective.range/1","nodes":["n1"],"folded":"n1"}"#] {
             let any: Response = serde_json::from_str(text).expect("an answer");
-            assert_eq!(read(text.as_bytes()).expect("the same"), any);
+            assert_eq!(Response::from_json(text.as_bytes()).expect("the same"), any);
         }
-        assert!(read(br#"{"schema":"collective.attributes/1","stale":true"#).is_err(), "it broke off");
+        assert!(Response::from_json(br#"{"schema":"collective.attributes/1","stale":true"#).is_err(), "it broke off");
     }
 
     /// Accepts a connection, reads a `leave` request, and sends a response with these headers unless there are none.

@@ -150,7 +150,7 @@ impl MemberQuery {
     pub(super) fn command(&self, to: &MemberName, within: Duration) -> RemoteCommand {
         let (word, arguments) = match self {
             Self::Echo => return RemoteCommand::Echo,
-            Self::Request(question) => (ANSWER, serde_json::to_string(question).into_iter().collect()),
+            Self::Request(question) => (ANSWER, question.to_json().into_iter().collect()),
             Self::AuditLog(query) => {
                 let mut query = query.clone();
                 query.names.take_if(|names| names.iter().map(|name| name.len() + 3).sum::<usize>() > NAMES_BYTES_MAX);
@@ -236,7 +236,7 @@ impl From<RemoteCommand> for RemoteCall {
 fn question_of(word: &str, arguments: &[String]) -> Option<MemberQuery> {
     match (word, arguments) {
         (ANSWER, [text, ..]) => {
-            let request = serde_json::from_str(text).ok().filter(Request::is_about_member)?;
+            let request = Request::from_json(text.as_bytes()).ok().filter(Request::is_about_member)?;
             Some(MemberQuery::Request(Box::new(request)))
         }
         (READ_LOG, [text, ..]) => serde_json::from_str(text).ok().map(MemberQuery::AuditLog),

@@ -210,7 +210,7 @@ impl Open {
 /// Returns what another member has answered. It comes as JSON in several pieces, because frames are bounded.
 fn answer_of(results: &[ActionResult]) -> Response {
     let text: String = results.iter().flat_map(|result| &result.output).map(String::as_str).collect();
-    serde_json::from_str(&text).unwrap_or_else(|_| {
+    Response::from_json(text.as_bytes()).unwrap_or_else(|_| {
         let message = "that member runs an older release, which does not accept this request from other members";
         Refusal::new(ErrorCode::VersionMismatch, message, "compare the versions: collective members -o wide").into()
     })

@@ -137,7 +137,7 @@ impl Unanswered {
         let length = header("content-length").filter(|digits| digits.bytes().all(|digit| digit.is_ascii_digit()))?;
         let end = start.checked_add(length.parse().ok()?).filter(|end| *end <= REQUEST_BYTES_MAX)?;
         let Some(body) = self.bytes.get(start..end) else { return Some(Next::Part) };
-        let request = serde_json::from_slice(body).ok().filter(is_plain)?;
+        let request = Request::from_json(body).ok().filter(is_plain)?;
         // The web server refuses unknown keys, or warns about them.
         if !request.check_keys(body, &[]).is_ok_and(|warnings| warnings.is_empty()) {
             return None;

@@ -69,7 +69,7 @@ impl<P: Iterator<Item = Response>> Iterator for Pieces<P> {
 
 /// Encodes a response as JSON. This always works, because a response is plain data with text keys.
 pub(super) fn json(response: &Response) -> Vec<u8> {
-    serde_json::to_vec(response).unwrap_or_default()
+    response.to_json().unwrap_or_default().into_bytes()
 }
 
 #[cfg(test)]

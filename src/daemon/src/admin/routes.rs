@@ -333,7 +333,7 @@ fn parse_request(mut bytes: Vec<u8>, uri: &Uri) -> Result<ParsedRequest, Refusal
     if let Some(name) = uri.path().strip_prefix(REQUESTS_ROUTE).and_then(|rest| rest.strip_prefix('/')) {
         insert_name(&mut bytes, name)?;
     }
-    let request: Request = serde_json::from_slice(&bytes).map_err(invalid_request)?;
+    let request = Request::from_json(&bytes).map_err(invalid_request)?;
     let limit = match &request {
         Request::Import(import) if import.format.reading().is_restore() => DATABASE_BYTES_MAX,
         _ if request.may_be_large() => IMPORT_BYTES_MAX,

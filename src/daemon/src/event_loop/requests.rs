@@ -192,7 +192,7 @@ impl EventLoop {
         let to_loop = self.to_loop.clone();
         tokio::spawn(async move {
             let response = answered.await.ok().map(Answer::whole);
-            let text = response.and_then(|response| serde_json::to_string(&response).ok()).unwrap_or_default();
+            let text = response.and_then(|response| response.to_json().ok()).unwrap_or_default();
             let letters: Vec<char> = text.chars().collect();
             let output = letters.chunks(PIECE_CHARS).map(|piece| piece.iter().collect()).collect();
             let result = ActionResult { status: Some(0), output, ..ActionResult::new(node, None) };
