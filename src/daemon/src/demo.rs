@@ -70,19 +70,25 @@ async fn play(stay: bool, http: Option<SocketAddr>) -> Result<(), Failure> {
         played = stage.run(stay, http.is_some()) => played,
     };
     if stay && played.is_ok() {
-        println!("\nThe members keep running until you press Ctrl-C. To connect to them:");
-        for site in &stage.sites {
-            println!("    collective -s {} status", site.socket().display());
-        }
-        println!("The nodes are simulated. Try power, sensors, inventory, eventlog or console:");
-        println!("    collective -s {} sensors n1", stage.sites[0].socket().display());
-        if let Some(address) = http {
-            println!("The dashboard of {} is at http://{address}/", NAMES[0]);
-        }
+        print_next_steps(&stage.sites, http);
         ending.signal().await;
     }
     stage.stop().await;
     played
+}
+
+/// Prints commands that the user can paste into another terminal.
+fn print_next_steps(members: &[DemoMember], dashboard: Option<SocketAddr>) {
+    println!("\nThe members keep running until you press Ctrl-C. To connect to them:");
+    for member in members {
+        println!("    {} status", member.client_command());
+    }
+    println!("The nodes are simulated. Try power, sensors, inventory, eventlog or console:");
+    println!("    {} power rack1", members[0].client_command());
+    println!("    {} sensors n1", members[0].client_command());
+    if let Some(address) = dashboard {
+        println!("The dashboard of {} is at http://{address}/", NAMES[0]);
+    }
 }
 
 /// The signals that end the demo.
@@ -152,6 +158,14 @@ impl DemoMember {
 
     fn socket(&self) -> PathBuf {
         self.dir.join("run").join(ADMIN_SOCKET)
+    }
+
+    /// Returns the start of a shell command that connects to this member.
+    fn client_command(&self) -> String {
+        // After `cargo run`, the program is not on the PATH.
+        let program = std::env::current_exe().unwrap_or_else(|_| "collective".into());
+        shlex::try_join([&*program.to_string_lossy(), "-s", &*self.socket().to_string_lossy()])
+            .expect("a path contains no NUL byte")
     }
 
     async fn ask(&self, request: Request) -> Result<Response, Refusal> {

@@ -39,7 +39,9 @@ pub(super) async fn add(sites: &[DemoMember], dir: &Path) -> Outcome {
 /// Returns the nodes as an Ansible inventory.
 fn inventory() -> String {
     let mut hosts = Map::new();
+    let mut document = json!({});
     for (rack, (prefix, height, first, last)) in (1..).zip(RACKS) {
+        let mut nodes_of_rack = Vec::new();
         for unit in (first..=last).step_by(height) {
             let before = hosts.keys().filter(|name| name.starts_with(prefix)).count();
             let number = before + 1 + if prefix == "n" { IMPORTED } else { 0 };
@@ -49,8 +51,12 @@ fn inventory() -> String {
                 "location.u": unit.to_string(),
                 "location.height": height.to_string(),
             });
-            hosts.insert(format!("{prefix}{number}"), attributes);
+            let name = format!("{prefix}{number}");
+            hosts.insert(name.clone(), attributes);
+            nodes_of_rack.push(name);
         }
+        // Each rack of the dashboard is a group, so that commands can select it.
+        document[format!("rack{rack}")] = json!({"hosts": nodes_of_rack});
     }
     for (node, warning) in WARNINGS {
         hosts[node]["custom.demo.health"] = warning.into();
@@ -61,5 +67,7 @@ fn inventory() -> String {
         "collective.monitor.health": "1m",
     });
     let names: Vec<_> = hosts.keys().collect();
-    json!({"_meta": {"hostvars": hosts}, "all": {"hosts": names, "vars": shared}}).to_string()
+    document["all"] = json!({"hosts": names, "vars": shared});
+    document["_meta"] = json!({"hostvars": hosts});
+    document.to_string()
 }
