@@ -123,14 +123,19 @@ async fn serve(
     }
     let state = State::open(config, machine.as_ref())?;
     tell_name(config, &state);
-    let mut sockets = AdminSockets::bind(&config.runtime_dir)?.with_counts(counts).with_plain_on(Handle::current());
+    // The message contains its cause already, which the error chain would repeat.
+    let sockets = AdminSockets::bind(&config.runtime_dir).map_err(|error| anyhow::anyhow!("{error}"))?;
+    let mut sockets = sockets.with_counts(counts).with_plain_on(Handle::current());
     if let Some(address) = config.http {
-        sockets = sockets.with_http(address).with_context(|| format!("http = \"{address}\""))?;
+        sockets =
+            sockets.with_http(address).with_context(|| format!("cannot listen on http = \"{address}\" (--http)"))?;
     }
     if let Some(address) = config.https {
         let certificate =
             ServerCertificate::open(config, machine.interfaces().into_iter().map(|interface| interface.ip))?;
-        sockets = sockets.with_https(address, certificate).with_context(|| format!("https = \"{address}\""))?;
+        sockets = sockets
+            .with_https(address, certificate)
+            .with_context(|| format!("cannot listen on https = \"{address}\" (--https)"))?;
     }
     let joining = Joining::default();
     let (handler, inner, requests) = handler::channel();

@@ -2,12 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
+use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Parser;
+use clap::error::{ContextKind, ErrorKind};
+use collective_client::transport::ADMIN_SOCKET;
 use collective_config::{Config, DaemonArgs, KEYS, restart_with_allocator_settings};
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::oneshot;
 use tracing::{Level, Metadata};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::MakeWriter;
@@ -54,10 +59,8 @@ pub fn main() -> ExitCode {
         Ok(arguments) => arguments,
         Err(error) => {
             let _ = error.print();
-            if error.kind() == clap::error::ErrorKind::UnknownArgument {
-                eprintln!(
-                    "hint: collectived takes only options, and runs in the foreground; for commands, use collective"
-                );
+            if let Some(hint) = hint_for_unknown_argument(&error) {
+                eprintln!("hint: {hint}");
             }
             return ExitCode::from(if error.use_stderr() { 64 } else { 0 });
         }
@@ -90,8 +93,7 @@ pub fn main() -> ExitCode {
     } else {
         subscriber.with(logs.with_writer(io::stderr).json().flatten_event(true)).init();
     }
-    let options = Options { guard: std::env::current_exe().ok(), is_service: true, ..Options::default() };
-    match run(config, options, Signals { arguments: for_signals, levels }) {
+    match run(config, Signals { arguments: for_signals, levels }) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             complain(&format!("{error:#}"));
@@ -100,15 +102,40 @@ pub fn main() -> ExitCode {
     }
 }
 
+/// Returns the next step after an argument that the daemon does not have.
+fn hint_for_unknown_argument(error: &clap::Error) -> Option<&'static str> {
+    if error.kind() != ErrorKind::UnknownArgument {
+        return None;
+    }
+    let argument = error.get(ContextKind::InvalidArg)?.to_string();
+    Some(match argument.as_str() {
+        // Users of mgmt know this spelling.
+        "--hostname" => "set the name of this member with --name",
+        option if option.starts_with('-') => "list the options: collectived --help",
+        _ => "collectived takes only options, and runs in the foreground; for commands, use collective",
+    })
+}
+
+/// Logs where this daemon can be reached, as soon as it serves.
+async fn log_start(serving: oneshot::Receiver<SocketAddr>, socket: PathBuf) {
+    if let Ok(address) = serving.await {
+        tracing::info!(version = env!("CARGO_PKG_VERSION"), %address, socket = %socket.display(), "collectived started");
+    }
+}
+
 /// Runs the daemon until it ends. Threads that hang do not delay that.
-fn run(config: Config, options: Options, signals: Signals) -> anyhow::Result<()> {
+fn run(config: Config, signals: Signals) -> anyhow::Result<()> {
     crate::end_in_time().context("cannot install signal handlers")?;
+    let (ready, serving) = oneshot::channel();
+    let options =
+        Options { ready: Some(ready), guard: std::env::current_exe().ok(), is_service: true, ..Options::default() };
     // One thread: nearly every packet on the socket is for the loop, and handing it over to another thread costs more
     // than the work itself. The local API and the store have a thread each.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     // A spawned task: waking the future that `block_on` itself polls goes through the kernel, even on one thread.
     let result = runtime.block_on(async {
         tokio::spawn(signals.heed(config.clone()));
+        tokio::spawn(log_start(serving, config.runtime_dir.join(ADMIN_SOCKET)));
         tokio::spawn(crate::run(config, options)).await
     });
     // One of its threads may wait forever, for an action on a dead disk or for a name server.

@@ -105,7 +105,10 @@ impl DirError {
                 ": the daemon needs write access; a disk error can make a file system read-only, so check dmesg"
             }
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ": free up disk space (check with df -h)",
-            io::ErrorKind::PermissionDenied => ": it must be owned by the user who runs the daemon (check with ls -ld)",
+            io::ErrorKind::PermissionDenied => {
+                "; it must be owned by the user who runs the daemon. To run as an ordinary user: \
+                 collectived --state-dir DIR --runtime-dir DIR"
+            }
             _ => "",
         };
         Self::Io { path: path.to_owned(), reason: format!("{error}{help}"), kind: error.kind() }

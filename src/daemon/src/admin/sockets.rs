@@ -33,7 +33,7 @@ pub enum BindError {
     #[error("the path {0} is longer than {SOCKET_PATH_BYTES_MAX} bytes; use a shorter --runtime-dir")]
     TooLong(PathBuf),
     /// The system reported an error.
-    #[error("cannot create {path}: {source}")]
+    #[error("cannot create {path}: {source}; use another --runtime-dir")]
     Io {
         /// What was to be created.
         path: PathBuf,

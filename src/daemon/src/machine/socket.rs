@@ -90,8 +90,12 @@ fn listen_by(
         Errno::ADDRNOTAVAIL => {
             Ok(Bound { socket: open(address, true).with_context(|| unusable(address))?, early: true })
         }
-        Errno::ADDRINUSE => Err(refused)
-            .with_context(|| format!("{}: another program is using it; find it with `ss -ulpn`", unusable(address))),
+        Errno::ADDRINUSE => Err(refused).with_context(|| {
+            format!(
+                "{}: another program is using it; use another --listen, or find it with `ss -ulpn`",
+                unusable(address)
+            )
+        }),
         _ => Err(refused).with_context(|| unusable(address)),
     }
 }
