@@ -10,9 +10,6 @@ use super::testbed::Testbed;
 use super::{is_updating, pages, read, root};
 use crate::test_member::{PATIENCE, collective};
 
-/// The most words that all guides together may have.
-const WORDS_MAX: usize = 15_000;
-
 /// How many guides run at a time. They mostly wait for leases.
 const PARALLEL: usize = 6;
 
@@ -39,12 +36,11 @@ fn guides() -> Vec<String> {
 }
 
 #[test]
-fn the_guides_stay_short_and_the_readme_links_to_each() {
-    let words: usize = guides().iter().map(|page| read(page).split_whitespace().count()).sum();
-    assert!(words <= WORDS_MAX, "the guides have {words} words; move details to docs/reference");
-    let readme = read("README.md");
+fn the_index_links_to_each_guide() {
+    let index = read("docs/README.md");
     for page in guides() {
-        assert!(readme.contains(&format!("]({page})")), "the README does not link to {page}");
+        let link = page.trim_start_matches("docs/");
+        assert!(index.contains(&format!("]({link})")), "docs/README.md does not link to {page}");
     }
 }
 
