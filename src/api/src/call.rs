@@ -163,7 +163,7 @@ calls! {
     Endpoint(crate::Endpoint) <= [Endpoint];
     Done(crate::Done) <= [
         Converge,
-        Configuration,
+        Configuration, Capabilities,
         May { question: Box<Request> },
         Preview { question: Box<Request> },
         Init { name: Option<MemberName>, advertise: Option<String> },

@@ -7,6 +7,7 @@ use collective_types::name::{MemberName, NodeName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::operation::Operation;
 use crate::responses::schema;
 use crate::{ActionResult, ErrorCode, Refusal};
 
@@ -76,10 +77,10 @@ pub struct JobSpec {
     /// An action to run last on each node that has succeeded so far.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<JobAction>,
-    /// How many nodes must succeed before the others begin.
+    /// How many nodes must succeed before the others begin. The default for a firmware update is 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<NonZeroUsize>,
-    /// How many nodes may be in progress at a time.
+    /// How many nodes may be in progress at a time. The default for a firmware update without a pace is 16.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_once: Option<NonZeroUsize>,
     /// The same as a percentage of the nodes, from 1 to 100. It is rounded down, but to at least one node.
@@ -89,7 +90,7 @@ pub struct JobSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub every_ms: Option<u64>,
     /// The number of failed nodes at which the job pauses; 0 is the same as 1. The default is 1 with `before`, `check`
-    /// or `after`, and if a paced job waits for boots; otherwise the job never pauses.
+    /// or `after`, for a firmware update, and if a paced job waits for boots; otherwise the job never pauses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_failures: Option<usize>,
     /// Whether it runs on reserved nodes, too.
@@ -123,13 +124,13 @@ impl JobSpec {
     /// Returns whether its operation is a firmware update.
     #[doc(hidden)]
     pub fn is_firmware_update(&self) -> bool {
-        self.run.as_ref().is_some_and(|run| run.action == FIRMWARE_INSTALL_ACTION)
+        Operation::from_job(self) == Operation::UpdateFirmware
     }
 
     /// Returns whether its operation includes a clean reboot.
     #[doc(hidden)]
     pub fn is_reboot(&self) -> bool {
-        self.run.as_ref().is_some_and(JobAction::is_reboot)
+        Operation::from_job(self).reboot().is_some()
     }
 
     /// Returns the number of failed nodes at which it pauses.
@@ -166,13 +167,6 @@ impl JobAction {
     /// Creates an action with arguments.
     pub fn new(action: &str, arguments: &[&str]) -> Self {
         Self { action: action.to_owned(), arguments: arguments.iter().map(|&word| word.to_owned()).collect() }
-    }
-
-    /// Returns whether it is `power reboot` or `bios-apply reboot`.
-    #[doc(hidden)]
-    pub fn is_reboot(&self) -> bool {
-        ["power", BIOS_APPLY_ACTION].contains(&self.action.as_str())
-            && self.arguments.first().is_some_and(|word| word == REBOOT)
     }
 
     /// Returns the action with its arguments, separated by spaces.
@@ -417,6 +411,38 @@ pub struct JobNode {
     /// What went wrong.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
+}
+
+impl JobNode {
+    /// Returns the result of a node for which the driver has sent none. `job` is the state of its job.
+    #[doc(hidden)]
+    pub fn into_result(self, job: JobState) -> ActionResult {
+        let step = self.step.as_deref().unwrap_or("a step");
+        let (status, code, message) = match self.state {
+            JobNodeState::Done => {
+                (Some(0), None, "done, but the output was lost with the member that drove the job".to_owned())
+            }
+            JobNodeState::Failed | JobNodeState::Unknown => {
+                (self.status, self.code, self.message.unwrap_or_else(|| format!("{step} failed")))
+            }
+            JobNodeState::Waiting => {
+                (None, Some(ErrorCode::Failure), format!("not started: the job is {}", job.word()))
+            }
+            JobNodeState::Running => {
+                let message = "the action did not finish in time; it may still be running";
+                (None, Some(ErrorCode::TimedOut), message.to_owned())
+            }
+        };
+        if status.is_some() {
+            return ActionResult {
+                status,
+                output: vec![message],
+                stderr: vec![0],
+                ..ActionResult::new(self.node, None)
+            };
+        }
+        ActionResult::not_run(self.node, None, Refusal::new(code.unwrap_or(ErrorCode::Indeterminate), message, ""))
+    }
 }
 
 /// The progress of an unfinished job, or of a failed rollout that is not closed, as every user may see it.

@@ -16,6 +16,8 @@ mod audit;
 mod balance;
 mod boot;
 pub mod call;
+#[doc(hidden)]
+pub mod change_line;
 mod consoles;
 mod deployments;
 mod discovery;
@@ -25,6 +27,8 @@ mod json;
 mod keys;
 mod node_states;
 mod openapi;
+#[doc(hidden)]
+pub mod operation;
 mod overview;
 mod profiles;
 mod properties;
@@ -37,6 +41,8 @@ mod rights;
 mod sites;
 mod sources;
 mod table;
+#[doc(hidden)]
+pub mod text;
 mod tokens;
 
 pub use attributes::*;

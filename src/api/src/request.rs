@@ -956,6 +956,9 @@ pub enum Request {
     CheckToken(TokenText),
     /// Returns the address and certificate of this member's HTTPS API. Answered without quorum.
     Endpoint,
+    /// Lists in `changes` the checks that this member makes itself, and that a client must make for a member of an
+    /// older release. Answered without quorum.
+    Capabilities,
 }
 
 impl Request {

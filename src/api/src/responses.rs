@@ -279,6 +279,12 @@ pub struct MemberAddress {
 }
 
 impl MemberStatus {
+    /// Returns whether the reporting member sees it alive.
+    #[doc(hidden)]
+    pub fn is_alive(&self) -> bool {
+        self.state == "alive"
+    }
+
     /// Returns a word for its vote: `yes` only if that counts.
     pub const fn vote(&self) -> &'static str {
         match self {

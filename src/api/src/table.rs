@@ -334,6 +334,7 @@ table! {
     RevokeToken { .. }                 => "revoke-token",         Seat,         SETTINGS,  Admin,  Whole,  Any,    Revokes, Open,     Plan,    Brief;
     CheckToken(_)                      => "check-token",          Quorum,       Snapshot,  Admin,  Site,   Any,    Reads,   Open,     Never,   Brief;
     Endpoint                           => "endpoint",             Nothing,      Daemon,    Admin,  Whole,  Asked,  Reads,   Open,     Never,   Brief;
+    Capabilities                       => "capabilities",         Nothing,      Daemon,    Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
 
     @nested
     Request::At { question, .. } => Row {
@@ -521,6 +522,7 @@ macro_rules! fields {
             | RevokeToken { .. }
             | CheckToken(_)
             | Endpoint
+            | Capabilities
             | Machines { .. } => none,
         }
     }};

@@ -174,6 +174,7 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"create-token","name":"ci","rights":["look"],"ttl_ms":86400000}
 {"request":"tokens"}
 {"request":"revoke-token","name":"ci"}
+{"request":"capabilities"}
 {"request":"endpoint"}"#;
 
 #[test]

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{OsProfile, ProfileKind, WIPE_SUFFIX};
+use collective_api::operation::DeployMode;
+use collective_api::{OsProfile, ProfileKind};
 use collective_nodes::interfaces::links::{Link, links};
 use collective_nodes::schema::{self, Effect};
 
@@ -76,9 +77,7 @@ pub fn encryption_obstacle(profile: &OsProfile, attributes: &Attributes) -> Opti
     let method = attributes.get(ENCRYPTION).filter(|method| !["", "none"].contains(&method.as_str()))?;
     let templates: Vec<_> = profile.templates.values().map(String::as_str).collect();
     // A diskless profile and a wipe store nothing, and an installer of the site may encrypt it.
-    if profile.kind == ProfileKind::Diskless
-        || profile.name.ends_with(WIPE_SUFFIX)
-        || is_read_by(&templates, ENCRYPTION)
+    if profile.kind == ProfileKind::Diskless || profile.mode() == DeployMode::Wipe || is_read_by(&templates, ENCRYPTION)
     {
         return None;
     }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use collective_api::{BOOT_SCRIPT, BootSettings, DISK_SUFFIX, OsProfile, WIPE_SUFFIX};
+use collective_api::operation::DeployMode;
+use collective_api::{BOOT_SCRIPT, BootSettings, OsProfile};
 use collective_types::name::NodeName;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -53,8 +54,8 @@ impl TemplateInput {
             "member": links.member,
             "profile": profile.name,
             "version": profile.version(),
-            "to_disk": profile.name.ends_with(DISK_SUFFIX),
-            "wipe": profile.name.ends_with(WIPE_SUFFIX),
+            "to_disk": profile.mode() == DeployMode::Disk,
+            "wipe": profile.mode() == DeployMode::Wipe,
             "server": links.server,
             "servers": links.servers,
             "self_path": links.key.map_or_else(|| "/self".to_owned(), |key| format!("/self/{key}")),

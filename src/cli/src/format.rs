@@ -1,6 +1,6 @@
 //! Formats numbers and lists as text: ages, round-trip times, folded names, plain tables.
 
-use collective_types::name::natural_cmp;
+pub(super) use collective_api::text::fold_for_people;
 pub(super) use collective_types::time::age;
 use collective_types::time::millis;
 use comfy_table::{Table, presets};
@@ -30,44 +30,6 @@ pub(super) fn rtt(us: u64) -> String {
 /// Returns `yes` or `no`.
 pub(super) const fn yes_no(yes: bool) -> &'static str {
     if yes { "yes" } else { "no" }
-}
-
-/// Folds names into one noderange, in natural order: `mgt[1-2],x`.
-pub(super) fn fold_for_people<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    let mut names: Vec<&str> = names.into_iter().collect();
-    names.sort_by(|left, right| natural_cmp(left, right));
-    names.dedup();
-    let mut parts: Vec<String> = Vec::new();
-    let mut rest = names.as_slice();
-    while let [first, tail @ ..] = rest {
-        let Some((stem, start)) = numbered(first) else {
-            parts.push((*first).to_owned());
-            rest = tail;
-            continue;
-        };
-        let run = (0u64..).zip(rest).take_while(|(offset, name)| {
-            numbered(name).is_some_and(|(other, number)| other == stem && Some(number) == start.checked_add(*offset))
-        });
-        let length = run.count().max(1);
-        let digits = &first[stem.len()..];
-        // A range must not mix paddings: n[08-10] and n8 n9 n10 are different names.
-        let length = rest[..length].iter().take_while(|name| same_padding(digits, &name[stem.len()..])).count();
-        let end = &rest[length - 1][stem.len()..];
-        parts.push(if length > 1 { format!("{stem}[{digits}-{end}]") } else { (*first).to_owned() });
-        rest = &rest[length..];
-    }
-    parts.join(",")
-}
-
-/// Splits a name into its stem and the number at its end.
-fn numbered(name: &str) -> Option<(&str, u64)> {
-    let stem = name.trim_end_matches(|last: char| last.is_ascii_digit());
-    name[stem.len()..].parse().ok().map(|number| (stem, number))
-}
-
-/// Returns whether two numbers have the same padding.
-fn same_padding(left: &str, right: &str) -> bool {
-    left.len() == right.len() || !(left.starts_with('0') || right.starts_with('0'))
 }
 
 /// Formats rows as columns, without borders or trailing blanks.
@@ -139,22 +101,6 @@ mod tests {
     #[test]
     fn times_of_a_round_trip_keep_their_precision() {
         assert_eq!([rtt(412), rtt(1_250), rtt(250_000)], ["412us", "1.2ms", "250ms"]);
-    }
-
-    #[test]
-    fn names_fold_by_runs_of_numbers() {
-        for (names, folded) in [
-            (vec!["mgt2", "mgt1"], "mgt[1-2]"),
-            (vec!["n1", "n2", "n3", "n5", "x"], "n[1-3],n5,x"),
-            (vec!["n08", "n09", "n10"], "n[08-10]"),
-            (vec!["n9", "n10"], "n[9-10]"),
-            (vec!["n9", "n010"], "n9,n010"),
-            (vec!["n1", "n1"], "n1"),
-            (vec!["n99999999999999999999", "a"], "a,n99999999999999999999"),
-            (vec![], ""),
-        ] {
-            assert_eq!(fold_for_people(names), folded);
-        }
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! Adjusts the commands suggested in hints and notes so that they work when pasted: shell quoting, and `--socket` or
 //! `--host`.
 
+pub(super) use collective_api::text::{quoted, shell_word};
+
 use super::overview::is_command;
 
 const PROGRAM: &str = "collective ";
@@ -28,18 +30,6 @@ pub(super) fn with_option(text: &str, option: Option<&(&str, String)>) -> String
         }
     }
     found
-}
-
-/// Returns a word as it has to be typed in a shell.
-pub(super) fn shell_word(word: &str) -> String {
-    let is_plain = !word.is_empty() && word.chars().all(|it| it.is_ascii_alphanumeric() || "-_=,./:@".contains(it));
-    if is_plain { word.to_owned() } else { quoted(word) }
-}
-
-/// Returns a text in single quotes. A backslash stands outside of them, because fish gives it a meaning within.
-pub(super) fn quoted(text: &str) -> String {
-    let inner = text.chars().map(|sign| if matches!(sign, '\'' | '\\') { format!("'\\{sign}'") } else { sign.into() });
-    format!("'{}'", inner.collect::<String>())
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ mod rights;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(super) use collective_api::text::shortened;
 use collective_api::{
     ActionResult, Actions, AttributeValue, Attributes, Balance, Conflicts, Done, Events, Groups, Health, History,
     Invites, ListEdit, LoggedEvent, ManagerStatus, Managers, MemberStatus, Members, NodeMoves, QuorumReport, Response,
@@ -629,15 +630,6 @@ fn by_member(managers: &Managers, style: Style) -> String {
     };
     let lines = members.into_iter().map(|(member, nodes)| (member.as_str(), nodes)).chain(without);
     style.table(&["MEMBER", "MANAGES", "NODES"], lines.map(|(name, nodes)| row(name, nodes)).collect())
-}
-
-/// Shortens a long list of nodes; `-o wide` and `-o json` print all of it.
-pub(super) fn shortened(folded: &str) -> String {
-    const LENGTH_MAX: usize = 200;
-    match folded.get(..LENGTH_MAX).and_then(|start| start.rsplit_once(',')) {
-        Some((start, _)) => format!("{start},..."),
-        None => folded.to_owned(),
-    }
 }
 
 fn why(node: &ManagerStatus, is_stale: bool) -> String {

@@ -180,9 +180,6 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     };
     let agreed = run.nodes(cx, &noderange)?;
     run.hold_back();
-    if let Response::Done(done) = &checked {
-        done.notes.iter().try_for_each(|note| cx.note(note))?;
-    }
     let verb = if is_installer { "install" } else { "run" };
     let what = if is_wipe { "erase all local disks".to_owned() } else { format!("{verb} {profile}") };
     let started = Response::done(format!("{} will {what} at the next network boot", count(agreed.len(), "node")));

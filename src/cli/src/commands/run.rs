@@ -98,15 +98,6 @@ impl RunOptions {
         Self { rollout, ..self }
     }
 
-    /// Begins with one canary, and limits the nodes at a time, unless the user has chosen a pace.
-    pub(crate) fn with_canary(mut self, at_once: std::num::NonZeroUsize) -> Self {
-        self.rollout.canary.get_or_insert(std::num::NonZeroUsize::MIN);
-        if !self.is_paced() {
-            self.at_once = Some(AtOnce::Nodes(at_once));
-        }
-        self
-    }
-
     pub(crate) const fn is_paced(&self) -> bool {
         self.at_once.is_some() || self.every.is_some()
     }

@@ -8,6 +8,7 @@ mod turns;
 
 use std::time::Duration;
 
+use collective_api::operation::Operation;
 use collective_api::{
     Done, ErrorCode, HAND_OVER_MAX, LIST_ACTIONS, Needs, ReadBarrier, Refusal, Request, Response, ServedBy, Standing,
     Wait,
@@ -358,6 +359,11 @@ fn task_of(action: String, arguments: Vec<String>) -> Result<Task, Refusal> {
     if action.starts_with('-') {
         let message = format!("invalid action name {action:?}: it must begin with a letter or digit");
         return Err(Refusal::new(ErrorCode::NotFound, message, "collective run --list"));
+    }
+    // Only a job has a canary, and keeps other commands off the node meanwhile.
+    if Operation::from_call(&action, &arguments).requires_job() {
+        let message = format!("nothing was done: this call of {action} runs only as a job");
+        return Err(Refusal::new(ErrorCode::Usage, message, "submit it with POST /v1/jobs"));
     }
     Ok(Task::Run { action, arguments })
 }

@@ -17,6 +17,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_api::operation::Operation;
 use collective_api::{ErrorCode, JobCounts, JobNodeState, JobOrder, JobSpec, JobState, Person};
 use collective_db::{Entity, JOB_PREFIX, Put, Values};
 use collective_types::identity::MemberId;
@@ -24,7 +25,7 @@ use collective_types::name::{MemberName, NodeName, SiteName};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::steps::{Layout, POWER, Step, steps_of};
+use super::steps::{Layout, Step, steps_of};
 
 const DEFINITION: &str = "!job";
 const DEFINITION_2: &str = "!job/2";
@@ -89,6 +90,10 @@ impl Definition {
     /// Returns whether a user may see and control the job without further rights.
     pub(crate) fn belongs_to(&self, user: &str) -> bool {
         self.owner == user || self.account() == user
+    }
+
+    pub(crate) fn operation(&self) -> Operation {
+        Operation::from_job(&self.spec)
     }
 
     pub(crate) fn steps(&self) -> Vec<Step> {
@@ -486,8 +491,9 @@ impl StoredJob {
 
     /// Returns its operation without the arguments that may be secret.
     pub(crate) fn public_operation(&self) -> String {
+        let is_power = matches!(self.definition.operation(), Operation::Power(_) | Operation::Reboot(_));
         match &self.definition.spec.run {
-            Some(run) if run.action != POWER => one_line(&run.action),
+            Some(run) if !is_power => one_line(&run.action),
             _ => one_line(&self.definition.spec.operation()),
         }
     }

@@ -3,17 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use collective_api::operation::{Operation, POWER_ACTION, PowerCommand};
 use collective_api::{
-    BIOS_APPLY_ACTION, BIOS_DRIFT_ACTION, BOOT_ID_ACTION, BOOT_PROGRESS_ACTION, FIRMWARE_INSTALL_ACTION, JobAction,
-    JobSpec, Request, Right,
+    BIOS_APPLY_ACTION, BIOS_DRIFT_ACTION, BOOT_ID_ACTION, BOOT_PROGRESS_ACTION, JobAction, JobSpec, Request,
 };
-use collective_nodes::schema;
 use collective_types::name::NodeName;
 use serde::{Deserialize, Serialize};
 
 use super::record::{Target, one_line};
 
-pub(crate) const POWER: &str = "power";
 const MEDIA: &str = "virtual-media";
 /// How long a node may take to shut down, and to boot, unless the job says otherwise.
 const SHUTDOWN_WITHIN: Duration = Duration::from_secs(3 * 60);
@@ -22,7 +20,7 @@ const BOOT_WITHIN: Duration = Duration::from_secs(30 * 60);
 /// One step for a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    Run(Role, JobAction),
+    Run(Role, Call),
     /// Attach the node's boot image from below this URL.
     Attach(String),
     /// Arm the deployment of this profile.
@@ -37,6 +35,13 @@ pub(crate) enum Step {
         /// Whether the BMC has shown the node off and then on, which is evidence already.
         was_off: bool,
     },
+}
+
+/// An action with its arguments, and the operation that they stand for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Call {
+    pub(crate) operation: Operation,
+    pub(crate) action: JobAction,
 }
 
 /// Who is asked for the present boot of a node.
@@ -83,35 +88,11 @@ pub(crate) struct Layout {
     pub(crate) has_built_in_power: bool,
 }
 
-/// The arguments of `power reboot`.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct RebootOptions {
-    is_forced: bool,
-    shutdown_within: Option<Duration>,
-    boot_within: Option<Duration>,
-}
-
-impl RebootOptions {
-    /// Reads the words after `reboot`. The error is the first word that is not valid.
-    pub(crate) fn parse(reboot: &JobAction) -> Result<Self, &str> {
-        let mut options = Self::default();
-        for word in reboot.arguments.iter().skip(1) {
-            match word.split_once('=').map(|(name, time)| (name, schema::time(time))) {
-                None if word == "force" => options.is_forced = true,
-                Some(("shutdown-timeout", Some(time))) => options.shutdown_within = Some(time),
-                Some(("boot-timeout", Some(time))) => options.boot_within = Some(time),
-                _ => return Err(word),
-            }
-        }
-        Ok(options)
-    }
-}
-
 /// Returns the steps of a job, in their order.
 pub(crate) fn steps_of(spec: &JobSpec, layout: Layout) -> Vec<Step> {
-    let prepare = |action, argument| Step::Run(Role::Preparation, JobAction::new(action, &[argument]));
+    let prepare = |action, argument| Step::run(Role::Preparation, JobAction::new(action, &[argument]));
     let mut steps = Vec::new();
-    steps.extend(spec.before.clone().map(|action| Step::Run(Role::Before, action)));
+    steps.extend(spec.before.clone().map(|action| Step::run(Role::Before, action)));
     steps.extend(spec.run.iter().flat_map(|action| operation_steps(spec, action, layout)));
     if let Some(deployment) = &spec.deploy {
         let arm = Step::Arm(deployment.profile.clone());
@@ -124,62 +105,61 @@ pub(crate) fn steps_of(spec: &JobSpec, layout: Layout) -> Vec<Step> {
         }
         if deployment.persistent && deployment.media_url.is_none() {
             // Some BMCs can only set the device of the next boot.
-            steps.push(Step::Run(Role::Optional, JobAction::new("setboot", &["network", "persistent"])));
+            steps.push(Step::run(Role::Optional, JobAction::new("setboot", &["network", "persistent"])));
         }
         steps.push(power(Role::Operation, "boot"));
         steps.extend(deployment.install_timeout_ms.map(|ms| Step::Install(Duration::from_millis(ms))));
     } else if spec.boot {
-        steps.extend(operation_steps(spec, &JobAction::new(POWER, &["boot"]), layout));
+        steps.extend(operation_steps(spec, &JobAction::new(POWER_ACTION, &["boot"]), layout));
     }
     let check = Role::Check(Duration::from_millis(spec.check_timeout_ms.unwrap_or_default()));
-    steps.extend(spec.check.clone().map(|action| Step::Run(check, action)));
-    steps.extend(spec.after.clone().map(|action| Step::Run(Role::After, action)));
+    steps.extend(spec.check.clone().map(|action| Step::run(check, action)));
+    steps.extend(spec.after.clone().map(|action| Step::run(Role::After, action)));
     steps
 }
 
 /// Returns the steps that carry out an action and, if it reboots the node, wait for its effect.
 fn operation_steps(spec: &JobSpec, action: &JobAction, layout: Layout) -> Vec<Step> {
-    let whole = Step::Run(Role::Operation, action.clone());
-    let is_cycle = whole.is_power(&["cycle"]);
+    let operation = Operation::from_action(action);
+    let whole = Step::run(Role::Operation, action.clone());
+    let is_cycle = operation == Operation::Power(PowerCommand::Cycle);
     let mut boot_within = spec.check_timeout_ms.map(Duration::from_millis);
-    let mut steps = if action.is_reboot() {
-        // The submission has refused invalid words.
-        let options = RebootOptions::parse(action).unwrap_or_default();
+    let mut steps = if let Some(options) = operation.reboot() {
         boot_within = options.boot_within.or(boot_within);
         let shutdown = power(Role::Shutdown(options.shutdown_within.unwrap_or(SHUTDOWN_WITHIN)), "shutdown");
         let power_off = options.is_forced.then(|| power(Role::PowerOff, "off"));
         [shutdown].into_iter().chain(power_off).chain([power(Role::PowerOn, "on")]).collect()
     } else if is_cycle && layout.splits_cycle {
         vec![power(Role::PowerQuery, "status"), power(Role::PowerOff, "off"), power(Role::PowerOn, "on")]
-    } else if whole.may_leave_off() {
+    } else if operation.is_restart() {
         vec![whole]
     } else {
         return vec![whole];
     };
     if layout.awaits_boot {
-        let was_off = layout.has_built_in_power && (is_cycle || action.is_reboot());
+        let was_off = layout.has_built_in_power && (is_cycle || operation.reboot().is_some());
         if layout.has_built_in_power && !was_off {
             steps.insert(0, Step::NoteBoot(BootSource::Bmc));
         }
         steps.insert(0, Step::NoteBoot(BootSource::Os));
         steps.push(Step::AwaitBoot { within: boot_within.unwrap_or(BOOT_WITHIN), was_off });
     }
-    if action.action == BIOS_APPLY_ACTION {
-        steps.insert(0, Step::Run(Role::Operation, JobAction::new(BIOS_APPLY_ACTION, &[])));
+    if matches!(operation, Operation::ApplyBios { .. }) {
+        steps.insert(0, Step::run(Role::Operation, JobAction::new(BIOS_APPLY_ACTION, &[])));
         // The BMC may show the new values only some time after the boot.
-        steps.push(Step::Run(Role::Check(boot_within.unwrap_or(BOOT_WITHIN)), JobAction::new(BIOS_DRIFT_ACTION, &[])));
+        steps.push(Step::run(Role::Check(boot_within.unwrap_or(BOOT_WITHIN)), JobAction::new(BIOS_DRIFT_ACTION, &[])));
     }
     steps
 }
 
 fn power(role: Role, argument: &str) -> Step {
-    Step::Run(role, JobAction::new(POWER, &[argument]))
+    Step::run(role, JobAction::new(POWER_ACTION, &[argument]))
 }
 
 /// Returns the requests whose rights a job needs for the nodes of a noderange.
 pub(crate) fn requests_of(spec: &JobSpec, nodes: &str) -> Vec<Request> {
     let request = |step| match step {
-        Step::Run(_, JobAction { action, arguments }) => Some(Request::run(nodes, action, arguments)),
+        Step::Run(_, Call { action, .. }) => Some(Request::run(nodes, action.action, action.arguments)),
         Step::Arm(profile) => Some(Request::Deploy { nodes: nodes.to_owned(), profile, anyway: false, dry_run: false }),
         // The right to deploy or to reboot covers these.
         Step::Attach(_) | Step::Install(_) | Step::NoteBoot(_) | Step::AwaitBoot { .. } => None,
@@ -196,17 +176,30 @@ impl BootSource {
 
 /// Returns the action that completes an interrupted reboot.
 pub(crate) fn power_on() -> JobAction {
-    JobAction::new(POWER, &["on"])
+    JobAction::new(POWER_ACTION, &["on"])
 }
 
 impl Step {
+    /// Creates the step that runs an action.
+    pub(crate) fn run(role: Role, action: JobAction) -> Self {
+        Self::Run(role, Call { operation: Operation::from_action(&action), action })
+    }
+
+    /// Returns the operation of a step that runs an action.
+    pub(crate) const fn operation(&self) -> Option<Operation> {
+        match self {
+            Self::Run(_, call) => Some(call.operation),
+            _ => None,
+        }
+    }
+
     /// Returns the action that it runs on a node with this name; none if the driver performs the step itself.
     pub(crate) fn action_for(&self, node: &NodeName, Target(_, own_arguments): &Target) -> Option<JobAction> {
         match (self, own_arguments) {
-            (Self::Run(Role::Operation, run), Some(arguments)) if run.action == "shell" => {
-                Some(JobAction { action: run.action.clone(), arguments: arguments.clone() })
+            (Self::Run(Role::Operation, Call { operation: Operation::Shell, action }), Some(arguments)) => {
+                Some(JobAction { action: action.action.clone(), arguments: arguments.clone() })
             }
-            (Self::Run(_, action), _) => Some(action.clone()),
+            (Self::Run(_, call), _) => Some(call.action.clone()),
             (Self::Attach(url), _) => Some(JobAction::new(MEDIA, &["attach", &format!("{url}/{node}.iso")])),
             (Self::Arm(_) | Self::Install(_) | Self::NoteBoot(_) | Self::AwaitBoot { .. }, _) => None,
         }
@@ -219,7 +212,7 @@ impl Step {
 
     /// Returns whether it updates firmware. The BMC goes on with that even if the action ends.
     pub(crate) fn is_firmware_update(&self) -> bool {
-        matches!(self, Self::Run(_, run) if run.action == FIRMWARE_INSTALL_ACTION)
+        self.operation() == Some(Operation::UpdateFirmware)
     }
 
     /// Returns whether it only waits for the node to come up.
@@ -243,29 +236,18 @@ impl Step {
             Self::Arm(_) | Self::Install(_) | Self::NoteBoot(_) | Self::AwaitBoot { .. } => true,
             Self::Run(Role::Check(_) | Role::Preparation | Role::Optional, _) => true,
             Self::Attach(_) => false,
-            Self::Run(..) if self.is_firmware_update() => false,
-            Self::Run(_, JobAction { action, arguments }) => {
-                declared.contains(action)
-                    || Right::of_action(action, arguments) == Right::Look
-                    || matches!(action.as_str(), "setboot" | "identify")
-                    || self.is_power(&["on", "off", "shutdown"])
-            }
+            Self::Run(_, Call { operation, action }) => operation.is_repeatable(declared.contains(&action.action)),
         }
     }
 
     /// Returns whether the node may be off if the step is interrupted. A BMC without a reset is powered off and on instead.
     pub(crate) fn may_leave_off(&self) -> bool {
-        self.is_first_half() || self.is_power(&["cycle", "reset", "boot"])
+        self.is_first_half() || self.operation().is_some_and(Operation::is_restart)
     }
 
     /// Returns whether it powers the node off, so that a later step can power it on.
     pub(crate) const fn is_first_half(&self) -> bool {
         matches!(self, Self::Run(Role::Shutdown(_) | Role::PowerOff, _))
-    }
-
-    fn is_power(&self, operations: &[&str]) -> bool {
-        let Self::Run(_, JobAction { action, arguments }) = self else { return false };
-        action == POWER && matches!(&arguments[..], [word] if operations.contains(&word.as_str()))
     }
 
     /// Returns whether the operation has succeeded by the time that this step runs.
@@ -276,11 +258,13 @@ impl Step {
     /// Returns its name for users.
     pub(crate) fn label(&self) -> String {
         match self {
-            Self::Run(Role::Before, action) => format!("before: {}", action.action),
-            Self::Run(Role::Check(_), action) => format!("check: {}", action.action),
-            Self::Run(Role::After, action) => format!("after: {}", action.action),
-            Self::Run(_, action) if action.action == "shell" || self.is_firmware_update() => action.action.clone(),
-            Self::Run(_, action) => one_line(&action.words()),
+            Self::Run(Role::Before, Call { action, .. }) => format!("before: {}", action.action),
+            Self::Run(Role::Check(_), Call { action, .. }) => format!("check: {}", action.action),
+            Self::Run(Role::After, Call { action, .. }) => format!("after: {}", action.action),
+            Self::Run(_, Call { operation: Operation::Shell | Operation::UpdateFirmware, action }) => {
+                action.action.clone()
+            }
+            Self::Run(_, call) => one_line(&call.action.words()),
             Self::Attach(_) => format!("{MEDIA} attach"),
             Self::Arm(_) => "arm".to_owned(),
             Self::Install(_) => "install".to_owned(),

@@ -23,6 +23,8 @@ use crate::memory;
 use crate::passwords;
 use crate::state::PendingJoin;
 
+/// The response to [`Request::Capabilities`].
+const CAPABILITIES: &[&str] = &[];
 /// The length of the pieces in which an answer goes to another member.
 const PIECE_CHARS: usize = 16 << 10;
 /// How long to wait before retrying a query that arrived during a roster change.
@@ -119,6 +121,10 @@ impl EventLoop {
             Request::Actions => drop(answer.send(Response::Actions(self.invoker.actions()).into())),
             Request::Configuration => {
                 let done = Done { changes: self.configuration_in_force(), ..Done::default() };
+                let _ = answer.send(Response::Done(done).into());
+            }
+            Request::Capabilities => {
+                let done = Done { changes: CAPABILITIES.iter().map(ToString::to_string).collect(), ..Done::default() };
                 let _ = answer.send(Response::Done(done).into());
             }
             Request::Endpoint => {

@@ -1,7 +1,6 @@
 //! `collective firmware`: lists the firmware versions that the BMCs of nodes report, and updates them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::num::NonZeroUsize;
 use std::path::Path;
 
 use clap::Args;
@@ -16,9 +15,6 @@ use crate::format::fold_for_people;
 use crate::hardware_output::firmware::{ACTION, Firmware};
 use crate::options::Format;
 use crate::text::Text;
-
-/// How many nodes are updated at a time by default. The manager of each keeps a copy of the file.
-const UPDATES_AT_ONCE: NonZeroUsize = NonZeroUsize::new(16).expect("not zero");
 
 /// The arguments of `firmware`.
 #[derive(Debug, Args)]
@@ -72,7 +68,7 @@ fn update(cx: &mut Context<'_, '_>, args: FirmwareArgs, source: &str) -> Result<
     while arguments.pop_if(|last| last.is_empty()).is_some() {}
     let order = ActionCall::new(&args.noderange, FIRMWARE_INSTALL_ACTION, arguments);
     order.check_rights(cx)?;
-    let mut options = args.options.with_rollout(args.rollout).with_canary(UPDATES_AT_ONCE);
+    let mut options = args.options.with_rollout(args.rollout);
     options.warning =
         Some("  An update cannot be interrupted, and a wrong file may leave a machine unable to boot.".to_owned());
     let Some(mut run) = Run::allow(cx, options, &order)? else { return Ok(0) };

@@ -10,9 +10,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use clap::{Args, ValueEnum};
-use collective_api::{
-    ErrorCode, NODE_SECRETS, NodeSettings, OLD_SSH_AUTHORITY, SSH_AUTHORITY, Target, WIPE_SUFFIX, call,
-};
+use collective_api::operation::DeployMode;
+use collective_api::{ErrorCode, NODE_SECRETS, NodeSettings, OLD_SSH_AUTHORITY, SSH_AUTHORITY, Target, call};
 use collective_boot::overlay::Files;
 use collective_boot::overlay::script::{Secrets, for_comparison, for_renewal, for_sync};
 use collective_nodes::interfaces::interfaces;
@@ -173,7 +172,8 @@ fn compare(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Ke
 /// Returns the image that a node has booted; none if it runs another system.
 fn image_of(cx: &mut Context<'_, '_>, node: &str) -> Result<Option<Preview>, Failure> {
     let found = cx.call(call::Deployments { nodes: Some(node.to_owned()) }, ANSWER_TIMEOUT)?.nodes.pop();
-    let Some(booted) = found.filter(|it| it.version.is_some() && !it.is_armed() && !it.profile.ends_with(WIPE_SUFFIX))
+    let Some(booted) = found
+        .filter(|it| it.version.is_some() && !it.is_armed() && DeployMode::from_name(&it.profile) != DeployMode::Wipe)
     else {
         return Ok(None);
     };

@@ -5,6 +5,7 @@ use std::num::NonZeroUsize;
 use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
+use collective_api::operation::{Operation, PowerCommand};
 use collective_api::{
     ActionResult, BOOT_ID_ACTION, ErrorCode, JobNode, JobNodeState, JobOrder, JobReport, JobSpec, JobState,
     NOT_BEGUN_IN_TIME, Ran, Refusal, Response, RunSoFar, StoredJobs, call,
@@ -44,9 +45,8 @@ impl RunOptions {
         }
         spec.every_ms = self.every.map(millis);
         spec.anyway = self.anyway;
-        // A member of release 0.5 has no default.
-        spec.max_failures = spec.failure_limit();
-        spec
+        // The question shows the defaults, and a member of an older release lacks some of them.
+        spec.with_defaults()
     }
 
     /// Returns the job that the command would submit.
@@ -58,7 +58,7 @@ impl RunOptions {
 /// Has the member validate the job of a command before anybody is asked, and prints its notes.
 pub(super) fn check(cx: &mut Context<'_, '_>, options: &RunOptions, order: &ActionCall) -> Result<(), Failure> {
     let job = options.job_of(order);
-    if !(job.is_paced() || job.is_reboot() || job.deploy.is_some() || options.rollout.is_set()) {
+    if !(job.is_paced() || Operation::from_job(&job).requires_job() || options.rollout.is_set()) {
         return Ok(());
     }
     let known = known_actions(cx);
@@ -103,15 +103,11 @@ pub(super) fn pace_of(job: &JobSpec, nodes: usize) -> Option<String> {
     Some(parts.join(", "))
 }
 
-/// Returns whether an operation must not run without a job.
-fn is_only_a_job(operation: &JobSpec) -> bool {
-    operation.is_reboot() || operation.is_firmware_update()
-}
-
 impl Run {
     /// Returns whether an order runs as a job: it is a rollout, or it changes nodes in several batches or steps.
     pub(crate) fn needs_job(&self, cx: &mut Context<'_, '_>, order: &ActionCall, is_batched: bool) -> bool {
-        if self.run_options.rollout.is_set() || is_only_a_job(&order.to_job()) {
+        let operation = Operation::from_call(&order.action, &order.arguments);
+        if self.run_options.rollout.is_set() || operation.requires_job() {
             return true;
         }
         // The steps of an action end with that action.
@@ -119,13 +115,13 @@ impl Run {
             return false;
         }
         // If the manager fails between off and on, only a job powers the node on again.
-        let is_cycle = order.action == "power" && order.arguments == ["cycle"];
+        let is_cycle = operation == Operation::Power(PowerCommand::Cycle);
         is_cycle || ((is_batched || self.run_options.is_paced()) && order.changes(&known_actions(cx)) != Some(false))
     }
 
     /// Runs an operation as a job. Returns none if no job was stored, and the command can do without one.
     pub(crate) fn try_job(&mut self, cx: &mut Context<'_, '_>, operation: JobSpec) -> Result<Option<Ran>, Failure> {
-        let is_optional = !(self.run_options.rollout.is_set() || is_only_a_job(&operation));
+        let is_optional = !(self.run_options.rollout.is_set() || Operation::from_job(&operation).requires_job());
         let is_batched = self.run_options.is_paced() || operation.at_once.is_some();
         match self.submit(cx, operation) {
             Ok(job) => self.attach(cx, job).map(Some),
@@ -226,7 +222,8 @@ impl Run {
             results = nodes.into_iter().map(result).collect();
             self.next_step = next_step(&job, abort.as_ref());
         }
-        if self.next_step.is_none() && self.run_options.rollout.is_set() && job.state == JobState::Failed {
+        let is_rollout = self.run_options.rollout.is_set() || job.spec.canary.is_some();
+        if self.next_step.is_none() && is_rollout && job.state == JobState::Failed {
             self.next_step = Some(format!("job {}: {}; {}", job.id, job.counts.words(), way_forward(&job)));
         }
         results.sort_by(|a, b| a.node.cmp(&b.node));
@@ -376,33 +373,14 @@ fn pause_on_signal(cx: &mut Context<'_, '_>, job: &JobReport) -> String {
 
 /// Returns the result of a node for which the driver has sent none, from its stored state.
 fn result_of(node: JobNode, job: &JobReport, abort: Option<&Abort>) -> ActionResult {
-    let refused =
-        |code, message: String| ActionResult::not_run(node.node.clone(), None, Refusal::new(code, message, ""));
-    let ended = |status, line: String| ActionResult {
-        status: Some(status),
-        output: vec![line],
-        stderr: vec![0],
-        ..ActionResult::new(node.node.clone(), None)
+    let refusal = match (node.state, abort) {
+        (JobNodeState::Waiting | JobNodeState::Running, Some(Abort::Lost(why))) => {
+            Refusal::new(ErrorCode::Indeterminate, format!("lost contact with the job: {why}"), "")
+        }
+        (JobNodeState::Waiting, Some(Abort::TimedOut)) => Refusal::new(ErrorCode::TimedOut, NOT_BEGUN_IN_TIME, ""),
+        _ => return node.into_result(job.state),
     };
-    let message =
-        node.message.clone().unwrap_or_else(|| format!("{} failed", node.step.as_deref().unwrap_or("a step")));
-    match (node.state, abort) {
-        (JobNodeState::Done, _) => {
-            ended(0, "done, but the output was lost with the member that drove the job".to_owned())
-        }
-        (JobNodeState::Failed | JobNodeState::Unknown, _) => match node.status {
-            Some(status) => ended(status, message),
-            None => refused(node.code.unwrap_or(ErrorCode::Indeterminate), message),
-        },
-        (_, Some(Abort::Lost(why))) => refused(ErrorCode::Indeterminate, format!("lost contact with the job: {why}")),
-        (JobNodeState::Waiting, Some(Abort::TimedOut)) => refused(ErrorCode::TimedOut, NOT_BEGUN_IN_TIME.to_owned()),
-        (JobNodeState::Waiting, None) => {
-            refused(ErrorCode::Failure, format!("not started: the job is {}", job.state.word()))
-        }
-        (JobNodeState::Running, _) => {
-            refused(ErrorCode::TimedOut, "the action did not finish in time; it may still be running".to_owned())
-        }
-    }
+    ActionResult::not_run(node.node, None, refusal)
 }
 
 /// Returns what to tell the user about a job that has not got through its nodes.

@@ -173,6 +173,7 @@ pub(super) fn of(request: &Request, me: &MemberName, command: &str) -> (String, 
         | Request::Tokens
         | Request::CheckToken(_)
         | Request::Endpoint
+        | Request::Capabilities
         | Request::May { .. }
         | Request::Preview { .. }
         | Request::Attributes { .. }

@@ -1,5 +1,6 @@
 //! Passes the outcomes of tasks to the rollout, and collects the result of each node for an attached client.
 
+use collective_api::operation::Operation;
 use collective_api::{ActionResult, ErrorCode, Refusal};
 use collective_types::name::NodeName;
 
@@ -66,7 +67,7 @@ impl Driver {
             Step::Run(Role::PowerOn, _) if self.definition.spec.is_reboot() => {
                 with_earlier_output(line("rebooted"), self.results.remove(&task.node))
             }
-            Step::Run(Role::Check(_), check) if check.action == collective_api::BIOS_DRIFT_ACTION => {
+            Step::Run(Role::Check(_), check) if check.operation == Operation::CompareBios => {
                 with_earlier_output(line("the BIOS settings are as desired"), self.results.remove(&task.node))
             }
             _ => return,

@@ -1,6 +1,7 @@
 //! Notes which nodes a power action has started, so that their boots can be trusted and given a deadline.
 
 use collective_api::ActionResult;
+use collective_api::operation::{Operation, PowerCommand};
 use collective_types::name::NodeName;
 
 use super::Actions;
@@ -12,7 +13,8 @@ const ALREADY_ON: &str = "collective: already on";
 /// Returns whether an action starts or restarts its node.
 pub(super) fn starts_node(work: &Work) -> bool {
     let Work::Run { action, arguments } = work else { return false };
-    action == "power" && matches!(&arguments[..], [word] if ["on", "boot", "reset", "cycle"].contains(&word.as_str()))
+    let operation = Operation::from_call(action, arguments);
+    operation.is_restart() || operation == Operation::Power(PowerCommand::On)
 }
 
 impl Actions {

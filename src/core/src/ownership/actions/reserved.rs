@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, MachineSummary, Machines, Refusal, Reservation, ReservedNodes, SYNC_ACTION};
+use collective_api::operation::{Operation, PowerCommand};
+use collective_api::{ErrorCode, MachineSummary, Machines, Refusal, Reservation, ReservedNodes};
 use collective_db::ReservationRecord;
 use collective_nodes::noderange;
 use collective_types::name::NodeName;
@@ -43,6 +44,12 @@ impl Hold {
 }
 
 impl Batch {
+    /// Returns the operation of a batch that runs an action.
+    fn operation(&self) -> Option<Operation> {
+        let Task::Run { action, arguments } = &self.task else { return None };
+        Some(Operation::from_call(action, arguments))
+    }
+
     /// Returns whether reservations apply to it. Consoles stay open while machines are switched.
     fn heeds_reservations(&self) -> bool {
         !(self.by.anyway || self.is_console())
@@ -50,14 +57,13 @@ impl Batch {
 
     /// Returns whether a person or a fence agent cuts the power. No job may keep them from that.
     fn is_power_off(&self) -> bool {
-        self.by.attempt.is_none()
-            && matches!(&self.task, Task::Run { action, arguments } if action == "power" && *arguments == ["off"])
+        self.by.attempt.is_none() && self.operation() == Some(Operation::Power(PowerCommand::Off))
     }
 
     /// Returns whether the jobs on its nodes concern it. Drivers see to that for their own steps, and a node that a job has
     /// booted needs its secrets.
     fn may_disturb_jobs(&self) -> bool {
-        let is_sync = matches!(&self.task, Task::Run { action, .. } if action == SYNC_ACTION);
+        let is_sync = self.operation() == Some(Operation::Sync);
         self.by.attempt.is_none() && !is_sync && !self.is_console()
     }
 

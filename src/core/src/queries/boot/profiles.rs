@@ -1,7 +1,8 @@
 //! Reads the stored OS profiles and their versions.
 
+use collective_api::operation::{Artifact, DeployMode};
 pub(crate) use collective_api::stored_name;
-use collective_api::{ErrorCode, OsProfile, ProfileKind, Refusal, VersionRole, WIPE_SUFFIX};
+use collective_api::{ErrorCode, OsProfile, ProfileKind, Refusal, VersionRole};
 use collective_db::Entity;
 use collective_db::internal_keys::{PROFILE_PREFIX, PROFILE_VERSION_PREFIX};
 use collective_nodes::schema;
@@ -54,7 +55,7 @@ impl<'a> BootData<'a> {
     /// Like [`Self::profile`], with a refusal that helps to find the right name.
     pub(crate) fn profile_named(self, name: &str) -> Result<OsProfile, Refusal> {
         self.profile(name).ok_or_else(|| {
-            let is_wipe = name.ends_with(WIPE_SUFFIX);
+            let is_wipe = DeployMode::from_name(name) == DeployMode::Wipe;
             let name = stored_name(name);
             if is_wipe && self.profile(name).is_some() {
                 let message = format!(
@@ -79,9 +80,7 @@ impl<'a> BootData<'a> {
     }
 
     pub(crate) fn is_diskless(self, name: &str) -> bool {
-        self.profile(name).is_some_and(|profile| {
-            profile.kind == ProfileKind::Diskless && !profile.is_overlay() && !profile.is_firmware()
-        })
+        self.profile(name).is_some_and(|profile| profile.artifact() == Artifact::Diskless)
     }
 
     /// Returns the keys and values of the versions whose keys begin with a prefix.
@@ -112,9 +111,38 @@ impl<'a> BootData<'a> {
 
 /// Returns a stored profile as the name selects it: an image is an installer under its name with a suffix.
 fn as_named(profile: OsProfile, name: &str) -> Option<OsProfile> {
-    if stored_name(name) == name {
-        return Some(profile);
-    }
-    let is_offered = if name.ends_with(WIPE_SUFFIX) { profile.can_wipe() } else { profile.is_image() };
+    let is_offered = match DeployMode::from_name(name) {
+        DeployMode::Boot => return Some(profile),
+        DeployMode::Disk => profile.is_image(),
+        DeployMode::Wipe => profile.can_wipe(),
+    };
     is_offered.then(|| OsProfile { name: name.to_owned(), kind: ProfileKind::Install, ..profile })
+}
+
+#[cfg(test)]
+mod tests {
+    use collective_api::{BOOT_SCRIPT, IMAGE_FILE, ProfileFile};
+
+    use super::*;
+
+    fn profile(file: &str, script: &str) -> OsProfile {
+        OsProfile {
+            name: "compute".to_owned(),
+            kind: ProfileKind::Diskless,
+            files: [(file.to_owned(), ProfileFile { sha256: "0".repeat(64), bytes: 1 })].into(),
+            templates: [(BOOT_SCRIPT.to_owned(), script.to_owned())].into(),
+        }
+    }
+
+    #[test]
+    fn a_wipe_needs_an_image_whose_boot_script_can_erase_disks() {
+        let erases = "kernel linux {% if wipe %}collective.wipe{% endif %}";
+        let wipe = as_named(profile(IMAGE_FILE, erases), "compute/wipe").expect("it can erase disks");
+        assert_eq!((wipe.mode(), wipe.artifact()), (DeployMode::Wipe, Artifact::Installer));
+        assert_eq!(as_named(profile("linux", erases), "compute/wipe"), None);
+
+        let old_image = profile(IMAGE_FILE, "kernel linux");
+        assert_eq!(as_named(old_image.clone(), "compute/wipe"), None);
+        assert!(as_named(old_image, "compute/disk").is_some());
+    }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::Ipv4Addr;
 
+use collective_api::operation::Artifact;
 use collective_api::{
     BootBucket, BootNode, BootNodes, BootSettings, BootVersion, DEPLOYMENT_ID_CHARS, Deployments, ErrorCode,
     NODE_SECRETS, NodeSettings, OsProfile, ProfileKind, ProfileSettings, ProfileVersion, Profiles, Refusal,
@@ -189,7 +190,8 @@ impl ReadSnapshot {
     /// much cheaper than evaluating every node.
     pub(super) fn boot_nodes(&self, member: &MemberName, known: &[u64]) -> BootNodes {
         let profiles = self.boot_data().profiles().into_iter();
-        let diskless: BTreeSet<_> = profiles.filter(|it| it.kind == ProfileKind::Diskless).map(|it| it.name).collect();
+        let diskless: BTreeSet<_> =
+            profiles.filter(|it| it.artifact() == Artifact::Diskless).map(|it| it.name).collect();
         let mut common = DefaultHasher::new();
         (member.as_str(), self.election.roster.version.to_string(), &diskless).hash(&mut common);
         for group in self.values.groups() {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use collective_api::operation::Operation;
 use collective_api::{
     ErrorCode, JOB_STATE, JobNode, JobNodeState, JobProgress, JobReport, JobState, Refusal, Standing, StoredJobs,
 };
@@ -58,8 +59,7 @@ impl ReadSnapshot {
         let mut states: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let jobs = open_jobs(&self.values, self.election.roster.version.generation, self.time);
         for job in jobs.iter().filter(|job| job.is_failed_rollout()) {
-            let has_shell =
-                job.definition.steps().iter().any(|step| matches!(step, Step::Run(_, run) if run.action == "shell"));
+            let has_shell = job.definition.steps().iter().any(|step| step.operation() == Some(Operation::Shell));
             for node in self.nodes_of_job(job) {
                 if matches!(node.state, JobNodeState::Failed | JobNodeState::Unknown) {
                     // Everybody sees these states, and a command may have printed anything.

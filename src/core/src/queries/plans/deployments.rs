@@ -15,9 +15,10 @@ mod reports;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use collective_api::operation::{Artifact, DeployMode};
 use collective_api::{
     BOOT_MONITOR, BootClient, DEPLOYMENT_ID_CHARS, DeploymentState, ErrorCode, InstallerReport, OVERLAYS, OsProfile,
-    Phase, ProfileKind, Refusal, Request, StateChange, WIPE_SUFFIX, overlay_names,
+    Phase, Refusal, Request, StateChange, overlay_names,
 };
 use collective_db::internal_keys::{
     BOOT_SERVER_PREFIX, BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, TRUSTED_HOST_KEY,
@@ -69,7 +70,7 @@ impl Planner {
         let deployer = self.deployer()?;
         let needs_upgrade = match request {
             Request::AddProfile { profile } | Request::StageProfile { profile } => profile.is_overlay(),
-            Request::Deploy { profile, .. } => profile.ends_with(WIPE_SUFFIX),
+            Request::Deploy { profile, .. } => DeployMode::from_name(profile) == DeployMode::Wipe,
             _ => false,
         };
         if needs_upgrade && self.others.has_older_release {
@@ -129,9 +130,9 @@ impl Planner {
         }
     }
 
-    /// Refuses the deployment of a job unless all of its nodes can be armed.
-    pub(super) fn check_arming(&self, nodes: &[NodeName], profile: &str, anyway: bool) -> Result<(), Refusal> {
-        self.deployer()?.arm(nodes, profile, anyway, true).map(drop)
+    /// Refuses the deployment of a job unless all of its nodes can be armed. Returns the notes for the user.
+    pub(super) fn check_arming(&self, nodes: &[NodeName], profile: &str, anyway: bool) -> Result<Vec<String>, Refusal> {
+        self.deployer()?.arm(nodes, profile, anyway, true).map(|plan| plan.notes)
     }
 
     fn deployer(&self) -> Result<Deployer<'_>, Refusal> {
@@ -184,7 +185,7 @@ impl Deployer<'_> {
                 version: Some(version.clone()),
                 ..self.blank_record(node)
             };
-            if profile.kind == ProfileKind::Diskless {
+            if profile.artifact() == Artifact::Diskless {
                 record.state = DeploymentState::Done;
                 record.former_profile = Some(self.profile_before_waiting(node));
                 puts.extend([put(node, PROFILE, Some(name)), put(node, PENDING_PROFILE, None)]);
@@ -200,10 +201,13 @@ impl Deployer<'_> {
             puts.extend(self.clear(node, BOOT_STARTED));
             puts.extend(self.state_attributes(node, Phase::Waiting, ""));
         }
-        let verb = if profile.kind == ProfileKind::Diskless { "run" } else { "install" };
+        let verb = if profile.artifact() == Artifact::Diskless { "run" } else { "install" };
         let will = if dry_run { "would" } else { "will" };
-        let what =
-            if name.ends_with(WIPE_SUFFIX) { "erase all local disks".to_owned() } else { format!("{verb} {name}") };
+        let what = if profile.mode() == DeployMode::Wipe {
+            "erase all local disks".to_owned()
+        } else {
+            format!("{verb} {name}")
+        };
         let message = format!("{} {will} {what} at the next network boot", count(nodes.len(), "node"));
         Ok(PlannedWrite { notes: profiles::note_on_reports(&profile).into_iter().collect(), ..plan(puts, message) })
     }
@@ -219,7 +223,7 @@ impl Deployer<'_> {
             let message = format!("nothing was deployed: {} is firmware, which no node can boot", profile.name);
             return Err(Refusal::new(ErrorCode::Usage, message, "collective firmware NODES update FILE"));
         }
-        if !profile.is_image() || profile.name.ends_with(WIPE_SUFFIX) {
+        if !profile.is_image() || profile.mode() == DeployMode::Wipe {
             return Ok(());
         }
         let lists: BTreeMap<_, _> =
@@ -396,7 +400,7 @@ impl Deployer<'_> {
     }
 
     fn finish(&self, node: &NodeName, record: DeploymentRecord, ticket: &str) -> PlannedWrite {
-        if record.profile.ends_with(WIPE_SUFFIX) {
+        if DeployMode::from_name(&record.profile) == DeployMode::Wipe {
             return self.finish_wipe(node, record);
         }
         let message = format!("{node} has installed {}", record.profile);

@@ -7,6 +7,7 @@ mod validation;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_api::operation::POWER_ACTION;
 use collective_api::{ActionDescription, Done, ErrorCode, JobSpec, Refusal, Request, Response, StoredJobs, Wait};
 use collective_db::{Entity, Put, WriteOptions};
 use collective_protocols::facts::Capability;
@@ -16,21 +17,19 @@ use collective_types::name::NodeName;
 use self::validation::validate;
 use crate::data::writes::refuse_write;
 use crate::jobs::record::{CANCELLED_JOBS, Definition, JobName, Progress, StoredJob, Target, one_line};
-use crate::jobs::steps::{Layout, POWER};
+use crate::jobs::steps::{Layout, Step, steps_of};
 use crate::planning::{Audited, Owners, Plan, PreparedWrite, Subject};
 use crate::queries::boot::short_hash;
 use crate::queries::capacity::check_capacity;
 use crate::queries::independence::Claims;
 use crate::queries::lookups::jobs::{find_job, report};
-use crate::queries::lookups::unserved;
+use crate::queries::lookups::{fold, unserved};
 use crate::queries::planner::Planner;
 use crate::queries::plans::PlannedWrite;
 use crate::queries::rights::tokens::creator_of;
 use crate::view::CoreView;
 
 const ID_CHARS: usize = 8;
-/// How long a rollout waits for the report of a deployment, unless it says otherwise.
-const INSTALL_WITHIN_MS: u64 = 2 * 3_600_000;
 
 /// How the other members differ from this one.
 #[derive(Clone, Copy, Debug, Default)]
@@ -127,15 +126,21 @@ impl Planner {
             None => self.extras.as_ref().ok_or_else(unserved)?.1.to_vec(),
         };
         let id = &short_hash(&seed)[..ID_CHARS];
-        if !request.is_dry_run()
+        if (key.is_some() || !request.is_dry_run())
             && let Ok(job) = find_job(&self.values, id, generation, self.now)
         {
             if job.definition.digest != digest {
                 let message = format!("the idempotency key belongs to another job, {id}");
                 return Err(Refusal::new(ErrorCode::Exists, message, "use a new key for each job"));
             }
+            if request.is_dry_run() {
+                let message = format!("job {id} has this idempotency key already");
+                let done = Done { message, changed: Some(false), dry_run: true, ..Done::default() };
+                return Ok(Plan::Reply(Response::Done(done)));
+            }
             return Ok(Plan::Reply(response(&job)));
         }
+        let spec = &spec.clone().with_defaults();
         let nodes = self.some_machines(&spec.nodes)?;
         if spec.named_at.is_some() && self.values.named_at(&nodes).map(|time| time.0) > spec.named_at {
             let message = "nothing was done: a selected name now belongs to another node";
@@ -147,25 +152,23 @@ impl Planner {
         }
         let site = owners.sites.first();
         self.check_actions(spec, actions, &nodes)?;
+        let mut notes = Vec::new();
         let mut stored_spec = stored_form(spec);
         if let Some(deployment) = &mut stored_spec.deploy {
             deployment.persistent = self.boot_data().is_diskless(&deployment.profile);
-            if spec.is_rollout() {
-                deployment.install_timeout_ms.get_or_insert(INSTALL_WITHIN_MS);
-            }
             // Nothing is deployed if any node would be refused.
             if !waits_for_other_jobs(spec) && !spec.anyway {
                 self.refuse_held(&nodes)?;
             }
-            self.check_arming(&nodes, &deployment.profile, spec.anyway)?;
+            notes = self.check_arming(&nodes, &deployment.profile, spec.anyway)?;
         }
-        stored_spec.max_failures = spec.failure_limit();
         let layout = self.layout_of(spec, actions);
         if request.is_dry_run() {
             let message = format!("a job would start: {}", count(nodes.len(), "node"));
-            let notes = self.notes_on_job(&stored_spec, layout, &nodes);
+            notes.extend(self.notes_on_job(&stored_spec, layout, &nodes));
+            let steps: Vec<_> = steps_of(&stored_spec, layout).iter().map(Step::label).collect();
             return Ok(Plan::Reply(Response::Done(Done {
-                changes: vec![message.clone()],
+                changes: vec![message.clone(), format!("{}: {}", fold(&nodes), steps.join(", "))],
                 changed: Some(true),
                 message,
                 notes,
@@ -202,7 +205,7 @@ impl Planner {
     }
 
     fn layout_of(&self, spec: &JobSpec, actions: &[ActionDescription]) -> Layout {
-        let has_built_in_power = actions.iter().any(|it| it.call.action == POWER && it.is_built_in);
+        let has_built_in_power = actions.iter().any(|it| it.call.action == POWER_ACTION && it.is_built_in);
         let awaits_boot = spec.is_rollout() || spec.is_reboot();
         // A plain cycle stays a job that older members can take over.
         let splits_cycle = has_built_in_power && (awaits_boot || (spec.is_paced() && !self.others.has_older_release));

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{
-    ActionDescription, ErrorCode, FIRMWARE_INSTALL_ACTION, JobAction, JobSpec, Refusal, WARNING_PREFIX,
-};
+use collective_api::operation::Operation;
+use collective_api::{ActionDescription, ErrorCode, JobSpec, Refusal, WARNING_PREFIX};
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
@@ -12,7 +11,7 @@ use super::{stored_form, waits_for_other_jobs};
 use crate::data::manager_records::record_of;
 use crate::jobs::record::{JobName, Progress, StoredJob, one_line};
 use crate::jobs::rollout::RESET_WITHIN;
-use crate::jobs::steps::{Layout, RebootOptions, Role, Step, steps_of};
+use crate::jobs::steps::{Layout, Role, Step, steps_of};
 use crate::queries::boot::value_of;
 use crate::queries::lookups::some_of;
 use crate::queries::planner::Planner;
@@ -131,8 +130,9 @@ impl Planner {
 /// Checks what needs no data.
 pub(super) fn validate(spec: &JobSpec, key: Option<&str>) -> Result<(), Refusal> {
     check_form(spec, key).map_err(|why| Refusal::new(ErrorCode::Usage, why, "collective help jobs"))?;
-    let mut commands = spec.run.iter().filter(|run| run.action == "shell").filter_map(|run| run.arguments.get(1));
-    if waits_for_other_jobs(spec) && !spec.anyway && commands.any(|command| is_reboot_command(command)) {
+    let command = spec.run.as_ref().and_then(|run| run.arguments.get(1));
+    let reboots = Operation::from_job(spec) == Operation::Shell && command.is_some_and(|line| is_reboot_command(line));
+    if reboots && waits_for_other_jobs(spec) && !spec.anyway {
         let message =
             "nothing was done: `shell` returns before a node has rebooted, so neither the pace nor a check would hold";
         let hint = "for a rolling reboot: collective power NODES reboot; to run the command all the same, add --anyway";
@@ -169,14 +169,12 @@ fn check_form(spec: &JobSpec, key: Option<&str>) -> Result<(), String> {
         ));
     }
     let mut around = [&spec.before, &spec.check, &spec.after].into_iter().flatten();
-    if around.any(JobAction::is_reboot) {
-        return Err("`power reboot` can only be the operation of a job".to_owned());
+    if let Some(call) = around.find(|call| Operation::from_action(call).requires_job()) {
+        let reboot = if Operation::from_action(call).reboot().is_some() { " reboot" } else { "" };
+        return Err(format!("`{}{reboot}` can only be the operation of a job", call.action));
     }
-    if [&spec.before, &spec.check, &spec.after].into_iter().flatten().any(|it| it.action == FIRMWARE_INSTALL_ACTION) {
-        return Err(format!("`{FIRMWARE_INSTALL_ACTION}` can only be the operation of a job"));
-    }
-    if let Some(run) = spec.run.as_ref().filter(|run| run.is_reboot())
-        && let Err(word) = RebootOptions::parse(run)
+    if let Some(run) = &spec.run
+        && let Err(word) = Operation::parse(&run.action, &run.arguments)
     {
         return Err(format!(
             "`power reboot` does not accept {:?}; valid are force, shutdown-timeout=TIME and boot-timeout=TIME, up to a day",
@@ -184,7 +182,7 @@ fn check_form(spec: &JobSpec, key: Option<&str>) -> Result<(), String> {
         ));
     }
     // The rights for other actions depend on their arguments.
-    if !spec.node_arguments.is_empty() && spec.run.as_ref().is_none_or(|run| run.action != "shell") {
+    if !spec.node_arguments.is_empty() && Operation::from_job(spec) != Operation::Shell {
         return Err("only the action `shell` takes `node_arguments`".to_owned());
     }
     if spec.at_once_percent.is_some_and(|percent| !(1..=100).contains(&percent)) {
