@@ -163,7 +163,7 @@ fn a_member_gets_another_name_and_what_names_it_follows() {
 
     let renamed = members[0].run(&["rename", "mgt3", "rome"]);
 
-    assert!(renamed.stderr.contains("of n4 is a range that included mgt3"), "{renamed:?}");
+    assert!(renamed.stderr.contains("of n4 is now mgt2,rome"), "{renamed:?}");
     renamed.good();
     members[1].shows("Quorum: True\nLeader: mgt1\nActive collective members:\n    mgt2\n    rome\n");
     assert_eq!(members[0].attribute("n1", "collective.manager").as_deref(), Some("rome"));

@@ -3,6 +3,7 @@
 mod adoption;
 mod advice;
 mod boot_columns;
+mod candidate_lists;
 mod conditions;
 mod credentials;
 pub(crate) mod deployments;

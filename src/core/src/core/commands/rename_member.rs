@@ -3,8 +3,7 @@
 //! | reference to the member | result |
 //! |---|---|
 //! | `collective.manager` | updated |
-//! | `collective.managercandidates`, as a list item | updated |
-//! | the same, within a range such as `mgt[1-3]` | unchanged; the response has a note for the administrator |
+//! | `collective.managercandidates` | rewritten, so that it selects the same members |
 //! | manager records of nodes | updated |
 //! | drains, votes, invitations | unchanged: they use the member's ID, or do not depend on its name |
 

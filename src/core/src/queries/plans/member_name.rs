@@ -1,24 +1,31 @@
 //! Plans the writes that replace references to a member's old name after it is renamed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use collective_db::{Entity, Put};
-use collective_nodes::noderange;
+use collective_nodes::attributes::{Lineage, Origin};
 use collective_nodes::schema::{CANDIDATES, MANAGER};
 use collective_types::manager_record::ManagerRecord;
 use collective_types::name::{MemberName, NodeName};
 
+use crate::election::Policy;
 use crate::queries::planner::Planner;
 use crate::queries::plans::PlannedWrite;
+use crate::queries::plans::candidate_lists::MemberRename;
 
 /// Maximum number of groups and nodes that a note lists.
 const LISTED_MAX: usize = 5;
+const POLICY: &str = "collective.managerpolicy";
 
 impl Planner {
-    /// Plans the puts that replace a member's old name. A note lists the nodes and groups whose ranges include it.
+    /// Plans the puts that replace a member's old name. Notes show the candidate lists that needed more than that.
     pub(crate) fn plan_member_name(&self, from: &MemberName, to: &MemberName) -> PlannedWrite {
         let mut puts = Vec::new();
-        let mut ranges = BTreeSet::new();
+        let rename = MemberRename::new(from, to, self.roster.members().map(|member| member.name.clone()).collect());
+        let ordered = self.owners_of_ordered_lists();
+        // Thousands of nodes share a few lists.
+        let mut new_lists = BTreeMap::new();
+        let mut notes = Vec::new();
         // An unreachable site has no use for the name: it has no such member.
         let is_reached =
             |node: &&NodeName| self.site_of(node).is_none_or(|site| !self.sites.unreachable.contains_key(&site.name));
@@ -32,12 +39,13 @@ impl Planner {
                 put(MANAGER, to.to_string());
             }
             if let Some(list) = self.values.get(&entity, CANDIDATES) {
-                let words = || list.split(',').map(str::trim);
-                if words().any(|word| word == from.as_str()) {
-                    let follow = |word| if word == from.as_str() { to.as_str() } else { word };
-                    put(CANDIDATES, words().map(follow).collect::<Vec<_>>().join(","));
-                } else if means(list, from) {
-                    ranges.insert(called);
+                let is_ordered = ordered.contains(&entity);
+                let new = new_lists.entry((list, is_ordered)).or_insert_with(|| rename.rewrite(list, is_ordered));
+                if new != list {
+                    put(CANDIDATES, new.clone());
+                    if new.replace(to.as_str(), from.as_str()) != list {
+                        notes.push(format!("{CANDIDATES} of {called} is now {new}, which selects the same members"));
+                    }
                 }
             }
             let named = |record: &ManagerRecord| {
@@ -54,14 +62,9 @@ impl Planner {
                 );
             }
         }
-        let mut notes = Vec::new();
-        if !ranges.is_empty() {
-            let more = ranges.len().saturating_sub(LISTED_MAX);
-            let listed = ranges.into_iter().take(LISTED_MAX).collect::<Vec<_>>().join(", ");
-            let more = if more == 0 { String::new() } else { format!(" and {more} more") };
-            notes.push(format!(
-                "{CANDIDATES} of {listed}{more} is a range that included {from}; check that it includes {to}"
-            ));
+        if notes.len() > LISTED_MAX {
+            let more = notes.split_off(LISTED_MAX).len();
+            notes.push(format!("{CANDIDATES} was also rewritten for {more} more"));
         }
         // The audit record of the rename covers these puts, and they cannot be undone.
         PlannedWrite {
@@ -71,10 +74,21 @@ impl Planner {
             ..PlannedWrite::default()
         }
     }
-}
 
-/// Returns whether an expression over members includes a name, with brackets or without.
-fn means(expression: &str, name: &MemberName) -> bool {
-    let Ok(parsed) = noderange::parse(expression) else { return false };
-    noderange::expand_names(&parsed).is_ok_and(|names| names.iter().any(|found| **found == *name.as_str()))
+    /// Returns the nodes and groups for which the order of their candidates matters.
+    fn owners_of_ordered_lists(&self) -> BTreeSet<Entity> {
+        let is_ordered = |policy: Option<&str>| policy.map(Policy::from_attribute) == Some(Policy::Ordered);
+        let groups = self.values.groups().cloned().map(Entity::Group);
+        let mut owners: BTreeSet<_> = groups.filter(|group| is_ordered(self.values.get(group, POLICY))).collect();
+        for node in self.values.nodes() {
+            let lineage = Lineage::new(&self.values, node);
+            if is_ordered(lineage.get(POLICY).map(|found| found.value)) {
+                owners.extend(lineage.get(CANDIDATES).map(|found| match found.from {
+                    Origin::Own => Entity::Node(node.clone()),
+                    Origin::Group(group) => Entity::Group(group),
+                }));
+            }
+        }
+        owners
+    }
 }
