@@ -7,6 +7,7 @@ mod abuse;
 mod actions;
 mod advice;
 mod answers;
+mod assignments;
 mod audit_log;
 mod bmc_passwords;
 mod branch_site;

@@ -3,6 +3,7 @@
 
 pub(crate) mod address_cache;
 mod anti_entropy;
+pub(crate) mod assignments;
 mod compaction;
 pub(crate) mod data_keys;
 pub(crate) mod manager_records;
@@ -211,7 +212,8 @@ impl Data {
                     }
                     if touched.attribute == ManagerRecord::ATTRIBUTE {
                         cx.changed.records.insert(node.clone());
-                    } else if (touched.attribute.starts_with('!') && touched.attribute != REQUESTER)
+                    } else if (touched.attribute.starts_with('!')
+                        && ![REQUESTER, assignments::ASSIGNMENT_MET].contains(&&*touched.attribute))
                         || touched.attribute == "groups"
                         || affects_placement(&touched.attribute)
                     {
@@ -219,7 +221,9 @@ impl Data {
                     }
                 }
                 Entity::Group(_) => {
-                    if touched.attribute == PRESENT || affects_placement(&touched.attribute) {
+                    if [PRESENT, assignments::ASSIGNMENT].contains(&&*touched.attribute)
+                        || affects_placement(&touched.attribute)
+                    {
                         cx.changed.all = true;
                     }
                 }

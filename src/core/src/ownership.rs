@@ -2,6 +2,7 @@
 //! confirm its claim, and a manager record in the database publishes the result.
 
 pub(crate) mod actions;
+mod assignments;
 pub(crate) mod balance;
 pub(crate) mod candidates;
 mod claim_expiry;
@@ -35,6 +36,7 @@ use crate::data::Data;
 use crate::data::manager_records::{lease_id, leased_node, record_of};
 use crate::election::{Candidates, Expressions};
 use crate::leases::Leases;
+use crate::ownership::assignments::AssignmentWrites;
 use crate::ownership::claims::{ClaimState, Claims, claims_at_once};
 use crate::ownership::coverage::{Allowed, Coverage};
 use crate::ownership::failback::FailBacks;
@@ -76,6 +78,7 @@ pub(crate) struct Ownership {
     look_for_lapsed_at: Instant,
     /// Until when hooks may wait that were started by a takeover of nodes.
     hooks_until: Instant,
+    assignments: AssignmentWrites,
     fail_backs: FailBacks,
     cover: Coverage,
     returning: QuorumRecovery,
@@ -110,6 +113,7 @@ impl Ownership {
             lapsed: BTreeSet::new(),
             look_for_lapsed_at: Instant::ZERO,
             hooks_until: Instant::ZERO,
+            assignments: AssignmentWrites::default(),
             fail_backs: FailBacks::default(),
             cover: Coverage::default(),
             returning: QuorumRecovery::default(),
@@ -251,6 +255,7 @@ impl Ownership {
             self.cover.on_whole();
         }
         self.give_up_lapsed(cx, leases);
+        self.write_assignments(cx, data);
         self.fail_back(cx, data);
         self.advance_claims(cx, peers, leases, data);
         self.record_confirmed(cx, leases, data);
@@ -314,6 +319,7 @@ impl Ownership {
             _ => {}
         }
         self.review_services(cx, data, node);
+        self.review_assignment(cx, data, node);
         self.fail_backs.on_review(node, verdict.as_ref(), here.is_some(), cx.now.boot);
         let mut cover = std::mem::take(&mut self.cover);
         let ranked = || self.verdict(cx, leases, data, node, electorate, expressions);
@@ -334,7 +340,7 @@ impl Ownership {
         let claims = [self.claims.next_due(claims_at_once(cx)), self.records_due(cx)];
         let services = self.services.next_due(cx.now.boot);
         let due = [self.available_until, self.fail_backs.next_due(), self.returning.next_due(), services];
-        claims.into_iter().chain(due).flatten().min()
+        claims.into_iter().chain(due).flatten().chain(self.assignments.next_due(cx.now.boot)).min()
     }
 }
 

@@ -13,6 +13,7 @@
 //! | [`FORMAT`] | settings | `2` once the migration is complete |
 //! | [`ManagerRecord::ATTRIBUTE`](collective_types::manager_record::ManagerRecord::ATTRIBUTE) | node | the manager and its fencing token |
 //! | [`RESERVATION_PREFIX`], [`STATE_PREFIX`], [`SERVICE_FAILURES`] | node | JSON |
+//! | `!assignment`; `!assignment-met` | node, group; node | the label of a command; see `data/assignments.rs` in the core |
 //! | `!secret-routes` | a removed node | a digest of where its secrets were sent; see `secret_routes.rs` in the core |
 //! | `!bmc-password` | a removed node | JSON: its rotated BMC password, encrypted; see `credentials.rs` in the core |
 //! | [`ADOPTED`](collective_nodes::identity::ADOPTED) | node | marks that it has adopted a discovered machine |

@@ -232,6 +232,8 @@ bugs! {
     VersionSpreads = "version-spreads",
     /// A job goes on although its profile or one of its actions was replaced.
     JobChangesVersion = "job-changes-version",
+    /// A substitute keeps a node whose assigned member has not managed it since the assignment.
+    AssignmentForgotten = "assignment-forgotten",
 }
 
 impl Planted {

@@ -172,6 +172,8 @@ safeguards! {
     SITE_LOCK = SiteNotLocked,
     /// R20: only the members of a site manage its nodes.
     ONLY_SITE_MANAGES = OutsidersManageSite,
+    /// A failover overrules `collective.manager` only once that member has managed the node.
+    ASSIGNMENT_OUTLASTS_FAILOVER = AssignmentForgotten,
     /// I16: a recovery ends all deployments, because it may have lost the records that ended them.
     RECOVERY_DISARMS = ArmedAfterRecovery,
     /// I16: of concurrent records of a deployment, one that is not armed wins.

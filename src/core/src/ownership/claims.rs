@@ -11,24 +11,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_api::{EventKind, Standing, Wait};
-use collective_db::Entity;
-use collective_nodes::attributes;
-use collective_nodes::schema::MANAGER;
 use collective_protocols::lease::RefusalReason;
 use collective_protocols::liveness::Liveness;
-use collective_types::manager_record::{FencingToken, ManagerRecord};
-use collective_types::name::{MemberName, NodeName};
+use collective_types::manager_record::FencingToken;
+use collective_types::name::NodeName;
 use collective_types::safeguards::{BACK_OFF, HOLDER_MAY_RETURN, QUIET_START, RISING_TERMS};
 use collective_types::time::Instant;
 use rand_core::Rng;
 
 use crate::context::{About, Context};
 use crate::data::Data;
-use crate::data::manager_records::{leased_node, put_record, recorded, token_of};
+use crate::data::manager_records::{leased_node, recorded, token_of};
 use crate::data::writes::OnConfirmed;
-use crate::election::By;
 use crate::event::Effect;
 use crate::leases::Leases;
+use crate::ownership::assignments::puts_of_claim;
 use crate::ownership::{CHUNK_NODES, Ownership};
 use crate::peers::Peers;
 
@@ -376,17 +373,8 @@ impl Ownership {
             (node, token)
         };
         let confirmed: Vec<_> = confirmed.into_iter().map(with_token).collect();
-        let puts: Vec<_> = confirmed
-            .iter()
-            .map(|(node, token)| {
-                let pinned = attributes::effective(&data.documents, node, MANAGER);
-                let pinned = pinned.and_then(|found| MemberName::new(found.value).ok());
-                let by = if pinned.as_ref() == Some(&me) { By::Admin } else { By::Auto };
-                let despite = pinned.filter(|pinned| *pinned != me);
-                let record = ManagerRecord { value: me.clone(), by, token: *token, despite, to: None };
-                put_record(&Entity::Node(node.clone()), &record)
-            })
-            .collect();
+        let values = data.documents.values();
+        let puts = confirmed.iter().flat_map(|(node, token)| puts_of_claim(cx, values, &me, node, *token)).collect();
         let within = cx.roster.timing.lease() * RECORDED_WITHIN;
         if let Err(failed) = data.write(cx, puts, Wait::Majority, within, OnConfirmed::Act(confirmed)) {
             let (_, then) = *failed;
@@ -414,6 +402,7 @@ impl Ownership {
             self.returning.on_acting(node);
             self.claims.insert(node.clone(), ClaimState::Acting { token: *token });
             self.review_services(cx, data, node);
+            self.review_assignment(cx, data, node);
             self.announce_when_checked(cx, leases, data, node);
         }
     }

@@ -235,7 +235,7 @@ impl Planner {
         }
         if let Some(request) = may_remove {
             // A majority must know of a removal before any value is deleted.
-            let announcements = self.values.announce_removals(plan.stored(), &command_label(self.actor, self.id.0));
+            let announcements = self.values.announce_removals(plan.stored(), &self.label());
             if !announcements.is_empty() {
                 return self.write_first(announcements, request);
             }
@@ -271,12 +271,14 @@ impl Planner {
         // Whatever an earlier release could store can be restored.
         let is_restore =
             matches!(&request, Request::ImportParsed { inventory, .. } if inventory.replace != Replace::Nothing);
+        let is_typed = !matches!(request, Request::ImportParsed { .. }) && !self.is_undo();
         let mut plan = self.plan(request)?;
         self.memory.spend(footprint::of_finishing(&plan.puts, plan.dry_run))?;
         if !is_restore {
             check_capacity(&self.values, plan.stored())?;
         }
         self.review(&mut plan)?;
+        self.complete_assignments(&mut plan, is_typed)?;
         Ok(plan)
     }
 
@@ -319,6 +321,11 @@ impl Planner {
             plan.unchanged.clear();
         }
         self.prepare(plan)
+    }
+
+    /// Returns a label that no other command has.
+    pub(super) fn label(&self) -> String {
+        command_label(self.actor, self.id.0)
     }
 
     /// Returns whether the request is a step of an undo.
@@ -377,6 +384,7 @@ impl Planner {
         let audited = (!puts.is_empty()).then(|| self.audited(&puts, undo));
         let mut puts = stored_as.unwrap_or(puts);
         puts.splice(..0, redefined);
+        puts.extend(plan.unreported);
         keep_newest_records(&mut puts, |node| self.record(node));
         let options = if self.has_format_2 {
             WriteOptions { time: self.time, leaves_tombstones: true, rewrites: !unchanged.is_empty() }

@@ -2,6 +2,7 @@
 
 mod adoption;
 mod advice;
+mod assignments;
 mod boot_columns;
 mod candidate_lists;
 mod conditions;
@@ -60,6 +61,8 @@ pub(crate) struct PlannedWrite {
     pub(crate) unchanged: Vec<Put>,
     /// Internal values that are written with it. They need no right, and are no change to report.
     pub(crate) bookkeeping: Vec<Put>,
+    /// Internal values that are stored even if the command reports that nothing has changed.
+    pub(crate) unreported: Vec<Put>,
     pub(crate) message: String,
     pub(crate) notes: Vec<String>,
     /// The response to send in place of the message.
@@ -330,19 +333,6 @@ impl Planner {
             format!("{} {will} be managed by {to}", count(owners.len(), "node")),
         )?;
         plan.unchanged = self.unchanged_values(&owners, &[assignment], &plan.puts);
-        // A repeated order takes effect, even if a failover had overruled the same order before.
-        for entity in owners.iter().map(place) {
-            if let Some(record) = self.record(&entity).filter(|record| record.despite.is_some()) {
-                plan.puts.push(put_record(&entity, &ManagerRecord { despite: None, to: None, ..record }));
-            }
-        }
-        if self.values.get(&Entity::Settings, &format!("{DRAIN_PREFIX}{target}")).is_some() {
-            plan.notes.push(format!("{to} is draining, and takes no nodes until: collective member undrain {to}"));
-        }
-        if self.down.contains(&target) {
-            let it = if ask.dry_run { "the nodes would move" } else { "its nodes move" };
-            plan.notes.push(format!("{to} is down; {it} to it when it returns"));
-        }
         Ok(plan)
     }
 

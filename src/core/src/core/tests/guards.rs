@@ -3,6 +3,7 @@
 
 mod addresses;
 mod adoption;
+mod assignments;
 mod deployments;
 mod effects;
 mod isolation;

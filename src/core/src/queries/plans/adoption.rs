@@ -132,9 +132,12 @@ impl Planner {
         if !keys.is_empty() {
             refuse_known(&IdentityIndex::of(&self.values), node, &keys)?;
         }
-        assignments.push(claim);
-        let changes = attributes::plan_complete(&self.values, &[self.owner_to_define(node)?], &assignments);
-        self.plan_of(changes.map_err(|error| refuse_attribute(&error))?, format!("{} claimed {node}", self.name))
+        assignments.push(claim.clone());
+        let owners = [self.owner_to_define(node)?];
+        let changes = attributes::plan_complete(&self.values, &owners, &assignments);
+        let changes = changes.map_err(|error| refuse_attribute(&error))?;
+        let plan = self.plan_of(changes, format!("{} claimed {node}", self.name))?;
+        Ok(PlannedWrite { unchanged: self.unchanged_values(&owners, &[claim], &plan.puts), ..plan })
     }
 
     /// Returns the candidates for a node that no member may manage yet.

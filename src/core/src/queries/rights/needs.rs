@@ -49,6 +49,11 @@ pub(crate) fn check_rights(values: &Values, person: &Person, request: &Request) 
     Held::by(person, values).check_request(values, request)
 }
 
+/// Checks that a user may give these nodes another manager.
+pub(crate) fn check_may_move(values: &Values, person: &Person, nodes: &[NodeName]) -> Result<(), Refusal> {
+    Held::by(person, values).check_nodes(values, &Right::Edit, "move", nodes)
+}
+
 /// Returns whether a user has a right for all nodes.
 pub(crate) fn has_right(values: &Values, person: &Person, right: &Right) -> bool {
     Held::by(person, values).has_everywhere(right)

@@ -1,0 +1,113 @@
+//! The manager's part in an assignment: the assigned member stores that it has the node, and any other manager stops
+//! keeping the node on account of an earlier failover.
+//!
+//! The election reads only the manager record, so that members of all releases agree on its result.
+
+use std::collections::BTreeSet;
+
+use collective_db::{Entity, Put, Values};
+use collective_types::manager_record::{By, FencingToken, ManagerRecord};
+use collective_types::name::{MemberName, NodeName};
+use collective_types::safeguards::ASSIGNMENT_OUTLASTS_FAILOVER;
+use collective_types::time::Instant;
+
+use crate::context::Context;
+use crate::data::Data;
+use crate::data::assignments::{ASSIGNMENT_MET, AssignedManager, is_failover_over};
+use crate::data::manager_records::{put_record, record_of};
+use crate::ownership::{Ownership, add_all, first_of};
+
+/// The nodes for which this member has something to write because of an assignment.
+#[derive(Debug, Default)]
+pub(super) struct AssignmentWrites {
+    due: BTreeSet<NodeName>,
+    /// The nodes that are checked again at `retry_at`, because their write may fail.
+    written: BTreeSet<NodeName>,
+    retry_at: Instant,
+}
+
+impl AssignmentWrites {
+    pub(super) fn next_due(&self, now: Instant) -> Option<Instant> {
+        if self.due.is_empty() { (!self.written.is_empty()).then_some(self.retry_at) } else { Some(now) }
+    }
+}
+
+/// Returns the values with which the member `me` records its confirmed claim on a node.
+pub(super) fn puts_of_claim(
+    cx: &Context,
+    values: &Values,
+    me: &MemberName,
+    node: &NodeName,
+    token: FencingToken,
+) -> Vec<Put> {
+    let mut record = ManagerRecord { value: me.clone(), by: By::Auto, token, despite: None, to: None };
+    let mut puts = Vec::new();
+    match AssignedManager::of(values, node) {
+        Some(assigned) if assigned.member == *me => {
+            record.by = By::Admin;
+            puts.extend(assigned.pending.map(|label| put_met(node, label)));
+        }
+        Some(assigned) => {
+            let is_failover = record_of(values, node).is_some_and(|last| assigned.is_failover_after(&last, &cx.roster));
+            record.despite = ASSIGNMENT_OUTLASTS_FAILOVER.requires(is_failover).then_some(assigned.member);
+        }
+        None => {}
+    }
+    puts.push(put_record(&Entity::Node(node.clone()), &record));
+    puts
+}
+
+fn put_met(node: &NodeName, label: &str) -> Put {
+    Put::new(Entity::Node(node.clone()), ASSIGNMENT_MET, Some(label.to_owned()))
+}
+
+impl Ownership {
+    /// Notes a node that this member manages, if its assignment requires a write.
+    pub(super) fn review_assignment(&mut self, cx: &Context, data: &Data, node: &NodeName) {
+        if self.missing_put(cx, data.documents.values(), node).is_some() {
+            self.assignments.due.insert(node.clone());
+        }
+    }
+
+    /// Writes what the assignments of one chunk of nodes require.
+    pub(super) fn write_assignments(&mut self, cx: &mut Context, data: &mut Data) {
+        if self.assignments.retry_at <= cx.now.boot {
+            add_all(&mut self.assignments.due, std::mem::take(&mut self.assignments.written));
+            self.assignments.retry_at = cx.now.boot + cx.roster.timing.lease();
+        }
+        let mut puts = Vec::new();
+        for node in first_of(&mut self.assignments.due) {
+            let Some(put) = self.missing_put(cx, data.documents.values(), &node) else { continue };
+            // A value that is still being saved may be this very one, or a handover that must not be overwritten.
+            let durable = data.documents.all(&put.entity, &put.attribute);
+            if data.documents.all_ahead(&put.entity, &put.attribute).iter().all(|value| durable.contains(value)) {
+                puts.push(put);
+            }
+            self.assignments.written.insert(node);
+        }
+        if !puts.is_empty() {
+            data.write_in_background(cx, puts);
+        }
+    }
+
+    fn missing_put(&self, cx: &Context, values: &Values, node: &NodeName) -> Option<Put> {
+        let token = self.token(node)?;
+        let record = record_of(values, node).filter(|record| record.token == token);
+        // After a handover, the next manager decides.
+        if record.as_ref().is_some_and(|record| record.to.is_some()) {
+            return None;
+        }
+        let assigned = AssignedManager::of(values, node);
+        if let Some(AssignedManager { member, pending: Some(label) }) = &assigned
+            && Some(member) == cx.name.as_ref()
+        {
+            return Some(put_met(node, label));
+        }
+        let record = record?;
+        let is_over = is_failover_over(assigned.as_ref(), record.despite.as_ref()?, &cx.roster);
+        if !ASSIGNMENT_OUTLASTS_FAILOVER.forbids(is_over) {
+            return None;
+        }
+        Some(put_record(&Entity::Node(node.clone()), &ManagerRecord { despite: None, ..record }))
+    }
+}
