@@ -67,6 +67,8 @@ mod test_member;
 mod timing;
 mod tolerance;
 mod tools;
+mod topologies;
 mod virtual_ips;
+mod votes;
 mod watch;
 mod what_if;

@@ -3,6 +3,7 @@
 
 pub(crate) mod clocks;
 pub(crate) mod quorum;
+pub(crate) mod reach;
 pub(crate) mod site;
 pub(crate) mod write_lock;
 

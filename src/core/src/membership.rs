@@ -8,6 +8,7 @@ pub(crate) mod joining;
 mod rotation;
 pub(crate) mod sites;
 pub(crate) mod timing;
+pub(crate) mod vote_obstacles;
 pub(crate) mod voters;
 
 use std::collections::{BTreeMap, VecDeque};

@@ -5,7 +5,7 @@ mod known;
 pub(crate) mod networks;
 pub(crate) mod publish;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_api::EventKind;
@@ -37,6 +37,8 @@ pub(crate) struct Peers {
     pub(crate) suspicions: BTreeMap<MemberId, u64>,
     /// The stored record of each member: its addresses and highest counters.
     pub(crate) known: BTreeMap<MemberId, PeerRecord>,
+    /// The voters and learners that are alive, but have no working link to this member.
+    pub(crate) unreached: BTreeSet<MemberId>,
     pub(crate) published: Option<Published>,
     /// On which networks the others are heard.
     pub(crate) networks: Networks,
@@ -50,6 +52,7 @@ impl Peers {
             refusing: BTreeMap::new(),
             suspicions: BTreeMap::new(),
             known,
+            unreached: BTreeSet::new(),
             published: None,
             networks: Networks::default(),
         }

@@ -4,7 +4,7 @@
 
 pub mod keys;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use collective_nodes::secrets::PublicKey;
@@ -21,6 +21,12 @@ pub const ADDRESSES_MAX: usize = 8;
 pub const NAMES_MAX: usize = 4;
 /// The maximum length of a host name with its port, in bytes.
 const PLACE_BYTES_MAX: usize = 253 + 6;
+
+/// The maximum number of unreached members that one member reports. More would not fit beside the local setup.
+#[doc(hidden)]
+pub const UNREACHED_MAX: usize = 16;
+/// The prefix of the mark of an unreached member. The first eight digits of its ID follow.
+const UNREACHED_PREFIX: &str = "unreached-";
 
 /// The facts that a member publishes about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -54,7 +60,7 @@ pub struct Facts {
     /// The hash over its hooks and its own actions; zeros if it does not say.
     pub files: [u8; 8],
     /// Whether it has each item of the local setup, such as `boot`. An item that it does not report is not compared.
-    /// It also holds the [`Capability`] marks.
+    /// It also holds the marks of each [`Capability`], and of the voters that it does not reach.
     pub setup: BTreeMap<String, bool>,
     /// The hash over all its document digests.
     pub root: [u8; 8],
@@ -104,11 +110,31 @@ impl Facts {
         self.setup.get(capability.key()) == Some(&true)
     }
 
-    /// Returns the items of the local setup, without the marks of capabilities.
+    /// Marks the voters and learners to which this member has no working link.
+    #[doc(hidden)]
+    pub fn announce_unreached(&mut self, members: &BTreeSet<MemberId>) {
+        self.setup.extend(members.iter().map(|id| (unreached_mark(*id), true)));
+    }
+
+    /// Returns those of some members that are marked as unreached.
+    #[doc(hidden)]
+    pub fn unreached_among(&self, members: impl Iterator<Item = MemberId>) -> BTreeSet<MemberId> {
+        if !self.setup.keys().any(|item| item.starts_with(UNREACHED_PREFIX)) {
+            return BTreeSet::new();
+        }
+        members.filter(|id| self.setup.contains_key(&unreached_mark(*id))).collect()
+    }
+
+    /// Returns the items of the local setup, without the marks.
     #[doc(hidden)]
     pub fn local_setup(&self) -> impl Iterator<Item = (&String, &bool)> {
-        self.setup.iter().filter(|(item, _)| Capability::ALL.iter().all(|capability| capability.key() != *item))
+        let items = self.setup.iter().filter(|(item, _)| !item.starts_with(UNREACHED_PREFIX));
+        items.filter(|(item, _)| Capability::ALL.iter().all(|capability| capability.key() != *item))
     }
+}
+
+fn unreached_mark(id: MemberId) -> String {
+    format!("{UNREACHED_PREFIX}{}", data_encoding::HEXLOWER.encode(&id.0[..4]))
 }
 
 /// Returns the letters in run-length encoding: `AAAADA` becomes `A4DA`.
@@ -308,6 +334,19 @@ mod tests {
             assert_eq!(in_runs(letters.chars()), runs);
             assert_eq!(of_runs(runs).collect::<String>(), letters);
         }
+    }
+
+    #[test]
+    fn unreached_members_are_gossiped_beside_the_local_setup() {
+        let members = || (0..=u8::MAX).map(|number| MemberId([number; 16]));
+        let unreached = members().take(UNREACHED_MAX).collect();
+        let mut facts = Facts { setup: [("boot".to_owned(), true)].into(), ..Facts::default() };
+        facts.announce_capabilities();
+        facts.announce_unreached(&unreached);
+        let keys = facts.to_keys();
+        let read = Facts::from_keys(keys.iter().map(|(key, value)| (key.as_str(), value.as_str()))).expect("complete");
+        assert_eq!(read.unreached_among(members()), unreached);
+        assert_eq!(read.local_setup().count(), 1);
     }
 
     #[test]

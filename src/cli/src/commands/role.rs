@@ -42,7 +42,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RoleArgs) -> Result<u8, Failur
     let name = &args.member;
     let role = Role::from(args.role);
     let code = cx.change(&Request::SetRole { member: member(name)?, role }, EPOCH_TIMEOUT)?;
-    if await_roster(cx, name, |member| member.role != role)? {
+    // A member for which there is no vote goes back to the role nonvoting.
+    if await_roster(cx, name, |member| member.role != role && (member.votes || !role.votes()))? {
         note_even_votes(cx)?;
     }
     Ok(code)

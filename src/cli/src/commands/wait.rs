@@ -172,8 +172,8 @@ fn missing(args: &WaitArgs, status: &Status) -> Option<String> {
     if args.members.is_some_and(|wanted| alive < wanted) {
         return Some(format!("{} alive", count(alive, "member")));
     }
-    if args.voters.is_some_and(|wanted| status.quorum.expected < wanted) {
-        return Some(format!("the collective has only {}", count(status.quorum.expected, "vote")));
+    if let Some(missing) = args.voters.and_then(|wanted| missing_votes(wanted, status)) {
+        return Some(missing);
     }
     match status.standing {
         _ if !args.converged && args.managed.is_none() => None,
@@ -182,6 +182,23 @@ fn missing(args: &WaitArgs, status: &Status) -> Option<String> {
         Standing::Isolated => Some(no_quorum(status)),
         Standing::Rejoining => Some("the data has not converged".to_owned()),
     }
+}
+
+/// Returns why fewer than `wanted` members have a vote that counts, if that is so.
+fn missing_votes(wanted: usize, status: &Status) -> Option<String> {
+    // A removed member still has the last member list that it knew.
+    if let Some(removed) = status.health.iter().find(|finding| finding.code == "removed") {
+        return Some(removed.message.clone());
+    }
+    let void = status.members.iter().filter(|member| member.votes && member.old_disk).count();
+    let votes = status.quorum.expected.saturating_sub(void);
+    if votes >= wanted {
+        return None;
+    }
+    let causes = status.health.iter().filter(|finding| matches!(&*finding.code, "old-disk" | "vote-pending"));
+    let mut parts = vec![format!("the collective has only {}", count(votes, "vote"))];
+    parts.extend(causes.map(|finding| finding.message.clone()));
+    Some(parts.join("; "))
 }
 
 /// Returns which nodes have not settled with their manager, if any. Nodes that no member can manage now do not count.

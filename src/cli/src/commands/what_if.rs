@@ -8,7 +8,7 @@ mod survey;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
-use collective_api::{Forecast, Response, Tolerance, call};
+use collective_api::{Forecast, QuorumReport, Response, Tolerance, call};
 use collective_nodes::noderange::with_dashes;
 use collective_types::count::count;
 use collective_types::name::MemberName;
@@ -72,8 +72,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &WhatIfArgs) -> Result<u8, Fai
     let is_good = forecast.quorum.is_none_or(|then| then.quorate) && forecast.stranded.is_empty();
     if matches!(cx.format, Format::Table | Format::Wide) {
         let report = cx.call_optional(call::Quorum { without: Some(lose.to_owned()) }, ANSWER_TIMEOUT);
-        let tolerance = report.and_then(|report| report.tolerance_then);
-        cx.print_text(&text(&forecast, tolerance.as_ref()))?;
+        cx.print_text(&text(&forecast, &report.unwrap_or_default()))?;
     } else {
         cx.print(&Response::Forecast(forecast), Form::Plain)?;
     }
@@ -85,7 +84,8 @@ fn members_of(cx: &mut Context<'_, '_>, expression: &str) -> Result<Vec<MemberNa
     Ok(found.members.into_iter().map(|member| member.name).collect())
 }
 
-fn text(forecast: &Forecast, tolerance: Option<&Tolerance>) -> String {
+fn text(forecast: &Forecast, report: &QuorumReport) -> String {
+    let tolerance = report.tolerance_then.as_ref();
     let mut text = Text::default();
     if let Some(then) = forecast.quorum {
         let votes = format!("{} of {}, {} needed", then.votes, count(then.expected, "vote"), then.needed);
@@ -107,6 +107,13 @@ fn text(forecast: &Forecast, tolerance: Option<&Tolerance>) -> String {
                 text.line(format!("Site {} {verb} managing its nodes.", site.name));
             }
             return text.finish();
+        }
+        if let Some(fewest) = report.then.filter(|fewest| !fewest.quorate) {
+            text.line(format!(
+                "Members that do not reach all voters lose their quorum, with {} of {}.",
+                fewest.votes,
+                count(fewest.expected, "vote")
+            ));
         }
     }
     for moves in &forecast.moves {

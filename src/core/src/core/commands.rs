@@ -3,6 +3,7 @@
 pub(crate) mod pipeline;
 mod remote_queries;
 mod rename_member;
+mod roles;
 pub(crate) mod sites;
 mod turns;
 
@@ -11,18 +12,16 @@ use std::time::Duration;
 use collective_api::operation::Operation;
 use collective_api::{
     Done, ErrorCode, HAND_OVER_MAX, LIST_ACTIONS, Needs, ReadBarrier, Refusal, Request, Response, ServedBy, Standing,
-    Wait,
 };
 use collective_protocols::invite::InviteTerms;
 use collective_types::count::count;
 use collective_types::identity::Fingerprint;
 use collective_types::name::{MemberName, NodeName};
-use collective_types::roster::{Change, Role, RosterError};
+use collective_types::roster::{Change, RosterError};
 use collective_types::time::Instant;
 
 use crate::calls::encoding::{ActionRequest, RequestedBy, Task};
 use crate::core::Core;
-use crate::data::writes::OnConfirmed;
 use crate::event::RequestId;
 use crate::membership::changes::{Origin, refuse_change};
 use crate::ownership::actions::ActionInputs;
@@ -302,42 +301,6 @@ impl Core {
         Ok(None)
     }
 
-    fn ask_role(
-        &mut self,
-        id: RequestId,
-        name: &MemberName,
-        role: Role,
-        within: Duration,
-    ) -> Result<Option<Response>, Refusal> {
-        let member = self.view().member_named(name)?;
-        if role == Role::Witness {
-            self.view().refuse_last_site_manager(member)?;
-        }
-        let change = Change::SetRole { id: member, role };
-        // The elastic voter set must not override an administrator's decision about a vote.
-        let puts = self.membership.by_order(&self.data, member, role);
-        let message = format!("{name} is {} now", called(role));
-        match self.cx.roster.next(&change, self.cx.now.wall) {
-            Ok(_) => {
-                if !puts.is_empty() {
-                    self.data.write_in_background(&mut self.cx, puts);
-                }
-                self.membership.want_change(&self.cx, change, Origin::Request(id, message));
-                Ok(None)
-            }
-            // A member on standby has no vote on the roster either, but would get it back.
-            Err(RosterError::NoChange) if !puts.is_empty() => {
-                let then = OnConfirmed::Reply(id, Box::new(Response::done(message)));
-                self.data
-                    .write(&mut self.cx, puts, Wait::Majority, within, then)
-                    .map(|()| None)
-                    .map_err(|failed| failed.0)
-            }
-            Err(RosterError::NoChange) => Ok(Some(Response::unchanged(format!("{name} is {} already", called(role))))),
-            Err(error) => Err(refuse_change(&change, &error)),
-        }
-    }
-
     /// Adds a second key of this member, which the daemon has generated.
     pub(crate) fn on_rotate(&mut self, id: RequestId, fingerprint: Fingerprint) {
         if !self.view().is_quorate(self.cx.now.boot) || self.leases.standing != Standing::Seated {
@@ -366,13 +329,4 @@ fn task_of(action: String, arguments: Vec<String>) -> Result<Task, Refusal> {
         return Err(Refusal::new(ErrorCode::Usage, message, "submit it with POST /v1/jobs"));
     }
     Ok(Task::Run { action, arguments })
-}
-
-/// Returns a role as it appears in a sentence.
-const fn called(role: Role) -> &'static str {
-    match role {
-        Role::Voter => "a voter",
-        Role::Witness => "a witness",
-        Role::Nonvoting => "nonvoting",
-    }
 }

@@ -36,6 +36,7 @@ impl Core {
             self.heed_later_run();
             self.data.update_refill(&mut self.cx, &mut self.leases);
             self.update_standing();
+            self.peers.unreached = self.leases.find_unreached(&self.cx, &self.peers);
             self.membership.update_leader(&mut self.cx, &self.peers, &self.leases);
             self.update_site_changes();
             self.membership.update_changes(&mut self.cx, &mut self.peers, &self.leases, &mut self.data);
@@ -68,6 +69,7 @@ impl Core {
             self.update_standing();
             self.update_site_changes();
         }
+        self.answer_vote_requests();
         self.update_jobs();
         self.update_data();
         self.data.compact(&mut self.cx);

@@ -53,6 +53,7 @@ impl Core {
             self.questions.next_due(),
             self.log.next_due(),
             self.membership.joins_due(),
+            self.membership.voter_set.requests.iter().map(|request| request.until).min(),
             self.cx.stopping,
             self.leases.changing_over,
             self.deferred.iter().map(|deferred| deferred.until).min(),

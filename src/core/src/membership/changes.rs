@@ -22,6 +22,7 @@ use crate::event::{JoinId, RequestId};
 use crate::leases::Leases;
 use crate::membership::joining::JoinOutcome;
 use crate::membership::sites::log_site_changes;
+use crate::membership::voters::VoteRequest;
 use crate::membership::{Membership, timing};
 use crate::peers::Peers;
 
@@ -53,6 +54,8 @@ impl PendingChange {
 pub(crate) enum Origin {
     /// An administrator, who is answered with this sentence.
     Request(RequestId, String),
+    /// An administrator, who is answered once it is known whether the member gets a vote.
+    Vote(VoteRequest),
     /// A joiner with a proven invitation.
     Join(JoinId),
     /// A joiner that replaces a lost voter. The voter is removed before the joiner is added.
@@ -321,6 +324,7 @@ impl Membership {
                 let notes = self.note_on_key(cx, peers, leases, &pending.change).into_iter().collect();
                 cx.reply(id, Response::Done(Done { message, notes, ..Done::default() }));
             }
+            Origin::Vote(request) => self.voter_set.requests.push(VoteRequest { roster: roster.version, ..request }),
             Origin::Join(id) => {
                 self.on_join_decided(cx, peers, id, JoinOutcome::Decided(Box::new(roster.clone())));
             }
@@ -389,7 +393,7 @@ impl Membership {
         outcome: JoinOutcome,
     ) {
         match origin {
-            Origin::Request(id, _) => cx.reply(id, refusal),
+            Origin::Request(id, _) | Origin::Vote(VoteRequest { id, .. }) => cx.reply(id, refusal),
             Origin::Join(id) => self.on_join_decided(cx, peers, id, outcome),
             Origin::ReplaceVoter | Origin::Housekeeping => {}
         }

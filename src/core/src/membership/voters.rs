@@ -10,16 +10,17 @@ use collective_db::internal_keys::{
 };
 use collective_db::{Entity, Put, Values};
 use collective_types::identity::MemberId;
-use collective_types::roster::{Change, Member, Role};
+use collective_types::roster::{Change, Member, Role, Version};
 use collective_types::time::Instant;
 
 use crate::context::Context;
 use crate::data::Data;
 use crate::elastic::{self, Slot, Status, Step, VoterPolicy};
-use crate::event::Intent;
+use crate::event::{Intent, RequestId};
 use crate::leases::Leases;
 use crate::membership::Membership;
 use crate::membership::changes::Origin;
+use crate::membership::vote_obstacles::obstacle_to_promotion;
 use crate::peers::Peers;
 
 /// The number of voters above which a configured number is recommended.
@@ -32,11 +33,26 @@ pub(crate) struct Voters {
     /// Whether the configuration was published since this member was last seated.
     is_published: bool,
     look_at: Instant,
+    /// The roster under which a promotion was last due, and since when.
+    promotion_due: Option<(Version, Instant)>,
+    pub(crate) requests: Vec<VoteRequest>,
+}
+
+/// An administrator's request that a member vote, which waits for its outcome.
+#[derive(Debug)]
+pub(crate) struct VoteRequest {
+    pub(crate) id: RequestId,
+    pub(crate) member: MemberId,
+    /// Whether the request has changed anything.
+    pub(crate) changed: bool,
+    /// The roster in which the member has its new role.
+    pub(crate) roster: Version,
+    pub(crate) until: Instant,
 }
 
 impl Voters {
     pub(crate) fn new(intent: Intent) -> Self {
-        Self { intent, is_published: false, look_at: Instant::ZERO }
+        Self { intent, is_published: false, look_at: Instant::ZERO, promotion_due: None, requests: Vec::new() }
     }
 }
 
@@ -81,10 +97,17 @@ impl Membership {
         // A member that does not want a vote gets none automatically, not even the one that new members get.
         let unwilling =
             cx.roster.learners().iter().find(|id| !VoterSettings(data.documents.values()).volunteers(**id)).copied();
-        match unwilling.map(Step::Standby).or_else(|| {
-            elastic::next(VoterSettings(data.documents.values()).policy(), &self.slots(cx, peers, leases, data))
-        }) {
-            Some(Step::Promote(id)) => self.want_change(cx, Change::Promote { id }, Origin::Housekeeping),
+        let policy = VoterSettings(data.documents.values()).policy();
+        let slots = self.slots(cx, peers, leases, data);
+        match unwilling.map(Step::Standby).or_else(|| elastic::next(policy, &slots)) {
+            Some(Step::Promote(id)) => {
+                if self.awaits_link_reports(cx, peers, leases)
+                    || obstacle_to_promotion(policy, &slots, &leases.reach(cx, peers)).is_some()
+                {
+                    return;
+                }
+                self.want_change(cx, Change::Promote { id }, Origin::Housekeeping);
+            }
             Some(Step::Nominate(id)) => {
                 self.want_change(cx, Change::SetRole { id, role: Role::Voter }, Origin::Housekeeping);
             }
@@ -100,6 +123,19 @@ impl Membership {
             None => return,
         }
         self.update_changes(cx, peers, leases, data);
+    }
+
+    /// Returns whether a member has yet to report if it reaches the learners of this roster. Gossip is only advisory, so
+    /// it delays a promotion by at most one lease.
+    fn awaits_link_reports(&mut self, cx: &Context, peers: &Peers, leases: &Leases) -> bool {
+        let since = match self.voter_set.promotion_due {
+            Some((version, since)) if version == cx.roster.version => since,
+            _ => cx.now.boot,
+        };
+        self.voter_set.promotion_due = Some((cx.roster.version, since));
+        let is_behind = |id: MemberId| peers.facts.get(&id).is_some_and(|(facts, _)| facts.version < cx.roster.version);
+        cx.now.boot < since + cx.roster.timing.lease()
+            && cx.roster.ids().any(|id| is_behind(id) && leases.is_live(cx, peers, id))
     }
 
     /// Returns the earliest time of the next step.
@@ -146,7 +182,8 @@ impl Membership {
         VoterSettings(data.documents.values()).policy().ideal == 0 && cx.roster.voters().len() > VOTERS_UNASKED_MAX
     }
 
-    fn slots(&self, cx: &Context, peers: &Peers, leases: &Leases, data: &Data) -> Vec<Slot> {
+    /// Returns the members that have a vote or may get one, as the leader sees them.
+    pub(crate) fn slots(&self, cx: &Context, peers: &Peers, leases: &Leases, data: &Data) -> Vec<Slot> {
         let slot = |member: &Member| {
             let id = member.id;
             let status = match (member.is_voter(), member.learner) {
@@ -155,7 +192,7 @@ impl Membership {
                 (false, false) if VoterSettings(data.documents.values()).is_standby(id) => Status::Standby,
                 (false, false) => return None,
             };
-            let is_fixed = member.role == Role::Witness || id == cx.me;
+            let is_fixed = member.role == Role::Witness || self.leader.as_ref() == Some(&member.name);
             Some(Slot {
                 id,
                 status,

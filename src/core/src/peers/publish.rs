@@ -1,5 +1,6 @@
 //! Decides what this member publishes about itself by gossip, and rate-limits the updates.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use collective_api::Standing;
@@ -7,6 +8,7 @@ use collective_protocols::facts::{self, Facts};
 use collective_protocols::liveness::Liveness;
 use collective_protocols::message::{WIRE_MAX, WIRE_MIN};
 use collective_protocols::swim::LARGE_CLUSTER;
+use collective_types::identity::MemberId;
 use collective_types::time::Instant;
 
 use crate::context::Context;
@@ -35,6 +37,7 @@ pub(crate) struct OwnFacts {
 #[derive(Debug)]
 pub(crate) struct Published {
     pub(crate) facts: Facts,
+    unreached: BTreeSet<MemberId>,
     of_view: u64,
     /// When the view was published.
     at: Instant,
@@ -89,10 +92,11 @@ impl Peers {
             suspicions: self.suspicions.clone(),
         };
         facts.announce_capabilities();
+        facts.announce_unreached(&self.unreached);
         if self.published.as_ref().is_none_or(|published| published.facts != facts) {
             cx.out.push(Effect::Publish(facts.clone()));
         }
-        self.published = Some(Published { facts, of_view, at, root_at });
+        self.published = Some(Published { facts, unreached: self.unreached.clone(), of_view, at, root_at });
     }
 
     /// Returns when there is something to publish.
@@ -124,6 +128,7 @@ impl Peers {
             && facts.has_old_disk == own.has_old_disk
             && facts.files == cx.files
             && facts.local_setup().eq(&cx.setup)
+            && published.unreached == self.unreached
             && facts.suspicions == self.suspicions
     }
 

@@ -156,7 +156,7 @@ impl CoreView<'_> {
             election: self.ownership.election_snapshot(self.cx, self.data),
             managers,
             votes_then: match request {
-                Request::WhatIf { lose } => self.quorum_report(lose).then,
+                Request::WhatIf { lose } => self.remaining_votes(lose),
                 _ => None,
             },
             live: match request {

@@ -39,6 +39,7 @@ use crate::queries::plans::jobs::{OtherMembers, is_job_request};
 use crate::queries::plans::site_access::{SiteAccess, needs_collective, refuse_alone};
 use crate::queries::plans::{PlannedWrite, describe};
 use crate::queries::rights::needs::check_rights;
+use crate::queries::voters::VoterPool;
 use crate::view::CoreView;
 
 /// Everything that the plan of one command depends on. Taking it costs microseconds, however large the database is.
@@ -65,6 +66,7 @@ pub(crate) struct Planner {
     pub(super) id: RequestId,
     /// What the jobs that it plans must know about the other members.
     pub(super) others: OtherMembers,
+    pub(super) voter_pool: VoterPool,
     actor: Actor,
     pub(super) requester: Option<Requester>,
     /// The logical time of the write, and whether documents already have such times.
@@ -91,6 +93,7 @@ impl CoreView<'_> {
             sites: self.site_access(locked),
             member_addresses,
             others: self.other_members(),
+            voter_pool: self.voter_pool(),
             ..self.planner_from(self.data.documents.values().clone(), id, time)
         }
     }
@@ -119,6 +122,7 @@ impl CoreView<'_> {
             member_addresses: BTreeMap::new(),
             id,
             others: OtherMembers::default(),
+            voter_pool: VoterPool::default(),
             actor: data.actor(),
             requester: cx.requesters.get(&id).cloned(),
             time,

@@ -8,6 +8,7 @@ mod health;
 mod imbalance;
 mod jobs;
 mod networks;
+pub(crate) mod reach;
 mod setup;
 mod sites;
 mod tokens;
@@ -24,11 +25,9 @@ use collective_protocols::liveness::Liveness;
 use collective_types::count::count;
 use collective_types::identity::MemberId;
 use collective_types::name::MemberName;
-use collective_types::quorum::Quorum;
 use collective_types::roster::Member;
 use collective_types::time::{millis, time_text};
 
-use crate::leases::quorum::votes;
 use crate::ownership::candidates::is_draining;
 use crate::peers::publish::state_of_letter;
 use crate::queries::rights::tokens::lifetimes;
@@ -295,10 +294,11 @@ impl CoreView<'_> {
     pub(crate) fn quorum_report(&self, without: &[MemberName]) -> QuorumReport {
         let lost = without.iter().filter_map(|name| self.cx.roster.by_name(name)).map(|member| member.id).collect();
         let grants = self.leases.holder.under(&self.cx.roster);
-        let carrying = self.leases.carrying(self.cx, self.peers);
-        let then = (!without.is_empty())
-            .then(|| votes(Quorum::what_if(self.cx.roster.voters(), &carrying, &lost), self.cx.removed.is_none()));
-        let (tolerance_then, stranded_then) = then.and_then(|then| self.tolerance(then, &lost)).unzip();
+        let remaining = self.remaining_votes(without);
+        // A member may be stopped only if all others keep their quorum.
+        let then = remaining.as_ref().map(|remaining| remaining.fewest);
+        let (tolerance_then, stranded_then) =
+            remaining.and_then(|remaining| self.tolerance(remaining.most, &lost)).unzip();
         QuorumReport {
             schema: Default::default(),
             quorum: self.votes(),

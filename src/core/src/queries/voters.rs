@@ -1,27 +1,122 @@
 //! Plans changes to the desired number of voters, and reports which members vote.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_api::{Done, Response};
 use collective_db::Put;
 use collective_db::internal_keys::{IDEAL_VOTERS, REPLACE_VOTER_AFTER};
-use collective_types::roster::Member;
+use collective_types::count::count;
+use collective_types::identity::MemberId;
+use collective_types::name::MemberName;
+use collective_types::roster::{Member, Role, Roster};
 
-use crate::elastic::VoterPolicy;
+use crate::elastic::{Slot, VoterPolicy};
+use crate::leases::reach::Reach;
+use crate::membership::vote_obstacles::{VoteObstacle, obstacle_to_promotion, resulting_voters};
 use crate::membership::voters::VoterSettings;
 use crate::queries::planner::Planner;
 use crate::queries::plans::PlannedWrite;
 use crate::view::CoreView;
 
+/// What decides who votes, apart from the policy.
+#[derive(Debug, Default)]
+pub(crate) struct VoterPool {
+    slots: Vec<Slot>,
+    reach: Reach,
+}
+
+impl VoterPool {
+    /// Returns the voters that a policy leads to, as things are.
+    fn voters_under(&self, policy: VoterPolicy) -> BTreeSet<MemberId> {
+        let voters = resulting_voters(policy, &self.slots, &self.reach);
+        let is_withheld =
+            !voters.is_subset(&self.reach.voters) && obstacle_to_promotion(policy, &self.slots, &self.reach).is_some();
+        if is_withheld { self.reach.voters.clone() } else { voters }
+    }
+}
+
 impl CoreView<'_> {
+    pub(crate) fn voter_pool(&self) -> VoterPool {
+        let slots = self.membership.slots(self.cx, self.peers, self.leases, self.data);
+        VoterPool { slots, reach: self.leases.reach(self.cx, self.peers) }
+    }
+
+    fn voter_policy(&self) -> VoterPolicy {
+        VoterSettings(self.data.documents.values()).policy()
+    }
+
+    /// Returns whether a member gets a vote without anybody's help.
+    pub(crate) fn is_about_to_vote(&self, member: &Member) -> bool {
+        self.voter_pool().voters_under(self.voter_policy()).contains(&member.id)
+    }
+
+    /// Returns the learners for which syncing is not enough to get a vote.
+    pub(crate) fn vote_obstacles(&self) -> BTreeMap<MemberId, VoteObstacle> {
+        let mut found = BTreeMap::new();
+        if self.cx.roster.learners().is_empty() {
+            return found;
+        }
+        let VoterPool { slots, reach } = self.voter_pool();
+        let common = obstacle_to_promotion(self.voter_policy(), &slots, &reach);
+        let without_quorum = reach.without_quorum();
+        for id in self.cx.roster.learners() {
+            if without_quorum.contains(id) {
+                found.insert(*id, VoteObstacle::NoQuorum(reach.missed_by(*id).collect()));
+            } else if let Some(obstacle) = &common {
+                found.insert(*id, obstacle.clone());
+            }
+        }
+        found
+    }
+
+    /// Returns why syncing is not enough for this member to get its vote, and the remedy.
+    #[doc(hidden)]
+    pub fn own_vote_obstacle(&self) -> Option<(String, String)> {
+        // A member that has just started does not know yet which voters are alive.
+        if self.cx.now.boot < self.leases.voter.quiet_until() + self.cx.roster.timing.lease() {
+            return None;
+        }
+        let obstacle = self.vote_obstacles().remove(&self.cx.me)?;
+        Some(self.explain_obstacle(&self.cx.name_of(self.cx.me), &obstacle))
+    }
+
+    /// Returns the cause and the remedy of an obstacle to the vote of a learner.
+    pub(crate) fn explain_obstacle(&self, learner: &MemberName, obstacle: &VoteObstacle) -> (String, String) {
+        const SEGMENTS: &str = "allow UDP between them, or let only those vote that all members reach";
+        let (VoteObstacle::NoQuorum(ids) | VoteObstacle::FailedVoters(ids) | VoteObstacle::Endangers(ids)) = obstacle;
+        let names = sorted_names(&self.cx.roster, ids);
+        let first = names.first().copied().unwrap_or("NAME");
+        let names = names.join(", ");
+        match obstacle {
+            VoteObstacle::NoQuorum(_) => (
+                format!("it cannot reach {names}, and so has no quorum"),
+                format!(
+                    "{SEGMENTS}, on a member with quorum: collective role {learner} nonvoting; collective role {first} \
+                     nonvoting"
+                ),
+            ),
+            VoteObstacle::FailedVoters(_) => (
+                format!("its failure would then stop the collective, as long as {names} cannot vote"),
+                format!("bring {names} back, add another member, or remove a lost one: collective delete {first}"),
+            ),
+            VoteObstacle::Endangers(_) => (
+                format!("{names} would survive fewer failures, for lack of a link to a new voter"),
+                format!("{SEGMENTS}: collective role {learner} nonvoting"),
+            ),
+        }
+    }
+
     /// Reports how many voters are wanted, and whether each member votes.
     pub(crate) fn voters_report(&self) -> Response {
+        let obstacles = self.vote_obstacles();
         let place = |member: &Member| match (
             member.is_voter(),
             member.learner,
             VoterSettings(self.data.documents.values()).is_standby(member.id),
         ) {
             (true, ..) => "votes",
+            _ if obstacles.contains_key(&member.id) => "is eligible for a vote",
             (_, true, _) => "will vote after it has synced",
             (.., true) if VoterSettings(self.data.documents.values()).stays_out(member.id) => {
                 "has no vote (volunteer = false)"
@@ -47,6 +142,12 @@ impl CoreView<'_> {
                 format!("the vote of {name} does not count because it runs from an old copy of its disk: collective invite {name}")
             });
         }
+        Some(format!("{name} has no vote because {}", self.why_no_vote(member)))
+    }
+
+    /// Returns why a member is not a voter, and what would make it one.
+    pub(crate) fn why_no_vote(&self, member: &Member) -> String {
+        let Member { id, name, .. } = member;
         let settings = VoterSettings(self.data.documents.values());
         let ideal = settings.policy().ideal;
         let voters = self.cx.roster.voters().len();
@@ -55,17 +156,24 @@ impl CoreView<'_> {
             (other.learner || settings.is_standby(other.id)) && settings.volunteers(other.id) && self.is_live(other.id)
         };
         let eligible = self.cx.roster.members().filter(|other| !other.is_voter()).filter(is_eligible).count();
-        let reason = if !member.learner && !is_standby {
+        // A learner for which there is no room is about to be put on standby.
+        let is_spare = is_standby || (member.learner && member.role != Role::Witness && !self.is_about_to_vote(member));
+        if !member.learner && !is_standby {
             format!("its role is nonvoting; to change that: collective role {name} voter")
         } else if !settings.volunteers(*id) {
             format!("it is configured with volunteer = false; to override that: collective role {name} voter")
         } else if !self.is_live(*id) {
             format!("it is not reachable; start collectived on it, or check the network: collective ping {name}")
-        } else if is_standby && ideal > 0 && voters >= ideal {
+        } else if member.learner
+            && let Some(obstacle) = self.vote_obstacles().get(id)
+        {
+            let (cause, remedy) = self.explain_obstacle(name, obstacle);
+            format!("{cause}; {remedy}")
+        } else if is_spare && ideal > 0 && voters >= ideal {
             format!("the target number of voters, {ideal}, is reached; to raise it: collective voters --ideal N")
         } else if !self.votes().quorate {
             "votes cannot change without quorum: collective status".to_owned()
-        } else if is_standby && eligible == 1 && voters >= 3 && !voters.is_multiple_of(2) && voters + 1 < ideal {
+        } else if is_spare && eligible == 1 && voters >= 3 && !voters.is_multiple_of(2) && voters + 1 < ideal {
             format!(
                 "{} voters tolerate no more failures than {voters}; it gets a vote when another member joins",
                 voters + 1
@@ -74,8 +182,7 @@ impl CoreView<'_> {
             "votes are added one at a time, and it is waiting for its turn".to_owned()
         } else {
             "it is still catching up with the data, which usually takes seconds".to_owned()
-        };
-        Some(format!("{name} has no vote because {reason}"))
+        }
     }
 }
 
@@ -91,7 +198,7 @@ impl Planner {
             replace_after: seconds
                 .map_or(policy.replace_after, |after| (after > 0).then(|| Duration::from_secs(after))),
         };
-        let notes = if policy.ideal > 1 && policy.ideal.is_multiple_of(2) {
+        let mut notes = if policy.ideal > 1 && policy.ideal.is_multiple_of(2) {
             let (fewer, half, more) = (policy.ideal - 1, policy.ideal / 2, policy.ideal + 1);
             vec![format!(
                 "{} voters tolerate no more failures than {fewer}, and a {half}/{half} network partition leaves \
@@ -101,8 +208,41 @@ impl Planner {
         } else {
             Vec::new()
         };
+        notes.extend(self.notes_on_resulting_votes(policy));
         PlannedWrite { puts, message: in_words(policy), notes, ..PlannedWrite::default() }
     }
+
+    /// Says in which ways the votes will fall short of a policy.
+    fn notes_on_resulting_votes(&self, policy: VoterPolicy) -> Vec<String> {
+        let mut notes = Vec::new();
+        if policy.ideal == 0 {
+            if policy.replace_after.is_some() {
+                notes.push("--replace-after has no effect without a target: collective voters --ideal N".to_owned());
+            }
+            return notes;
+        }
+        let voters = self.voter_pool.voters_under(policy);
+        if voters.len() != policy.ideal {
+            notes.push(format!(
+                "the target cannot be met now, and {} will vote: {}; for details: collective voters",
+                count(voters.len(), "member"),
+                sorted_names(&self.roster, &voters).join(", ")
+            ));
+        }
+        let has_spare = self.voter_pool.slots.iter().any(|slot| slot.volunteers && !voters.contains(&slot.id));
+        if policy.replace_after.is_some() && voters.len() < 3 {
+            notes.push("a failed voter cannot be replaced with fewer than 3 voters, because quorum is lost".to_owned());
+        } else if policy.replace_after.is_some() && !has_spare {
+            notes
+                .push("no member is eligible to replace a failed voter; to add one: collective invite NAME".to_owned());
+        }
+        notes
+    }
+}
+
+fn sorted_names<'a>(roster: &'a Roster, ids: &BTreeSet<MemberId>) -> Vec<&'a str> {
+    let names: BTreeSet<_> = ids.iter().filter_map(|id| Some(&roster.member(*id)?.name)).collect();
+    names.into_iter().map(MemberName::as_str).collect()
 }
 
 fn in_words(policy: VoterPolicy) -> String {
@@ -112,7 +252,7 @@ fn in_words(policy: VoterPolicy) -> String {
         ideal => format!("the target is {ideal} voters"),
     };
     match policy.replace_after {
-        Some(after) => format!("{ideal}; a failed voter is replaced after {} s", after.as_secs()),
-        None => format!("{ideal}; failed voters are not replaced"),
+        Some(after) if policy.ideal > 0 => format!("{ideal}; a failed voter is replaced after {} s", after.as_secs()),
+        _ => format!("{ideal}; failed voters are not replaced"),
     }
 }

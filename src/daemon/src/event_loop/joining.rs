@@ -85,6 +85,17 @@ impl EventLoop {
             // An unsupported release admits a member like any other, so only the first link shows the difference.
             let hint = "upgrade the other members; this member then completes the join automatically";
             Refusal::new(ErrorCode::VersionMismatch, advice, hint).into()
+        } else if let Some((cause, remedy)) = view.own_vote_obstacle()
+            && (is_seated || is_late)
+        {
+            let message = format!("this member has joined, but has no vote because {cause}");
+            if is_seated {
+                let mut notes = notes_on_name(self.own_name.as_ref(), view.roster(), view.id());
+                notes.push(format!("{message}; {remedy}"));
+                joined(notes)
+            } else {
+                Refusal::new(ErrorCode::TryAgain, message, remedy).into()
+            }
         } else if is_seated && (!view.awaits_vote() || is_late) {
             let mut notes = notes_on_name(self.own_name.as_ref(), view.roster(), view.id());
             if view.awaits_vote() {

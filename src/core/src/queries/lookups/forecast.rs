@@ -28,6 +28,12 @@ impl ReadSnapshot {
             };
             election.candidates.set_available(member.id, false);
         }
+        // The nodes outside of sites also lose the candidates that no longer reach a majority of the voters.
+        let without_quorum = self.votes_then.as_ref().map(|then| then.without_quorum.clone()).unwrap_or_default();
+        let mut outside_sites = election.clone();
+        for id in &without_quorum {
+            outside_sites.candidates.set_available(*id, false);
+        }
         let roster = &self.election.roster;
         let remains = |id| self.live.contains(&id) && roster.member(id).is_some_and(|it| !lost.contains(&it.name));
         let is_quorate = |site: &Site| {
@@ -41,14 +47,17 @@ impl ReadSnapshot {
             if self.unreachable_site(node).is_some() {
                 continue;
             }
-            if let Some(site) = roster.sites().of_id(self.values.node_id(node)).filter(|site| !is_quorate(site)) {
+            let site = roster.sites().of_id(self.values.node_id(node));
+            if let Some(site) = site.filter(|site| !is_quorate(site)) {
                 let allowed = format!("site {}", site.name);
                 stranded.entry((allowed, Vec::new(), Some(site.name.clone()))).or_default().push(node.clone());
                 continue;
             }
-            if !lost.contains(&now.name) {
+            let loses_quorum = site.is_none() && without_quorum.contains(&now.id);
+            if !lost.contains(&now.name) && !loses_quorum {
                 continue;
             }
+            let election = if site.is_some() { &election } else { &outside_sites };
             let verdict = election.elect(&self.values, node, || Some(now.id), &mut expressions);
             match verdict.desired {
                 Some(to) if !lost.contains(&to) => moves.entry((now.name.clone(), to)).or_default().push(node.clone()),
@@ -76,7 +85,7 @@ impl ReadSnapshot {
         let stranded = stranded.map(of);
         Ok(Forecast {
             lost: lost.to_vec(),
-            quorum: self.votes_then,
+            quorum: self.votes_then.as_ref().map(|then| then.most),
             moves: moves.collect(),
             stranded: stranded.collect(),
             sites: roster

@@ -10,7 +10,7 @@ use std::time::Duration;
 use collective_api::{
     AttributeValue, Attributes, Conflict, Conflicts, EntityAttributes, ErrorCode, GroupSummary, Groups, History,
     ManagerStatus, Managers, Nodes, PastChanges, PastValue, Refusal, Request, ResourceSelection, Response, Rights,
-    RuledOut, SavedDocuments, Standing, Target, UndoPlan, Votes,
+    RuledOut, SavedDocuments, Standing, Target, UndoPlan,
 };
 use collective_db::{Actor, ChangeHistory, Entity, PRESENT, Precondition, ReadHistory, Values};
 use collective_inventory::Inventory;
@@ -34,6 +34,7 @@ use crate::queries::lookups::{fold, nodes_of, owner_name, owners, place, renames
 use crate::queries::plans::site_access::SiteAccess;
 use crate::queries::refusals::refuse_attribute;
 use crate::queries::rights;
+use crate::queries::status::reach::RemainingVotes;
 
 /// Up to this many names and patterns, reading the attributes of a node takes a negligible time.
 const FEW_NAMES: usize = 20;
@@ -56,7 +57,7 @@ pub struct ReadSnapshot {
     /// The managers of nodes, as far as this member knows; empty unless the request asks for them.
     pub(crate) managers: KnownManagers,
     /// The votes that would remain; none unless the request asks for them.
-    pub(crate) votes_then: Option<Votes>,
+    pub(crate) votes_then: Option<RemainingVotes>,
     /// The live members; empty unless the request asks what would happen without some.
     pub(crate) live: BTreeSet<MemberId>,
 }

@@ -72,6 +72,7 @@ impl CoreView<'_> {
         health.extend(self.unreachable_members(|_| true));
         health.extend(self.dead_networks(|_| true));
         health.extend(self.network_of_controllers());
+        health.extend(self.unreached_voters());
         health.extend(self.awaited_votes(votes));
         health.extend(self.duplicate_identities());
         // A member that cannot store changes differs from the others. The finding above already reports the cause.
@@ -244,7 +245,9 @@ impl CoreView<'_> {
                 None => format!("no direct traffic from {at} has ever arrived"),
             };
             let message = format!("{name} is only reachable through {}: {cause}", through.join(" or "));
-            return Some(finding("no-direct-way", WARNING, message, hint));
+            // Only leases need a direct link, and isolated segments have none by design.
+            let needs_link = self.cx.roster.grants_to(self.cx.me, id) || self.cx.roster.grants_to(id, self.cx.me);
+            return Some(finding("no-direct-way", if needs_link { WARNING } else { INFO }, message, hint));
         }
         // Messages from the member arrive. It would have answered if this member's requests reached it.
         let answered = self.leases.holder.last_ack(id).map(|asked| now.since(asked));
@@ -340,17 +343,6 @@ impl CoreView<'_> {
         let hint =
             format!("Set profile = \"{in_force}\" and restart collectived, or run: collective timing {configured}");
         Some(finding("profile-differs", WARNING, message, hint))
-    }
-
-    /// Returns findings for learners, which have no vote yet.
-    fn awaited_votes(&self, votes: Votes) -> Vec<Health> {
-        let learners = self.cx.roster.members().filter(|member| member.learner && self.is_live(member.id));
-        let expected = votes.expected + self.cx.roster.members().filter(|member| member.learner).count();
-        let report = |member: &Member| {
-            let message = format!("{} has no vote yet: it is still syncing, which usually takes seconds", member.name);
-            finding("vote-pending", WARNING, message, format!("collective wait --voters {expected}"))
-        };
-        learners.map(report).collect()
     }
 
     fn duplicate_identities(&self) -> Vec<Health> {

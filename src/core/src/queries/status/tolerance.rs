@@ -14,6 +14,7 @@ use collective_types::name::{MemberName, NodeName};
 
 use super::health::{CRITICAL, INFO, WARNING, finding};
 use crate::election::Expressions;
+use crate::leases::reach::PartialOutage;
 use crate::ownership::candidates::is_draining;
 use crate::ownership::coverage::Allowed;
 use crate::view::CoreView;
@@ -43,23 +44,38 @@ impl CoreView<'_> {
             return None;
         }
         let able = self.able_members();
-        let (mut servers, mut stranded) = (votes.failure_tolerance, 0);
+        let mut reach = self.leases.carrying_reach(self.cx, self.peers).without(lost);
+        // The members of a site manage its nodes without the collective's voters.
+        reach.unreached.retain(|id, _| self.cx.roster.sites().of_member(*id).is_none());
+        let without_quorum = reach.without_quorum();
+        let (outages, mut servers) = reach.partial_outages(votes.failure_tolerance);
+        let mut stranded = 0;
         // Nodes lose their manager with a smallest set only if it is just theirs.
         let mut smallest: BTreeMap<Vec<MemberId>, usize> = BTreeMap::new();
         let mut accepted = Vec::new();
         for (allowed, nodes) in cover.kinds() {
             let now = || allowed.members().iter().copied().filter(|id| able.contains(id));
-            let left: Vec<_> = now().filter(|id| !lost.contains(id)).collect();
-            match left.len().checked_sub(1) {
-                None => stranded += now().next().map_or(0, |_| nodes),
-                Some(_) if matches!(allowed, Allowed::AcceptedSingle(_)) => {
-                    accepted.push(WeakSpot { members: self.names_of(left), nodes });
+            let left: Vec<_> = now().filter(|id| !lost.contains(id) && !without_quorum.contains(id)).collect();
+            if left.is_empty() {
+                stranded += now().next().map_or(0, |_| nodes);
+                continue;
+            }
+            let mut fatal_sets = fatal_outages(&left, &outages, servers);
+            if matches!(allowed, Allowed::AcceptedSingle(_)) {
+                fatal_sets.retain(|fatal| !fatal.contains(&left[0]));
+                accepted.push(WeakSpot { members: self.names_of(left), nodes });
+            } else {
+                fatal_sets.insert(left);
+            }
+            for fatal in fatal_sets {
+                let spare = fatal.len() - 1;
+                if spare < servers {
+                    servers = spare;
+                    smallest.clear();
                 }
-                Some(spare) if spare < servers => (servers, smallest) = (spare, BTreeMap::from([(left, nodes)])),
-                Some(spare) if spare == servers && spare < votes.failure_tolerance => {
-                    *smallest.entry(left).or_default() += nodes;
+                if spare == servers && spare < votes.failure_tolerance {
+                    *smallest.entry(fatal).or_default() += nodes;
                 }
-                Some(_) => {}
             }
         }
         let spot = |(members, nodes): (Vec<_>, _)| WeakSpot { members: self.names_of(members), nodes };
@@ -206,6 +222,20 @@ impl CoreView<'_> {
         };
         (format!("{node}: {reason}"), hint)
     }
+}
+
+/// Returns the sets of members after whose failure each of these candidates is down or has no quorum. Sets of more than
+/// `tolerated + 1` members are left out.
+fn fatal_outages(candidates: &[MemberId], outages: &[PartialOutage], tolerated: usize) -> BTreeSet<Vec<MemberId>> {
+    let mut found = BTreeSet::new();
+    for PartialOutage { failed, without_quorum } in outages {
+        let mut fatal = failed.clone();
+        fatal.extend(candidates.iter().filter(|id| !without_quorum.contains(id)).take(tolerated + 2));
+        if fatal.len() <= tolerated + 1 {
+            found.insert(fatal.into_iter().collect());
+        }
+    }
+    found
 }
 
 /// Returns members as people write them: `mgt[1-2]`.

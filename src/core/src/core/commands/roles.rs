@@ -1,0 +1,104 @@
+//! Changes the role of a member. A request for a vote is answered with its outcome, which the leader decides later.
+
+use std::time::Duration;
+
+use collective_api::{Done, Refusal, Response, Wait};
+use collective_types::name::MemberName;
+use collective_types::roster::{Change, Role, RosterError};
+
+use crate::core::Core;
+use crate::data::writes::OnConfirmed;
+use crate::event::RequestId;
+use crate::membership::changes::{Origin, refuse_change};
+use crate::membership::voters::VoteRequest;
+
+impl Core {
+    pub(super) fn ask_role(
+        &mut self,
+        id: RequestId,
+        name: &MemberName,
+        role: Role,
+        within: Duration,
+    ) -> Result<Option<Response>, Refusal> {
+        let member = self.view().member_named(name)?;
+        if role == Role::Witness {
+            self.view().refuse_last_site_manager(member)?;
+        }
+        let change = Change::SetRole { id: member, role };
+        // The elastic voter set must not override an administrator's decision about a vote.
+        let puts = self.membership.by_order(&self.data, member, role);
+        let message = format!("{name} is {} now", called(role));
+        let needs_vote = role.votes() && !self.cx.roster.voters().contains(&member);
+        let is_change = match self.cx.roster.next(&change, self.cx.now.wall) {
+            Ok(_) => true,
+            Err(RosterError::NoChange) => false,
+            Err(error) => return Err(refuse_change(&change, &error)),
+        };
+        if !is_change && !needs_vote {
+            if puts.is_empty() {
+                return Ok(Some(Response::unchanged(format!("{name} is {} already", called(role)))));
+            }
+            // A member on standby has no vote on the roster either, but would get it back.
+            let then = OnConfirmed::Reply(id, Box::new(Response::done(message)));
+            let written = self.data.write(&mut self.cx, puts, Wait::Majority, within, then);
+            return written.map(|()| None).map_err(|failed| failed.0);
+        }
+        let changed = is_change || !puts.is_empty();
+        if !puts.is_empty() {
+            self.data.write_in_background(&mut self.cx, puts);
+        }
+        if !needs_vote {
+            self.membership.want_change(&self.cx, change, Origin::Request(id, message));
+            return Ok(None);
+        }
+        // The requester must still be waiting when it is told why the vote takes longer.
+        let until = self.cx.now.boot + within / 2;
+        let request = VoteRequest { id, member, changed, roster: self.cx.roster.version, until };
+        if is_change {
+            self.membership.want_change(&self.cx, change, Origin::Vote(request));
+        } else {
+            self.membership.voter_set.requests.push(request);
+        }
+        Ok(None)
+    }
+
+    /// Answers the requests whose member has its vote, or is not about to get it.
+    pub(crate) fn answer_vote_requests(&mut self) {
+        for request in std::mem::take(&mut self.membership.voter_set.requests) {
+            match self.outcome_of(&request) {
+                Some(message) => {
+                    let done = Done { message, changed: Some(request.changed), ..Done::default() };
+                    self.cx.reply(request.id, Response::Done(done));
+                }
+                None => self.membership.voter_set.requests.push(request),
+            }
+        }
+    }
+
+    fn outcome_of(&self, request: &VoteRequest) -> Option<String> {
+        let name = self.cx.name_of(request.member);
+        let is_late = request.until <= self.cx.now.boot;
+        if self.cx.roster.version < request.roster {
+            return is_late.then(|| format!("{name} is eligible for a vote, but has none yet"));
+        }
+        let Some(member) = self.cx.roster.member(request.member) else {
+            return Some(format!("{name} has no vote because it was removed from the collective"));
+        };
+        if member.is_voter() {
+            return Some(format!("{name} is {} now", called(member.role)));
+        }
+        if !is_late && self.view().is_about_to_vote(member) {
+            return None;
+        }
+        Some(format!("{name} is eligible for a vote, but has none because {}", self.view().why_no_vote(member)))
+    }
+}
+
+/// Returns a role as it appears in a sentence.
+const fn called(role: Role) -> &'static str {
+    match role {
+        Role::Voter => "a voter",
+        Role::Witness => "a witness",
+        Role::Nonvoting => "nonvoting",
+    }
+}
