@@ -5,6 +5,7 @@
 
 mod blocks;
 pub(crate) mod bmcs;
+mod first_steps;
 mod guides;
 mod testbed;
 
