@@ -110,7 +110,8 @@ mod tests {
 
     /// Fixed bugs must stay fixed. The hashes in the cases belong to the code that failed, so they are not compared.
     #[test]
-    fn every_mended_case_runs_clean() {
+    #[ignore = "second tier"]
+    fn heavy_every_recorded_failure_stays_fixed() {
         let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/cases")).expect("a directory of cases");
         let mut paths: Vec<_> = files.filter_map(|file| Some(file.ok()?.path())).collect();
         paths.sort();

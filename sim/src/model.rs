@@ -423,7 +423,8 @@ mod tests {
     const LONG: [&str; 7] = ["grow", "replace", "shrink", "messages", "hasty-epochs", "crashes", "quorums-grow"];
 
     #[test]
-    fn with_every_rule_on_every_state_is_looked_at_and_nothing_is_violated() {
+    #[ignore = "second tier"]
+    fn heavy_no_reachable_state_violates_an_invariant() {
         assert!(LONG.iter().all(|long| CHECKS.iter().any(|check| check.name == *long)));
         for check in CHECKS.iter().filter(|check| !LONG.contains(&check.name)) {
             let explored = check.explore();
@@ -434,7 +435,8 @@ mod tests {
     }
 
     #[test]
-    fn each_rule_that_is_off_lets_something_be_violated() {
+    #[ignore = "second tier"]
+    fn heavy_disabling_any_rule_yields_a_counterexample() {
         for check in ABLATIONS {
             let counterexample = check.explore().counterexample;
             let counterexample = counterexample.unwrap_or_else(|| panic!("{} does nothing", check.name));

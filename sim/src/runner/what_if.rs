@@ -29,8 +29,18 @@ fn list(members: &[usize]) -> String {
 }
 
 #[test]
-fn what_is_foretold_happens() {
-    for seed in 0..CASES {
+fn the_forecast_matches_the_failover() {
+    compare_forecasts(3);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn heavy_the_forecast_matches_the_failover() {
+    compare_forecasts(CASES);
+}
+
+fn compare_forecasts(cases: u64) {
+    for seed in 0..cases {
         let number = &mut numbers(seed + 1);
         let members = 3 + number(5);
         let count = 1 + number((members - 1) / 2);

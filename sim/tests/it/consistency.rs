@@ -17,23 +17,34 @@ fn sweep(scenario: &str, seeds: &str) {
 }
 
 #[test]
-fn concurrent_commands_are_serialisable_without_faults() {
+fn one_seed_of_concurrent_commands_is_serialisable() {
+    for scenario in ["no-faults", "network", "unconfirmed-write"] {
+        sweep(scenario, "0..1");
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn heavy_concurrent_commands_are_serialisable_without_faults() {
     sweep("no-faults", "0..8");
 }
 
 #[test]
-fn concurrent_commands_are_serialisable_under_partitions_and_crashes() {
+#[ignore = "second tier"]
+fn heavy_concurrent_commands_are_serialisable_under_partitions_and_crashes() {
     sweep("network", "0..8");
 }
 
 #[test]
-fn a_late_write_overrules_no_later_command() {
+#[ignore = "second tier"]
+fn heavy_a_late_write_overrules_no_later_command() {
     sweep("unconfirmed-write", "0..2");
     sweep("late-writes", "0..3");
 }
 
 #[test]
-fn the_last_write_of_a_crashed_member_does_not_overrule_the_next_one_of_its_client() {
+#[ignore = "second tier"]
+fn heavy_the_last_write_of_a_crashed_member_does_not_overrule_the_next_one_of_its_client() {
     sweep("crash-after-write", "0..8");
 }
 
@@ -45,23 +56,27 @@ fn a_client_waits_out_the_clock_lag_of_every_timing_profile() {
 }
 
 #[test]
-fn a_late_write_overrules_nothing_after_restarts_with_wrong_clocks() {
+#[ignore = "second tier"]
+fn heavy_a_late_write_overrules_nothing_after_restarts_with_wrong_clocks() {
     sweep("fast-clock-once", "0..3");
     sweep("site-clock-set-back", "0..3");
 }
 
 #[test]
-fn a_member_with_a_full_disk_does_not_act_on_outdated_data() {
+#[ignore = "second tier"]
+fn heavy_a_member_with_a_full_disk_does_not_act_on_outdated_data() {
     sweep("full-disk", "0..3");
 }
 
 #[test]
-fn concurrent_commands_are_serialisable_under_random_faults() {
+#[ignore = "second tier"]
+fn heavy_concurrent_commands_are_serialisable_under_random_faults() {
     sweep("random", "0..3");
 }
 
 #[test]
-fn no_event_does_work_that_grows_with_a_request() {
+#[ignore = "second tier"]
+fn heavy_no_event_does_work_that_grows_with_a_request() {
     let output = sim(&["run", &file("large-commands")]);
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stdout));
 }

@@ -9,7 +9,7 @@ fn text(output: &Output) -> String {
 }
 
 #[test]
-fn two_processes_tell_the_same_of_one_seed() {
+fn one_seed_gives_the_same_report_in_two_processes() {
     let runs = [(); 2].map(|()| sim(&["run", "random", "--seed", "3", "-o", "json"]));
     let report: serde_json::Value = serde_json::from_slice(&runs[0].stdout).expect("JSON");
     assert_eq!(report["hash"].as_str().map(str::len), Some(32));
@@ -18,7 +18,7 @@ fn two_processes_tell_the_same_of_one_seed() {
 }
 
 #[test]
-fn a_sweep_tells_the_same_at_any_number_of_jobs() {
+fn a_sweep_gives_the_same_report_with_any_number_of_jobs() {
     let sweep = |jobs| sim(&["sweep", "split-minority", "--seeds", "0..4", "-j", jobs, "-o", "json"]);
     let (alone, together) = (sweep("1"), sweep("3"));
     assert!(!alone.stdout.is_empty());
@@ -33,7 +33,8 @@ fn a_replay_compares_two_runs() {
 }
 
 #[test]
-fn the_figures_of_failover_are_kept_and_are_the_same_at_any_number_of_jobs() {
+#[ignore = "second tier"]
+fn heavy_failover_times_meet_their_targets_with_any_number_of_jobs() {
     let figures = |jobs, only| sim(&["figures", "--seeds", "0..6", "-j", jobs, only]);
     let (lock_down, takeover) = (figures("1", "lock-down"), figures("2", "takeover"));
     assert_eq!(text(&lock_down), text(&figures("3", "lock-down")));
@@ -45,7 +46,8 @@ fn the_figures_of_failover_are_kept_and_are_the_same_at_any_number_of_jobs() {
 }
 
 #[test]
-fn members_see_in_time_who_is_gone_or_back_and_take_nobody_for_dead_who_is_not() {
+#[ignore = "second tier"]
+fn heavy_failure_detection_meets_its_targets_without_false_positives() {
     for only in [
         "by every live member 3",
         "after a cold start",
@@ -73,7 +75,7 @@ fn other_seeds_are_other_runs() {
 }
 
 #[test]
-fn a_wrong_command_line_is_told_from_a_violation() {
+fn a_usage_error_has_another_exit_code_than_a_violation() {
     assert_eq!(sim(&["run", "no-such-scenario"]).status.code(), Some(1));
     assert_eq!(sim(&["sweep", "--seeds", "9..3"]).status.code(), Some(1));
     let list = sim(&["list"]);

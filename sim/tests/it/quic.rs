@@ -10,7 +10,8 @@ fn report(scenario: &str, seed: &str) -> serde_json::Value {
 }
 
 #[test]
-fn two_processes_send_the_same_bytes_at_the_same_time_for_one_seed_and_others_for_another() {
+#[ignore = "second tier"]
+fn heavy_a_seed_determines_every_byte_that_is_sent() {
     let runs = ["4", "4", "5"].map(|seed| report("random", seed));
     assert_eq!(runs[0]["hash"].as_str().map(str::len), Some(32));
     assert_eq!(runs[0], runs[1]);
@@ -18,7 +19,8 @@ fn two_processes_send_the_same_bytes_at_the_same_time_for_one_seed_and_others_fo
 }
 
 #[test]
-fn a_sweep_tells_the_same_at_any_number_of_jobs() {
+#[ignore = "second tier"]
+fn heavy_a_sweep_gives_the_same_report_with_any_number_of_jobs() {
     let sweep = |jobs| sim(&["sweep", "healthy-three", "--level", "quic", "--seeds", "0..3", "-j", jobs, "-o", "json"]);
     let (alone, together) = (sweep("1"), sweep("3"));
     assert!(!alone.stdout.is_empty());
@@ -27,14 +29,16 @@ fn a_sweep_tells_the_same_at_any_number_of_jobs() {
 
 /// With the default window of a new connection, only one of these seeds succeeds in time.
 #[test]
-fn what_a_cut_swallowed_does_not_keep_a_member_from_its_seat() {
+#[ignore = "second tier"]
+fn heavy_packets_lost_in_a_partition_do_not_delay_rejoining() {
     for seed in ["0", "1", "2", "3"] {
         report("way-back", seed);
     }
 }
 
 #[test]
-fn scenarios_of_level_core_hold_for_whole_daemons() {
+#[ignore = "second tier"]
+fn heavy_scenarios_of_level_core_hold_for_whole_daemons() {
     for scenario in ["split-minority", "leader-killed", "one-way", "cold-start", "pause", "joiner-dies", "two-part"] {
         let report = report(scenario, "2");
         for what in ["enrolled", "act", "quorate"] {
@@ -44,7 +48,8 @@ fn scenarios_of_level_core_hold_for_whole_daemons() {
 }
 
 #[test]
-fn actions_stalled_documents_and_a_frozen_machine_are_tried_on_whole_daemons() {
+#[ignore = "second tier"]
+fn heavy_actions_stalled_documents_and_a_frozen_machine_are_tried_on_whole_daemons() {
     for (scenario, seen) in [
         ("actions-under-split", &["action done", "action killed"][..]),
         ("votes-and-writes", &["document stalled"]),
@@ -58,7 +63,8 @@ fn actions_stalled_documents_and_a_frozen_machine_are_tried_on_whole_daemons() {
 }
 
 #[test]
-fn who_lost_its_disk_or_its_name_is_set_up_anew_and_let_in_again() {
+#[ignore = "second tier"]
+fn heavy_a_member_that_lost_its_disk_or_identity_is_invited_again() {
     for (scenario, what) in [
         ("disk-lost", "power-wiped"),
         ("backup-restored", "restore"),
@@ -84,7 +90,8 @@ fn an_acknowledged_write_is_looked_for_on_the_disks() {
 }
 
 #[test]
-fn every_encounter_ends_as_it_should() {
+#[ignore = "second tier"]
+fn heavy_every_handshake_scenario_has_its_expected_outcome() {
     let list = sim(&["list"]);
     let list = String::from_utf8_lossy(&list.stdout).into_owned();
     let (_, ours) = list.split_once("at level quic only:\n").expect("the encounters are listed");
@@ -98,7 +105,7 @@ fn every_encounter_ends_as_it_should() {
 }
 
 #[test]
-fn what_this_level_cannot_do_is_said() {
+fn an_unsupported_scenario_is_refused() {
     let output = sim(&["run", "no-such-scenario", "--level", "quic"]);
     assert_eq!(output.status.code(), Some(1));
     let rollouts = concat!(env!("CARGO_MANIFEST_DIR"), "/planted/rollouts.toml");
@@ -106,7 +113,8 @@ fn what_this_level_cannot_do_is_said() {
 }
 
 #[test]
-fn a_dead_network_costs_nothing_and_is_reported_unless_links_take_no_turns() {
+#[ignore = "second tier"]
+fn heavy_a_failed_network_is_reported_and_causes_no_outage() {
     let report = report("two-networks", "1");
     let seen = |what: &str| report["coverage"][what].as_u64().unwrap_or(0);
     // Each of the first three members reports the long outage once, and its end.

@@ -19,11 +19,13 @@ fn sweep_all(folder: &str, arguments: &[&str]) {
 }
 
 #[test]
-fn what_few_seeds_show_is_looked_for_in_some_of_them() {
+#[ignore = "second tier"]
+fn heavy_the_regression_scenarios_are_clean() {
     sweep_all("seldom", &["--seeds", "0..40", "-j", "2"]);
 }
 
 #[test]
-fn what_few_seeds_show_of_whole_daemons_is_looked_for_in_some_of_them() {
+#[ignore = "second tier"]
+fn heavy_the_regression_scenarios_of_whole_daemons_are_clean() {
     sweep_all("seldom/quic", &["--level", "quic", "--seeds", "10..12", "-j", "2"]);
 }

@@ -64,8 +64,9 @@ fn every_code_block_of_the_guides_has_a_test() {
 /// Checks that CI runs a test, and that the test reads the whole page or refers to this block as
 /// `PAGE "HEADING" [NUMBER]`.
 fn check_named_test(test: &str, page: &str, block: &Block<'_>) -> Result<(), String> {
-    if !test.starts_with("tests/it/") && !read(".ci/run").contains(&format!("{test} ")) {
-        return Err(format!(".ci/run does not run {test}"));
+    let scripts = read(".ci/run") + &read(".ci/packages");
+    if !test.starts_with("tests/it/") && !scripts.contains(&format!("{test} ")) {
+        return Err(format!("neither .ci/run nor .ci/packages runs {test}"));
     }
     let mut reference = format!("{} \"{}\"", page.trim_start_matches("docs/"), block.heading);
     if block.number > 1 {
