@@ -91,9 +91,9 @@ fn measure(
 fn gossip_bytes(cores: Cores) -> anyhow::Result<f64> {
     let world = cores.lock();
     let published =
-        world.sites.iter().filter_map(|site| Some((site.fingerprint, (*site.published.as_ref()?.facts).clone())));
+        world.hosts.iter().filter_map(|host| Some((host.fingerprint, (*host.published.as_ref()?.facts).clone())));
     let published = published.collect();
-    let timing = world.sites.first().and_then(|site| site.core.as_ref()).map(|core| core.view().roster().timing);
+    let timing = world.hosts.first().and_then(|host| host.core.as_ref()).map(|core| core.view().roster().timing);
     let interval = timing.map_or(500, |timing| u64::from(timing.gossip_interval_ms));
     drop(world);
     drop(cores);

@@ -309,7 +309,7 @@ impl Checker {
         self.contacts.remove(&member);
     }
 
-    /// Notes that a site begins as a new member, independent of the member that it was before.
+    /// Notes that a host begins as a new member, independent of the member that it was before.
     pub(crate) fn enrolled(&mut self, member: usize) {
         self.started(member);
         self.incarnations.remove(&member);

@@ -210,7 +210,7 @@ fn one(figure: &Figure, seed: u64) -> Result<Option<u64>, String> {
 impl World {
     /// Draws a random member.
     fn somebody(&self) -> usize {
-        self.run.mix.bits(Purpose::Faults, 1) as usize % self.sites.len()
+        self.run.mix.bits(Purpose::Faults, 1) as usize % self.hosts.len()
     }
 
     /// Returns how long it takes until a condition holds, or `None` if that takes longer than `most` or a rule is
@@ -228,7 +228,7 @@ impl World {
 
     /// Returns whether a member sees another one in one of these states.
     fn believes(&self, at: usize, other: usize, states: &[Liveness]) -> bool {
-        let core = self.sites[at].core.as_ref();
+        let core = self.hosts[at].core.as_ref();
         let state = self.id(other).and_then(|id| core?.view().believes(id));
         state.is_some_and(|state| states.contains(&state))
     }
@@ -240,7 +240,7 @@ impl World {
 
     /// Returns whether one of these members takes another one for gone.
     fn blames(&self, those: &[usize]) -> bool {
-        those.iter().any(|at| (0..self.sites.len()).any(|other| self.believes(*at, other, GONE)))
+        those.iter().any(|at| (0..self.hosts.len()).any(|other| self.believes(*at, other, GONE)))
     }
 
     /// Pauses a member while something is done.
@@ -253,11 +253,11 @@ impl World {
     }
 
     fn everybody_but(&self, gone: usize) -> Vec<usize> {
-        (0..self.sites.len()).filter(|at| *at != gone).collect()
+        (0..self.hosts.len()).filter(|at| *at != gone).collect()
     }
 
     fn everybody(&self) -> Vec<usize> {
-        (0..self.sites.len()).collect()
+        (0..self.hosts.len()).collect()
     }
 
     fn cut(&mut self, kind: Kind) {
@@ -268,7 +268,7 @@ impl World {
     fn is_whole(&self) -> bool {
         let all = self.everybody();
         let data = |at: usize| {
-            self.sites[at].core.as_ref().map(|core| (core.view().documents().root(), core.view().roster().version))
+            self.hosts[at].core.as_ref().map(|core| (core.view().documents().root(), core.view().roster().version))
         };
         all.iter().all(|at| self.is_seated(*at) && data(*at) == data(0))
             && self.all_believe(&all, &all, &[Liveness::Alive])
@@ -279,7 +279,7 @@ impl World {
         let holds =
             |at: usize| (0..self.run.nodes.len()).filter(|node| self.acts(at, &self.run.nodes[*node].0)).collect();
         let first = self.somebody();
-        let holders = (0..self.sites.len()).map(|k| (first + k) % self.sites.len()).map(|at| (at, holds(at)));
+        let holders = (0..self.hosts.len()).map(|k| (first + k) % self.hosts.len()).map(|at| (at, holds(at)));
         holders.into_iter().find(|(_, nodes): &(usize, Vec<usize>)| !nodes.is_empty())
     }
 
@@ -322,7 +322,7 @@ fn late_start_seen(world: &mut World) -> Option<u64> {
 }
 
 fn partition_seen(world: &mut World) -> Option<u64> {
-    let members = world.sites.len();
+    let members = world.hosts.len();
     let first = world.somebody();
     // The voters of a large collective are its first members. The smaller side has a minority of them.
     let small: Vec<_> = (0..(members - 1) / 2).map(|k| (first + 2 * k) % members).collect();
@@ -338,7 +338,7 @@ fn false_death(world: &mut World) -> Option<u64> {
 /// The others still reach both members. In half of the runs, one direction works.
 fn false_death_by_link(world: &mut World) -> Option<u64> {
     let from = world.somebody();
-    let to = (from + 1) % world.sites.len();
+    let to = (from + 1) % world.hosts.len();
     world.cut(if from.is_multiple_of(2) { Kind::Link(from, to) } else { Kind::OneWay { from, to } });
     world.until(GIVE_UP, |world| world.blames(&world.everybody()))
 }
@@ -368,7 +368,7 @@ fn restart_seen(world: &mut World) -> Option<u64> {
 
 fn moved_seen(world: &mut World) -> Option<u64> {
     come_back(world, |world, at| {
-        let address = &mut world.sites[at].address;
+        let address = &mut world.hosts[at].address;
         address.set_port(address.port() ^ 1);
     })
 }

@@ -116,7 +116,7 @@ pub(crate) enum Kind {
     /// The process is stopped and its disk replaced by a backup of that age. It restarts when the fault ends.
     #[serde(with = "First::<Member>")]
     Restore { member: usize, age_ms: u64 },
-    /// A copy of the member, with its disk and its key, runs on a spare site.
+    /// A copy of the member, with its disk and its key, runs on a spare host.
     Clone {
         #[serde(with = "As::<Member>")]
         member: usize,

@@ -132,7 +132,7 @@ impl Host {
         self.core.is_some()
     }
 
-    /// Returns whether the site uses this key or used it before.
+    /// Returns whether the host uses this key or used it before.
     pub(crate) fn has_key(&self, key: Fingerprint) -> bool {
         self.fingerprint == key || self.former.contains(&key)
     }
@@ -145,7 +145,7 @@ impl Host {
             .or_else(|| self.kept.as_ref().map(|kept| &kept.documents))
     }
 
-    /// Returns what the site holds for a write, whether or not the process runs.
+    /// Returns what the host holds for a write, whether or not the process runs.
     pub(crate) fn value_of(&self, write: &Write) -> Option<&str> {
         self.documents()?.get(&Entity::Node(write.node.clone()), &write.key)
     }

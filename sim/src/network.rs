@@ -59,11 +59,11 @@ pub(crate) struct Pipe {
     pub(crate) frames: VecDeque<(u64, Frame)>,
 }
 
-/// All links between a number of sites.
+/// All links between a number of hosts.
 #[derive(Debug, Default)]
 pub(crate) struct Network {
-    sites: usize,
-    /// The ends of links, by their site and the other site.
+    hosts: usize,
+    /// The ends of links, by their host and the other host.
     ends: Vec<Option<End>>,
     pipes: BTreeMap<(usize, usize, Channel), Pipe>,
     /// The number of links so far.
@@ -75,12 +75,12 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    pub(crate) fn new(sites: usize) -> Self {
-        Self { sites, ends: vec![None; sites * sites], packets: vec![0; sites * sites], ..Self::default() }
+    pub(crate) fn new(hosts: usize) -> Self {
+        Self { hosts, ends: vec![None; hosts * hosts], packets: vec![0; hosts * hosts], ..Self::default() }
     }
 
     fn place(&self, at: usize, to: usize) -> usize {
-        at * self.sites + to
+        at * self.hosts + to
     }
 
     /// Returns the end at `at` of a link to `to`.
@@ -88,7 +88,7 @@ impl Network {
         self.ends[self.place(at, to)]
     }
 
-    /// Returns the number of the link between two sites, if it is up at both ends.
+    /// Returns the number of the link between two hosts, if it is up at both ends.
     pub(crate) fn link(&self, a: usize, b: usize) -> Option<u64> {
         let (here, there) = (self.end(a, b)?, self.end(b, a)?);
         (here.link == there.link).then_some(here.link)
@@ -120,7 +120,7 @@ impl Network {
         }
     }
 
-    /// Returns the sites to which a site has an open link end.
+    /// Returns the hosts to which a host has an open link end.
     pub(crate) fn linked(&self, at: usize) -> Vec<usize> {
         let ends = &self.ends[self.place(at, 0)..self.place(at + 1, 0)];
         ends.iter().enumerate().filter(|(_, end)| end.is_some()).map(|(to, _)| to).collect()
@@ -131,7 +131,7 @@ impl Network {
         let place = self.place(from, to);
         self.packets[place] += 1;
         // The direction is in the upper bits. Two bytes suffice for most runs.
-        let bits = if self.sites <= 256 { 8 } else { 12 };
+        let bits = if self.hosts <= 256 { 8 } else { 12 };
         (from as u64) << (64 - bits) | (to as u64) << (64 - 2 * bits) | self.packets[place]
     }
 

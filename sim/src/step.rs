@@ -224,14 +224,14 @@ pub(crate) enum What {
         #[serde(default = "yes")]
         drain: bool,
     },
-    /// Invites a spare site or a lost member, and lets it join. If `dies` is set, it crashes as soon as it is let in.
+    /// Invites a spare host or a lost member, and lets it join. If `dies` is set, it crashes as soon as it is let in.
     Invite {
         #[serde(with = "As::<Member>")]
         member: usize,
         #[serde(default)]
         dies: bool,
     },
-    /// Invites spare sites with a single token, and lets them join at the same time.
+    /// Invites spare hosts with a single token, and lets them join at the same time.
     InviteAll {
         #[serde(with = "As::<Group>")]
         members: Vec<usize>,

@@ -93,7 +93,7 @@ pub(crate) struct World {
     queued: u64,
     /// Whether a task that drives this world has something to do. It must wait for it, or the run stands still.
     is_woken: bool,
-    pub(crate) sites: Vec<Host>,
+    pub(crate) hosts: Vec<Host>,
     pub(crate) network: Network,
     /// The requests without an answer, and the number of all requests.
     asked: BTreeMap<RequestId, PendingRequest>,
@@ -109,7 +109,7 @@ pub(crate) struct World {
     /// The actions that wait for their turn, by the member, the life of its process and their ID.
     action_queue: BTreeMap<(usize, u64, InvocationId), QueuedAction>,
     received: Received,
-    /// A cache of the site of each key, as long as no two sites share one.
+    /// A cache of the host of each key, as long as no two hosts share one.
     keys: BTreeMap<Fingerprint, usize>,
     /// Whether an identity was ever cloned.
     has_clones: bool,
@@ -137,16 +137,16 @@ impl World {
     pub(crate) fn new(scenario: &Scenario, seed: u64, options: &Options) -> Self {
         let run = Run::new(scenario, seed, options.story);
         let mix = run.mix;
-        let mut sites: Vec<_> = (0..scenario.machines())
+        let mut hosts: Vec<_> = (0..scenario.machines())
             .map(|number| Host::new(mix, number, scenario.clock.drift_ppm.get(number).copied()))
             .collect();
         if scenario.faults.iter().any(|fault| fault.kind.needs_history()) {
-            sites.iter_mut().for_each(|site| site.disk.keep_history());
+            hosts.iter_mut().for_each(|host| host.disk.keep_history());
         }
-        let count = sites.len();
+        let count = hosts.len();
         let mut world = Self {
             run,
-            sites,
+            hosts,
             network: Network::new(count),
             received: Received::new(count),
             whereabouts: Addresses::of(scenario),
@@ -191,9 +191,9 @@ impl World {
 
     /// Schedules `what`, and skips it if member `at` has been restarted by then.
     fn then_in_same_life(&mut self, delay: u64, at: usize, what: impl FnOnce(&mut Self) + Send + 'static) {
-        let life = self.sites[at].life;
+        let life = self.hosts[at].life;
         self.then(delay, move |world| {
-            if world.sites[at].life == life {
+            if world.hosts[at].life == life {
                 what(world);
             }
         });
@@ -231,15 +231,15 @@ impl World {
     fn happen(&mut self, due: Due) {
         match due {
             Due::Wake { at, life } => {
-                let site = &mut self.sites[at];
-                if site.life == life && site.wake.is_some_and(|wake| wake <= self.time) {
-                    site.wake = None;
+                let host = &mut self.hosts[at];
+                if host.life == life && host.wake.is_some_and(|wake| wake <= self.time) {
+                    host.wake = None;
                     self.handle(at, Event::Wake);
                 }
             }
             Due::Durable { at, life } => {
-                if self.sites[at].life == life && self.sites[at].is_up() && !self.refuses_saves(at) {
-                    let tickets = self.sites[at].disk.complete();
+                if self.hosts[at].life == life && self.hosts[at].is_up() && !self.refuses_saves(at) {
+                    let tickets = self.hosts[at].disk.complete();
                     self.sync(at);
                     if !self.planted.contains(PlantedBug::LyingDisk) {
                         self.handle(at, Event::Saved { tickets });

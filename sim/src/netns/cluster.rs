@@ -50,7 +50,7 @@ impl Cluster {
             base,
             timing: scenario.timing(),
             wire: Cuts::default(),
-            sites: (0..scenario.machines()).map(|_| Host::default()).collect(),
+            hosts: (0..scenario.machines()).map(|_| Host::default()).collect(),
             cluster: None,
             lines: Vec::new(),
             granted: BTreeMap::new(),
@@ -87,7 +87,7 @@ pub(super) struct State {
     timing: Timing,
     /// What the switch certainly drops now.
     pub(super) wire: Cuts,
-    pub(super) sites: Vec<Host>,
+    pub(super) hosts: Vec<Host>,
     /// The collective that the first member founded. Other members start in collectives of their own.
     pub(super) cluster: Option<String>,
     pub(super) lines: Vec<Line>,
@@ -164,22 +164,22 @@ impl State {
     /// Records that a process started.
     pub(super) fn started(&mut self, at: usize) {
         let time = self.time();
-        let site = &mut self.sites[at];
-        site.life += 1;
-        (site.is_up, site.began) = (true, time);
+        let host = &mut self.hosts[at];
+        host.life += 1;
+        (host.is_up, host.began) = (true, time);
     }
 
     /// Records that a process ended.
     pub(super) fn ended(&mut self, at: usize, death: Death) {
         // It may have granted requests until now.
         self.note_grants(true);
-        let site = &mut self.sites[at];
-        site.is_stopping = false;
-        if !site.is_up {
+        let host = &mut self.hosts[at];
+        host.is_stopping = false;
+        if !host.is_up {
             return;
         }
-        let acted = site.acting.take().map(|acting| acting.said).unwrap_or_default();
-        (site.is_up, site.status, site.standing, site.roster) = (false, None, None, None);
+        let acted = host.acting.take().map(|acting| acting.said).unwrap_or_default();
+        (host.is_up, host.status, host.standing, host.roster) = (false, None, None, None);
         self.note(Some(at), Seen::End { how: death.word().to_owned() });
         for node in acted.into_keys() {
             self.note(Some(at), Seen::Rests { node: node.to_string() });
@@ -206,10 +206,10 @@ impl State {
 
     fn note_grants_at(&mut self, time: u64, always: bool) {
         let mut lines = Vec::new();
-        for (at, site) in self.sites.iter().enumerate().filter(|(at, _)| self.is_awake(*at)) {
-            let Some(status) = &site.status else { continue };
+        for (at, host) in self.hosts.iter().enumerate().filter(|(at, _)| self.is_awake(*at)) {
+            let Some(status) = &host.status else { continue };
             for voter in
-                status.said.members.iter().filter(|member| member.votes && Some(&member.id) != site.id.as_ref())
+                status.said.members.iter().filter(|member| member.votes && Some(&member.id) != host.id.as_ref())
             {
                 if self.may_grant(at, &voter.id, time) {
                     lines.push((at, voter.id.clone()));
@@ -228,10 +228,10 @@ impl State {
     fn may_grant(&self, to: usize, voter: &str, time: u64) -> bool {
         let quiet = self.timing.quiet().as_nanos() as u64;
         let is_open = |from: usize, to: usize| !self.wire.pairs.contains(&(from, to));
-        self.sites.iter().enumerate().any(|(at, site)| {
-            site.id.as_deref() == Some(voter)
+        self.hosts.iter().enumerate().any(|(at, host)| {
+            host.id.as_deref() == Some(voter)
                 && self.is_awake(at)
-                && time >= site.began + quiet
+                && time >= host.began + quiet
                 && is_open(at, to)
                 && is_open(to, at)
         })
@@ -241,7 +241,7 @@ impl State {
 
     /// Returns whether the same process of a member still runs.
     pub(super) fn lives(&self, at: usize, life: u64) -> bool {
-        self.sites[at].is_up && self.sites[at].life == life
+        self.hosts[at].is_up && self.hosts[at].life == life
     }
 
     /// Processes a status report. Returns whether the member is in the collective under test.
@@ -253,7 +253,7 @@ impl State {
         if self.cluster.as_ref() != Some(&status.collective) {
             return false;
         }
-        let site = &self.sites[at];
+        let host = &self.hosts[at];
         let standing = match status.standing {
             _ if status.health.iter().any(|health| health.code == "removed") => "removed",
             Standing::Isolated => "isolated",
@@ -261,14 +261,14 @@ impl State {
             Standing::Seated => "seated",
         };
         let roster = (status.roster.clone(), status.roster_hash.clone());
-        let is_born = site.status.is_none() || site.id.as_ref() != Some(&status.id);
-        let (has_moved, has_roster) = (site.standing != Some(standing), site.roster.as_ref() != Some(&roster));
+        let is_born = host.status.is_none() || host.id.as_ref() != Some(&status.id);
+        let (has_moved, has_roster) = (host.standing != Some(standing), host.roster.as_ref() != Some(&roster));
         let mut observed = Vec::new();
         if is_born {
             let past = if self.held[at].set_back.is_some() { ", set back" } else { "" };
             observed.push(Seen::Start { id: format!("{}{past}", status.id), incarnation: status.incarnation });
         }
-        if is_born && let Some(invite) = self.sites[at].joined_by.take() {
+        if is_born && let Some(invite) = self.hosts[at].joined_by.take() {
             observed.push(Seen::Joined { invite, id: status.id.clone() });
         }
         if has_roster {
@@ -286,9 +286,9 @@ impl State {
             observed.push(Seen::Standing { to: standing.to_owned() });
         }
         let (id, is_quorate) = (status.id.clone(), status.quorum.quorate);
-        let site = &mut self.sites[at];
-        (site.id, site.is_enrolled) = (Some(id), true);
-        (site.standing, site.roster, site.status) = (Some(standing), Some(roster), Some(answer));
+        let host = &mut self.hosts[at];
+        (host.id, host.is_enrolled) = (Some(id), true);
+        (host.standing, host.roster, host.status) = (Some(standing), Some(roster), Some(answer));
         for seen in observed {
             self.note(Some(at), seen);
         }
@@ -304,7 +304,7 @@ impl State {
     /// A claim under one token is held without interruption. So a member that reports the same token twice held the
     /// claim from the first answer to the second request. The trace contains only that interval.
     pub(super) fn on_acting(&mut self, at: usize, answer: Answer<BTreeMap<NodeName, String>>) {
-        let last = self.sites[at].acting.take();
+        let last = self.hosts[at].acting.take();
         *self.coverage.entry("act").or_default() += answer.said.len() as u64;
         if let Some(last) = last {
             for (node, token) in &last.said {
@@ -317,17 +317,17 @@ impl State {
                 }
             }
         }
-        self.sites[at].acting = Some(answer);
+        self.hosts[at].acting = Some(answer);
     }
 
     /// Returns whether an answer is still valid: it arrived promptly, and no lease in it has ended since.
     pub(super) fn holds<T>(&self, at: usize, answer: &Answer<T>) -> bool {
         let usable = self.timing.usable().as_nanos() as u64;
-        self.sites[at].is_up && answer.answered < answer.asked + PROMPT && self.time() < answer.asked + usable
+        self.hosts[at].is_up && answer.answered < answer.asked + PROMPT && self.time() < answer.asked + usable
     }
 
     pub(super) fn status_now(&self, at: usize) -> Option<&Status> {
-        let answer = self.sites[at].status.as_ref().filter(|answer| self.holds(at, answer))?;
+        let answer = self.hosts[at].status.as_ref().filter(|answer| self.holds(at, answer))?;
         Some(&answer.said)
     }
 }
@@ -377,7 +377,7 @@ mod tests {
         let time = state.time();
         for at in 0..3 {
             state.started(at);
-            state.sites[at].began = 0;
+            state.hosts[at].began = 0;
             let members: Vec<_> = (0..3).map(member).collect();
             let me = Some(members[at].name.clone());
             let said = Status { id: format!("id{at}"), me, members, roster: "0.5".to_owned(), ..Status::default() };
@@ -415,7 +415,7 @@ mod tests {
         assert_eq!(granted(&mut state), pairs(&[(0, 1), (1, 0)]));
         // R6: a voter that has just started grants nothing.
         state.held[2].pauses = 0;
-        state.sites[1].began = state.time();
+        state.hosts[1].began = state.time();
         assert_eq!(granted(&mut state), pairs(&[(0, 2), (1, 0), (1, 2), (2, 0)]));
     }
 

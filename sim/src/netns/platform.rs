@@ -122,7 +122,7 @@ impl Platform for Namespaces {
     }
 
     fn tell_to_stop(&self, at: usize) {
-        self.lock().sites[at].is_stopping = true;
+        self.lock().hosts[at].is_stopping = true;
         self.0.machine(at).ask_to_stop();
         let cluster = self.0.clone();
         tokio::spawn(async move {
@@ -153,13 +153,13 @@ impl Platform for Namespaces {
     fn roll_back(&self, at: usize, fault: usize) {
         let changed = self.0.machine(at).roll_back(fault);
         self.done(at, changed);
-        self.lock().sites[at].forget();
+        self.lock().hosts[at].forget();
     }
 
     fn wipe(&self, at: usize) {
         let wiped = self.0.machine(at).wipe();
         self.done(at, wiped);
-        self.lock().sites[at].forget();
+        self.lock().hosts[at].forget();
     }
 
     fn copy_disk(&self, at: usize, on: usize, fault: usize) {
@@ -193,7 +193,7 @@ impl Platform for Namespaces {
         // If the daemon does not listen by then, the join will fail.
         let _ = timeout(Duration::from_secs(20), answers).await;
         let invite = InviteToken::parse(&token).map_or_else(|error| error.to_string(), |token| token.id.to_string());
-        runner.lock().sites[joiner].joined_by = Some(invite);
+        runner.lock().hosts[joiner].joined_by = Some(invite);
         // A member with two networks is found by the addresses in its token, since either may be down.
         let server = Some(listen(via)).filter(|only| *only == runner.0.0.machine(via).listen);
         runner.request_join(joiner, server, token).await
@@ -233,7 +233,7 @@ impl Platform for Namespaces {
         for at in 0..self.0.machines.len() {
             let is_wanted = {
                 let state = self.lock();
-                state.sites[at].is_up && !state.sites[at].is_stopping && state.held[at].downs == 0
+                state.hosts[at].is_up && !state.hosts[at].is_stopping && state.held[at].downs == 0
             };
             let mut machine = self.0.machine(at);
             if let Some(status) = machine.ended()
@@ -251,7 +251,7 @@ impl Platform for Namespaces {
 
 impl View for State {
     fn acts(&self, at: usize, node: &NodeName) -> bool {
-        let answer = self.sites[at].acting.as_ref().filter(|answer| self.holds(at, answer));
+        let answer = self.hosts[at].acting.as_ref().filter(|answer| self.holds(at, answer));
         answer.is_some_and(|answer| answer.said.contains_key(node))
     }
 
@@ -264,7 +264,7 @@ impl View for State {
     }
 
     fn voters_at(&self, at: usize) -> usize {
-        let status = self.sites[at].status.as_ref();
+        let status = self.hosts[at].status.as_ref();
         status.map_or(0, |answer| answer.said.members.iter().filter(|member| member.votes).count())
     }
 
@@ -294,36 +294,36 @@ impl View for State {
     }
 
     fn is_up(&self, at: usize) -> bool {
-        self.sites[at].is_up
+        self.hosts[at].is_up
     }
 
     fn life(&self, at: usize) -> u64 {
-        self.sites[at].life
+        self.hosts[at].life
     }
 
     fn may_be_asked(&self, at: usize) -> bool {
-        self.is_awake(at) && self.sites[at].status.is_some()
+        self.is_awake(at) && self.hosts[at].status.is_some()
     }
 
     fn is_enrolled(&self, at: usize) -> bool {
-        self.sites[at].is_enrolled
+        self.hosts[at].is_enrolled
     }
 
     fn is_on_roster(&self, at: usize) -> Option<bool> {
-        let statuses = self.sites.iter().filter_map(|site| Some(&site.status.as_ref()?.said));
+        let statuses = self.hosts.iter().filter_map(|host| Some(&host.status.as_ref()?.said));
         let epoch = |roster: &str| roster.split('.').filter_map(|part| part.parse::<u64>().ok()).collect::<Vec<_>>();
         let newest = statuses.max_by_key(|status| epoch(&status.roster))?;
-        Some(newest.members.iter().any(|member| Some(&member.id) == self.sites[at].id.as_ref()))
+        Some(newest.members.iter().any(|member| Some(&member.id) == self.hosts[at].id.as_ref()))
     }
 
     /// A joiner is let in as soon as the member `via` reports it on its roster.
     fn is_let_in(&self, joiner: usize, via: usize) -> bool {
-        let status = self.sites[via].status.as_ref();
+        let status = self.hosts[via].status.as_ref();
         status.is_some_and(|status| status.said.members.iter().any(|member| member.name.as_str() == name(joiner)))
     }
 
     fn is_removed(&self, at: usize) -> bool {
-        self.sites[at].standing == Some("removed")
+        self.hosts[at].standing == Some("removed")
     }
 
     fn final_of(&self, at: usize) -> Result<Final, String> {

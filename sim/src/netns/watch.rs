@@ -27,7 +27,7 @@ pub(super) async fn watch(cluster: Arc<Cluster>, at: usize) {
     loop {
         let life = {
             let state = cluster.lock();
-            (state.sites[at].is_up).then_some(state.sites[at].life)
+            (state.hosts[at].is_up).then_some(state.hosts[at].life)
         };
         if let Some(life) = life
             && let Ok(Ok(mut client)) = timeout(WITHIN, Client::connect(&socket)).await

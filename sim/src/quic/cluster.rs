@@ -33,7 +33,7 @@ impl Cluster {
         let members = scenario.machines();
         let run = Run::new(scenario, seed, tell);
         let mix = run.mix;
-        let site = |number| {
+        let host = |number| {
             let clock = Clock::draw(mix, number, scenario.clock.drift_ppm.get(number).copied());
             Host { clock, ..Host::default() }
         };
@@ -41,7 +41,7 @@ impl Cluster {
             run,
             base: Instant::now(),
             wire: Wire::new(members, mix),
-            sites: (0..members).map(site).collect(),
+            hosts: (0..members).map(host).collect(),
             moves: 0,
             has_names: scenario.has_names(),
             has_two_networks: scenario.has_two_networks(),
@@ -66,7 +66,7 @@ pub(super) struct State {
     pub(super) run: Run,
     pub(super) base: Instant,
     pub(super) wire: Wire,
-    pub(super) sites: Vec<Host>,
+    pub(super) hosts: Vec<Host>,
     /// How many times the machines were renumbered.
     pub(super) moves: u8,
     /// Whether members publish DNS names under which others look them up.
@@ -93,10 +93,10 @@ impl State {
         self.trace(member, b"gone", &[]);
         self.tell(|| format!("m{member} ends: {death:?}"));
         self.wire.close(member);
-        let site = &mut self.sites[member];
-        site.running = None;
-        site.writer = None;
-        site.runs += 1;
+        let host = &mut self.hosts[member];
+        host.running = None;
+        host.writer = None;
+        host.runs += 1;
         self.run.forget(member);
     }
 

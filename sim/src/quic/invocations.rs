@@ -41,7 +41,7 @@ impl SimInvoker {
     /// Moves the stops of the process's services that match.
     fn stop_at(&self, until: Instant, is_meant: impl Fn(InvocationId, &NodeName) -> bool) {
         let state = &mut *self.cluster.lock();
-        let now = state.sites[self.member].clock.now(state.time()).boot;
+        let now = state.hosts[self.member].clock.now(state.time()).boot;
         let lease_ms = state.run.lease_ms(self.member);
         for (id, number) in &self.served {
             if let Some(served) = state.run.services.get_mut(number).filter(|served| is_meant(*id, &served.node)) {
@@ -75,9 +75,9 @@ impl Invoker for SimInvoker {
         }
         let (number, takes) = {
             let state = &mut *self.cluster.lock();
-            let (time, sites) = (state.time(), &state.sites);
+            let (time, hosts) = (state.time(), &state.hosts);
             let action = Action::new(self.member, &invocation, until);
-            state.run.begin_action(time, action, &|at| sites[at].clock.now(time).boot)
+            state.run.begin_action(time, action, &|at| hosts[at].clock.now(time).boot)
         };
         let killed = Arc::new(Notify::new());
         self.started.insert(id, (number, killed.clone()));
@@ -87,8 +87,8 @@ impl Invoker for SimInvoker {
             let _ = timeout(takes, killed.notified()).await;
             let status = {
                 let state = &mut *cluster.lock();
-                let (time, sites) = (state.time(), &state.sites);
-                state.run.end_action(number, &|at| sites[at].clock.now(time).boot)
+                let (time, hosts) = (state.time(), &state.hosts);
+                state.run.end_action(number, &|at| hosts[at].clock.now(time).boot)
             };
             done(ActionResult {
                 token: Some(invocation.token),
@@ -102,13 +102,13 @@ impl Invoker for SimInvoker {
         let (cluster, member) = (self.cluster.clone(), self.member);
         let number = {
             let state = &mut *cluster.lock();
-            let (time, sites) = (state.time(), &state.sites);
-            state.run.begin_service(time, (member, service, until), &|at| sites[at].clock.now(time).boot)
+            let (time, hosts) = (state.time(), &state.hosts);
+            state.run.begin_service(time, (member, service, until), &|at| hosts[at].clock.now(time).boot)
         };
         self.served.insert(id, number);
         let is_gone = move || {
             let state = cluster.lock();
-            let now = state.sites[member].clock.now(state.time()).boot;
+            let now = state.hosts[member].clock.now(state.time()).boot;
             state.services.get(&number).is_none_or(|served| served.is_gone(now))
         };
         self.process.run(async move {

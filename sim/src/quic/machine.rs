@@ -36,9 +36,9 @@ impl SimMachine {
     fn draw<const N: usize>(&self) -> [u8; N] {
         let mut state = self.cluster.lock();
         let mix = state.mix.fork(Purpose::Entropy, self.member as u64);
-        let site = &mut state.sites[self.member];
-        site.draws += 1;
-        mix.bytes(Purpose::Entropy, site.draws)
+        let host = &mut state.hosts[self.member];
+        host.draws += 1;
+        mix.bytes(Purpose::Entropy, host.draws)
     }
 
     /// Returns the hook that delays documents during a stall fault. They wait at the sender, as they do when more
@@ -63,7 +63,7 @@ impl SimMachine {
         Arc::new(move |asked| {
             let state = cluster.lock();
             let is_meant = |member: &usize| asked == format!("{}:{QUIC_PORT}", name(*member));
-            let named = (0..state.sites.len()).find(is_meant).map(|member| wire::address(member, state.moves));
+            let named = (0..state.hosts.len()).find(is_meant).map(|member| wire::address(member, state.moves));
             let found = named.map_or_else(|| asked.parse().map_err(std::io::Error::other), Ok);
             Box::pin(async move { found.map(|address| vec![address]) })
         })
@@ -98,12 +98,12 @@ impl Machine for SimMachine {
 
     fn now(&self) -> Now {
         let state = self.cluster.lock();
-        state.sites[self.member].clock.now(state.time())
+        state.hosts[self.member].clock.now(state.time())
     }
 
     fn moment(&self, at: Instant) -> tokio::time::Instant {
         let state = self.cluster.lock();
-        state.moment(state.sites[self.member].clock.when(at))
+        state.moment(state.hosts[self.member].clock.when(at))
     }
 
     fn fill(&self, bytes: &mut [u8]) -> anyhow::Result<()> {
@@ -125,7 +125,7 @@ impl Machine for SimMachine {
     }
 
     fn home(&self, _: &Config) -> anyhow::Result<Box<dyn Storage>> {
-        let disk = self.cluster.lock().sites[self.member].disk.clone();
+        let disk = self.cluster.lock().hosts[self.member].disk.clone();
         let (cluster, process) = (self.cluster.clone(), self.process.clone());
         Ok(Box::new(SimStorage { cluster, member: self.member, process, disk }))
     }

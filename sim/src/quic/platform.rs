@@ -68,9 +68,9 @@ impl Platform for Simulated {
                 return;
             }
             process.pause(state.held[member].pauses > 0);
-            let site = &mut state.sites[member];
-            site.life += 1;
-            site.running = Some(Running { process: process.clone(), requests, stop: Some(stop) });
+            let host = &mut state.hosts[member];
+            host.life += 1;
+            host.running = Some(Running { process: process.clone(), requests, stop: Some(stop) });
             state.trace(member, b"boot", &[]);
             state.tell(|| format!("m{member} starts"));
         }
@@ -104,9 +104,9 @@ impl Platform for Simulated {
     fn die(&self, member: usize, death: Death) {
         let (running, writer, disk, mix) = {
             let mut state = self.cluster.lock();
-            let site = &mut state.sites[member];
-            let Some(running) = site.running.take() else { return };
-            let (life, writer, disk) = (site.life, site.writer.take(), site.disk.clone());
+            let host = &mut state.hosts[member];
+            let Some(running) = host.running.take() else { return };
+            let (life, writer, disk) = (host.life, host.writer.take(), host.disk.clone());
             (running, writer, disk, state.mix.fork(Purpose::Crash, (member as u64) << 32 | life))
         };
         if let Some(writer) = writer
@@ -125,7 +125,7 @@ impl Platform for Simulated {
         state.gone(member, death);
         if death.is_dark() {
             let time = state.time();
-            state.sites[member].clock.reboot(time);
+            state.hosts[member].clock.reboot(time);
             state.actions.retain(|_, action| action.member != member);
             state.services.retain(|_, served| served.member != member);
         }
@@ -133,53 +133,53 @@ impl Platform for Simulated {
 
     fn tell_to_stop(&self, member: usize) {
         let mut state = self.cluster.lock();
-        if let Some(stop) = state.sites[member].running.as_mut().and_then(|running| running.stop.take()) {
+        if let Some(stop) = state.hosts[member].running.as_mut().and_then(|running| running.stop.take()) {
             let _ = stop.send(());
         }
     }
 
     fn pause(&self, member: usize, pauses: bool) {
-        if let Some(running) = &self.cluster.lock().sites[member].running {
+        if let Some(running) = &self.cluster.lock().hosts[member].running {
             running.process.pause(pauses);
         }
     }
 
     /// The tokio timers of the daemon and of chitchat keep running, so both wake up too early and must tolerate it.
     fn freeze(&self, member: usize, frozen: bool) {
-        if let Some(running) = &self.cluster.lock().sites[member].running {
+        if let Some(running) = &self.cluster.lock().hosts[member].running {
             running.process.freeze(frozen);
         }
     }
 
     fn update_disk(&self, member: usize) {
         let state = self.cluster.lock();
-        state.sites[member]
+        state.hosts[member]
             .disk
             .disturb(state.active.has(&Kind::DiskFull(member)), state.active.has(&Kind::FsyncError(member)));
     }
 
     fn keep_disk(&self, member: usize, fault: usize) {
         let mut state = self.cluster.lock();
-        let past = state.sites[member].copied();
+        let past = state.hosts[member].copied();
         state.past.insert((fault, member), past);
     }
 
     fn roll_back(&self, member: usize, fault: usize) {
         let mut state = self.cluster.lock();
         match state.past.remove(&(fault, member)) {
-            Some(past) => state.sites[member].put_back(&past),
+            Some(past) => state.hosts[member].put_back(&past),
             None => state.violate(Rule::NothingLost, format!("nobody copied the disk of m{member}")),
         }
     }
 
     fn wipe(&self, member: usize) {
-        self.cluster.lock().sites[member].wipe();
+        self.cluster.lock().hosts[member].wipe();
     }
 
     fn copy_disk(&self, member: usize, on: usize, _: usize) {
         let mut state = self.cluster.lock();
-        let copy = state.sites[member].copied();
-        state.sites[on].put_back(&copy);
+        let copy = state.hosts[member].copied();
+        state.hosts[on].put_back(&copy);
     }
 
     fn renumber(&self) {
@@ -192,7 +192,7 @@ impl Platform for Simulated {
 
     async fn ask(&self, member: usize, sent: ClientRequest, within: Duration, longer: Duration) -> Option<Response> {
         let (answer, answered) = oneshot::channel();
-        let requests = self.cluster.lock().sites[member].running.as_ref()?.requests.clone();
+        let requests = self.cluster.lock().hosts[member].running.as_ref()?.requests.clone();
         let by = RequestOrigin { requester: sent.requester(), ..RequestOrigin::default() };
         requests.try_send(PendingRequest { request: sent.request, by, within, answer }).ok()?;
         timeout(within + longer, answered).await.ok()?.ok().map(Answer::whole)
@@ -219,7 +219,7 @@ impl Platform for Simulated {
 
 impl View for State {
     fn now(&self, at: usize) -> Instant {
-        self.sites[at].clock.now(self.time()).boot
+        self.hosts[at].clock.now(self.time()).boot
     }
 
     fn time(&self) -> u64 {
@@ -231,18 +231,18 @@ impl View for State {
     }
 
     fn is_up(&self, member: usize) -> bool {
-        self.sites[member].running.is_some()
+        self.hosts[member].running.is_some()
     }
 
     fn life(&self, member: usize) -> u64 {
-        self.sites[member].runs
+        self.hosts[member].runs
     }
 
     fn clock(&mut self, member: usize) -> Option<&mut Clock> {
-        Some(&mut self.sites[member].clock)
+        Some(&mut self.hosts[member].clock)
     }
 
     fn id(&self, member: usize) -> Option<MemberId> {
-        self.sites[member].member
+        self.hosts[member].member
     }
 }

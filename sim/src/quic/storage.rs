@@ -58,7 +58,7 @@ impl Storage for SimStorage {
 
     fn set_store_aside(&mut self) -> anyhow::Result<()> {
         self.disk.set_aside();
-        self.cluster.lock().sites[self.member].durable = Default::default();
+        self.cluster.lock().hosts[self.member].durable = Default::default();
         Ok(())
     }
 
@@ -68,7 +68,7 @@ impl Storage for SimStorage {
             rung: Notify::new(),
         }));
         self.process.run(serve(writer.clone(), self.cluster.clone(), self.member));
-        self.cluster.lock().sites[self.member].writer = Some(writer.clone());
+        self.cluster.lock().hosts[self.member].writer = Some(writer.clone());
         Ok(Box::new(writer))
     }
 }
@@ -87,7 +87,7 @@ impl Store for Watched {
     fn commit(&mut self, records: &[StoredRecord]) -> Result<(), StoreError> {
         self.store.commit(records)?;
         let mut state = self.cluster.lock();
-        let durable = &mut state.sites[self.member].durable;
+        let durable = &mut state.hosts[self.member].durable;
         durable.add(self.read.drain(..));
         records.iter().for_each(|record| durable.note(record));
         Ok(())
@@ -180,8 +180,8 @@ async fn serve(writer: Writer, cluster: Arc<Cluster>, member: usize) {
         }
         let delay = {
             let mut state = cluster.lock();
-            state.sites[member].syncs += 1;
-            state.fsync_delay(member, state.sites[member].syncs)
+            state.hosts[member].syncs += 1;
+            state.fsync_delay(member, state.hosts[member].syncs)
         };
         tokio::time::sleep(Duration::from_nanos(delay)).await;
         writer.commit(groups);

@@ -22,11 +22,11 @@ impl State {
     pub(super) fn born(&mut self, at: usize, core: &Core) {
         let me = core.view().id();
         self.trace(at, b"born", &me.0);
-        let site = &mut self.sites[at];
-        let is_new = site.member.replace(me) != Some(me);
-        site.runs += 1;
+        let host = &mut self.hosts[at];
+        let is_new = host.member.replace(me) != Some(me);
+        host.runs += 1;
         // If a member returns with an old disk, only the contents of that disk count.
-        site.lost.retain(|(member, _)| *member != me);
+        host.lost.retain(|(member, _)| *member != me);
         self.run.forget(at);
         self.requests.retain(|(member, _), _| *member != at);
         if is_new { self.checker.enrolled(at) } else { self.checker.started(at) }
@@ -69,7 +69,7 @@ impl State {
                 }
             }
         }
-        if let (Some(event_ms), Some(running)) = (self.active.event_ms(at), &self.sites[at].running) {
+        if let (Some(event_ms), Some(running)) = (self.active.event_ms(at), &self.hosts[at].running) {
             running.process.work_for(Duration::from_millis(event_ms));
         }
         if self.wanted.remove(&at) {
@@ -78,8 +78,8 @@ impl State {
             };
             self.found.insert(at, self.writes.iter().map(written).collect());
         }
-        let (time, sites) = (self.time(), &self.sites);
-        self.run.watch(time, at, core, &|at| sites[at].clock.now(time).boot);
+        let (time, hosts) = (self.time(), &self.hosts);
+        self.run.watch(time, at, core, &|at| hosts[at].clock.now(time).boot);
         // Replies are checked last, because the member must be entitled to acknowledge under its latest state.
         for effect in effects {
             if let Effect::Reply { id, response } = effect {
@@ -99,7 +99,7 @@ impl State {
                 }
             }
             Effect::Publish(facts) => {
-                let (time, durable) = (self.time(), self.sites[at].durable.incarnation);
+                let (time, durable) = (self.time(), self.hosts[at].durable.incarnation);
                 self.run.on_published(time, at, facts.incarnation, durable);
             }
             Effect::Happened { event, .. } => {
@@ -122,7 +122,7 @@ impl State {
             return self.violate(Rule::NothingLost, format!("{} was acknowledged without a change", write.key));
         }
         // Copies are counted by member id, so a clone's disk is not a second copy.
-        let holders: BTreeSet<_> = self.sites.iter().flat_map(|site| site.holders(&write.changes)).collect();
+        let holders: BTreeSet<_> = self.hosts.iter().flat_map(|host| host.holders(&write.changes)).collect();
         // A write that was overwritten while it waited may no longer be on any disk.
         if self.rewrites.counts_since(write.names(), write.asked, time).is_some() {
             self.count("copies counted");

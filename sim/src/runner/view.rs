@@ -174,7 +174,7 @@ pub(crate) trait View: DerefMut<Target = Run> {
         None
     }
 
-    /// Returns the number of sites.
+    /// Returns the number of members, including spare hosts.
     fn members(&self) -> usize {
         self.held.len()
     }

@@ -31,18 +31,18 @@ impl World {
             return self.run_invocation(at, id, invocation, until);
         }
         self.count("action queued");
-        let life = self.sites[at].life;
+        let life = self.hosts[at].life;
         self.action_queue.insert((at, life, id), QueuedAction { invocation, until });
         self.then(mix.range(Purpose::Machine, 1, 1, WAIT_MS_MAX) * MS, move |world| world.start_queued(at, life, id));
     }
 
     fn start_queued(&mut self, at: usize, life: u64, id: InvocationId) {
-        let is_alive = self.sites[at].life == life && self.sites[at].is_up();
+        let is_alive = self.hosts[at].life == life && self.hosts[at].is_up();
         if is_alive && self.is_paused(at) {
             return self.then(RESUME_POLL, move |world| world.start_queued(at, life, id));
         }
         match self.action_queue.remove(&(at, life, id)) {
-            Some(queued) if is_alive && self.sites[at].now(self.time).boot < queued.until => {
+            Some(queued) if is_alive && self.hosts[at].now(self.time).boot < queued.until => {
                 self.run_invocation(at, id, queued.invocation, queued.until);
             }
             Some(queued) if is_alive => self.report_not_started(at, id, queued.invocation),
@@ -52,14 +52,14 @@ impl World {
 
     /// Changes the deadline of an action. Returns whether it is in the queue.
     pub(super) fn extend_queued(&mut self, at: usize, id: InvocationId, until: Instant) -> bool {
-        let Some(queued) = self.action_queue.get_mut(&(at, self.sites[at].life, id)) else { return false };
+        let Some(queued) = self.action_queue.get_mut(&(at, self.hosts[at].life, id)) else { return false };
         queued.until = until;
         true
     }
 
     /// Takes an action out of the queue. One that has started goes on.
     pub(super) fn withdraw(&mut self, at: usize, id: InvocationId) {
-        if let Some(queued) = self.action_queue.remove(&(at, self.sites[at].life, id)) {
+        if let Some(queued) = self.action_queue.remove(&(at, self.hosts[at].life, id)) {
             self.count("action withdrawn");
             self.report_not_started(at, id, queued.invocation);
         }
@@ -67,7 +67,7 @@ impl World {
 
     /// Takes all actions for a node out of a member's queue.
     pub(super) fn withdraw_all_for(&mut self, at: usize, node: &NodeName) {
-        let life = self.sites[at].life;
+        let life = self.hosts[at].life;
         let theirs =
             self.action_queue.iter().filter(|(key, it)| (key.0, key.1) == (at, life) && it.invocation.node == *node);
         for id in theirs.map(|((_, _, id), _)| *id).collect::<Vec<_>>() {
@@ -77,7 +77,7 @@ impl World {
 
     fn report_not_started(&mut self, at: usize, id: InvocationId, invocation: Invocation) {
         let refusal = Refusal::new(ErrorCode::TryAgain, "the action was not started", "");
-        let result = ActionResult::not_run(invocation.node, Some(self.sites[at].name.clone()), refusal);
+        let result = ActionResult::not_run(invocation.node, Some(self.hosts[at].name.clone()), refusal);
         self.handle_later(
             MS,
             at,

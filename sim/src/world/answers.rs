@@ -45,7 +45,7 @@ pub(super) struct PendingRequest {
 pub(super) struct Copies {
     /// Acknowledged writes that are on the disks of a majority of the voters, by number.
     by_majority: BTreeSet<usize>,
-    /// Writes without an answer so far that are on one site's disk.
+    /// Writes without an answer so far that are on one host's disk.
     waiting: BTreeSet<usize>,
     /// Nodes whose latest fencing token is on the disks of a majority of the voters.
     tokens: BTreeSet<String>,
@@ -59,7 +59,7 @@ impl World {
         sent: ClientRequest,
         within: Duration,
     ) -> Option<oneshot::Receiver<Response>> {
-        if !self.sites[at].is_up() {
+        if !self.hosts[at].is_up() {
             return None;
         }
         let requester = sent.requester();
@@ -161,7 +161,7 @@ impl World {
         open.into_iter().for_each(|what| self.violate(Rule::Answered, what));
     }
 
-    /// Returns the writes and fencing tokens that may be lost with the disk of a site.
+    /// Returns the writes and fencing tokens that may be lost with the disk of a host.
     pub(super) fn copies_at(&self, at: usize) -> Copies {
         let nobody = BTreeSet::new();
         let voters = self.newest_roster().map_or(&nobody, |roster| roster.voters());
@@ -173,7 +173,7 @@ impl World {
                 Some(Outcome::Done) if self.copies(voters, write) >= majority(voters.len()) => {
                     copies.by_majority.insert(number);
                 }
-                None if self.sites[at].holders(write).any(|id| voters.contains(&id)) => {
+                None if self.hosts[at].holders(write).any(|id| voters.contains(&id)) => {
                     copies.waiting.insert(number);
                 }
                 _ => {}
@@ -186,11 +186,11 @@ impl World {
     fn holds_token(&self, voters: &BTreeSet<MemberId>, node: &str, [generation, epoch, term]: [u64; 3]) -> bool {
         let (Ok(node), token) = (NodeName::new(node), FencingToken { generation, epoch, term }) else { return false };
         let entity = Entity::Node(node);
-        let newest = |site: &Host| {
-            let records = site.documents()?.all(&entity, ManagerRecord::ATTRIBUTE).into_iter();
+        let newest = |host: &Host| {
+            let records = host.documents()?.all(&entity, ManagerRecord::ATTRIBUTE).into_iter();
             records.filter_map(|text| Some(text.parse::<ManagerRecord>().ok()?.token)).max()
         };
-        let holders = self.sites.iter().filter(|site| newest(site) >= Some(token)).filter_map(|site| site.me);
+        let holders = self.hosts.iter().filter(|host| newest(host) >= Some(token)).filter_map(|host| host.me);
         holders.filter(|id| voters.contains(id)).collect::<BTreeSet<_>>().len() >= majority(voters.len())
     }
 
@@ -219,13 +219,13 @@ impl World {
     /// Returns whether an acknowledged write lost its majority of copies to rolled back disks before the acknowledging
     /// member could know: it has no link to their new processes.
     fn is_taken_back(&self, at: usize, write: &Write, copies: usize, voters: usize) -> bool {
-        let is_unheard = |site: &&usize| self.network.link(at, **site).is_none();
+        let is_unheard = |host: &&usize| self.network.link(at, **host).is_none();
         let taken_back = write.taken_back.iter().filter(is_unheard).count();
         copies < majority(voters) && copies + taken_back >= majority(voters)
     }
 
     fn on_acknowledged(&mut self, at: usize, number: usize) {
-        let Some(core) = &self.sites[at].core else { return };
+        let Some(core) = &self.hosts[at].core else { return };
         let view = core.view();
         let (me, timing, voters) = (view.id(), view.roster().timing, view.roster().voters().clone());
         let write = &self.run.writes[number];
@@ -236,7 +236,7 @@ impl World {
         // A write that was overwritten while it waited may no longer be on any disk.
         let is_there = self.run.rewrites.counts_since(write.names(), write.asked, self.time).is_some();
         let is_taken_back = is_there && self.is_taken_back(at, write, copies, voters.len());
-        if is_there && self.sites[at].value_of(write) != Some(&write.value) {
+        if is_there && self.hosts[at].value_of(write) != Some(&write.value) {
             let what = format!("m{at} acknowledged {key} before it shows it");
             self.violate(Rule::NothingLost, what);
         }
@@ -247,32 +247,32 @@ impl World {
             self.lose_with_a_disk(number);
         }
         self.note(Some(at), || Seen::Acknowledged { write: key.clone(), copies, voters: voters.len() });
-        let now = self.sites[at].now(self.time).boot.as_nanos();
+        let now = self.hosts[at].now(self.time).boot.as_nanos();
         let actor = Authority { member: at, me, voters: &voters, timing };
         self.run.checker.authority(self.time, actor, now, &format!("acknowledges {key}"));
     }
 
     /// R20: checks a write to a node of a site.
     fn on_acknowledged_for_site(&mut self, at: usize, number: usize) {
-        let Some(core) = &self.sites[at].core else { return };
+        let Some(core) = &self.hosts[at].core else { return };
         let (me, roster) = (core.view().id(), core.view().roster().clone());
         let (voters, write) = (roster.voters(), self.run.writes[number].clone());
         let Some(site) = roster.sites().of_name(&write.node) else { return };
-        let holders = self.sites.iter().flat_map(|site| site.holders(&write)).collect();
+        let holders = self.hosts.iter().flat_map(|host| host.holders(&write)).collect();
         self.run.checker.held_by_owner(self.time, &roster, (&write.node, &write.key), &holders);
         if self.copies(voters, &write) < majority(voters.len()) {
             self.count("acknowledged by a site alone");
             self.writes[number].is_at_site = true;
         }
         self.note(Some(at), || Seen::Acknowledged { write: write.key.clone(), copies: None, voters: voters.len() });
-        let now = self.sites[at].now(self.time).boot.as_nanos();
+        let now = self.hosts[at].now(self.time).boot.as_nanos();
         let actor = Authority { member: at, me, voters, timing: roster.timing };
         self.run.checker.site_authority(self.time, actor, &site.members, now, &format!("acknowledges {}", write.key));
     }
 
     /// R20: when nodes change their quorum, the new one must hold their acknowledged writes, unless force was used.
     pub(super) fn check_new_owners(&mut self, at: usize) {
-        let Some(core) = &self.sites[at].core else { return };
+        let Some(core) = &self.hosts[at].core else { return };
         let (after, before) = (core.view().roster(), self.newest_roster());
         let Some(before) = before.filter(|before| after.follows(before) && before.sites() != after.sites()) else {
             return;
@@ -283,7 +283,7 @@ impl World {
             if old == new || write.counts_since(&self.rewrites).is_none() {
                 continue;
             }
-            let holders = self.sites.iter().flat_map(|site| site.holders(write)).collect();
+            let holders = self.hosts.iter().flat_map(|host| host.holders(write)).collect();
             if old.is_some_and(|site| site.members.iter().any(|id| after.member(*id).is_none())) {
                 self.writes[number].is_written_off |= write.is_at_site;
             } else {
@@ -296,29 +296,29 @@ impl World {
     /// Returns how many of these voters hold a write durably.
     fn copies(&self, voters: &BTreeSet<MemberId>, write: &Write) -> usize {
         // Copies are counted by member id, so a clone's disk is not a second copy.
-        let holders = self.sites.iter().flat_map(|site| site.holders(write));
+        let holders = self.hosts.iter().flat_map(|host| host.holders(write));
         holders.filter(|id| voters.contains(id)).collect::<BTreeSet<_>>().len()
     }
 
     /// Returns whether a majority of the voters holds a write durably, not counting the member's own disk.
     fn is_held_by_others(&self, at: usize, write: &Write) -> bool {
-        let Some(core) = &self.sites[at].core else { return false };
+        let Some(core) = &self.hosts[at].core else { return false };
         let voters = core.view().roster().voters();
-        let others = voters.iter().copied().filter(|id| Some(*id) != self.sites[at].me).collect();
+        let others = voters.iter().copied().filter(|id| Some(*id) != self.hosts[at].me).collect();
         self.copies(&others, write) >= majority(voters.len())
     }
 
     /// Returns whether another process runs with the same enrolment.
     fn has_twin(&self, at: usize) -> bool {
-        let me = self.sites[at].me;
-        self.sites.iter().enumerate().any(|(other, site)| other != at && site.is_up() && site.me == me)
+        let me = self.hosts[at].me;
+        self.hosts.iter().enumerate().any(|(other, host)| other != at && host.is_up() && host.me == me)
     }
 
     /// R12: a member that becomes seated must hold every write that was acknowledged before it regained quorum. While a
     /// clone runs, this only applies to writes that a majority holds without the two: they share one vote, and each
     /// counts its own disk as that voter's.
     pub(super) fn check_seat(&mut self, at: usize) {
-        let Some(standing) = self.sites[at].core.as_ref().map(|core| core.view().standing()) else { return };
+        let Some(standing) = self.hosts[at].core.as_ref().map(|core| core.view().standing()) else { return };
         let (before, since) = self.seen_standing[at];
         if standing == before {
             return;
@@ -333,7 +333,7 @@ impl World {
         let is_missing = |write: &&Write| {
             !write.is_at_site
                 && write.counts_since(&self.rewrites).is_some_and(|counts| counts < since)
-                && self.sites[at].value_of(write) != Some(&write.value)
+                && self.hosts[at].value_of(write) != Some(&write.value)
                 && (!has_twin || self.is_held_by_others(at, write))
         };
         let missing = self.writes.iter().find(is_missing).map(|write| write.key.clone());

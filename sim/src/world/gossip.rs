@@ -17,15 +17,15 @@ use crate::runner::View as _;
 /// Which publications each member has received.
 #[derive(Debug, Default)]
 pub(super) struct Received {
-    sites: usize,
+    hosts: usize,
     /// By publisher and receiver: the latest publication that the receiver's present process has received; 0 for none.
     numbers: Vec<u64>,
     last: u64,
 }
 
 impl Received {
-    pub(super) fn new(sites: usize) -> Self {
-        Self { sites, numbers: vec![0; sites * sites], last: 0 }
+    pub(super) fn new(hosts: usize) -> Self {
+        Self { hosts, numbers: vec![0; hosts * hosts], last: 0 }
     }
 
     /// Assigns a number to the facts that a member publishes.
@@ -36,12 +36,12 @@ impl Received {
 
     /// Forgets what a member has received, because it restarts.
     pub(super) fn forget(&mut self, hearer: usize) {
-        self.numbers.iter_mut().skip(hearer).step_by(self.sites).for_each(|number| *number = 0);
+        self.numbers.iter_mut().skip(hearer).step_by(self.hosts).for_each(|number| *number = 0);
     }
 
     /// Returns the latest publication of one member that each member has received.
     fn of(&self, teller: usize) -> &[u64] {
-        &self.numbers[teller * self.sites..][..self.sites]
+        &self.numbers[teller * self.hosts..][..self.hosts]
     }
 }
 
@@ -49,7 +49,7 @@ impl World {
     /// Starts the periodic gossip of a member.
     pub(super) fn gossip_periodically(&mut self, at: usize) {
         self.gossip(at);
-        let roster = self.sites[at].core.as_ref().map(|core| core.view().roster());
+        let roster = self.hosts[at].core.as_ref().map(|core| core.view().roster());
         let usual = roster.map_or(500, |roster| u64::from(roster.timing.gossip_interval_ms)) * MS;
         let every = usual * self.run.mix.range(Purpose::Gossip, self.queued, 90, 110) / 100;
         self.then(every, move |world| world.gossip_periodically(at));
@@ -60,9 +60,9 @@ impl World {
         if !self.is_awake(at) {
             return;
         }
-        let Some(published) = self.sites[at].published.clone() else { return };
+        let Some(published) = self.hosts[at].published.clone() else { return };
         let is_new = |(to, received): (usize, &u64)| (to != at && *received != published.number).then_some(to);
-        let asks = |to: &usize| self.is_awake(*to) && self.sites[*to].peers.contains(&published.by);
+        let asks = |to: &usize| self.is_awake(*to) && self.hosts[*to].peers.contains(&published.by);
         let asking: Vec<_> = self.received.of(at).iter().enumerate().filter_map(is_new).filter(asks).collect();
         if asking.is_empty() {
             return;
@@ -71,7 +71,7 @@ impl World {
         for to in asking.into_iter().filter(|to| hops[*to] > 0) {
             let packet = self.network.packet(at, to);
             if !self.run.mix.chance(Purpose::Loss, packet, self.run.active.most(Kind::Loss)) {
-                let life = self.sites[to].life;
+                let life = self.hosts[to].life;
                 let delay = self.delay(at, to) * hops[to];
                 let published = published.clone();
                 self.then(delay, move |world| world.receive(to, life, at, &published));
@@ -79,10 +79,10 @@ impl World {
         }
     }
 
-    /// Returns the number of links to each site, or 0 for unreachable ones. The search ends once all `wanted` sites are
+    /// Returns the number of links to each host, or 0 for unreachable ones. The search ends once all `wanted` hosts are
     /// found, so others may be missing.
     fn hops(&self, at: usize, wanted: &[usize]) -> Vec<u64> {
-        let mut hops = vec![0; self.sites.len()];
+        let mut hops = vec![0; self.hosts.len()];
         let mut front = VecDeque::from([at]);
         while let Some(from) = front.pop_front() {
             for to in self.network.linked(from) {
@@ -105,8 +105,8 @@ impl World {
 
     /// Delivers a member's facts to another one, unless that has received newer ones meanwhile.
     fn receive(&mut self, to: usize, life: u64, from: usize, published: &Publication) {
-        let received = &mut self.received.numbers[from * self.received.sites + to];
-        if self.sites[to].life == life && self.sites[to].is_up() && *received < published.number {
+        let received = &mut self.received.numbers[from * self.received.hosts + to];
+        if self.hosts[to].life == life && self.hosts[to].is_up() && *received < published.number {
             *received = published.number;
             self.trace(to, b"heard", &published.number.to_le_bytes());
             self.handle(to, Event::Gossip { peer: published.by, facts: (*published.facts).clone() });

@@ -20,12 +20,12 @@ const SERVICE_LOOK: u64 = 20 * MS;
 impl World {
     /// Starts an action for a core.
     pub(super) fn run_invocation(&mut self, at: usize, id: InvocationId, invocation: Invocation, until: Instant) {
-        let (time, sites) = (self.time, &self.sites);
+        let (time, hosts) = (self.time, &self.hosts);
         self.run.check_action_data(time, at, &invocation);
         let command = Command::of(&invocation.work);
         let (action, node) = (Action::new(at, &invocation, until), invocation.node);
-        let (number, takes) = self.run.begin_action(time, action, &|at| sites[at].now(time).boot);
-        let (end, life) = (self.sites[at].clock.when(until), self.sites[at].life);
+        let (number, takes) = self.run.begin_action(time, action, &|at| hosts[at].now(time).boot);
+        let (end, life) = (self.hosts[at].clock.when(until), self.hosts[at].life);
         self.note(Some(at), || Seen::Action { node: node.to_string(), id: id.0, until: seconds(end), token: None });
         if let Some((command, reply)) = command.zip(self.actions[&number].reply.clone()) {
             self.tell(|| format!("m{at} runs {command:?} on {node}: {reply:?}"));
@@ -36,20 +36,20 @@ impl World {
 
     /// Starts a service for a core.
     pub(super) fn serve(&mut self, at: usize, id: InvocationId, service: Service, until: Instant) {
-        let (time, sites) = (self.time, &self.sites);
-        let number = self.run.begin_service(time, (at, service, until), &|at| sites[at].now(time).boot);
+        let (time, hosts) = (self.time, &self.hosts);
+        let number = self.run.begin_service(time, (at, service, until), &|at| hosts[at].now(time).boot);
         self.invocations.insert((at, id), number);
-        let life = self.sites[at].life;
+        let life = self.hosts[at].life;
         self.then(SERVICE_LOOK, move |world| world.look_at_service((at, life), id, ServiceNews::Started));
     }
 
     /// Tells a core that its service has started, and then looks again and again until it has stopped.
     fn look_at_service(&mut self, (at, life): (usize, u64), id: InvocationId, news: ServiceNews) {
         let Some(number) = self.invocations.get(&(at, id)).copied() else { return };
-        if self.sites[at].life != life || !self.sites[at].is_up() {
+        if self.hosts[at].life != life || !self.hosts[at].is_up() {
             return;
         }
-        let now = self.sites[at].now(self.time).boot;
+        let now = self.hosts[at].now(self.time).boot;
         if news == ServiceNews::Started {
             self.handle(at, Event::Service { id, news });
         } else if self.run.services.get(&number).is_none_or(|served| served.is_gone(now)) {
@@ -63,7 +63,7 @@ impl World {
 
     /// Begins to stop the services of a member, for one node or for all.
     pub(super) fn stop_services(&mut self, at: usize, node: Option<&NodeName>) {
-        let now = self.sites[at].now(self.time).boot;
+        let now = self.hosts[at].now(self.time).boot;
         let is_meant = |served: &&mut Served| served.member == at && node.is_none_or(|node| served.node == *node);
         let lease_ms = self.run.lease_ms(at);
         self.run.services.values_mut().filter(is_meant).for_each(|served| served.stop_at(now, now, lease_ms));
@@ -73,7 +73,7 @@ impl World {
     pub(super) fn do_duty(&mut self, at: usize, id: InvocationId, invocation: Invocation) {
         let is_read_only = Command::of(&invocation.work).is_some_and(Command::is_read_only);
         let status = Some(i32::from(matches!(invocation.work, Work::Classify { .. }) && !is_read_only));
-        let manager = Some(self.sites[at].name.clone());
+        let manager = Some(self.hosts[at].name.clone());
         let result = ActionResult { status, ..ActionResult::new(invocation.node, manager) };
         self.handle_later(MS, at, Event::JobDone { id, result });
     }
@@ -85,28 +85,28 @@ impl World {
         }
         let lease_ms = self.run.lease_ms(at);
         if let Some(served) = self.invocations.get(&(at, id)).and_then(|number| self.run.services.get_mut(number)) {
-            return served.stop_at(until, self.sites[at].now(self.time).boot, lease_ms);
+            return served.stop_at(until, self.hosts[at].now(self.time).boot, lease_ms);
         }
         let action = self.invocations.get(&(at, id)).and_then(|number| self.run.actions.get_mut(number));
         action.into_iter().for_each(|action| action.until = until);
-        let end = self.sites[at].clock.when(until).max(self.time);
+        let end = self.hosts[at].clock.when(until).max(self.time);
         self.note(Some(at), || Seen::ActionUntil { id: id.0, until: seconds(end) });
     }
 
     /// Ends an action, either because it completed or because it was killed.
     fn end_invocation(&mut self, at: usize, life: u64, id: InvocationId) {
-        if self.sites[at].life != life || !self.sites[at].is_up() {
+        if self.hosts[at].life != life || !self.hosts[at].is_up() {
             // The process that started this action has ended, so nobody receives the result. The watchdog kills the
             // action in time.
             return;
         }
         let Some(number) = self.invocations.remove(&(at, id)) else { return };
         let Some(action) = self.actions.get(&number) else { return };
-        let mut result = ActionResult::new(action.node.clone(), Some(self.sites[at].name.clone()));
+        let mut result = ActionResult::new(action.node.clone(), Some(self.hosts[at].name.clone()));
         result.token.clone_from(&action.token);
         let output = action.reply.as_ref().map(|reply| reply.output.clone());
-        let (time, sites) = (self.time, &self.sites);
-        result.status = self.run.end_action(number, &|at| sites[at].now(time).boot);
+        let (time, hosts) = (self.time, &self.hosts);
+        result.status = self.run.end_action(number, &|at| hosts[at].now(time).boot);
         self.note(Some(at), || Seen::ActionUntil { id: id.0, until: seconds(time) });
         if result.status.is_some() {
             result.output.extend(output);
@@ -120,9 +120,9 @@ impl World {
     pub(super) fn cease(&mut self, at: usize, node: &NodeName) {
         self.stop_services(at, Some(node));
         self.withdraw_all_for(at, node);
-        let life = self.sites[at].life;
+        let life = self.hosts[at].life;
         let is_for = |number: &u64| self.actions.get(number).is_some_and(|action| action.node == *node);
-        let theirs = self.invocations.iter().filter(|((site, _), number)| *site == at && is_for(number));
+        let theirs = self.invocations.iter().filter(|((host, _), number)| *host == at && is_for(number));
         for id in theirs.map(|((_, id), _)| *id).collect::<Vec<_>>() {
             self.extend_invocation(at, id, Instant::from_nanos(0));
             self.then(MS, move |world| world.end_invocation(at, life, id));

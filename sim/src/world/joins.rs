@@ -40,9 +40,9 @@ pub(super) struct Join {
 }
 
 impl World {
-    /// Founds the collective on the first site.
+    /// Founds the collective on the first host.
     pub(super) fn found(&mut self, cluster: ClusterId, timing: Timing) {
-        let founder = &mut self.sites[0];
+        let founder = &mut self.hosts[0];
         let id = MemberId(self.run.mix.bytes(Purpose::Identity, 2_000));
         let (name, fingerprints) = (founder.name.clone(), vec![founder.fingerprint]);
         let member = Member { id, name, role: Role::Voter, learner: false, fingerprints };
@@ -62,7 +62,7 @@ impl World {
         let (outcome, joined) = oneshot::channel();
         self.joins_made = self.joins_made.next();
         let (id, token) = (self.joins_made, token.clone());
-        let name = self.sites[joiner].name.clone();
+        let name = self.hosts[joiner].name.clone();
         let invited = Some(token.name.clone());
         let hello = JoinHello { wire_min: WIRE_MIN, wire_max: WIRE_MAX, id: token.id, name: name.clone(), invited };
         let hello = self.encoded(joiner, &hello);
@@ -114,9 +114,9 @@ impl World {
         let Some(Join { joiner, via, key, token, name, .. }) = self.joins.get(&id) else { return };
         let (joiner, via, peer) = (*joiner, *via, *key);
         let exporter = self.run.mix.bytes(Purpose::Exporter, id.0);
-        let (invite, name, server) = (token.id, name.clone(), self.sites[via].fingerprint);
+        let (invite, name, server) = (token.id, name.clone(), self.hosts[via].fingerprint);
         let transcript = Transcript { cluster, invite, name, role, exporter, server, joiner: peer };
-        let address = self.sites[joiner].address;
+        let address = self.hosts[joiner].address;
         let proof = prove(&token.seed, &transcript);
         let proof = self.encoded(joiner, &JoinProof { proof, addresses: vec![address], software: "sim".to_owned() });
         self.carry(id, move |world| {
@@ -133,25 +133,25 @@ impl World {
         self.note(Some(joiner), || Seen::Joined { invite: invite.to_string(), id: me.to_string() });
         self.count("enrolled");
         self.run.checker.enrolled(joiner);
-        // The site's previous process ends, and its disk is set aside.
+        // The host's previous process ends, and its disk is set aside.
         self.die(joiner, Death::Stopped);
         let peer = |(id, addresses): (MemberId, Vec<_>)| {
             let addresses = addresses.iter().map(ToString::to_string).collect();
             (id, PeerRecord { addresses, ..PeerRecord::default() })
         };
         let peers = addresses.into_iter().map(peer).collect();
-        let site = &mut self.sites[joiner];
-        site.forget_everything(key);
-        site.disk.commit(&persist::encode_enrolment(me, roster, &peers));
-        site.me = Some(me);
+        let host = &mut self.hosts[joiner];
+        host.forget_everything(key);
+        host.disk.commit(&persist::encode_enrolment(me, roster, &peers));
+        host.me = Some(me);
         self.boot_later(50 * MS, joiner);
         self.end_join(id, Ok(()));
     }
 
-    /// Encodes a frame of a join in the format of the release that the site runs.
+    /// Encodes a frame of a join in the format of the release that the host runs.
     fn encoded(&self, at: usize, frame: &impl minicbor::Encode<()>) -> Vec<u8> {
         let mut bytes = minicbor::to_vec(frame).unwrap_or_default(); // Encoding into a Vec cannot fail.
-        self.sites[at].release.complete(&mut bytes);
+        self.hosts[at].release.complete(&mut bytes);
         bytes
     }
 }

@@ -21,7 +21,7 @@ impl World {
     /// Dials repeatedly until the link is up, unless that is already in progress.
     pub(super) fn keep_dialling(&mut self, a: usize, b: usize) {
         let (a, b) = (a.min(b), a.max(b));
-        let place = a * self.sites.len() + b;
+        let place = a * self.hosts.len() + b;
         if !std::mem::replace(&mut self.is_dialling[place], true) {
             self.dial_later(a, b);
         }
@@ -34,7 +34,7 @@ impl World {
 
     fn dial_again(&mut self, a: usize, b: usize) {
         if self.network.link(a, b).is_some() {
-            self.is_dialling[a * self.sites.len() + b] = false;
+            self.is_dialling[a * self.hosts.len() + b] = false;
         } else {
             self.dial(a, b);
             self.dial_later(a, b);
@@ -58,10 +58,10 @@ impl World {
             return;
         }
         for (from, to) in [(a, b), (b, a)] {
-            let key = self.sites[from].fingerprint;
-            if !self.sites[to].peers.contains(&key) {
+            let key = self.hosts[from].fingerprint;
+            if !self.hosts[to].peers.contains(&key) {
                 // A member that was removed while it was away is notified when it dials.
-                if let Some(notice) = self.sites[to].removed.get(&key).cloned() {
+                if let Some(notice) = self.hosts[to].removed.get(&key).cloned() {
                     let delay = self.delay(to, from);
                     self.handle_later(delay, from, Event::Removed { notice });
                 }
@@ -69,8 +69,8 @@ impl World {
             }
         }
         let hellos = [a, b].map(|at| {
-            let site = &self.sites[at];
-            site.core.as_ref().and_then(|core| site.release.hello(core.view().hello()))
+            let host = &self.hosts[at];
+            host.core.as_ref().and_then(|core| host.release.hello(core.view().hello()))
         });
         if let [Some(hello_a), Some(hello_b)] = hellos {
             let delay = self.delay(a, b) + self.delay(b, a) + self.delay(a, b);
@@ -86,7 +86,7 @@ impl World {
         let sessions = [(a, &hello_a), (b, &hello_b)];
         let same = sessions.iter().all(|(at, hello)| {
             self.is_awake(*at)
-                && self.sites[*at].core.as_ref().is_some_and(|core| core.view().hello().session == hello.session)
+                && self.hosts[*at].core.as_ref().is_some_and(|core| core.view().hello().session == hello.session)
         });
         if !same || self.network.link(a, b).is_some() || !self.passes_both(a, b) {
             return;
@@ -107,7 +107,7 @@ impl World {
         self.count("link up");
         self.note(Some(a), || Seen::LinkUp { peer: name(b) });
         for (at, peer, hello) in [(a, b, hello_b), (b, a, hello_a)] {
-            let (key, address) = (self.sites[peer].fingerprint, self.sites[peer].address);
+            let (key, address) = (self.hosts[peer].fingerprint, self.hosts[peer].address);
             self.handle(at, Event::LinkUp { peer: key, address, hello });
         }
     }
@@ -115,7 +115,7 @@ impl World {
     pub(super) fn lose_end(&mut self, at: usize, peer: usize, reason: &'static str) {
         if self.drop_end(at, peer) {
             self.note(Some(at), || Seen::LinkDown { peer: name(peer), why: reason.to_owned() });
-            let key = self.sites[peer].fingerprint;
+            let key = self.hosts[peer].fingerprint;
             self.handle(at, Event::LinkDown { peer: key, reason: reason.to_owned() });
         }
     }
@@ -159,15 +159,15 @@ impl World {
     /// Closes links to keys that the member no longer links to.
     pub(super) fn close_unknown_links(&mut self, at: usize) {
         for peer in self.network.linked(at) {
-            let key = self.sites[peer].fingerprint;
-            if self.sites[at].peers.contains(&key) {
+            let key = self.hosts[peer].fingerprint;
+            if self.hosts[at].peers.contains(&key) {
                 continue;
             }
             if let Some(link) = self.network.link(at, peer)
                 && self.run.active.passes(at, peer, self.time)
             {
                 let delay = self.delay(at, peer);
-                match self.sites[at].removed.get(&key).cloned() {
+                match self.hosts[at].removed.get(&key).cloned() {
                     Some(notice) => self.handle_later(delay, peer, Event::Removed { notice }),
                     None => self.lose_later(delay, (peer, at), link, "closed by the peer"),
                 }
@@ -178,15 +178,15 @@ impl World {
         }
     }
 
-    /// Returns the site with a key. If a clone shares the key, returns the site that is linked.
-    pub(super) fn site_linked(&mut self, from: usize, key: Fingerprint) -> Option<usize> {
-        let linked = |at: &usize| self.sites[*at].has_key(key) && self.network.end(from, *at).is_some();
-        let is_cloned = self.has_clones && self.sites.iter().filter(|site| site.has_key(key)).count() > 1;
-        if is_cloned { (0..self.sites.len()).find(linked) } else { self.site_of(key) }
+    /// Returns the host with a key. If a clone shares the key, returns the host that is linked.
+    pub(super) fn host_linked(&mut self, from: usize, key: Fingerprint) -> Option<usize> {
+        let linked = |at: &usize| self.hosts[*at].has_key(key) && self.network.end(from, *at).is_some();
+        let is_cloned = self.has_clones && self.hosts.iter().filter(|host| host.has_key(key)).count() > 1;
+        if is_cloned { (0..self.hosts.len()).find(linked) } else { self.host_of(key) }
     }
 
-    /// Returns whether two sites run with the same identity. Such a pair never links.
+    /// Returns whether two hosts run with the same identity. Such a pair never links.
     fn is_same_identity(&self, a: usize, b: usize) -> bool {
-        self.sites[a].fingerprint == self.sites[b].fingerprint
+        self.hosts[a].fingerprint == self.hosts[b].fingerprint
     }
 }

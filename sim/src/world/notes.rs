@@ -36,10 +36,10 @@ impl World {
     /// Adds the changes of a member since the last call.
     pub(crate) fn watch(&mut self, at: usize) {
         let Some(mut trace) = self.trace.take() else { return };
-        let (site, t, member) = (&self.sites[at], seconds(self.time), Some(name(at)));
-        let now = site.now(self.time).boot;
+        let (host, t, member) = (&self.hosts[at], seconds(self.time), Some(name(at)));
+        let now = host.now(self.time).boot;
         let mut line = |seen| trace.lines.push(Line { t, member: member.clone(), seen });
-        let standing = site.core.as_ref().map(|core| match core.view().standing() {
+        let standing = host.core.as_ref().map(|core| match core.view().standing() {
             _ if core.view().removed().is_some() => "removed",
             Standing::Isolated if core.view().is_autonomous(now) => "partitioned",
             Standing::Isolated => "isolated",
@@ -51,8 +51,8 @@ impl World {
         {
             line(Seen::Standing { to: to.to_owned() });
         }
-        let acting = site.core.iter().flat_map(|core| core.view().acting_until()).filter(|(_, until)| *until > now);
-        let acting: BTreeMap<_, _> = acting.map(|(node, until)| (node.clone(), site.clock.when(until))).collect();
+        let acting = host.core.iter().flat_map(|core| core.view().acting_until()).filter(|(_, until)| *until > now);
+        let acting: BTreeMap<_, _> = acting.map(|(node, until)| (node.clone(), host.clock.when(until))).collect();
         let before = trace.acting.insert(at, acting.clone()).unwrap_or_default();
         for node in before.keys().filter(|node| !acting.contains_key(*node)) {
             line(Seen::Rests { node: node.to_string() });
@@ -70,7 +70,7 @@ impl World {
         if self.trace.is_none() {
             return;
         }
-        let Some(core) = self.sites[at].core.as_ref() else { return };
+        let Some(core) = self.hosts[at].core.as_ref() else { return };
         let roster = core.view().roster();
         if self.watched[at].roster.as_ref().is_some_and(|known| known.version == roster.version) {
             return;

@@ -75,8 +75,8 @@ impl Platform for Cores {
         let draw = world.mix.bits(Purpose::Crash, number << 32 | at as u64);
         if draw.is_multiple_of(2) || world.is_paused(at) {
             world.die(at, death);
-        } else if world.sites[at].is_up() {
-            world.sites[at].pending_crash = Some(((draw / 2 % 5) as usize, death));
+        } else if world.hosts[at].is_up() {
+            world.hosts[at].pending_crash = Some(((draw / 2 % 5) as usize, death));
         }
     }
 
@@ -100,7 +100,7 @@ impl Platform for Cores {
 
     fn keep_disk(&self, at: usize, fault: usize) {
         let mut world = self.lock();
-        let kept = (world.sites[at].disk.copied(), world.sites[at].fingerprint);
+        let kept = (world.hosts[at].disk.copied(), world.hosts[at].fingerprint);
         world.past.insert((fault, at), kept);
     }
 
@@ -108,7 +108,7 @@ impl Platform for Cores {
         let mut world = self.lock();
         let before = world.copies_at(at);
         let put_back = match world.past.remove(&(fault, at)) {
-            Some((disk, key)) => world.sites[at].put_back(disk, key),
+            Some((disk, key)) => world.hosts[at].put_back(disk, key),
             None => Err(anyhow::anyhow!("nobody copied it")),
         };
         if let Err(error) = put_back {
@@ -121,15 +121,15 @@ impl Platform for Cores {
         let mut world = self.lock();
         world.die(at, Death::Stopped);
         let key = world.new_key();
-        world.sites[at].forget_everything(key);
+        world.hosts[at].forget_everything(key);
         world.tell(|| format!("m{at} lost its disk"));
     }
 
     fn copy_disk(&self, at: usize, on: usize, _: usize) {
         let mut world = self.lock();
         world.has_clones = true;
-        let (disk, key) = (world.sites[at].disk.copied(), world.sites[at].fingerprint);
-        if let Err(error) = world.sites[on].put_back(disk, key) {
+        let (disk, key) = (world.hosts[at].disk.copied(), world.hosts[at].fingerprint);
+        if let Err(error) = world.hosts[on].put_back(disk, key) {
             world.violate(Rule::NothingLost, format!("the disk of m{at} cannot be copied: {error:#}"));
         }
         world.checker.enrolled(on);
@@ -140,7 +140,7 @@ impl Platform for Cores {
     }
 
     fn address(&self, at: usize) -> String {
-        self.lock().sites[at].address.to_string()
+        self.lock().hosts[at].address.to_string()
     }
 
     async fn ask(&self, at: usize, request: ClientRequest, within: Duration, longer: Duration) -> Option<Response> {
@@ -178,7 +178,7 @@ impl Platform for Cores {
     fn recover(&self, at: usize, keep: &str) -> Result<(), ErrorCode> {
         let mut world = self.lock();
         let (before, time) = (world.copies_at(at), world.time);
-        let recovered = world.sites[at].recover(keep, time).unwrap_or_else(|error| {
+        let recovered = world.hosts[at].recover(keep, time).unwrap_or_else(|error| {
             world.violate(Rule::NothingLost, format!("m{at} cannot be recovered: {error:#}"));
             Err(ErrorCode::Failure)
         });
@@ -192,20 +192,20 @@ impl Platform for Cores {
         let mut world = runner.lock();
         world.check_answers(&members);
         let of =
-            |at: usize| world.writes.iter().map(|write| world.sites[at].value_of(write).map(str::to_owned)).collect();
+            |at: usize| world.writes.iter().map(|write| world.hosts[at].value_of(write).map(str::to_owned)).collect();
         members.into_iter().map(|at| (at, of(at))).collect()
     }
 }
 
 impl View for World {
     fn now(&self, at: usize) -> Instant {
-        self.sites[at].now(self.time).boot
+        self.hosts[at].now(self.time).boot
     }
 
     fn believed_down(&self, at: usize) -> Option<Vec<usize>> {
-        let core = self.sites[at].core.as_ref()?;
+        let core = self.hosts[at].core.as_ref()?;
         let is_down = |id| core.view().believes(id) == Some(Liveness::Down);
-        let down = self.sites.iter().enumerate().filter(|(_, site)| site.me.is_some_and(is_down));
+        let down = self.hosts.iter().enumerate().filter(|(_, host)| host.me.is_some_and(is_down));
         Some(down.map(|(number, _)| number).collect())
     }
 
@@ -218,11 +218,11 @@ impl View for World {
     }
 
     fn is_up(&self, at: usize) -> bool {
-        self.sites[at].is_up()
+        self.hosts[at].is_up()
     }
 
     fn life(&self, at: usize) -> u64 {
-        self.sites[at].life
+        self.hosts[at].life
     }
 
     /// A machine without a member has no process that could run.
@@ -231,15 +231,15 @@ impl View for World {
     }
 
     fn clock(&mut self, at: usize) -> Option<&mut Clock> {
-        Some(&mut self.sites[at].clock)
+        Some(&mut self.hosts[at].clock)
     }
 
     fn id(&self, at: usize) -> Option<MemberId> {
-        self.sites[at].me
+        self.hosts[at].me
     }
 
     fn is_linked(&self) -> bool {
-        (0..self.sites.len()).all(|at| self.network.linked(at).len() == self.sites.len() - 1)
+        (0..self.hosts.len()).all(|at| self.network.linked(at).len() == self.hosts.len() - 1)
     }
 }
 

@@ -35,21 +35,21 @@ const EXCHANGE: u64 = 300 * MS;
 impl World {
     /// Starts a process, unless a fault keeps it down.
     pub(crate) fn boot(&mut self, at: usize) {
-        let site = &mut self.sites[at];
+        let host = &mut self.hosts[at];
         let is_stuck = self.run.active.has(&Kind::FsyncError(at)) || self.run.active.has(&Kind::DiskFull(at));
-        if site.is_up() || self.run.held[at].downs > 0 || site.me.is_none() || is_stuck {
+        if host.is_up() || self.run.held[at].downs > 0 || host.me.is_none() || is_stuck {
             return;
         }
         let is_next = self.run.active.has(&Kind::Upgrade(at));
-        site.release = if is_next { Release::Next } else { Release::Todays };
+        host.release = if is_next { Release::Next } else { Release::Todays };
         let (mix, time, planted) = (self.run.mix, self.time, self.run.planted);
-        match catch_unwind(AssertUnwindSafe(|| site.boot(mix, at, time, planted))) {
+        match catch_unwind(AssertUnwindSafe(|| host.boot(mix, at, time, planted))) {
             Ok(Ok(effects)) => {
                 self.run.forget(at);
                 self.received.forget(at);
                 self.run.checker.started(at);
                 self.seen_standing[at] = (Standing::Isolated, self.time);
-                let (id, incarnation) = (self.sites[at].me, self.sites[at].disk.incarnation);
+                let (id, incarnation) = (self.hosts[at].me, self.hosts[at].disk.incarnation);
                 self.note(Some(at), || Seen::Start {
                     id: id.map_or_else(String::new, |id| id.to_string()),
                     incarnation,
@@ -66,12 +66,12 @@ impl World {
 
     /// Ends a process.
     pub(crate) fn die(&mut self, at: usize, death: Death) {
-        if !self.sites[at].is_up() {
+        if !self.hosts[at].is_up() {
             return;
         }
         // A fault may have meant it to end while it performs its next effects.
-        let death = self.sites[at].pending_crash.take().map_or(death, |(_, death)| death);
-        let pending = self.sites[at].disk.pending();
+        let death = self.hosts[at].pending_crash.take().map_or(death, |(_, death)| death);
+        let pending = self.hosts[at].disk.pending();
         let survive = match death {
             Death::Power => 0,
             Death::Stopped => pending,
@@ -89,29 +89,29 @@ impl World {
         }
         self.orphan(at);
         self.break_joins(at, death);
-        if let Err(error) = self.sites[at].die(survive) {
+        if let Err(error) = self.hosts[at].die(survive) {
             self.violate(Rule::NothingLost, format!("the store of m{at} cannot be read: {error:#}"));
         }
         self.run.forget(at);
         self.note(Some(at), || Seen::End { how: death.word().to_owned() });
         self.watch(at);
         self.stop_services(at, None);
-        self.invocations.retain(|(site, _), _| *site != at);
+        self.invocations.retain(|(host, _), _| *host != at);
         if death.is_dark() {
             self.services.retain(|_, served| served.member != at);
             self.actions.retain(|_, action| action.member != at);
-            self.sites[at].clock.reboot(self.time);
+            self.hosts[at].clock.reboot(self.time);
         }
     }
 
     /// Passes an event to a core and performs the effects. A paused or busy process handles it later.
     pub(crate) fn handle(&mut self, at: usize, event: Event) {
-        let site = &mut self.sites[at];
-        if !site.is_up() {
+        let host = &mut self.hosts[at];
+        if !host.is_up() {
             return;
         }
-        if self.run.held[at].pauses > 0 || site.is_busy {
-            site.keep_for_later(event);
+        if self.run.held[at].pauses > 0 || host.is_busy {
+            host.keep_for_later(event);
             return;
         }
         if let Some(busy) = self.take_in(at, event) {
@@ -121,7 +121,7 @@ impl World {
 
     /// Handles the events that arrived while a process was paused or busy.
     pub(crate) fn handle_waiting(&mut self, at: usize) {
-        for event in std::mem::take(&mut self.sites[at].inbox) {
+        for event in std::mem::take(&mut self.hosts[at].inbox) {
             self.handle(at, event);
         }
     }
@@ -135,8 +135,8 @@ impl World {
     }
 
     fn decide(&mut self, at: usize, event: Event) {
-        let may_share = self.sites[at].core.as_ref().is_some_and(|core| core.view().may_share_batch(&event));
-        if !may_share && self.sites[at].is_batch_open {
+        let may_share = self.hosts[at].core.as_ref().is_some_and(|core| core.view().may_share_batch(&event));
+        if !may_share && self.hosts[at].is_batch_open {
             self.end_batch(at, "a shared turn", 0);
         }
         self.is_woken |= self.run.disturb_before(at, &event);
@@ -154,22 +154,22 @@ impl World {
             Event::Request { id, request, .. } => self.trace_words(at, b"request", &(id, request)),
             event => self.trace_words(at, b"event", event),
         }
-        let site = &mut self.sites[at];
-        let now = site.now(self.time);
+        let host = &mut self.hosts[at];
+        let now = host.now(self.time);
         if let Event::Received { peer, message: Message::LeaseAck(ack) } = &event
             && let Some((voter, sent)) = self.run.on_lease_ack(at, *peer, ack)
         {
-            let sent = self.sites[at].clock.when(Instant::from_nanos(sent));
+            let sent = self.hosts[at].clock.when(Instant::from_nanos(sent));
             self.note(Some(at), || Seen::Granted { voter: voter.to_string(), sent: seconds(sent) });
         }
-        let site = &mut self.sites[at];
-        let Some(core) = &mut site.core else { return };
+        let host = &mut self.hosts[at];
+        let Some(core) = &mut host.core else { return };
         let kind = budget::kind_of(&event);
         let work = match catch_unwind(AssertUnwindSafe(|| budget::take_in(core, event, now))) {
             Ok(work) => work,
             Err(panic) => return self.violate(Rule::NoPanic, format!("m{at} panicked: {}", words(&*panic))),
         };
-        let (was_open, life) = (std::mem::replace(&mut site.is_batch_open, true), site.life);
+        let (was_open, life) = (std::mem::replace(&mut host.is_batch_open, true), host.life);
         if was_open {
             self.count("shared turn");
         }
@@ -180,7 +180,7 @@ impl World {
         if !was_open {
             // A wake-up shares no turn. It ends this one, unless the process is paused or busy.
             self.then(self.run.mix.range(Purpose::Turn, !self.queued, 0, TURN), move |world| {
-                if world.sites[at].life == life && world.sites[at].is_batch_open {
+                if world.hosts[at].life == life && world.hosts[at].is_batch_open {
                     world.handle(at, Event::Wake);
                 }
             });
@@ -190,11 +190,11 @@ impl World {
     /// Lets a core derive what follows from the events that it has taken in, and performs it. `kind` and `work` are
     /// those of the event that ends the turn.
     fn end_batch(&mut self, at: usize, kind: &str, work: u64) {
-        let site = &mut self.sites[at];
-        site.is_batch_open = false;
-        let now = site.now(self.time);
-        let Some(core) = &mut site.core else { return };
-        core.others_wait(!site.inbox.is_empty());
+        let host = &mut self.hosts[at];
+        host.is_batch_open = false;
+        let now = host.now(self.time);
+        let Some(core) = &mut host.core else { return };
+        core.others_wait(!host.inbox.is_empty());
         let before = core.view().elections();
         let (decided, derived) = measure(|| catch_unwind(AssertUnwindSafe(|| core.end_batch(now))));
         let elections = core.view().elections() - before;
@@ -210,7 +210,7 @@ impl World {
     }
 
     fn perform(&mut self, at: usize, effects: Vec<Effect>) {
-        let pending_crash = self.sites[at].pending_crash.take();
+        let pending_crash = self.hosts[at].pending_crash.take();
         for (number, effect) in effects.into_iter().enumerate() {
             if let Some((last, death)) = pending_crash
                 && number >= last
@@ -230,10 +230,10 @@ impl World {
         match effect {
             Effect::Send { to, ref message, delivery } => self.send(at, to, message, delivery),
             Effect::WakeAt(wish) => {
-                let site = &mut self.sites[at];
-                let when = site.clock.when(wish).max(self.time);
-                site.wake = Some(when);
-                let life = site.life;
+                let host = &mut self.hosts[at];
+                let when = host.clock.when(wish).max(self.time);
+                host.wake = Some(when);
+                let life = host.life;
                 self.at(when, Due::Wake { at, life });
             }
             Effect::Save { ticket, records } => self.save(at, ticket, records),
@@ -247,19 +247,19 @@ impl World {
     fn perform_rare(&mut self, at: usize, effect: Effect) {
         match effect {
             Effect::Publish(facts) => {
-                self.run.on_published(self.time, at, facts.incarnation, self.sites[at].disk.incarnation);
-                let site = &mut self.sites[at];
-                site.published = site.release.facts(facts).map(|facts| self.received.publish(site.fingerprint, facts));
+                self.run.on_published(self.time, at, facts.incarnation, self.hosts[at].disk.incarnation);
+                let host = &mut self.hosts[at];
+                host.published = host.release.facts(facts).map(|facts| self.received.publish(host.fingerprint, facts));
             }
             Effect::Peers { peers, removed } => {
                 self.note_places(at, &peers);
                 let keys: BTreeSet<_> = peers.into_iter().flat_map(|peer| peer.fingerprints).collect();
-                self.sites[at].peers = keys;
-                self.sites[at].removed = removed;
+                self.hosts[at].peers = keys;
+                self.hosts[at].removed = removed;
                 self.close_unknown_links(at);
             }
             Effect::DialNow(peer) => {
-                if let Some(peer) = self.site_of(peer) {
+                if let Some(peer) = self.host_of(peer) {
                     self.dial(at, peer);
                 }
             }
@@ -296,10 +296,10 @@ impl World {
             Effect::Run { id, job: invocation, .. } => self.do_duty(at, id, invocation),
             Effect::Extend { id, until } => self.extend_invocation(at, id, until),
             Effect::Plan { id, job: task } => {
-                let (life, takes) = (self.sites[at].life, self.run.mix.range(Purpose::Turn, id.0, 0, TURN));
+                let (life, takes) = (self.hosts[at].life, self.run.mix.range(Purpose::Turn, id.0, 0, TURN));
                 self.then(takes, move |world| {
                     if let Some(plan) = task.run()
-                        && world.sites[at].life == life
+                        && world.hosts[at].life == life
                     {
                         world.handle(at, Event::Planned { id, plan });
                     }
@@ -323,9 +323,9 @@ impl World {
     fn save(&mut self, at: usize, ticket: Ticket, records: Vec<Record>) {
         let records: Vec<_> = records.into_iter().flat_map(persist::encode).collect();
         self.trace_save(at, ticket, &records);
-        let site = &mut self.sites[at];
-        let records = records.into_iter().map(|record| site.release.stored(record));
-        site.disk.submit(ticket, records.collect());
+        let host = &mut self.hosts[at];
+        let records = records.into_iter().map(|record| host.release.stored(record));
+        host.disk.submit(ticket, records.collect());
         if self.planted.contains(PlantedBug::LyingDisk) {
             self.handle_later(0, at, Event::Saved { tickets: vec![ticket] });
         }
@@ -334,11 +334,11 @@ impl World {
 
     /// Starts an fsync, unless one is running or there is nothing to save.
     pub(crate) fn sync(&mut self, at: usize) {
-        let site = &mut self.sites[at];
-        if !site.disk.sync() {
+        let host = &mut self.hosts[at];
+        if !host.disk.sync() {
             return;
         }
-        let (life, delay) = (site.life, self.run.fsync_delay(at, site.disk.syncs));
+        let (life, delay) = (host.life, self.run.fsync_delay(at, host.disk.syncs));
         self.after(delay, Due::Durable { at, life });
     }
 
@@ -352,7 +352,7 @@ impl World {
         if !self.run.active.has(&Kind::DiskFull(at)) {
             return false;
         }
-        for ticket in self.sites[at].disk.refuse() {
+        for ticket in self.hosts[at].disk.refuse() {
             self.count("save refused");
             self.handle(at, Event::NotSaved { ticket, reason: "no space left on device".to_owned() });
         }
@@ -361,33 +361,33 @@ impl World {
 
     /// Keeps a slow processor busy with an event for a while.
     fn be_busy(&mut self, at: usize, nanos: u64) {
-        let site = &mut self.sites[at];
-        if !site.is_up() {
+        let host = &mut self.hosts[at];
+        if !host.is_up() {
             return;
         }
-        site.is_busy = true;
+        host.is_busy = true;
         self.then_in_same_life(nanos, at, move |world| world.take_turn(at));
     }
 
     /// Takes the next event on a slow processor.
     fn take_turn(&mut self, at: usize) {
-        let site = &mut self.sites[at];
-        if !site.is_busy || !site.is_up() {
+        let host = &mut self.hosts[at];
+        if !host.is_busy || !host.is_up() {
             return;
         }
         if self.run.held[at].pauses > 0 {
             // Waiting events are handled when the process resumes.
-            site.is_busy = false;
+            host.is_busy = false;
             return;
         }
-        let Some(event) = site.next_event() else {
-            site.is_busy = false;
+        let Some(event) = host.next_event() else {
+            host.is_busy = false;
             return;
         };
         match self.take_in(at, event) {
             Some(busy) => self.be_busy(at, busy),
             None => {
-                self.sites[at].is_busy = false;
+                self.hosts[at].is_busy = false;
                 self.handle_waiting(at);
             }
         }
@@ -395,21 +395,21 @@ impl World {
 
     /// Switches a member to a new key. The endpoint is bound to the old key, so the member restarts, as in the daemon.
     fn switch_identity(&mut self, at: usize, fingerprint: Fingerprint) {
-        if !self.sites[at].is_up() {
+        if !self.hosts[at].is_up() {
             return;
         }
         self.count("key switched");
         self.die(at, Death::Stopped);
-        let old = std::mem::replace(&mut self.sites[at].fingerprint, fingerprint);
-        self.sites[at].former.push(old);
+        let old = std::mem::replace(&mut self.hosts[at].fingerprint, fingerprint);
+        self.hosts[at].former.push(old);
         self.boot_later(50 * MS, at);
     }
 
-    pub(super) fn site_of(&mut self, key: Fingerprint) -> Option<usize> {
-        if let Some(at) = self.keys.get(&key).copied().filter(|at| self.sites[*at].has_key(key) && !self.has_clones) {
+    pub(super) fn host_of(&mut self, key: Fingerprint) -> Option<usize> {
+        if let Some(at) = self.keys.get(&key).copied().filter(|at| self.hosts[*at].has_key(key) && !self.has_clones) {
             return Some(at);
         }
-        let at = self.sites.iter().position(|site| site.has_key(key))?;
+        let at = self.hosts.iter().position(|host| host.has_key(key))?;
         self.keys.insert(key, at);
         Some(at)
     }

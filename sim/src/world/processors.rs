@@ -54,7 +54,7 @@ impl World {
     pub(super) fn busy_for(&self, at: usize, cost: u64, bytes: u64) -> Option<u64> {
         let slow = self.run.active.event_ms(at).map(|ms| ms * MS);
         let shared = self.processors.map(|processors| {
-            let others = self.sites.iter().enumerate().filter(|(other, site)| *other != at && site.is_busy).count();
+            let others = self.hosts.iter().enumerate().filter(|(other, host)| *other != at && host.is_busy).count();
             (cost + bytes * BYTE) * (1 + others as u64).max(processors) / processors
         });
         slow.max(shared)

@@ -50,7 +50,7 @@ impl World {
     /// Reports to a member that has started its address and the name under which others can look it up.
     pub(super) fn say_name(&mut self, at: usize) {
         if self.whereabouts.has_names {
-            let address = self.sites[at].address;
+            let address = self.hosts[at].address;
             let names = vec![format!("{}:{}", name(at), address.port())];
             self.handle(at, Event::Addresses { addresses: vec![address], names });
         }
@@ -59,10 +59,10 @@ impl World {
     /// Returns whether one of two members knows the present address or the name of the other.
     pub(super) fn finds(&self, a: usize, b: usize) -> bool {
         let looks = |from: usize, to: usize| {
-            let site = &self.sites[to];
-            let by_name = format!("{}:{}", name(to), site.address.port());
-            let known = self.whereabouts.known.get(&(from, site.fingerprint));
-            known.is_some_and(|peer| peer.addresses.contains(&site.address) || peer.names.contains(&by_name))
+            let host = &self.hosts[to];
+            let by_name = format!("{}:{}", name(to), host.address.port());
+            let known = self.whereabouts.known.get(&(from, host.fingerprint));
+            known.is_some_and(|peer| peer.addresses.contains(&host.address) || peer.names.contains(&by_name))
         };
         self.whereabouts.moved == 0 || looks(a, b) || looks(b, a)
     }
@@ -70,10 +70,10 @@ impl World {
     /// Gives every machine a new address.
     pub(super) fn renumber(&mut self) {
         self.whereabouts.moved += 1;
-        for site in &mut self.sites {
-            if let IpAddr::V4(ip) = site.address.ip() {
+        for host in &mut self.hosts {
+            if let IpAddr::V4(ip) = host.address.ip() {
                 let [_, _, high, low] = ip.octets();
-                site.address = SocketAddr::from(([10, self.whereabouts.moved, high, low], site.address.port()));
+                host.address = SocketAddr::from(([10, self.whereabouts.moved, high, low], host.address.port()));
             }
         }
     }

@@ -19,11 +19,11 @@ impl World {
     /// Prepares every disk as if all members had joined and the elastic voter set had been reduced to `voters` voters.
     /// Then starts all members, as after a power cut.
     pub(crate) fn restore(&mut self, cluster: ClusterId, timing: Timing, voters: usize) {
-        let members: Vec<_> = (0..self.sites.len()).map(|number| self.restored(number, voters)).collect();
+        let members: Vec<_> = (0..self.hosts.len()).map(|number| self.restored(number, voters)).collect();
         let (Some(roster), Some(settings)) = (decided(cluster, timing, &members), settings(&members, voters)) else {
             return self.violate(Rule::Convergence, "the members do not fit a roster".into());
         };
-        let address = |at: usize| vec![self.sites[at].address.to_string()];
+        let address = |at: usize| vec![self.hosts[at].address.to_string()];
         let mut peers: BTreeMap<_, _> = members
             .iter()
             .enumerate()
@@ -31,23 +31,23 @@ impl World {
             .collect();
         for (at, member) in members.iter().enumerate() {
             let own = peers.remove(&member.id);
-            let site = &mut self.sites[at];
-            site.disk.commit(&persist::encode_enrolment(member.id, &roster, &peers));
-            site.disk.commit(&settings);
-            site.me = Some(member.id);
+            let host = &mut self.hosts[at];
+            host.disk.commit(&persist::encode_enrolment(member.id, &roster, &peers));
+            host.disk.commit(&settings);
+            host.me = Some(member.id);
             peers.extend(own.map(|own| (member.id, own)));
             self.boot_later(0, at);
         }
     }
 
     fn restored(&self, number: usize, voters: usize) -> Member {
-        let site = &self.sites[number];
+        let host = &self.hosts[number];
         Member {
             id: MemberId(self.run.mix.bytes(Purpose::Identity, 100_000 + number as u64)),
-            name: site.name.clone(),
+            name: host.name.clone(),
             role: if number < voters { Role::Voter } else { Role::Nonvoting },
             learner: false,
-            fingerprints: vec![site.fingerprint],
+            fingerprints: vec![host.fingerprint],
         }
     }
 }

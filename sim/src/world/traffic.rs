@@ -26,14 +26,14 @@ impl World {
     }
 
     pub(super) fn send(&mut self, from: usize, to: Fingerprint, message: &Message, delivery: Delivery) {
-        let Some(to) = self.site_linked(from, to) else { return };
+        let Some(to) = self.host_linked(from, to) else { return };
         if let Message::LeaseRequest(request) = message {
-            let now = self.sites[from].now(self.time).boot.as_nanos();
+            let now = self.hosts[from].now(self.time).boot.as_nanos();
             self.run.watched[from].lease_requests.sent(request.seq, now);
         }
         self.encoded.clear();
         message.encode_to(&mut self.encoded);
-        self.sites[from].release.complete(&mut self.encoded);
+        self.hosts[from].release.complete(&mut self.encoded);
         let bytes: Frame = self.encoded.as_slice().into();
         self.trace(from, b"send", &bytes);
         self.sent.frames += 1;
@@ -164,7 +164,7 @@ impl World {
         });
         match read {
             Ok(message) => {
-                let peer = self.sites[from].fingerprint;
+                let peer = self.hosts[from].fingerprint;
                 self.handle(to, Event::Received { peer, message });
             }
             Err(error) => self.violate(Rule::NoPanic, format!("m{to} cannot read a frame of m{from}: {error}")),

@@ -11,9 +11,9 @@ impl World {
     pub(super) fn check(&mut self, at: usize) {
         self.watch_roster(at);
         self.check_new_owners(at);
-        let (time, sites) = (self.time, &self.sites);
-        if let Some(core) = &sites[at].core {
-            self.run.watch(time, at, core, &|at| sites[at].now(time).boot);
+        let (time, hosts) = (self.time, &self.hosts);
+        if let Some(core) = &hosts[at].core {
+            self.run.watch(time, at, core, &|at| hosts[at].now(time).boot);
         }
         self.check_seat(at);
         self.watch(at);
