@@ -6,6 +6,7 @@ use collective_types::identity::{InviteId, MemberId, RosterHash};
 use collective_types::roster::{Timing, Version};
 
 use crate::check::{Authority, Checker, Rule, Violation, token_of};
+use crate::notation::names::{self, Members};
 use crate::trace::{Head, Line, Seen};
 
 /// The result of checking a trace.
@@ -18,6 +19,7 @@ pub(crate) struct Audit {
 
 /// Checks I1, I2, I3, I5, I6 and the incarnations over a trace.
 pub(crate) fn audit(head: &Head, lines: &[Line]) -> Audit {
+    names::set(&Members::named(head.members.clone()), 0);
     let mut auditor = Auditor { head, checker: Checker::default(), state: State::default(), premises: BTreeMap::new() };
     for line in lines {
         auditor.line(line);

@@ -13,6 +13,7 @@ use collective_types::quorum::majority;
 use collective_types::roster::{Roster, SitePhase, Timing, Version};
 use serde::{Deserialize, Serialize};
 
+use crate::member::{name, names};
 use crate::notation::values::tag;
 use crate::trace::{Line, Seen, seconds, story_line};
 
@@ -186,7 +187,7 @@ impl Checker {
     /// I1: reports a violation if several members act for the node at the same time.
     pub(crate) fn acting(&mut self, at: u64, node: &str, members: &[usize]) {
         if members.len() > 1 {
-            self.violate(at, Rule::OneManager, format!("members {members:?} act for {node}"));
+            self.violate(at, Rule::OneManager, format!("{} act for {node} at the same time", names(members)));
         }
     }
 
@@ -198,7 +199,8 @@ impl Checker {
         if let Some((last, by)) = last
             && is_stale
         {
-            let what = format!("member {member} acts for {node} by token {token:?}, after member {by} by {last:?}");
+            let [token, last] = [token, last].map(|parts| parts.map(|part| part.to_string()).join("."));
+            let what = format!("{} manages {node} with token {token}, after {} with {last}", name(member), name(by));
             self.violate(at, Rule::OneManager, what);
         }
         self.tokens.insert(node.to_owned(), (token, member));
@@ -218,7 +220,7 @@ impl Checker {
     pub(crate) fn roster(&mut self, at: u64, member: usize, version: Version, hash: RosterHash) {
         let first = *self.rosters.entry(version).or_insert(hash);
         if first != hash {
-            self.violate(at, Rule::OneRoster, format!("member {member} has another roster {version} than others"));
+            self.violate(at, Rule::OneRoster, format!("{} has another roster {version} than others", name(member)));
         }
     }
 
@@ -255,7 +257,7 @@ impl Checker {
     pub(crate) fn acts_as(&mut self, at: u64, member: usize, id: MemberId, timing: Timing) {
         let lease = timing.quiet().as_nanos() as u64;
         if self.removed.get(&id).is_some_and(|since| at > since + lease) {
-            self.violate(at, Rule::Once, format!("member {member} was removed, and acts a lease later"));
+            self.violate(at, Rule::Once, format!("{} was removed, and acts a lease later", name(member)));
         }
     }
 
@@ -266,7 +268,7 @@ impl Checker {
             for (b, voters_b) in held[i + 1..].iter().filter(|(_, voters_b)| !std::ptr::eq(*voters_a, *voters_b)) {
                 let all = voters_a.union(voters_b).count();
                 if majority(voters_a.len()) + majority(voters_b.len()) <= all {
-                    let what = format!("members {a} and {b} hold quorum under voters that need not meet");
+                    let what = format!("{} hold quorum under voters that need not overlap", names(&[*a, *b]));
                     self.violate(at, Rule::OneRoster, what);
                 }
             }
@@ -329,7 +331,7 @@ impl Checker {
         let granted = self.granted(actor, now);
         if granted < majority(actor.voters.len()) {
             let of = actor.voters.len();
-            let what = format!("member {} {what} with {granted} of {of} voters within T(1-m)", actor.member);
+            let what = format!("{} {what} with {granted} of {of} voters within T(1-m)", name(actor.member));
             self.violate(at, Rule::LockDown, what);
         }
     }
@@ -365,7 +367,7 @@ impl Checker {
         let is_stale = if is_start { published <= *last } else { published < *last };
         *last = published.max(*last);
         if is_stale || published > durable {
-            let what = format!("member {member} tells incarnation {published}; durable is {durable}");
+            let what = format!("{} tells incarnation {published}; durable is {durable}", name(member));
             self.violate(at, Rule::Incarnation, what);
         }
     }
@@ -418,7 +420,8 @@ pub(crate) fn untruths<'a>(
     for teller in told {
         teller.managers.iter().for_each(|(node, named)| by_node.entry(node).or_default().push((teller, named)));
     }
-    let name = |manager: &Option<MemberName>| manager.as_ref().map_or_else(|| "nobody".to_owned(), ToString::to_string);
+    let shown =
+        |manager: &Option<MemberName>| manager.as_ref().map_or_else(|| "nobody".to_owned(), ToString::to_string);
     let untrue = by_node.into_iter().filter_map(|(node, named)| {
         let acting = acting(node);
         let is_true = |(teller, named): &(&Told, &Named)| {
@@ -429,8 +432,8 @@ pub(crate) fn untruths<'a>(
             return None;
         }
         let tells = |(teller, [named, asked]): &(&Told, &Named)| {
-            let asks = if named == asked { String::new() } else { format!(" and asks {}", name(asked)) };
-            format!("m{} names {}{asks}", teller.member, name(named))
+            let asks = if named == asked { String::new() } else { format!(" and asks {}", shown(asked)) };
+            format!("{} names {}{asks}", name(teller.member), shown(named))
         };
         let tells: Vec<_> = named.iter().map(tells).collect();
         let acting: Vec<_> = acting.iter().map(ToString::to_string).collect();
@@ -453,18 +456,18 @@ pub(crate) fn unconverged(members: &[Final], nodes: &[(String, Vec<usize>)]) -> 
     let first = members.first()?;
     for other in members {
         if !other.seated {
-            return Some(format!("member {} is not seated", other.member));
+            return Some(format!("{} has no quorum or has not resynced", name(other.member)));
         }
         if other.roster != first.roster {
             let (a, b) = (&first.roster.0, &other.roster.0);
-            return Some(format!("members {} and {} have rosters {a} and {b}", first.member, other.member));
+            return Some(format!("{} have rosters {a} and {b}", names(&[first.member, other.member])));
         }
         if other.documents != first.documents {
-            return Some(format!("members {} and {} hold different documents", first.member, other.member));
+            return Some(format!("{} hold different data", names(&[first.member, other.member])));
         }
     }
     let unmanaged = nodes.iter().find(|(_, acting)| acting.len() != 1);
-    unmanaged.map(|(node, acting)| format!("members {acting:?} act for {node}, which has a live candidate"))
+    unmanaged.map(|(node, acting)| format!("{node} has a live candidate, but is managed by {}", names(acting)))
 }
 
 /// The self-test covers the violations that are not tested here.

@@ -10,6 +10,7 @@ use collective_config::DaemonArgs;
 
 use crate::audit::audit;
 use crate::case::{CODE, Case, difference, trace_of};
+use crate::member::name;
 use crate::notation::units;
 use crate::run::{Report, run, run_with};
 use crate::runner::Options;
@@ -495,7 +496,7 @@ fn describe(named: &str) -> anyhow::Result<String> {
         spare => format!(", {spare} more that may join"),
     };
     for (a, b) in &scenario.mesh.unlinked {
-        output.push_str(&format!("no link between m{a} and m{b}\n"));
+        output.push_str(&format!("no link between {} and {}\n", name(*a), name(*b)));
     }
     let (window_s, converge_s) = (scenario.workload.window_ms as f64 / 1e3, scenario.expect.converge_ms as f64 / 1e3);
     output.push_str(&format!(

@@ -10,6 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use toml::Value;
 
 pub(crate) use self::active::Active;
+use crate::member::name;
 use crate::notation::form::{As, First, Form};
 pub(crate) use crate::notation::units::{MS, SECOND};
 use crate::notation::units::{tell_duration, tell_permille};
@@ -273,7 +274,7 @@ impl Kind {
 }
 
 fn names(members: &[usize]) -> String {
-    members.iter().map(|member| format!("m{member}")).collect::<Vec<_>>().join(" ")
+    members.iter().map(|member| name(*member)).collect::<Vec<_>>().join(" ")
 }
 
 fn are_apart(groups: &[Vec<usize>], a: usize, b: usize) -> bool {
@@ -438,7 +439,7 @@ impl fmt::Display for Kind {
                 let groups: Vec<_> = groups.iter().map(|group| names(group)).collect();
                 write!(f, " {}", groups.join(" | "))
             }
-            Self::Bridge { left, via, right } => write!(f, " {} | m{via} | {}", names(left), names(right)),
+            Self::Bridge { left, via, right } => write!(f, " {} | {} | {}", names(left), name(*via), names(right)),
             Self::Ring(members) | Self::Power { members, disk: Fate::Clean | Fate::Torn | Fate::Wiped } => {
                 write!(f, " {}", names(members))
             }
@@ -455,27 +456,33 @@ impl fmt::Display for Kind {
             | Self::DiskFull(member)
             | Self::FsyncError(member)
             | Self::Rotate(member)
-            | Self::Upgrade(member) => write!(f, " m{member}"),
-            Self::OneWay { from, to } => write!(f, " from m{from} to m{to}"),
-            Self::Link(a, b) | Self::Jam(a, b) => write!(f, " m{a} m{b}"),
-            Self::Flap { member, period_ms } => write!(f, " m{member} every {}", tell_duration(period_ms * MS)),
+            | Self::Upgrade(member) => write!(f, " {}", name(*member)),
+            Self::OneWay { from, to } => write!(f, " from {} to {}", name(*from), name(*to)),
+            Self::Link(a, b) | Self::Jam(a, b) => write!(f, " {} {}", name(*a), name(*b)),
+            Self::Flap { member, period_ms } => write!(f, " {} every {}", name(*member), tell_duration(period_ms * MS)),
             Self::Loss(share) | Self::Reorder(share) | Self::Duplicate(share) | Self::Corrupt(share) => {
                 write!(f, " {}", tell_permille(*share))
             }
             Self::Delay(ms) => write!(f, " {}", tell_duration(ms * MS)),
             Self::Jitter(most_ms) => write!(f, " up to {}", tell_duration(most_ms * MS)),
-            Self::SlowCpu { member, event_ms } => write!(f, " m{member}, {} an event", tell_duration(event_ms * MS)),
-            Self::SlowDisk { member, fsync_ms } => write!(f, " m{member}, {} a save", tell_duration(fsync_ms * MS)),
+            Self::SlowCpu { member, event_ms } => {
+                write!(f, " {}, {} an event", name(*member), tell_duration(event_ms * MS))
+            }
+            Self::SlowDisk { member, fsync_ms } => {
+                write!(f, " {}, {} a save", name(*member), tell_duration(fsync_ms * MS))
+            }
             Self::WallClock { member, by_ms } => {
                 let sign = if *by_ms < 0 { '-' } else { '+' };
-                write!(f, " m{member} {sign}{}", tell_duration(by_ms.unsigned_abs() * MS))
+                write!(f, " {} {sign}{}", name(*member), tell_duration(by_ms.unsigned_abs() * MS))
             }
-            Self::Restore { member, age_ms } => write!(f, " m{member}, {} old", tell_duration(age_ms * MS)),
-            Self::Clone { member, on } => write!(f, " m{member} on m{on}"),
-            Self::Timing { via, profile } => write!(f, " {profile} via m{via}"),
+            Self::Restore { member, age_ms } => write!(f, " {}, {} old", name(*member), tell_duration(age_ms * MS)),
+            Self::Clone { member, on } => write!(f, " {} on {}", name(*member), name(*on)),
+            Self::Timing { via, profile } => write!(f, " {profile} via {}", name(*via)),
             Self::Bandwidth(kbit) => write!(f, " {kbit} kbit/s"),
             Self::Mtu(bytes) => write!(f, " {bytes} bytes"),
-            Self::JoinCrash { joiner, via, step } => write!(f, " of m{via}, letting m{joiner} in, at step {step}"),
+            Self::JoinCrash { joiner, via, step } => {
+                write!(f, " of {}, letting {} in, at step {step}", name(*via), name(*joiner))
+            }
         }
     }
 }

@@ -105,7 +105,7 @@ impl Death {
 impl Host {
     pub(crate) fn new(mix: Mix, number: usize, drift_ppm: Option<i64>) -> Self {
         Self {
-            name: MemberName::new(&name(number)).expect("a letter and a number are a member name"),
+            name: MemberName::new(&name(number)).expect("the scenario has valid names"),
             fingerprint: Fingerprint(mix.bytes(Purpose::Identity, number as u64)),
             former: Vec::new(),
             address: SocketAddr::from(([10, 0, (number / 250) as u8, (number % 250) as u8 + 1], 4747)),

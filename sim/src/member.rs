@@ -1,6 +1,15 @@
-//! Member indexes and their names in the simulated collective. Members are numbered in the order of their hosts.
+//! The names of simulated members. The simulator refers to a member by its index, which is that of its host.
 
-/// Returns the name that a member has in its collective, whatever a scenario calls it.
-pub(crate) fn name(number: usize) -> String {
-    format!("m{number}")
+pub(crate) use crate::notation::names::name;
+
+/// Lists members for a sentence: `a, b and c`, or `nobody`.
+pub(crate) fn names(members: &[usize]) -> String {
+    match members {
+        [] => "nobody".to_owned(),
+        [only] => name(*only),
+        [others @ .., last] => {
+            let others: Vec<_> = others.iter().map(|member| name(*member)).collect();
+            format!("{} and {}", others.join(", "), name(*last))
+        }
+    }
 }

@@ -207,7 +207,7 @@ async fn perform(scenario: &Scenario, how: &How, setup: &Setup) -> anyhow::Resul
     let hash = data_encoding::HEXLOWER.encode(digest::digest(&digest::SHA256, text.as_bytes()).as_ref());
     let report = Report::of(scenario, how.seed, &mut state.run, time, converged);
     let (events, trace) = (lines.len() as u64, Some((head, lines)));
-    Ok(Report { hash, events, trace, ..report }.with_names(&scenario.mesh.members))
+    Ok(Report { hash, events, trace, ..report })
 }
 
 /// Returns the name under which the report counts a checked premise, so that it differs from the run's own counters.

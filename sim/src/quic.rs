@@ -145,7 +145,7 @@ async fn perform(scenario: &Scenario, test: Option<&HandshakeTest>, seed: u64, t
     if let Some(panic) = panic {
         state.violate(Rule::NoPanic, panic);
     }
-    Ok(Report::of(scenario, seed, &mut state.run, time, converged).with_names(&scenario.mesh.members))
+    Ok(Report::of(scenario, seed, &mut state.run, time, converged))
 }
 
 /// Records a panic in any task. It is reported as a violation.

@@ -12,7 +12,7 @@ use crate::fault::MS;
 use crate::runner::probes::Probe;
 use crate::runner::run::Run;
 use crate::runner::{Options, Platform as _, Runner};
-use crate::scenario::{Members, Scenario};
+use crate::scenario::Scenario;
 use crate::trace::{Head, Line};
 use crate::world::Cores;
 
@@ -87,20 +87,6 @@ impl Report {
             took_s: 0.0,
         }
     }
-
-    /// Replaces the members' numbers by the names of the scenario, in all readable texts.
-    pub(crate) fn with_names(mut self, names: &Members) -> Self {
-        if !names.have_names() {
-            return self;
-        }
-        let texts = self.violations.iter_mut().chain(&mut self.faults).chain(&mut self.story);
-        for text in texts.chain(self.trace.iter_mut().flat_map(|(head, _)| &mut head.members)) {
-            *text = names.say(text);
-        }
-        self.trace =
-            self.trace.map(|(head, lines)| (head, lines.into_iter().map(|line| line.with_names(names)).collect()));
-        self
-    }
 }
 
 /// Runs a scenario with a seed.
@@ -124,10 +110,9 @@ pub(crate) fn run_with(scenario: &Scenario, seed: u64, options: &Options) -> Rep
         trace.lines.extend(wanted.iter().chain(&world.checker.violations).map(Violation::line));
         trace.lines
     });
-    let report = Report {
+    Report {
         trace: lines.map(|lines| (Head::new(scenario, seed), lines)),
         took_s: spent.seconds(),
         ..Report::of(scenario, seed, &mut world.run, time, converged)
-    };
-    report.with_names(&scenario.mesh.members)
+    }
 }

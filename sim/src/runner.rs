@@ -251,9 +251,9 @@ impl<P: Platform> Runner<P> {
                 if !self.wait(60, |state| state.is_seated(0)).await {
                     return Err("the founder is not seated within 60 s".into());
                 }
-                self.enrol(joiner, 0).await.map_err(|why| format!("m{joiner} did not join: {why}"))?;
+                self.enrol(joiner, 0).await.map_err(|why| format!("{} did not join: {why}", name(joiner)))?;
                 if !self.wait(60, |state| state.is_seated(joiner)).await {
-                    return Err(format!("m{joiner} is not seated 60 s after its join"));
+                    return Err(format!("{} is not seated 60 s after its join", name(joiner)));
                 }
             }
         }
@@ -394,7 +394,7 @@ impl<P: Platform> Runner<P> {
         for member in core {
             for request in [Request::Managers { nodes: None, why: true }, Request::Status] {
                 let response = self.request(*member, request, WITHIN).await;
-                self.lock().tell(|| format!("m{member} says {response:?}"));
+                self.lock().tell(|| format!("{} says {response:?}", name(*member)));
             }
         }
     }

@@ -387,7 +387,7 @@ impl Answer {
             (Self::Refused(wanted), Outcome::Refused(code)) => wanted == *code,
             _ => false,
         };
-        if is_it { Ok(()) } else { Err(format!("m{via} should answer {self:?}, and answers {outcome:?}")) }
+        if is_it { Ok(()) } else { Err(format!("{} should answer {self:?}, and answers {outcome:?}", name(via))) }
     }
 }
 

@@ -8,8 +8,6 @@ use collective_api::EventKind;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::notation::names::Members;
-
 /// The version of the format.
 pub(crate) const FORMAT: u32 = 1;
 
@@ -47,22 +45,6 @@ pub(crate) struct Line {
 }
 
 impl Line {
-    /// Replaces the members' numbers by the names of the scenario.
-    pub(crate) fn with_names(mut self, names: &Members) -> Self {
-        let texts = match &mut self.seen {
-            Seen::Fault { what, .. } | Seen::Healed { what, .. } | Seen::Violation { what, .. } => vec![what],
-            Seen::LinkUp { peer } | Seen::LinkDown { peer, .. } => vec![peer],
-            Seen::Granted { voter, .. } => vec![voter],
-            Seen::Answered { what, answer } => vec![what, answer],
-            Seen::Event { message, .. } => vec![message],
-            _ => Vec::new(),
-        };
-        for text in texts.into_iter().chain(&mut self.member) {
-            *text = names.say(text);
-        }
-        self
-    }
-
     /// Returns the line in the words of the story, unless it is too frequent to be told.
     pub(crate) fn told(&self) -> Option<String> {
         let is_frequent = matches!(self.seen, Seen::Granted { .. } | Seen::Acts { .. });

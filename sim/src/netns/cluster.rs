@@ -17,7 +17,7 @@ use crate::host::Death;
 use crate::member::name;
 use crate::runner::View as _;
 use crate::runner::run::Run;
-use crate::scenario::{Members, Scenario};
+use crate::scenario::Scenario;
 use crate::trace::{Line, Seen, seconds};
 
 /// How often a possible grant is written to the trace.
@@ -55,7 +55,6 @@ impl Cluster {
             lines: Vec::new(),
             granted: BTreeMap::new(),
             grants_noted: 0,
-            story: how.tells.then(|| scenario.mesh.members.clone()),
             trouble: None,
         };
         let machines = machines.into_iter().map(Mutex::new).collect();
@@ -95,8 +94,6 @@ pub(super) struct State {
     granted: BTreeMap<(usize, String), u64>,
     /// Until when possible grants were looked for.
     grants_noted: u64,
-    /// The names of the members in the story, if one is printed.
-    pub(super) story: Option<Members>,
     /// The first failure of the test environment, which makes the run invalid.
     pub(super) trouble: Option<String>,
 }

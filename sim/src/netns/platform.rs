@@ -112,7 +112,7 @@ impl Platform for Namespaces {
                     machine.pause(true);
                 }
             }
-            Err(error) => self.lock().violate(Rule::Answered, format!("m{at} cannot be started: {error:#}")),
+            Err(error) => self.lock().violate(Rule::Answered, format!("{} cannot be started: {error:#}", name(at))),
         }
     }
 
@@ -201,7 +201,7 @@ impl Platform for Namespaces {
 
     fn recover(&self, at: usize, keep: &str) -> Result<(), ErrorCode> {
         self.0.machine(at).recover(keep).map_err(|error| {
-            self.lock().violate(Rule::BoundedTime, format!("m{at} cannot go on with {keep}: {error:#}"));
+            self.lock().violate(Rule::BoundedTime, format!("{} cannot go on with {keep}: {error:#}", name(at)));
             ErrorCode::Failure
         })
     }
@@ -217,7 +217,7 @@ impl Platform for Namespaces {
             let target = Target::Nodes(nodes.clone());
             let request = Request::Attributes { target, names: vec!["custom.*".into()], blame: false, stale: true };
             let Some(Response::Attributes(found)) = runner.request(at, request, WITHIN).await else {
-                runner.fail(Rule::Answered, format!("m{at} does not tell its attributes in the end"));
+                runner.fail(Rule::Answered, format!("{} does not tell its attributes in the end", name(at)));
                 continue;
             };
             let value = |Write { node, key, .. }: &Write| {
@@ -243,7 +243,7 @@ impl Platform for Namespaces {
                 let said = log.lines().rev().find(|line| !line.is_empty()).unwrap_or_default().to_owned();
                 let rule = if log.contains("panicked at") { Rule::NoPanic } else { Rule::Answered };
                 drop(machine);
-                self.lock().violate(rule, format!("the daemon of m{at} ended with {status}: {said}"));
+                self.lock().violate(rule, format!("the daemon of {} ended with {status}: {said}", name(at)));
             }
         }
     }
@@ -273,8 +273,8 @@ impl View for State {
     }
 
     fn tell(&mut self, line: impl FnOnce() -> String) {
-        if let Some(names) = &self.story {
-            eprintln!("{}", story_line(self.time(), &names.say(&line())));
+        if self.has_story {
+            eprintln!("{}", story_line(self.time(), &line()));
         }
     }
 
@@ -327,7 +327,7 @@ impl View for State {
     }
 
     fn final_of(&self, at: usize) -> Result<Final, String> {
-        let status = self.status_now(at).ok_or_else(|| format!("m{at} does not answer"))?;
+        let status = self.status_now(at).ok_or_else(|| format!("{} does not answer", name(at)))?;
         Ok(Final {
             member: at,
             roster: (status.roster.clone(), status.roster_hash.clone()),

@@ -1,9 +1,11 @@
-//! The names of members: `m0`, `m1` and so on internally, and the names from the scenario in everything that users read
-//! or write.
+//! The names of a scenario's members. The simulated daemons run under these names.
+//!
+//! A thread reads, writes or runs one scenario at a time, and [`set`] tells it which members that scenario has.
 
 use std::cell::RefCell;
 use std::ops::Range;
 
+use collective_types::name::MemberName;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -29,7 +31,7 @@ struct Named {
 }
 
 thread_local! {
-    /// The members that a scenario may refer to while this thread reads or writes it. serde cannot pass such a context.
+    /// The members of this thread's scenario. Neither serde nor `Display` can pass such a context.
     static NAMED: RefCell<Named> = const { RefCell::new(Named { members: Members::of(0), machines: 0 }) };
 }
 
@@ -43,8 +45,9 @@ impl Members {
         self.count
     }
 
-    pub(crate) const fn have_names(&self) -> bool {
-        !self.names.is_empty()
+    /// Creates members with these names.
+    pub(crate) const fn named(names: Vec<String>) -> Self {
+        Self { count: names.len(), names }
     }
 
     /// Returns only the first `count` members.
@@ -52,18 +55,18 @@ impl Members {
         Self { count, names: self.names.iter().take(count).cloned().collect() }
     }
 
-    /// Replaces the members' numbers in a text by their names.
-    pub(crate) fn say(&self, text: &str) -> String {
-        if self.names.is_empty() {
-            return text.to_owned();
+    /// Returns the name of a member or of a spare host.
+    fn name(&self, member: usize) -> String {
+        match self.names.get(member) {
+            Some(name) => name.clone(),
+            None if self.accept_numbers() => format!("m{member}"),
+            None => format!("spare{member}"),
         }
-        let is_apart = |letter: char| !letter.is_ascii_alphanumeric();
-        let words = text.split_inclusive(is_apart).map(|word| {
-            let (word, end) = word.split_at(word.find(is_apart).unwrap_or(word.len()));
-            let name = number(word).and_then(|number| self.names.get(number));
-            format!("{}{end}", name.map_or(word, String::as_str))
-        });
-        words.collect()
+    }
+
+    /// Returns whether `m0`, `m1` and so on are positions. They are not if a member has such a name of its own.
+    fn accept_numbers(&self) -> bool {
+        self.names.iter().all(|name| number(name).is_none())
     }
 
     fn read(value: &Spanned<DeValue<'_>>) -> Result<Self, Wrong> {
@@ -74,12 +77,8 @@ impl Members {
             DeValue::Array(list) => {
                 for value in list {
                     let name = value.get_ref().as_str().unwrap_or_default();
-                    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || letter == '-';
-                    if !name.starts_with(|first: char| first.is_ascii_alphabetic()) || !name.chars().all(is_plain) {
-                        return wrong(value, "a member's name is letters, digits and `-`, a letter first".to_owned());
-                    }
-                    if name == "all" || number(name).is_some() {
-                        return wrong(value, format!("{name:?} means something already; call the member otherwise"));
+                    if let Err(error) = MemberName::new(name) {
+                        return wrong(value, error.to_string());
                     }
                     if names.iter().any(|other| other == name) {
                         return wrong(value, format!("two members are called {name:?}"));
@@ -124,7 +123,7 @@ pub(crate) fn read(root: &DeTable<'_>, usual: Members) -> Result<(), Wrong> {
     Ok(())
 }
 
-/// Sets the members that this thread may refer to in what it reads or writes next.
+/// Sets the members that this thread may refer to in what it reads, writes or runs next.
 pub(crate) fn set(members: &Members, spare: usize) {
     NAMED.set(Named { members: members.clone(), machines: members.count.saturating_add(spare) });
 }
@@ -139,17 +138,18 @@ pub(crate) fn limit(machines: usize) -> usize {
     NAMED.with_borrow_mut(|named| std::mem::replace(&mut named.machines, machines))
 }
 
-/// Returns the member of that name. All members also accept `m0`, `m1` and so on.
+/// Returns the member with that name, or at the position `m0`, `m1` and so on.
 pub(crate) fn find(text: &str) -> Result<usize, String> {
     NAMED.with_borrow(|Named { members, machines }| {
-        let named = members.names.iter().position(|name| name == text).or_else(|| number(text));
-        named.filter(|number| number < machines).ok_or_else(|| {
-            let all = match members.names.is_empty() {
-                true => format!("\"m0\" to \"m{}\"", machines.saturating_sub(1)),
-                false => (0..*machines)
-                    .map(|at| format!("{:?}", members.say(&format!("m{at}"))))
-                    .collect::<Vec<_>>()
-                    .join(", "),
+        let found = match number(text) {
+            Some(position) if members.accept_numbers() => Some(position),
+            _ => (0..*machines).find(|member| members.name(*member) == text),
+        };
+        found.filter(|member| member < machines).ok_or_else(|| {
+            let all = if members.names.is_empty() {
+                format!("\"m0\" to \"m{}\"", machines.saturating_sub(1))
+            } else {
+                (0..*machines).map(|member| format!("{:?}", members.name(member))).collect::<Vec<_>>().join(", ")
             };
             format!("there is no member {text:?}; this mesh has {all}")
         })
@@ -158,7 +158,7 @@ pub(crate) fn find(text: &str) -> Result<usize, String> {
 
 /// Returns the name of a member.
 pub(crate) fn name(member: usize) -> String {
-    NAMED.with_borrow(|named| named.members.say(&format!("m{member}")))
+    NAMED.with_borrow(|named| named.members.name(member))
 }
 
 /// Returns the number in `m0`, `m1` and so on.
@@ -172,11 +172,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_have_their_names_in_a_text_and_nothing_else_changes() {
-        let members = Members { count: 2, names: vec!["oslo".to_owned(), "rome-2".to_owned()] };
-        let said = members.say("split m0 m1 | m2, \"m1\": m01 m10 xm1 m1x m 1, m1");
-        assert_eq!(said, "split oslo rome-2 | m2, \"rome-2\": m01 m10 xm1 m1x m 1, rome-2");
-        assert_eq!(Members::of(2).say("m0 \u{1F980} m1"), "m0 \u{1F980} m1");
-        assert_eq!(members.say("m0\u{1F980}m1"), "oslo\u{1F980}rome-2");
+    fn a_position_names_a_member_unless_that_would_be_ambiguous() {
+        set(&Members::named(vec!["oslo".to_owned(), "mgt_2.example.com".to_owned()]), 1);
+        assert_eq!(["mgt_2.example.com", "m1", "m2"].map(find), [Ok(1), Ok(1), Ok(2)]);
+        set(&Members::named(vec!["m1".to_owned(), "m2".to_owned()]), 1);
+        assert_eq!(["m1", "m2", "spare2"].map(find), [Ok(0), Ok(1), Ok(2)]);
+        assert!(find("m0").is_err());
     }
 }

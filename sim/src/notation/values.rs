@@ -109,7 +109,7 @@ texts! {
     /// A member other than the first.
     Joiner is usize: "a member such as \"m1\"",
         |text| match names::find(text)? {
-            0 => Err("all join through m0, so it is linked with everybody".to_owned()),
+            0 => Err(format!("all join through {}, the first member, so it needs every link", names::name(0))),
             member => Ok(member),
         },
         |member| names::name(*member);

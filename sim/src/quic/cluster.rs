@@ -20,6 +20,7 @@ use super::wire::Wire;
 use crate::clock::Clock;
 use crate::fault::Kind;
 use crate::host::Death;
+use crate::member::name;
 use crate::runner::View as _;
 use crate::runner::run::Run;
 use crate::scenario::Scenario;
@@ -91,7 +92,7 @@ impl State {
     /// Records that a process has ended.
     pub(super) fn gone(&mut self, member: usize, death: Death) {
         self.trace(member, b"gone", &[]);
-        self.tell(|| format!("m{member} ends: {death:?}"));
+        self.tell(|| format!("{} ends: {death:?}", name(member)));
         self.wire.close(member);
         let host = &mut self.hosts[member];
         host.running = None;

@@ -72,7 +72,7 @@ impl Platform for Simulated {
             host.life += 1;
             host.running = Some(Running { process: process.clone(), requests, stop: Some(stop) });
             state.trace(member, b"boot", &[]);
-            state.tell(|| format!("m{member} starts"));
+            state.tell(|| format!("{} starts", name(member)));
         }
         let machine = SimMachine { cluster: self.cluster.clone(), member, process: process.clone() };
         let (cluster, config) = (self.cluster.clone(), self.config(member));
@@ -96,7 +96,9 @@ impl Platform for Simulated {
                     state.count("stopped by the full disk");
                     state.gone(member, Death::Killed);
                 }
-                Err(error) => state.violate(Rule::NothingLost, format!("the daemon of m{member} failed: {error:#}")),
+                Err(error) => {
+                    state.violate(Rule::NothingLost, format!("the daemon of {} failed: {error:#}", name(member)))
+                }
             }
         });
     }
@@ -168,7 +170,7 @@ impl Platform for Simulated {
         let mut state = self.cluster.lock();
         match state.past.remove(&(fault, member)) {
             Some(past) => state.hosts[member].put_back(&past),
-            None => state.violate(Rule::NothingLost, format!("nobody copied the disk of m{member}")),
+            None => state.violate(Rule::NothingLost, format!("nobody copied the disk of {}", name(member))),
         }
     }
 
@@ -227,7 +229,7 @@ impl View for State {
     }
 
     fn answered(&mut self, member: usize, write: usize, outcome: &Outcome) {
-        self.tell(|| format!("m{member} answers write {write}: {outcome:?}"));
+        self.tell(|| format!("{} answers write {write}: {outcome:?}", name(member)));
     }
 
     fn is_up(&self, member: usize) -> bool {

@@ -13,6 +13,7 @@ use collective_types::time::{Instant, Now};
 
 use super::cluster::State;
 use crate::check::{Authority, Rule};
+use crate::member::name;
 use crate::outcome::Outcome;
 use crate::runner::View as _;
 use crate::workload::Write;
@@ -51,7 +52,7 @@ impl State {
             && let Some(number) = Write::number_in(request)
         {
             self.requests.insert((at, *id), number);
-            self.tell(|| format!("m{at} is asked for write {number}"));
+            self.tell(|| format!("{} is asked for write {number}", name(at)));
         }
     }
 
@@ -104,7 +105,7 @@ impl State {
             }
             Effect::Happened { event, .. } => {
                 self.count(crate::trace::counted_as(event.kind));
-                self.tell(|| format!("m{at} {:?} {}", event.kind, event.message));
+                self.tell(|| format!("{} {:?} {}", name(at), event.kind, event.message));
             }
             Effect::SwitchIdentity { .. } => self.count("key switched"),
             _ => {}

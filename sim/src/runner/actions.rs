@@ -14,6 +14,7 @@ use crate::check::{Rule, token_of};
 use crate::fault::MS;
 use crate::history::{ActionStart, SERIAL, VALUE};
 use crate::machine::{Command, Reply};
+use crate::member::name;
 use crate::mix::Purpose;
 use crate::workload::ANYWAY;
 
@@ -78,7 +79,7 @@ impl Run {
                 self.histories.action_started(action);
             }
         } else if self.reserved.get(node).is_some_and(|it| it.acknowledged < requested && time < it.until) {
-            self.checker.violate(time, Rule::Reserved, format!("member {member} changes {node}, which is reserved"));
+            self.checker.violate(time, Rule::Reserved, format!("{} changes {node}, which is reserved", name(member)));
         }
     }
 
@@ -100,7 +101,7 @@ impl Run {
         let (own, others): (Vec<_>, Vec<_>) = others.partition(|other| other.member == action.member);
         let mut acting: Vec<_> = others.iter().map(|other| other.member).collect();
         if own.iter().any(|other| !other.is_read_only()) && !action.is_read_only() && !action.insists {
-            let what = format!("member {} runs two actions on {} at once", action.member, action.node);
+            let what = format!("{} runs two actions on {} at once", name(action.member), action.node);
             self.checker.violate(time, Rule::Reserved, what);
         }
         acting.push(action.member);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::run::NOTICED_AFTER;
 use super::{LOOK, Platform, Runner, View};
+use crate::member::name;
 
 use crate::host::Death;
 
@@ -38,7 +39,7 @@ impl<P: Platform> Runner<P> {
             let mut state = self.lock();
             let Some(host) = host_for(&*state, member) else { return };
             state.held[member].host = Some(host);
-            state.tell(|| format!("m{member} is invited again through m{host}"));
+            state.tell(|| format!("{} is invited again through {}", name(member), name(host)));
             host
         };
         let runner = self.clone();
@@ -46,7 +47,7 @@ impl<P: Platform> Runner<P> {
             // A new daemon first needs a moment to found its own collective, which it leaves when it joins.
             runner.sleep(LOOK).await;
             if let Err(why) = runner.enrol(member, host).await {
-                runner.lock().tell(|| format!("m{member} was not let in: {why}"));
+                runner.lock().tell(|| format!("{} was not let in: {why}", name(member)));
             }
             runner.lock().held[member].host = None;
         });
@@ -56,7 +57,7 @@ impl<P: Platform> Runner<P> {
     pub(crate) fn reinstall(&self, member: usize) {
         self.die(member, Death::Stopped);
         self.lose_disk(member);
-        self.lock().tell(|| format!("m{member} is set up anew"));
+        self.lock().tell(|| format!("{} is set up anew", name(member)));
         self.boot(member);
     }
 

@@ -7,6 +7,7 @@ use collective_api::{Request, Target};
 use super::{Platform, Runner, View, WITHIN};
 use crate::fault::{Kind, MS};
 use crate::history::Answer;
+use crate::member::name;
 use crate::mix::{Mix, Purpose};
 use crate::outcome::Outcome;
 use crate::scenario::Scenario;
@@ -148,7 +149,7 @@ impl<P: Platform> Runner<P> {
         let ticket = {
             let mut state = self.lock();
             let time = state.time();
-            state.tell(|| format!("m{member} is asked for {what}"));
+            state.tell(|| format!("{} is asked for {what}", name(member)));
             state.histories.begin_edit(time, member, &request)
         };
         let answer = self.exchange(member, request.into()).await;
@@ -156,7 +157,7 @@ impl<P: Platform> Runner<P> {
         let mut state = self.lock();
         let time = state.time();
         state.histories.end(time, ticket, &answer);
-        state.tell(|| format!("m{member} answers {what}: {outcome}"));
+        state.tell(|| format!("{} answers {what}: {outcome}", name(member)));
         state.count(match outcome {
             Outcome::Done => "edit acknowledged",
             Outcome::Refused(_) => "edit refused",

@@ -14,6 +14,7 @@ use crate::check::Rule;
 use crate::client_request::ClientRequest;
 use crate::fault::MS;
 use crate::history::{Answer, Cluster, Facts, Histories, Reply, SERIAL, VALUE, play_round, read_facts};
+use crate::member::name;
 use crate::mix::{Mix, Purpose};
 use crate::workload::Load;
 
@@ -151,11 +152,11 @@ impl<P: Platform> Runner<P> {
         let members: Vec<_> = core.iter().copied().filter(|at| !self.lock().is_removed(*at)).collect();
         for member in members {
             let Some(facts) = self.final_facts(member).await else {
-                return self.fail(Rule::Answered, format!("m{member} does not show its data"));
+                return self.fail(Rule::Answered, format!("{} does not show its data", name(member)));
             };
             let differences = agreed.get_or_insert_with(|| facts.clone()).differences(&facts);
             if !differences.is_empty() {
-                return self.fail(Rule::Convergence, format!("on m{member}, {}", differences.join(", ")));
+                return self.fail(Rule::Convergence, format!("on {}, {}", name(member), differences.join(", ")));
             }
         }
         let Some(facts) = agreed else { return };

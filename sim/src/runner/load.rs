@@ -11,6 +11,7 @@ use super::{GRACE, Platform, Runner, View, WITHIN};
 use crate::branches;
 use crate::check::Rule;
 use crate::fault::{MS, standstill};
+use crate::member::name;
 use crate::mix::{Mix, Purpose};
 use crate::outcome::Outcome;
 use crate::workload::{Load, Turn, Write, changes_roster};
@@ -96,7 +97,7 @@ impl<P: Platform> Runner<P> {
             // A member that was asked to stop need not answer.
             let must_answer = state.life(member) == life && state.is_awake(member) && state.held[member].downs == 0;
             if response.is_none() && must_answer {
-                state.violate(Rule::Answered, format!("m{member} never answered write {number}"));
+                state.violate(Rule::Answered, format!("{} never answered write {number}", name(member)));
             }
             let time = state.time();
             let write = &mut state.writes[number];

@@ -19,7 +19,9 @@ use crate::check::{Checker, Rule, Violation};
 use crate::fault::{Active, Fault, MS, SECOND};
 use crate::hash::Hash;
 use crate::history::Histories;
+use crate::member::name;
 use crate::mix::{Mix, Purpose};
+use crate::notation::names;
 use crate::outcome::Outcome;
 use crate::runner::backup::Rewrites;
 use crate::runner::services::Served;
@@ -136,6 +138,7 @@ impl Convergence {
 
 impl Run {
     pub(crate) fn new(scenario: &Scenario, seed: u64, is_told: bool) -> Self {
+        names::set(&scenario.mesh.members, scenario.mesh.spare);
         let mut requests = scenario.steps.iter().flat_map(|step| &step.act).map(|act| &act.what);
         Self {
             mix: Mix::new(seed),
@@ -247,10 +250,10 @@ impl Write {
         let Self { key, value, outcome, .. } = self;
         match outcome {
             Some(Outcome::Done) if found != Some(value) && self.counts_since(rewrites).is_some() => {
-                Some((Rule::NothingLost, format!("{key} was acknowledged, but m{member} has {found:?}")))
+                Some((Rule::NothingLost, format!("{key} was acknowledged, but {} has {found:?}", name(member))))
             }
             Some(Outcome::Refused(code)) if found.is_some() => {
-                Some((Rule::RefusedStaysOut, format!("{key} was refused ({code:?}), but m{member} has it")))
+                Some((Rule::RefusedStaysOut, format!("{key} was refused ({code:?}), but {} has it", name(member))))
             }
             _ => None,
         }

@@ -11,6 +11,7 @@ use collective_types::time::Instant;
 
 use super::run::Run;
 use crate::check::Rule;
+use crate::member;
 use crate::mix::Purpose;
 
 /// The longest stop under the profile `lan`, in milliseconds: within the half lease that the next manager waits. Stops
@@ -65,8 +66,11 @@ impl Run {
         let Service { node, name, .. } = service;
         let is_same = |other: &&Served| other.node == node && other.name == name && other.member != member;
         if let Some(other) = self.services.values().filter(is_same).find(|other| !other.is_gone(now(other.member))) {
-            let what =
-                format!("member {member} starts {name} of {node}, which member {} has not stopped", other.member);
+            let what = format!(
+                "{} starts {name} of {node}, which {} has not stopped",
+                member::name(member),
+                member::name(other.member)
+            );
             self.checker.violate(time, Rule::OneService, what);
         }
         self.begun_actions += 1;

@@ -73,7 +73,7 @@ impl<P: Platform> Runner<P> {
         let outcome = match self.in_time(within, done).await {
             Some(Ok(outcome)) => outcome,
             Some(Err(_)) => return Err("what was asked for panicked".to_owned()),
-            None => return Err(format!("m{via} does not answer in time")),
+            None => return Err(format!("{} does not answer in time", name(via))),
         };
         wanted.expect(via, &outcome)
     }

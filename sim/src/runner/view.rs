@@ -207,7 +207,7 @@ pub(crate) trait View: DerefMut<Target = Run> {
         let each =
             |members: &[usize], is_so: &dyn Fn(usize) -> bool, what: &str| match members.iter().find(|at| !is_so(**at))
             {
-                Some(at) => Err(format!("m{at} {what}")),
+                Some(at) => Err(format!("{} {what}", name(*at))),
                 None => Ok(()),
             };
         match check {
@@ -238,7 +238,7 @@ pub(crate) trait View: DerefMut<Target = Run> {
                 let is_wrong =
                     |down: &[usize]| down.len() != members.len() || down.iter().any(|at| !members.contains(at));
                 match views.iter().find(|(_, down)| is_wrong(down)) {
-                    Some((at, down)) => Err(format!("m{at} believes {down:?} to be down")),
+                    Some((at, down)) => Err(format!("{} believes {down:?} to be down", name(*at))),
                     None if views.is_empty() => Err("nobody tells whom it believes to be down".to_owned()),
                     None => Ok(()),
                 }

@@ -16,6 +16,7 @@ use collective_types::time::Instant;
 use super::run::Run;
 use crate::check::{Authority, Final};
 use crate::history::SERIAL;
+use crate::member::name;
 use crate::trace::FEW_NODES;
 
 /// Later than any clock time.
@@ -95,9 +96,9 @@ impl Watched {
     /// # Errors
     /// Returns why there is none.
     pub(crate) fn last(&self, member: usize, now: Instant) -> Result<Final, String> {
-        let (Some(me), Some(roster)) = (self.me, &self.roster) else { return Err(format!("m{member} is down")) };
+        let (Some(me), Some(roster)) = (self.me, &self.roster) else { return Err(format!("{} is down", name(member))) };
         if roster.member(me).is_none() {
-            return Err(format!("m{member} is not on its roster"));
+            return Err(format!("{} is not on its roster", name(member)));
         }
         let documents = format!("{:?}", self.documents);
         let roster = (roster.version.to_string(), roster.hash().to_string());

@@ -293,7 +293,7 @@ mod tests {
         let unknown = "8:9: there is no member \"rom\"; this mesh has \"oslo\", \"rome\"";
         assert_eq!(named("[\"oslo\", \"rome\"]"), unknown);
         assert!(named("[\"oslo\", \"oslo\"]").starts_with("4:20: two members are called"));
-        for odd in ["m1", "all", "", "1st", "a b"] {
+        for odd in ["", "-x", "a b"] {
             assert!(named(&format!("[{odd:?}]")).starts_with("4:12: "), "{odd}");
         }
         assert!(named("[]").starts_with("4:11: `members` names from 1"));

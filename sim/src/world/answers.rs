@@ -20,6 +20,7 @@ use crate::check::{Authority, Rule};
 use crate::client_request::ClientRequest;
 use crate::fault::{MS, SECOND, standstill};
 use crate::host::Host;
+use crate::member::name;
 use crate::mix::Purpose;
 use crate::outcome::Outcome;
 use crate::runner::actions::Reserved;
@@ -113,9 +114,9 @@ impl World {
     pub(super) fn on_reply(&mut self, at: usize, id: RequestId, response: Response) {
         let Some(PendingRequest { request, since, due, answer, .. }) = self.asked.remove(&id) else { return };
         let (kind, outcome) = (request.kind(), Outcome::of(&response));
-        self.tell(|| format!("m{at} answers {kind}: {outcome:?}"));
+        self.tell(|| format!("{} answers {kind}: {outcome:?}", name(at)));
         if self.time > due + GRACE + standstill(&self.run.faults, at) {
-            self.violate(Rule::Answered, format!("m{at} answered {kind} too late"));
+            self.violate(Rule::Answered, format!("{} answered {kind} too late", name(at)));
         }
         let write = Write::number_in(&request).filter(|number| *number < self.writes.len());
         match (&request, write) {
@@ -157,7 +158,8 @@ impl World {
     pub(super) fn check_answers(&mut self, members: &[usize]) {
         let late = |asked: &&PendingRequest| self.time > asked.due + GRACE + standstill(&self.run.faults, asked.at);
         let open = self.asked.values().filter(late).filter(|asked| members.contains(&asked.at));
-        let open: Vec<_> = open.map(|asked| format!("m{} never answered {}", asked.at, asked.request.kind())).collect();
+        let open: Vec<_> =
+            open.map(|asked| format!("{} never answered {}", name(asked.at), asked.request.kind())).collect();
         open.into_iter().for_each(|what| self.violate(Rule::Answered, what));
     }
 
@@ -237,7 +239,7 @@ impl World {
         let is_there = self.run.rewrites.counts_since(write.names(), write.asked, self.time).is_some();
         let is_taken_back = is_there && self.is_taken_back(at, write, copies, voters.len());
         if is_there && self.hosts[at].value_of(write) != Some(&write.value) {
-            let what = format!("m{at} acknowledged {key} before it shows it");
+            let what = format!("{} acknowledged {key} before it shows it", name(at));
             self.violate(Rule::NothingLost, what);
         }
         let copies = (is_there && !is_taken_back).then_some(copies);
@@ -338,7 +340,7 @@ impl World {
         };
         let missing = self.writes.iter().find(is_missing).map(|write| write.key.clone());
         if let Some(key) = missing {
-            let what = format!("m{at} has its seat without {key}, acknowledged before it had quorum");
+            let what = format!("{} has its seat without {key}, acknowledged before it had quorum", name(at));
             self.violate(Rule::NothingLost, what);
         }
     }

@@ -13,6 +13,7 @@ use collective_types::time::Now;
 use super::World;
 use crate::allocations::measure;
 use crate::check::Rule;
+use crate::member::name;
 
 /// The budget, and the events that exceeded it.
 #[derive(Debug, Default)]
@@ -78,8 +79,11 @@ impl World {
         let mut exceeded: Vec<_> = self.budget.exceeded.iter().collect();
         exceeded.sort_by_key(|(_, charge)| std::cmp::Reverse(charge.work));
         for (description, Charge { work, time, member }) in exceeded {
-            let what =
-                format!("m{member} did {work} units of work for {description}; the budget is {}", self.budget.limit);
+            let what = format!(
+                "{} did {work} units of work for {description}; the budget is {}",
+                name(*member),
+                self.budget.limit
+            );
             self.run.checker.violate(*time, Rule::BoundedWork, what);
         }
     }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use super::World;
 use crate::fault::MS;
 use crate::machine::Command;
+use crate::member::name;
 use crate::runner::View;
 use crate::runner::actions::Action;
 use crate::runner::services::Served;
@@ -28,7 +29,7 @@ impl World {
         let (end, life) = (self.hosts[at].clock.when(until), self.hosts[at].life);
         self.note(Some(at), || Seen::Action { node: node.to_string(), id: id.0, until: seconds(end), token: None });
         if let Some((command, reply)) = command.zip(self.actions[&number].reply.clone()) {
-            self.tell(|| format!("m{at} runs {command:?} on {node}: {reply:?}"));
+            self.tell(|| format!("{} runs {command:?} on {node}: {reply:?}", name(at)));
         }
         self.invocations.insert((at, id), number);
         self.then(takes.as_nanos() as u64, move |world| world.end_invocation(at, life, id));

@@ -19,6 +19,7 @@ use crate::client_request::ClientRequest;
 use crate::clock::Clock;
 use crate::fault::SECOND;
 use crate::host::Death;
+use crate::member::name;
 use crate::mix::Purpose;
 use crate::runner::{JOIN_WITHIN, Options, Platform, Runner, View};
 use crate::scenario::Scenario;
@@ -112,7 +113,7 @@ impl Platform for Cores {
             None => Err(anyhow::anyhow!("nobody copied it")),
         };
         if let Err(error) = put_back {
-            world.violate(Rule::NothingLost, format!("the disk of m{at} cannot be restored: {error:#}"));
+            world.violate(Rule::NothingLost, format!("the disk of {} cannot be restored: {error:#}", name(at)));
         }
         world.write_off(at, &before);
     }
@@ -122,7 +123,7 @@ impl Platform for Cores {
         world.die(at, Death::Stopped);
         let key = world.new_key();
         world.hosts[at].forget_everything(key);
-        world.tell(|| format!("m{at} lost its disk"));
+        world.tell(|| format!("{} lost its disk", name(at)));
     }
 
     fn copy_disk(&self, at: usize, on: usize, _: usize) {
@@ -130,7 +131,7 @@ impl Platform for Cores {
         world.has_clones = true;
         let (disk, key) = (world.hosts[at].disk.copied(), world.hosts[at].fingerprint);
         if let Err(error) = world.hosts[on].put_back(disk, key) {
-            world.violate(Rule::NothingLost, format!("the disk of m{at} cannot be copied: {error:#}"));
+            world.violate(Rule::NothingLost, format!("the disk of {} cannot be copied: {error:#}", name(at)));
         }
         world.checker.enrolled(on);
     }
@@ -179,7 +180,7 @@ impl Platform for Cores {
         let mut world = self.lock();
         let (before, time) = (world.copies_at(at), world.time);
         let recovered = world.hosts[at].recover(keep, time).unwrap_or_else(|error| {
-            world.violate(Rule::NothingLost, format!("m{at} cannot be recovered: {error:#}"));
+            world.violate(Rule::NothingLost, format!("{} cannot be recovered: {error:#}", name(at)));
             Err(ErrorCode::Failure)
         });
         world.boot(at);

@@ -18,6 +18,7 @@ use crate::allocations::measure;
 use crate::check::{Rule, token_of};
 use crate::fault::{Kind, MS};
 use crate::host::Death;
+use crate::member::name;
 use crate::mix::Purpose;
 use crate::release::Release;
 use crate::runner::View as _;
@@ -59,8 +60,10 @@ impl World {
                 self.check(at);
                 self.say_name(at);
             }
-            Ok(Err(error)) => self.violate(Rule::NothingLost, format!("m{at} cannot start: {error:#}")),
-            Err(panic) => self.violate(Rule::NoPanic, format!("m{at} panicked at its start: {}", words(&*panic))),
+            Ok(Err(error)) => self.violate(Rule::NothingLost, format!("{} cannot start: {error:#}", name(at))),
+            Err(panic) => {
+                self.violate(Rule::NoPanic, format!("{} panicked at its start: {}", name(at), words(&*panic)))
+            }
         }
     }
 
@@ -90,7 +93,7 @@ impl World {
         self.orphan(at);
         self.break_joins(at, death);
         if let Err(error) = self.hosts[at].die(survive) {
-            self.violate(Rule::NothingLost, format!("the store of m{at} cannot be read: {error:#}"));
+            self.violate(Rule::NothingLost, format!("the store of {} cannot be read: {error:#}", name(at)));
         }
         self.run.forget(at);
         self.note(Some(at), || Seen::End { how: death.word().to_owned() });
@@ -167,7 +170,7 @@ impl World {
         let kind = budget::kind_of(&event);
         let work = match catch_unwind(AssertUnwindSafe(|| budget::take_in(core, event, now))) {
             Ok(work) => work,
-            Err(panic) => return self.violate(Rule::NoPanic, format!("m{at} panicked: {}", words(&*panic))),
+            Err(panic) => return self.violate(Rule::NoPanic, format!("{} panicked: {}", name(at), words(&*panic))),
         };
         let (was_open, life) = (std::mem::replace(&mut host.is_batch_open, true), host.life);
         if was_open {
@@ -205,7 +208,7 @@ impl World {
                 self.perform(at, effects);
                 self.check(at);
             }
-            Err(panic) => self.violate(Rule::NoPanic, format!("m{at} panicked: {}", words(&*panic))),
+            Err(panic) => self.violate(Rule::NoPanic, format!("{} panicked: {}", name(at), words(&*panic))),
         }
     }
 

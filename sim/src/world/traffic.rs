@@ -10,6 +10,7 @@ use collective_types::planted::PlantedBug;
 use super::{Due, World};
 use crate::check::Rule;
 use crate::fault::{Kind, MS};
+use crate::member::name;
 use crate::mix::Purpose;
 use crate::network::{Frame, HEADER_BYTES, PACKET_BYTES_MAX, SEAL_BYTES};
 use crate::runner::View as _;
@@ -167,7 +168,9 @@ impl World {
                 let peer = self.hosts[from].fingerprint;
                 self.handle(to, Event::Received { peer, message });
             }
-            Err(error) => self.violate(Rule::NoPanic, format!("m{to} cannot read a frame of m{from}: {error}")),
+            Err(error) => {
+                self.violate(Rule::NoPanic, format!("{} cannot read a frame of {}: {error}", name(to), name(from)))
+            }
         }
     }
 
