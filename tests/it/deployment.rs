@@ -9,6 +9,7 @@ mod interfaces;
 mod overlays;
 mod pool;
 mod readiness;
+mod routes;
 mod states;
 mod tickets;
 
@@ -310,7 +311,8 @@ fn deploy_reboots_the_nodes_unless_they_are_locked_or_reserved() {
         assert!(refuses(&member, "deploy n1,n4 tiny", 107).contains("n4 is reserved by anna"));
     }
     assert!(refuses(&member, "deploy n1 tinny", 105).contains("did you mean tiny?"));
-    refuses(&member, "deploy n[1-2] tiny -m 1", 107);
+    let limited = member.run(&["deploy", "n[1-2]", "tiny", "-m", "1"]);
+    assert!(limited.code == 107 && limited.stderr.contains("exceeds the limit of 1"), "{limited:?}");
     nodedeploy("n1 tiny").refused(64);
     ok(&member, "deploy n[1-2] tiny --dry-run");
     assert_eq!(ok(&member, "deploy"), "");

@@ -1,6 +1,7 @@
 //! The context passed to every command: the connection to the daemon, the standard streams and the output format.
 
 pub(super) mod clock;
+mod provision;
 
 use std::io::{self, Read, Write};
 use std::path::Path;

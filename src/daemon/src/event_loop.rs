@@ -5,13 +5,16 @@
 mod address_check;
 mod addresses;
 mod batching;
+mod delegate;
 mod discovery;
 mod history;
 mod hooks;
 mod joining;
 mod network;
+pub(crate) mod preflight;
 mod requests;
 mod rights;
+mod run_as_job;
 mod saves;
 mod setup;
 mod timing;
@@ -100,6 +103,10 @@ pub(super) enum LoopEvent {
     Denied(PendingRequest),
     /// A request is allowed. If it reads secrets, these are its nodes.
     Authorized(PendingRequest, Vec<NodeName>),
+    /// A task sends a request on behalf of a client. Its rights are still to be checked.
+    Received(PendingRequest),
+    /// A request is allowed, and needs no further preflight checks.
+    Checked(PendingRequest),
     /// A task of discovery has ended.
     Discovery(DiscoveryEvent),
 }
@@ -513,6 +520,8 @@ impl EventLoop {
                 self.handle(Event::JobDone { id, result });
             }
             LoopEvent::Asked(asked) => self.on_request(asked),
+            LoopEvent::Received(asked) => self.on_asked(asked),
+            LoopEvent::Checked(asked) => self.on_checked(asked),
             LoopEvent::CaughtUp(asked) => self.check_rights(asked),
             LoopEvent::Denied(asked) => self.catch_up_first(asked),
             LoopEvent::Authorized(asked, nodes) => self.on_authorized(asked, nodes),

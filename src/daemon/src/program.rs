@@ -43,6 +43,9 @@ struct Arguments {
 /// Runs the daemon with the arguments and the environment of this process. Returns its exit code: 64 for wrong arguments, 78 for a
 /// wrong configuration, 1 if it cannot run.
 pub fn main() -> ExitCode {
+    if let Some(code) = crate::event_loop::preflight::process::main_if_child() {
+        return code;
+    }
     if let Some(daemon) = argument_after(actions::GUARD_FLAG).and_then(|daemon| daemon.parse().ok()) {
         actions::keep_watch(daemon);
         return ExitCode::SUCCESS;

@@ -195,7 +195,7 @@ fn render(
     ticket: Option<&str>,
     name: &str,
 ) -> Result<String, NoScript> {
-    // `collective deploy` checks both, but other clients do not, and attributes change.
+    // The preflight of the deployment has checked both, but attributes may have changed since.
     let obstacle = encryption_obstacle(profile, &settings.attributes);
     if let Some(why) = obstacle.or_else(|| architecture_obstacle(request.service, node, profile)) {
         request.abort(node, ticket, &why);

@@ -1,31 +1,33 @@
 //! `collective deploy`: arms the deployment of an OS profile and reboots the nodes, cancels it, or shows its progress.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use collective_api::operation::{Artifact, DeployMode, INSTALL_TIMEOUT_MS, PREFLIGHT_CAPABILITY};
 use collective_api::{
-    DISK_SUFFIX, DeploymentState, Deployments, ErrorCode, JobDeployment, JobSpec, NODES_UNASKED_MAX, Phase,
-    ProfileKind, Profiles, Ran, Request, Response, Target, WIPE_SUFFIX, call,
+    DeploymentState, Deployments, Done, ErrorCode, JobDeployment, JobSpec, NODES_UNASKED_MAX, OsProfile, Phase, Ran,
+    Request, Response, Target, call,
 };
 use collective_nodes::addresses::Address;
 use collective_nodes::noderange;
+use collective_provision::availability::require_server;
+use collective_provision::preflight::{BootMethod, Preflight};
+use collective_provision::preview::stored_profile;
+use collective_provision::readiness::STORAGE;
 use collective_types::count::count;
 use collective_types::name::NodeName;
 use collective_types::time::millis;
 use serde_json::json;
 
-use super::os::availability::{Availability, poll_servers};
-use super::os::preview::check_nodes;
 use super::os::progress::ProgressLine;
-use super::os::readiness::STORAGE;
 use super::run::{ActionCall, RolloutOptions, Run, RunOptions, trouble};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, refuse};
 use crate::format::fold_for_people;
 use crate::hints::shell_word;
 use crate::noderanges::{machine_range, nodes_of};
 use crate::options::{Format, duration};
+use crate::permissions::check_permission;
 use crate::polling::{is_transient, pause};
 use crate::prompts::{confirm_node_limit, is_interactive};
 use crate::render::{Form, shortened};
@@ -33,7 +35,6 @@ use crate::text::{Text, shown};
 use crate::timeouts::MANY_TIMEOUT;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
-const INSTALL_TIMEOUT: Duration = Duration::from_secs(2 * 3_600);
 const DISKS_NAMED_MAX: usize = 8;
 
 /// The arguments of `collective deploy`.
@@ -116,8 +117,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     let (noderange, profile) = match (noderange, profile) {
         (Some(nodes), _) if cancel => return cx.change(&Request::CancelDeployment { nodes }, MANY_TIMEOUT),
         (Some(nodes), _) if log => return print_logs(cx, nodes),
-        (Some(noderange), Some(profile)) if disk => (noderange, profile + DISK_SUFFIX),
-        (Some(noderange), Some(profile)) if wipe => (noderange, profile + WIPE_SUFFIX),
+        (Some(noderange), Some(profile)) if disk => (noderange, DeployMode::Disk.name_for(&profile)),
+        (Some(noderange), Some(profile)) if wipe => (noderange, DeployMode::Wipe.name_for(&profile)),
         (Some(noderange), Some(profile)) => (noderange, profile),
         _ if network => {
             return Err(refuse(
@@ -133,43 +134,52 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     if cx.is_confluent && !network && !prepare && media.is_none() {
         return Err(refuse(ErrorCode::Usage, "-n or -p is required", "nodedeploy NODES -n PROFILE"));
     }
-    let anyway = run_options.anyway;
-    let request =
-        |nodes: &str, dry_run| Request::Deploy { nodes: nodes.to_owned(), profile: profile.clone(), anyway, dry_run };
-    let checked = cx.request(&request(&noderange, true), MANY_TIMEOUT)?;
-    let profiles = cx.call(call::Profiles, ANSWER_TIMEOUT)?;
-    let stored_name = collective_api::stored_name(&profile);
-    let is_wipe = profile.ends_with(WIPE_SUFFIX);
-    let is_image_to_disk = stored_name != profile;
-    let is_installer =
-        is_image_to_disk || profiles.profiles.iter().any(|it| it.name == profile && it.kind == ProfileKind::Install);
+    let boot = match media {
+        _ if prepare => BootMethod::Later,
+        Some(_) => BootMethod::VirtualMedia,
+        None => BootMethod::Pxe,
+    };
+    let dry_run = arming(&noderange, &profile, &run_options, true);
+    check_permission(cx, dry_run.clone())?;
+    if !has_preflight(cx)? {
+        cx.request(&dry_run, MANY_TIMEOUT)?;
+        Preflight::Deployment { nodes: noderange.clone(), profile: profile.clone(), boot }.run(cx)?;
+    }
+    // Whoever may deploy may read the profile, but only the dry run waits for one that was just added.
+    let stored = match stored_profile(cx, &profile, None) {
+        Ok(stored) => stored,
+        Err(_) => {
+            cx.request(&dry_run, MANY_TIMEOUT)?;
+            stored_profile(cx, &profile, None)?
+        }
+    };
+    let mode = stored.mode();
+    let is_installer = stored.artifact() == Artifact::Installer;
     let machines = machine_range(cx, &noderange)?;
-    check_nodes(cx, &profile, &machines, media.is_none())?;
+    // Without a question, the disks are named once the member has accepted the deployment.
+    let mut erases = None;
     if is_installer && (run_options.dry_run || (is_interactive(cx) && !run_options.yes)) {
-        run_options.warning = Some(erased_disks(cx, &machines, &profile)?);
-    } else if is_image_to_disk {
-        let erases = erased_disks(cx, &machines, &profile)?;
-        cx.note(&erases)?;
+        run_options.warning = Some(erased_disks(cx, &machines, mode)?);
+    } else if mode != DeployMode::Boot {
+        erases = Some(erased_disks(cx, &machines, mode)?);
     }
     if prepare {
+        let checked = cx.request(&dry_run, MANY_TIMEOUT)?;
         if run_options.dry_run {
             return cx.print_change(&checked);
         }
-        let agreed = confirm_arming(cx, &run_options, &machines, &profile)?;
-        let nodes = fold(&agreed);
-        cx.change(&request(&nodes, false), MANY_TIMEOUT)?;
-        return if wait { follow(cx, Some(&nodes), agreed.len()) } else { Ok(0) };
+        let mut notes = Done::try_from(checked)?.notes;
+        notes.extend(erases);
+        let armed = arm(cx, &run_options, &machines, &profile, &notes)?;
+        return if wait { follow(cx, Some(&fold(&armed)), armed.len()) } else { Ok(0) };
     }
-    let server = require_server(cx, &profiles, stored_name)?;
     let first =
         ActionCall::new(&noderange, "deploy", [profile.as_str()].into_iter().chain(media.as_ref().map(|_| "--media")));
-    let scheme = if https { "https" } else { "http" };
-    let media_url = media
-        .map(|host| format!("{scheme}://{}:{}/media", host.unwrap_or_else(|| server.ip().to_string()), server.port()));
+    let media_url = media.map(|host| media_url(cx, &stored, host, https)).transpose()?;
     // Plain batches pace the reboots. Whoever wants more than that needs the results of the installers.
     let is_paced = run_options.is_paced() || rollout.is_set();
     let awaits_installers = rollout.is_set() || install_timeout.is_some() || (wait && is_paced);
-    let install_timeout_ms = awaits_installers.then(|| millis(install_timeout.unwrap_or(INSTALL_TIMEOUT)));
+    let install_timeout_ms = awaits_installers.then(|| install_timeout.map_or(INSTALL_TIMEOUT_MS, millis));
     let deploy =
         Some(JobDeployment { profile: profile.clone(), media_url, install_timeout_ms, ..JobDeployment::default() });
     let operation = JobSpec { nodes: noderange.clone(), deploy, ..JobSpec::default() };
@@ -180,8 +190,9 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     };
     let agreed = run.nodes(cx, &noderange)?;
     run.hold_back();
+    erases.iter().try_for_each(|line| cx.note(line))?;
     let verb = if is_installer { "install" } else { "run" };
-    let what = if is_wipe { "erase all local disks".to_owned() } else { format!("{verb} {profile}") };
+    let what = if mode == DeployMode::Wipe { "erase all local disks".to_owned() } else { format!("{verb} {profile}") };
     let started = Response::done(format!("{} will {what} at the next network boot", count(agreed.len(), "node")));
     let prints_start = matches!(cx.format, Format::Table | Format::Wide) && !cx.is_confluent;
     let job = run.submit(cx, operation)?;
@@ -200,12 +211,44 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     if wait { follow(cx, Some(&fold(&agreed)), agreed.len()) } else { Ok(0) }
 }
 
+/// Returns whether the member runs the preflight checks. One of release 0.6 or earlier leaves them to its clients.
+fn has_preflight(cx: &mut Context<'_, '_>) -> Result<bool, Failure> {
+    match cx.call(call::Capabilities, ANSWER_TIMEOUT) {
+        Ok(found) => Ok(found.changes.iter().any(|capability| capability == PREFLIGHT_CAPABILITY)),
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::VersionMismatch => Ok(false),
+        Err(failure) => Err(failure),
+    }
+}
+
+fn arming(nodes: &str, profile: &str, options: &RunOptions, dry_run: bool) -> Request {
+    Request::Deploy { nodes: nodes.to_owned(), profile: profile.to_owned(), anyway: options.anyway, dry_run }
+}
+
+/// Prints the notes of the dry run, asks, and arms the nodes without rebooting them. Returns these nodes.
+fn arm(
+    cx: &mut Context<'_, '_>,
+    options: &RunOptions,
+    noderange: &str,
+    profile: &str,
+    notes: &[String],
+) -> Result<Vec<NodeName>, Failure> {
+    notes.iter().try_for_each(|note| cx.note(note))?;
+    let agreed = confirm_arming(cx, options, noderange, profile)?;
+    let mut done = Done::try_from(cx.request(&arming(&fold(&agreed), profile, options, false), MANY_TIMEOUT)?)?;
+    // A JSON document keeps all of its notes.
+    if matches!(cx.format, Format::Table | Format::Wide) {
+        done.notes.retain(|note| !notes.contains(note));
+    }
+    cx.print_change(&Response::Done(done))?;
+    Ok(agreed)
+}
+
 /// Returns the line that names the disks which an installer erases on these nodes.
-fn erased_disks(cx: &mut Context<'_, '_>, noderange: &str, profile: &str) -> Result<String, Failure> {
-    if profile.ends_with(WIPE_SUFFIX) {
+fn erased_disks(cx: &mut Context<'_, '_>, noderange: &str, mode: DeployMode) -> Result<String, Failure> {
+    if mode == DeployMode::Wipe {
         return Ok(format!("! this erases all local disks of {}", shortened(&fold(&nodes_of(cx, noderange)?))));
     }
-    let is_image = profile.ends_with(DISK_SUFFIX);
+    let is_image = mode == DeployMode::Disk;
     let (target, names) = (Target::Nodes(noderange.to_owned()), vec![STORAGE.to_owned()]);
     let found = cx.call(call::Attributes { target, names, blame: false, stale: false }, MANY_TIMEOUT)?;
     let mut disks: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -274,15 +317,16 @@ fn confirm_arming(
     Err(refuse(ErrorCode::NeedsForce, message, "nothing was done; confirm with --yes"))
 }
 
-/// Returns the address of a boot service that has a profile. Nodes must not be rebooted while there is none.
-fn require_server(cx: &mut Context<'_, '_>, found: &Profiles, name: &str) -> Result<SocketAddr, Failure> {
-    let servers = poll_servers(cx, found);
-    let profiles = found.profiles.iter().filter(|profile| profile.name == name);
-    let mut ready = profiles.flat_map(|profile| Availability::of(profile, &servers).ready);
-    ready.find_map(|member| Some(servers.get(&member)?.as_ref()?.0)).ok_or_else(|| {
-        let message = format!("nothing was deployed: no reachable boot service has all files of profile {name}");
-        refuse(ErrorCode::TryAgain, message, "collective os list; systemctl status collective-boot")
-    })
+/// Returns the URL below which a boot service with a profile has the images for virtual media.
+fn media_url(
+    cx: &mut Context<'_, '_>,
+    profile: &OsProfile,
+    host: Option<String>,
+    https: bool,
+) -> Result<String, Failure> {
+    let server = require_server(cx, profile, "nothing was deployed")?;
+    let scheme = if https { "https" } else { "http" };
+    Ok(format!("{scheme}://{}:{}/media", host.unwrap_or_else(|| server.ip().to_string()), server.port()))
 }
 
 fn host(text: &str) -> Result<String, &'static str> {

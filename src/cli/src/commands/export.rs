@@ -4,7 +4,6 @@ mod ansible;
 pub(crate) mod confluent;
 mod fleet;
 pub(crate) mod formats;
-mod render;
 mod template;
 
 use std::collections::BTreeMap;
@@ -16,13 +15,13 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use collective_api::{ErrorCode, call};
 use collective_inventory::DumpKey;
+pub(crate) use collective_provision::templates::node as node_template;
 use collective_types::count::count;
 use ring::rand::{self, SystemRandom};
 use zeroize::Zeroizing;
 
 use self::fleet::read_fleet;
 use self::formats::Fleet;
-pub(crate) use self::template::node as node_template;
 use crate::context::{Context, Failure, refuse, refuse_unused};
 use crate::output_file::{PRIVATE, PUBLIC, confirm_replacement, write_file};
 

@@ -2,27 +2,22 @@
 
 mod add;
 mod authority;
-pub(crate) mod availability;
-pub(crate) mod bootable;
 mod firmware;
-mod fit;
 mod import;
 mod login;
 mod overlay;
-pub(crate) mod preview;
 pub(crate) mod progress;
 mod publish;
 mod push;
-pub(crate) mod readiness;
 mod rehearse;
 mod rollback;
 mod serve;
-mod services;
 mod show;
 mod sync;
 
 use clap::Subcommand;
 use collective_api::{OsProfile, Request, Response, VersionRole, call};
+pub(crate) use collective_provision::{availability, bootable, fit, preview, readiness, services};
 use serde_json::json;
 
 use self::availability::{Availability, poll_servers};

@@ -4,7 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use collective_api::{ActionResult, Done, ErrorCode, JobAction, LIST_ACTIONS, Ran, Refusal, Request, Response, Target};
+use collective_api::operation::{Operation, POWER_ACTION, PREFLIGHT_CAPABILITY};
+use collective_api::{
+    ActionResult, Done, ErrorCode, JobAction, JobSpec, LIST_ACTIONS, Ran, Refusal, Request, Response, Target,
+};
 use collective_core::core::Answer;
 use collective_core::event::{Event, Invocation, InvocationId, MachineTrouble, RequestId, Work};
 use collective_core::planning::PlanTask;
@@ -24,7 +27,7 @@ use crate::passwords;
 use crate::state::PendingJoin;
 
 /// The response to [`Request::Capabilities`].
-const CAPABILITIES: &[&str] = &[];
+const CAPABILITIES: &[&str] = &[PREFLIGHT_CAPABILITY];
 /// The length of the pieces in which an answer goes to another member.
 const PIECE_CHARS: usize = 16 << 10;
 /// How long to wait before retrying a query that arrived during a roster change.
@@ -114,9 +117,11 @@ impl EventLoop {
                     None => self.pass_on(PendingRequest { request, by, within, answer }),
                 }
             }
+            request if self.needs_preflight(&request) => {
+                self.begin_preflight(PendingRequest { request, by, within, answer });
+            }
             request if matches!(request.previewed(), Request::SubmitJob { .. }) => {
-                let request = self.describe_job(request);
-                self.pass_on(PendingRequest { request, by, within, answer });
+                self.on_checked(PendingRequest { request, by, within, answer });
             }
             Request::Actions => drop(answer.send(Response::Actions(self.invoker.actions()).into())),
             Request::Configuration => {
@@ -142,6 +147,13 @@ impl EventLoop {
             Request::Run { nodes, action, .. } if nodes.is_empty() && action == LIST_ACTIONS => {
                 self.list_actions(answer);
             }
+            Request::Run { ref nodes, ref action, ref arguments, anyway, .. }
+                if Operation::from_call(action, arguments).requires_job() =>
+            {
+                let run = Some(JobAction { action: action.clone(), arguments: arguments.clone() });
+                let spec = JobSpec { nodes: nodes.clone(), run, anyway, ..JobSpec::default() };
+                self.run_as_job(spec, PendingRequest { request, by, within, answer });
+            }
             Request::Run { ref nodes, ref action, ref arguments, .. } => {
                 let copy = self.core.view().own_copy_without_quorum();
                 match copy.and_then(|copy| Some((self.invoker.look(action, arguments)?, copy))) {
@@ -153,6 +165,12 @@ impl EventLoop {
         }
     }
 
+    /// Passes a request to the core that needs no further preflight checks.
+    pub(super) fn on_checked(&mut self, asked: PendingRequest) {
+        let request = self.describe_job(asked.request);
+        self.pass_on(PendingRequest { request, ..asked });
+    }
+
     /// Adds what this member knows about the actions of a job to its submission, or to the preview of that.
     fn describe_job(&mut self, request: Request) -> Request {
         match (request, self.core.view().name()) {
@@ -160,7 +178,7 @@ impl EventLoop {
             (Request::SubmitJob { job, idempotency_key }, Some(me)) => {
                 // The core compares this member's files with those of the others.
                 self.note_machine_trouble();
-                let power = Some(JobAction::new("power", &[]));
+                let power = Some(JobAction::new(POWER_ACTION, &[]));
                 let calls = [&job.before, &job.run, &job.check, &job.after, &power].into_iter().flatten();
                 let actions = calls.filter_map(|call| self.invoker.describe(&me, call)).collect();
                 Request::SubmitDescribedJob { job, idempotency_key, actions }

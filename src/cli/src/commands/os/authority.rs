@@ -10,6 +10,7 @@ use collective_api::{
 };
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::noderange::fold;
+use collective_provision::layers::read_common_secret;
 use collective_types::name::{GroupName, NodeName};
 use serde_json::json;
 
@@ -154,14 +155,6 @@ fn set_unless_present(cx: &mut Context<'_, '_>, name: &str, assignments: &[Strin
         Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::ConditionFailed => Ok(false),
         done => done.map(|_| true),
     }
-}
-
-/// Returns a secret of the group `everything` in clear text; none if it is missing or blank.
-pub(super) fn read_common_secret(cx: &mut Context<'_, '_>, name: &str) -> Result<Option<String>, Failure> {
-    let request = call::Reveal { target: everything(), names: vec![name.to_owned()], blame: false, stale: false };
-    let mut values =
-        cx.call(request, ANSWER_TIMEOUT)?.nodes.into_iter().flat_map(|group| group.attributes.into_values());
-    Ok(values.find_map(|found| found.value).filter(|value| !value.is_empty()))
 }
 
 fn everything() -> Target {

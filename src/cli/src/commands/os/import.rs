@@ -9,16 +9,13 @@ use collective_api::{BOOT_SCRIPT, ErrorCode, GRUB_SCRIPT, IMAGE_FILE, OVERLAY_FI
 use collective_boot::RECORD_FILE;
 use collective_boot::overlay::Overlay;
 use collective_boot::profile::Source;
-use collective_image::{Architecture, Error, Options, Record};
+use collective_image::{Architecture, Error, Options};
+use collective_provision::preflight::check_image;
 
-use super::fit::{Findings, image_obstacles, print_warnings};
 use super::overlay;
-use super::preview::nodes_of_image;
 use super::progress::ProgressLine;
 use super::publish::{Publisher, temporary_dir};
-use super::readiness::require_architecture;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
-use crate::render::shortened;
 use crate::timeouts::MANY_TIMEOUT;
 
 #[derive(Debug, Args)]
@@ -154,22 +151,4 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     cx.note(&format!("version {}: kernel {}{architecture}, {mib} MiB", profile.version(), image.record.kernel))?;
     image.notes.iter().try_for_each(|note| cx.note(note))?;
     publisher.publish(cx, &profile, &paths, !args.no_wait)
-}
-
-/// Refuses an image that its overlay does not fit, or that the nodes which would get it at their next boot cannot run.
-fn check_image(cx: &mut Context<'_, '_>, name: &str, record: &Record, overlay: &Overlay) -> Result<(), Failure> {
-    Findings::of(overlay, Some(record)).report(cx, "nothing was changed")?;
-    let obstacles = image_obstacles(record, overlay);
-    let nodes = nodes_of_image(cx, name)?;
-    // An overlay may still repair an image that no node has, and `deploy` checks again.
-    if nodes.is_empty() {
-        return print_warnings(cx, &obstacles);
-    }
-    if let Some(first) = obstacles.first() {
-        let message = format!("nothing was changed, because {} could not boot it: {first}", shortened(&nodes));
-        return Err(refuse(ErrorCode::BadData, message, "correct the image, or import it under another name"));
-    }
-    let nodes =
-        cx.call(call::ProfileSettings { profile: None, version: None, nodes: Some(nodes) }, MANY_TIMEOUT)?.nodes;
-    require_architecture(cx, &nodes, record, "nothing was changed")
 }

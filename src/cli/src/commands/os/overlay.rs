@@ -6,20 +6,20 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use collective_api::{
-    BOOT_SCRIPT, ErrorCode, OVERLAY_FILE, OVERLAY_KEY, OVERLAYS, OsProfile, PRIVATE_MARK, ProfileKind, Refusal,
-    overlay_names, stored_name,
+    BOOT_SCRIPT, ErrorCode, OVERLAY_FILE, OVERLAY_KEY, OsProfile, PRIVATE_MARK, ProfileKind, Refusal,
 };
-use collective_boot::overlay::{NAMED_MAX, Overlay, is_reserved, is_warewulf_template};
+use collective_boot::overlay::{Overlay, is_reserved, is_warewulf_template};
 use collective_boot::profile::Source;
+pub(super) use collective_provision::layers::{Layers, load, unseal};
+use collective_provision::layers::{no_key, read_common_secret};
 use data_encoding::HEXLOWER;
 use ring::rand::{SystemRandom, generate};
 use tempfile::{NamedTempFile, TempPath};
 
-use super::authority::{create_common_secret, read_common_secret};
+use super::authority::create_common_secret;
 use super::fit::{Findings, load_record};
 use super::preview::{check_overlay, nodes_of_image, nodes_of_overlay, stored_profile};
 use super::publish::Publisher;
-use super::services::fetch_small;
 use crate::commands::export::node_template::check_syntax;
 use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
@@ -53,8 +53,8 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &OverlayArgs) -> Result<u8, Fa
     let name = &args.profile;
     let publisher = Publisher::prepare(cx, name, true)?;
     let image = match stored_profile(cx, name, None) {
-        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound && args.create => None,
-        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound => {
+        Err(refusal) if refusal.code == ErrorCode::NotFound && args.create => None,
+        Err(refusal) if refusal.code == ErrorCode::NotFound => {
             let hint = format!("{}; to create a named overlay, add --create", refusal.hint);
             return Err(Refusal { hint, ..refusal }.into());
         }
@@ -107,65 +107,6 @@ fn named_overlay(name: &str, overlay: &Overlay) -> OsProfile {
     OsProfile { name: name.to_owned(), kind: ProfileKind::Diskless, files: BTreeMap::new(), templates }
 }
 
-/// The overlays that a command has loaded, by their names or those of their images.
-#[derive(Default)]
-pub(super) struct Layers {
-    loaded: BTreeMap<String, Overlay>,
-    /// Whether one of them is not stored yet. Its private files are not encrypted, so the others must be decrypted.
-    has_replacement: bool,
-}
-
-impl Layers {
-    /// Returns layers in which an overlay takes the place of the stored one with this name.
-    pub(super) fn with_replacement(name: &str, overlay: Overlay) -> Self {
-        Self { has_replacement: overlay.has_private_files(), loaded: [(name.to_owned(), overlay)].into() }
-    }
-
-    /// Returns the overlay of an image, combined with the named ones in a value of [`OVERLAYS`].
-    pub(super) fn combine(
-        &mut self,
-        cx: &mut Context<'_, '_>,
-        image: &OsProfile,
-        list: &str,
-    ) -> Result<Overlay, Failure> {
-        let names = if image.is_image() { overlay_names(list) } else { Vec::new() };
-        if names.len() > NAMED_MAX {
-            return Err(refuse(ErrorCode::BadData, format!("{OVERLAYS} has more than {NAMED_MAX} names"), ""));
-        }
-        let own = stored_name(&image.name);
-        if !self.loaded.contains_key(own) {
-            self.load(cx, own, image)?;
-        }
-        for name in &names {
-            if self.loaded.contains_key(*name) && *name != own {
-                continue;
-            }
-            match stored_profile(cx, name, None) {
-                Ok(named) if named.is_overlay() => self.load(cx, name, &named)?,
-                Err(Failure::Refused(refusal)) if refusal.code != ErrorCode::NotFound => return Err(refusal.into()),
-                _ => {
-                    let hint = format!("to create it: collective os overlay {name} DIR --create");
-                    return Err(refuse(
-                        ErrorCode::BadData,
-                        format!("{OVERLAYS} names {name}, which is no overlay"),
-                        hint,
-                    ));
-                }
-            }
-        }
-        Ok(Overlay::combine([own].into_iter().chain(names).map(|name| self.loaded[name].clone())))
-    }
-
-    fn load(&mut self, cx: &mut Context<'_, '_>, name: &str, profile: &OsProfile) -> Result<(), Failure> {
-        let mut overlay = load(cx, profile)?;
-        if self.has_replacement {
-            unseal(cx, &mut overlay)?;
-        }
-        self.loaded.insert(name.to_owned(), overlay);
-        Ok(())
-    }
-}
-
 /// Reads an overlay from a directory, and checks what does not depend on its image.
 pub(super) fn read(dir: &Path) -> Result<Overlay, Failure> {
     let invalid =
@@ -204,34 +145,4 @@ pub(super) fn pack(cx: &mut Context<'_, '_>, name: &str, overlay: Overlay) -> Re
     let mut file = NamedTempFile::new()?;
     file.write_all(&overlay.into_stored(&key))?;
     Ok(Some(file.into_temp_path()))
-}
-
-/// Fetches the overlay of a profile from any boot service. Its private files stay encrypted.
-pub(super) fn load(cx: &mut Context<'_, '_>, profile: &OsProfile) -> Result<Overlay, Failure> {
-    let Some(file) = profile.files.get(OVERLAY_FILE) else { return Ok(Overlay::default()) };
-    let Some(stored) = fetch_small(cx, file)? else {
-        let message = format!("no reachable boot service has the overlay of {}", profile.name);
-        return Err(refuse(
-            ErrorCode::TryAgain,
-            message,
-            "collective os list; if it is lost, store it again with `os overlay` or --overlay",
-        ));
-    };
-    Overlay::from_reader(&stored[..]).map_err(|why| refuse(ErrorCode::BadData, why, ""))
-}
-
-/// Decrypts the private files of an overlay, which needs the right `secrets`.
-pub(super) fn unseal(cx: &mut Context<'_, '_>, overlay: &mut Overlay) -> Result<(), Failure> {
-    if !overlay.has_private_files() || !overlay.is_sealed() {
-        return Ok(());
-    }
-    let key = read_common_secret(cx, OVERLAY_KEY)?.ok_or_else(no_key)?;
-    overlay
-        .unseal(&key)
-        .map_err(|why| refuse(ErrorCode::BadData, why, "store it again: collective os overlay PROFILE DIR"))
-}
-
-fn no_key() -> Refusal {
-    let message = format!("the key of overlays is missing: {OVERLAY_KEY} of the group everything is blank");
-    Refusal::new(ErrorCode::NotFound, message, "clear that attribute, then: collective os overlay PROFILE DIR")
 }

@@ -180,8 +180,8 @@ fn image_of(cx: &mut Context<'_, '_>, node: &str) -> Result<Option<Preview>, Fai
     match Preview::load(cx, &booted.profile, node) {
         Ok(preview) => Ok(preview.profile.is_image().then_some(preview)),
         // The profile of a node that was installed on its disk may have been removed.
-        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound => Ok(None),
-        Err(failure) => Err(failure),
+        Err(refusal) if refusal.code == ErrorCode::NotFound => Ok(None),
+        Err(refusal) => Err(refusal.into()),
     }
 }
 

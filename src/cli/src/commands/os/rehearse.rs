@@ -125,7 +125,7 @@ impl Rehearsal {
     fn check_record(&self, cx: &mut Context<'_, '_>, steps: &mut Steps) -> Result<(), Failure> {
         let overlay = &self.preview.overlay;
         let findings = Findings::of(overlay, self.record.as_ref());
-        print_warnings(cx, &findings.warnings)?;
+        print_warnings(cx, &findings.warnings);
         let Some(record) = &self.record else { return Ok(()) };
         for obstacle in image_obstacles(record, overlay).iter().filter(|why| !findings.obstacles.contains(why)) {
             steps.fail(cx, Step::Image, obstacle)?;

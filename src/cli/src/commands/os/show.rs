@@ -114,7 +114,7 @@ pub(super) fn render(cx: &mut Context<'_, '_>, args: &RenderArgs) -> Result<u8, 
         ));
     };
     let record = load_record(cx, &preview.profile)?;
-    warn_about_settings(cx, &preview, record.as_ref(), &args.node)?;
+    warn_about_settings(cx, &preview, record.as_ref(), &args.node);
     let failed =
         |error| refuse(ErrorCode::BadData, error, "set the attribute, or guard it with {% if ... %} or | default(...)");
     let rendered = render_all(&preview.profile.templates, &preview.input(node), render_here).map_err(failed)?;

@@ -61,7 +61,8 @@ pub(super) fn check(cx: &mut Context<'_, '_>, options: &RunOptions, order: &Acti
     if !(job.is_paced() || Operation::from_job(&job).requires_job() || options.rollout.is_set()) {
         return Ok(());
     }
-    let known = known_actions(cx);
+    let is_deployment = job.deploy.is_some();
+    let known = if is_deployment { cx.call(call::Actions, ANSWER_TIMEOUT)?.actions } else { known_actions(cx) };
     // A query runs without a job.
     if known.is_empty() || (order.changes(&known) == Some(false) && !options.rollout.is_set()) {
         return Ok(());
@@ -80,6 +81,8 @@ pub(super) fn check(cx: &mut Context<'_, '_>, options: &RunOptions, order: &Acti
     let question = Box::new(call::SubmitJob { job: Box::new(job), idempotency_key: None }.into());
     match cx.call(call::Preview { question }, MANY_TIMEOUT) {
         Ok(done) => done.notes.iter().try_for_each(|note| cx.note(note)),
+        // Nobody must agree to a deployment that has not passed its checks.
+        Err(failure) if is_deployment => Err(failure),
         // The submission waits for these to pass, or reports them.
         Err(Failure::Refused(refusal)) if is_transient(&refusal) || refusal.code == ErrorCode::NoQuorum => Ok(()),
         Err(failure) => Err(failure),

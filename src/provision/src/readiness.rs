@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{DISK_SUFFIX, ErrorCode, NodeSettings, Target, WIPE_SUFFIX, call};
+use collective_api::operation::DeployMode;
+use collective_api::text::{fold_for_people, shell_word, shortened};
+use collective_api::{ErrorCode, NodeSettings, Refusal, Target, call};
 use collective_boot::settings::{
     Attributes, ENCRYPTION, encryption_obstacle, needed_modules, needed_programs, unapplied,
 };
@@ -10,37 +12,28 @@ use collective_image::{Architecture, Record};
 use collective_nodes::schema::{self, DEFINITIONS, Effect};
 use collective_nodes::secrets::HIDDEN;
 
-use super::fit::{Findings, image_obstacles, print_warnings};
-use super::preview::Preview;
-use super::services::BootServices;
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
-use crate::format::fold_for_people;
-use crate::hints::shell_word;
-use crate::render::shortened;
-use crate::timeouts::MANY_TIMEOUT;
+use crate::Session;
+use crate::fit::{Findings, image_obstacles, print_warnings};
+use crate::preview::Preview;
+use crate::services::BootServices;
 
 /// The attribute that names the disk to install on, or the two of a mirror.
-pub(crate) const STORAGE: &str = "deployment.storage";
+pub const STORAGE: &str = "deployment.storage";
 const ARCHITECTURE: &str = "id.architecture";
 
 /// The nodes that each problem concerns.
 #[derive(Debug, Default)]
-pub(super) struct Problems<'a>(BTreeMap<String, Vec<&'a str>>);
+pub(crate) struct Problems<'a>(BTreeMap<String, Vec<&'a str>>);
 
 impl<'a> Problems<'a> {
-    pub(super) fn add(&mut self, node: &'a NodeSettings, problems: impl IntoIterator<Item = String>) {
+    pub(crate) fn add(&mut self, node: &'a NodeSettings, problems: impl IntoIterator<Item = String>) {
         for problem in problems {
             self.0.entry(problem).or_default().push(node.node.as_str());
         }
     }
 
-    /// Prints one warning for each problem.
-    pub(super) fn print(self, cx: &mut Context<'_, '_>) -> Result<(), Failure> {
-        print_warnings(cx, &self.into_warnings())
-    }
-
     /// Returns one warning for each problem.
-    pub(super) fn into_warnings(self) -> Vec<String> {
+    pub(crate) fn into_warnings(self) -> Vec<String> {
         let mut warnings = Vec::new();
         for (problem, nodes) in self.0 {
             warnings.push(format!("{}: {problem}", shortened(&fold_for_people(nodes))));
@@ -50,7 +43,7 @@ impl<'a> Problems<'a> {
 }
 
 /// Refuses a deployment that would leave a disk unencrypted against the wish of its node.
-pub(super) fn require_encryption(preview: &Preview) -> Result<(), Failure> {
+pub fn require_encryption(preview: &Preview) -> Result<(), Refusal> {
     let mut problems = Problems::default();
     for node in &preview.nodes {
         problems.add(node, encryption_obstacle(&preview.profile, &node.settings.attributes));
@@ -58,31 +51,27 @@ pub(super) fn require_encryption(preview: &Preview) -> Result<(), Failure> {
     let Some((why, nodes)) = problems.0.pop_first() else { return Ok(()) };
     let nodes = shortened(&fold_for_people(nodes));
     let hint = format!("to install without encryption: collective attrib {} {ENCRYPTION}=none", shell_word(&nodes));
-    Err(refuse(ErrorCode::BadData, format!("nothing was deployed: {nodes}: {why}"), hint))
+    Err(Refusal::new(ErrorCode::BadData, format!("nothing was deployed: {nodes}: {why}"), hint))
 }
 
 /// Refuses a deployment that the image or its overlay cannot carry out.
-pub(super) fn require_image(
-    cx: &mut Context<'_, '_>,
-    preview: &Preview,
-    record: Option<&Record>,
-) -> Result<(), Failure> {
-    if preview.profile.name.ends_with(DISK_SUFFIX) {
+pub fn require_image(session: &mut dyn Session, preview: &Preview, record: Option<&Record>) -> Result<(), Refusal> {
+    if preview.profile.mode() == DeployMode::Disk {
         for node in &preview.nodes {
             let Some(why) = disk_obstacle(&node.settings.attributes) else { continue };
             let hint = format!("collective attrib {} {STORAGE} disk", node.node);
-            return Err(refuse(ErrorCode::BadData, format!("nothing was deployed: {}: {why}", node.node), hint));
+            return Err(Refusal::new(ErrorCode::BadData, format!("nothing was deployed: {}: {why}", node.node), hint));
         }
     }
     if let Some(record) = record {
         let mut obstacles = image_obstacles(record, &preview.overlay);
-        if preview.profile.name.ends_with(DISK_SUFFIX) && !record.missing_for_disk.is_empty() {
+        if preview.profile.mode() == DeployMode::Disk && !record.missing_for_disk.is_empty() {
             obstacles.push(format!("--disk needs these packages in the image: {}", record.missing_for_disk.join(", ")));
         }
         let has_mirror = |node: &NodeSettings| node.settings.attributes.get(STORAGE).is_some_and(|it| it.contains(','));
-        let needed = match &preview.profile.name {
-            name if name.ends_with(WIPE_SUFFIX) => Some(("--wipe", "blkdiscard")),
-            name if name.ends_with(DISK_SUFFIX) && preview.nodes.iter().any(has_mirror) => Some(("a mirror", "mdadm")),
+        let needed = match preview.profile.mode() {
+            DeployMode::Wipe => Some(("--wipe", "blkdiscard")),
+            DeployMode::Disk if preview.nodes.iter().any(has_mirror) => Some(("a mirror", "mdadm")),
             _ => None,
         };
         if let Some((purpose, program)) = needed.filter(|(_, program)| !record.disk_programs.contains(*program)) {
@@ -90,11 +79,11 @@ pub(super) fn require_image(
         }
         if let Some(first) = obstacles.first() {
             let hint = "correct the image, and import it again";
-            return Err(refuse(ErrorCode::BadData, format!("nothing was deployed: {first}"), hint));
+            return Err(Refusal::new(ErrorCode::BadData, format!("nothing was deployed: {first}"), hint));
         }
-        require_architecture(cx, &preview.nodes, record, "nothing was deployed")?;
+        require_architecture(session, &preview.nodes, record, "nothing was deployed")?;
     }
-    Findings::of(&preview.overlay, record).report(cx, "nothing was deployed")
+    Findings::of(&preview.overlay, record).report(session, "nothing was deployed")
 }
 
 /// Returns why an image cannot be written to the disks that a node names.
@@ -110,14 +99,14 @@ fn disk_obstacle(attributes: &BTreeMap<String, String>) -> Option<String> {
 }
 
 /// Fails if a node is known to have another architecture than an image: by its attribute, or by its last network boot.
-pub(super) fn require_architecture(
-    cx: &mut Context<'_, '_>,
+pub fn require_architecture(
+    session: &mut dyn Session,
     nodes: &[NodeSettings],
     record: &Record,
     consequence: &str,
-) -> Result<(), Failure> {
+) -> Result<(), Refusal> {
     let Some(of_image) = record.architecture else { return Ok(()) };
-    let heard = heard_with_another(cx, of_image)?;
+    let heard = heard_with_another(session, of_image)?;
     let mut others = Vec::new();
     for node in nodes {
         let is_other = match architecture_of(&node.settings.attributes) {
@@ -133,7 +122,7 @@ pub(super) fn require_architecture(
     }
     let others = shortened(&fold_for_people(others));
     let message = format!("{consequence}: the image is for {of_image}, which is not the architecture of {others}");
-    Err(refuse(
+    Err(Refusal::new(
         ErrorCode::BadData,
         message,
         "give them an image of their own: collective os import NAME SOURCE --arch ARCH",
@@ -141,14 +130,14 @@ pub(super) fn require_architecture(
 }
 
 /// Returns the architecture that the attributes of a node name.
-pub(super) fn architecture_of(attributes: &Attributes) -> Option<Architecture> {
+pub fn architecture_of(attributes: &Attributes) -> Option<Architecture> {
     attributes.get(ARCHITECTURE)?.parse().ok()
 }
 
 /// Returns the nodes whose firmware has told a boot service another architecture than this one.
-fn heard_with_another(cx: &mut Context<'_, '_>, architecture: Architecture) -> Result<BTreeSet<String>, Failure> {
-    let servers = cx.call(call::Profiles, ANSWER_TIMEOUT)?.servers;
-    let services = &BootServices::of(cx);
+fn heard_with_another(session: &mut dyn Session, architecture: Architecture) -> Result<BTreeSet<String>, Refusal> {
+    let servers = session.call(call::Profiles)?.servers;
+    let services = &BootServices::of(session);
     let statuses: Vec<_> = std::thread::scope(|scope| {
         let ask = |addresses: &Vec<_>| addresses.iter().find_map(|at| services.status_with_architectures(*at).ok());
         let polls: Vec<_> = servers.values().map(|addresses| scope.spawn(move || ask(addresses))).collect();
@@ -159,16 +148,11 @@ fn heard_with_another(cx: &mut Context<'_, '_>, architecture: Architecture) -> R
 }
 
 /// Prints the attributes of these nodes that would not reach them with a profile.
-pub(super) fn warn_about_settings(
-    cx: &mut Context<'_, '_>,
-    preview: &Preview,
-    record: Option<&Record>,
-    noderange: &str,
-) -> Result<(), Failure> {
+pub fn warn_about_settings(session: &mut dyn Session, preview: &Preview, record: Option<&Record>, noderange: &str) {
     let of_overlay = [false, true].map(|are_private| preview.overlay.templates(are_private));
     let texts = preview.profile.templates.values().chain(of_overlay.iter().flat_map(BTreeMap::values));
     let templates: Vec<_> = texts.map(String::as_str).collect();
-    let mut secrets = unused_secrets(cx, noderange);
+    let mut secrets = unused_secrets(session, noderange);
     let mut problems = Problems::default();
     for node in &preview.nodes {
         let attributes = with_secrets(node, secrets.remove(node.node.as_str()).unwrap_or_default());
@@ -177,13 +161,13 @@ pub(super) fn warn_about_settings(
             problems.add(node, missing_in_image(node, record));
         }
     }
-    problems.print(cx)
+    print_warnings(session, &problems.into_warnings());
 }
 
 /// Returns the attributes of a node that the product would not apply to an image, each with the reason.
-pub(crate) fn unapplied_of(cx: &mut Context<'_, '_>, node: &NodeSettings) -> Vec<String> {
+pub fn unapplied_of(session: &mut dyn Session, node: &NodeSettings) -> Vec<String> {
     let name = node.node.as_str();
-    let attributes = with_secrets(node, unused_secrets(cx, name).remove(name).unwrap_or_default());
+    let attributes = with_secrets(node, unused_secrets(session, name).remove(name).unwrap_or_default());
     unapplied(name, &attributes, true, &[])
 }
 
@@ -195,12 +179,12 @@ fn with_secrets(node: &NodeSettings, more: Vec<String>) -> Attributes {
 }
 
 /// Returns the secrets without effect that each node has. The settings of a node name only those that it may receive.
-fn unused_secrets(cx: &mut Context<'_, '_>, noderange: &str) -> BTreeMap<String, Vec<String>> {
+fn unused_secrets(session: &mut dyn Session, noderange: &str) -> BTreeMap<String, Vec<String>> {
     let unused = DEFINITIONS.iter().filter(|it| it.effect() == Effect::None && schema::is_sealed(it.name));
     let names = unused.map(|definition| definition.name.to_owned()).collect();
     let request = call::Attributes { target: Target::Nodes(noderange.to_owned()), names, blame: false, stale: false };
     let mut found = BTreeMap::new();
-    for node in cx.call_optional(request, MANY_TIMEOUT).map(|answer| answer.nodes).unwrap_or_default() {
+    for node in session.call(request).map(|answer| answer.nodes).unwrap_or_default() {
         let set = node.attributes.iter().filter(|(_, it)| it.value.as_ref().is_some_and(|value| !value.is_empty()));
         found.insert(node.node, set.map(|(name, _)| name.to_string()).collect());
     }

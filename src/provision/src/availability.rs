@@ -4,25 +4,25 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 
-use collective_api::{OsProfile, Profiles};
+use collective_api::{ErrorCode, OsProfile, Profiles, Refusal, call};
 use collective_boot::Status;
 use collective_types::name::MemberName;
 use serde::Serialize;
 
-use super::services::BootServices;
-use crate::context::Context;
+use crate::Session;
+use crate::services::BootServices;
 
 /// The status of each member's boot service, with the address that answered; none if none did.
-pub(crate) type Servers = BTreeMap<MemberName, Option<(SocketAddr, Status)>>;
+pub type Servers = BTreeMap<MemberName, Option<(SocketAddr, Status)>>;
 
 /// Asks all boot services at once.
-pub(crate) fn poll_servers(cx: &Context<'_, '_>, profiles: &Profiles) -> Servers {
-    poll_node(cx, profiles, None)
+pub fn poll_servers(session: &dyn Session, profiles: &Profiles) -> Servers {
+    poll_node(session, profiles, None)
 }
 
 /// Asks all boot services at once, also about a node.
-pub(crate) fn poll_node(cx: &Context<'_, '_>, profiles: &Profiles, node: Option<&str>) -> Servers {
-    let services = &BootServices::of(cx);
+pub fn poll_node(session: &dyn Session, profiles: &Profiles, node: Option<&str>) -> Servers {
+    let services = &BootServices::of(session);
     std::thread::scope(|scope| {
         let servers = profiles.servers.iter();
         let polls: Vec<_> =
@@ -32,7 +32,7 @@ pub(crate) fn poll_node(cx: &Context<'_, '_>, profiles: &Profiles, node: Option<
 }
 
 /// Asks the boot service of one member.
-pub(super) fn poll(
+pub fn poll(
     services: &BootServices,
     member: &MemberName,
     addresses: &[SocketAddr],
@@ -44,25 +44,47 @@ pub(super) fn poll(
     answers.find(|(_, status)| status.member == member.as_str())
 }
 
+/// Returns the address of a boot service that has all files of a profile. `consequence` begins the refusal if none has.
+pub fn require_server(
+    session: &mut dyn Session,
+    profile: &OsProfile,
+    consequence: &str,
+) -> Result<SocketAddr, Refusal> {
+    let profiles = session.call(call::Profiles)?;
+    let servers = poll_servers(session, &profiles);
+    let ready = Availability::of(profile, &servers).ready;
+    ready.iter().find_map(|member| Some(servers.get(member)?.as_ref()?.0)).ok_or_else(|| {
+        let name = collective_api::stored_name(&profile.name);
+        let message = format!("{consequence}: no reachable boot service has all files of profile {name}");
+        Refusal::new(ErrorCode::TryAgain, message, "collective os list; systemctl status collective-boot")
+    })
+}
+
 /// Where a profile can be booted from.
-pub(crate) struct Availability {
-    pub(crate) ready: Vec<MemberName>,
-    pub(crate) missing: Vec<Missing>,
+#[derive(Debug)]
+pub struct Availability {
+    /// The members that have all files.
+    pub ready: Vec<MemberName>,
+    /// The other members.
+    pub missing: Vec<Missing>,
 }
 
 /// What a member lacks.
-#[derive(Serialize)]
-pub(crate) struct Missing {
-    pub(super) member: MemberName,
+#[derive(Debug, Serialize)]
+pub struct Missing {
+    /// The member.
+    pub member: MemberName,
     /// The first file that is incomplete; none if the boot service does not answer.
-    pub(super) file: Option<String>,
+    pub file: Option<String>,
     /// How much of all files has arrived.
-    pub(super) percent: u64,
-    pub(super) error: Option<String>,
+    pub percent: u64,
+    /// Why it cannot get that file.
+    pub error: Option<String>,
 }
 
 impl Availability {
-    pub(crate) fn of(profile: &OsProfile, servers: &Servers) -> Self {
+    /// Compares the files of a profile with those that the boot services have.
+    pub fn of(profile: &OsProfile, servers: &Servers) -> Self {
         let mut found = Self { ready: Vec::new(), missing: Vec::new() };
         let total: u64 = profile.files.values().map(|file| file.bytes).sum();
         for (member, answer) in servers {

@@ -16,11 +16,11 @@ use collective_nodes::schema::CUSTOM_SECRET;
 use collective_types::name::NodeName;
 use minijinja::value::Value;
 
-use super::{Attributes, RENDER_TIMEOUT, one_line};
-use crate::commands::export::render::{Engine, within_limits};
+use super::engine::{Engine, RENDER_TIMEOUT, within_limits};
+use super::values::{Attributes, one_line};
 
 /// The flag with which the boot service starts itself to render templates.
-pub(crate) const RENDER_FLAG: &str = "render-template";
+pub const RENDER_FLAG: &str = "render-template";
 /// How many processes may render the same templates. A runaway one then neither fills the machine nor delays other profiles.
 const PROCESSES_MAX: usize = 4;
 /// How much longer a check may take for each node.
@@ -31,7 +31,7 @@ static RUNNING: Mutex<Vec<Texts>> = Mutex::new(Vec::new());
 static PROCESS_ENDED: Condvar = Condvar::new();
 
 /// Renders templates for a node in a child process.
-pub(crate) fn render_in_child(templates: &Texts, input: &TemplateInput) -> Result<Texts, String> {
+pub fn render_in_child(templates: &Texts, input: &TemplateInput) -> Result<Texts, String> {
     let is_busy = |running: &mut Vec<Texts>| running.iter().filter(|it| *it == templates).count() >= PROCESSES_MAX;
     let running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
     let (mut running, wait) =
@@ -69,14 +69,14 @@ fn run_child(templates: &Texts, input: &TemplateInput) -> io::Result<Result<Text
 }
 
 /// Does the work of the child process: reads templates with their input, and writes the result.
-pub(crate) fn render_piped(stdin: &mut dyn Read, stdout: &mut dyn Write) -> io::Result<()> {
+pub fn render_piped(stdin: &mut dyn Read, stdout: &mut dyn Write) -> io::Result<()> {
     let (templates, input): (Texts, TemplateInput) = serde_json::from_reader(io::BufReader::new(stdin))?;
     stdout.write_all(&serde_json::to_vec(&render_here(&templates, &input))?)?;
     stdout.flush()
 }
 
 /// Renders templates for a node in this process, which must exit after an error.
-pub(crate) fn render_here(templates: &Texts, input: &TemplateInput) -> Result<Texts, String> {
+pub fn render_here(templates: &Texts, input: &TemplateInput) -> Result<Texts, String> {
     let (owned, variables) = (templates.clone(), variables(input));
     let rendered = within_limits(&names(templates), RENDER_TIMEOUT, move || {
         let engine = Engine::new(owned.clone())?;
@@ -90,7 +90,7 @@ pub(crate) fn render_here(templates: &Texts, input: &TemplateInput) -> Result<Te
 }
 
 /// Renders templates for many nodes, and returns the first error of each node that has one.
-pub(crate) fn check_all(templates: Texts, inputs: Vec<TemplateInput>) -> Result<Vec<(NodeName, String)>, Refusal> {
+pub fn check_all(templates: Texts, inputs: Vec<TemplateInput>) -> Result<Vec<(NodeName, String)>, Refusal> {
     let within = RENDER_TIMEOUT + CHECK_PER_NODE * inputs.len() as u32;
     within_limits(&names(&templates), within, move || {
         let engine = Engine::new(templates.clone())?;
@@ -105,7 +105,7 @@ pub(crate) fn check_all(templates: Texts, inputs: Vec<TemplateInput>) -> Result<
 }
 
 /// Checks the syntax of templates.
-pub(crate) fn check_syntax(templates: &Texts) -> Result<(), String> {
+pub fn check_syntax(templates: &Texts) -> Result<(), String> {
     Engine::new(templates.clone()).map(drop).map_err(|refusal| refusal.message)
 }
 

@@ -2,29 +2,28 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{ErrorCode, GRUB_SCRIPT, NodeSettings, OsProfile, SECURE_BOOT, call};
+use collective_api::text::{fold_for_people, shortened};
+use collective_api::{ErrorCode, GRUB_SCRIPT, NodeSettings, OsProfile, Refusal, SECURE_BOOT, call};
 use collective_boot::{Network, Status};
 use collective_image::Architecture;
 use collective_nodes::interfaces::links::links;
 use collective_nodes::interfaces::{Method, interfaces, login};
 use collective_nodes::schema::boolean;
 
-use super::availability::poll_servers;
-use super::readiness::{Problems, architecture_of};
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
-use crate::format::fold_for_people;
-use crate::render::shortened;
+use crate::Session;
+use crate::availability::poll_servers;
+use crate::readiness::{Problems, architecture_of};
 
 /// Refuses a deployment if a node is known to be unable to boot the profile. A service that is down may know more.
 /// Returns warnings, which matter only if no later check refuses the deployment.
-pub(super) fn check(
-    cx: &mut Context<'_, '_>,
+pub fn check(
+    session: &mut dyn Session,
     profile: &OsProfile,
     nodes: &[NodeSettings],
     uses_pxe: bool,
-) -> Result<Vec<String>, Failure> {
-    let profiles = cx.call(call::Profiles, ANSWER_TIMEOUT)?;
-    let servers = poll_servers(cx, &profiles);
+) -> Result<Vec<String>, Refusal> {
+    let profiles = session.call(call::Profiles)?;
+    let servers = poll_servers(session, &profiles);
     let mut obstacles = Vec::new();
     let mut warnings = Problems::default();
     for node in nodes {
@@ -42,12 +41,12 @@ pub(super) fn check(
     let all = shortened(&fold_for_people(obstacles.iter().map(|(node, _)| node.as_str())));
     let which = if obstacles.len() > 1 { format!("; for {first}") } else { String::new() };
     let message = format!("nothing was deployed: {all} cannot boot{which}: {why}");
-    Err(refuse(ErrorCode::BadData, message, format!("collective node show {first}")))
+    Err(Refusal::new(ErrorCode::BadData, message, format!("collective node show {first}")))
 }
 
 /// Returns why a node would not boot from these services by PXE. These are no reasons to refuse a deployment, because another
 /// DHCP server may know the node and provide its loader.
-pub(crate) fn pxe_warnings(node: &str, attributes: &BTreeMap<String, String>, services: &[&Status]) -> Vec<String> {
+pub fn pxe_warnings(node: &str, attributes: &BTreeMap<String, String>, services: &[&Status]) -> Vec<String> {
     let mut warnings = Vec::new();
     let found = links(node, attributes.iter().map(|(name, value)| (name.as_str(), value.as_str())), &mut Vec::new());
     let mut bootable = found.iter().map(|link| &link.interface).filter(|interface| interface.is_bootable());

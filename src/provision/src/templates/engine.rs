@@ -14,7 +14,7 @@ use minijinja::value::Value;
 use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior};
 
 /// How long a template may run, unless `--timeout` sets another time.
-pub(super) const RENDER_TIMEOUT: Duration = Duration::from_secs(20);
+pub const RENDER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum size of the output in bytes.
 const OUTPUT_BYTES_MAX: usize = 64 << 20;
 /// Maximum growth of the process in bytes while a template runs. It covers the template's variables and the output.
@@ -27,7 +27,7 @@ const NESTING_MAX: usize = 500;
 const STACK_BYTES: usize = 8 << 20;
 
 /// Renders a template, and returns its output and notes for the user. `file` names it in errors.
-pub(super) fn render(
+pub fn render(
     file: &Path,
     template: String,
     variables: Value,

@@ -1,25 +1,21 @@
-//! Renders a stored profile on the client as the boot service would: for `os render`, `os sync`, and before a deployment.
+//! Renders a stored profile as the boot service would: for `os render`, `os sync` and the preflight checks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use collective_api::text::{fold_for_people, shortened};
 use collective_api::{
-    BootNode, DISK_SUFFIX, ErrorCode, NodeSettings, OVERLAYS, OsProfile, ProfileKind, WIPE_SUFFIX, call, overlay_names,
+    BootNode, DISK_SUFFIX, ErrorCode, NodeSettings, OVERLAYS, OsProfile, ProfileKind, Refusal, call, overlay_names,
 };
 use collective_boot::overlay::{self, Host, Inventory, Overlay, TRUSTED_NODES, Target, uses_inventory};
 use collective_boot::templates::{Links, TemplateInput, Texts};
 use collective_nodes::secrets::HIDDEN;
 use collective_types::name::NodeName;
 
-use super::fit::{Findings, load_record, print_warnings};
-use super::overlay::{Layers, unseal};
-use super::readiness::{require_encryption, require_image, warn_about_settings};
-use crate::commands::export::node_template::check_all;
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
-use crate::format::fold_for_people;
-use crate::noderanges::nodes_of;
-use crate::render::shortened;
-use crate::timeouts::MANY_TIMEOUT;
+use crate::Session;
+use crate::fit::{Findings, load_record};
+use crate::layers::{Layers, try_unseal};
+use crate::templates::node::check_all;
 
 /// For how many nodes a template is checked that reads all nodes, because the work grows with the square of their number.
 const INVENTORY_CHECKS_MAX: usize = 20;
@@ -27,23 +23,22 @@ const INVENTORY_CHECKS_MAX: usize = 20;
 const TICKET: &str = "TICKET";
 
 /// Returns a version of a profile with its templates.
-pub(super) fn stored_profile(
-    cx: &mut Context<'_, '_>,
-    name: &str,
-    version: Option<String>,
-) -> Result<OsProfile, Failure> {
-    let found =
-        cx.call(call::ProfileSettings { profile: Some(name.to_owned()), version, nodes: None }, ANSWER_TIMEOUT)?;
-    found.profile.ok_or_else(|| call::unexpected_response().into())
+pub fn stored_profile(session: &mut dyn Session, name: &str, version: Option<String>) -> Result<OsProfile, Refusal> {
+    let found = session.call(call::ProfileSettings { profile: Some(name.to_owned()), version, nodes: None })?;
+    found.profile.ok_or_else(call::unexpected_response)
 }
 
 /// A profile, and what is needed to render it for some nodes with the same overlays.
-#[derive(Clone)]
-pub(super) struct Preview {
-    pub(super) profile: OsProfile,
-    pub(super) nodes: Vec<NodeSettings>,
-    pub(super) overlay: Overlay,
-    pub(super) hosts: Vec<Host>,
+#[derive(Clone, Debug)]
+pub struct Preview {
+    /// The profile, with its templates.
+    pub profile: OsProfile,
+    /// The nodes.
+    pub nodes: Vec<NodeSettings>,
+    /// Their combined overlays.
+    pub overlay: Overlay,
+    /// The addresses of all nodes, once they are loaded.
+    pub hosts: Vec<Host>,
     /// The nodes of each noderange that one of the nodes trusts.
     trusted: BTreeMap<String, Vec<NodeName>>,
     inventory: Option<Arc<Inventory>>,
@@ -53,37 +48,42 @@ pub(super) struct Preview {
 
 impl Preview {
     /// Loads a profile with the overlays of one node.
-    pub(super) fn load(cx: &mut Context<'_, '_>, name: &str, node: &str) -> Result<Self, Failure> {
-        let preview = Self::without_overlay(cx, name, Some(node))?;
-        let overlay = Layers::default().combine(cx, &preview.profile, preview.nodes.first().map_or("", overlays_of))?;
+    pub fn load(session: &mut dyn Session, name: &str, node: &str) -> Result<Self, Refusal> {
+        let preview = Self::without_overlay(session, name, Some(node))?;
+        let overlay =
+            Layers::default().combine(session, &preview.profile, preview.nodes.first().map_or("", overlays_of))?;
         Ok(Self { overlay, ..preview })
     }
 
     /// Returns one preview for each list of named overlays that the nodes have.
-    fn with_overlays(mut self, cx: &mut Context<'_, '_>, layers: &mut Layers) -> Result<Vec<Self>, Failure> {
+    pub(crate) fn with_overlays(
+        mut self,
+        session: &mut dyn Session,
+        layers: &mut Layers,
+    ) -> Result<Vec<Self>, Refusal> {
         let mut by_list: BTreeMap<String, Vec<NodeSettings>> = BTreeMap::new();
         for node in std::mem::take(&mut self.nodes) {
             by_list.entry(overlays_of(&node).to_owned()).or_default().push(node);
         }
         let mut previews = Vec::new();
         for (list, nodes) in by_list {
-            previews.push(Self { overlay: layers.combine(cx, &self.profile, &list)?, nodes, ..self.clone() });
+            previews.push(Self { overlay: layers.combine(session, &self.profile, &list)?, nodes, ..self.clone() });
         }
         Ok(previews)
     }
 
-    pub(super) fn without_overlay(cx: &mut Context<'_, '_>, name: &str, nodes: Option<&str>) -> Result<Self, Failure> {
+    /// Loads a profile and the settings of some nodes.
+    pub fn without_overlay(session: &mut dyn Session, name: &str, nodes: Option<&str>) -> Result<Self, Refusal> {
         let request =
             call::ProfileSettings { profile: Some(name.to_owned()), version: None, nodes: nodes.map(str::to_owned) };
-        let found = cx.call(request, MANY_TIMEOUT)?;
+        let found = session.call(request)?;
         let profile = found.profile.ok_or_else(call::unexpected_response)?;
-        let addresses =
-            cx.call(call::Profiles, ANSWER_TIMEOUT)?.servers.into_values().filter_map(|all| all.first().copied());
+        let addresses = session.call(call::Profiles)?.servers.into_values().filter_map(|all| all.first().copied());
         let mut servers: Vec<_> = addresses.map(|address| format!("http://{address}")).collect();
         if servers.is_empty() {
             servers.push("http://SERVER".to_owned());
         }
-        let member = cx.call(call::BootVersion, ANSWER_TIMEOUT)?.member.to_string();
+        let member = session.call(call::BootVersion)?.member.to_string();
         Ok(Self {
             overlay: Overlay::default(),
             profile,
@@ -98,21 +98,20 @@ impl Preview {
 
     /// Reads the inventory if a template uses it, and the nodes that these nodes trust. The private files must be decrypted
     /// before.
-    pub(super) fn load_other_nodes(&mut self, cx: &mut Context<'_, '_>) -> Result<(), Failure> {
+    pub fn load_other_nodes(&mut self, session: &mut dyn Session) -> Result<(), Refusal> {
         if self.overlay.uses_inventory() {
             let (nodes, groups) = Inventory::requests();
-            self.inventory =
-                Some(Arc::new(Inventory::new(cx.call(nodes, MANY_TIMEOUT)?, cx.call(groups, MANY_TIMEOUT)?)));
+            self.inventory = Some(Arc::new(Inventory::new(session.call(nodes)?, session.call(groups)?)));
         }
         for node in &self.nodes {
             let noderange = attribute(node, TRUSTED_NODES);
             if noderange.is_empty() || self.trusted.contains_key(noderange) {
                 continue;
             }
-            let nodes = match nodes_of(cx, noderange) {
-                Err(Failure::Refused(refusal)) if matches!(refusal.code, ErrorCode::NotFound | ErrorCode::BadData) => {
+            let nodes = match session.nodes_of(noderange) {
+                Err(refusal) if matches!(refusal.code, ErrorCode::NotFound | ErrorCode::BadData) => {
                     let why = refusal.message.lines().next().unwrap_or_default();
-                    cx.note(&format!("! {}: {TRUSTED_NODES}: it trusts no node, because {why}", node.node))?;
+                    session.note(&format!("! {}: {TRUSTED_NODES}: it trusts no node, because {why}", node.node));
                     Vec::new()
                 }
                 nodes => nodes?,
@@ -123,12 +122,12 @@ impl Preview {
     }
 
     /// Reads the addresses of all nodes.
-    pub(super) fn load_hosts(&mut self, cx: &mut Context<'_, '_>) -> Result<(), Failure> {
-        let member = cx.call(call::BootVersion, ANSWER_TIMEOUT)?.member;
+    pub fn load_hosts(&mut self, session: &mut dyn Session) -> Result<(), Refusal> {
+        let member = session.call(call::BootVersion)?.member;
         let mut known = Vec::new();
         let mut buckets: BTreeMap<usize, Vec<BootNode>> = BTreeMap::new();
         loop {
-            let found = cx.call(call::BootNodes { member: member.clone(), known: known.clone() }, MANY_TIMEOUT)?;
+            let found = session.call(call::BootNodes { member: member.clone(), known: known.clone() })?;
             for bucket in found.buckets {
                 known.resize(known.len().max(bucket.index + 1), 0);
                 known[bucket.index] = bucket.digest;
@@ -138,22 +137,17 @@ impl Preview {
                 break;
             }
         }
-        self.hosts = overlay::hosts(buckets.values().flatten(), &cx.call(call::Profiles, ANSWER_TIMEOUT)?.servers);
+        self.hosts = overlay::hosts(buckets.values().flatten(), &session.call(call::Profiles)?.servers);
         Ok(())
     }
 
     /// Decrypts the private files of the overlay if the user may read secrets. Otherwise they are left out, with a note.
-    pub(super) fn try_unseal(&mut self, cx: &mut Context<'_, '_>) -> Result<(), Failure> {
-        match unseal(cx, &mut self.overlay) {
-            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission => {
-                cx.note("the private files of the overlay are not rendered, because that needs the right `secrets`")
-            }
-            unsealed => unsealed,
-        }
+    pub fn try_unseal(&mut self, session: &mut dyn Session) -> Result<(), Refusal> {
+        try_unseal(session, &mut self.overlay)
     }
 
     /// Returns a node as the target of the overlay. `secrets` gives the value of each secret that the templates may see.
-    pub(super) fn target(&self, node: &NodeSettings, secrets: impl Fn(&str) -> Option<String>) -> Target<'_> {
+    pub fn target(&self, node: &NodeSettings, secrets: impl Fn(&str) -> Option<String>) -> Target<'_> {
         let (member, servers) = (self.member.clone(), self.servers.clone());
         let links =
             Links { member, server: servers[0].clone(), servers, key: Some(TICKET.to_owned()), ticket: Some(TICKET) };
@@ -164,7 +158,7 @@ impl Preview {
     }
 
     /// Returns the values for the profile's own templates, of which only those of an installer see password hashes.
-    pub(super) fn input(&self, node: &NodeSettings) -> TemplateInput {
+    pub fn input(&self, node: &NodeSettings) -> TemplateInput {
         let sees_hashes = self.profile.kind == ProfileKind::Install && !self.profile.is_image();
         self.target(node, |name| (sees_hashes && name.starts_with("crypted.")).then(|| HIDDEN.to_owned())).input
     }
@@ -174,47 +168,25 @@ fn attribute<'a>(node: &'a NodeSettings, name: &str) -> &'a str {
     node.settings.attributes.get(name).map_or("", String::as_str)
 }
 
-pub(super) fn overlays_of(node: &NodeSettings) -> &str {
+/// Returns the list of the named overlays of a node.
+pub fn overlays_of(node: &NodeSettings) -> &str {
     attribute(node, OVERLAYS)
 }
 
-/// Refuses a deployment unless every node can boot, and every template of the profile renders for it. Names the
-/// attributes that would not reach a node.
-pub(crate) fn check_nodes(cx: &mut Context<'_, '_>, name: &str, nodes: &str, uses_pxe: bool) -> Result<(), Failure> {
-    let all = Preview::without_overlay(cx, name, Some(nodes))?;
-    require_encryption(&all)?;
-    let warnings = super::bootable::check(cx, &all.profile, &all.nodes, uses_pxe)?;
-    let record = load_record(cx, &all.profile)?;
-    // A wipe applies no overlay and no setting.
-    if name.ends_with(WIPE_SUFFIX) {
-        check_templates(&all, "nothing was deployed")?;
-        require_image(cx, &all, record.as_ref())?;
-        return print_warnings(cx, &warnings);
-    }
-    for mut preview in all.with_overlays(cx, &mut Layers::default())? {
-        preview.try_unseal(cx)?;
-        preview.load_other_nodes(cx)?;
-        check_templates(&preview, "nothing was deployed")?;
-        require_image(cx, &preview, record.as_ref())?;
-        warn_about_settings(cx, &preview, record.as_ref(), nodes)?;
-    }
-    print_warnings(cx, &warnings)
-}
-
 /// Returns the nodes that boot an image, from the network or from their disks.
-pub(super) fn nodes_of_image(cx: &mut Context<'_, '_>, name: &str) -> Result<String, Failure> {
-    let nodes = nodes_of(cx, &format!("deployment.profile={name},deployment.profile={name}{DISK_SUFFIX}"))?;
+pub fn nodes_of_image(session: &mut dyn Session, name: &str) -> Result<String, Refusal> {
+    let nodes = session.nodes_of(&format!("deployment.profile={name},deployment.profile={name}{DISK_SUFFIX}"))?;
     Ok(fold_for_people(nodes.iter().map(|node| node.as_str())))
 }
 
 /// Returns the nodes that have a named overlay, by the profile that they boot.
-pub(super) fn nodes_of_overlay(cx: &mut Context<'_, '_>, name: &str) -> Result<BTreeMap<String, Vec<String>>, Failure> {
+pub fn nodes_of_overlay(session: &mut dyn Session, name: &str) -> Result<BTreeMap<String, Vec<String>>, Refusal> {
     const PROFILE: &str = "deployment.profile";
 
     let (all, _) = Inventory::requests();
     let request = call::Attributes { names: vec![PROFILE.to_owned(), OVERLAYS.to_owned()], ..all };
     let mut by_profile: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for node in cx.call(request, MANY_TIMEOUT)?.nodes {
+    for node in session.call(request)?.nodes {
         let value = |wanted: &str| node.attributes.iter().find(|(it, _)| it.as_str() == wanted)?.1.value.clone();
         if overlay_names(&value(OVERLAYS).unwrap_or_default()).contains(&name) {
             by_profile.entry(value(PROFILE).unwrap_or_default()).or_default().push(node.node.clone());
@@ -225,30 +197,31 @@ pub(super) fn nodes_of_overlay(cx: &mut Context<'_, '_>, name: &str) -> Result<B
 }
 
 /// Refuses a new overlay unless it fits the nodes that would get it at their next boot. `name` is its own or that of its image.
-pub(super) fn check_overlay(cx: &mut Context<'_, '_>, name: &str, overlay: &Overlay) -> Result<(), Failure> {
-    let mut users = vec![(name.to_owned(), nodes_of_image(cx, name)?)];
-    let named = nodes_of_overlay(cx, name)?.into_iter();
+pub fn check_overlay(session: &mut dyn Session, name: &str, overlay: &Overlay) -> Result<(), Refusal> {
+    let mut users = vec![(name.to_owned(), nodes_of_image(session, name)?)];
+    let named = nodes_of_overlay(session, name)?.into_iter();
     users.extend(named.map(|(image, nodes)| (image, fold_for_people(nodes.iter().map(String::as_str)))));
     let mut layers = Layers::with_replacement(name, overlay.clone());
     for (image, nodes) in users.into_iter().filter(|(_, nodes)| !nodes.is_empty()) {
-        let all = match Preview::without_overlay(cx, &image, Some(&nodes)) {
-            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound => continue,
+        let all = match Preview::without_overlay(session, &image, Some(&nodes)) {
+            Err(refusal) if refusal.code == ErrorCode::NotFound => continue,
             all => all?,
         };
         // The caller compares the overlay of an image with the version of that image which it has.
-        let record = if image == name { None } else { load_record(cx, &all.profile)? };
-        for mut preview in all.with_overlays(cx, &mut layers)? {
-            preview.load_other_nodes(cx)?;
+        let record = if image == name { None } else { load_record(session, &all.profile)? };
+        for mut preview in all.with_overlays(session, &mut layers)? {
+            preview.load_other_nodes(session)?;
             check_templates(&preview, "nothing was changed")?;
             if record.is_some() {
-                Findings::of(&preview.overlay, record.as_ref()).report(cx, "nothing was changed")?;
+                Findings::of(&preview.overlay, record.as_ref()).report(session, "nothing was changed")?;
             }
         }
     }
     Ok(())
 }
 
-fn check_templates(preview: &Preview, consequence: &str) -> Result<(), Failure> {
+/// Refuses a profile or an overlay with a template that does not render for one of the nodes.
+pub(crate) fn check_templates(preview: &Preview, consequence: &str) -> Result<(), Refusal> {
     let name = &preview.profile.name;
     let inputs = preview.nodes.iter().map(|node| preview.input(node)).collect();
     let mut errors = check_all(preview.profile.templates.clone(), inputs)?;
@@ -271,5 +244,5 @@ fn check_templates(preview: &Preview, consequence: &str) -> Result<(), Failure> 
     } else {
         format!("set the attribute, or correct the template; to test: collective os render {name} {node}")
     };
-    Err(refuse(ErrorCode::BadData, format!("{consequence}: {error}, for {}", shortened(&same)), hint))
+    Err(Refusal::new(ErrorCode::BadData, format!("{consequence}: {error}, for {}", shortened(&same)), hint))
 }

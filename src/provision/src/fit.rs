@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{ErrorCode, OsProfile};
+use collective_api::{ErrorCode, OsProfile, Refusal};
 use collective_boot::RECORD_FILE;
 use collective_boot::overlay::{Content, Entry, Overlay, appends_to, is_reserved, is_warewulf_template};
 use collective_image::{Record, account_names, denies_root_login, is_private_key};
 
-use super::services::fetch_small;
-use crate::context::{Context, Failure, refuse};
+use crate::Session;
+use crate::services::fetch_small;
 
 const UNITS: &str = "/etc/systemd/system/";
 /// A mount at one of these hides what the members need to log in, or the report of the boot.
@@ -17,29 +17,32 @@ const NEEDED_DIRECTORIES: [&str; 7] =
 /// The node takes the lines for these from the disk on which it is installed.
 const SYSTEM_MOUNTS: [&str; 3] = ["/", "/boot", "/boot/efi"];
 /// How many findings a command prints.
-pub(super) const PRINTED_MAX: usize = 20;
+pub const PRINTED_MAX: usize = 20;
 
 /// What a comparison has found.
 #[derive(Debug, Default)]
-pub(super) struct Findings {
+pub struct Findings {
     /// Each of these would stop every boot, or the delivery of the secrets.
-    pub(super) obstacles: Vec<String>,
-    pub(super) warnings: Vec<String>,
+    pub obstacles: Vec<String>,
+    /// What the user should know.
+    pub warnings: Vec<String>,
 }
 
 /// Fetches the record of an image. One that release 0.5 has imported has none.
-pub(super) fn load_record(cx: &mut Context<'_, '_>, profile: &OsProfile) -> Result<Option<Record>, Failure> {
+pub fn load_record(session: &mut dyn Session, profile: &OsProfile) -> Result<Option<Record>, Refusal> {
     let Some(file) = profile.files.get(RECORD_FILE) else { return Ok(None) };
-    let Some(stored) = fetch_small(cx, file)? else {
-        cx.note(&format!("! {} is not checked, because no reachable boot service has its record", profile.name))?;
+    let Some(stored) = fetch_small(session, file)? else {
+        session.note(&format!("! {} is not checked, because no reachable boot service has its record", profile.name));
         return Ok(None);
     };
     let record = serde_json::from_slice(&stored);
-    record.map(Some).map_err(|error| refuse(ErrorCode::BadData, format!("cannot read {RECORD_FILE}: {error}"), ""))
+    record
+        .map(Some)
+        .map_err(|error| Refusal::new(ErrorCode::BadData, format!("cannot read {RECORD_FILE}: {error}"), ""))
 }
 
 /// Returns why no node could run an image, given the units that its overlay masks or replaces.
-pub(super) fn image_obstacles(record: &Record, overlay: &Overlay) -> Vec<String> {
+pub fn image_obstacles(record: &Record, overlay: &Overlay) -> Vec<String> {
     let mut record = record.clone();
     for (path, entry) in &overlay.entries {
         let Some(unit) = path.strip_prefix(UNITS) else { continue };
@@ -55,7 +58,7 @@ pub(super) fn image_obstacles(record: &Record, overlay: &Overlay) -> Vec<String>
 
 impl Findings {
     /// Checks what depends on no image.
-    pub(super) fn of_content(overlay: &Overlay) -> Self {
+    pub fn of_content(overlay: &Overlay) -> Self {
         let mut findings = Self::default();
         for (path, entry) in &overlay.entries {
             findings.check_content(appends_to(path).unwrap_or(path), entry);
@@ -64,7 +67,7 @@ impl Findings {
     }
 
     /// Compares an overlay with its image. What is wrong with the image alone does not count.
-    pub(super) fn of(overlay: &Overlay, record: Option<&Record>) -> Self {
+    pub fn of(overlay: &Overlay, record: Option<&Record>) -> Self {
         let mut findings = Self::of_content(overlay);
         let Some(record) = record else {
             if overlay.entries.values().any(|entry| entry.owner != "root:root") {
@@ -96,12 +99,13 @@ impl Findings {
     }
 
     /// Fails with the first obstacle, or else prints the warnings.
-    pub(super) fn report(&self, cx: &mut Context<'_, '_>, consequence: &str) -> Result<(), Failure> {
+    pub fn report(&self, session: &mut dyn Session, consequence: &str) -> Result<(), Refusal> {
         if let Some(first) = self.obstacles.first() {
             let hint = "correct the overlay or the image; .permissions in the overlay sets its owners";
-            return Err(refuse(ErrorCode::BadData, format!("{consequence}: {first}"), hint));
+            return Err(Refusal::new(ErrorCode::BadData, format!("{consequence}: {first}"), hint));
         }
-        print_warnings(cx, &self.warnings)
+        print_warnings(session, &self.warnings);
+        Ok(())
     }
 
     fn check_content(&mut self, path: &str, entry: &Entry) {
@@ -175,12 +179,11 @@ impl Findings {
 }
 
 /// Prints warnings, up to a limit.
-pub(super) fn print_warnings(cx: &mut Context<'_, '_>, warnings: &[String]) -> Result<(), Failure> {
-    warnings.iter().take(PRINTED_MAX).try_for_each(|warning| cx.note(&format!("! {warning}")))?;
+pub fn print_warnings(session: &mut dyn Session, warnings: &[String]) {
+    warnings.iter().take(PRINTED_MAX).for_each(|warning| session.note(&format!("! {warning}")));
     if warnings.len() > PRINTED_MAX {
-        cx.note(&format!("! and {} more warnings", warnings.len() - PRINTED_MAX))?;
+        session.note(&format!("! and {} more warnings", warnings.len() - PRINTED_MAX));
     }
-    Ok(())
 }
 
 /// Returns the users or groups that a node has after its overlay; none if that depends on the node.

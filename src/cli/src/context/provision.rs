@@ -1,0 +1,39 @@
+//! Lets the checks and previews of `collective-provision` use the connection of a command.
+
+use std::io::{self, Read};
+use std::net::SocketAddr;
+
+use collective_api::{ErrorCode, Refusal, Request, Response};
+use collective_provision::Session;
+use collective_provision::services::Relay;
+
+use super::{Context, Dialer, Failure, runtime};
+use crate::timeouts::MANY_TIMEOUT;
+
+impl Session for Context<'_, '_> {
+    fn send(&mut self, request: Request) -> Result<Response, Refusal> {
+        self.request(&request, MANY_TIMEOUT).map_err(|failure| match failure {
+            Failure::Refused(refusal) => refusal,
+            Failure::Output(error) => Refusal::new(ErrorCode::Failure, error.to_string(), ""),
+        })
+    }
+
+    fn note(&mut self, line: &str) {
+        // A closed stderr must not change the result of a check.
+        let _ = Context::note(self, line);
+    }
+
+    fn relay(&self) -> Option<Box<dyn Relay>> {
+        self.hosts()?;
+        Some(Box::new(self.dialer()))
+    }
+}
+
+impl Relay for Dialer {
+    fn send(&self, service: SocketAddr, path: &str, content: Option<(u64, &mut dyn Read)>) -> io::Result<Vec<u8>> {
+        runtime()?.block_on(async {
+            let mut client = self.connect().await.map_err(io::Error::other)?;
+            Ok(client.relay_to_boot_service(service, path, content).await?.into())
+        })
+    }
+}

@@ -1,0 +1,82 @@
+//! Serves the request `run` for an operation that requires a job: submits one, and collects its results.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use collective_api::{ActionResult, ErrorCode, JobReport, JobSpec, Ran, Refusal, Response, StoredJobs, call};
+use collective_types::name::{MemberName, NodeName};
+use tokio::time::{sleep, timeout_at};
+
+use super::EventLoop;
+use super::delegate::Delegate;
+use crate::handler::PendingRequest;
+
+const POLL_EVERY: Duration = Duration::from_millis(200);
+
+impl EventLoop {
+    /// Runs a job in place of a request. The job is attached, so it pauses once the client has stopped waiting.
+    pub(super) fn run_as_job(&self, spec: JobSpec, mut asked: PendingRequest) {
+        let delegate = self.delegate_for(&asked);
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = asked.answer.closed() => {}
+                ran = run(&delegate, JobSpec { attached: true, ..spec }) => {
+                    let _ = asked.answer.send(ran.map_or_else(Response::from, Response::Ran).into());
+                }
+            }
+        });
+    }
+}
+
+async fn run(delegate: &Delegate, spec: JobSpec) -> Result<Ran, Refusal> {
+    let id = only_job(delegate.call(call::SubmitJob { job: Box::new(spec), idempotency_key: None }).await?)?.id;
+    let hint = format!("collective jobs show {id}");
+    let mut fetched = BTreeMap::new();
+    // At the deadline, the stored state of each node takes the place of its result.
+    let _ = timeout_at(delegate.deadline, follow(delegate, &id, &mut fetched)).await;
+    let job = read(delegate, &id, true).await.map_err(|refusal| {
+        Refusal::new(ErrorCode::Indeterminate, format!("lost contact with job {id}: {refusal}"), &hint)
+    })?;
+    let mut ran = Ran::default();
+    for node in job.nodes {
+        let mut result = fetched.remove(&node.node).unwrap_or_else(|| node.into_result(job.state));
+        if let Some(error) = result.error.as_mut().filter(|error| error.hint.is_empty()) {
+            error.hint.clone_from(&hint);
+        }
+        ran.results.push(result);
+    }
+    Ok(ran)
+}
+
+/// Collects results until the job is at rest. It outlasts a failover, so errors are left to the next poll.
+async fn follow(delegate: &Delegate, id: &str, results: &mut BTreeMap<NodeName, ActionResult>) {
+    let mut cursors: BTreeMap<MemberName, u64> = BTreeMap::new();
+    loop {
+        sleep(POLL_EVERY).await;
+        let Ok(job) = read(delegate, id, false).await else { continue };
+        // A driver has a node's result before it stores the node's end, so none is missed.
+        while let Some(driver) = &job.member {
+            let after = cursors.entry(driver.clone()).or_default();
+            let call = call::JobOutput { job: id.to_owned(), after: *after };
+            match delegate.call(call::At { member: driver.clone(), call }).await {
+                Ok(output) if !output.results.is_empty() => {
+                    *after = output.next;
+                    results.extend(output.results.into_iter().map(|result| (result.node.clone(), result)));
+                }
+                _ => break,
+            }
+        }
+        if job.is_at_rest() {
+            return;
+        }
+    }
+}
+
+async fn read(delegate: &Delegate, id: &str, nodes: bool) -> Result<JobReport, Refusal> {
+    only_job(delegate.call(call::Jobs { job: Some(id.to_owned()), nodes, stale: false }).await?)
+}
+
+fn only_job(mut found: StoredJobs) -> Result<JobReport, Refusal> {
+    found.jobs.pop().ok_or_else(call::unexpected_response)
+}

@@ -1,0 +1,191 @@
+//! The checks that a request must pass before it may change what nodes boot.
+
+use std::collections::BTreeSet;
+
+use collective_api::operation::DeployMode;
+use collective_api::text::shortened;
+use collective_api::{ErrorCode, IMAGE_FILE, JobDeployment, OVERLAY_FILE, OsProfile, Refusal, Request, call};
+use collective_boot::overlay::Overlay;
+use collective_image::Record;
+use collective_nodes::attributes::EVERYTHING;
+use collective_nodes::noderange::fold;
+use collective_types::name::NodeName;
+use serde::{Deserialize, Serialize};
+
+use crate::availability::require_server;
+use crate::fit::{Findings, image_obstacles, load_record, print_warnings};
+use crate::layers::{self, Layers};
+use crate::preview::{Preview, check_overlay, check_templates, nodes_of_image, nodes_of_overlay, stored_profile};
+use crate::readiness::{require_architecture, require_encryption, require_image, warn_about_settings};
+use crate::templates::node::check_syntax;
+use crate::{Session, bootable};
+
+/// What to check.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Preflight {
+    /// Nodes are about to be armed.
+    Deployment {
+        /// Their noderange.
+        nodes: String,
+        /// The name of the profile, which includes the mode.
+        profile: String,
+        /// How they are booted.
+        boot: BootMethod,
+    },
+    /// A job that has stopped is about to deploy further nodes.
+    Resumption {
+        /// These nodes. Some may have been removed since.
+        nodes: BTreeSet<NodeName>,
+        /// What the job deploys.
+        deployment: JobDeployment,
+    },
+    /// This version of a profile or named overlay is about to be stored.
+    Version(OsProfile),
+}
+
+/// How a deployment boots its nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BootMethod {
+    /// It only arms them.
+    Later,
+    /// It reboots them from the network.
+    Pxe,
+    /// It reboots them from an image that their BMCs attach.
+    VirtualMedia,
+}
+
+impl From<&JobDeployment> for BootMethod {
+    fn from(deployment: &JobDeployment) -> Self {
+        if deployment.media_url.is_some() { Self::VirtualMedia } else { Self::Pxe }
+    }
+}
+
+impl Preflight {
+    /// Returns what to check before a request or its preview; none if it does not change what nodes boot.
+    pub fn for_request(request: &Request) -> Option<Self> {
+        match request.previewed() {
+            Request::Deploy { nodes, profile, .. } => {
+                Some(Self::Deployment { nodes: nodes.clone(), profile: profile.clone(), boot: BootMethod::Later })
+            }
+            Request::SubmitJob { job, .. } => {
+                let deployment = job.deploy.as_ref()?;
+                let profile = deployment.profile.clone();
+                Some(Self::Deployment { nodes: job.nodes.clone(), profile, boot: deployment.into() })
+            }
+            Request::AddProfile { profile } | Request::AddProfileForDeployment { profile } => {
+                Some(Self::Version(profile.clone()))
+            }
+            _ => None,
+        }
+    }
+
+    /// Runs the checks, and passes their warnings to the session.
+    ///
+    /// A template that exceeds its limits keeps running, so the process must exit after an error.
+    pub fn run(&self, session: &mut dyn Session) -> Result<(), Refusal> {
+        match self {
+            Self::Deployment { nodes, profile, boot } => {
+                let mut found = session.call(call::Expand { expression: nodes.clone(), stale: false })?;
+                found.nodes.retain(|node| !found.not_machines.contains(node));
+                check_deployment(session, profile, &found.nodes, *boot)
+            }
+            Self::Resumption { nodes, deployment } => {
+                let mut existing = session.nodes_of(&format!("@{EVERYTHING}"))?;
+                existing.retain(|node| nodes.contains(node));
+                check_deployment(session, &deployment.profile, &existing, deployment.into())
+            }
+            Self::Version(profile) => check_version(session, profile),
+        }
+    }
+}
+
+fn check_deployment(
+    session: &mut dyn Session,
+    name: &str,
+    nodes: &[NodeName],
+    boot: BootMethod,
+) -> Result<(), Refusal> {
+    if nodes.is_empty() {
+        return Ok(());
+    }
+    check_nodes(session, name, &fold(nodes.iter().map(NodeName::as_str)), boot)?;
+    // A diskless node that is rebooted without a boot service stays down.
+    if boot != BootMethod::Later {
+        let profile = stored_profile(session, name, None)?;
+        require_server(session, &profile, "nothing was deployed")?;
+    }
+    Ok(())
+}
+
+/// Refuses a deployment unless every node can boot, and every template of the profile renders for it. Names the
+/// attributes that would not reach a node.
+fn check_nodes(session: &mut dyn Session, name: &str, nodes: &str, boot: BootMethod) -> Result<(), Refusal> {
+    let all = Preview::without_overlay(session, name, Some(nodes))?;
+    require_encryption(&all)?;
+    let warnings = bootable::check(session, &all.profile, &all.nodes, boot != BootMethod::VirtualMedia)?;
+    let record = load_record(session, &all.profile)?;
+    // A wipe applies no overlay and no setting.
+    if all.profile.mode() == DeployMode::Wipe {
+        check_templates(&all, "nothing was deployed")?;
+        require_image(session, &all, record.as_ref())?;
+    } else {
+        for mut preview in all.with_overlays(session, &mut Layers::default())? {
+            preview.try_unseal(session)?;
+            preview.load_other_nodes(session)?;
+            check_templates(&preview, "nothing was deployed")?;
+            require_image(session, &preview, record.as_ref())?;
+            warn_about_settings(session, &preview, record.as_ref(), nodes);
+        }
+    }
+    print_warnings(session, &warnings);
+    Ok(())
+}
+
+/// Refuses a version that the nodes which have its profile could not boot.
+fn check_version(session: &mut dyn Session, profile: &OsProfile) -> Result<(), Refusal> {
+    check_syntax(&profile.templates)
+        .map_err(|error| Refusal::new(ErrorCode::BadData, error, "nothing was changed; correct the template"))?;
+    let name = &profile.name;
+    // A new profile has no working version to protect, and its files may still be on their way.
+    let current = session.call(call::Profiles)?.profiles.into_iter().find(|current| current.name == *name);
+    let Some(current) = current else { return Ok(()) };
+    if profile.files.is_empty() || profile.files == current.files {
+        return Ok(());
+    }
+    // A deployment checks a profile that no node has yet.
+    if nodes_of_image(session, name)?.is_empty() && nodes_of_overlay(session, name)?.is_empty() {
+        return Ok(());
+    }
+    require_server(session, profile, "nothing was changed")?;
+    let mut overlay = layers::load(session, profile)?;
+    if profile.files.get(OVERLAY_FILE) != current.files.get(OVERLAY_FILE) {
+        layers::try_unseal(session, &mut overlay)?;
+        check_overlay(session, name, &overlay)?;
+    }
+    match load_record(session, profile)? {
+        // A new overlay may be one step in the repair of an image, so the faults of that image do not count.
+        Some(record) if profile.files.get(IMAGE_FILE) == current.files.get(IMAGE_FILE) => {
+            Findings::of(&overlay, Some(&record)).report(session, "nothing was changed")
+        }
+        Some(record) => check_image(session, name, &record, &overlay),
+        None => Ok(()),
+    }
+}
+
+/// Refuses an image that its overlay does not fit, or that the nodes which would get it at their next boot cannot run.
+pub fn check_image(session: &mut dyn Session, name: &str, record: &Record, overlay: &Overlay) -> Result<(), Refusal> {
+    Findings::of(overlay, Some(record)).report(session, "nothing was changed")?;
+    let obstacles = image_obstacles(record, overlay);
+    let nodes = nodes_of_image(session, name)?;
+    // An overlay may still repair an image that no node has, and `deploy` checks again.
+    if nodes.is_empty() {
+        print_warnings(session, &obstacles);
+        return Ok(());
+    }
+    if let Some(first) = obstacles.first() {
+        let message = format!("nothing was changed, because {} could not boot it: {first}", shortened(&nodes));
+        return Err(Refusal::new(ErrorCode::BadData, message, "correct the image, or import it under another name"));
+    }
+    let nodes = session.call(call::ProfileSettings { profile: None, version: None, nodes: Some(nodes) })?.nodes;
+    require_architecture(session, &nodes, record, "nothing was changed")
+}

@@ -1,0 +1,68 @@
+//! The child process in which the daemon runs a [`Preflight`].
+//!
+//! The template engine cannot be interrupted, and the settings of many nodes take much memory. Both end with this process.
+//! It exchanges lines of JSON with the daemon, on its standard input and output:
+//!
+//! ```text
+//! daemon: Preflight      worker: Message::Query
+//! daemon: Response       worker: Message::Query, and so on
+//! daemon: Response       worker: Message::Verdict
+//! ```
+
+use std::io::{self, Write};
+
+use collective_api::{ErrorCode, Refusal, Request, Response};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::Session;
+use crate::preflight::Preflight;
+use crate::services::Relay;
+
+/// A line from the worker.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Message {
+    /// It needs the response to this request.
+    Query(Box<Request>),
+    /// The checks have passed with these notes, or have failed.
+    Verdict(Result<Vec<String>, Refusal>),
+}
+
+/// Does the work of the process, which must exit afterwards.
+pub fn run() -> io::Result<()> {
+    let preflight: Preflight = read_line()?;
+    let mut session = PipeSession { notes: Vec::new() };
+    let verdict = preflight.run(&mut session).map(|()| session.notes);
+    write_line(&Message::Verdict(verdict))
+}
+
+struct PipeSession {
+    notes: Vec<String>,
+}
+
+impl Session for PipeSession {
+    fn send(&mut self, request: Request) -> Result<Response, Refusal> {
+        let response = write_line(&Message::Query(Box::new(request))).and_then(|()| read_line());
+        response.map_err(|error| Refusal::new(ErrorCode::Internal, format!("cannot query the daemon: {error}"), ""))
+    }
+
+    fn note(&mut self, line: &str) {
+        self.notes.push(line.to_owned());
+    }
+
+    fn relay(&self) -> Option<Box<dyn Relay>> {
+        None
+    }
+}
+
+fn read_line<T: DeserializeOwned>() -> io::Result<T> {
+    let mut line = String::new();
+    io::stdin().read_line(&mut line)?;
+    Ok(serde_json::from_str(&line)?)
+}
+
+fn write_line(message: &Message) -> io::Result<()> {
+    let mut stdout = io::stdout();
+    writeln!(stdout, "{}", serde_json::to_string(message)?)?;
+    stdout.flush()
+}

@@ -1,0 +1,239 @@
+//! Runs one table of refusals and defaults through the command line, the request API and `/v1/jobs`. Each route must
+//! have the same effect on the machines.
+
+use serde_json::{Value, json};
+
+use super::images::Rack;
+use super::*;
+use crate::jobs::last_job;
+
+#[derive(Clone, Copy, Debug)]
+enum Route {
+    Cli,
+    /// The request `submit-job`.
+    Request,
+    /// `POST /v1/jobs`.
+    Resource,
+    /// The request `preview` of a submission.
+    Preview,
+    /// The request `deploy` or `run`, which names no job.
+    Direct,
+}
+
+use Route::{Cli, Direct, Preview, Request, Resource};
+
+/// Deployments to n1 and n2 that are refused: the attribute of n2, the profile, the exit code, and a part of the cause.
+const REFUSALS: [(&str, &str, i64, &str); 9] = [
+    ("custom.root=", "live", 65, "undefined"),
+    ("location.rack=", "compute", 65, "motd"),
+    ("custom.nodesecret.token=", "compute", 65, "token"),
+    ("deployment.secureboot=true", "live", 65, "boot.grub"),
+    ("deployment.encryptboot=tpm2", "tiny", 65, "would not encrypt"),
+    ("id.architecture=aarch64", "compute", 65, "not the architecture of n2"),
+    ("deployment.storage=sda,sda", "compute/disk", 65, "two different"),
+    ("deployment.lock=locked", "tiny", 107, "locked"),
+    ("info.note=any", "live/wipe", 64, "cannot erase disks"),
+];
+
+/// An operation in the form of each route.
+struct Forms {
+    command: String,
+    job: Value,
+    direct: Value,
+}
+
+impl Forms {
+    fn deployment(profile: &str) -> Self {
+        Self {
+            command: format!("deploy n[1-2] {}", profile.replace('/', " --")),
+            job: json!({ "nodes": "n[1-2]", "deploy": { "profile": profile } }),
+            direct: json!({ "request": "deploy", "nodes": "n[1-2]", "profile": profile }),
+        }
+    }
+
+    fn action(action: &str, argument: &str) -> Self {
+        Self {
+            command: format!("run n[1-2] {action} {argument}"),
+            job: json!({ "nodes": "n[1-2]", "run": { "action": action, "arguments": [argument] } }),
+            direct: json!({ "request": "run", "nodes": "n[1-2]", "action": action, "arguments": [argument] }),
+        }
+    }
+
+    /// Returns the exit code that the response stands for, and its text.
+    fn send(&self, member: &TestMember, route: Route) -> (i64, String) {
+        let submission = json!({ "request": "submit-job", "job": self.job });
+        let response = match route {
+            Cli => {
+                let output = member.run(&self.command.split(' ').collect::<Vec<_>>());
+                return (output.code.into(), output.stdout + &output.stderr);
+            }
+            Request => request(member, &submission),
+            Resource => post(clean("curl"), &member.socket(), "/v1/jobs", &self.job),
+            Preview => request(member, &json!({ "request": "preview", "question": submission })),
+            Direct => request(member, &self.direct),
+        };
+        (response["error"]["exit"].as_i64().unwrap_or(0), response.to_string())
+    }
+}
+
+fn post(mut curl: Command, socket: &Path, path: &str, body: &Value) -> Value {
+    curl.args(["-s", "--noproxy", "*", &format!("http://localhost{path}"), "--unix-socket"]).arg(socket);
+    serde_json::from_str(&run(curl.args(["--data-binary", &body.to_string()])).good()).expect("JSON")
+}
+
+fn request(member: &TestMember, body: &Value) -> Value {
+    post(clean("curl"), &member.socket(), "/v1/requests", body)
+}
+
+/// Adds the diskless profile `live`, which needs the attribute `custom.root`.
+fn add_live(member: &TestMember) {
+    member.ok(&["os", "add", &write_profile(member, "live", "diskless", "#!ipxe\nLIVE {{ node.custom.root }}\n")]);
+    ok(member, "attrib n[1-2] custom.root=/dev/nfs");
+}
+
+fn job_ids(member: &TestMember) -> BTreeSet<String> {
+    ok(member, "jobs list -o names").lines().map(str::to_owned).collect()
+}
+
+/// Sends an operation, which must start one job. Returns the ID of that job, and the text of the response.
+#[track_caller]
+fn start_job(member: &TestMember, forms: &Forms, route: Route) -> (String, String) {
+    let before = job_ids(member);
+    let (_, text) = forms.send(member, route);
+    let mut started = &job_ids(member) - &before;
+    assert_eq!(started.len(), 1, "{route:?}: {text}");
+    (started.pop_first().expect("one job"), text)
+}
+
+#[test]
+fn every_route_refuses_a_deployment_that_a_node_could_not_boot() {
+    let Some(Rack { member, service, machines }) = Rack::start() else { return };
+    let member = &member;
+    add_live(member);
+    for (assignment, profile, code, cause) in REFUSALS {
+        ok(member, &format!("attrib n2 {assignment}"));
+        for route in [Cli, Request, Resource, Preview, Direct] {
+            let (found, text) = Forms::deployment(profile).send(member, route);
+            assert!(found == code && text.contains(cause), "{assignment} by {route:?}: {found} {text}");
+        }
+        ok(member, "attrib undo n2 -y");
+    }
+    assert_eq!(machines.calls(), [""; 0]);
+    assert_eq!(member.json(&["deploy"])["nodes"], json!([]), "no node is armed");
+
+    let live = Forms::deployment("live");
+    for route in [Cli, Request, Resource] {
+        assert_eq!(outcome(member, &start_job(member, &live, route).0), "done: done done", "{route:?}");
+    }
+    let calls = machines.calls();
+    assert_eq!(calls.iter().filter(|call| call.ends_with("power boot")).count(), 6);
+
+    drop(service);
+    for route in [Cli, Request, Resource, Preview] {
+        assert_eq!(live.send(member, route).0, 75, "{route:?}");
+    }
+    assert_eq!(live.send(member, Direct).0, 0, "arming alone needs no boot service");
+    assert_eq!(machines.calls(), calls);
+}
+
+#[test]
+fn every_route_stops_bad_firmware_at_a_canary() {
+    let (member, machines) = crate::jobs::one_member();
+    script(&member.home().join("bin/collective"), &format!("exec {}/bin/bmc update", member.home().display()));
+    machines.set("fail n1 update");
+    let update = Forms::action("firmware-install", "http://127.0.0.1/bad.bin");
+    for route in [Cli, Request, Resource, Direct] {
+        let (id, _) = start_job(&member, &update, route);
+        assert_eq!(outcome(&member, &id), "paused: failed waiting", "{route:?}");
+        let spec = &member.json(&["jobs", "show", &id])["jobs"][0]["spec"];
+        assert_eq!([&spec["canary"], &spec["at_once"], &spec["max_failures"]], [1, 16, 1], "{route:?}");
+        member.ok(&["jobs", "cancel", &id]);
+    }
+    let updates: Vec<_> = machines.calls().into_iter().filter(|call| call.ends_with(" update")).collect();
+    assert_eq!(updates, ["n1 update"; 4]);
+}
+
+#[test]
+fn the_request_run_reboots_cleanly_and_returns_the_results_of_its_job() {
+    let (member, machines) = crate::jobs::one_member();
+    let (id, text) = start_job(&member, &Forms::action("power", "reboot"), Direct);
+    let ran: Value = serde_json::from_str(&text).expect("JSON");
+    assert_eq!([&ran["results"][0]["output"][0], &ran["results"][1]["output"][0]], ["rebooted"; 2], "{ran}");
+    assert_eq!(outcome(&member, &id), "done: done done");
+    let calls: Vec<_> = machines.calls().into_iter().filter(|call| call.starts_with("n1 power")).collect();
+    assert_eq!(calls, ["n1 power shutdown", "n1 power on"]);
+}
+
+#[test]
+fn a_retry_is_checked_again_and_a_repeated_submission_is_not() {
+    let (member, _service, machines) = one_member_with_machines();
+    let member = &member;
+    add_live(member);
+    machines.set("fail n2 bootdev network");
+    let submission = json!({ "request": "submit-job", "job": Forms::deployment("live").job, "idempotency_key": "k" });
+    request(member, &submission);
+    let id = last_job(member);
+    assert_eq!(outcome(member, &id), "failed: done failed");
+    machines.clear("fail n2 bootdev network");
+
+    ok(member, "attrib n[1-2] -c custom.root");
+    assert_eq!(request(member, &submission)["jobs"][0]["id"], id);
+    for selection in ["", " n2", " --unknown"] {
+        refuses(member, &format!("jobs retry {id}{selection}"), 65);
+    }
+    assert!(!machines.calls().contains(&"n2 power boot".to_owned()));
+
+    // The node that is done does not count.
+    ok(member, "attrib n2 custom.root=/dev/nfs");
+    ok(member, &format!("jobs retry {id}"));
+    assert_eq!(outcome(member, &id), "done: done done");
+}
+
+#[test]
+fn the_request_add_profile_refuses_a_version_that_its_nodes_could_not_boot() {
+    let Some(rack) = Rack::start() else { return };
+    let member = &rack.member;
+    rack.add_overlay("other", &[("issue.j2", "{{ node.custom.issue }}")]);
+    let stored = |name| request(member, &json!({ "request": "profile-settings", "profile": name }))["profile"].take();
+    let add = |profile: &Value| request(member, &json!({ "request": "add-profile", "profile": profile }));
+    ok(member, "attrib n1 deployment.profile=compute");
+    let good = stored("compute");
+    let mut changed = good.clone();
+    for (pointer, value, code) in [
+        ("/templates/boot.ipxe", json!("{% if %}"), 65),
+        ("/files/linux/sha256", json!("0".repeat(64)), 75),
+        ("/files/collective-overlay", stored("other")["files"]["collective-overlay"].take(), 65),
+    ] {
+        changed = good.clone();
+        *changed.pointer_mut(pointer).expect("an image has it") = value;
+        assert_eq!(add(&changed)["error"]["exit"], code, "{pointer}");
+        assert_eq!(stored("compute"), good);
+    }
+    ok(member, "attrib n1 custom.issue=welcome");
+    assert_eq!(add(&changed)["changed"], true);
+}
+
+#[test]
+fn the_checks_show_a_tenant_nothing_of_private_files_or_other_nodes() {
+    if !nix::unistd::geteuid().is_root() {
+        return test_support::skip("only root can run commands as other users");
+    }
+    let Some(rack) = Rack::start() else { return };
+    let member = &rack.member;
+    member.open_up();
+    ok(member, "rights grant 61001 deploy --nodes n1");
+    ok(member, "attrib n1 deployment.profile=compute custom.nodesecret.token=");
+    let dry_run = |node| json!({ "request": "deploy", "nodes": node, "profile": "compute", "dry_run": true });
+    let as_tenant = |node| {
+        let mut curl = clean("curl");
+        curl.uid(61_001).gid(61_001);
+        post(curl, &member.socket().with_file_name("users.sock"), "/v1/requests", &dry_run(node))
+    };
+    assert!(request(member, &dry_run("n1"))["error"].to_string().contains("token"));
+    let response = as_tenant("n1");
+    assert!(response["dry_run"] == true && !response.to_string().contains("token"), "{response}");
+
+    ok(member, "attrib n[1-2] -c location.rack");
+    assert_eq!(as_tenant("n1")["error"]["exit"], 65);
+    assert_eq!(as_tenant("n2")["error"]["exit"], 77);
+}
