@@ -51,7 +51,7 @@ pub struct Ballot {
     /// The proposing member.
     #[n(1)]
     pub proposer: MemberId,
-    /// Drawn for every ballot.
+    /// A random number, chosen for each ballot.
     #[n(2)]
     pub nonce: u64,
 }
@@ -85,7 +85,7 @@ pub enum EpochMessage {
         #[n(2)]
         ballot: Ballot,
     },
-    /// Promises this durably, and returns what the acceptor accepted so far.
+    /// Promises durably to accept no lower ballot, and returns what the acceptor has accepted so far.
     #[n(1)]
     Promise {
         /// The version to be decided.
@@ -150,20 +150,20 @@ pub enum EpochMessage {
     },
 }
 
-/// What to do with a decided roster that was offered.
+/// The result of comparing a received roster with the current one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Adoption {
-    /// It takes precedence over the present one: store it, then use it.
+    /// The received roster takes precedence over the current one: store it, then use it.
     Newer,
-    /// It is the present one.
+    /// The two rosters are equal.
     Same,
-    /// The present one takes precedence: send that back.
+    /// The current roster takes precedence: send it back.
     Older,
-    /// It belongs to another collective: refuse the sender.
+    /// The received roster belongs to another collective: reject the sender.
     ForeignCluster,
-    /// It contradicts the present one, as after two separate emergency recoveries. An administrator must decide.
+    /// The rosters contradict each other, as after two separate forced recoveries. An administrator must decide.
     Conflict,
-    /// No decision can have produced it: drop it.
+    /// The received roster is invalid, so no decision can have produced it: drop it.
     Unsound,
 }
 
@@ -180,8 +180,9 @@ pub fn adopts(current: &Roster, offered: &Roster) -> Adoption {
     match offered.version.cmp(&current.version) {
         Ordering::Less => Adoption::Older,
         Ordering::Equal if offered.hash() == current.hash() => Adoption::Same,
+        // R1 allows one roster per version, so two different ones mean that the collective has split.
         Ordering::Equal => Adoption::Conflict,
-        // R1: members with its predecessor decided the next epoch, so the predecessor must be the present roster.
+        // R1: the next epoch is decided from the current roster, so it must name that roster as its predecessor.
         Ordering::Greater if offered.version == current.version.next() && offered.previous != current.hash() => {
             Adoption::Conflict
         }
@@ -207,7 +208,7 @@ pub enum NotYet {
     Roster(#[from] RosterError),
 }
 
-/// Since when a member has had quorum under the present voters and timing, for [`may_propose`].
+/// The time since which a member has had quorum under the current voters and timing; see [`may_propose`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tenure {
     since: Option<Instant>,
@@ -258,7 +259,8 @@ impl Tenure {
 /// one, so its grant to itself excludes any other holder.
 ///
 /// R16: T is the longest lease that may be in use. By the same argument, all leases of a former timing have expired
-/// T(1+2rho) after the first quorum under the present one. It is dropped T/2 later, when their services have stopped.
+/// T(1+2rho) after the first quorum under the present one. The former timing is dropped from the roster T/2 later, when
+/// the services under those leases have stopped.
 ///
 /// R20: the joint phase of a site ends after twice that wait, and quorum means both quorums. The second wait is for
 /// writes that began before the joint phase, which a member confirms for at most T/2 after it has learnt of it.
@@ -286,6 +288,7 @@ pub fn may_propose(
         let until = tenure.since.ok_or(NotYet::NoQuorum)? + longest.quiet() * 2;
         return if SITE_MOVES_SLOWLY.forbids(now < until) { Err(NotYet::Wait { until }) } else { Ok(()) };
     }
+    // Old and new majorities overlap without a wait if they are the same, or if all of them include this member.
     if next.same_voters(current) || current.voters().iter().eq([&me]) {
         return Ok(());
     }
@@ -344,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recovery_goes_before_any_epoch() {
+    fn a_higher_generation_takes_precedence_over_any_epoch() {
         // R11.
         let mut recovered = voters(1);
         recovered.version = Version { generation: 1, epoch: 2 };
@@ -353,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn contradictions_strangers_and_nonsense_are_never_adopted() {
+    fn conflicting_foreign_and_invalid_rosters_are_never_adopted() {
         let roster = voters(3);
         let next = after(&roster, &remove(3));
         assert_eq!(adopts(&next, &after(&roster, &add_m9())), Adoption::Conflict);
@@ -427,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sole_voter_waits_for_nobody_but_others_wait_for_it() {
+    fn only_a_sole_voter_may_change_votes_without_waiting() {
         let roster = after(&voters(1), &add(member(2, Role::Voter), 2));
         let promote = Change::Promote { id: id(2) };
         let ask = |me| may_propose(id(me), &roster, &promote, true, quorate_since(NOW), NOW);
@@ -442,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_served_survives_only_epochs_that_surely_moved_no_vote() {
+    fn tenure_survives_only_epochs_that_cannot_have_moved_a_vote() {
         // R2.
         let roster = voters(3);
         let learner = after(&roster, &add_m9());
@@ -461,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_read_back_and_no_prefix_of_one_does() {
+    fn messages_round_trip_and_truncated_ones_are_rejected() {
         let roster = voters(2);
         let (target, previous) = (roster.version, roster.hash());
         let ballot = Ballot { round: 3, proposer: id(2), nonce: 7 };
@@ -485,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recovery_goes_before_whatever_the_others_decided_and_the_later_one_before_the_earlier() {
+    fn a_recovery_overrides_later_epochs_and_earlier_recoveries() {
         const NOW: WallTime = WallTime(1_800_000_000_500);
         let ids = |numbers: &[u8]| numbers.iter().map(|number| MemberId([*number; 16])).collect();
         let before = voters(5);

@@ -52,8 +52,8 @@ pub use voter::{Recorded, Voter};
 pub const OPS_MAX: usize = 4_000;
 /// Maximum size in bytes of a request or acknowledgement. The transport sends no larger one.
 pub const MESSAGE_BYTES_MAX: usize = 128 << 10;
-/// Maximum size in bytes of the claims in one request, each counted as its refusal, which is longer. So the answer fits as
-/// well, however long the names are. The rest is for the other fields.
+/// Maximum size in bytes of the claims in one request, each counted as its refusal, which is longer. So the answer fits
+/// as well, however long the names are. The rest is for the other fields.
 const CLAIMS_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 1_000;
 /// Maximum size in bytes of a request or acknowledgement that is certain to fit into a datagram with its envelope.
 pub const SMALL_BYTES_MAX: usize = 1_000;
@@ -357,8 +357,8 @@ pub struct LockQueue {
     pub since: Option<LogicalTime>,
 }
 
-/// A request for the shared lock of a site, or its grant (R20). For one lease, the grantor then confirms no claim on the
-/// site's own write lock. The requester sends the grant back once it no longer relies on it.
+/// A request for the shared lock of a site, or its grant (R20). For one lease, the grantor then confirms no claim on
+/// the site's own write lock. The requester sends the grant back once it no longer relies on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct SharedLock {
@@ -412,8 +412,8 @@ fn bytes_of_claim(node: &NodeName) -> usize {
     node.as_str().len() + 30
 }
 
-/// Whether other members have seen later counters of this member than its disk has (R9). Then the disk is an old copy, or
-/// the member runs elsewhere too, and its vote counts nowhere.
+/// Whether other members have seen higher counters of this member than its disk has (R9). If so, the disk was rolled
+/// back or cloned, and the member's vote does not count.
 ///
 /// This holds for one generation of rosters, since a recovery decides anew which members count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -432,8 +432,8 @@ impl OldDisk {
 
     /// Returns whether this member must give no vote to others.
     ///
-    /// Others may rely on what it has forgotten, or on a copy that votes as well. Of two voters the other one is part of
-    /// every majority, so it knows all that was decided.
+    /// Other members may rely on promises that it has forgotten, or on a clone that also votes. With only two voters
+    /// this is harmless: the other voter is part of every majority, so it knows every decision.
     pub fn forbids_votes(self, roster: &Roster) -> bool {
         self.is_known(roster) && roster.voters().len() > 2
     }
@@ -483,7 +483,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_read_back_as_they_were_written() {
+    fn lease_messages_round_trip() {
         let ops =
             vec![ClaimOp::Hold { node: node("n1"), term: 7 }, ClaimOp::Release { node: node("n2"), used: Some(3) }];
         let delta = ClaimSet::Delta { full: 1, base: 2, version: 4, complete: true, ops };
@@ -539,13 +539,13 @@ mod tests {
     }
 
     #[test]
-    fn a_request_of_more_claims_than_fit_a_datagram_says_so() {
+    fn a_request_that_exceeds_a_datagram_is_not_small() {
         let holds = (0..200).map(|i| (node(&format!("n{i}")), 1)).collect();
         assert!(!request(ClaimSet::Full { version: 200, complete: true, holds }).is_small());
     }
 
     #[test]
-    fn a_request_of_too_many_claims_is_not_read() {
+    fn a_request_with_too_many_claims_is_rejected() {
         let holds = |count| (0..count).map(|i| (node(&format!("n{i}")), 1)).collect();
         for (count, is_read) in [(OPS_MAX, true), (OPS_MAX + 1, false)] {
             let claims = ClaimSet::Full { version: 1, complete: true, holds: holds(count) };

@@ -17,16 +17,16 @@ use serde::{Deserialize, Serialize};
 #[cbor(index_only)]
 #[serde(rename_all = "lowercase")]
 pub enum Liveness {
-    /// It answers.
+    /// The member responds.
     #[n(0)]
     Alive,
-    /// It did not answer a probe, or was not heard from yet. It may still refute the suspicion.
+    /// The member did not answer a probe, or has sent nothing yet. It may still refute the suspicion.
     #[n(1)]
     Suspect,
-    /// It did not refute the suspicion in time.
+    /// The member did not refute the suspicion in time.
     #[n(2)]
     Down,
-    /// It announced that it was leaving.
+    /// The member announced that it was leaving.
     #[n(3)]
     Left,
 }
@@ -66,7 +66,8 @@ impl Claim {
     /// member itself, so it overrides everything except a later incarnation.
     pub const fn overrides(self, held: Self) -> bool {
         use Liveness::{Alive, Down, Left, Suspect};
-        let (newer, as_new) = (self.incarnation > held.incarnation, self.incarnation >= held.incarnation);
+        let newer = self.incarnation > held.incarnation;
+        let as_new = self.incarnation >= held.incarnation;
         match (self.state, held.state) {
             // SWIM 4.2: Alive{j} overrides Suspect{i} and Alive{i} for j > i. Only the member itself raises j.
             (Alive, Alive | Suspect | Down | Left) => newer,
@@ -138,7 +139,7 @@ impl Belief {
 
 /// One member's beliefs about all members on the roster, including itself.
 ///
-/// The view is local. The views of two members may differ, permanently if the network between some members is cut.
+/// The view is local. The views of two members may differ, permanently if the network is partially partitioned.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LivenessView {
     beliefs: BTreeMap<MemberId, Belief>,
@@ -205,7 +206,7 @@ impl LivenessView {
         u64::from_be_bytes(hash.as_ref()[..8].try_into().expect("SHA-256 has more than eight bytes"))
     }
 
-    /// Keeps the members of the roster and no others. New ones start as [`Belief::unheard`].
+    /// Keeps the members of the roster and no others. New ones start as [`Belief::unknown`].
     ///
     /// Returns the new members.
     pub(crate) fn retain(&mut self, ids: &BTreeSet<MemberId>, now: Instant) -> Vec<MemberId> {
@@ -302,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn views_agree_when_the_same_members_are_there() {
+    fn views_have_the_same_hash_when_the_same_members_are_up() {
         let (mut one, mut two) = (view(&[1, 2]), view(&[1, 2]));
         one.set_state(id(1), Liveness::Alive, NOW);
         assert_eq!(one.hash(), two.hash(), "a suspicion is no disagreement");

@@ -33,7 +33,7 @@ pub enum Record {
     },
     /// A whole document, which replaces the changes it covers. They go into the history.
     Snapshot(NewSnapshot),
-    /// The history has again what it had lost of a document.
+    /// A gap in the history of a document has been backfilled.
     PastMended {
         /// The document.
         shard: ShardId,
@@ -54,8 +54,8 @@ pub enum Record {
         /// The generation of rosters in which its vote does not count.
         generation: u64,
     },
-    /// How many changes the members of this member's site had made when it lost the collective; none once the collective
-    /// has the later ones.
+    /// How many changes the members of this member's site had made when it lost the collective; none once the
+    /// collective has the later ones.
     SiteChanges(Option<u64>),
     /// A recent reading of this member's logical clock (R18).
     LogicalTime(LogicalTime),

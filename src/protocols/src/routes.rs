@@ -1,20 +1,20 @@
-//! The transport's reports to the core on when each peer was last heard at each of its addresses.
+//! The transport's reports to the core on when a packet last arrived from each address of each peer.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use collective_types::identity::Fingerprint;
 
-/// Where the linked members with several addresses are heard.
+/// The reachability of the connected members that have several addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Routes {
-    /// How often members send a sign of life from each address.
+    /// The interval at which members send a heartbeat from each address.
     pub sign_interval: Duration,
     /// One report for each member.
     pub links: Vec<RouteReport>,
 }
 
-/// Where one member is heard.
+/// The reachability of one member's addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RouteReport {
     /// The member's key.
@@ -25,15 +25,15 @@ pub struct RouteReport {
     pub addresses: Vec<HeardAt>,
 }
 
-/// When a member was heard at one of its addresses.
+/// The traffic received from one address of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeardAt {
     /// The address.
     pub address: SocketAddr,
-    /// For how long nothing came from there; if nothing ever did, for how long it could have.
+    /// The time since the last packet from this address, or since one could first have arrived.
     pub silent: Duration,
-    /// Whether anything came from there on this link.
+    /// Whether any packet has arrived from this address on the current link.
     pub was_heard: bool,
-    /// Whether signs of life came from there, so that more are to be expected.
+    /// Whether heartbeats have arrived from this address, so that more can be expected.
     pub has_sent_signs: bool,
 }

@@ -5,6 +5,12 @@
 //! frames ([`SwimFrame`]), and suspicions are published as gossip keys of the accuser. A member that receives a
 //! suspicion first probes the suspect itself, so it declares a member down only after its own probe went unanswered. It
 //! need not wait for a refutation to spread by gossip, and a bad link between two members affects only those two.
+//!
+//! # Invariants
+//!
+//! - Only a suspect that failed this member's own probe is declared down.
+//! - Only a member itself raises its incarnation, and it sends the new value only once that is durable (R9).
+//! - The view contains exactly this member and the members of the roster. Each has at most one probe in flight.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,6 +30,7 @@ mod receive;
 #[cfg(test)]
 mod tests;
 mod tick;
+mod timeouts;
 
 pub use frame::{FRAME_BYTES_MAX, SwimFrame};
 pub use out::{Cause, SwimOut};
@@ -46,9 +53,9 @@ const HEALTH_MAX: u8 = 8;
 const REPROBE_FIRST: Duration = Duration::from_secs(2);
 const REPROBE_MAX: Duration = Duration::from_secs(8);
 /// Periods after which a member is probed even if it sends by itself, to test the path to it and back.
-const ASK_AGAIN_PERIODS: u32 = 10;
+const PROBE_ANYWAY_PERIODS: u32 = 10;
 /// Number of scans per period for members that are not healthy.
-const SCANS_A_PERIOD: u32 = 5;
+const SCANS_PER_PERIOD: u32 = 5;
 /// Number of members above which the cluster is large, and work that all members would do at once is limited. A member
 /// that was never heard from gets a period for its link to come up before it is probed. Otherwise, when hundreds start,
 /// each would probe all others, and then again through three helpers each. Also, at first only some publish a
@@ -78,7 +85,7 @@ struct Probe {
     /// The helpers, and whether each reported that it got no answer either.
     helpers: BTreeMap<MemberId, bool>,
     /// Whether it belongs to the regular round. Only these affect the local health score, since hints come in bursts.
-    of_round: bool,
+    is_scheduled: bool,
 }
 
 impl Probe {
@@ -105,7 +112,7 @@ impl Relay {
     }
 }
 
-/// A suspicion against a member. Its time runs from `since`.
+/// A suspicion against a member. Its timeout is counted from `since`.
 #[derive(Clone, Debug)]
 struct Suspicion {
     since: Instant,
@@ -126,7 +133,7 @@ struct Peer {
     /// The smoothed time between two lease messages directly from it. `last_lease` is when the last one arrived.
     cadence: Option<Duration>,
     last_lease: Option<Instant>,
-    /// When the last frame arrived directly from it that was not the prober's.
+    /// When the last frame other than a [`SwimFrame`] arrived directly from the member.
     last_other: Option<Instant>,
     /// Whether the present silence already triggered a probe.
     overdue: bool,
@@ -254,7 +261,7 @@ impl Swim {
         self.cursor = self.cursor.min(self.order.len());
         for id in added {
             if id == self.me {
-                self.believe_in_myself(now);
+                self.set_own_state(now);
                 continue;
             }
             self.peers.insert(id, Peer { reprobe: now, pause: REPROBE_FIRST, ..Peer::default() });
@@ -262,10 +269,13 @@ impl Swim {
             let since = now + self.period();
             self.suspicions.add(id, Suspicion { since, through: Vec::new() }, false);
             self.watched.insert(id);
-            let at = self.below(self.order.len() - self.cursor + 1) + self.cursor;
+            // SWIM 4.3: a new member gets a random position in the rest of the current round.
+            let at = self.random_below(self.order.len() - self.cursor + 1) + self.cursor;
             self.order.insert(at, id);
             self.next_scan = now;
         }
+        debug_assert_eq!(self.view.len(), self.peers.len() + 1, "the view must hold the peers and this member");
+        debug_assert_eq!(self.order.len(), self.peers.len(), "a round must include each peer once");
     }
 
     /// Processes a frame. `from` is the member at the other end of the link.
@@ -274,6 +284,7 @@ impl Swim {
         if !self.peers.contains_key(&from) {
             return out;
         }
+        // A member that still sends pings has missed the announcement.
         if self.leaving {
             if let SwimFrame::Ping { reliable, .. } = frame {
                 let leave = SwimFrame::Leave { incarnation: self.incarnation };
@@ -283,7 +294,7 @@ impl Swim {
         }
         match frame {
             SwimFrame::Ping { seq, incarnation, accuses, reliable } => {
-                self.learn(from, incarnation, now, &mut out);
+                self.on_incarnation(from, incarnation, now, &mut out);
                 self.on_frame_from(from, now, &mut out);
                 let answer = SwimFrame::Ack { seq, incarnation: self.incarnation };
                 out.push(SwimOut::Send { to: from, frame: answer, reliable });
@@ -293,7 +304,7 @@ impl Swim {
                 self.report_leave(from, incarnation, &mut out);
             }
             SwimFrame::Ack { seq, incarnation } => {
-                self.learn(from, incarnation, now, &mut out);
+                self.on_incarnation(from, incarnation, now, &mut out);
                 self.on_frame_from(from, now, &mut out);
                 self.on_ack(from, seq, incarnation, now, &mut out);
             }
@@ -303,16 +314,16 @@ impl Swim {
             }
             SwimFrame::Nack { seq } => {
                 self.on_frame_from(from, now, &mut out);
-                self.probes.note_silence(seq, from);
+                self.probes.record_nack(seq, from);
             }
             SwimFrame::IndirectAck { seq, target, incarnation } => {
                 self.on_frame_from(from, now, &mut out);
                 let asked = |probe: &&Probe| probe.seq == seq && probe.helpers.contains_key(&from);
-                if let Some(of_round) = self.probes.get(target).filter(asked).map(|probe| probe.of_round) {
+                if let Some(is_scheduled) = self.probes.get(target).filter(asked).map(|probe| probe.is_scheduled) {
                     self.probes.remove(target);
-                    self.learn(target, incarnation, now, &mut out);
-                    self.prove(target, Cause::Answered { through: from }, now, &mut out);
-                    self.adjust_health(if of_round { -1 } else { 0 });
+                    self.on_incarnation(target, incarnation, now, &mut out);
+                    self.mark_alive(target, Cause::Answered { through: from }, now, &mut out);
+                    self.adjust_health(if is_scheduled { -1 } else { 0 });
                 }
             }
             SwimFrame::Leave { incarnation } => self.on_leave(from, incarnation, now, &mut out),
@@ -341,6 +352,7 @@ impl Swim {
         let Some(peer) = self.peers.get_mut(&accused) else { return out };
         match incarnation {
             Some(incarnation) => {
+                // Gossip repeats suspicions, and a repetition must not count as a new one.
                 if incarnation > INCARNATION_MAX
                     || peer.accusers.get(&accuser).is_some_and(|known| known.incarnation >= incarnation)
                 {
@@ -348,12 +360,12 @@ impl Swim {
                 }
                 peer.accusers.insert(accuser, Accusation { incarnation, at: now });
                 self.suspicions.invalidate_verdict();
-                self.take_accusation(accuser, accused, incarnation, now, &mut out);
+                self.on_accusation(accuser, accused, incarnation, now, &mut out);
             }
             None => {
                 peer.accusers.remove(&accuser);
                 self.suspicions.invalidate_verdict();
-                self.take_withdrawal(accused, now, &mut out);
+                self.on_withdrawal(accused, now, &mut out);
             }
         }
         out
@@ -372,7 +384,7 @@ impl Swim {
         if leaving {
             self.on_leave(member, incarnation, now, &mut out);
         } else {
-            self.learn(member, incarnation, now, &mut out);
+            self.on_incarnation(member, incarnation, now, &mut out);
         }
         let after = self.view.get(member).map(Belief::claim);
         let was_away = before.is_some_and(|before| before.state != Liveness::Alive);
@@ -413,8 +425,8 @@ impl Swim {
 
     /// Does everything that is due.
     ///
-    /// A call more than two periods late means that this process was paused and others may have answered meanwhile.
-    /// Then the health score gets worse, the time of all suspects starts again, and there is no verdict.
+    /// A call more than two periods late means that this process was paused and others may have answered meanwhile. In
+    /// that case the health score worsens, all suspicion timeouts restart, and no member is declared down.
     pub fn tick(&mut self, now: Instant) -> Vec<SwimOut> {
         let mut out = Vec::new();
         if self.leaving {
@@ -429,7 +441,7 @@ impl Swim {
         if now >= self.next_scan {
             self.scan(now, &mut out);
         }
-        self.judge(now, &mut out);
+        self.expire_suspicions(now, &mut out);
         if now >= self.next_period {
             self.probe_next(now, &mut out);
             // Lifeguard 4.1: an unhealthy member probes less often.
@@ -454,7 +466,7 @@ impl Swim {
         out
     }
 
-    /// Tells every member that this one leaves, by datagram and by stream, and stops probing.
+    /// Announces to every member that this one is leaving, by datagram and by stream, and stops probing.
     pub fn leave(&mut self, now: Instant) -> Vec<SwimOut> {
         let mut out = Vec::new();
         for to in self.peers.keys() {
@@ -511,8 +523,8 @@ impl Swim {
 impl Swim {
     /// Returns whether to publish this member's suspicion now. In a large cluster some members publish at once. The
     /// others do so a period later, if their next probe fails too and they have not received enough suspicions.
-    fn is_to_publish(&mut self, accused: MemberId, incarnation: u64) -> bool {
-        let is_drawn = self.view.len() <= LARGE_CLUSTER || self.below(self.view.len()) < PUBLISHERS;
+    fn should_publish(&mut self, accused: MemberId, incarnation: u64) -> bool {
+        let is_drawn = self.view.len() <= LARGE_CLUSTER || self.random_below(self.view.len()) < PUBLISHERS;
         let Some(peer) = self.peers.get_mut(&accused) else { return false };
         if peer.published == Some(incarnation) || peer.is_accused_enough(incarnation) {
             return false;
@@ -525,16 +537,16 @@ impl Swim {
         self.view.len() > LARGE_CLUSTER && belief.last_heard.is_none() && now.since(belief.since) < self.period()
     }
 
-    /// Returns when the time of the first suspect is over.
+    /// Returns when the first suspicion times out.
     fn verdict_due(&self) -> Option<Instant> {
         self.suspicions.next_due(self.view.changes(), || self.next_verdict())
     }
 
     fn next_verdict(&self) -> Option<Instant> {
-        self.suspicions.own().map(|(id, it)| it.since + self.patience(id)).min()
+        self.suspicions.own().map(|(id, it)| it.since + self.suspicion_timeout(id)).min()
     }
 
-    fn believe_in_myself(&mut self, now: Instant) {
+    fn set_own_state(&mut self, now: Instant) {
         self.view.set_state(self.me, if self.leaving { Liveness::Left } else { Liveness::Alive }, now);
         if let Some(belief) = self.view.get_mut(self.me) {
             belief.incarnation = self.incarnation;
@@ -542,7 +554,7 @@ impl Swim {
     }
 
     /// Sets a belief and reports the change. Withdraws this member's suspicion if the other one is alive or has left.
-    fn believe(&mut self, member: MemberId, to: Liveness, cause: Cause, now: Instant, out: &mut Vec<SwimOut>) {
+    fn set_liveness(&mut self, member: MemberId, to: Liveness, cause: Cause, now: Instant, out: &mut Vec<SwimOut>) {
         let Some(from) = self.view.get(member).map(|belief| belief.state) else { return };
         if to != Liveness::Suspect {
             self.suspicions.remove(member);
@@ -561,22 +573,22 @@ impl Swim {
         if from != to {
             if to != Liveness::Alive {
                 self.watched.insert(member);
-                self.next_scan = self.next_scan.min(now + self.period() / SCANS_A_PERIOD);
+                self.next_scan = self.next_scan.min(now + self.period() / SCANS_PER_PERIOD);
             }
             self.view.set_state(member, to, now);
             out.push(SwimOut::Changed { member, from, to, cause });
         }
     }
 
-    /// Makes a member a suspect whose time runs from `since`, or from earlier if it is one already.
+    /// Makes a member a suspect. The timeout is counted from `since`, or from earlier if it is already a suspect.
     fn suspect(&mut self, member: MemberId, since: Instant, cause: Cause, now: Instant, out: &mut Vec<SwimOut>) {
         let was_heard = self.view.get(member).is_some_and(|belief| belief.last_heard.is_some());
         let suspicion = Suspicion { since, through: Vec::new() };
         self.suspicions.add(member, suspicion, was_heard && cause != Cause::Reconsidered);
-        self.believe(member, Liveness::Suspect, cause, now, out);
+        self.set_liveness(member, Liveness::Suspect, cause, now, out);
     }
 
-    fn start_probe(&mut self, member: MemberId, of_round: bool, now: Instant, out: &mut Vec<SwimOut>) {
+    fn start_probe(&mut self, member: MemberId, is_scheduled: bool, now: Instant, out: &mut Vec<SwimOut>) {
         if !self.peers.contains_key(&member) || self.probes.contains(member) {
             return;
         }
@@ -588,7 +600,7 @@ impl Swim {
             escalate: Some(now + self.timeout()),
             deadline: now + self.probe_period(),
             helpers: BTreeMap::new(),
-            of_round,
+            is_scheduled,
         };
         self.probes.insert(member, probe);
     }
@@ -608,7 +620,7 @@ impl Swim {
             let mut pool = self.in_state(|state| state == wanted);
             pool.retain(|id| *id != target && *id != self.me);
             while chosen.len() < HELPERS && !pool.is_empty() {
-                let at = self.below(pool.len());
+                let at = self.random_below(pool.len());
                 chosen.push(pool.swap_remove(at));
             }
         }
@@ -623,60 +635,13 @@ impl Swim {
         self.peers.get(&member).and_then(|peer| peer.published)
     }
 
-    /// Returns the time until the verdict on a suspect, which shrinks with each confirmation (Lifeguard 4.2).
-    ///
-    /// Only members that are alive can confirm. So a member that suspects all others waits no longer than one whose
-    /// suspicion all others confirm: it is on the small side of a split.
-    fn patience(&self, accused: MemberId) -> Duration {
-        let Some((belief, peer)) = self.view.get(accused).zip(self.peers.get(&accused)) else { return Duration::MAX };
-        let counts = |by: &MemberId, it: &Accusation| {
-            it.incarnation >= belief.incarnation
-                && belief.last_heard.is_none_or(|heard| it.at >= heard)
-                && self.view.is_up(*by)
-        };
-        let confirmed = peer.accusers.iter().filter(|(by, it)| counts(by, it)).take(CONFIRMATIONS).count();
-        let able = self.view.iter().filter(|(id, it)| *id != accused && *id != self.me && it.state == Liveness::Alive);
-        let expected = able.take(CONFIRMATIONS).count().max(confirmed);
-        let shortened = SHORTENED_PERMILLE[expected][confirmed];
-        let min = self.suspicion_min();
-        let max = min * SUSPICION_MAX_FACTOR;
-        max - (max - min) * shortened / 1_000
-    }
-
-    /// Returns the shortest suspicion: `suspicion_mult` periods, twice that above 100 members.
-    ///
-    /// memberlist multiplies by log10 of the number of members, because the refutation has to reach all of them by
-    /// gossip. Here every member probes the suspect itself, so only the accusation has to spread: 1.3 s to all of 100.
-    fn suspicion_min(&self) -> Duration {
-        let scale = if self.view.len() > 100 { 2 } else { 1 };
-        self.period() * u32::from(self.timing.suspicion_mult) * scale
-    }
-
-    fn period(&self) -> Duration {
-        Duration::from_millis(u64::from(self.timing.probe_interval_ms.max(1)))
-    }
-
-    /// Returns the time limit of a whole probe: one period, or up to three for an unhealthy member (Lifeguard 4.1).
-    fn probe_period(&self) -> Duration {
-        self.period() * (u32::from(self.health) + 4) / 4
-    }
-
-    fn timeout(&self) -> Duration {
-        Duration::from_millis(u64::from(self.timing.probe_timeout_ms)).min(self.period())
-    }
-
-    /// Returns the part of a period that is left for the helpers.
-    fn escalation_window(&self) -> Duration {
-        self.period().saturating_sub(self.timeout())
-    }
-
     fn adjust_health(&mut self, change: i32) {
         let score = i32::from(self.health).saturating_add(change).clamp(0, i32::from(HEALTH_MAX));
         self.health = u8::try_from(score).unwrap_or(HEALTH_MAX);
     }
 
-    /// Draws a number below `end`, which is at least 1; the bias of the remainder does not matter here.
-    fn below(&mut self, end: usize) -> usize {
+    /// Returns a random number below `end`, which is at least 1. The modulo bias does not matter here.
+    fn random_below(&mut self, end: usize) -> usize {
         self.rng.next_u32() as usize % end.max(1)
     }
 }

@@ -35,6 +35,12 @@
 //! ```
 //! New changes are pushed in frames of round 0 while their author saves them. If there is a gap, the receiver pulls.
 //! The reply to a pull includes changes that are being saved; version vectors and digests cover durable changes only.
+//!
+//! # Invariants
+//!
+//! - A change is reported as durable only after it has been saved.
+//! - A comparison is done only when everything that the peer had at its start is durable here (R12).
+//! - A document with a rejected change remains incomplete, so the comparison does not finish without it.
 
 mod acks;
 mod divergence;
@@ -152,6 +158,7 @@ impl Resync {
         let shard = frame.shard;
         let mut inflated = Vec::new();
         let changes = frame.unpack(&mut inflated)?;
+        // The same pull would be repeated endlessly.
         if changes.is_empty() && frame.more {
             return Err(SyncError::NoProgress);
         }
@@ -180,10 +187,12 @@ impl Resync {
         }
         match (is_pulled, refused) {
             (true, None) => self.frame_done(shard, frame.more),
+            // Pulling again would return the same change. The document stays in `owed`.
             (true, Some(rejected)) => {
                 self.in_flight.remove(&shard);
                 step.rejected.push((shard, rejected));
             }
+            // A push may arrive before a change that it depends on, which is not the peer's fault.
             (false, Some(Rejected::Missing)) => self.want(shard),
             (false, Some(rejected)) => step.rejected.push((shard, rejected)),
             (false, None) => {}
@@ -254,6 +263,7 @@ impl Resync {
 
     /// Notes that a frame of a pull was applied.
     fn frame_done(&mut self, shard: ShardId, more: bool) {
+        debug_assert!(self.in_flight.contains_key(&shard), "only the answer to a pull can complete a document");
         let again = self.in_flight.remove(&shard).unwrap_or(false);
         if !more {
             self.owed.remove(&shard);
@@ -271,8 +281,8 @@ impl Resync {
         }
     }
 
-    /// Notes what is not durable yet of a document that is owed. It may have come on another link. Then the peer does not send it
-    /// again, or its snapshot adds nothing, and yet it counts only once it is durable.
+    /// Makes the comparison wait for the unsaved changes of an incomplete document. They may have arrived on another
+    /// link, in which case this peer does not send them again, but they count only once they are durable.
     fn await_unsaved(&mut self, shard: ShardId, documents: &Documents) {
         if self.owed.contains(&shard) {
             let applied = documents.applied(shard).into_iter().map(|(actor, seq)| ChangeId::new(shard, actor, seq));
@@ -296,7 +306,7 @@ impl Resync {
 /// Answers a peer's message from the documents alone.
 ///
 /// # Errors
-/// Never: a peer that lacks forgotten changes gets a snapshot.
+/// None: a peer that lacks compacted changes gets a snapshot.
 pub fn answer(question: &SyncMessage, documents: &Documents) -> Result<Vec<SyncMessage>, ShardId> {
     Ok(match question {
         SyncMessage::Compare { round, root } => {
@@ -311,22 +321,23 @@ pub fn answer(question: &SyncMessage, documents: &Documents) -> Result<Vec<SyncM
             Lacking::Snapshot => frame::parts(*round, *shard, &documents.packed(*shard)),
         },
         SyncMessage::Ask { entries } => {
-            let here = |id: &ChangeId| {
-                let seq = if id.generation == Generation::default() {
-                    documents.vector(id.shard).get(&id.actor)
-                } else {
-                    None
-                };
-                seq.map(|seq| ChangeId { seq: *seq, ..*id })
-            };
-            let held: Vec<_> = entries.iter().filter_map(here).collect();
-            // Whoever counts this as a confirmation must know what else is here.
+            let held: Vec<_> = entries.iter().filter_map(|id| last_durable_change(id, documents)).collect();
+            // A member that counts this as an acknowledgement must also learn of concurrent changes.
             let shards: BTreeSet<_> = held.iter().map(|id| id.shard).collect();
             let tips = shards.into_iter().flat_map(|shard| documents.durable_tips(shard));
             SyncMessage::durable(held.iter().copied().chain(tips))
         }
         _ => Vec::new(),
     })
+}
+
+/// Returns the last durable change by the same actor in the same document as `id`.
+fn last_durable_change(id: &ChangeId, documents: &Documents) -> Option<ChangeId> {
+    if id.generation != Generation::default() {
+        return None;
+    }
+    let seq = *documents.vector(id.shard).get(&id.actor)?;
+    Some(ChangeId { seq, ..*id })
 }
 
 /// Answers as [`answer`] does, but reports nothing as durable, and no document as equal.

@@ -1,6 +1,12 @@
 //! The Paxos acceptor: records what a voter has promised and accepted for the next roster, and answers proposers.
+//!
+//! # Invariants
+//!
+//! - Within one epoch, the promised ballot never decreases, and no lower ballot is accepted.
+//! - At most one roster is accepted under each ballot.
+//! - A promise or an acceptance is sent only after its record is durable (R1).
 
-use collective_types::identity::MemberId;
+use collective_types::identity::{MemberId, RosterHash};
 use collective_types::roster::{Roster, Version};
 use minicbor::{Decode, Encode};
 
@@ -37,7 +43,7 @@ pub struct AcceptorAnswer {
 }
 
 impl AcceptorAnswer {
-    fn say(reply: EpochMessage) -> Self {
+    fn without_save(reply: EpochMessage) -> Self {
         Self { save: None, reply: Some(reply) }
     }
 }
@@ -84,59 +90,89 @@ impl Acceptor {
         }
         match message {
             EpochMessage::Want { version } if *version < roster.version => {
-                AcceptorAnswer::say(EpochMessage::Decided { roster: roster.clone() })
+                AcceptorAnswer::without_save(EpochMessage::Decided { roster: roster.clone() })
             }
-            EpochMessage::Prepare { target, previous, ballot } => self
-                .before_deciding(roster, *target)
-                .or_else(|| (*previous != roster.hash()).then(AcceptorAnswer::default))
-                .or_else(|| self.reject(*ballot))
-                .unwrap_or_else(|| self.promise(*ballot)),
-            EpochMessage::Accept { target, ballot, roster: value } => self
-                .before_deciding(roster, *target)
-                .or_else(|| (!value.follows(roster) || value.check().is_err()).then(AcceptorAnswer::default))
-                .or_else(|| self.reject(*ballot))
-                .unwrap_or_else(|| self.accept(*ballot, value)),
+            EpochMessage::Prepare { target, previous, ballot } => self.on_prepare(roster, *target, *previous, *ballot),
+            EpochMessage::Accept { target, ballot, roster: proposed } => {
+                self.on_accept(roster, *target, *ballot, proposed)
+            }
             _ => AcceptorAnswer::default(),
         }
     }
 
-    /// Handles messages about any epoch except the one after `roster`, and all messages to a member without a vote.
-    fn before_deciding(&self, roster: &Roster, target: Version) -> Option<AcceptorAnswer> {
+    /// Handles phase 1 of Paxos.
+    fn on_prepare(&mut self, roster: &Roster, target: Version, previous: RosterHash, ballot: Ballot) -> AcceptorAnswer {
+        if let Some(answer) = self.answer_if_unable_to_vote(roster, target) {
+            return answer;
+        }
+        // The proposer starts from another roster of the same version, so it may count other voters.
+        if previous != roster.hash() {
+            return AcceptorAnswer::default();
+        }
+        if let Some(rejection) = self.reject_if_outbid(ballot) {
+            return rejection;
+        }
+        self.promise(ballot)
+    }
+
+    /// Handles phase 2 of Paxos.
+    fn on_accept(&mut self, roster: &Roster, target: Version, ballot: Ballot, proposed: &Roster) -> AcceptorAnswer {
+        if let Some(answer) = self.answer_if_unable_to_vote(roster, target) {
+            return answer;
+        }
+        // Later proposers must continue with an accepted roster, so an invalid one could block the epoch.
+        if !proposed.follows(roster) || proposed.check().is_err() {
+            return AcceptorAnswer::default();
+        }
+        if let Some(rejection) = self.reject_if_outbid(ballot) {
+            return rejection;
+        }
+        self.accept(ballot, proposed)
+    }
+
+    /// Returns the answer to give if this member cannot vote on `target`, because that is not its next epoch or because
+    /// it is not a voter.
+    fn answer_if_unable_to_vote(&self, roster: &Roster, target: Version) -> Option<AcceptorAnswer> {
+        // The epoch is already decided, and the proposer has missed the decision.
         if target <= roster.version {
-            return Some(AcceptorAnswer::say(EpochMessage::Decided { roster: roster.clone() }));
+            return Some(AcceptorAnswer::without_save(EpochMessage::Decided { roster: roster.clone() }));
         }
         // R9: a record ahead of the stored roster means that the roster was rolled back. What was decided since is
         // unknown here, so this member must promise nothing until it has received it.
         if target > roster.version.next() || self.state.target > roster.version.next() {
-            return Some(AcceptorAnswer::say(EpochMessage::Want { version: roster.version }));
+            return Some(AcceptorAnswer::without_save(EpochMessage::Want { version: roster.version }));
         }
         let votes = roster.member(self.me).is_some_and(|member| member.is_voter());
         (!votes).then(AcceptorAnswer::default)
     }
 
-    fn reject(&self, ballot: Ballot) -> Option<AcceptorAnswer> {
+    /// Returns a rejection if a higher ballot was promised.
+    fn reject_if_outbid(&self, ballot: Ballot) -> Option<AcceptorAnswer> {
         let promised = self.state.promised.filter(|promised| ballot < *promised)?;
-        Some(AcceptorAnswer::say(EpochMessage::Reject { target: self.state.target, ballot, promised }))
+        Some(AcceptorAnswer::without_save(EpochMessage::Reject { target: self.state.target, ballot, promised }))
     }
 
     fn promise(&mut self, ballot: Ballot) -> AcceptorAnswer {
+        debug_assert!(self.state.promised <= Some(ballot), "the promised ballot must not decrease");
         self.state.promised = Some(ballot);
         let accepted = self.state.accepted.clone();
-        self.save_then(EpochMessage::Promise { target: self.state.target, ballot, accepted })
+        self.reply_after_save(EpochMessage::Promise { target: self.state.target, ballot, accepted })
     }
 
     fn accept(&mut self, ballot: Ballot, roster: &Roster) -> AcceptorAnswer {
+        debug_assert!(self.state.promised <= Some(ballot), "accepting this ballot would break a promise");
         if self.state.accepted.as_ref().is_some_and(|old| old.ballot == ballot && old.roster != *roster) {
             return AcceptorAnswer::default(); // One ballot stands for one roster.
         }
+        // The `Prepare` of this ballot may have been lost, so accepting it implies the promise.
         self.state.promised = Some(ballot);
         self.state.accepted = Some(Accepted { ballot, roster: roster.clone() });
-        self.save_then(EpochMessage::Accepted { target: self.state.target, ballot })
+        self.reply_after_save(EpochMessage::Accepted { target: self.state.target, ballot })
     }
 
     /// R1: every such reply comes with the record, even when nothing changed. The record in memory may still be on its
     /// way to the disk when a message is repeated, and the reply must not overtake it.
-    fn save_then(&self, reply: EpochMessage) -> AcceptorAnswer {
+    fn reply_after_save(&self, reply: EpochMessage) -> AcceptorAnswer {
         AcceptorAnswer { save: Some(self.state.clone()), reply: Some(reply) }
     }
 }
@@ -171,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_and_an_acceptance_carry_the_record_that_goes_before_them() {
+    fn promises_and_acceptances_are_saved_before_they_are_sent() {
         // R1.
         let roster = voters(3);
         let mut acceptor = Acceptor::new(id(1), None, &roster);
@@ -201,13 +237,13 @@ mod tests {
         let target = roster.version.next();
         for message in [prepare(&roster, 4), accept(&roster, 4)] {
             let answer = acceptor.on_message(&roster, id(2), &message);
-            let reject = EpochMessage::Reject { target, ballot: ballot(4), promised: ballot(5) };
-            assert_eq!(answer, AcceptorAnswer { save: None, reply: Some(reject) });
+            let reject_if_outbid = EpochMessage::Reject { target, ballot: ballot(4), promised: ballot(5) };
+            assert_eq!(answer, AcceptorAnswer { save: None, reply: Some(reject_if_outbid) });
         }
     }
 
     #[test]
-    fn accepting_promises_as_well() {
+    fn accepting_a_ballot_also_promises_it() {
         let roster = voters(3);
         let mut acceptor = Acceptor::new(id(1), None, &roster);
         acceptor.on_message(&roster, id(2), &accept(&roster, 5));
@@ -226,23 +262,23 @@ mod tests {
     }
 
     #[test]
-    fn whoever_knows_less_is_told_and_whoever_knows_more_is_asked() {
+    fn an_outdated_sender_gets_the_roster_and_a_newer_one_is_asked_for_it() {
         let old = voters(3);
         let roster = next(&old);
         let mut acceptor = Acceptor::new(id(1), None, &roster);
-        let decided = AcceptorAnswer::say(EpochMessage::Decided { roster: roster.clone() });
+        let decided = AcceptorAnswer::without_save(EpochMessage::Decided { roster: roster.clone() });
         for message in [prepare(&old, 1), accept(&old, 1), EpochMessage::Want { version: old.version }] {
             assert_eq!(acceptor.on_message(&roster, id(2), &message), decided);
         }
         let mut behind = Acceptor::new(id(1), None, &old);
-        let want = AcceptorAnswer::say(EpochMessage::Want { version: old.version });
+        let want = AcceptorAnswer::without_save(EpochMessage::Want { version: old.version });
         assert_eq!(behind.on_message(&old, id(2), &prepare(&roster, 1)), want);
         let same = EpochMessage::Want { version: old.version };
         assert_eq!(behind.on_message(&old, id(2), &same), AcceptorAnswer::default());
     }
 
     #[test]
-    fn nothing_is_promised_to_strangers_forks_or_for_impossible_rosters() {
+    fn non_members_forked_rosters_and_invalid_rosters_get_no_vote() {
         let roster = voters(3);
         let mut acceptor = Acceptor::new(id(1), None, &roster);
         let target = roster.version.next();
@@ -268,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_epoch_starts_from_nothing_and_an_old_record_does_not_follow_it() {
+    fn a_new_epoch_discards_the_record_of_the_previous_one() {
         let old = voters(3);
         let roster = next(&old);
         let mut acceptor = Acceptor::new(id(1), None, &old);
@@ -287,14 +323,14 @@ mod tests {
         let roster = next(&old);
         let ahead = Acceptor::new(id(1), None, &roster).on_message(&roster, id(2), &prepare(&roster, 1)).save;
         let mut rolled_back = Acceptor::new(id(1), ahead, &old);
-        let want = AcceptorAnswer::say(EpochMessage::Want { version: old.version });
+        let want = AcceptorAnswer::without_save(EpochMessage::Want { version: old.version });
         assert_eq!(rolled_back.on_message(&old, id(2), &prepare(&old, 9)), want);
         let answer = rolled_back.on_message(&roster, id(2), &prepare(&roster, 1));
         assert!(matches!(answer.reply, Some(EpochMessage::Promise { .. })));
     }
 
     #[test]
-    fn a_record_reads_back() {
+    fn the_acceptor_state_round_trips() {
         let roster = voters(3);
         let mut acceptor = Acceptor::new(id(1), None, &roster);
         let state = acceptor.on_message(&roster, id(2), &accept(&roster, 7)).save.expect("saved");

@@ -1,4 +1,10 @@
 //! The Paxos proposer: drives one roster change until the epoch is decided, with its own roster or a competing one.
+//!
+//! # Invariants
+//!
+//! - At most one proposal is in progress, and no ballot is used twice, even across restarts.
+//! - Only the voters of the previous epoch are counted, and only their answers to the current ballot.
+//! - If any counted promise contains an accepted roster, the one with the highest ballot is proposed (R1).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -131,6 +137,7 @@ impl Proposer {
     }
 
     fn start(&mut self, roster: &Roster, value: Roster, change: Option<Change>, now: Instant) -> Vec<ProposerOut> {
+        debug_assert!(!self.is_busy(), "only one proposal may be in progress");
         let ballot = self.next_ballot();
         let mut proposal = Proposal {
             target: value.version,
@@ -159,14 +166,15 @@ impl Proposer {
         message: &EpochMessage,
         now: Instant,
     ) -> Vec<ProposerOut> {
+        // Another proposer has finished first, possibly with this member's change.
         if let EpochMessage::Decided { roster: offered } = message
             && adopts(roster, offered) == Adoption::Newer
         {
             return self.on_roster(offered);
         }
-        let over = self.on_roster(roster);
+        let ended = self.on_roster(roster);
         let Some(proposal) = self.proposal.as_mut().filter(|proposal| proposal.acceptors.contains(&from)) else {
-            return over;
+            return ended;
         };
         match message {
             EpochMessage::Promise { target, ballot, accepted } if proposal.is_current(*target, *ballot) => {
@@ -179,9 +187,10 @@ impl Proposer {
                 }
             }
             EpochMessage::Reject { target, ballot, promised } if proposal.is_current(*target, *ballot) => {
+                // The next ballot must exceed the competing one.
                 self.round = self.round.max(promised.round);
-                let pause = pause(&mut self.random, proposal.lease);
-                proposal.on_reject(now + pause);
+                let backoff = backoff(&mut self.random, proposal.lease);
+                proposal.on_reject(now + backoff);
                 Vec::new()
             }
             _ => Vec::new(),
@@ -200,20 +209,21 @@ impl Proposer {
 
     /// Resends unanswered messages, starts the next round, or gives up. Call it at [`Self::next_due`].
     pub fn tick(&mut self, roster: &Roster, now: Instant) -> Vec<ProposerOut> {
-        let over = self.on_roster(roster);
+        let ended = self.on_roster(roster);
         if self.next_due().is_none_or(|due| now < due) {
-            return over;
+            return ended;
         }
         if self.proposal.take_if(|proposal| now >= proposal.deadline).is_some() {
             return vec![ProposerOut::Failed(ProposeError::NoMajority)];
         }
+        // An outbid proposer restarts phase 1 with a higher ballot. Otherwise it repeats the current message.
         let ballot = if self.proposal.as_ref().is_some_and(|proposal| proposal.outbid) {
             Some(self.next_ballot())
         } else {
             None
         };
         let Some(proposal) = &mut self.proposal else {
-            return over;
+            return ended;
         };
         if let Some(ballot) = ballot {
             proposal.ballot = ballot;
@@ -288,6 +298,8 @@ impl Proposal {
         roster: &Roster,
         now: Instant,
     ) -> Vec<ProposerOut> {
+        debug_assert!(self.acceptors.contains(&from), "only voters may be counted");
+        // A promise that arrives after the majority is no longer needed.
         let Phase::Preparing { promised, best } = &mut self.phase else {
             return Vec::new();
         };
@@ -303,6 +315,7 @@ impl Proposal {
         if !is_majority(promised.len(), self.acceptors.len()) {
             return Vec::new();
         }
+        // R1: a roster that was accepted earlier may have been decided, so it replaces this member's own.
         let best = ACCEPTED_FIRST.prefers(best.take(), || None);
         let value = best.map_or_else(|| self.value.clone(), |best| best.roster);
         self.phase = Phase::Accepting { value, accepted: BTreeSet::new() };
@@ -311,6 +324,7 @@ impl Proposal {
     }
 
     fn on_accepted(&mut self, from: MemberId) -> Option<Roster> {
+        debug_assert!(self.acceptors.contains(&from), "only voters may be counted");
         let Phase::Accepting { value, accepted } = &mut self.phase else {
             return None;
         };
@@ -319,6 +333,7 @@ impl Proposal {
     }
 
     fn on_reject(&mut self, until: Instant) {
+        // Only the first rejection starts the backoff, so that later ones cannot postpone the next round.
         if !self.outbid {
             self.outbid = true;
             self.due = until;
@@ -326,8 +341,8 @@ impl Proposal {
     }
 }
 
-/// Draws a pause of T/20 to T/4.
-fn pause(random: &mut ChaCha8Rng, lease: Duration) -> Duration {
+/// Returns a random backoff between T/20 and T/4.
+fn backoff(random: &mut ChaCha8Rng, lease: Duration) -> Duration {
     lease / 20 + lease / 5 * (random.next_u32() % 1_024) / 1_024
 }
 
@@ -385,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn of_what_was_accepted_before_that_of_the_highest_ballot_goes_on_in_whatever_order_it_is_told() {
+    fn the_accepted_roster_with_the_highest_ballot_wins_in_any_order_of_promises() {
         // R1: only the roster of the highest ballot can have been decided.
         let roster = voters(5);
         let next = |n| roster.next(&Change::Remove { id: id(n) }, WallTime(0)).expect("possible");
@@ -434,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_proposer_left_open_is_brought_to_its_end_by_another() {
+    fn another_proposer_completes_an_abandoned_proposal() {
         let roster = voters(3);
         let mut acceptors = acceptors(&roster);
         let (mut first, prepares) = started(&roster);
@@ -466,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn one_proposal_at_a_time() {
+    fn a_second_proposal_is_refused_while_one_is_in_progress() {
         let roster = voters(3);
         let (mut proposer, _) = started(&roster);
         let again = proposer.propose(&roster, add_m9(), WallTime(0), NOW);
@@ -482,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_accepted_before_is_finished_first() {
+    fn a_previously_accepted_roster_is_decided_before_the_new_change() {
         // R1: m2 accepted the removal of m3 under an earlier ballot; it may have been decided.
         let roster = voters(3);
         let earlier = roster.next(&Change::Remove { id: id(3) }, WallTime(0)).expect("possible");
@@ -503,7 +518,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_is_answered_by_resending_to_the_silent_and_in_the_end_by_giving_up() {
+    fn unanswered_messages_are_resent_until_the_deadline() {
         let roster = voters(3);
         let (mut proposer, prepares) = started(&roster);
         let promise =

@@ -20,15 +20,15 @@ pub const ADDRESSES_MAX: usize = 8;
 const SUSPICION: &str = "sus.";
 /// The state of a member that is about to leave or stop.
 const LEAVING: &str = "leaving";
-/// The state of a member whose store takes no writes. For members of older releases it is one that runs.
+/// The state of a member whose store rejects writes. Older releases read it as running.
 const STORES_NOTHING: &str = "stores-nothing";
-/// The key of a member whose disk is an old copy. It is missing from all others.
+/// The key that marks a member whose disk was rolled back. Other members omit it.
 const OLD_DISK: &str = "old-disk";
 /// The key of the local setup. It is missing if the member reports none.
 const SETUP: &str = "setup";
 /// Marks a member that can read a roster on which a member was renamed.
 const RENAMES: &str = "rename";
-/// Marks a member that sends signs of life on every network.
+/// Marks a member that sends heartbeats on every network.
 const NETWORKS: &str = "networks";
 /// Marks a member that can merge a document without its history.
 const SNAPSHOTS: &str = "snapshot";
@@ -53,10 +53,10 @@ impl Facts {
             ("addr", addresses.join(",")),
             ("epoch", self.version.to_string()),
             ("manages", self.manages.to_string()),
-            ("names", joined(&self.names)),
+            ("names", join_within_limit(&self.names)),
             ("root", HEXLOWER.encode(&self.root)),
-            ("sees", cut(&self.sees)),
-            ("software", cut(&self.software)),
+            ("sees", truncate_value(&self.sees)),
+            ("software", truncate_value(&self.software)),
             ("standing", word(self.standing).to_owned()),
             ("state", state.to_owned()),
             ("view", HEXLOWER.encode(&self.view)),
@@ -67,7 +67,7 @@ impl Facts {
         }
         if !self.setup.is_empty() {
             let items: Vec<_> = self.setup.iter().map(|(item, has)| format!("{item}={}", u8::from(*has))).collect();
-            keys.push((SETUP, joined(&items)));
+            keys.push((SETUP, join_within_limit(&items)));
         }
         if self.has_old_disk {
             keys.push((OLD_DISK, "1".to_owned()));
@@ -165,7 +165,7 @@ fn suspicion_key(accused: MemberId) -> String {
 }
 
 /// Joins as many names as fit into a value.
-fn joined(names: &[String]) -> String {
+fn join_within_limit(names: &[String]) -> String {
     let mut text = String::new();
     for name in names.iter().filter(|name| !name.contains(',')) {
         if text.len() + 1 + name.len() <= VALUE_BYTES_MAX {
@@ -179,7 +179,7 @@ fn joined(names: &[String]) -> String {
 }
 
 /// Truncates a text to what fits into a value, at a character boundary.
-fn cut(text: &str) -> String {
+fn truncate_value(text: &str) -> String {
     let fits = |(at, character): &(usize, char)| at + character.len_utf8() <= VALUE_BYTES_MAX;
     text.char_indices().take_while(fits).map(|(_, character)| character).collect()
 }
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn facts_read_back_from_their_keys() {
+    fn facts_round_trip_through_gossip_keys() {
         assert_eq!(read(&sample().to_keys()), Some(sample()));
         assert_eq!(read(&Facts::default().to_keys()), Some(Facts::default()));
         let full = Facts { leaving: false, stores_nothing: true, ..sample() };
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn odd_values_leave_the_other_facts_readable() {
+    fn invalid_values_leave_the_other_facts_readable() {
         let mut keys = sample().to_keys();
         for (key, value) in &mut keys {
             if key != INCARNATION {
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn suspicions_that_no_longer_stand_are_found() {
+    fn the_keys_of_withdrawn_suspicions_are_found() {
         let keys = sample().to_keys();
         let mut facts = sample();
         facts.suspicions.remove(&MemberId([3; 16]));

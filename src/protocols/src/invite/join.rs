@@ -170,7 +170,8 @@ pub enum JoinAnswer {
         /// Whether the server reads both names in the joiner's hello. Every supported release does.
         #[n(3)]
         knows_both: Option<bool>,
-        /// What shows that the server knows the invitation, although it may not have made it. Older releases omit this.
+        /// The proof that the server knows the invitation, which another member may have created. Older releases omit
+        /// it.
         #[cbor(n(4), with = "minicbor::bytes")]
         voucher: Option<[u8; 32]>,
     },
@@ -205,7 +206,7 @@ impl From<JoinRefusal> for JoinAnswer {
     }
 }
 
-/// The reason why a joiner is refused. Only after [`Self::Undecided`] something may have changed.
+/// The reason why a joiner is refused. Nothing was changed, except possibly after [`Self::Undecided`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum JoinRefusal {
@@ -424,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_read_back() {
+    fn join_messages_round_trip() {
         let addresses: Vec<SocketAddr> = ["10.0.0.1:1", "[::1]:2"].map(|text| text.parse().expect("valid")).into();
         let hello = JoinHello { wire_min: 1, wire_max: 2, id: INVITE, name: transcript().name, invited: None };
         let bytes = minicbor::to_vec(&hello).expect("encodes");
@@ -461,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_with_too_much_in_it_is_refused() {
+    fn an_oversized_message_is_rejected() {
         let address: SocketAddr = "10.0.0.1:1".parse().expect("valid");
         let proof = |count, text: &str| {
             let proof = JoinProof { proof: [7; 64], addresses: vec![address; count], software: text.into() };

@@ -1,4 +1,10 @@
 //! A member's table of invitations: creates, revokes and expires them, and verifies the proofs of joining servers.
+//!
+//! # Invariants
+//!
+//! - The table holds only public keys, so a copy of it lets nobody join.
+//! - Without the right secret, a joiner cannot distinguish an existing invitation from an unknown one.
+//! - The roster decides whether an invitation is used up (I6). The count in this table only follows it.
 
 #[cfg(test)]
 mod tests;
@@ -65,7 +71,8 @@ pub struct Invite {
     /// How many more wrong proofs burn it. Each member counts those that it gets.
     #[n(8)]
     pub attempts_left: u8,
-    /// The member that made it and shared it with all. None for one of an older release, which only its maker knows.
+    /// The member that created the invitation and replicated it. `None` for an invitation of an older release, which
+    /// only its creator knows.
     #[n(9)]
     pub shared_by: Option<MemberId>,
 }
@@ -177,7 +184,7 @@ pub enum InviteError {
 #[derive(Clone, Debug)]
 pub struct Invites {
     invites: BTreeMap<InviteId, Invite>,
-    /// The secret from which answers about unknown invitations are derived. With it one could tell them from real ones.
+    /// The secret from which answers about unknown invitations are derived, so that they look like real ones.
     decoy: Seed,
     decoy_public: [u8; 32],
     changed: bool,
@@ -252,7 +259,7 @@ impl Invites {
         list
     }
 
-    /// Replaces the shared invitations by those that all members have now. The wrong proofs that came here still count.
+    /// Replaces the shared invitations with those in the database. The local counts of wrong proofs are preserved.
     pub fn take_shared(&mut self, mut shared: BTreeMap<InviteId, Invite>) {
         let before = self.invites.len();
         self.invites.retain(|id, invite| shared.remove(id).is_some() || invite.shared_by.is_none());
@@ -275,8 +282,8 @@ impl Invites {
         ids.first().copied()
     }
 
-    /// Answers a joiner's first message. The answer does not reveal whether the invitation exists, except to the holder of
-    /// its token. `server` is the key of this member.
+    /// Answers a joiner's first message. The answer does not reveal whether the invitation exists, except to the holder
+    /// of its token. `server` is the key of this member.
     pub fn challenge(&self, hello: &JoinHello, wire: u16, cluster: ClusterId, server: Fingerprint) -> JoinAnswer {
         let invite = self.invites.get(&hello.id);
         let role = invite.map_or_else(|| self.decoy_role(hello.id), |invite| invite.role);
@@ -315,6 +322,7 @@ impl Invites {
         if transcript.role != invite.role || !invite.admits(&transcript.name, invited) {
             return Err(JoinRefusal::Invalid);
         }
+        // The joiner has proven the secret, so it may learn why the invitation no longer works.
         match invite.state(wall) {
             InviteState::Open => Ok(invite),
             InviteState::Used => Err(JoinRefusal::Used),
@@ -325,7 +333,7 @@ impl Invites {
 
     /// Records how often an invitation was used according to the decided rosters ([`Roster::uses`]).
     ///
-    /// The roster has the final say; this only refuses later joiners earlier. The count never goes down.
+    /// The roster is authoritative; this count only lets later joiners be refused sooner. It never decreases.
     pub fn consumed(&mut self, id: InviteId, uses: u32) {
         if let Some(invite) = self.invites.get_mut(&id).filter(|invite| invite.uses < uses) {
             invite.uses = uses;

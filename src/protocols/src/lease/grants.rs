@@ -1,4 +1,10 @@
 //! Counts a holder's grants: until when it has a quorum, and until when it may act for each node (R5, R20).
+//!
+//! # Invariants
+//!
+//! - Only grants that were given under the current roster count, and at most one for each grantor.
+//! - The grants are sorted by expiry, latest first. The grant that completes a quorum in this order therefore
+//!   determines when the quorum ends.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -50,7 +56,13 @@ impl Counted {
 impl Usable {
     /// Returns a voter's last grant, which ends the time `usable` after the request was sent; none when it was given
     /// under another roster (R5).
-    pub(super) fn of(me: MemberId, voter: MemberId, peer: &Peer, roster: &Roster, usable: Duration) -> Option<Self> {
+    pub(super) fn from_peer(
+        me: MemberId,
+        voter: MemberId,
+        peer: &Peer,
+        roster: &Roster,
+        usable: Duration,
+    ) -> Option<Self> {
         let grant = peer.grant.filter(|grant| grant.version == roster.version && grant.mark == roster.mark())?;
         // R5: counted from when the request was sent, not from when the answer arrived.
         Some(Self {
@@ -64,7 +76,7 @@ impl Usable {
     }
 }
 
-/// Whose grants a claim needs.
+/// The quorum that must confirm a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Needed {
     /// A majority of the voters.
@@ -73,7 +85,8 @@ enum Needed {
     Site,
     /// Both of these, during a joint phase.
     Both,
-    /// More than half of the site's members. Its write lock has no tie-break, because that vote is the collective's lock.
+    /// More than half of the site's members. Its write lock has no tie-break, because that vote is the collective's
+    /// lock.
     SiteMajority,
 }
 
@@ -152,12 +165,14 @@ impl Grants<'_> {
         self.acts_until(node).is_some_and(|end| end > now)
     }
 
-    /// Returns whether a grantor has a say in a claim. Each grantor gets all claims, also those that are for others.
-    pub(super) fn has_say(&self, grantor: MemberId, node: &NodeName, roster: &Roster) -> bool {
+    /// Returns whether a grantor's answer counts for a claim. Every grantor receives all claims, including those that
+    /// another quorum decides.
+    pub(super) fn is_in_quorum_for(&self, grantor: MemberId, node: &NodeName, roster: &Roster) -> bool {
         let Some(site) = self.site else { return true };
         let is_voter = roster.voters().contains(&grantor);
         match self.needed(node) {
             Some(Needed::Collective) => is_voter,
+            // The collective's voters break the tie in a site with an even number of members.
             Some(Needed::Site) => site.members.contains(&grantor) || site.members.len() % 2 == 0,
             Some(Needed::SiteMajority) => site.members.contains(&grantor),
             Some(Needed::Both) | None => true,
@@ -166,9 +181,10 @@ impl Grants<'_> {
 
     /// Returns the number of the last claim that a quorum may have applied. No claim above it can be confirmed, so an
     /// answer needs no search through a hundred thousand of them.
-    pub(super) fn reach(&self, now: Instant) -> u64 {
+    pub(super) fn highest_confirmable(&self, now: Instant) -> u64 {
         let mut applied: Vec<u64> = self.valid(now).filter_map(|grant| grant.applied).collect();
         applied.sort_unstable_by(|a, b| b.cmp(a));
+        // A site has several kinds of quorum, so any single grant is used as the upper bound.
         let needed = if self.site.is_some() { 1 } else { majority(self.voters) };
         applied.get(needed - 1).copied().unwrap_or(0)
     }
@@ -190,11 +206,14 @@ impl Grants<'_> {
             };
         }
         match node.as_str().strip_prefix(LOCK_PREFIX).map(|lock| lock.strip_prefix(SITE_LOCK)) {
+            // The write lock of a site, which only its members can hold, and not during a joint phase.
             Some(Some(name)) => {
                 let is_usable = |site: &Site| site.name.as_str() == name && needed_for(site) == Needed::Site;
                 self.site.is_some_and(is_usable).then_some(Needed::SiteMajority)
             }
+            // A write lock of the whole collective.
             Some(None) => Some(Needed::Collective),
+            // An ordinary node.
             None => match self.sites.of_id(node) {
                 None => Some(Needed::Collective),
                 Some(site) if site.members.contains(&self.holder.me) => Some(needed_for(site)),
@@ -209,7 +228,7 @@ impl Grants<'_> {
         self.end(self.needed(node)?, |grant| CONFIRMED_CLAIMS.requires(covers(grant) && !refuses(grant)))
     }
 
-    /// Returns the end of the shortest grant in the longest-lasting quorum of the grants that count.
+    /// Returns when the quorum ends if only the grants that satisfy `counts` are considered.
     fn end(&self, needed: Needed, counts: impl Fn(&Usable) -> bool) -> Option<Instant> {
         let members = self.site.map_or(0, |site| site.members.len());
         let (mut voters, mut in_site) = (0, 0);

@@ -1,5 +1,14 @@
 //! The holder side of the lease protocol: decides from the voters' replies and the local clock whether this member has
 //! quorum and may act for a node.
+//!
+//! # Invariants
+//!
+//! - A grant is counted from when its request was sent, less the margin for clock drift. It therefore ends here before
+//!   it ends at the voter (R5).
+//! - Every claim has a new number in the ledger, so a late answer about a released claim cannot confirm a later claim
+//!   on the same node (R10).
+//! - Each pending claim is in the ledger under the same number.
+//! - The `seq` of requests increases strictly, across all voters.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,15 +27,16 @@ use super::ledger::Ledger;
 use super::peer::Peer;
 use super::{LeaseAck, LeaseRequest, OldDisk, RefusalReason, Stamp, Stamps, Verdict};
 
-/// For how many rounds a voter must have granted before another one may stop.
-const CARRIES_AFTER: u32 = 2;
-/// How many requests of the last round may be unanswered before changes no longer cause another one at once.
-const HURRIED_MAX: usize = 4;
-/// Of two voters that send requests to each other, one sends them this fraction of a round early.
-const EARLY: u32 = 16;
-/// For how many leases a voter must take each latest request for an old one before this process must be an old one.
+/// The number of rounds for which a voter must have granted leases before another voter may stop.
+const ROUNDS_UNTIL_RELIABLE: u32 = 2;
+/// The number of unanswered requests in one round at which changed claims stop triggering additional requests.
+const UNANSWERED_MAX: usize = 4;
+/// When two voters send requests to each other, one of them is early by the length of a round divided by this.
+const EARLY_DIVISOR: u32 = 16;
+/// The number of lease durations for which a voter must reject the newest request as outdated before this process
+/// concludes that it was restored from a memory snapshot.
 const OUTDATED_LEASES: u32 = 2;
-/// How far the `seq` of requests jumps then. No process sends as many.
+/// The amount by which `seq` is then raised. It exceeds the number of requests that any process sends.
 const SEQ_LEAP: u64 = 1 << 40;
 
 /// A node this session claims.
@@ -88,20 +98,32 @@ pub struct Holder {
     knows_later_run: bool,
 }
 
-/// What a holder has worked out and every event needs again.
+/// Derived values that are needed for every event.
 #[derive(Clone, Debug, Default)]
 struct Cache {
-    /// The grants that count under one roster. A voter's new grant replaces its previous one here. When the set of voters
-    /// with grants changes, this is cleared.
+    /// The grants that count under one roster. A voter's new grant replaces its previous one here. When the set of
+    /// voters with grants changes, this is cleared.
     counted: OnceLock<Counted>,
     /// When the first voter is due for a request under the roster of that version, apart from `renew_all_at`. Cleared
     /// whenever a request was sent or may be due sooner.
-    asked_at: OnceLock<(Version, Option<Instant>)>,
+    next_request_at: OnceLock<(Version, Option<Instant>)>,
 }
 
 impl Cache {
     fn forget_due_time(&mut self) {
-        self.asked_at = OnceLock::new();
+        self.next_request_at = OnceLock::new();
+    }
+
+    /// Replaces one voter's cached grant. If that is not possible, all grants are counted again when next needed.
+    fn update_grant(&mut self, roster: &Roster, renewed: Option<Usable>) {
+        if let Some(counted) = self.counted.get_mut()
+            && counted.under == roster.hash()
+            && let Some(renewed) = renewed
+            && counted.renew(renewed)
+        {
+            return;
+        }
+        self.forget_grants();
     }
 
     fn forget_grants(&mut self) {
@@ -140,7 +162,7 @@ impl Holder {
         self.old_disk.is_known(roster)
     }
 
-    /// Returns whether a voter has said since the last call that it knows a later run of this member. R9.
+    /// Returns whether a voter has reported a later run of this member since the last call. R9.
     pub fn take_later_run(&mut self) -> bool {
         std::mem::take(&mut self.knows_later_run)
     }
@@ -162,6 +184,7 @@ impl Holder {
             if held == term {
                 return;
             }
+            // A claim with another term is a new claim, and needs its own confirmation.
             self.pending.remove(&number);
         }
         self.ledger.record(node.clone(), Some(term));
@@ -221,12 +244,13 @@ impl Holder {
 
     /// Returns when [`Holder::tick`] next has something to send; an instant in the past when it is due already.
     pub fn next_due(&self, roster: &Roster) -> Instant {
-        let (of, due) = *self.cache.asked_at.get_or_init(|| (roster.version, self.first_asked_at(roster)));
-        let due = if of == roster.version { due } else { self.first_asked_at(roster) };
+        let (cached_version, due) =
+            *self.cache.next_request_at.get_or_init(|| (roster.version, self.first_request_at(roster)));
+        let due = if cached_version == roster.version { due } else { self.first_request_at(roster) };
         due.into_iter().fold(self.renew_all_at, Instant::min)
     }
 
-    fn first_asked_at(&self, roster: &Roster) -> Option<Instant> {
+    fn first_request_at(&self, roster: &Roster) -> Option<Instant> {
         self.voting(roster).flat_map(|(_, peer)| [Some(peer.round_at), peer.due_at()]).flatten().min()
     }
 
@@ -254,8 +278,8 @@ impl Holder {
 
     /// Returns the requests that are due, at most one per voter.
     ///
-    /// `stamp` holds this member's counters, and `seated` tells whether it is seated. R4: there is a round every T/6,
-    /// and one at once when there are changes to send.
+    /// `stamp` holds this member's counters, and `seated` is whether it is seated. R4: there is a round every T/6, and
+    /// one at once when there are changes to send.
     pub fn tick(&mut self, roster: &Roster, stamp: Stamp, seated: bool, now: Instant) -> Vec<(MemberId, LeaseRequest)> {
         if self.next_due(roster) > now {
             return Vec::new();
@@ -288,15 +312,17 @@ impl Holder {
             let pace = pace(self.me, *id, renewal);
             let is_due = peer.due_at().is_some_and(|due| due <= now);
             let is_streaming = peer.stream_until.is_some_and(|until| until > now);
-            // Requests to all voters that this member asks early go out together: one wake-up a round.
+            // The requests that are sent early go out together, so that a round needs only one wake-up.
             let early = renewal - pace;
-            // A busy voter answers late. If its answers were forgotten by then, this member would lose quorum although all
-            // are there. What has changed goes out with the next answer, or with the next round.
-            let may_hurry = peer.unanswered(now, renewal) < HURRIED_MAX;
+            // A busy voter answers late. Too many requests would evict the earlier ones before their answers arrive,
+            // and this member would lose quorum although all voters are up. The changes are sent after the next answer,
+            // or with the next round.
+            let may_hurry = peer.unanswered(now, renewal) < UNANSWERED_MAX;
             let is_round = is_hurried && may_hurry || peer.round_at <= now + early;
             if is_round || is_due {
                 peer.round_at = now + pace;
             }
+            // A datagram could overtake the request on the stream, which the voter would then reject as outdated.
             if is_streaming || !(is_due || is_round) {
                 continue;
             }
@@ -319,7 +345,8 @@ impl Holder {
             if is_small || peer.has_credit {
                 peer.note_sent(&request, retried, is_small, now);
             } else {
-                request.claims = peer.nothing_new();
+                // The voter may be down, so the large request waits until it has granted a small one.
+                request.claims = peer.renewal_only();
                 peer.note_sent(&request, Vec::new(), true, now);
             }
             if !is_small && peer.has_credit {
@@ -347,8 +374,8 @@ impl Holder {
             // R9: earlier votes may have come from another disk, which may still be voting under this identity.
             self.knows_later_run = true;
         }
-        // The voter has seen a later request of this session than the latest one. So this process is a copy: its virtual
-        // machine went back to a snapshot with its memory, and its disk with it (R9).
+        // The voter has seen a later request of this session than the newest one that this process sent. If that
+        // persists, the virtual machine was reverted to a snapshot of its memory and disk (R9).
         let is_ahead = ack.verdict == Verdict::Outdated && peer.outstanding.is_empty();
         peer.outdated_since = is_ahead.then(|| peer.outdated_since.unwrap_or(now));
         if peer.outdated_since.is_some_and(|since| now.since(since) >= roster.timing.lease() * OUTDATED_LEASES) {
@@ -377,14 +404,12 @@ impl Holder {
         if peer.due_at().is_some() {
             self.cache.forget_due_time();
         }
-        let renewed = Usable::of(self.me, from, peer, roster, usable);
-        let known = self.cache.counted.get_mut().filter(|counted| counted.under == roster.hash());
-        if !known.zip(renewed).is_some_and(|(counted, renewed)| counted.renew(renewed)) {
-            self.cache.forget_grants();
-        }
+        let renewed = Usable::from_peer(self.me, from, peer, roster, usable);
+        self.cache.update_grant(roster, renewed);
+        // R20: a refusal matters only if it comes from the quorum that decides the claim.
         let grants = self.under(roster);
         events.retain(|(ClaimEvent::Refused { node, .. } | ClaimEvent::Confirmed { node, .. })| {
-            grants.has_say(from, node, roster)
+            grants.is_in_quorum_for(from, node, roster)
         });
         events.extend(self.newly_confirmed(roster, now));
         events
@@ -414,11 +439,11 @@ impl Holder {
         let mut grants = Vec::new();
         // R5: grants count only for a member of the current roster.
         if roster.member(self.me).is_some() {
-            // R9: an only voter has no other that could count.
+            // R9: a rolled-back member does not count its own vote, unless it is the only voter.
             let has_doubtful_vote = self.has_old_disk(roster) && roster.voters().len() > 1;
             let counts = |voter: MemberId| !(has_doubtful_vote && voter == self.me);
             let voting = self.voting(roster).filter(|(voter, _)| counts(*voter));
-            grants.extend(voting.filter_map(|(voter, peer)| Usable::of(self.me, voter, peer, roster, usable)));
+            grants.extend(voting.filter_map(|(voter, peer)| Usable::from_peer(self.me, voter, peer, roster, usable)));
         }
         grants.sort_by(|a, b| b.cmp(a));
         Counted { under: roster.hash(), grants }
@@ -482,22 +507,24 @@ impl Holder {
         }
     }
 
-    /// Returns the voters whose leases carry every member that reaches them, so that another voter may stop.
+    /// Returns the voters from which every member that can reach them has a grant, so that another voter may stop.
     ///
-    /// A voter that has just started is missing, although the grant of its former run may not have expired here. Every
-    /// member asks every voter once a round. So after two rounds all have its grant, even if a message was lost.
+    /// A voter that has just restarted is omitted, even if a grant from its previous run is still valid here. Every
+    /// member sends each voter one request per round, so after two rounds all have its grant, even if one message was
+    /// lost.
     pub fn carrying(&self, roster: &Roster, now: Instant) -> BTreeSet<MemberId> {
         let mut granted = self.under(roster).granted(now);
-        // A restarted member counts its own vote last: what it reports then, the others report too.
-        let rounds = |id: MemberId| if id == self.me { CARRIES_AFTER * 2 } else { CARRIES_AFTER };
-        let carries =
-            |id: &MemberId| self.peers.get(id).is_some_and(|peer| peer.run.carries(rounds(*id), roster.timing, now));
+        // A restarted member waits longer for its own vote, so that the others already agree when it reports it.
+        let rounds = |id: MemberId| if id == self.me { ROUNDS_UNTIL_RELIABLE * 2 } else { ROUNDS_UNTIL_RELIABLE };
+        let has_granted_for = |id: &MemberId| {
+            self.peers.get(id).is_some_and(|peer| peer.run.has_granted_for(rounds(*id), roster.timing, now))
+        };
         // Nobody else depends on a member that is alone.
-        granted.retain(|id| roster.len() == 1 || carries(id));
+        granted.retain(|id| roster.len() == 1 || has_granted_for(id));
         granted
     }
 
-    /// Returns whether a voter has just started, and its leases do not carry yet.
+    /// Returns whether a voter has started so recently that it is not yet among [`Self::carrying`].
     pub fn is_starting(&self, roster: &Roster, voter: MemberId, now: Instant) -> bool {
         roster.voters().contains(&voter)
             && self.peers.get(&voter).is_some_and(|peer| peer.run.is_new(roster.longest_timing(), now))
@@ -514,17 +541,20 @@ impl Holder {
             return Vec::new();
         }
         let grants = self.under(roster);
-        let acked = self.pending.range(..=CONFIRMED_CLAIMS.prefers(grants.reach(now), || u64::MAX));
+        let acked = self.pending.range(..=CONFIRMED_CLAIMS.prefers(grants.highest_confirmable(now), || u64::MAX));
         let mut confirmed: Vec<(NodeName, u64)> =
             acked.filter(|(_, node)| grants.acts(node, now)).map(|(number, node)| (node.clone(), *number)).collect();
         confirmed.sort_unstable();
-        let confirm = |(node, number): (NodeName, u64)| {
-            self.pending.remove(&number);
-            let (_, term) = self.ledger.hold(&node)?;
-            self.ledger.note_used(&node);
-            Some(ClaimEvent::Confirmed { node, term })
-        };
-        confirmed.into_iter().filter_map(confirm).collect()
+        confirmed.into_iter().filter_map(|(node, number)| self.mark_confirmed(node, number)).collect()
+    }
+
+    /// Records that a quorum has confirmed the pending claim with this number.
+    fn mark_confirmed(&mut self, node: NodeName, number: u64) -> Option<ClaimEvent> {
+        self.pending.remove(&number);
+        let (current, term) = self.ledger.hold(&node)?;
+        debug_assert_eq!(current, number, "a pending claim must be the current claim on its node");
+        self.ledger.note_used(&node);
+        Some(ClaimEvent::Confirmed { node, term })
     }
 
     /// Drops releases that every voter has applied or will learn from a full set.
@@ -532,6 +562,7 @@ impl Holder {
         if !self.ledger.has_releases() {
             return;
         }
+        // An unanswered request may still become a voter's base, so the releases after it are needed too.
         let applied = self.peers.values().flat_map(|peer| {
             let sent = peer.outstanding.iter().map(|(_, sent)| sent.version).filter(|version| *version > 0);
             sent.chain(peer.progress.map(|progress| progress.base))
@@ -546,10 +577,10 @@ impl Holder {
 
 /// Returns the longest time between two requests to a voter. R4.
 ///
-/// Of two voters that send requests to each other, one is slightly early, so that the other's request can travel with
-/// its answer. At the same pace their requests would always cross.
+/// When two voters send requests to each other, one is slightly early, so that the other's request can travel with its
+/// answer. At the same pace their requests would always cross.
 fn pace(me: MemberId, voter: MemberId, renewal: Duration) -> Duration {
-    if me <= voter { renewal - renewal / EARLY } else { renewal }
+    if me <= voter { renewal - renewal / EARLY_DIVISOR } else { renewal }
 }
 
 #[cfg(test)]

@@ -1,4 +1,10 @@
 //! A versioned log of one session's claims and releases, from which a voter can be sent the changes that it missed.
+//!
+//! # Invariants
+//!
+//! - Each change gets the next number, and numbers are never reused.
+//! - A node has at most one entry, its latest change. `log` and `releases` are indexes of these entries.
+//! - A voter whose version is below `dropped` may have missed a release, so it needs the full set.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -78,6 +84,7 @@ impl Ledger {
             self.releases.insert(self.version);
         }
         self.log.insert(self.version, node);
+        debug_assert_eq!(self.log.len(), self.entries.len(), "the log must index each entry once");
     }
 
     /// Notes that a majority confirmed a claim, so that this session may act under its term.
@@ -101,6 +108,7 @@ impl Ledger {
         while let Some(number) = self.releases.first().copied().filter(|number| *number <= up_to) {
             self.releases.remove(&number);
             if let Some(node) = self.log.remove(&number) {
+                debug_assert!(self.hold(&node).is_none(), "only releases may be dropped");
                 self.entries.remove(&node);
             }
             self.dropped = self.dropped.max(number);
@@ -121,7 +129,8 @@ impl Ledger {
     pub(super) fn changes_after(&self, base: u64) -> Part<ClaimOp> {
         let newer = self.log.range(base.saturating_add(1)..);
         self.part(newer.map(|(number, node)| {
-            let (node, bytes) = (node.clone(), bytes_of_claim(node));
+            let bytes = bytes_of_claim(node);
+            let node = node.clone();
             let entry = self.entries.get(&node);
             let op = match entry.and_then(|entry| entry.term) {
                 Some(term) => ClaimOp::Hold { node, term },
@@ -141,18 +150,19 @@ impl Ledger {
 
     /// Returns the first changes that fit into one message. Each comes with its number and its size.
     fn part<T>(&self, changes: impl Iterator<Item = (u64, usize, T)>) -> Part<T> {
-        let mut changes = changes.peekable();
+        let mut part = Part { changes: Vec::new(), version: 0, complete: false };
         let mut room = CLAIMS_BYTES_MAX;
-        let fitting = std::iter::from_fn(|| {
-            let (number, bytes, change) = changes.next_if(|(_, bytes, _)| *bytes <= room)?;
+        for (number, bytes, change) in changes {
+            if bytes > room || part.changes.len() == OPS_MAX {
+                return part;
+            }
+            debug_assert!(number > part.version, "changes must be sent in order");
             room -= bytes;
-            Some((number, change))
-        });
-        let (numbers, first): (Vec<u64>, Vec<T>) = fitting.take(OPS_MAX).unzip();
-        let complete = changes.next().is_none();
+            part.version = number;
+            part.changes.push(change);
+        }
         // Numbers above the last claim belong to releases, which a receiver of the full set does not need.
-        let version = if complete { self.version } else { numbers.last().copied().unwrap_or_default() };
-        Part { changes: first, version, complete }
+        Part { version: self.version, complete: true, ..part }
     }
 }
 
@@ -165,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_last_change_of_a_node_is_told() {
+    fn only_the_last_change_of_a_node_is_sent() {
         let mut ledger = Ledger::default();
         ledger.record(node("a"), Some(1));
         ledger.record(node("b"), Some(1));
@@ -178,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_ledger_is_told_in_parts_that_miss_nothing() {
+    fn a_large_ledger_is_sent_completely_in_parts() {
         for digits in [1, 60] {
             let mut ledger = Ledger::default();
             for i in 0..OPS_MAX * 2 {
@@ -198,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn as_many_claims_as_fit_are_all_told_at_once() {
+    fn claims_that_just_fit_are_sent_in_one_part() {
         let mut ledger = Ledger::default();
         let name = |i: usize| node(&format!("{i:010}"));
         for i in 0..CLAIMS_BYTES_MAX / 40 {

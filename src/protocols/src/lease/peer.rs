@@ -1,5 +1,11 @@
 //! The lease holder's state for one voter: what was sent, what the voter has acknowledged, and what its last grant
 //! covers.
+//!
+//! # Invariants
+//!
+//! - Unanswered requests are ordered by `seq`. An answer discards all older requests, so answers take effect in order.
+//! - Acknowledged progress belongs to one session of the voter and to one full set. It is discarded when either
+//!   changes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -10,14 +16,14 @@ use collective_types::roster::Version;
 use collective_types::time::Instant;
 
 use super::holder::ClaimEvent;
-use super::ledger::Ledger;
+use super::ledger::{Ledger, Part};
 use super::voter_uptime::VoterRun;
 use super::{
     CLAIMS_BYTES_MAX, ClaimOp, ClaimSet, LeaseAck, LeaseRequest, OPS_MAX, RefusalReason, RefusedClaim, bytes_of_claim,
 };
 
-/// Number of requests per voter that may still be answered; older ones are forgotten. With all that changes may add, these
-/// cover a lease.
+/// Maximum number of unanswered requests that are remembered for each voter. This covers one lease duration, including
+/// the additional requests that changed claims trigger.
 const OUTSTANDING_MAX: usize = 32;
 
 /// The state that a holder keeps about one voter.
@@ -29,8 +35,8 @@ pub(super) struct Peer {
     pub(super) grant: Option<Grant>,
     /// Claims that it refused, as of its last grant.
     pub(super) refused: BTreeMap<NodeName, Refused>,
-    /// Whether it has sent a grant since the last request that exceeded a datagram. A voter that is away gets small
-    /// ones only.
+    /// Whether the voter has granted a lease since the last request that exceeded a datagram. Until it has, it gets
+    /// only small requests.
     pub(super) has_credit: bool,
     /// Until when no other request is sent, so that none overtakes a request on a stream.
     pub(super) stream_until: Option<Instant>,
@@ -41,7 +47,7 @@ pub(super) struct Peer {
     /// When a refused claim may be repeated.
     pub(super) retry_at: Option<Instant>,
     pub(super) last_ack: Option<Instant>,
-    /// Since when the voter has taken each latest request for an old one; none if it does not.
+    /// The time since which the voter has been rejecting the newest request as outdated.
     pub(super) outdated_since: Option<Instant>,
     pub(super) run: VoterRun,
 }
@@ -105,15 +111,15 @@ impl Peer {
     /// Returns the next claims to send to the voter, and the refused claims that this repeats.
     pub(super) fn next_claims(&self, ledger: &Ledger, dropped_at_seq: u64, now: Instant) -> (ClaimSet, Vec<NodeName>) {
         let Some(Progress { full, base, .. }) = self.known(ledger, dropped_at_seq) else {
-            if self.full_under_way().is_some_and(|(_, sent)| sent.complete && sent.version >= ledger.version()) {
-                return (self.nothing_new(), Vec::new());
+            // The voter needs the full set. If an up-to-date one is in flight, wait for its answer.
+            if self.full_in_flight().is_some_and(|(_, sent)| sent.complete && sent.version >= ledger.version()) {
+                return (self.renewal_only(), Vec::new());
             }
-            let part = ledger.oldest_holds();
-            let (version, complete, holds) = (part.version, part.complete, part.changes);
+            let Part { version, complete, changes: holds } = ledger.oldest_holds();
             return (ClaimSet::Full { version, complete, holds }, Vec::new());
         };
-        let part = ledger.changes_after(base);
-        let (version, complete, mut ops) = (part.version, part.complete, part.changes);
+        let Part { version, complete, changes: mut ops } = ledger.changes_after(base);
+        // The remaining space is used to retry refused claims.
         let mut retried = Vec::new();
         let mut bytes: usize = ops.iter().map(|op| bytes_of_claim(op.node())).sum();
         for (node, refused) in &self.refused {
@@ -131,21 +137,22 @@ impl Peer {
     }
 
     /// Returns the last unanswered full set.
-    pub(super) fn full_under_way(&self) -> Option<(u64, &Sent)> {
+    pub(super) fn full_in_flight(&self) -> Option<(u64, &Sent)> {
         self.outstanding.iter().rev().find(|(seq, sent)| sent.full == *seq).map(|(seq, sent)| (*seq, sent))
     }
 
     /// Returns a claim set that only renews the session.
     ///
     /// It builds on a full set under way instead of replacing it, so that a voter with a long round trip stays in step.
-    pub(super) fn nothing_new(&self) -> ClaimSet {
-        let full = self.full_under_way().map(|(seq, _)| (seq, 0));
+    pub(super) fn renewal_only(&self) -> ClaimSet {
+        let full = self.full_in_flight().map(|(seq, _)| (seq, 0));
         let known = self.progress.map(|progress| (progress.full, progress.base));
         let (full, base) = full.or(known).unwrap_or_default();
         ClaimSet::Delta { full, base, version: base, complete: false, ops: Vec::new() }
     }
 
     pub(super) fn note_sent(&mut self, request: &LeaseRequest, retried: Vec<NodeName>, is_small: bool, now: Instant) {
+        debug_assert!(self.outstanding.back().is_none_or(|(seq, _)| *seq < request.seq), "seq must increase");
         let (full, base, version, complete) = match &request.claims {
             ClaimSet::Full { version, complete, .. } => (request.seq, 0, *version, *complete),
             ClaimSet::Delta { full, base, version, complete, .. } => (*full, *base, *version, *complete),
@@ -168,6 +175,7 @@ impl Peer {
     pub(super) fn take_sent(&mut self, seq: u64) -> Option<Sent> {
         let place = self.outstanding.binary_search_by_key(&seq, |(seq, _)| *seq).ok()?;
         let (_, sent) = self.outstanding.drain(..=place).next_back()?;
+        // With no request left on a stream, a datagram has nothing to overtake.
         if self.outstanding.iter().all(|(_, sent)| sent.is_small) {
             self.stream_until = None;
         }
@@ -194,6 +202,7 @@ impl Peer {
         } else if known.is_none() && self.progress.is_some() {
             return false; // It does not refer to the set in use, so it does not renew that one either.
         } else {
+            // The voter has restarted or lost the set, so this grant counts for quorum but confirms no claim.
             self.progress = None;
             self.refused.clear();
         }
@@ -225,8 +234,9 @@ impl Peer {
             let Some((number, term)) = ledger.hold(node).filter(|(number, _)| *number <= sent.version) else {
                 continue; // Released or claimed again since.
             };
-            let retry_at = now + reason.passes_after();
+            let retry_at = now + reason.retry_delay();
             self.refused.insert(node.clone(), Refused { number, retry_at });
+            // Only a pending claim is urgent. One that a quorum has confirmed is retried with a regular round.
             if pending.contains_key(&number) {
                 self.retry_at = Some(self.retry_at.map_or(retry_at, |soonest| soonest.min(retry_at)));
                 events.push(ClaimEvent::Refused { node: node.clone(), term, reason: *reason, by: from });
@@ -254,7 +264,7 @@ impl Peer {
 
 impl RefusalReason {
     /// Returns after how long the claim is repeated.
-    const fn passes_after(self) -> Duration {
+    const fn retry_delay(self) -> Duration {
         match self {
             Self::Held { for_ms, .. } | Self::Settling { for_ms } => Duration::from_millis(for_ms as u64),
             Self::Duplicate => Duration::from_secs(1),

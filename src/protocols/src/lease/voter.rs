@@ -1,5 +1,13 @@
 //! The voter side of the lease protocol: decides from the requests and the local clock which sessions get a lease and
 //! which claims on nodes are confirmed.
+//!
+//! # Invariants
+//!
+//! - At most one session of each member is granted, and at most one live session holds each node (R4). Because
+//!   majorities overlap, two members can then never act for the same node.
+//! - A grant ends early only if its own session releases it.
+//! - A new holder of a node has a higher term than any that may have been used before.
+//! - After a start, nothing is granted until all forgotten grants have expired (R6).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,7 +76,7 @@ struct Session {
     /// Whether this voter has received every claim that the session had at some moment.
     is_complete: bool,
     /// Claims that a full set in several parts has not listed yet. They are released when its last part arrives.
-    unnamed: BTreeSet<NodeName>,
+    unlisted: BTreeSet<NodeName>,
     /// Claims that this voter refused, with their terms. A majority may have confirmed them all the same.
     refused: BTreeMap<NodeName, u64>,
     rival: Option<Rival>,
@@ -130,6 +138,7 @@ impl Voter {
     ) -> LeaseAck {
         let (version, mark) = SAME_ROSTER
             .prefers((roster.version, roster.mark()), || (request.version.min(roster.version), request.mark));
+        // The version is checked first, because the sender may have joined in an epoch that is unknown here.
         let verdict = if request.version > version {
             Verdict::NewerEpoch
         } else if roster.member(from).is_none() {
@@ -138,7 +147,7 @@ impl Voter {
             // R1: there is one roster per epoch. R4: an older roster gets no grant.
             Verdict::StaleEpoch
         } else {
-            self.judge(roster, from, request, recorded, now)
+            self.decide(roster, from, request, recorded, now)
         };
         LeaseAck {
             version,
@@ -160,7 +169,7 @@ impl Voter {
         self.quiet_until.max(self.settled_at)
     }
 
-    /// Returns whether this voter grants nothing, because it may have forgotten what it promised. Then it learns no claims.
+    /// Returns whether this voter grants nothing because it has lost data. While it abstains, it learns no claims.
     pub fn abstains(&self, roster: &Roster) -> bool {
         self.is_refilling || self.old_disk.forbids_votes(roster)
     }
@@ -279,7 +288,8 @@ impl Voter {
     /// Returns none when there is no live session.
     pub fn next_expiry(&mut self, now: Instant) -> Option<Instant> {
         if self.soonest.is_some_and(|soonest| soonest <= now) {
-            // This is called for every packet. Sessions are scanned only once a lease, for there may be a thousand.
+            // This is called for every packet, and there may be a thousand sessions, so they are scanned only once per
+            // lease.
             let live = self.sessions.values().filter(|session| session.is_live(now));
             self.soonest = live.map(|session| session.expiry).min();
         }
@@ -315,12 +325,11 @@ impl Voter {
     ///
     /// A restart does not count, because the former session sends nothing after the new one has started.
     pub fn duplicate_sessions(&self, now: Instant) -> Vec<MemberId> {
-        let is_proven = |session: &Session| session.rival.is_some_and(|rival| rival.is_proven && rival.until > now);
-        self.sessions.iter().filter(|(_, session)| is_proven(session)).map(|(member, _)| *member).collect()
+        self.sessions.iter().filter(|(_, session)| session.has_proven_rival(now)).map(|(member, _)| *member).collect()
     }
 
     /// Decides on a request from a member that has the same roster as this voter.
-    fn judge(
+    fn decide(
         &mut self,
         roster: &Roster,
         from: MemberId,
@@ -330,28 +339,28 @@ impl Voter {
     ) -> Verdict {
         let abstains = self.abstains(roster);
         let known = self.sessions.get_mut(&from);
-        let is_outdated = |session: &&mut Session| session.id == request.session && request.seq <= session.seq;
-        if IN_ORDER.forbids(known.as_ref().is_some_and(is_outdated)) {
+        // A delayed request could restore a claim that the session has released since.
+        if IN_ORDER.forbids(known.as_ref().is_some_and(|session| session.has_processed(request))) {
             return Verdict::Outdated;
         }
-        // Each run has incarnations of its own, so a copy that is one run old shows the same one as the run before it.
-        let is_said_again =
-            |session: &&mut Session| session.id != request.session && request.stamp.incarnation <= session.incarnation;
-        let is_old = RISING_COUNTERS.forbids(known.as_ref().is_some_and(is_said_again));
+        let is_old = RISING_COUNTERS.forbids(known.as_ref().is_some_and(|session| session.reveals_rollback(request)));
         if is_old || !self.stamps.admit(from, request.stamp) {
             // R9: the disk was rolled back, so the member may have forgotten what it promised or used before.
             return Verdict::RolledBack;
         }
+        // R6: grants from before this voter's restart may still be in use.
         if now < self.quiet_until {
             return Verdict::Quiet { for_ms: millis(self.quiet_until.since(now)) };
         }
-        // R9.
+        // R9, R13: this voter has lost data on which a majority may rely.
         if abstains {
             return Verdict::Quiet { for_ms: millis(roster.timing.lease()) };
         }
-        let is_other = |session: &&mut Session| session.id != request.session && session.is_live(now);
-        if let Some(session) = known.filter(|session| ONE_SESSION.forbids(is_other(session))) {
-            let is_proven = session.rival.is_some_and(|rival| rival.is_proven && rival.until > now);
+        // R4: the granted session may still be acting, so another session must wait until it expires.
+        if let Some(session) = known
+            && ONE_SESSION.forbids(session.id != request.session && session.is_live(now))
+        {
+            let is_proven = session.has_proven_rival(now);
             session.rival = Some(Rival { until: now + roster.timing.lease(), is_proven });
             return Verdict::DuplicateSession;
         }
@@ -362,6 +371,7 @@ impl Voter {
 
     /// Grants the session. It starts without claims if another session was granted before or this one had expired.
     fn grant(&mut self, from: MemberId, request: &LeaseRequest, expiry: Instant, now: Instant) {
+        debug_assert!(now >= self.quiet_until, "R6: nothing may be granted during the quiet start");
         let is_renewal =
             self.sessions.get(&from).is_some_and(|session| session.id == request.session && session.is_live(now));
         if !is_renewal {
@@ -371,9 +381,11 @@ impl Voter {
         if let Some(session) = self.sessions.get_mut(&from) {
             session.seq = request.seq;
             session.incarnation = request.stamp.incarnation;
+            // R16: a shorter lease duration must not shorten a grant on which the holder already relies.
             session.expiry = session.expiry.max(expiry);
             self.soonest = Some(self.soonest.map_or(session.expiry, |soonest| soonest.min(session.expiry)));
             session.rival = session.rival.filter(|rival| rival.until > now);
+            // This session is still sending after the other one appeared, so the other one is a clone.
             if let Some(rival) = &mut session.rival {
                 rival.is_proven = true;
             }
@@ -391,7 +403,7 @@ impl Voter {
         // Most requests only renew the session.
         if let ClaimSet::Delta { full, base, version, ops, .. } = &request.claims
             && let Some(session) = self.sessions.get_mut(&from)
-            && (ops.is_empty() && session.unnamed.is_empty() && session.builds_on(*full, *base))
+            && (ops.is_empty() && session.unlisted.is_empty() && session.builds_on(*full, *base))
         {
             session.applied = session.applied.max(*version);
             return Verdict::Granted { applied: Some(session.applied), refused: Vec::new() };
@@ -400,28 +412,16 @@ impl Voter {
             return Verdict::Granted { applied: None, refused: Vec::new() };
         };
         let mut refused = Vec::new();
-        let mut hold = |voter: &mut Self, session: &mut Session, node: &NodeName, term: u64| {
-            session.unnamed.remove(node);
-            match voter.confirm(from, session, node, term, recorded(node), now) {
-                Ok(()) => {
-                    session.claims.insert(node.clone());
-                    session.refused.remove(node);
-                }
-                Err(reason) => {
-                    session.refused.insert(node.clone(), term);
-                    refused.push(RefusedClaim { node: node.clone(), reason });
-                }
-            }
-        };
+
         let applied = match &request.claims {
             ClaimSet::Full { version, complete, holds } => {
                 session.full = Some(request.seq);
                 session.applied = *version;
-                session.unnamed.clone_from(&session.claims);
+                session.unlisted.clone_from(&session.claims);
                 session.refused.clear();
                 session.is_complete = false;
                 for (node, term) in holds {
-                    hold(self, &mut session, node, *term);
+                    refused.extend(self.apply_hold(from, &mut session, node, *term, recorded(node), now));
                 }
                 self.complete(from, &mut session, *complete);
                 Some(session.applied)
@@ -429,7 +429,9 @@ impl Voter {
             ClaimSet::Delta { full, base, version, complete, ops } if session.builds_on(*full, *base) => {
                 for op in ops {
                     match op {
-                        ClaimOp::Hold { node, term } => hold(self, &mut session, node, *term),
+                        ClaimOp::Hold { node, term } => {
+                            refused.extend(self.apply_hold(from, &mut session, node, *term, recorded(node), now));
+                        }
                         ClaimOp::Release { node, used } => self.release(from, &mut session, node, *used),
                     }
                 }
@@ -437,10 +439,31 @@ impl Voter {
                 self.complete(from, &mut session, *complete);
                 Some(session.applied)
             }
+            // The base of this delta is unknown here. The answer makes the holder send its full set.
             ClaimSet::Delta { .. } => None,
         };
         self.sessions.insert(from, session);
         Verdict::Granted { applied, refused }
+    }
+
+    /// Applies one claim to the session. Returns the refusal if the claim is not confirmed.
+    fn apply_hold(
+        &mut self,
+        from: MemberId,
+        session: &mut Session,
+        node: &NodeName,
+        term: u64,
+        recorded: Recorded,
+        now: Instant,
+    ) -> Option<RefusedClaim> {
+        session.unlisted.remove(node);
+        if let Err(reason) = self.confirm(from, session, node, term, recorded, now) {
+            session.refused.insert(node.clone(), term);
+            return Some(RefusedClaim { node: node.clone(), reason });
+        }
+        session.claims.insert(node.clone());
+        session.refused.remove(node);
+        None
     }
 
     /// Confirms a claim of a granted session, or returns why not.
@@ -455,8 +478,10 @@ impl Voter {
         recorded: Recorded,
         now: Instant,
     ) -> Result<(), RefusalReason> {
+        debug_assert!(!self.sessions.contains_key(&from), "a member must have only one session");
         let slot = self.slots.get(node);
         let is_own = slot.is_some_and(|slot| slot.member == from && slot.session == session.id);
+        // R4: the node is not free while another live session holds it.
         if let Some(slot) = slot
             && ONE_HOLDER.forbids(!is_own)
             && let Some(expiry) = self.expiry_of(slot, now)
@@ -466,6 +491,7 @@ impl Voter {
         // Terms rise from holder to holder, so that two holders never use the same fencing token.
         let after_slot = slot.map_or(0, |slot| if is_own { slot.term } else { slot.term.saturating_add(1) });
         let is_renewal = is_own && slot.is_some_and(|slot| slot.is_held);
+        // The recorded manager may repeat its own term, as it must after this voter has restarted.
         let at_least = if is_renewal || (recorded.holder == Some(from) && recorded.term == term) {
             after_slot
         } else {
@@ -478,16 +504,18 @@ impl Voter {
             // R7: new claims wait; renewals do not.
             return Err(RefusalReason::Settling { for_ms: millis(self.settled_at.since(now)) });
         }
+        // R20: other members share this write lock, so it cannot be held exclusively yet.
         if let Some((lock, until)) = &self.shared
             && lock == node
             && now < *until
         {
             return Err(RefusalReason::Settling { for_ms: millis(until.since(now)) });
         }
+        // The member may have been cloned. It retains its nodes, but gets no more.
         if !is_renewal && session.rival.is_some() {
             return Err(RefusalReason::Duplicate);
         }
-        // The terms of a session's uninterrupted claims count as one: it tells at the release which one it used last.
+        // A session's uninterrupted claims count as one, because its release reports the last term that it used.
         let before = slot.map_or(0, |slot| if is_renewal { slot.before } else { slot.term });
         self.slots.insert(node.clone(), Slot { member: from, session: session.id, term, before, is_held: true });
         Ok(())
@@ -497,21 +525,23 @@ impl Voter {
     fn complete(&mut self, from: MemberId, session: &mut Session, is_complete: bool) {
         if is_complete {
             session.is_complete = true;
-            for node in std::mem::take(&mut session.unnamed) {
+            for node in std::mem::take(&mut session.unlisted) {
                 self.release(from, session, &node, None);
             }
         }
     }
 
-    /// Frees a node that the session gave up. `used` is the highest term under which it may have acted, if it said so.
+    /// Frees a node that the session gave up. `used` is the highest term under which it may have acted, if it reported
+    /// one.
     fn release(&mut self, from: MemberId, session: &mut Session, node: &NodeName, used: Option<u64>) {
         session.claims.remove(node);
-        session.unnamed.remove(node);
+        session.unlisted.remove(node);
         session.refused.remove(node);
         if let Some(slot) = free(&mut self.slots, from, session.id, node)
             && let Some(used) = used.filter(|used| *used < slot.term)
         {
-            // Otherwise this voter would refuse the member that won the node under a lower term.
+            // The term was never used, so it is forgotten. Otherwise this voter would refuse the member that won the
+            // node under a lower term.
             slot.term = slot.before.max(used);
             if used <= slot.before {
                 // That term belongs to another claim, so the session may not use it again.
@@ -548,7 +578,7 @@ impl Session {
             applied: 0,
             claims: BTreeSet::new(),
             is_complete: false,
-            unnamed: BTreeSet::new(),
+            unlisted: BTreeSet::new(),
             refused: BTreeMap::new(),
             rival: None,
         }
@@ -556,6 +586,22 @@ impl Session {
 
     fn is_live(&self, now: Instant) -> bool {
         self.expiry > now
+    }
+
+    /// Returns whether this request, or a later one of the same session, was already processed.
+    fn has_processed(&self, request: &LeaseRequest) -> bool {
+        self.id == request.session && request.seq <= self.seq
+    }
+
+    /// Returns whether another session reuses an incarnation. Each start raises the incarnation, so that session has
+    /// started from an old copy of the disk. R9.
+    fn reveals_rollback(&self, request: &LeaseRequest) -> bool {
+        self.id != request.session && request.stamp.incarnation <= self.incarnation
+    }
+
+    /// Returns whether another session of the same member was recently running at the same time as this one.
+    fn has_proven_rival(&self, now: Instant) -> bool {
+        self.rival.is_some_and(|rival| rival.is_proven && rival.until > now)
     }
 
     /// Returns whether changes after `base` of that full set can be applied.

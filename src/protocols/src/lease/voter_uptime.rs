@@ -11,8 +11,8 @@ use super::Verdict;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct VoterRun {
     session: Option<SessionId>,
-    /// When this session was first heard.
-    heard_at: Instant,
+    /// When this session was first seen.
+    first_seen_at: Instant,
     /// Since when it has granted this holder without a gap; none while it grants nothing.
     granting_since: Option<Instant>,
 }
@@ -21,11 +21,11 @@ impl VoterRun {
     /// Notes the voter's session. Grants of an earlier one are not renewed.
     pub(super) fn on_session(&mut self, session: SessionId, now: Instant) {
         if self.session != Some(session) {
-            *self = Self { session: Some(session), heard_at: now, granting_since: None };
+            *self = Self { session: Some(session), first_seen_at: now, granting_since: None };
         }
     }
 
-    /// Notes an answer. `is_renewal` tells whether the voter's last grant still held.
+    /// Records an answer. `is_renewal` is whether the voter's previous grant was still valid.
     pub(super) fn on_answer(&mut self, session: SessionId, verdict: &Verdict, is_renewal: bool, now: Instant) {
         self.on_session(session, now);
         match verdict {
@@ -37,12 +37,12 @@ impl VoterRun {
     }
 
     /// Returns whether the voter has granted for that many rounds.
-    pub(super) fn carries(self, rounds: u32, timing: Timing, now: Instant) -> bool {
+    pub(super) fn has_granted_for(self, rounds: u32, timing: Timing, now: Instant) -> bool {
         self.granting_since.is_some_and(|since| now >= since + timing.renewal() * rounds)
     }
 
     /// Returns whether the voter started so recently that its first grants may still be on their way.
     pub(super) fn is_new(self, timing: Timing, now: Instant) -> bool {
-        self.session.is_some() && now < self.heard_at + timing.quiet() + timing.lease()
+        self.session.is_some() && now < self.first_seen_at + timing.quiet() + timing.lease()
     }
 }

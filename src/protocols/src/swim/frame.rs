@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn every_frame_reads_back_and_is_small() {
+    fn every_frame_round_trips_within_the_size_limit() {
         for frame in largest() {
             let bytes = minicbor::to_vec(&frame).expect("a Vec takes everything");
             assert!(bytes.len() <= FRAME_BYTES_MAX, "{frame:?} has {} bytes", bytes.len());
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_or_unknown_frame_is_an_error() {
+    fn a_truncated_or_unknown_frame_is_rejected() {
         for frame in largest() {
             let bytes = minicbor::to_vec(&frame).expect("a Vec takes everything");
             for end in 0..bytes.len() {
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_of_a_later_version_is_passed_over() {
+    fn an_unknown_field_is_skipped() {
         // [1, {0: 7, 1: 9, 200: "new"}]
         let bytes = [0x82, 1, 0xa3, 0, 7, 1, 9, 0x18, 200, 0x63, b'n', b'e', b'w'];
         assert_eq!(minicbor::decode::<SwimFrame>(&bytes).ok(), Some(SwimFrame::Ack { seq: 7, incarnation: 9 }));

@@ -53,16 +53,16 @@ pub enum SwimOut {
 /// The reason why a belief changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// A frame arrived directly from it.
+    /// A frame arrived directly from the member.
     Heard,
-    /// It answered a probe by a helper.
+    /// The member answered a helper's probe.
     Answered {
         /// The helper.
         through: MemberId,
     },
     /// A later incarnation of it was seen: it restarted or refuted a suspicion.
     Incarnation(u64),
-    /// It answered neither this member nor the helpers.
+    /// The member answered neither this member nor the helpers.
     Silent {
         /// The helpers.
         through: Vec<MemberId>,
@@ -76,7 +76,7 @@ pub enum Cause {
     },
     /// The members that suspected it withdrew their suspicions.
     Withdrawn,
-    /// It announced that it leaves.
+    /// The member announced that it is leaving.
     Left,
     /// R12: quorum came back, so every member that was believed to be down is a suspect again.
     Reconsidered,

@@ -30,6 +30,7 @@ impl Probes {
         self.remove(id);
         self.due.insert((probe.due(), id));
         self.by_member.insert(id, probe);
+        debug_assert_eq!(self.due.len(), self.by_member.len(), "each probe must have one due time");
     }
 
     pub(super) fn remove(&mut self, id: MemberId) -> Option<Probe> {
@@ -47,7 +48,7 @@ impl Probes {
     }
 
     /// Notes that a helper got no answer either.
-    pub(super) fn note_silence(&mut self, seq: u32, helper: MemberId) {
+    pub(super) fn record_nack(&mut self, seq: u32, helper: MemberId) {
         // This does not change when a probe is due.
         let probe = self.by_member.values_mut().find(|probe| probe.seq == seq);
         if let Some(has_reported) = probe.and_then(|probe| probe.helpers.get_mut(&helper)) {
@@ -94,6 +95,7 @@ impl Relays {
         self.remove(seq);
         self.due.insert((relay.due(), seq));
         self.by_seq.insert(seq, relay);
+        debug_assert_eq!(self.due.len(), self.by_seq.len(), "each relayed probe must have one due time");
     }
 
     pub(super) fn remove(&mut self, seq: u32) {
@@ -185,7 +187,7 @@ impl Suspicions {
         }
     }
 
-    /// Restarts the time of every suspect at `now`.
+    /// Restarts the timeout of every suspicion at `now`.
     pub(super) fn restart_timers(&mut self, now: Instant) {
         self.invalidate_verdict();
         for suspicion in self.by_member.values_mut() {

@@ -9,7 +9,7 @@ use crate::liveness::{Claim, Liveness};
 
 impl Swim {
     /// Processes an incarnation that the member itself announced, directly or by gossip.
-    pub(super) fn learn(&mut self, member: MemberId, incarnation: u64, now: Instant, out: &mut Vec<SwimOut>) {
+    pub(super) fn on_incarnation(&mut self, member: MemberId, incarnation: u64, now: Instant, out: &mut Vec<SwimOut>) {
         let Some(belief) = self.view.get_mut(member) else { return };
         let claim = Claim { state: Liveness::Alive, incarnation };
         if incarnation > INCARNATION_MAX || !claim.overrides(belief.claim()) {
@@ -21,11 +21,11 @@ impl Swim {
         // The first incarnation seen may be an old one that gossip still relays. It does not prove that the member is
         // alive.
         if !unheard || belief.state == Liveness::Alive {
-            self.believe(member, Liveness::Alive, Cause::Incarnation(incarnation), now, out);
+            self.set_liveness(member, Liveness::Alive, Cause::Incarnation(incarnation), now, out);
         }
     }
 
-    /// Processes a frame that is not the prober's.
+    /// Processes a frame of another protocol.
     pub(super) fn on_other_frame(&mut self, member: MemberId, now: Instant, out: &mut Vec<SwimOut>) {
         if let Some(peer) = self.peers.get_mut(&member) {
             peer.last_other = Some(now);
@@ -35,7 +35,8 @@ impl Swim {
 
     /// Processes a lease message. It is evidence that the member is alive, and shows how often to expect one.
     pub(super) fn on_lease_message(&mut self, member: MemberId, now: Instant, out: &mut Vec<SwimOut>) {
-        let (period, timeout) = (self.period(), self.timeout());
+        let period = self.period();
+        let timeout = self.timeout();
         if let Some(peer) = self.peers.get_mut(&member) {
             if let Some(last) = peer.last_lease.replace(now) {
                 peer.expect_every(now.since(last));
@@ -53,7 +54,7 @@ impl Swim {
     pub(super) fn on_frame_from(&mut self, member: MemberId, now: Instant, out: &mut Vec<SwimOut>) {
         let (Some(belief), Some(peer)) = (self.view.get_mut(member), self.peers.get_mut(&member)) else { return };
         belief.last_heard = Some(now);
-        let is_well = belief.state == Liveness::Alive;
+        let is_healthy = belief.state == Liveness::Alive;
         if std::mem::take(&mut peer.overdue)
             && let Some(last) = peer.last_lease
         {
@@ -62,18 +63,18 @@ impl Swim {
             peer.expect_every(now.since(last));
         }
         self.heard = now;
-        if !is_well {
-            self.prove(member, Cause::Heard, now, out);
+        if !is_healthy {
+            self.mark_alive(member, Cause::Heard, now, out);
         }
     }
 
     /// Processes evidence that a member is alive. One that left returns only with a later incarnation.
-    pub(super) fn prove(&mut self, member: MemberId, cause: Cause, now: Instant, out: &mut Vec<SwimOut>) {
+    pub(super) fn mark_alive(&mut self, member: MemberId, cause: Cause, now: Instant, out: &mut Vec<SwimOut>) {
         match self.view.get(member).map(|belief| belief.state) {
             None | Some(Liveness::Left | Liveness::Alive) => {}
-            Some(Liveness::Suspect) => self.believe(member, Liveness::Alive, cause, now, out),
+            Some(Liveness::Suspect) => self.set_liveness(member, Liveness::Alive, cause, now, out),
             Some(Liveness::Down) => {
-                self.believe(member, Liveness::Alive, cause, now, out);
+                self.set_liveness(member, Liveness::Alive, cause, now, out);
                 // One member is back, so the network may have healed: probe the others at once.
                 for other in self.in_state(|state| state == Liveness::Down) {
                     self.start_probe(other, false, now, out);
@@ -83,6 +84,7 @@ impl Swim {
     }
 
     pub(super) fn on_ack(&mut self, from: MemberId, seq: u32, incarnation: u64, now: Instant, out: &mut Vec<SwimOut>) {
+        // The ping may have been sent on behalf of another member.
         if let Some(relay) = self.relays.get(seq).copied().filter(|relay| relay.target == from) {
             self.relays.remove(seq);
             let frame = SwimFrame::IndirectAck { seq: relay.origin_seq, target: from, incarnation };
@@ -92,15 +94,18 @@ impl Swim {
         if probe.seq != seq && probe.reliable_seq != Some(seq) {
             return;
         }
-        let (on_time, of_round, started) = (probe.escalate.is_some(), probe.of_round, probe.started);
+        let on_time = probe.escalate.is_some();
+        let is_scheduled = probe.is_scheduled;
+        let started = probe.started;
         self.probes.remove(from);
         if let Some(belief) = self.view.get_mut(from) {
             belief.last_ack = Some(now);
+            // A late answer was already counted as a loss when the probe was escalated.
             if on_time {
                 belief.probed(Some(now.since(started)));
             }
         }
-        self.adjust_health(if of_round { -1 } else { 0 });
+        self.adjust_health(if is_scheduled { -1 } else { 0 });
     }
 
     pub(super) fn on_ping_request(
@@ -116,6 +121,7 @@ impl Swim {
         } else if !self.peers.contains_key(&target) || self.relays.len() >= RELAYS_MAX {
             SwimFrame::Nack { seq: origin_seq }
         } else {
+            // Lifeguard 4.1: the nack is sent early enough to arrive before the origin's deadline.
             let nack = Some(now + self.escalation_window() * 4 / 5);
             let seq = self.send_ping(target, None, false, out);
             let expires = now + self.period();
@@ -130,13 +136,14 @@ impl Swim {
         let Some(belief) = self.view.get_mut(member) else { return };
         if incarnation <= INCARNATION_MAX && claim.overrides(belief.claim()) {
             belief.incarnation = incarnation;
-            self.believe(member, Liveness::Left, Cause::Left, now, out);
+            self.set_liveness(member, Liveness::Left, Cause::Left, now, out);
         }
     }
 
-    /// Tells a member that has left and still sends pings at which incarnation it left.
+    /// Sends the incarnation at which a member left back to that member, if it still sends pings.
     ///
-    /// Its disk was restored from a copy, so its incarnation is older, and it would seem to have left for good.
+    /// Such a member was restored from a copy of its disk. Unless it raises its incarnation, it would seem to have left
+    /// permanently.
     pub(super) fn report_leave(&mut self, member: MemberId, incarnation: u64, out: &mut Vec<SwimOut>) {
         let left = self.view.get(member).filter(|belief| belief.state == Liveness::Left);
         if let Some(left_at) = left.map(|belief| belief.incarnation).filter(|left_at| incarnation <= *left_at) {
@@ -144,7 +151,7 @@ impl Swim {
         }
     }
 
-    pub(super) fn take_accusation(
+    pub(super) fn on_accusation(
         &mut self,
         by: MemberId,
         accused: MemberId,
@@ -173,13 +180,13 @@ impl Swim {
         self.start_probe(accused, false, now, out);
     }
 
-    pub(super) fn take_withdrawal(&mut self, accused: MemberId, now: Instant, out: &mut Vec<SwimOut>) {
+    pub(super) fn on_withdrawal(&mut self, accused: MemberId, now: Instant, out: &mut Vec<SwimOut>) {
         let Some(belief) = self.view.get(accused) else { return };
         let accused_still = self.peers.get(&accused).is_some_and(|peer| !peer.accusers.is_empty());
         let own = self.suspicions.is_own(accused);
         match belief.state {
             Liveness::Suspect if !own && !accused_still && belief.last_heard.is_some() => {
-                self.believe(accused, Liveness::Alive, Cause::Withdrawn, now, out);
+                self.set_liveness(accused, Liveness::Alive, Cause::Withdrawn, now, out);
             }
             // Another member receives frames from it again. That justifies an early probe but proves nothing.
             Liveness::Down => self.start_probe(accused, false, now, out),
@@ -190,10 +197,12 @@ impl Swim {
     /// Refutes a suspicion against this member by a later incarnation. Only the member itself raises it, and sends it
     /// only once it is durable.
     pub(super) fn refute(&mut self, accuser: MemberId, incarnation: u64, out: &mut Vec<SwimOut>) {
+        // The suspicion is already refuted, and the accuser only needs the current incarnation.
         if incarnation < self.incarnation {
             self.send_ping(accuser, None, true, out);
             return;
         }
+        // Following an implausible value could exhaust the range of incarnations.
         if incarnation > self.incarnation.saturating_add(LEAP_MAX) {
             return;
         }
@@ -209,7 +218,8 @@ impl Swim {
         }
     }
 
-    /// Returns whether another member has shown a later incarnation of this member than its own since the last call. R9.
+    /// Returns whether another member has shown a later incarnation of this member than its own since the last call.
+    /// R9.
     pub fn take_later_run(&mut self) -> bool {
         std::mem::take(&mut self.knows_later_run)
     }

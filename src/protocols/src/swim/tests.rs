@@ -33,12 +33,12 @@ fn run(swim: &mut Swim, end: Instant) -> Vec<SwimOut> {
     out
 }
 
-/// Like [`run`], while a frame arrives from the members of `hearty` every 100 ms.
-fn run_hearing(swim: &mut Swim, from: u64, to: u64, hearty: &[u8]) -> Vec<SwimOut> {
+/// Like [`run`], while a frame arrives from the members of `senders` every 100 ms.
+fn run_with_traffic(swim: &mut Swim, from: u64, to: u64, senders: &[u8]) -> Vec<SwimOut> {
     let mut out = Vec::new();
     for ms in (from..=to).step_by(100) {
         out.extend(run(swim, at(ms)));
-        for n in hearty {
+        for n in senders {
             out.extend(swim.heard_lease(id(*n), at(ms)));
         }
     }
@@ -66,7 +66,7 @@ fn changes(out: &[SwimOut]) -> Vec<(MemberId, Liveness)> {
 }
 
 #[test]
-fn a_stranger_is_ignored() {
+fn frames_from_non_members_are_ignored() {
     let mut swim = prober(2);
     let before = swim.view().clone();
 
@@ -91,7 +91,7 @@ fn a_member_that_left_the_roster_is_forgotten() {
 }
 
 #[test]
-fn a_ping_is_answered_the_way_it_came() {
+fn a_ping_is_answered_on_the_same_transport() {
     let mut swim = prober(2);
     for reliable in [false, true] {
         let ping = SwimFrame::Ping { seq: 77, incarnation: 1, accuses: None, reliable };
@@ -101,10 +101,10 @@ fn a_ping_is_answered_the_way_it_came() {
 }
 
 #[test]
-fn a_silent_member_is_probed_on_every_way_before_it_is_suspected() {
+fn a_silent_member_is_probed_directly_and_indirectly_before_it_is_suspected() {
     let mut swim = prober(5);
 
-    let out = run_hearing(&mut swim, 0, 10_000, &[1, 2, 3, 4]);
+    let out = run_with_traffic(&mut swim, 0, 10_000, &[1, 2, 3, 4]);
 
     let to_five = |frame: &SwimFrame| matches!(frame, SwimFrame::PingReq { target, .. } if *target == id(5));
     let suspected = out.iter().position(|out| matches!(out, SwimOut::PublishSuspicion { .. })).expect("suspected");
@@ -122,7 +122,7 @@ fn among_three_members_the_third_is_always_the_helper() {
     for seed in 0..50 {
         let mut swim = prober(2);
         swim.rng = ChaCha8Rng::from_seed([seed; 32]);
-        let out = run_hearing(&mut swim, 0, 6_000, &[1]);
+        let out = run_with_traffic(&mut swim, 0, 6_000, &[1]);
         let out = sent(&out);
         let escalations = out.iter().filter(|(to, _, reliable)| *to == id(2) && *reliable).count();
         let helped = out.iter().filter(|(to, it, _)| *to == id(1) && matches!(it, SwimFrame::PingReq { .. }));
@@ -133,10 +133,10 @@ fn among_three_members_the_third_is_always_the_helper() {
 }
 
 #[test]
-fn a_confirmed_suspicion_ends_sooner_than_a_lonely_one() {
+fn a_confirmed_suspicion_times_out_sooner_than_an_unconfirmed_one() {
     let verdict = |confirmed: bool| {
         let mut swim = prober(4);
-        let mut out = run_hearing(&mut swim, 0, 3_000, &[1, 2, 3]);
+        let mut out = run_with_traffic(&mut swim, 0, 3_000, &[1, 2, 3]);
         if confirmed {
             for accuser in 1..=3 {
                 out.extend(swim.on_suspicion(id(accuser), id(4), Some(1), at(3_000)));
@@ -144,7 +144,7 @@ fn a_confirmed_suspicion_ends_sooner_than_a_lonely_one() {
         }
         (31..300)
             .find(|tenth| {
-                run_hearing(&mut swim, tenth * 100, tenth * 100, &[1, 2, 3]);
+                run_with_traffic(&mut swim, tenth * 100, tenth * 100, &[1, 2, 3]);
                 state(&swim, 4) == Liveness::Down
             })
             .expect("a verdict") as u128
@@ -163,13 +163,13 @@ fn a_remote_suspicion_is_no_verdict_while_the_member_answers_us() {
     }
     assert_eq!(state(&swim, 4), Liveness::Suspect);
 
-    let out = run_hearing(&mut swim, 100, 10_000, &[1, 2, 3, 4]);
+    let out = run_with_traffic(&mut swim, 100, 10_000, &[1, 2, 3, 4]);
 
     assert_eq!(changes(&out), [(id(4), Liveness::Alive)]);
 }
 
 #[test]
-fn a_remote_suspicion_makes_us_ask_at_once() {
+fn a_remote_suspicion_triggers_an_immediate_probe() {
     let mut swim = prober(4);
     let out = swim.on_suspicion(id(1), id(4), Some(1), at(10));
     assert!(sent(&out).iter().any(|(to, frame, _)| *to == id(4) && matches!(frame, SwimFrame::Ping { .. })));
@@ -190,7 +190,7 @@ fn a_withdrawn_suspicion_is_forgotten() {
 #[test]
 fn our_suspicion_is_published_once_and_withdrawn_when_the_member_is_heard() {
     let mut swim = prober(3);
-    let out = run_hearing(&mut swim, 0, 5_000, &[1, 2]);
+    let out = run_with_traffic(&mut swim, 0, 5_000, &[1, 2]);
     let published = SwimOut::PublishSuspicion { accused: id(3), incarnation: 1 };
     assert_eq!(out.iter().filter(|it| **it == published).count(), 1);
 
@@ -201,7 +201,7 @@ fn our_suspicion_is_published_once_and_withdrawn_when_the_member_is_heard() {
 }
 
 #[test]
-fn an_accusation_is_refuted_once_and_told_when_it_is_durable() {
+fn a_suspicion_is_refuted_once_and_only_with_a_durable_incarnation() {
     let mut swim = prober(2);
     let health = swim.health();
 
@@ -224,7 +224,7 @@ fn an_accusation_is_refuted_once_and_told_when_it_is_durable() {
 }
 
 #[test]
-fn an_absurd_incarnation_is_not_believed() {
+fn an_implausible_incarnation_is_ignored() {
     let mut swim = prober(2);
     assert!(swim.on_suspicion(id(1), ME, Some(u64::MAX), at(10)).is_empty());
     swim.on_gossip(id(2), u64::MAX, false, at(10));
@@ -235,9 +235,9 @@ fn an_absurd_incarnation_is_not_believed() {
 }
 
 #[test]
-fn gossip_raises_the_dead_only_with_a_later_incarnation() {
+fn gossip_revives_a_down_member_only_with_a_later_incarnation() {
     let mut swim = prober(2);
-    run_hearing(&mut swim, 0, 20_000, &[1]);
+    run_with_traffic(&mut swim, 0, 20_000, &[1]);
     assert_eq!(state(&swim, 2), Liveness::Down);
 
     assert!(changes(&swim.on_gossip(id(2), 1, false, at(20_010))).is_empty());
@@ -250,20 +250,20 @@ fn the_first_gossip_about_a_member_that_was_never_heard_is_no_proof_of_life() {
     swim.set_members((0..3).map(id), T0);
     swim.heard(id(1), at(10));
     assert!(changes(&swim.on_gossip(id(2), 4, false, at(20))).is_empty());
-    run_hearing(&mut swim, 100, 20_000, &[1]);
+    run_with_traffic(&mut swim, 100, 20_000, &[1]);
     assert_eq!(state(&swim, 2), Liveness::Down);
     assert!(changes(&swim.on_gossip(id(2), 4, false, at(20_000))).is_empty());
 }
 
 #[test]
-fn a_member_that_said_farewell_returns_with_a_later_incarnation_only() {
+fn a_member_that_left_returns_only_with_a_later_incarnation() {
     let mut swim = prober(2);
     let out = swim.on_frame(id(1), SwimFrame::Leave { incarnation: 1 }, at(10));
     assert_eq!(changes(&out), [(id(1), Liveness::Left)]);
 
     assert!(swim.heard(id(1), at(20)).is_empty(), "a frame that was overtaken");
     assert_eq!(state(&swim, 1), Liveness::Left);
-    let out = run_hearing(&mut swim, 100, 5_000, &[2]);
+    let out = run_with_traffic(&mut swim, 100, 5_000, &[2]);
     assert!(sent(&out).iter().all(|(to, ..)| *to != id(1)), "nobody bothers who left");
 
     let ping = SwimFrame::Ping { seq: 1, incarnation: 2, accuses: None, reliable: false };
@@ -273,7 +273,7 @@ fn a_member_that_said_farewell_returns_with_a_later_incarnation_only() {
 }
 
 #[test]
-fn a_member_whose_disk_was_put_back_learns_that_it_had_left_and_returns() {
+fn a_member_with_a_restored_disk_learns_that_it_had_left_and_returns() {
     let mut swim = prober(1);
     swim.on_frame(id(1), SwimFrame::Leave { incarnation: 7 }, at(10));
     let mut restored = Swim::new(id(1), 6, Timing::LAN, [8; 32], at(20));
@@ -291,7 +291,7 @@ fn a_member_whose_disk_was_put_back_learns_that_it_had_left_and_returns() {
 }
 
 #[test]
-fn who_leaves_tells_all_and_then_only_repeats_it() {
+fn a_leaving_member_notifies_all_peers_and_answers_pings_with_leave() {
     let mut swim = prober(2);
     let out = sent(&swim.leave(at(10)));
     assert_eq!(out.len(), 4);
@@ -303,7 +303,7 @@ fn who_leaves_tells_all_and_then_only_repeats_it() {
 }
 
 #[test]
-fn a_helper_passes_the_answer_on_or_says_that_there_was_none() {
+fn a_helper_relays_the_ack_or_sends_a_nack() {
     for answers in [true, false] {
         let mut swim = prober(2);
         let out = sent(&swim.on_frame(id(1), SwimFrame::PingReq { seq: 42, target: id(2) }, at(10)));
@@ -312,7 +312,7 @@ fn a_helper_passes_the_answer_on_or_says_that_there_was_none() {
         let out = if answers {
             swim.on_frame(id(2), SwimFrame::Ack { seq, incarnation: 1 }, at(20))
         } else {
-            run_hearing(&mut swim, 100, 1_000, &[1])
+            run_with_traffic(&mut swim, 100, 1_000, &[1])
         };
         let wanted = if answers {
             SwimFrame::IndirectAck { seq: 42, target: id(2), incarnation: 1 }
@@ -334,7 +334,7 @@ fn an_indirect_answer_counts_only_from_a_helper_that_was_asked() {
     let forged = SwimFrame::IndirectAck { seq: probe, target: id(3), incarnation: 1 };
     assert!(changes(&swim.on_frame(id(2), forged.clone(), at(20))).is_empty(), "nobody was asked yet");
 
-    run_hearing(&mut swim, 100, 600, &[1, 2]);
+    run_with_traffic(&mut swim, 100, 600, &[1, 2]);
     assert_eq!(state(&swim, 3), Liveness::Suspect);
     let out = swim.on_frame(id(2), forged, at(610));
     assert_eq!(changes(&out), [(id(3), Liveness::Alive)]);
@@ -345,7 +345,7 @@ fn a_late_tick_gives_no_verdict_and_lowers_the_health() {
     let mut swim = prober(2);
     // Member 2 is a suspect whose time would be over.
     let suspected = |tenth: u64| {
-        run_hearing(&mut swim, tenth * 100, tenth * 100, &[1]);
+        run_with_traffic(&mut swim, tenth * 100, tenth * 100, &[1]);
         state(&swim, 2) == Liveness::Suspect
     };
     assert!((0..100).any(suspected));
@@ -377,14 +377,14 @@ fn a_broken_link_brings_the_probe_forward_and_nothing_more() {
 fn silence_after_regular_traffic_brings_the_probe_forward() {
     let mut swim = prober(50);
     let all: Vec<u8> = (1..=50).collect();
-    run_hearing(&mut swim, 0, 5_000, &all);
+    run_with_traffic(&mut swim, 0, 5_000, &all);
     let probed = |out: &[SwimOut]| sent(out).iter().any(|(to, ..)| *to == id(50));
-    let out = run_hearing(&mut swim, 5_100, 6_200, &all[..49]);
+    let out = run_with_traffic(&mut swim, 5_100, 6_200, &all[..49]);
     assert!(probed(&out), "its turn in the round may be 50 s away");
 }
 
 #[test]
-fn who_is_cut_off_asks_everybody_at_once() {
+fn a_partitioned_member_probes_all_peers_at_once() {
     let mut swim = prober(9);
     let out = run(&mut swim, at(5_500));
     let down = changes(&out).iter().filter(|(_, to)| *to == Liveness::Down).count();
@@ -414,7 +414,7 @@ fn a_poor_health_stretches_the_period() {
 }
 
 #[test]
-fn who_talks_by_itself_is_seldom_asked() {
+fn a_member_with_regular_traffic_is_rarely_probed() {
     let mut swim = prober(2);
     swim.next_period = at(100);
     let mut asked = BTreeMap::new();
@@ -432,7 +432,7 @@ fn who_talks_by_itself_is_seldom_asked() {
 }
 
 #[test]
-fn answers_heal_and_misses_hurt() {
+fn acks_improve_the_health_score_and_failed_probes_worsen_it() {
     let mut swim = prober(2);
     swim.adjust_health(3);
     swim.next_period = at(10);
@@ -448,7 +448,7 @@ fn answers_heal_and_misses_hurt() {
 }
 
 #[test]
-fn quorum_regained_gives_the_down_a_fresh_chance() {
+fn regaining_quorum_turns_down_members_into_suspects() {
     let mut swim = prober(2);
     run(&mut swim, at(20_000));
     assert_eq!((state(&swim, 1), state(&swim, 2)), (Liveness::Down, Liveness::Down));
@@ -465,7 +465,7 @@ fn quorum_regained_gives_the_down_a_fresh_chance() {
 }
 
 #[test]
-fn the_lost_are_asked_again_for_ever_and_ever_more_rarely() {
+fn down_members_are_probed_indefinitely_with_backoff() {
     let mut swim = prober(1);
     run(&mut swim, at(20_000));
     let rounds = |swim: &mut Swim, from: u64, to: u64| {
@@ -479,9 +479,9 @@ fn the_lost_are_asked_again_for_ever_and_ever_more_rarely() {
 }
 
 #[test]
-fn a_verdict_says_what_was_tried() {
+fn a_verdict_describes_the_failed_probes() {
     let mut swim = prober(2);
-    let out = run_hearing(&mut swim, 0, 20_000, &[1]);
+    let out = run_with_traffic(&mut swim, 0, 20_000, &[1]);
     let cause = out.iter().find_map(|out| match out {
         SwimOut::Changed { to: Liveness::Down, cause, .. } => Some(cause.describe(|id| format!("mgt{}", id.0[0]))),
         _ => None,
@@ -491,25 +491,25 @@ fn a_verdict_says_what_was_tried() {
 }
 
 #[test]
-fn no_verdict_comes_before_our_own_question_went_unanswered() {
+fn no_member_is_declared_down_before_a_local_probe_fails() {
     let mut swim = prober(4);
     // An unhealthy member waits three periods for an answer. The suspect's time of two periods is over before that.
     swim.health = HEALTH_MAX;
-    run_hearing(&mut swim, 0, 3_000, &[1, 2, 3]);
+    run_with_traffic(&mut swim, 0, 3_000, &[1, 2, 3]);
     swim.probes.clear();
     swim.health = HEALTH_MAX;
     for accuser in 1..=3 {
         swim.on_suspicion(id(accuser), id(4), Some(1), at(3_050));
     }
 
-    run_hearing(&mut swim, 3_100, 5_900, &[1, 2, 3]);
+    run_with_traffic(&mut swim, 3_100, 5_900, &[1, 2, 3]);
     assert_eq!(state(&swim, 4), Liveness::Suspect);
-    run_hearing(&mut swim, 6_000, 6_200, &[1, 2, 3]);
+    run_with_traffic(&mut swim, 6_000, 6_200, &[1, 2, 3]);
     assert_eq!(state(&swim, 4), Liveness::Down);
 }
 
 #[test]
-fn in_a_crowd_who_was_never_heard_is_given_a_period_for_its_link() {
+fn in_a_large_cluster_a_new_member_gets_one_period_to_connect() {
     for (others, first) in [(30, 0), (40, 1_000)] {
         let mut swim = Swim::new(ME, 1, Timing::LAN, [7; 32], T0);
         swim.set_members((0..=others).map(id), T0);
@@ -525,7 +525,7 @@ fn in_a_crowd_who_was_never_heard_is_given_a_period_for_its_link() {
 }
 
 #[test]
-fn what_was_heard_between_two_scans_costs_the_next_one_nothing() {
+fn healthy_members_add_no_work_to_a_scan() {
     let mut swim = prober(50);
     run(&mut swim, at(100));
     assert!(swim.watched.is_empty(), "all are well, and none talks regularly");
@@ -538,13 +538,13 @@ fn what_was_heard_between_two_scans_costs_the_next_one_nothing() {
 }
 
 #[test]
-fn a_suspicion_that_enough_others_published_is_kept_to_ourselves() {
+fn a_suspicion_with_enough_publishers_is_not_published_again() {
     for (accusers, publishes) in [(3, true), (4, false)] {
         let mut swim = prober(8);
         for accuser in 1..=accusers {
             swim.on_suspicion(id(accuser), id(8), Some(1), at(10));
         }
-        let out = run_hearing(&mut swim, 100, 20_000, &[1, 2, 3, 4, 5, 6, 7]);
+        let out = run_with_traffic(&mut swim, 100, 20_000, &[1, 2, 3, 4, 5, 6, 7]);
         let published = out.contains(&SwimOut::PublishSuspicion { accused: id(8), incarnation: 1 });
         assert_eq!(published, publishes, "{accusers} accusers");
         assert_eq!(state(&swim, 8), Liveness::Down);
@@ -552,14 +552,14 @@ fn a_suspicion_that_enough_others_published_is_kept_to_ourselves() {
 }
 
 #[test]
-fn in_a_crowd_a_suspicion_that_all_come_to_is_published_by_some() {
+fn in_a_large_cluster_only_some_members_publish_a_common_suspicion() {
     let publishes_by = |seed: u8, ms: u64| {
         let mut swim = prober(100);
         swim.rng = ChaCha8Rng::from_seed([seed; 32]);
         run(&mut swim, at(5));
         let all: Vec<u8> = (1..100).collect();
         swim.link_down(id(100), at(10));
-        let out = run_hearing(&mut swim, 100, ms, &all);
+        let out = run_with_traffic(&mut swim, 100, ms, &all);
         assert_eq!(state(&swim, 100), Liveness::Suspect);
         out.iter().any(|out| matches!(out, SwimOut::PublishSuspicion { .. }))
     };
@@ -569,7 +569,7 @@ fn in_a_crowd_a_suspicion_that_all_come_to_is_published_by_some() {
 }
 
 #[test]
-fn members_that_said_a_few_words_are_not_asked_early_for_good() {
+fn a_short_burst_of_traffic_does_not_cause_endless_early_probes() {
     let mut swim = prober(1);
     swim.next_period = at(3_600_000); // Only early probes count.
     for ms in [0, 2, 5] {

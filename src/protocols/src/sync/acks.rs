@@ -1,4 +1,6 @@
 //! Tracks on which members each change is durable, from their acknowledgements and from matching digests.
+//!
+//! Each actor's changes to a document are saved in order, so one sequence number covers all earlier ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -125,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_each_actor_the_higher_count_is_kept() {
+    fn merging_vectors_keeps_the_higher_count_of_each_actor() {
         let vector = |counts: &[(u8, u64)]| counts.iter().map(|(actor, seq)| (Actor([*actor; 16]), *seq)).collect();
         let mut held: Vector = vector(&[(2, 5), (3, 5), (4, 5), (6, 5)]);
         take_higher(&mut held, &vector(&[(1, 1), (2, 4), (4, 6), (5, 1), (7, 1)]));

@@ -9,9 +9,9 @@ use collective_types::time::Instant;
 /// Number of rounds for which two databases may differ before a full comparison.
 const ROUNDS_MAX: u32 = 2;
 /// Number of remembered roots of the local documents.
-const HAD_MAX: usize = 64;
+const RECENT_ROOTS_MAX: usize = 64;
 /// How long changes that another member already has may still be on their way here from their author.
-const ON_THE_WAY: Duration = Duration::from_millis(500);
+const PUSH_GRACE: Duration = Duration::from_millis(500);
 
 /// The roots that members publish, and the recent roots of the local documents.
 ///
@@ -25,7 +25,7 @@ pub struct Watch {
     /// Since when each member's root has differed at every round.
     differs: BTreeMap<MemberId, Instant>,
     /// The last roots of the local documents, newest last.
-    had: VecDeque<[u8; 8]>,
+    recent_roots: VecDeque<[u8; 8]>,
     /// The members that published roots which are unknown here.
     unknown: BTreeMap<MemberId, Unknown>,
 }
@@ -41,31 +41,32 @@ struct Unknown {
 impl Watch {
     /// Records the root of the local documents.
     pub fn have(&mut self, mine: [u8; 8]) {
-        if self.had.back() == Some(&mine) {
+        if self.recent_roots.back() == Some(&mine) {
             return;
         }
-        if self.had.len() == HAD_MAX {
-            self.had.pop_front();
+        if self.recent_roots.len() == RECENT_ROOTS_MAX {
+            self.recent_roots.pop_front();
         }
-        self.had.push_back(mine);
+        self.recent_roots.push_back(mine);
     }
 
     /// Records the root that a member publishes.
     pub fn on_root(&mut self, member: MemberId, theirs: [u8; 8], now: Instant) {
-        if self.had.contains(&theirs) {
+        if self.recent_roots.contains(&theirs) {
             self.unknown.remove(&member);
         } else {
             self.unknown.entry(member).or_insert(Unknown { first: theirs, last: theirs, since: now }).last = theirs;
         }
     }
 
-    /// Returns a member that published a root at least half a second ago which the local documents have not reached since:
-    /// the one that did so first. Each is returned once, until it publishes another root.
+    /// Returns a member that published a root at least half a second ago which the local documents have not reached
+    /// since: the one that did so first. Each is returned once, until it publishes another root.
     pub fn ahead(&mut self, now: Instant) -> Option<MemberId> {
-        let had = &self.had;
-        self.unknown.retain(|_, unknown| !had.contains(&unknown.first) && !had.contains(&unknown.last));
+        let recent_roots = &self.recent_roots;
+        self.unknown
+            .retain(|_, unknown| !recent_roots.contains(&unknown.first) && !recent_roots.contains(&unknown.last));
         let (member, unknown) = self.unknown.iter().min_by_key(|(_, unknown)| unknown.since)?;
-        if now < unknown.since + ON_THE_WAY {
+        if now < unknown.since + PUSH_GRACE {
             return None;
         }
         let member = *member;
@@ -75,7 +76,7 @@ impl Watch {
 
     /// Returns when [`Self::ahead`] may next return a member.
     pub fn due(&self) -> Option<Instant> {
-        self.unknown.values().map(|unknown| unknown.since + ON_THE_WAY).min()
+        self.unknown.values().map(|unknown| unknown.since + PUSH_GRACE).min()
     }
 
     /// Records a member's root of this round.
@@ -89,8 +90,8 @@ impl Watch {
         }
     }
 
-    /// Returns the one of these members whose root has differed for the most rounds, if both should compare their documents by
-    /// now, whichever of them is ahead. Its rounds count anew.
+    /// Returns the ready member whose root has differed for the most rounds, if a comparison with it is due, and resets
+    /// its count. It does not matter which of the two is ahead.
     pub fn apart(&mut self, is_ready: impl Fn(MemberId) -> bool) -> Option<MemberId> {
         let due = self.rounds.iter_mut().filter(|(member, rounds)| **rounds > ROUNDS_MAX && is_ready(**member));
         let (member, rounds) = due.max_by_key(|(_, rounds)| **rounds)?;
@@ -116,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn who_tells_a_root_that_was_never_ours_is_ahead_unless_we_follow() {
+    fn a_member_with_an_unknown_root_is_ahead_until_the_local_root_matches() {
         let mut watch = Watch::default();
         [[1; 8], [2; 8]].into_iter().for_each(|root| watch.have(root));
         watch.on_root(ONE, [1; 8], at(0));
@@ -161,7 +162,7 @@ mod tests {
     #[test]
     fn only_the_last_roots_are_remembered() {
         let mut watch = Watch::default();
-        (0..=HAD_MAX as u8).for_each(|root| watch.have([root; 8]));
+        (0..=RECENT_ROOTS_MAX as u8).for_each(|root| watch.have([root; 8]));
         watch.on_root(ONE, [1; 8], at(0));
         assert_eq!(watch.due(), None);
         watch.on_root(ONE, [0; 8], at(0));

@@ -30,19 +30,19 @@ const _: () = assert!(CHANGE_BYTES_MAX + 4 <= BODY_BYTES_MAX && SENT_BYTES <= BO
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SyncError {
-    /// It does not inflate, or to more than the limit.
+    /// The body cannot be decompressed, or exceeds the limit when it is.
     #[error("a sync frame cannot be decompressed within the size limit")]
     Inflate,
     /// The lengths of its changes do not add up.
     #[error("a sync frame ends in the middle of a change")]
     Cut,
-    /// It does not have one digest per document.
+    /// The frame does not have one digest per document.
     #[error("a sync frame does not have a digest for each document")]
     Digests,
     /// A snapshot is larger than any document.
     #[error("a snapshot exceeds the size limit")]
     Endless,
-    /// It has no changes but announces more.
+    /// The frame has no changes but announces more.
     #[error("a sync frame is empty but announces more data")]
     NoProgress,
 }
@@ -110,7 +110,7 @@ pub enum SyncMessage {
         #[n(0)]
         entries: Vec<ChangeId>,
     },
-    /// Answers a pull by a member that lacks changes which the sender no longer has one by one.
+    /// Answers a pull by a member that lacks changes which the sender has compacted.
     #[n(6)]
     Snapshot {
         /// The round of the pull.
@@ -231,7 +231,7 @@ impl Changes {
     /// Returns the changes in the frame, which are not checked yet. `inflated` keeps them if they were deflated.
     ///
     /// # Errors
-    /// [`SyncError`] when it inflates beyond bounds or is cut.
+    /// [`SyncError`] if the body is truncated, or too large when decompressed.
     pub fn unpack<'a>(&'a self, inflated: &'a mut Vec<u8>) -> Result<Vec<&'a [u8]>, SyncError> {
         let mut rest = match self.encoding {
             Encoding::Raw => &self.body[..],
@@ -271,6 +271,7 @@ pub fn push(changes: &[NewChange]) -> Vec<SyncMessage> {
         while !rest.is_empty() {
             let (encoding, body, packed) = pack(rest);
             messages.push(SyncMessage::Changes(Changes { round: 0, shard, generation, encoding, body, more: false }));
+            debug_assert!(packed > 0, "each frame must make progress");
             rest = &rest[packed..];
         }
     }
@@ -312,6 +313,7 @@ fn deflate(bytes: &[u8]) -> Vec<u8> {
 
 fn inflate(bytes: &[u8]) -> Result<Vec<u8>, SyncError> {
     let mut inflated = Vec::new();
+    // One byte beyond the limit is enough to detect a decompression bomb.
     let mut decoder = DeflateDecoder::new(bytes).take(INFLATED_BYTES_MAX as u64 + 1);
     decoder.read_to_end(&mut inflated).map_err(|_| SyncError::Inflate)?;
     if inflated.len() > INFLATED_BYTES_MAX { Err(SyncError::Inflate) } else { Ok(inflated) }

@@ -79,8 +79,8 @@ struct Link {
 }
 
 impl Link {
-    fn open(sites: [&Replica; 2]) -> Self {
-        let [(a, ask_b), (b, ask_a)] = sites.map(|site| Resync::start(1, &site.documents));
+    fn open(replicas: [&Replica; 2]) -> Self {
+        let [(a, ask_b), (b, ask_a)] = replicas.map(|replica| Resync::start(1, &replica.documents));
         let mut link = Self { resyncs: [a, b], under_way: [VecDeque::new(), VecDeque::new()], bytes: 0, frames: 0 };
         link.send(1, [ask_b]);
         link.send(0, [ask_a]);
@@ -98,35 +98,35 @@ impl Link {
     }
 
     /// Delivers one message to one side; returns whether there was one.
-    fn deliver(&mut self, to: usize, site: &mut Replica, from: MemberId) -> bool {
+    fn deliver(&mut self, to: usize, replica: &mut Replica, from: MemberId) -> bool {
         let Some(bytes) = self.under_way[to].pop_front() else { return false };
         let message = read(&bytes).expect("a frame of ours");
-        let answers = answer(&message, &site.documents).expect("both are of this release");
+        let answers = answer(&message, &replica.documents).expect("both are of this release");
         self.send(1 - to, answers);
         match message {
             SyncMessage::Digests { round, root, digests } => {
-                site.acks.on_digests(from, root, &digests, &site.documents).expect("digests");
-                let send = self.resyncs[to].on_digests(round, &digests, &site.documents).expect("digests");
+                replica.acks.on_digests(from, root, &digests, &replica.documents).expect("digests");
+                let send = self.resyncs[to].on_digests(round, &digests, &replica.documents).expect("digests");
                 self.send(1 - to, send);
             }
             SyncMessage::Changes(changes) => {
-                let step = self.resyncs[to].on_changes(&changes, &mut site.documents, &|_| true).expect("a frame");
-                self.take(to, site, step);
+                let step = self.resyncs[to].on_changes(&changes, &mut replica.documents, &|_| true).expect("a frame");
+                self.take(to, replica, step);
             }
             SyncMessage::Snapshot { round, shard, part, more } => {
-                let step = self.resyncs[to].on_snapshot(round, shard, (&part, more), &mut site.documents, &|_| true);
-                self.take(to, site, step.expect("a part"));
+                let step = self.resyncs[to].on_snapshot(round, shard, (&part, more), &mut replica.documents, &|_| true);
+                self.take(to, replica, step.expect("a part"));
             }
-            SyncMessage::Durable { entries } => site.acks.on_durable(from, &entries),
+            SyncMessage::Durable { entries } => replica.acks.on_durable(from, &entries),
             _ => {}
         }
         true
     }
 
-    fn take(&mut self, to: usize, site: &mut Replica, step: Step) {
+    fn take(&mut self, to: usize, replica: &mut Replica, step: Step) {
         assert_eq!(step.rejected, []);
-        site.unsaved.extend(step.save.iter().map(|change| change.id));
-        site.unsaved.extend(step.merged.into_iter().flat_map(|(_, new)| new));
+        replica.unsaved.extend(step.save.iter().map(|change| change.id));
+        replica.unsaved.extend(step.merged.into_iter().flat_map(|(_, new)| new));
         self.send(1 - to, step.send);
     }
 
@@ -144,8 +144,8 @@ impl Link {
         }
     }
 
-    fn is_done(&self, sites: [&Replica; 2]) -> bool {
-        (0..2).all(|side| self.resyncs[side].is_done(&sites[side].documents))
+    fn is_done(&self, replicas: [&Replica; 2]) -> bool {
+        (0..2).all(|side| self.resyncs[side].is_done(&replicas[side].documents))
     }
 }
 
@@ -173,23 +173,23 @@ fn only_answer(question: &SyncMessage, documents: &Documents) -> Option<SyncMess
     answers.pop()
 }
 
-/// Stores every document without its history, twice: after that, no change is known by itself.
-fn forget(site: &mut Replica) {
+/// Takes two snapshots of every document, which drops all changes from the log.
+fn forget(replica: &mut Replica) {
     for _ in 0..2 {
-        ShardId::all().for_each(|shard| drop(site.documents.take_snapshot(shard)));
+        ShardId::all().for_each(|shard| drop(replica.documents.take_snapshot(shard)));
     }
 }
 
 #[test]
-fn who_lacks_forgotten_changes_merges_whole_documents() {
-    let mut sites = [Replica::new(1), Replica::new(2), Replica::new(3)];
-    let [a, b, c] = &mut sites;
+fn a_member_that_lacks_compacted_changes_merges_snapshots() {
+    let mut replicas = [Replica::new(1), Replica::new(2), Replica::new(3)];
+    let [a, b, c] = &mut replicas;
     for i in 0..60 {
         a.set(&format!("n{i}"), "custom.x", "old");
     }
     meet(a, b);
     meet(b, c);
-    // Each side writes and forgets by itself. What only one of them knows must reach all, and nothing may come back.
+    // Each side writes and compacts on its own. Every write must reach all members, and no deleted value may return.
     let gone = Entity::Node(NodeName::new("n7").expect("a name"));
     let puts = [Put { entity: gone, attribute: PRESENT.into(), value: None }];
     let removed = a.documents.write(&puts, a.actor(), WallTime(0)).expect("valid").changes;
@@ -207,10 +207,10 @@ fn who_lacks_forgotten_changes_merges_whole_documents() {
     meet(a, b);
     assert_eq!(a.documents.digests(), b.documents.digests());
     assert_eq!(b.documents.digests(), c.documents.digests());
-    for site in &sites {
+    for replica in &replicas {
         let get = |name: &str, attribute: &str| {
             let node = Entity::Node(NodeName::new(name).expect("a name"));
-            (site.documents.all(&node, attribute), site.documents.get(&node, attribute).map(str::to_owned))
+            (replica.documents.all(&node, attribute), replica.documents.get(&node, attribute).map(str::to_owned))
         };
         assert_eq!(get("n7", PRESENT), (vec![], None), "it stays removed");
         assert_eq!(get("n15", "custom.x").0, ["a5"]);
@@ -258,14 +258,14 @@ fn two_members_are_equal_after_a_long_divergence() {
 }
 
 #[test]
-fn three_members_in_a_row_become_equal() {
-    let mut sites = [Replica::new(1), Replica::new(2), Replica::new(3)];
-    for (number, site) in sites.iter_mut().enumerate() {
+fn three_members_in_a_chain_converge() {
+    let mut replicas = [Replica::new(1), Replica::new(2), Replica::new(3)];
+    for (number, replica) in replicas.iter_mut().enumerate() {
         for i in 0..30 {
-            site.set(&format!("n{i}"), "custom.x", &format!("{number}"));
+            replica.set(&format!("n{i}"), "custom.x", &format!("{number}"));
         }
     }
-    let [a, b, c] = &mut sites;
+    let [a, b, c] = &mut replicas;
     meet(a, b);
     meet(b, c);
     meet(a, b);
@@ -286,7 +286,7 @@ fn a_reconnect_without_changes_costs_less_than_a_kilobyte() {
 }
 
 #[test]
-fn many_changes_come_over_in_frames_within_bounds_and_deflated() {
+fn many_changes_are_sent_in_bounded_compressed_frames() {
     // All changes belong to one document, so that one answer cannot hold them.
     const CHANGES: usize = 1_000;
     let (mut a, mut b) = (Replica::new(1), Replica::new(2));
@@ -304,7 +304,7 @@ fn many_changes_come_over_in_frames_within_bounds_and_deflated() {
 }
 
 #[test]
-fn ten_thousand_changes_of_each_side_come_over_to_the_other() {
+fn ten_thousand_changes_are_synced_in_each_direction() {
     let (mut a, mut b) = (Replica::new(1), Replica::new(2));
     for i in 0..10_000 {
         a.set(&format!("n{}", i % 640), "custom.x", &i.to_string());
@@ -330,7 +330,7 @@ fn values_that_do_not_deflate_still_fit_into_frames() {
 }
 
 #[test]
-fn a_fresh_resync_finishes_what_a_lost_connection_left() {
+fn a_new_resync_completes_an_interrupted_one() {
     for cut in [1, 3, 6, 10, 15] {
         let (mut a, mut b) = (Replica::new(1), Replica::new(2));
         for i in 0..60 {
@@ -355,7 +355,7 @@ fn a_fresh_resync_finishes_what_a_lost_connection_left() {
 }
 
 #[test]
-fn a_resync_is_done_only_when_what_came_is_durable() {
+fn a_resync_is_done_only_when_the_received_changes_are_durable() {
     let (mut a, mut b) = (Replica::new(1), Replica::new(2));
     a.set("n1", "custom.x", "1");
     let mut link = Link::open([&a, &b]);
@@ -401,7 +401,7 @@ fn at_most_four_documents_are_pulled_at_once() {
 }
 
 #[test]
-fn garbage_is_an_error() {
+fn a_malformed_frame_is_an_error() {
     use rand_chacha::rand_core::{Rng, SeedableRng};
     let mut a = Replica::new(1);
     a.set("n1", "custom.x", "1");
@@ -434,7 +434,7 @@ fn garbage_is_an_error() {
 }
 
 #[test]
-fn a_bomb_a_cut_frame_and_an_empty_promise_are_refused() {
+fn decompression_bombs_truncated_frames_and_frames_without_progress_are_rejected() {
     use std::io::Write;
     let mut encoder = flate2::write::DeflateEncoder::new(Vec::new(), flate2::Compression::best());
     encoder.write_all(&vec![0; 64 << 20]).expect("in memory");
@@ -460,7 +460,7 @@ fn a_bomb_a_cut_frame_and_an_empty_promise_are_refused() {
 }
 
 #[test]
-fn a_refused_change_leaves_its_document_owed_and_the_others_go_on() {
+fn a_rejected_change_leaves_only_its_own_document_incomplete() {
     let (mut a, b) = (Replica::new(1), Replica::new(2));
     for i in 0..40 {
         a.set(&format!("n{i}"), "custom.x", "1");
@@ -500,7 +500,7 @@ fn a_refused_change_leaves_its_document_owed_and_the_others_go_on() {
 }
 
 #[test]
-fn a_document_of_another_generation_stays_owed() {
+fn a_document_of_another_generation_stays_incomplete() {
     let mut a = Replica::new(1);
     a.set("n1", "custom.x", "1");
     let mut documents = Documents::new();
@@ -527,7 +527,7 @@ fn acknowledgements_are_cumulative_and_count_members_once() {
 }
 
 #[test]
-fn what_an_earlier_run_of_a_member_said_counts_for_nothing() {
+fn acknowledgements_from_an_earlier_session_are_discarded() {
     let mut a = Replica::new(1);
     let of_a = a.set("n1", "custom.x", "1").remove(0).id;
     for id in [member(2), member(3)] {
@@ -544,7 +544,7 @@ fn what_an_earlier_run_of_a_member_said_counts_for_nothing() {
 }
 
 #[test]
-fn what_a_peer_holds_is_known_after_a_meeting_whether_or_not_anything_differed() {
+fn a_comparison_reveals_the_durable_changes_of_the_peer() {
     let (mut a, mut b) = (Replica::new(1), Replica::new(2));
     let of_a = a.set("n1", "custom.x", "1").remove(0).id;
     meet(&mut a, &mut b);
@@ -559,14 +559,14 @@ fn what_a_peer_holds_is_known_after_a_meeting_whether_or_not_anything_differed()
 }
 
 #[test]
-fn who_is_asked_says_what_of_it_is_durable_there() {
+fn an_ask_is_answered_with_the_durable_changes() {
     // R13.
     let (mut a, mut b) = (Replica::new(1), Replica::new(2));
     let first = a.set("n1", "custom.x", "1").remove(0).id;
     let second = a.set("n1", "custom.x", "2").remove(0).id;
-    let ask = |site: &mut Replica, id: ChangeId| {
+    let ask = |replica: &mut Replica, id: ChangeId| {
         let question = SyncMessage::ask(vec![id]).next().expect("a question");
-        match only_answer(&question, &site.documents) {
+        match only_answer(&question, &replica.documents) {
             Some(SyncMessage::Durable { entries }) => entries,
             None => Vec::new(),
             other => panic!("{other:?}"),
@@ -612,7 +612,7 @@ fn every_message_reads_back_from_its_frame() {
 }
 
 #[test]
-fn a_second_comparison_waits_for_the_disk_on_which_the_first_one_put_its_changes() {
+fn a_second_comparison_waits_until_the_changes_of_the_first_are_durable() {
     let (mut a, mut b) = (Replica::new(1), Replica::new(2));
     b.set("n1", "custom.x", "1");
     let (of_a, of_b) = (a.id, b.id);
@@ -630,7 +630,7 @@ fn a_second_comparison_waits_for_the_disk_on_which_the_first_one_put_its_changes
 }
 
 #[test]
-fn what_came_on_another_way_while_documents_waited_their_turn_counts_once_it_is_durable() {
+fn changes_from_another_link_complete_a_resync_only_once_durable() {
     let (mut a, mut b, mut c) = (Replica::new(1), Replica::new(2), Replica::new(3));
     for i in 0..200 {
         b.set(&format!("n{i}"), "custom.x", "1");
@@ -656,7 +656,7 @@ fn what_came_on_another_way_while_documents_waited_their_turn_counts_once_it_is_
 }
 
 #[test]
-fn a_snapshot_that_adds_nothing_counts_once_what_came_on_another_way_is_durable() {
+fn a_redundant_snapshot_completes_a_resync_only_once_its_changes_are_durable() {
     let (mut a, mut b) = (Replica::new(1), Replica::new(2));
     let change = b.set("n1", "custom.x", "1").remove(0);
     forget(&mut b);

@@ -14,7 +14,7 @@ fn name(text: &str) -> MemberName {
     MemberName::new(text).expect("valid")
 }
 
-fn book() -> Invites {
+fn table() -> Invites {
     Invites::restore(Seed::new([9; 32]), Vec::new())
 }
 
@@ -22,8 +22,8 @@ fn terms(named: &str, uses: u32) -> InviteTerms {
     InviteTerms { name: name(named), role: Role::Voter, ttl: TTL_DEFAULT, uses }
 }
 
-fn create(book: &mut Invites, named: &str, uses: u32, entropy: u8) -> Created {
-    book.create(terms(named, uses), [entropy; 40], (MAKER, INVITER), &[], NOW).expect("can be made")
+fn create(table: &mut Invites, named: &str, uses: u32, entropy: u8) -> Created {
+    table.create(terms(named, uses), [entropy; 40], (MAKER, INVITER), &[], NOW).expect("can be made")
 }
 
 fn transcript(id: InviteId, named: &str) -> Transcript {
@@ -39,9 +39,9 @@ fn transcript(id: InviteId, named: &str) -> Transcript {
 }
 
 /// Returns the answer to a joiner with this token, name and time.
-fn join(book: &mut Invites, token: &InviteToken, named: &str, wall: WallTime) -> Result<InviteId, JoinRefusal> {
+fn join(table: &mut Invites, token: &InviteToken, named: &str, wall: WallTime) -> Result<InviteId, JoinRefusal> {
     let transcript = transcript(token.id, named);
-    book.check(&transcript, &prove(&token.seed, &transcript), None, wall).map(|invite| invite.id)
+    table.check(&transcript, &prove(&token.seed, &transcript), None, wall).map(|invite| invite.id)
 }
 
 fn wrong(token: &InviteToken) -> InviteToken {
@@ -53,35 +53,35 @@ fn unknown(token: &InviteToken) -> InviteToken {
 }
 
 #[test]
-fn the_right_secret_opens_the_door_once() {
-    let mut book = book();
-    let Created { invite, token, replaced } = create(&mut book, "mgt2", 1, 1);
+fn a_valid_token_admits_one_joiner() {
+    let mut table = table();
+    let Created { invite, token, replaced } = create(&mut table, "mgt2", 1, 1);
     assert_eq!((replaced, token.inviter, token.id, token.expires), (None, INVITER, invite.id, invite.expires));
-    assert_eq!(join(&mut book, &token, "mgt2", NOW), Ok(invite.id));
-    assert_eq!(join(&mut book, &token, "mgt2", NOW), Ok(invite.id), "only the epoch uses it up");
-    book.consumed(invite.id, 1);
-    assert_eq!(join(&mut book, &token, "mgt2", NOW), Err(JoinRefusal::Used));
-    assert_eq!(join(&mut book, &wrong(&token), "mgt2", NOW), Err(JoinRefusal::Invalid));
+    assert_eq!(join(&mut table, &token, "mgt2", NOW), Ok(invite.id));
+    assert_eq!(join(&mut table, &token, "mgt2", NOW), Ok(invite.id), "only the epoch uses it up");
+    table.consumed(invite.id, 1);
+    assert_eq!(join(&mut table, &token, "mgt2", NOW), Err(JoinRefusal::Used));
+    assert_eq!(join(&mut table, &wrong(&token), "mgt2", NOW), Err(JoinRefusal::Invalid));
 }
 
 #[test]
-fn an_invitation_for_several_lets_each_bring_a_name() {
-    let mut book = book();
-    let Created { invite, token, .. } = create(&mut book, "site", 2, 1);
+fn joiners_with_a_multi_use_invitation_choose_their_names() {
+    let mut table = table();
+    let Created { invite, token, .. } = create(&mut table, "site", 2, 1);
     assert!(!invite.may_replace());
-    book.consumed(invite.id, 1);
-    assert_eq!(join(&mut book, &token, "mgt7", NOW), Ok(invite.id));
-    book.consumed(invite.id, 2);
-    assert_eq!(join(&mut book, &token, "mgt8", NOW), Err(JoinRefusal::Used));
-    book.consumed(invite.id, 1);
-    assert_eq!(join(&mut book, &token, "mgt8", NOW), Err(JoinRefusal::Used), "the count never falls");
+    table.consumed(invite.id, 1);
+    assert_eq!(join(&mut table, &token, "mgt7", NOW), Ok(invite.id));
+    table.consumed(invite.id, 2);
+    assert_eq!(join(&mut table, &token, "mgt8", NOW), Err(JoinRefusal::Used));
+    table.consumed(invite.id, 1);
+    assert_eq!(join(&mut table, &token, "mgt8", NOW), Err(JoinRefusal::Used), "the count never falls");
 }
 
 #[test]
-fn a_joiner_is_called_as_its_invitation_says() {
-    let mut book = book();
+fn the_invitation_determines_the_name_of_a_joiner() {
+    let mut table = table();
     let [one, several] =
-        [("mgt2", 1), ("site", 9)].map(|(named, uses)| create(&mut book, named, uses, uses as u8).invite);
+        [("mgt2", 1), ("site", 9)].map(|(named, uses)| create(&mut table, named, uses, uses as u8).invite);
     let mut roster = voters(1);
     let site = name("site");
     let mut called = |asked: &str, invited: Option<&MemberName>| {
@@ -102,92 +102,92 @@ fn a_joiner_is_called_as_its_invitation_says() {
 }
 
 #[test]
-fn an_invitation_for_one_is_for_its_own_name_and_role() {
-    let mut book = book();
-    let Created { invite, token, .. } = create(&mut book, "mgt2", 1, 1);
+fn a_single_use_invitation_is_bound_to_its_name_and_role() {
+    let mut table = table();
+    let Created { invite, token, .. } = create(&mut table, "mgt2", 1, 1);
     assert!(invite.may_replace());
-    assert_eq!(join(&mut book, &token, "mgt3", NOW), Err(JoinRefusal::Invalid));
+    assert_eq!(join(&mut table, &token, "mgt3", NOW), Err(JoinRefusal::Invalid));
     let witness = Transcript { role: Role::Witness, ..transcript(token.id, "mgt2") };
     let proof = prove(&token.seed, &witness);
-    assert_eq!(book.check(&witness, &proof, None, NOW).map(|invite| invite.id), Err(JoinRefusal::Invalid));
-    assert_eq!(book.list()[0].attempts_left, ATTEMPTS_MAX, "whoever holds the secret cannot burn it by mistake");
+    assert_eq!(table.check(&witness, &proof, None, NOW).map(|invite| invite.id), Err(JoinRefusal::Invalid));
+    assert_eq!(table.list()[0].attempts_left, ATTEMPTS_MAX, "whoever holds the secret cannot burn it by mistake");
 }
 
 #[test]
 fn five_wrong_proofs_burn_an_invitation() {
-    let mut book = book();
-    let Created { token, .. } = create(&mut book, "mgt2", 1, 1);
+    let mut table = table();
+    let Created { token, .. } = create(&mut table, "mgt2", 1, 1);
     for _ in 1..ATTEMPTS_MAX {
-        assert_eq!(join(&mut book, &wrong(&token), "mgt2", NOW), Err(JoinRefusal::Invalid));
+        assert_eq!(join(&mut table, &wrong(&token), "mgt2", NOW), Err(JoinRefusal::Invalid));
     }
-    assert!(join(&mut book, &token, "mgt2", NOW).is_ok(), "four are forgiven");
-    assert_eq!(join(&mut book, &wrong(&token), "mgt2", NOW), Err(JoinRefusal::Invalid));
-    assert_eq!(join(&mut book, &token, "mgt2", NOW), Err(JoinRefusal::Invalid));
-    assert_eq!(book.list()[0].state(NOW), InviteState::Burnt);
+    assert!(join(&mut table, &token, "mgt2", NOW).is_ok(), "four are forgiven");
+    assert_eq!(join(&mut table, &wrong(&token), "mgt2", NOW), Err(JoinRefusal::Invalid));
+    assert_eq!(join(&mut table, &token, "mgt2", NOW), Err(JoinRefusal::Invalid));
+    assert_eq!(table.list()[0].state(NOW), InviteState::Burnt);
 }
 
 #[test]
 fn a_proof_for_another_connection_is_wrong() {
-    let mut book = book();
-    let Created { token, .. } = create(&mut book, "mgt2", 1, 1);
+    let mut table = table();
+    let Created { token, .. } = create(&mut table, "mgt2", 1, 1);
     let here = transcript(token.id, "mgt2");
     let there = Transcript { exporter: [5; 32], ..here.clone() };
-    assert_eq!(book.check(&here, &prove(&token.seed, &there), None, NOW).err(), Some(JoinRefusal::Invalid));
+    assert_eq!(table.check(&here, &prove(&token.seed, &there), None, NOW).err(), Some(JoinRefusal::Invalid));
 }
 
 #[test]
-fn only_the_right_secret_learns_that_it_is_too_late_and_not_for_ever() {
-    let mut book = book();
-    let Created { invite, token, .. } = create(&mut book, "mgt2", 1, 1);
+fn expiry_is_reported_only_for_a_valid_proof_and_for_a_limited_time() {
+    let mut table = table();
+    let Created { invite, token, .. } = create(&mut table, "mgt2", 1, 1);
     let late = invite.expires;
-    assert!(join(&mut book, &token, "mgt2", WallTime(late.0 - 1)).is_ok());
-    assert_eq!(join(&mut book, &token, "mgt2", late), Err(JoinRefusal::Expired));
-    assert_eq!(join(&mut book, &wrong(&token), "mgt2", late), Err(JoinRefusal::Invalid));
-    assert_eq!(join(&mut book, &unknown(&token), "mgt2", late), Err(JoinRefusal::Invalid));
+    assert!(join(&mut table, &token, "mgt2", WallTime(late.0 - 1)).is_ok());
+    assert_eq!(join(&mut table, &token, "mgt2", late), Err(JoinRefusal::Expired));
+    assert_eq!(join(&mut table, &wrong(&token), "mgt2", late), Err(JoinRefusal::Invalid));
+    assert_eq!(join(&mut table, &unknown(&token), "mgt2", late), Err(JoinRefusal::Invalid));
     let last = WallTime(late.plus(REMEMBERED).0 - 1);
-    assert_eq!(join(&mut book, &token, "mgt2", last), Err(JoinRefusal::Expired));
-    assert_eq!(join(&mut book, &token, "mgt2", late.plus(REMEMBERED)), Err(JoinRefusal::Invalid));
-    assert!(book.list().is_empty());
+    assert_eq!(join(&mut table, &token, "mgt2", last), Err(JoinRefusal::Expired));
+    assert_eq!(join(&mut table, &token, "mgt2", late.plus(REMEMBERED)), Err(JoinRefusal::Invalid));
+    assert!(table.list().is_empty());
 }
 
 #[test]
 fn a_new_invitation_revokes_the_open_one_of_that_name() {
-    let mut book = book();
-    let first = create(&mut book, "mgt2", 1, 1);
-    let other = create(&mut book, "mgt3", 1, 2);
-    let second = create(&mut book, "mgt2", 1, 3);
+    let mut table = table();
+    let first = create(&mut table, "mgt2", 1, 1);
+    let other = create(&mut table, "mgt3", 1, 2);
+    let second = create(&mut table, "mgt2", 1, 3);
     assert_eq!(second.replaced, Some(first.invite.id));
-    assert_eq!(join(&mut book, &first.token, "mgt2", NOW), Err(JoinRefusal::Invalid));
-    assert!(join(&mut book, &second.token, "mgt2", NOW).is_ok());
-    assert!(join(&mut book, &other.token, "mgt3", NOW).is_ok());
+    assert_eq!(join(&mut table, &first.token, "mgt2", NOW), Err(JoinRefusal::Invalid));
+    assert!(join(&mut table, &second.token, "mgt2", NOW).is_ok());
+    assert!(join(&mut table, &other.token, "mgt3", NOW).is_ok());
 }
 
 #[test]
 fn a_used_invitation_is_remembered_beside_a_new_one() {
-    let mut book = book();
-    let first = create(&mut book, "mgt2", 1, 1);
-    book.consumed(first.invite.id, 1);
-    let second = create(&mut book, "mgt2", 1, 2);
+    let mut table = table();
+    let first = create(&mut table, "mgt2", 1, 1);
+    table.consumed(first.invite.id, 1);
+    let second = create(&mut table, "mgt2", 1, 2);
     assert_eq!(second.replaced, None);
-    assert_eq!(join(&mut book, &first.token, "mgt2", NOW), Err(JoinRefusal::Used));
-    assert_eq!(book.list().len(), 2);
+    assert_eq!(join(&mut table, &first.token, "mgt2", NOW), Err(JoinRefusal::Used));
+    assert_eq!(table.list().len(), 2);
 }
 
 #[test]
-fn a_revoked_invitation_is_as_good_as_invented() {
-    let mut book = book();
-    let Created { invite, token, .. } = create(&mut book, "mgt2", 1, 1);
-    assert_eq!(book.revoke(&name("mgt3"), NOW), None);
-    assert_eq!(book.revoke(&name("mgt2"), NOW), Some(invite.id));
-    assert_eq!(book.revoke(&name("mgt2"), NOW), None);
-    assert_eq!(join(&mut book, &token, "mgt2", NOW), Err(JoinRefusal::Invalid));
+fn a_revoked_invitation_is_treated_as_unknown() {
+    let mut table = table();
+    let Created { invite, token, .. } = create(&mut table, "mgt2", 1, 1);
+    assert_eq!(table.revoke(&name("mgt3"), NOW), None);
+    assert_eq!(table.revoke(&name("mgt2"), NOW), Some(invite.id));
+    assert_eq!(table.revoke(&name("mgt2"), NOW), None);
+    assert_eq!(join(&mut table, &token, "mgt2", NOW), Err(JoinRefusal::Invalid));
 }
 
 #[test]
 fn terms_out_of_bounds_are_refused() {
-    let mut book = book();
+    let mut table = table();
     let mut refused =
-        |ttl, uses| book.create(InviteTerms { ttl, ..terms("mgt2", uses) }, [1; 40], (MAKER, INVITER), &[], NOW).err();
+        |ttl, uses| table.create(InviteTerms { ttl, ..terms("mgt2", uses) }, [1; 40], (MAKER, INVITER), &[], NOW).err();
     assert_eq!(refused(TTL_MIN, 1), None);
     assert_eq!(refused(TTL_MAX, USES_MAX), None);
     assert_eq!(refused(TTL_MIN - Duration::from_nanos(1), 1), Some(InviteError::Ttl));
@@ -197,13 +197,13 @@ fn terms_out_of_bounds_are_refused() {
 }
 
 #[test]
-fn a_full_book_drops_what_is_finished_and_never_what_is_open() {
-    let mut book = book();
+fn a_full_table_evicts_finished_invitations_but_no_open_ones() {
+    let mut table = table();
     let mut make = |n: usize| {
         let mut entropy = [0; 40];
         entropy[..8].copy_from_slice(&(n as u64).to_be_bytes());
-        let made = book.create(terms(&format!("m{n}"), 1), entropy, (MAKER, INVITER), &[], NOW);
-        (made, book.list().len())
+        let made = table.create(terms(&format!("m{n}"), 1), entropy, (MAKER, INVITER), &[], NOW);
+        (made, table.list().len())
     };
     for n in 0..INVITES_MAX {
         assert!(make(n).0.is_ok());
@@ -212,21 +212,21 @@ fn a_full_book_drops_what_is_finished_and_never_what_is_open() {
     let (again, length) = make(7);
     assert!(again.is_ok_and(|made| made.replaced.is_some()), "replacing needs no room");
     assert_eq!(length, INVITES_MAX);
-    let mut book = book;
-    let used = book.list()[3].id;
-    book.consumed(used, 1);
-    assert!(book.create(terms("new", 1), [1; 40], (MAKER, INVITER), &[], NOW).is_ok());
-    assert!(book.list().iter().all(|invite| invite.id != used));
+    let mut table = table;
+    let used = table.list()[3].id;
+    table.consumed(used, 1);
+    assert!(table.create(terms("new", 1), [1; 40], (MAKER, INVITER), &[], NOW).is_ok());
+    assert!(table.list().iter().all(|invite| invite.id != used));
 }
 
 #[test]
 fn an_unknown_invitation_is_challenged_like_a_known_one() {
-    let mut book = book();
-    let token = create(&mut book, "mgt2", 1, 1).token;
+    let mut table = table();
+    let token = create(&mut table, "mgt2", 1, 1).token;
     let cluster = voters(1).cluster;
     let role = |id| {
         let hello = JoinHello { wire_min: 1, wire_max: 1, id, name: name("mgt2"), invited: None };
-        match book.challenge(&hello, 1, cluster, INVITER) {
+        match table.challenge(&hello, 1, cluster, INVITER) {
             JoinAnswer::Challenge { wire: 1, cluster: told, role, .. } if told == cluster => role,
             answer => panic!("{answer:?}"),
         }
@@ -240,40 +240,40 @@ fn an_unknown_invitation_is_challenged_like_a_known_one() {
 }
 
 #[test]
-fn nothing_that_is_kept_lets_anyone_join() {
-    let mut book = book();
-    let Created { invite, token, .. } = create(&mut book, "mgt2", 1, 41);
+fn the_stored_invitation_contains_no_secret() {
+    let mut table = table();
+    let Created { invite, token, .. } = create(&mut table, "mgt2", 1, 41);
     let kept = minicbor::to_vec(&invite).expect("encodes");
     assert!(!kept.windows(16).any(|window| window == [41; 16]), "the seed is not kept");
     let forged = InviteToken { seed: Seed::new(invite.public), ..token };
-    assert_eq!(join(&mut book, &forged, "mgt2", NOW), Err(JoinRefusal::Invalid));
+    assert_eq!(join(&mut table, &forged, "mgt2", NOW), Err(JoinRefusal::Invalid));
     assert!(!format!("{invite:?}{forged:?}").contains("41, 41"));
 }
 
 #[test]
-fn the_book_survives_a_restart_and_says_when_to_save() {
-    let mut book = book();
-    let token = create(&mut book, "mgt2", 1, 1).token;
-    assert!(book.take_changed());
-    assert!(join(&mut book, &token, "mgt2", NOW).is_ok());
-    assert!(!book.take_changed());
-    assert!(join(&mut book, &wrong(&token), "mgt2", NOW).is_err());
-    assert!(book.take_changed(), "a restart must not give attempts back");
-    let saved: Vec<Vec<u8>> = book.list().iter().map(|kept| minicbor::to_vec(kept).expect("encodes")).collect();
+fn the_table_survives_a_restart_and_reports_unsaved_changes() {
+    let mut table = table();
+    let token = create(&mut table, "mgt2", 1, 1).token;
+    assert!(table.take_changed());
+    assert!(join(&mut table, &token, "mgt2", NOW).is_ok());
+    assert!(!table.take_changed());
+    assert!(join(&mut table, &wrong(&token), "mgt2", NOW).is_err());
+    assert!(table.take_changed(), "a restart must not give attempts back");
+    let saved: Vec<Vec<u8>> = table.list().iter().map(|kept| minicbor::to_vec(kept).expect("encodes")).collect();
     let read = saved.iter().map(|bytes| minicbor::decode(bytes).expect("decodes")).collect();
-    let mut book = Invites::restore(Seed::new([9; 32]), read);
-    assert!(!book.take_changed());
-    assert_eq!(book.list()[0].attempts_left, ATTEMPTS_MAX - 1);
-    assert!(join(&mut book, &token, "mgt2", NOW).is_ok());
-    book.consumed(token.id, 1);
-    assert!(book.take_changed());
+    let mut table = Invites::restore(Seed::new([9; 32]), read);
+    assert!(!table.take_changed());
+    assert_eq!(table.list()[0].attempts_left, ATTEMPTS_MAX - 1);
+    assert!(join(&mut table, &token, "mgt2", NOW).is_ok());
+    table.consumed(token.id, 1);
+    assert!(table.take_changed());
 }
 
 #[test]
 fn joining_uses_the_invitation_up_in_the_same_epoch() {
     // I6.
-    let mut book = book();
-    let Created { invite, .. } = create(&mut book, "mgt2", 1, 1);
+    let mut table = table();
+    let Created { invite, .. } = create(&mut table, "mgt2", 1, 1);
     let roster = voters(3);
     let first = invite.change(&roster, name("mgt2"), JOINER, None);
     let rival = invite.change(&roster, name("mgt2"), Fingerprint([50; 32]), None);
@@ -287,10 +287,10 @@ fn joining_uses_the_invitation_up_in_the_same_epoch() {
 
 #[test]
 fn only_a_member_that_knows_the_invitation_can_vouch_and_only_for_its_own_key() {
-    let (mut maker, mut other, cluster, key) = (book(), book(), voters(1).cluster, Fingerprint([3; 32]));
+    let (mut maker, mut other, cluster, key) = (table(), table(), voters(1).cluster, Fingerprint([3; 32]));
     let Created { invite, token, .. } = create(&mut maker, "mgt2", 1, 1);
     let hello = JoinHello { wire_min: 1, wire_max: 1, id: token.id, name: name("mgt2"), invited: None };
-    let vouches_for = |book: &Invites, server| match book.challenge(&hello, 1, cluster, key) {
+    let vouches_for = |table: &Invites, server| match table.challenge(&hello, 1, cluster, key) {
         JoinAnswer::Challenge { voucher, .. } => token.trusts(cluster, server, voucher),
         answer => panic!("{answer:?}"),
     };
@@ -302,17 +302,17 @@ fn only_a_member_that_knows_the_invitation_can_vouch_and_only_for_its_own_key() 
 }
 
 #[test]
-fn shared_invitations_come_and_go_and_those_of_an_older_release_stay() {
-    let mut maker = book();
+fn replacing_shared_invitations_preserves_those_of_an_older_release() {
+    let mut maker = table();
     let [old, new] = [("mgt2", 1), ("mgt3", 2)].map(|(named, entropy)| create(&mut maker, named, 1, entropy));
-    let mut book = Invites::restore(Seed::new([9; 32]), vec![Invite { shared_by: None, ..old.invite }]);
+    let mut table = Invites::restore(Seed::new([9; 32]), vec![Invite { shared_by: None, ..old.invite }]);
     let shared = || BTreeMap::from([(new.invite.id, new.invite.clone())]);
-    book.take_shared(shared());
-    assert_eq!(join(&mut book, &wrong(&new.token), "mgt3", NOW), Err(JoinRefusal::Invalid));
-    book.take_shared(shared());
-    assert_eq!(book.list()[1].attempts_left, ATTEMPTS_MAX - 1);
-    assert!(join(&mut book, &new.token, "mgt3", NOW).is_ok());
-    book.take_shared(BTreeMap::new());
-    assert_eq!(join(&mut book, &new.token, "mgt3", NOW), Err(JoinRefusal::Invalid));
-    assert!(join(&mut book, &old.token, "mgt2", NOW).is_ok());
+    table.take_shared(shared());
+    assert_eq!(join(&mut table, &wrong(&new.token), "mgt3", NOW), Err(JoinRefusal::Invalid));
+    table.take_shared(shared());
+    assert_eq!(table.list()[1].attempts_left, ATTEMPTS_MAX - 1);
+    assert!(join(&mut table, &new.token, "mgt3", NOW).is_ok());
+    table.take_shared(BTreeMap::new());
+    assert_eq!(join(&mut table, &new.token, "mgt3", NOW), Err(JoinRefusal::Invalid));
+    assert!(join(&mut table, &old.token, "mgt2", NOW).is_ok());
 }

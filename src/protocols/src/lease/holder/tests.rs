@@ -92,7 +92,7 @@ fn half_of_the_voters_is_no_majority() {
 }
 
 #[test]
-fn a_grant_counts_from_when_it_was_asked_for() {
+fn a_grant_counts_from_when_its_request_was_sent() {
     // R5. Counted from the answer, member 1 would act until 3,500. The voters are free to confirm other members from
     // 2,000 on, because they counted from when they processed the request.
     let mut bench = Bench::new(3);
@@ -143,7 +143,7 @@ fn a_released_claim_never_acts_again() {
 }
 
 #[test]
-fn another_term_is_another_claim() {
+fn a_claim_with_a_new_term_needs_a_new_confirmation() {
     let mut bench = Bench::new(3);
     bench.holder.claim(node("n1"), 1, at(0));
     bench.round(at(0));
@@ -172,7 +172,7 @@ fn grants_of_another_roster_do_not_count() {
 }
 
 #[test]
-fn who_is_not_on_the_roster_never_acts_and_asks_nobody() {
+fn a_removed_member_never_acts_and_sends_no_requests() {
     let mut bench = Bench::new(3);
     bench.holder = Holder::new(id(3), session(3));
     let without = changed(&bench.roster, &Change::Remove { id: id(3) });
@@ -184,7 +184,7 @@ fn who_is_not_on_the_roster_never_acts_and_asks_nobody() {
 }
 
 #[test]
-fn a_question_goes_along_with_an_answer_when_it_is_nearly_due() {
+fn a_request_that_is_nearly_due_is_piggybacked_on_an_answer() {
     let mut bench = Bench::new(3);
     bench.holder = Holder::new(id(3), session(3));
     assert_eq!(bench.tick(at(0)).len(), 3);
@@ -200,7 +200,7 @@ fn a_question_goes_along_with_an_answer_when_it_is_nearly_due() {
 }
 
 #[test]
-fn nobody_is_asked_later_than_after_a_sixth_of_the_lease() {
+fn every_voter_gets_a_request_within_a_sixth_of_the_lease() {
     for me in 1..=3 {
         let mut bench = Bench::new(3);
         bench.holder = Holder::new(id(me), session(me));
@@ -242,7 +242,7 @@ fn a_pending_claim_is_due_again_when_its_holder_expires() {
 }
 
 #[test]
-fn a_refusal_of_a_former_claim_says_nothing_of_the_present_one() {
+fn a_refusal_of_an_earlier_claim_does_not_affect_the_current_one() {
     let mut bench = Bench::new(3);
     bench.held_by_other(&[2, 3], 1, at(0));
     bench.holder.claim(node("n1"), 2, at(100));
@@ -254,7 +254,7 @@ fn a_refusal_of_a_former_claim_says_nothing_of_the_present_one() {
 }
 
 #[test]
-fn a_lost_refusal_is_told_again() {
+fn a_lost_refusal_is_repeated() {
     let mut bench = Bench::new(3);
     bench.voters.remove(&1);
     bench.round(at(0)); // The empty full set is acknowledged.
@@ -269,7 +269,7 @@ fn a_lost_refusal_is_told_again() {
 }
 
 #[test]
-fn a_voter_that_restarted_is_told_everything_again() {
+fn a_restarted_voter_is_sent_the_full_claim_set() {
     let mut bench = Bench::new(3);
     bench.voters.remove(&3);
     bench.holder.claim(node("n1"), 1, at(0));
@@ -284,7 +284,7 @@ fn a_voter_that_restarted_is_told_everything_again() {
 }
 
 #[test]
-fn a_grant_of_a_restarted_voter_says_nothing_of_what_the_former_one_acknowledged() {
+fn a_grant_after_a_restart_does_not_renew_earlier_confirmations() {
     // A copy of an old request restores the full set at a restarted voter, which refuses the claim meanwhile.
     let mut bench = Bench::new(3);
     bench.voters.remove(&1);
@@ -315,7 +315,7 @@ fn an_answer_of_a_voter_whose_counters_went_back_is_ignored() {
 }
 
 #[test]
-fn who_is_told_of_a_later_run_of_itself_does_not_count_its_own_vote_any_more() {
+fn a_rolled_back_member_stops_counting_its_own_vote() {
     // R9.
     let mut bench = Bench::new(3);
     bench.voters.remove(&3);
@@ -338,7 +338,7 @@ fn who_is_told_of_a_later_run_of_itself_does_not_count_its_own_vote_any_more() {
 }
 
 #[test]
-fn a_process_that_went_back_to_a_snapshot_knows_it_and_holds_leases_again() {
+fn a_process_restored_from_a_memory_snapshot_detects_it_and_regains_leases() {
     // R9.
     let mut bench = Bench::new(3);
     bench.round(at(0));
@@ -358,7 +358,7 @@ fn a_process_that_went_back_to_a_snapshot_knows_it_and_holds_leases_again() {
 }
 
 #[test]
-fn answers_to_others_to_nothing_and_to_what_is_long_answered_are_ignored() {
+fn foreign_unsolicited_and_duplicate_answers_are_ignored() {
     let mut bench = Bench::new(3);
     let (_, request) = bench.tick(at(0)).swap_remove(1);
     let ack = bench.answer(2, &request, at(0));
@@ -376,7 +376,7 @@ fn answers_to_others_to_nothing_and_to_what_is_long_answered_are_ignored() {
 }
 
 #[test]
-fn rounds_come_every_sixth_of_t_and_at_once_when_there_is_news() {
+fn rounds_start_every_sixth_of_the_lease_and_when_claims_change() {
     let mut bench = Bench::new(3);
     assert_eq!(bench.tick(at(0)).len(), 3);
     // The member with the smallest id is a sixteenth of a round early.
@@ -429,7 +429,7 @@ fn ten_thousand_claims_are_confirmed_in_a_few_exchanges_and_renewed_in_one_datag
 }
 
 #[test]
-fn a_voter_that_is_away_is_sent_little() {
+fn an_unreachable_voter_gets_only_small_requests() {
     let mut bench = Bench::new(3);
     for i in 0..1_000 {
         bench.holder.claim(node(&format!("n{i}")), 1, at(0));
@@ -459,7 +459,7 @@ fn a_request_on_a_stream_is_not_overtaken_by_the_next_round() {
 }
 
 #[test]
-fn a_voter_far_away_is_kept_in_step() {
+fn a_voter_with_a_long_round_trip_stays_in_sync() {
     // The round trip takes three rounds, so answers to replaced full sets keep arriving.
     let mut bench = Bench::new(1);
     bench.holder.claim(node("n1"), 1, at(0));
@@ -487,7 +487,7 @@ fn releases_are_dropped_once_every_voter_knows() {
         bench.holder.release(&node(&format!("n{i}")), at(i));
         bench.round(at(i));
     }
-    // Who does not answer is asked once a round, and what it was told may still arrive for a while.
+    // A silent voter gets one request per round, and earlier requests may still arrive for a while.
     for ms in (1_000..20_000).step_by(400) {
         bench.round(at(ms));
     }
@@ -501,7 +501,7 @@ fn releases_are_dropped_once_every_voter_knows() {
 }
 
 #[test]
-fn every_voter_hears_that_claims_were_given_up_right_after_it_was_told_all_of_them() {
+fn a_release_right_after_a_full_set_reaches_every_voter() {
     // The release comes after the round that sent everything, and before the next one.
     for releases_all in [true, false] {
         let mut bench = Bench::new(3);
@@ -521,7 +521,7 @@ fn every_voter_hears_that_claims_were_given_up_right_after_it_was_told_all_of_th
 }
 
 #[test]
-fn a_request_never_holds_more_than_a_voter_reads() {
+fn a_request_never_exceeds_the_decoding_limit() {
     // A refused claim is repeated in the same round as the largest part of new ones.
     let mut bench = Bench::new(3);
     bench.held_by_other(&[2, 3], 1, at(0));
@@ -638,7 +638,7 @@ fn the_largest_requests_and_their_answers_fit_into_one_message() {
 }
 
 #[test]
-fn a_restarted_voter_carries_nobody_until_it_has_granted_for_two_rounds() {
+fn a_restarted_voter_is_relied_on_only_after_two_rounds_of_grants() {
     let mut bench = Bench::new(3);
     let carrying = |bench: &Bench, now| bench.holder.carrying(&bench.roster, now).len();
     bench.round(at(0));

@@ -68,7 +68,7 @@ fn delta(full: u64, base: u64, version: u64, ops: Vec<ClaimOp>) -> ClaimSet {
 }
 
 #[test]
-fn the_next_expiry_is_never_told_too_late() {
+fn the_next_expiry_is_never_reported_too_late() {
     let mut bench = Bench::new();
     bench.claim(1, &["n1"], 1, at(0));
     bench.claim(2, &["n2"], 1, at(500));
@@ -106,7 +106,7 @@ fn a_held_node_is_refused_to_others_until_its_holder_expired() {
 }
 
 #[test]
-fn an_older_newer_or_other_roster_is_told_apart() {
+fn older_newer_and_conflicting_rosters_get_no_grant() {
     let mut bench = Bench::new();
     let empty = delta(0, 0, 0, Vec::new());
     let present = bench.request(1, empty);
@@ -293,7 +293,7 @@ fn terms_rise_from_holder_to_holder() {
 }
 
 #[test]
-fn what_the_documents_record_is_a_floor_under_new_terms() {
+fn a_new_term_must_exceed_the_recorded_one() {
     let mut bench = Bench::new();
     bench.recorded = Recorded { term: 5, holder: Some(id(1)) };
     let stale = refused(1, "n1", RefusalReason::StaleTerm { at_least: 6 });
@@ -305,7 +305,7 @@ fn what_the_documents_record_is_a_floor_under_new_terms() {
 }
 
 #[test]
-fn a_clean_stop_frees_everything_at_once_and_for_good() {
+fn a_clean_stop_frees_all_claims_and_ends_the_session() {
     let mut bench = Bench::new();
     bench.claim(1, &["n1"], 1, at(0));
     let late = bench.request(1, ClaimSet::Full { version: 1, complete: true, holds: vec![(node("n1"), 1)] });
@@ -351,7 +351,7 @@ fn a_member_keeps_its_nodes_when_it_gets_a_vote_itself() {
 }
 
 #[test]
-fn what_a_member_holds_when_it_gets_a_vote_takes_nothing_from_others() {
+fn a_promoted_member_does_not_displace_claims_at_its_own_voter() {
     // Member 2 holds the node by the grant of the only voter, and its own voter has confirmed the node to member 3.
     let former = changed(&roster(1), &add(2));
     let mut only = Voter::new(session(101), at(0), TIMING, true);
