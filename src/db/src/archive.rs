@@ -14,7 +14,7 @@ use std::ops::Range;
 use automerge::ChangeHash;
 
 use super::chunk::{CHANGE, DELETE, DOCUMENT, PUT, STRING, chunk, hash};
-use super::columns::{Columns, Differences, Runs, put_bytes, put_signed, put_unsigned};
+use super::columns::{Columns, Deltas, Runs, put_bytes, put_signed, put_unsigned};
 use super::decode::{self, GENESIS, OpId, Raw, RawOps};
 use super::genesis::GENESIS_DOCUMENT;
 use super::key::{Actor, BUCKETS};
@@ -22,7 +22,8 @@ use super::record::TOMBSTONE;
 
 /// The operation that creates a bucket.
 const MAKE_MAP: u64 = 0;
-/// The kind of a value that is no text, in the lowest four bits of what is stored about it. Its length is above.
+/// The type code of a byte string. The metadata of a value has its type in the lowest four bits, and its length above
+/// them.
 const BYTES: u64 = 7;
 
 /// A document in Automerge's format, and its last change.
@@ -35,54 +36,58 @@ pub(super) struct Archive {
 /// An operation.
 struct Op<'a> {
     counter: u32,
-    /// The place of its author in the list of all.
+    /// The index of its author in [`Ops::authors`].
     author: u32,
-    /// The place of its change.
+    /// The index of its change.
     change: u32,
     /// The number of the operation that created its bucket.
     bucket: u64,
     key: &'a str,
     /// `None` deletes.
     value: Option<&'a str>,
-    /// Where the list of all that was replaced has what this one replaces.
+    /// The range of [`Ops::replaced`] that holds its predecessors.
     replaces: Range<usize>,
 }
 
 /// All operations of a document, in their order.
 struct Ops<'a> {
-    /// In the order of their bytes.
+    /// The authors, sorted by their bytes.
     authors: Vec<Actor>,
     ops: Vec<Op<'a>>,
     /// The times of the changes, in seconds.
     times: Vec<i64>,
-    /// The places of the operations that others replace.
+    /// The indexes of the predecessors of all operations; `None` for an unknown one.
     replaced: Vec<Option<usize>>,
     /// The new number of each operation; none for those that do nothing.
     numbers: Vec<Option<u64>>,
 }
 
-/// Writes a document that has these changes, after the one that all documents begin with.
+/// Encodes a document that consists of the genesis change and these changes.
 pub(super) fn write<'a>(changes: impl Iterator<Item = &'a [u8]>) -> Option<Archive> {
-    let all = Ops::of(changes)?;
+    let all = Ops::new(changes)?;
     let mut history = History::new(&all, all.author_of(GENESIS)?);
-    let there: Vec<_> = (0..all.ops.len()).filter(|place| all.numbers[*place].is_some()).collect();
-    for same in there.chunk_by(|one, other| all.ops[*one].change == all.ops[*other].change) {
+    let effective: Vec<_> = (0..all.ops.len()).filter(|index| all.numbers[*index].is_some()).collect();
+    for same in effective.chunk_by(|one, other| all.ops[*one].change == all.ops[*other].change) {
         history.add(same);
     }
     Some(history.finish())
 }
 
 impl<'a> Ops<'a> {
-    fn of(changes: impl Iterator<Item = &'a [u8]>) -> Option<Self> {
-        let mut places = BTreeMap::from([(GENESIS, 0)]);
-        let (mut ops, mut preds, mut times) = (Vec::new(), Vec::new(), Vec::new());
+    fn new(changes: impl Iterator<Item = &'a [u8]>) -> Option<Self> {
+        let mut indexes = BTreeMap::from([(GENESIS, 0)]);
+        let mut ops = Vec::new();
+        let mut preds = Vec::new();
+        let mut times = Vec::new();
         for Raw { actor, start_op, time, ops: RawOps { ops: own, preds: replaced } } in changes.filter_map(decode::raw)
         {
-            let next = u32::try_from(places.len()).ok()?;
-            let (author, change) = (*places.entry(actor).or_insert(next), u32::try_from(times.len()).ok()?);
+            let next = u32::try_from(indexes.len()).ok()?;
+            let author = *indexes.entry(actor).or_insert(next);
+            let change = u32::try_from(times.len()).ok()?;
             for (counter, op) in (start_op..).zip(own) {
                 let replaces = preds.len() + op.preds.start..preds.len() + op.preds.end;
-                let (counter, (_, bucket)) = (u32::try_from(counter).ok()?, op.object);
+                let counter = u32::try_from(counter).ok()?;
+                let (_, bucket) = op.object;
                 let value = op.value.filter(|value| *value != TOMBSTONE);
                 ops.push(Op { counter, author, change, bucket, key: op.key, value, replaces });
             }
@@ -90,46 +95,47 @@ impl<'a> Ops<'a> {
             times.push(time);
         }
         // Automerge sorts the authors, and so do all members.
-        let mut sorted = vec![0; places.len()];
-        (0..).zip(places.values()).for_each(|(new, place)| sorted[*place as usize] = new);
+        let mut sorted = vec![0; indexes.len()];
+        (0..).zip(indexes.values()).for_each(|(new, index)| sorted[*index as usize] = new);
         ops.iter_mut().for_each(|op| op.author = sorted[op.author as usize]);
         ops.sort_by_key(|op| (op.counter, op.author, op.key));
         // A crash may have stored a change twice.
         ops.dedup_by_key(|op| (op.counter, op.author, op.key));
 
-        let authors = places.into_keys().collect();
+        let authors = indexes.into_keys().collect();
         let mut all = Self { authors, ops, times, replaced: Vec::new(), numbers: Vec::new() };
-        all.replaced = preds.iter().map(|id| all.place_of(*id)).collect();
+        all.replaced = preds.iter().map(|id| all.index_of(*id)).collect();
         all.number();
         Some(all)
     }
 
-    /// Returns the place of the operation that wrote a value.
-    fn place_of(&self, id: OpId) -> Option<usize> {
+    /// Returns the index of the operation that wrote a value.
+    fn index_of(&self, id: OpId) -> Option<usize> {
         let author = self.author_of(id.actor)?;
-        let place = self.ops.binary_search_by_key(&(id.counter, author), |op| (op.counter, op.author)).ok()?;
-        self.ops[place].value.is_some().then_some(place)
+        let index = self.ops.binary_search_by_key(&(id.counter, author), |op| (op.counter, op.author)).ok()?;
+        self.ops[index].value.is_some().then_some(index)
     }
 
     fn author_of(&self, actor: Actor) -> Option<u32> {
-        self.authors.binary_search(&actor).ok().and_then(|place| u32::try_from(place).ok())
+        self.authors.binary_search(&actor).ok().and_then(|index| u32::try_from(index).ok())
     }
 
-    /// Numbers the operations that do something: those that write a value, or end one that is known.
+    /// Numbers the operations that have an effect: those that write a value or delete a known one.
     fn number(&mut self) {
         let genesis = self.author_of(GENESIS);
-        let is_foreign = |op: &&Op<'_>| Some(op.author) == genesis;
-        // What ended without its change is there twice if another member told that change later.
-        let told: BTreeSet<usize> = if self.ops.iter().any(|op| is_foreign(&op)) {
-            let known = self.ops.iter().filter(|op| !is_foreign(op));
+        let is_synthetic = |op: &&Op<'_>| Some(op.author) == genesis;
+        // A synthetic deletion is redundant if the real change was backfilled later.
+        let recorded: BTreeSet<usize> = if self.ops.iter().any(|op| is_synthetic(&op)) {
+            let known = self.ops.iter().filter(|op| !is_synthetic(op));
             known.flat_map(|op| self.replaced_by(op)).collect()
         } else {
             BTreeSet::new()
         };
         let mut next = u64::from(BUCKETS);
         let numbers = self.ops.iter().map(|op| {
-            let ends_something = || self.replaced_by(op).any(|place| !is_foreign(&op) || !told.contains(&place));
-            (op.value.is_some() || ends_something()).then(|| {
+            let deletes_something =
+                || self.replaced_by(op).any(|index| !is_synthetic(&op) || !recorded.contains(&index));
+            (op.value.is_some() || deletes_something()).then(|| {
                 next += 1;
                 next
             })
@@ -138,17 +144,17 @@ impl<'a> Ops<'a> {
     }
 
     /// Returns the new number of an operation that has one.
-    fn number_of(&self, place: usize) -> u64 {
-        self.numbers[place].unwrap_or_default()
+    fn number_of(&self, index: usize) -> u64 {
+        self.numbers[index].unwrap_or_default()
     }
 
-    /// Returns the places of the operations that one replaces.
+    /// Returns the indexes of an operation's predecessors.
     fn replaced_by(&self, op: &Op<'_>) -> impl Iterator<Item = usize> {
         self.replaced[op.replaces.clone()].iter().copied().flatten()
     }
 }
 
-/// What a change and a document store of each operation alike.
+/// The columns of operations that change chunks and document chunks have in common.
 #[derive(Default)]
 struct Written<'a> {
     object_author: Runs<u64>,
@@ -156,7 +162,7 @@ struct Written<'a> {
     key: Runs<&'a str>,
     action: Runs<u64>,
     /// The kind and the length of the value.
-    about: Runs<u64>,
+    value_meta: Runs<u64>,
     value: Vec<u8>,
 }
 
@@ -167,14 +173,14 @@ impl<'a> Written<'a> {
         self.object.push(op.bucket);
         self.key.push(op.key);
         self.action.push(if op.value.is_some() { PUT } else { DELETE });
-        self.about.push(op.value.map_or(0, |value| (value.len() as u64) << 4 | STRING));
+        self.value_meta.push(op.value.map_or(0, |value| (value.len() as u64) << 4 | STRING));
         self.value.extend_from_slice(op.value.unwrap_or_default().as_bytes());
     }
 }
 
 impl Written<'_> {
     fn clear(&mut self) {
-        for column in [&mut self.object_author, &mut self.object, &mut self.action, &mut self.about] {
+        for column in [&mut self.object_author, &mut self.object, &mut self.action, &mut self.value_meta] {
             column.clear();
         }
         self.key.clear();
@@ -182,12 +188,12 @@ impl Written<'_> {
     }
 }
 
-/// For each operation, others that it refers to.
+/// The columns for the predecessors or successors of each operation.
 #[derive(Default)]
 struct References {
     count: Runs<u64>,
     author: Runs<u64>,
-    number: Differences,
+    number: Deltas,
 }
 
 impl References {
@@ -218,9 +224,9 @@ struct History<'a> {
     last: ChangeHash,
     count: u64,
     author: Runs<u64>,
-    seq: Differences,
-    max_op: Differences,
-    time: Differences,
+    seq: Deltas,
+    max_op: Deltas,
+    time: Deltas,
     /// Memory for the change that is being written.
     draft: Draft<'a>,
 }
@@ -257,37 +263,39 @@ impl<'a> History<'a> {
     }
 
     /// Adds a change with these operations, which follow each other.
-    fn add(&mut self, places: &[usize]) {
+    fn add(&mut self, indexes: &[usize]) {
         let all = self.all;
-        let first = &all.ops[places[0]];
-        let (author, time, start_op) = (first.author, all.times[first.change as usize], all.number_of(places[0]));
-        let seq = self.count(author, start_op + places.len() as u64 - 1, time);
+        let first = &all.ops[indexes[0]];
+        let author = first.author;
+        let time = all.times[first.change as usize];
+        let start_op = all.number_of(indexes[0]);
+        let seq = self.count(author, start_op + indexes.len() as u64 - 1, time);
 
-        let replaced = places.iter().flat_map(|place| all.replaced_by(&all.ops[*place]));
-        let mut others: Vec<_> = replaced.map(|place| all.ops[place].author).chain([self.genesis]).collect();
+        let replaced = indexes.iter().flat_map(|index| all.replaced_by(&all.ops[*index]));
+        let mut others: Vec<_> = replaced.map(|index| all.ops[index].author).chain([self.genesis]).collect();
         others.sort_unstable();
         others.dedup();
         others.retain(|other| *other != author);
         // In a change, its author has the number 0.
-        let number_of = |other: u32| others.binary_search(&other).map_or(0, |place| place as u64 + 1);
+        let number_of = |other: u32| others.binary_search(&other).map_or(0, |index| index as u64 + 1);
 
         let Draft { body, written, references, columns } = &mut self.draft;
         written.clear();
         references.clear();
-        for place in places {
-            written.push(&all.ops[*place], number_of(self.genesis));
-            let mut replaced: Vec<_> = all.replaced_by(&all.ops[*place]).collect();
+        for index in indexes {
+            written.push(&all.ops[*index], number_of(self.genesis));
+            let mut replaced: Vec<_> = all.replaced_by(&all.ops[*index]).collect();
             replaced.sort_unstable();
-            references.push(replaced.into_iter().map(|place| (number_of(all.ops[place].author), all.number_of(place))));
+            references.push(replaced.into_iter().map(|index| (number_of(all.ops[index].author), all.number_of(index))));
         }
         columns.clear();
         let all_columns = [
             (0x01, written.object_author.finish()),
             (0x02, written.object.finish()),
             (0x15, written.key.finish()),
-            (0x34, &never(places.len())),
+            (0x34, &insert_column(indexes.len())),
             (0x42, written.action.finish()),
-            (0x56, written.about.finish()),
+            (0x56, written.value_meta.finish()),
             (0x57, &written.value),
             (0x70, references.count.finish()),
             (0x71, references.author.finish()),
@@ -306,14 +314,16 @@ impl<'a> History<'a> {
         put_unsigned(body, 0);
         put_unsigned(body, others.len() as u64);
         others.iter().for_each(|other| put_bytes(body, &all.authors[*other as usize].0));
-        columns.put_numbers(body);
+        columns.put_metadata(body);
         body.extend_from_slice(&columns.data);
         self.last = ChangeHash(hash(CHANGE, body));
     }
 
     fn finish(mut self) -> Archive {
-        let (mut dep_count, mut dep, mut extra) =
-            (Runs::<u64>::default(), Differences::default(), Runs::<u64>::default());
+        let mut dep_count = Runs::<u64>::default();
+        let mut dep = Deltas::default();
+        let mut extra = Runs::<u64>::default();
+        // Each change except the first depends on the one before it.
         for change in 0..self.count {
             dep_count.push(change.min(1));
             extra.push(BYTES);
@@ -339,8 +349,8 @@ impl<'a> History<'a> {
         self.all.authors.iter().for_each(|author| put_bytes(&mut body, &author.0));
         put_unsigned(&mut body, 1);
         body.extend_from_slice(&self.last.0);
-        changes.put_numbers(&mut body);
-        ops.put_numbers(&mut body);
+        changes.put_metadata(&mut body);
+        ops.put_metadata(&mut body);
         body.extend_from_slice(&changes.data);
         body.extend_from_slice(&ops.data);
         put_unsigned(&mut body, self.count - 1);
@@ -351,35 +361,35 @@ impl<'a> History<'a> {
 
 /// Returns the columns of all operations that wrote something, by bucket and key, each with those that replaced it.
 fn document_ops(all: &Ops<'_>, genesis: u32) -> Columns {
-    let written = (0..all.ops.len()).filter(|place| all.ops[*place].value.is_some());
+    let written = (0..all.ops.len()).filter(|index| all.ops[*index].value.is_some());
     let mut written: Vec<_> = written.collect();
-    written.sort_unstable_by_key(|place| (all.ops[*place].bucket, all.ops[*place].key, *place));
-    let there = (0..all.ops.len()).filter(|place| all.numbers[*place].is_some());
-    let mut followers: Vec<_> =
-        there.flat_map(|place| all.replaced_by(&all.ops[place]).map(move |earlier| (earlier, place))).collect();
-    followers.sort_unstable();
+    written.sort_unstable_by_key(|index| (all.ops[*index].bucket, all.ops[*index].key, *index));
+    let effective = (0..all.ops.len()).filter(|index| all.numbers[*index].is_some());
+    let mut successors: Vec<_> =
+        effective.flat_map(|index| all.replaced_by(&all.ops[index]).map(move |earlier| (earlier, index))).collect();
+    successors.sort_unstable();
 
     let names: Vec<_> = (0..BUCKETS).map(|bucket| format!("{bucket:02x}")).collect();
-    let (mut author, mut number, mut references) = (Runs::default(), Differences::default(), References::default());
+    let (mut author, mut number, mut references) = (Runs::default(), Deltas::default(), References::default());
     // The buckets themselves are in no other object. A column without any value is left out.
-    let none = || if written.is_empty() { Runs::default() } else { Runs::after_missing(u64::from(BUCKETS)) };
+    let none = || if written.is_empty() { Runs::default() } else { Runs::with_leading_nulls(u64::from(BUCKETS)) };
     let mut columns = Written { object_author: none(), object: none(), ..Written::default() };
-    for (place, name) in names.iter().enumerate() {
+    for (index, name) in names.iter().enumerate() {
         columns.key.push(name);
         columns.action.push(MAKE_MAP);
-        columns.about.push(0);
+        columns.value_meta.push(0);
         author.push(u64::from(genesis));
-        number.push(place as i64 + 1);
+        number.push(index as i64 + 1);
         references.push([].into_iter());
     }
-    for place in &written {
-        let op = &all.ops[*place];
+    for index in &written {
+        let op = &all.ops[*index];
         columns.push(op, genesis.into());
         author.push(op.author.into());
-        number.push(all.number_of(*place) as i64);
-        let first = followers.partition_point(|(earlier, _)| earlier < place);
-        let own = followers[first..].iter().take_while(|(earlier, _)| earlier == place);
-        references.push(own.map(|(_, follower)| (all.ops[*follower].author.into(), all.number_of(*follower))));
+        number.push(all.number_of(*index) as i64);
+        let first = successors.partition_point(|(earlier, _)| earlier < index);
+        let own = successors[first..].iter().take_while(|(earlier, _)| earlier == index);
+        references.push(own.map(|(_, successor)| (all.ops[*successor].author.into(), all.number_of(*successor))));
     }
     let columns = [
         (0x01, columns.object_author.finish()),
@@ -387,9 +397,9 @@ fn document_ops(all: &Ops<'_>, genesis: u32) -> Columns {
         (0x15, columns.key.finish()),
         (0x21, author.finish()),
         (0x23, number.finish()),
-        (0x34, &never(names.len() + written.len())),
+        (0x34, &insert_column(names.len() + written.len())),
         (0x42, columns.action.finish()),
-        (0x56, columns.about.finish()),
+        (0x56, columns.value_meta.finish()),
         (0x57, &columns.value),
         (0x80, references.count.finish()),
         (0x81, references.author.finish()),
@@ -400,8 +410,8 @@ fn document_ops(all: &Ops<'_>, genesis: u32) -> Columns {
     all
 }
 
-/// Returns a column that says of each operation that it inserts nothing into a list.
-fn never(count: usize) -> Vec<u8> {
+/// Returns the `insert` column, which is false for every operation because documents contain no lists.
+fn insert_column(count: usize) -> Vec<u8> {
     let mut column = Vec::new();
     put_unsigned(&mut column, count as u64);
     column
@@ -434,11 +444,11 @@ mod tests {
     }
 
     #[test]
-    fn automerge_reads_what_is_written_and_writes_the_same() {
+    fn automerge_loads_an_archive_and_saves_identical_bytes() {
         for seed in 0..30 {
             let pair = Pair::busy(seed);
             for without in [0, 15] {
-                let document = pair.past(without).chronicles().next().expect("one");
+                let document = pair.history(without).shard_histories().next().expect("one");
                 let Archive { bytes, head } = document.archive(pair.members[0].values()).expect("sound");
                 let read = Automerge::load(&bytes).expect("a document");
                 assert_eq!(read.get_heads(), [head]);
@@ -462,7 +472,7 @@ mod tests {
                 let known = |(id, time, op): &(OpId, i64, &decode::Op)| {
                     (id.actor.0.to_vec(), *time, op.entity.key(&op.attribute), op.value.clone().map(String::from))
                 };
-                // Without the oldest changes, the end of a value may be all that is left of it.
+                // Without the oldest changes, the deletion of a value may be all that is left of it.
                 let all: Vec<_> = ops.iter().map(known).collect();
                 let written = written(&read);
                 if without == 0 {
@@ -477,7 +487,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_document_is_the_one_that_all_begin_with() {
+    fn an_empty_archive_equals_the_genesis_document() {
         let Archive { bytes, head } = write([].into_iter()).expect("nothing is wrong");
         assert_eq!(Automerge::load(&bytes).expect("a document").get_heads(), [head]);
         assert!(GENESIS_DOCUMENT.heads.contains(&head));

@@ -3,6 +3,12 @@
 //!
 //! A write replaces only the versions that it was prepared from. Those that arrive before a batch is written stay, and
 //! the logical times decide which is visible.
+//!
+//! # Invariants
+//!
+//! - A batch writes each attribute at most once, because peers reject a change that writes one twice.
+//! - In document format 2, a batch has a later logical time than every version that it replaces (R18).
+//! - The puts of one entity are in one batch, unless they alone exceed its limits.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -23,7 +29,7 @@ use super::requester::Requester;
 use super::shard::Shard;
 use super::{DocumentError, Documents, PUT_BYTES_MAX, PUTS_MAX, Put, Written};
 
-/// After how many puts the rest of a list is reallocated.
+/// The number of puts that are taken from a list before its unused memory is released.
 const SHRINK_EVERY: usize = 1 << 16;
 
 /// How the puts of a write relate to concurrent ones.
@@ -79,17 +85,17 @@ struct PutById {
 }
 
 impl Values {
-    /// Checks puts and splits them into batches that replace these values. If an attribute is put several times, the last
-    /// put counts.
+    /// Checks puts and splits them into batches that replace these values. If an attribute is put several times, the
+    /// last put counts.
     ///
     /// # Errors
     /// [`DocumentError`] for the first put that cannot be written.
     pub fn cut(&self, puts: Vec<Put>, options: WriteOptions) -> Result<VecDeque<Batch>, DocumentError> {
-        self.cut_ahead(puts, options, |_| None)
+        self.cut_with_pending(puts, options, |_| None)
     }
 
     /// Like [`Self::cut`]. `document` returns a document whose changes count although they are not durable yet.
-    fn cut_ahead<'a>(
+    fn cut_with_pending<'a>(
         &self,
         puts: Vec<Put>,
         options: WriteOptions,
@@ -105,24 +111,26 @@ impl Values {
             for puts in puts.chunk_by_mut(|a, b| a.entity == b.entity) {
                 let (ops, time) = self.ops_of(puts, options, document(shard));
                 // An entity changes atomically, unless it alone needs several changes.
-                let pieces = if ops.len() <= PUTS_MAX && ops.iter().map(Op::size).sum::<usize>() <= PUT_BYTES_MAX {
+                let piece_len = if ops.len() <= PUTS_MAX && ops.iter().map(Op::size).sum::<usize>() <= PUT_BYTES_MAX {
                     ops.len().max(1)
                 } else {
                     1
                 };
-                let (mut ops, mut earliest) = (ops.into_iter(), options.time);
-                while let Some(piece) = ops.as_slice().get(..pieces) {
+                let mut ops = ops.into_iter();
+                let mut earliest = options.time;
+                while let Some(piece) = ops.as_slice().get(..piece_len) {
                     if !batch.has_room(piece) {
                         let next = Batch { shard, ops: Vec::new(), time: earliest, bytes: 0 };
                         batches.push_back(std::mem::replace(&mut batch, next));
                     }
                     batch.bytes += piece.iter().map(Op::size).sum::<usize>();
-                    batch.ops.extend(ops.by_ref().take(pieces));
+                    batch.ops.extend(ops.by_ref().take(piece_len));
                     batch.time = batch.time.max(time);
                     // No value may be older than the definition of its entity.
                     earliest = batch.time;
                 }
             }
+            // An empty batch is needed too: its acknowledgement waits for the values that already exist (I3).
             batches.push_back(batch);
         }
         Ok(batches)
@@ -163,13 +171,16 @@ impl Values {
                 by_shard.entry(shard).or_default().push(put);
             };
             match (&*attribute, &mut value) {
+                // The entity is defined under an ID that differs from its name, so the name must be stored.
                 (PRESENT, Some(_)) if id != name => add(shard, &id, NAME, name.name()),
+                // A removal or rename frees the name. Its last holder is recorded for the history.
                 (PRESENT, None) | (NAME, _) if id != name || self.has_last_holder(&name) => {
                     add(name.shard(), &name, LAST_HOLDER, id.name());
                 }
                 (GROUPS, Some(list)) if self.has_ids() => *list = self.group_ids(list).into_owned(),
                 _ => {}
             }
+            // A rename also stores the old name, to which the entity returns if it loses the new one.
             if let (NAME, Some(new)) = (&*attribute, &mut value) {
                 *new = format!("{new} {}", name.name());
             }
@@ -193,7 +204,8 @@ impl Values {
         let has_time = options.time != LogicalTime::NONE;
         let defined_at = self.by_id(&puts[0].entity).and_then(|record| record.defined_at()).unwrap_or_default();
         let presence = (&*puts[0].attribute == PRESENT).then(|| puts[0].value.is_some());
-        let (mut ops, mut time) = (Vec::with_capacity(puts.len()), defined_at);
+        let mut ops = Vec::with_capacity(puts.len());
+        let mut time = defined_at;
         for PutById { entity, attribute, value } in puts {
             let mut versions: SmallVec<[Stored<'_>; 2]> = self.versions(entity, attribute).collect();
             if let Some(document) = document {
@@ -202,15 +214,16 @@ impl Values {
             // The definition of an entity hides all older values, so those need no tombstones of their own.
             let needs_tombstone =
                 has_time && options.leaves_tombstones && (presence.is_none() || &**attribute == PRESENT);
-            let is_there = match (&versions[..], value.as_deref()) {
+            let is_unchanged = match (&versions[..], value.as_deref()) {
                 ([], None) => true,
                 ([only], None) => needs_tombstone && only.value == TOMBSTONE,
                 ([only], Some(value)) => only.value == value && only.time >= defined_at && presence != Some(true),
+                // Concurrent versions are always replaced, which resolves their conflict.
                 _ => false,
             };
             let is_rewritten = has_time && options.rewrites && !schema::is_internal(attribute);
             let value = value.take().or_else(|| needs_tombstone.then(|| TOMBSTONE.into()));
-            if (is_there && !is_rewritten) || (value.is_none() && versions.is_empty()) {
+            if (is_unchanged && !is_rewritten) || (value.is_none() && versions.is_empty()) {
                 continue;
             }
             time = versions.iter().map(|version| version.time.next()).fold(time, LogicalTime::max);
@@ -228,7 +241,7 @@ impl Documents {
     /// # Errors
     /// [`DocumentError`] for the first put that cannot be written.
     pub fn cut_with(&self, puts: Vec<Put>, options: WriteOptions) -> Result<VecDeque<Batch>, DocumentError> {
-        self.read.cut_ahead(puts, options, |shard| Some(&*self.shards[shard.index()]))
+        self.read.cut_with_pending(puts, options, |shard| Some(&*self.shards[shard.index()]))
     }
 
     /// Like [`Self::cut_with`], for a write right after the latest change.

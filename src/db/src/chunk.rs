@@ -20,7 +20,7 @@ pub(super) const MAGIC: [u8; 4] = [0x85, 0x6f, 0x4a, 0x83];
 /// The kinds of chunks.
 pub(super) const DOCUMENT: u8 = 0;
 pub(super) const CHANGE: u8 = 1;
-/// What operations do.
+/// The action codes of operations.
 pub(super) const PUT: u64 = 1;
 pub(super) const DELETE: u64 = 3;
 /// The kind of a value, which is stored in four bits below its length.
@@ -41,7 +41,7 @@ impl Parsed {
         self.hash_and_bytes().1
     }
 
-    /// Returns them with their hash.
+    /// Returns the hash and the bytes of the change.
     pub(super) fn hash_and_bytes(&self) -> (ChangeHash, Vec<u8>) {
         let mut preds = SmallVec::<[OpId; 4]>::new();
         for op in &self.ops {
@@ -69,18 +69,18 @@ impl Parsed {
         put_bytes(&mut body, &[]);
         put_unsigned(&mut body, others.len() as u64);
         others.iter().for_each(|other| put_bytes(&mut body, &other.0));
-        columns.put_numbers(&mut body);
+        columns.put_metadata(&mut body);
         body.extend_from_slice(&columns.data);
         body.extend(self.extra_bytes().into_iter().flatten());
         let (hash, bytes) = hashed_chunk(CHANGE, &body);
         (ChangeHash(hash), bytes)
     }
 
-    /// Returns the columns of the operations, which replace `preds`. `index` returns the place of an author in the change's
-    /// list.
+    /// Returns the columns of the operations, which replace `preds`. `index` returns the place of an author in the
+    /// change's list.
     fn columns(&self, preds: &[OpId], index: impl Fn(Actor) -> u64) -> Columns {
         let ops = || self.ops.iter();
-        // The bucket of a node takes a hash to find.
+        // Finding a bucket requires a hash, so it is done once for each entity.
         let of_entities = self.ops.chunk_by(|one, next| one.entity == next.entity);
         let mut buckets = of_entities.flat_map(|ops| repeat_n(bucket_counter(ops[0].entity.bucket()), ops.len()));
         let length = |op: &Op| op.value.as_ref().map_or(0, |value| (value.len() as u64) << 4 | STRING);
@@ -92,7 +92,7 @@ impl Parsed {
         columns.add_runs(0x02, &mut buckets);
         columns.add_runs(0x15, &mut ops().map(|op| (&op.entity, op.attribute.as_str())));
         if !self.ops.is_empty() {
-            // This column begins with the number of operations that insert into no list, which all are.
+            // The `insert` column is a single run of false, because documents contain no lists.
             columns.add_with(0x34, |out| put_unsigned(out, self.ops.len() as u64));
         }
         columns.add_runs(0x42, &mut ops().map(|op| if op.value.is_some() { PUT } else { DELETE }));

@@ -7,7 +7,7 @@ use flate2::write::DeflateEncoder;
 
 /// From this size on, the columns of a document are deflated.
 const DEFLATED_FROM: usize = 256;
-/// The bit in the number of a column that says so.
+/// The bit in a column's specification that marks it as compressed.
 const IS_DEFLATED: u64 = 8;
 
 /// Writes an unsigned LEB128 number.
@@ -28,7 +28,7 @@ pub(super) fn put_signed(out: &mut Vec<u8>, mut number: i64) {
     out.push(number as u8 & 0x7f);
 }
 
-/// Writes bytes after their number.
+/// Writes bytes with a length prefix.
 pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_unsigned(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
@@ -36,7 +36,7 @@ pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 
 /// A value in a column.
 pub(super) trait Cell: Copy + PartialEq {
-    /// Writes it.
+    /// Appends the encoded value.
     fn put(self, out: &mut Vec<u8>);
 }
 
@@ -58,24 +58,25 @@ impl Cell for &str {
     }
 }
 
-/// A column of values.
+/// A run-length encoded column.
 #[derive(Debug)]
 pub(super) struct Runs<T> {
     out: Vec<u8>,
-    /// Where the last values begin that differ from their neighbours, and their number. One byte is left for that.
-    singles: Option<(usize, i64)>,
+    /// The offset and length of the current literal run, whose values differ from their neighbors. One byte at that
+    /// offset is reserved for the length.
+    literals: Option<(usize, i64)>,
     last: Option<(T, i64)>,
 }
 
 impl<T> Default for Runs<T> {
     fn default() -> Self {
-        Self { out: Vec::new(), singles: None, last: None }
+        Self { out: Vec::new(), literals: None, last: None }
     }
 }
 
 impl<T: Cell> Runs<T> {
-    /// Begins a column with values that are missing.
-    pub(super) fn after_missing(count: u64) -> Self {
+    /// Creates a column that begins with `count` nulls.
+    pub(super) fn with_leading_nulls(count: u64) -> Self {
         let mut out = vec![0];
         put_unsigned(&mut out, count);
         Self { out, ..Self::default() }
@@ -94,7 +95,7 @@ impl<T: Cell> Runs<T> {
     fn end_run(&mut self) {
         match self.last.take() {
             Some((value, 1)) => {
-                let (_, count) = self.singles.get_or_insert_with(|| {
+                let (_, count) = self.literals.get_or_insert_with(|| {
                     self.out.push(0);
                     (self.out.len() - 1, 0)
                 });
@@ -102,7 +103,7 @@ impl<T: Cell> Runs<T> {
                 value.put(&mut self.out);
             }
             Some((value, count)) => {
-                self.end_singles();
+                self.end_literals();
                 put_signed(&mut self.out, count);
                 value.put(&mut self.out);
             }
@@ -110,10 +111,11 @@ impl<T: Cell> Runs<T> {
         }
     }
 
-    fn end_singles(&mut self) {
-        let Some((start, count)) = self.singles.take() else { return };
+    fn end_literals(&mut self) {
+        let Some((start, count)) = self.literals.take() else { return };
         let end = self.out.len();
         put_signed(&mut self.out, -count);
+        // The length usually fits into the reserved byte. Otherwise the values must be moved.
         if let [number] = self.out[end..] {
             self.out[start] = number;
             self.out.truncate(end);
@@ -126,26 +128,26 @@ impl<T: Cell> Runs<T> {
     /// Returns the column.
     pub(super) fn finish(&mut self) -> &[u8] {
         self.end_run();
-        self.end_singles();
+        self.end_literals();
         &self.out
     }
 
-    /// Begins another column in the same memory.
+    /// Empties the column and retains its allocation.
     pub(super) fn clear(&mut self) {
         self.last = None;
-        self.singles = None;
+        self.literals = None;
         self.out.clear();
     }
 }
 
 /// A column of numbers, each stored as the difference to the one before.
 #[derive(Debug, Default)]
-pub(super) struct Differences {
+pub(super) struct Deltas {
     runs: Runs<i64>,
     last: i64,
 }
 
-impl Differences {
+impl Deltas {
     pub(super) fn push(&mut self, number: i64) {
         self.runs.push(number - self.last);
         self.last = number;
@@ -156,14 +158,14 @@ impl Differences {
         self.runs.finish()
     }
 
-    /// Begins another column in the same memory.
+    /// Empties the column and retains its allocation.
     pub(super) fn clear(&mut self) {
         self.runs.clear();
         self.last = 0;
     }
 }
 
-/// Some columns with their numbers. Empty ones are left out.
+/// Encoded columns with their specifications. Empty columns are omitted.
 #[derive(Debug, Default)]
 pub(super) struct Columns {
     count: u64,
@@ -194,7 +196,7 @@ impl Columns {
         });
     }
 
-    /// Notes the column that begins there, unless it is empty.
+    /// Records the specification and length of the column that begins at `start`, unless it is empty.
     fn note(&mut self, number: u64, start: usize) {
         if self.data.len() > start {
             put_unsigned(&mut self.numbers, number);
@@ -219,13 +221,13 @@ impl Columns {
         }
     }
 
-    /// Writes which columns there are.
-    pub(super) fn put_numbers(&self, out: &mut Vec<u8>) {
+    /// Writes the column metadata: the count, and each column's specification and length.
+    pub(super) fn put_metadata(&self, out: &mut Vec<u8>) {
         put_unsigned(out, self.count);
         out.extend_from_slice(&self.numbers);
     }
 
-    /// Begins anew in the same memory.
+    /// Removes all columns and retains the allocations.
     pub(super) fn clear(&mut self) {
         self.count = 0;
         self.numbers.clear();

@@ -33,7 +33,7 @@ const PREDS_MAX: usize = 16_000;
 /// The actor of the change that creates the buckets. No other change may use it.
 pub(super) const GENESIS: Actor = Actor(*b"collective.gen.0");
 
-/// A list that is short in most changes. Asking for memory takes longer than reading it.
+/// A list that is short in most changes. It is stored inline, because an allocation would take longer than decoding it.
 type Few<T> = SmallVec<[T; 4]>;
 
 /// The id of an operation: its counter and its author.
@@ -77,7 +77,7 @@ pub(super) struct Parsed {
     pub(super) ops: Vec<Op>,
 }
 
-/// What is wrong with the bytes. The text completes "the change".
+/// The reason why a change is invalid, worded to follow "the change".
 pub(super) type Malformed = &'static str;
 
 impl Parsed {
@@ -107,8 +107,9 @@ impl Parsed {
         (self.time.logical != LogicalTime::NONE).then(|| self.time.logical.0.to_be_bytes())
     }
 
-    /// Returns whether Automerge writes this change as these bytes. It is asked itself before a change is refused.
-    pub(super) fn is_written_as(&self, bytes: &[u8]) -> bool {
+    /// Returns whether these bytes are the canonical encoding of the change. If this crate's encoder disagrees, the
+    /// Automerge library decides.
+    pub(super) fn has_canonical_encoding(&self, bytes: &[u8]) -> bool {
         self.bytes() == bytes || self.change().is_some_and(|change| change.raw_bytes() == bytes)
     }
 
@@ -159,7 +160,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Parsed, Malformed> {
     opened.parse(hash)
 }
 
-/// Does the first half of [`read`]: returns the hash of a change, and what it says of itself.
+/// Performs the first half of [`read`]: returns the hash and the header of a change.
 pub(super) fn open(bytes: &[u8]) -> Result<(ChangeHash, Opened<'_>), Malformed> {
     if bytes.len() > CHANGE_BYTES_MAX {
         return Err("exceeds the size limit");
@@ -172,7 +173,7 @@ pub(super) fn open(bytes: &[u8]) -> Result<(ChangeHash, Opened<'_>), Malformed> 
     Ok((hash, opened))
 }
 
-/// What a change says of itself, without its operations.
+/// The header of a change, with its last write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head<'a> {
     pub(super) actor: Actor,
@@ -185,7 +186,7 @@ pub(super) struct Head<'a> {
     pub(super) last: (&'a str, &'a str),
 }
 
-/// Reads what a change says of itself: a hundred times as fast as [`read`], which accepted these bytes earlier.
+/// Decodes the header of a change that [`read`] has accepted earlier. This is a hundred times as fast.
 pub(super) fn head(bytes: &[u8]) -> Option<Head<'_>> {
     let Opened { actor, seq, start_op, time, columns, .. } = Opened::read(body_of(bytes)?).ok()?;
     let (key, value_meta) = (last_of(columns.key, Reader::text)?, last_of(columns.value_meta, Reader::unsigned)?);
@@ -196,7 +197,7 @@ pub(super) fn head(bytes: &[u8]) -> Option<Head<'_>> {
     Some(Head { actor, seq, start_op, max_op: start_op.checked_add(ops)?.checked_sub(1)?, time: time.seconds, last })
 }
 
-/// A change, as far as it can be read without memory for each operation.
+/// A change whose keys and values are borrowed from its bytes.
 pub(super) struct Raw<'a> {
     pub(super) actor: Actor,
     pub(super) start_op: u64,
@@ -218,7 +219,7 @@ pub(super) struct RawOp<'a> {
     pub(super) key: &'a str,
     /// `None` deletes.
     pub(super) value: Option<&'a str>,
-    /// Which of the versions it replaces.
+    /// The range of [`RawOps::preds`] that holds its predecessors.
     pub(super) preds: Range<usize>,
 }
 
@@ -333,7 +334,7 @@ impl<'a> Columns<'a> {
                 0x01 => columns.object_actor = data,
                 0x02 => columns.object_counter = data,
                 0x15 => columns.key = data,
-                0x34 => {} // Insertion into a list: `is_written_as` writes "never" and compares.
+                0x34 => {} // Insertion into a list: `has_canonical_encoding` writes "never" and compares.
                 0x42 => columns.action = data,
                 0x56 => columns.value_meta = data,
                 0x57 => columns.value = data,
@@ -381,7 +382,8 @@ impl<'a> Columns<'a> {
         let pred_counts = column(self.pred_count).ok_or("has a bad predecessor column")?;
         let keys = runs(self.key, count, Reader::text).filter(|keys| keys.len() == count).ok_or("has a bad key")?;
         let preds = self.preds(actors).ok_or("has bad predecessors")?;
-        let (mut values, mut end) = (Reader(self.value), 0);
+        let mut values = Reader(self.value);
+        let mut end = 0;
         let mut ops = Few::with_capacity(count);
         for (index, key) in keys.into_iter().enumerate() {
             let object_actor = usize::try_from(object_actors[index]).ok().and_then(|actor| actors.get(actor));
@@ -435,6 +437,7 @@ fn runs<'a, T: Copy>(data: &'a [u8], max: usize, read: impl Fn(&mut Reader<'a>) 
     let mut values = Few::new();
     while !reader.0.is_empty() {
         let count = reader.signed()?;
+        // A few bytes can declare a huge run, so the length is checked before memory is allocated.
         let len = usize::try_from(count.unsigned_abs()).ok().filter(|len| *len > 0 && *len <= max - values.len())?;
         if count > 0 {
             let value = read(&mut reader)?;
@@ -481,12 +484,13 @@ impl<'a> Reader<'a> {
         self.take(1).map(|byte| byte[0])
     }
 
-    /// Reads an unsigned LEB128 number. `is_written_as` refuses numbers that are longer than necessary.
+    /// Reads an unsigned LEB128 number. `has_canonical_encoding` refuses numbers that are longer than necessary.
     fn unsigned(&mut self) -> Option<u64> {
         let mut number = 0;
         for shift in (0..64).step_by(7) {
             let byte = self.byte()?;
             let bits = u64::from(byte & 0x7f);
+            // The number does not fit into 64 bits.
             if (bits << shift) >> shift != bits {
                 return None;
             }
@@ -505,6 +509,7 @@ impl<'a> Reader<'a> {
             let byte = self.byte()?;
             number |= i64::from(byte & 0x7f) << shift;
             if byte & 0x80 == 0 {
+                // Bit 6 of the last byte is the sign, which is extended to 64 bits.
                 let end = shift + 7;
                 return Some(if end < 64 && byte & 0x40 != 0 { number | (-1 << end) } else { number });
             }

@@ -14,10 +14,10 @@ use super::key::BUCKETS;
 
 /// The initial document.
 pub(super) struct Genesis {
-    /// Tests compare with it what is written without Automerge.
+    /// The library's form of the document, with which tests compare this crate's encoding.
     #[cfg(test)]
     pub(super) doc: Automerge,
-    /// By number.
+    /// The bucket maps, indexed by number.
     pub(super) buckets: Vec<ObjId>,
     pub(super) heads: BTreeSet<ChangeHash>,
 }

@@ -18,7 +18,7 @@ use super::read_map::Values;
 use super::record::TOMBSTONE;
 use super::requester::Requester;
 use super::shard::Shard;
-use super::shard_history::{ShardHistory, in_seconds};
+use super::shard_history::{ShardHistory, wall_time_from_seconds};
 use super::{Actor, Documents};
 
 /// Some changes of a document that are kept on disk, and the number of the part if another one follows.
@@ -35,7 +35,7 @@ impl ReadHistory {
         Self(Arc::new(read))
     }
 
-    /// Returns all that is kept of a document.
+    /// Returns all changes of a document that are on disk.
     pub fn all(&self, shard: ShardId) -> Vec<PastChange> {
         let (mut all, mut last) = (self.0)(shard, 0);
         while let Some(number) = last {
@@ -47,14 +47,14 @@ impl ReadHistory {
     }
 }
 
-/// Documents as they were at one moment, and what is kept of their past.
+/// Documents as they were at one moment, with their retained history.
 #[derive(Clone, derive_more::Debug)]
 #[debug("Past {{ documents: {}, .. }}", documents.len())]
 pub struct ChangeHistory {
     documents: Vec<Arc<Shard>>,
     /// The values of all documents at that moment.
     now: Values,
-    /// None if all is in memory.
+    /// The reader of changes on disk; `None` if all changes are in memory.
     read: Option<ReadHistory>,
 }
 
@@ -118,31 +118,31 @@ pub struct Saved {
 }
 
 impl Documents {
-    /// Returns documents as they are now, so that they can be searched elsewhere.
-    pub fn past(&self, shards: impl IntoIterator<Item = ShardId>) -> ChangeHistory {
+    /// Returns the current state and history of some documents, which can be searched on another thread.
+    pub fn history(&self, shards: impl IntoIterator<Item = ShardId>) -> ChangeHistory {
         let documents = shards.into_iter().map(|shard| self.shards[shard.index()].clone()).collect();
         ChangeHistory { documents, now: self.read.clone(), read: None }
     }
 }
 
 impl ChangeHistory {
-    /// Lets old changes be read on disk, one document at a time.
+    /// Sets the reader of the old changes on disk.
     pub fn remember(&mut self, read: ReadHistory) {
         self.read = Some(read);
     }
 
-    /// Returns what is known of each document. One is only read when it is taken, so that no two need be in memory.
-    pub fn chronicles(&self) -> impl DoubleEndedIterator<Item = ShardHistory> {
-        self.documents.iter().map(|shard| ShardHistory::of(shard, &self.now, self.read.as_ref()))
+    /// Returns the history of each document. They are loaded lazily, so that only one needs to be in memory.
+    pub fn shard_histories(&self) -> impl DoubleEndedIterator<Item = ShardHistory> {
+        self.documents.iter().map(|shard| ShardHistory::new(shard, &self.now, self.read.as_ref()))
     }
 
-    /// Returns whether these documents came here with all their changes, or those were copied since.
+    /// Returns whether none of these documents has a gap in its history that remains to be backfilled.
     pub fn is_whole(&self) -> bool {
-        !self.documents.iter().any(|shard| shard.lacks_past())
+        !self.documents.iter().any(|shard| shard.has_history_gap())
     }
 
-    /// Returns a part of what is known of a document, for a member that joined later or was away: the next one after the
-    /// part with a number. The last one has no number, and includes what is in memory. None if there is no such document.
+    /// Returns the part of the first document's history that follows part `after`, for a member that backfills it. The
+    /// last part has no number, and includes the changes in memory. Returns `None` if there is no document.
     pub fn part(&self, after: u64) -> Option<HistoryPart> {
         let shard = self.documents.first()?;
         let read = self.read.as_ref().map(|ReadHistory(read)| read(shard.id(), after));
@@ -153,17 +153,17 @@ impl ChangeHistory {
         Some((changes, next))
     }
 
-    /// Returns everything that is known to have been written to a node or group. Values come after those that their author
-    /// had seen.
+    /// Returns everything that is known to have been written to a node or group. Values come after those that their
+    /// author had seen.
     pub fn writings(self, entity: &Entity) -> Vec<Writing> {
         self.writings_of(|of, _| of == entity)
     }
 
-    /// Returns everything that is known to have been written to some attributes, document by document. Within a document,
-    /// values come after those that their author had seen.
+    /// Returns everything that is known to have been written to some attributes, document by document. Within a
+    /// document, values come after those that their author had seen.
     pub fn writings_of(self, is_wanted: impl Fn(&Entity, &str) -> bool) -> Vec<Writing> {
         let mut found = Vec::new();
-        for (shard, document) in self.documents.iter().zip(self.chronicles()) {
+        for (shard, document) in self.documents.iter().zip(self.shard_histories()) {
             writings_in(shard.id(), &document.parsed(), &is_wanted, &mut found);
         }
         found
@@ -172,26 +172,27 @@ impl ChangeHistory {
     /// Removes the first document, and returns it with its history as a document of Automerge.
     pub fn take_first(&mut self) -> Option<Saved> {
         let shard = self.documents.drain(..1.min(self.documents.len())).next()?;
-        let archive = ShardHistory::of(&shard, &self.now, self.read.as_ref()).archive(&self.now);
+        let archive = ShardHistory::new(&shard, &self.now, self.read.as_ref()).archive(&self.now);
         let (bytes, heads) = archive.map(|found| (found.bytes, vec![found.head])).unwrap_or_default();
         Some(Saved { shard: shard.id(), heads, bytes })
     }
 
-    /// Returns whether changes that were made at a given time may be unknown here: because they are too old, or because this
-    /// member was away.
+    /// Returns whether changes that were made at a given time may be unknown here: because they are too old, or because
+    /// this member was away.
     pub fn lacks(&self, time: WallTime) -> bool {
-        self.chronicles().any(|document| document.gap().is_some_and(|gap| gap.contains(&time)))
+        self.shard_histories().any(|document| document.gap().is_some_and(|gap| gap.contains(&time)))
     }
 
-    /// Returns the values at a given time, according to the clocks of their authors; none if [`Self::lacks`] changes of that
-    /// time.
+    /// Returns the values at a given time, according to the clocks of their authors; none if [`Self::lacks`] changes of
+    /// that time.
     pub fn values_at(self, time: WallTime) -> Option<Values> {
         let mut values = Values::default();
-        for document in self.chronicles() {
+        for document in self.shard_histories() {
             if document.gap().is_some_and(|gap| gap.contains(&time)) {
                 return None;
             }
-            for change in document.parsed().iter().filter(|change| in_seconds(change.time.seconds) <= time) {
+            for change in document.parsed().iter().filter(|change| wall_time_from_seconds(change.time.seconds) <= time)
+            {
                 for (index, op) in change.ops.iter().enumerate() {
                     values.apply(op, change.op_id(index), change.time);
                 }
@@ -212,7 +213,7 @@ pub(super) fn writings_in(
     let mut written: BTreeMap<(u32, Actor), String> = BTreeMap::new();
     let value_of = |values: &Values, op: &Op| Some(values.by_id(&op.entity)?.get(&op.attribute)?.to_owned());
     for change in changes {
-        let requester = Requester::of(change);
+        let requester = Requester::from_change(change);
         let ops = change.ops.iter().enumerate();
         for (index, op) in ops.filter(|(_, op)| is_wanted(&op.entity, &op.attribute)) {
             let before = value_of(&values, op);
@@ -228,7 +229,7 @@ pub(super) fn writings_in(
             };
             let value = op.value.as_deref().filter(|value| *value != TOMBSTONE).map(str::to_owned);
             written.extend(value.clone().map(|value| ((op_id.counter, op_id.actor), value)));
-            // The first ended while this member was away, by an unknown author. The second only confirmed a value.
+            // Skip synthetic deletions, whose author is unknown, and writes that only confirmed a value.
             if change.actor == GENESIS || (value == before && value == replaced && op.value.is_some()) {
                 continue;
             }
@@ -241,7 +242,7 @@ pub(super) fn writings_in(
                 replaced,
                 actor: change.actor,
                 requester: requester.clone(),
-                time: in_seconds(change.time.seconds),
+                time: wall_time_from_seconds(change.time.seconds),
                 change: ChangeId::new(shard, change.actor, change.seq),
             });
         }
@@ -257,7 +258,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_written_and_what_was_there_is_known() {
+    fn the_history_reports_writes_and_earlier_values() {
         let mut documents = Documents::new();
         let node = Entity::Node(NodeName::new("n1").expect("a name"));
         let mut write = |second: u64, member: u8, values: &[(&str, Option<&str>)]| {
@@ -273,13 +274,13 @@ mod tests {
         write(10, 1, &[("!present", Some("1")), ("custom.a", Some("old"))]);
         write(20, 2, &[("custom.a", Some("new"))]);
         write(30, 1, &[("custom.a", None), ("custom.b", Some("x"))]);
-        let past = documents.past([node.shard()]);
+        let history = documents.history([node.shard()]);
 
         let show = |found: &Writing| {
             let value = found.value.as_deref().unwrap_or("-");
             format!("{} {}={value} by {}", found.time.0 / 1_000, found.attribute, found.actor.0[0])
         };
-        let writings = past.clone().writings(&node);
+        let writings = history.clone().writings(&node);
         assert_eq!(
             writings.iter().map(show).collect::<Vec<_>>(),
             [
@@ -293,7 +294,7 @@ mod tests {
         assert_eq!(writings[3].change, writings[4].change);
         assert!(writings.iter().all(|found| found.requester.is_none()));
         assert_ne!(writings[2].change, writings[3].change);
-        let at = |second: u64| past.clone().values_at(WallTime(second * 1_000)).expect("all is known");
+        let at = |second: u64| history.clone().values_at(WallTime(second * 1_000)).expect("all is known");
         assert_eq!(at(9).get(&node, "custom.a"), None);
         assert_eq!(at(19).get(&node, "custom.a"), Some("old"));
         assert_eq!(at(20).get(&node, "custom.a"), Some("new"));
@@ -324,7 +325,7 @@ mod tests {
         let node = Entity::Node(NodeName::new("n1").expect("a name"));
         let saved = |documents: &Documents, heads: Option<&[String]>| {
             let mut read = Values::default();
-            let saved = documents.past([node.shard()]).take_first().expect("a document");
+            let saved = documents.history([node.shard()]).take_first().expect("a document");
             let own: Vec<_> = saved.heads.iter().map(ToString::to_string).collect();
             read.add_saved(&saved.bytes, heads.unwrap_or(&own))?;
             let changes = Automerge::load(&saved.bytes).expect("a document").get_changes(&[]).len();
@@ -349,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn what_leaves_the_memory_is_still_in_the_past() {
+    fn compacted_changes_remain_in_the_history() {
         let (mut forgets, mut remembers, mut other) = (Documents::new(), Documents::new(), Documents::new());
         let node = Entity::Node(NodeName::new("n1").expect("a name"));
         let mut kept: Vec<Vec<PastChange>> = Vec::new();
@@ -370,23 +371,23 @@ mod tests {
                 kept.push(forgets.take_snapshot(node.shard()).past);
             }
         }
-        let past = |from: usize| {
+        let history = |from: usize| {
             let kept: Vec<_> = kept[from..].iter().flatten().cloned().collect();
-            let mut past = forgets.past([node.shard()]);
-            past.remember(ReadHistory::new(move |_, _| (kept.clone(), None)));
-            past
+            let mut history = forgets.history([node.shard()]);
+            history.remember(ReadHistory::new(move |_, _| (kept.clone(), None)));
+            history
         };
-        let whole = remembers.past([node.shard()]);
+        let whole = remembers.history([node.shard()]);
         let writings = whole.clone().writings(&node);
         assert!(writings.len() > 100);
-        assert_eq!(past(0).writings(&node), writings);
+        assert_eq!(history(0).writings(&node), writings);
         let at = WallTime(1_500);
-        let values = |past: ChangeHistory| past.values_at(at).map(|values| values.all(&node, "custom.a"));
-        assert_eq!(values(past(0)), values(whole));
-        assert!(values(past(0)).is_some() && past(8).values_at(at).is_none(), "the first changes are missing");
+        let values = |history: ChangeHistory| history.values_at(at).map(|values| values.all(&node, "custom.a"));
+        assert_eq!(values(history(0)), values(whole));
+        assert!(values(history(0)).is_some() && history(8).values_at(at).is_none(), "the first changes are missing");
 
         // If the oldest changes are dropped, what they had written is still known to those that replaced it.
-        let recent = past(8).writings(&node);
+        let recent = history(8).writings(&node);
         assert!(recent.len() > 40 && recent.len() < writings.len());
         let ends = |writings: &[Writing]| {
             let last = writings.iter().rev().take(40);
@@ -399,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn who_merges_a_document_knows_its_authors_and_keeps_its_own_past() {
+    fn merging_a_snapshot_preserves_authors_and_local_history() {
         let (mut here, mut there) = (Documents::new(), Documents::new());
         let node = Entity::Node(NodeName::new("n1").expect("a name"));
         for (attribute, value) in [("!present", "1"), ("custom.a", "first"), ("custom.b", "goes")] {
@@ -407,7 +408,7 @@ mod tests {
             save(&mut here, &changes);
             take(&mut there, &changes);
         }
-        // Two values are written over while this member is away, and one ends.
+        // Two values are overwritten while this member is away, and one is deleted.
         for (member, attribute, value) in
             [(2, "custom.a", Some("unseen")), (3, "custom.a", Some("second")), (3, "custom.b", None)]
         {
@@ -419,7 +420,7 @@ mod tests {
         let last = write_one(&mut here, 1, "custom.a", Some("third"));
         save(&mut here, &last);
 
-        let writings = here.past([node.shard()]).writings(&node);
+        let writings = here.history([node.shard()]).writings(&node);
         let show = |found: &Writing| {
             let [value, before] = [&found.value, &found.before].map(|value| value.as_deref().unwrap_or("-"));
             format!("{}={value} after {before} by {}", found.attribute, found.actor.0[0])
@@ -435,13 +436,13 @@ mod tests {
             ]
         );
         let at = |second: u64| {
-            let values = here.past([node.shard()]).values_at(WallTime(second * 1_000))?;
+            let values = here.history([node.shard()]).values_at(WallTime(second * 1_000))?;
             Some((values.all(&node, "custom.a"), values.all(&node, "custom.b")))
         };
         assert_eq!(at(9), Some((vec!["third".to_owned()], vec![])));
         assert_eq!(at(0), Some((vec![], vec![])), "there was nothing yet");
         assert_eq!([at(2), at(3)], [None, None], "one value is unknown");
-        let saved = here.past([node.shard()]).take_first().expect("a document");
+        let saved = here.history([node.shard()]).take_first().expect("a document");
         let mut read = Values::default();
         read.add_saved(&saved.bytes, &[]).expect("Automerge reads it");
         assert_eq!(read.all(&node, "custom.a"), ["third"]);
@@ -449,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_says_on_whose_behalf_it_was_written() {
+    fn a_change_records_its_requester() {
         let (mut documents, mut other) = (Documents::new(), Documents::new());
         let node = Entity::Node(NodeName::new("n1").expect("a name"));
         let ann = Requester { request: Some(7), ..Requester::new("ann", "attrib undo") };
@@ -475,7 +476,7 @@ mod tests {
         write(&mut other, 2, "both", Some(&ann));
 
         let requesters = |documents: &Documents, value: &str| {
-            let writings = documents.past([node.shard()]).writings(&node);
+            let writings = documents.history([node.shard()]).writings(&node);
             let found: Vec<_> = writings.into_iter().filter(|found| found.value.as_deref() == Some(value)).collect();
             assert_eq!(found.len(), 1, "{value}");
             found[0].requester.clone()
@@ -488,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_clears_all_that_is_stored_says_it_once() {
+    fn a_change_that_clears_all_values_records_its_requester_once() {
         let mut documents = Documents::new();
         let node = Entity::Node(NodeName::new("n1").expect("a name"));
         let ann = Requester::new("ann", "node define");
@@ -508,7 +509,7 @@ mod tests {
         assert_eq!(stored.len(), 3, "who asked for the first change is stored, too: {stored:?}");
         let clearing = write(&mut documents, stored);
 
-        let writings = documents.past([node.shard()]).writings(&node);
+        let writings = documents.history([node.shard()]).writings(&node);
         let written: Vec<_> = writings.iter().filter(|found| found.change == clearing).collect();
         let names: Vec<_> = written.iter().map(|found| found.attribute.as_str()).collect();
         assert_eq!(names, ["!present", "custom.a", "!requester"]);

@@ -16,22 +16,28 @@ use super::{Documents, NewSnapshot, PastChange, new_snapshot};
 const PART_BYTES_MAX: u64 = 1 << 30;
 
 impl Documents {
-    /// Returns the documents that came without a part of their past.
-    pub fn without_past(&self) -> Vec<ShardId> {
-        ShardId::all().filter(|shard| self.shards[shard.index()].lacks_past()).collect()
+    /// Returns the documents whose history has a gap that should be backfilled.
+    pub fn shards_with_history_gaps(&self) -> Vec<ShardId> {
+        ShardId::all().filter(|shard| self.shards[shard.index()].has_history_gap()).collect()
     }
 
-    /// Notes that the history on disk lost changes of a document. Such losses are numbered.
-    pub fn lose_past(&mut self, shard: ShardId, loss: u64) {
-        Arc::make_mut(&mut self.shards[shard.index()]).lose_past(loss);
+    /// Records that the history on disk has lost changes of a document. `loss` is the sequence number of that event.
+    pub fn record_history_loss(&mut self, shard: ShardId, loss: u64) {
+        Arc::make_mut(&mut self.shards[shard.index()]).record_history_loss(loss);
     }
 
     /// Adds changes from another member's history to this one's. Returns what must be stored.
     ///
-    /// If nothing is missing any more, `mends` is the number of the last loss that was known when this was told, or 0.
-    pub fn add_past(&mut self, shard: ShardId, changes: Vec<PastChange>, mends: Option<u64>) -> NewSnapshot {
+    /// If these changes complete the history, `repaired_loss` is the number of the last loss that was known when the
+    /// transfer began, or 0.
+    pub fn backfill_history(
+        &mut self,
+        shard: ShardId,
+        changes: Vec<PastChange>,
+        repaired_loss: Option<u64>,
+    ) -> NewSnapshot {
         let document = Arc::make_mut(&mut self.shards[shard.index()]);
-        document.add_past(changes, mends);
+        document.backfill_history(changes, repaired_loss);
         new_snapshot(shard, document.take_snapshot(&self.read))
     }
 }
@@ -91,24 +97,24 @@ mod tests {
             new.iter().for_each(|id| drop(self.documents.durable(id)));
         }
 
-        fn past(&self) -> ChangeHistory {
-            let (mut past, kept) = (self.documents.past([SHARD]), self.kept.clone());
-            past.remember(ReadHistory::new(move |_, after| {
+        fn history(&self) -> ChangeHistory {
+            let (mut history, kept) = (self.documents.history([SHARD]), self.kept.clone());
+            history.remember(ReadHistory::new(move |_, after| {
                 let kept = kept.lock().expect("no panic");
                 // Parts of three changes.
                 let rest: Vec<_> = kept.iter().skip(after as usize * 3).cloned().collect();
                 (rest.iter().take(3).cloned().collect(), (rest.len() > 3).then_some(after + 1))
             }));
-            past
+            history
         }
 
         fn writings(&self) -> Vec<Writing> {
-            self.past().writings(&Entity::Settings)
+            self.history().writings(&Entity::Settings)
         }
     }
 
     #[test]
-    fn a_member_that_was_away_knows_the_past_once_another_has_told_it() {
+    fn backfilling_restores_the_history_of_a_member_that_was_away() {
         let (mut here, mut away) = (Member::default(), Member::default());
         here.write(1, 10, "custom.a", Some("first"));
         here.write(1, 20, "custom.b", Some("kept"));
@@ -122,44 +128,44 @@ mod tests {
         away.merge(&here);
 
         assert!(away.writings().len() < 10);
-        assert!(away.past().lacks(WallTime(35_000)));
-        assert_eq!((away.documents.without_past(), away.past().is_whole()), (vec![SHARD], false));
+        assert!(away.history().lacks(WallTime(35_000)));
+        assert_eq!((away.documents.shards_with_history_gaps(), away.history().is_whole()), (vec![SHARD], false));
 
         // Only the one that was there from the beginning has everything but what the other wrote.
-        here.documents.add_past(SHARD, Vec::new(), Some(0));
+        here.documents.backfill_history(SHARD, Vec::new(), Some(0));
         let (mut last, mut parts) = (0, 0);
         loop {
-            let (changes, next) = here.past().part(last).expect("it has all");
+            let (changes, next) = here.history().part(last).expect("it has all");
             let changes = unpack(&pack(&changes)).expect("packed above");
-            let stored = away.documents.add_past(SHARD, changes, next.is_none().then_some(0));
+            let stored = away.documents.backfill_history(SHARD, changes, next.is_none().then_some(0));
             away.keep(stored);
             parts += 1;
             let Some(next) = next else { break };
             last = next;
         }
         assert!(parts > 3);
-        assert_eq!(away.documents.without_past(), []);
-        assert!(!away.past().lacks(WallTime(35_000)));
-        let told = |member: &Member| -> Vec<_> {
-            let told = member.writings().into_iter();
-            told.map(|found| (found.time.0 / 1_000, found.attribute, found.value)).collect()
+        assert_eq!(away.documents.shards_with_history_gaps(), []);
+        assert!(!away.history().lacks(WallTime(35_000)));
+        let recorded = |member: &Member| -> Vec<_> {
+            let recorded = member.writings().into_iter();
+            recorded.map(|found| (found.time.0 / 1_000, found.attribute, found.value)).collect()
         };
-        assert_eq!(told(&away), told(&here));
-        let seconds: Vec<_> = told(&away).iter().map(|(second, ..)| *second).collect();
+        assert_eq!(recorded(&away), recorded(&here));
+        let seconds: Vec<_> = recorded(&away).iter().map(|(second, ..)| *second).collect();
         assert_eq!(seconds, [10, 20, 30, 55, 31, 32, 33, 34, 35, 36, 37, 38, 39, 50], "in the order of what was known");
     }
 
     #[test]
-    fn a_history_that_gave_way_is_missing_until_all_that_was_lost_is_told() {
+    fn a_history_gap_remains_until_the_latest_loss_is_backfilled() {
         let mut documents = Documents::new();
-        documents.lose_past(SHARD, 1);
-        assert_eq!((documents.without_past(), documents.past([SHARD]).is_whole()), (vec![SHARD], false));
-        documents.lose_past(SHARD, 2);
-        drop(documents.add_past(SHARD, Vec::new(), Some(1)));
-        assert_eq!(documents.without_past(), [SHARD], "more was lost while it was told");
-        drop(documents.add_past(SHARD, Vec::new(), None));
-        assert_eq!(documents.without_past(), [SHARD]);
-        drop(documents.add_past(SHARD, Vec::new(), Some(2)));
-        assert_eq!(documents.without_past(), []);
+        documents.record_history_loss(SHARD, 1);
+        assert_eq!((documents.shards_with_history_gaps(), documents.history([SHARD]).is_whole()), (vec![SHARD], false));
+        documents.record_history_loss(SHARD, 2);
+        drop(documents.backfill_history(SHARD, Vec::new(), Some(1)));
+        assert_eq!(documents.shards_with_history_gaps(), [SHARD], "more was lost while it was told");
+        drop(documents.backfill_history(SHARD, Vec::new(), None));
+        assert_eq!(documents.shards_with_history_gaps(), [SHARD]);
+        drop(documents.backfill_history(SHARD, Vec::new(), Some(2)));
+        assert_eq!(documents.shards_with_history_gaps(), []);
     }
 }

@@ -84,14 +84,16 @@ pub const ACTION_PREFIX: &str = "action.";
 pub const HOOK_PREFIX: &str = "!hook/";
 /// The prefix of OS profiles. The name of the profile follows.
 pub const PROFILE_PREFIX: &str = "!profile/";
-/// The prefix of the other versions of OS profiles. The name of the profile, a slash and the version or `staged` follow.
+/// The prefix of the other versions of OS profiles. The name of the profile, a slash and the version or `staged`
+/// follow.
 pub const PROFILE_VERSION_PREFIX: &str = "!profile-version/";
 /// The prefix of the version that nodes boot until a staged one is deployed to them. The name of the profile follows.
 #[doc(hidden)]
 pub const PROFILE_BEFORE_STAGING_PREFIX: &str = "!profile-before-staging/";
 /// The prefix of the reservations of temporary addresses. The address follows.
 pub const LEASE_PREFIX: &str = "!lease/";
-/// The prefix of the addresses of boot services. The ID of the member follows, and `/networks` for its networks and pools.
+/// The prefix of the addresses of boot services. The ID of the member follows, and `/networks` for its networks and
+/// pools.
 pub const BOOT_SERVER_PREFIX: &str = "!boot/";
 /// The prefix of granted rights.
 pub const RIGHT_PREFIX: &str = "!right/";

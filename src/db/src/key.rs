@@ -22,8 +22,8 @@ pub const LOCK_PREFIX: &str = "collective.write-lock.";
 /// The beginning of the names under which jobs are stored and claimed. Every release with write locks reserves them.
 pub const JOB_PREFIX: &str = "collective.write-lock.job.";
 
-/// The number of a change that only stands for values without a known change is above this.
-pub(super) const UNNUMBERED: u64 = 1 << 32;
+/// Sequence numbers above this mark synthetic changes, which stand in for values whose real change is unknown.
+pub(super) const SYNTHETIC_SEQ_BASE: u64 = 1 << 32;
 
 /// The number of a document in the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
@@ -67,7 +67,8 @@ impl<'b, C> Decode<'b, C> for ShardId {
     }
 }
 
-/// The kind of a document: 0. Changes of different generations are never mixed, so a later release can begin another one.
+/// The generation of a document, which is always 0. Changes of different generations are never mixed, so a later
+/// release can begin another one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, derive_more::Display)]
 #[cbor(transparent)]
 pub struct Generation(#[n(0)] pub u64);
@@ -96,10 +97,10 @@ impl ChangeId {
         Self { shard, generation: Generation::default(), actor, seq }
     }
 
-    /// Returns whether the history has the change. Otherwise only values are known that it left: it is too old, or was made
-    /// while this member was away.
+    /// Returns whether the history has the original change. Otherwise only its values are known, because it is too old
+    /// or was made while this member was away.
     pub fn is_kept(self) -> bool {
-        self.seq <= UNNUMBERED
+        self.seq <= SYNTHETIC_SEQ_BASE
     }
 }
 
@@ -127,7 +128,7 @@ impl Entity {
         }
     }
 
-    /// Returns the node or group of that name: the same kind as this one. None if the name is invalid.
+    /// Returns an entity of the same kind with another name, or `None` if the name is invalid.
     pub fn namesake(&self, name: &str) -> Option<Self> {
         match self {
             Self::Node(_) => NodeName::new(name).ok().map(Self::Node),
@@ -160,7 +161,7 @@ impl Entity {
         self.key_parts(attribute).concat()
     }
 
-    /// Returns the same in parts.
+    /// Returns the parts of [`Self::key`] without allocating.
     pub(super) fn key_parts<'a>(&'a self, attribute: &'a str) -> [&'a str; 4] {
         let kind = match self {
             Self::Node(_) => "",
@@ -170,7 +171,7 @@ impl Entity {
         [kind, self.name(), "\0", attribute]
     }
 
-    /// Returns the number of its bytes.
+    /// Returns the length of [`Self::key`] in bytes.
     pub(super) fn key_bytes(&self, attribute: &str) -> usize {
         self.key_parts(attribute).map(str::len).iter().sum()
     }
@@ -226,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_of_nodes_groups_and_settings_never_meet() {
+    fn keys_of_nodes_groups_and_settings_never_collide() {
         let entities = [
             Entity::Node(NodeName::new("a").expect("a valid name")),
             Entity::Group(GroupName::new("a").expect("a valid name")),
@@ -248,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn the_place_of_a_node_is_a_published_constant() {
+    fn the_document_and_bucket_of_a_node_never_change() {
         // SHA-256("n1") starts with 67 6b. Any other result would separate the data of different versions.
         let node = Entity::Node(NodeName::new("n1").expect("a valid name"));
         assert_eq!((node.shard().number(), node.bucket()), (0x67 % 64, 0x6b % 64));

@@ -17,6 +17,7 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
+mod aliases;
 mod archive;
 mod attributes;
 mod batch;
@@ -74,7 +75,7 @@ pub use precondition::Precondition;
 pub use read_map::{Near, Row, SeenVersions, Values};
 pub use requester::Requester;
 pub use reservation::ReservationRecord;
-use shard::{Shard, Taken};
+use shard::{FinishedSnapshot, Shard};
 pub use shard_history::{ShardHistory, Summary};
 pub use size::{DOCUMENT_BYTES_MAX, Size};
 use snapshot::{Snapshot, WrittenValue};
@@ -84,14 +85,15 @@ pub use snapshot_draft::{EncodedSnapshot, SnapshotDraft};
 pub const PUTS_MAX: usize = 1_000;
 /// Maximum size in bytes of the keys and values in one change, unless a single put is larger.
 const PUT_BYTES_MAX: usize = 96 * 1024;
-/// After how many bytes of changes a document is stored whole again, unless it is larger itself.
+/// The size in bytes of new changes at which a snapshot is due, unless the last snapshot is larger.
 const SNAPSHOT_AFTER: usize = 16 * 1024;
-/// How many bytes of changes a document keeps in memory for members that merge them, unless it is large.
+/// The size in bytes of new changes at which the log of a small document is full.
 const LOGGED_BYTES_MAX: usize = 32 * 1024;
-/// The same for a large document, as a multiple of its compressed snapshot. An import thus stores it whole only a few times.
+/// The same limit for a large document, as a multiple of its compressed snapshot. An import therefore causes only a few
+/// snapshots.
 const LOGGED_SNAPSHOTS_MAX: usize = 8;
 
-/// The number of changes of each actor that a member has, without gaps.
+/// A version vector: the number of changes of each actor that a member has, without gaps.
 pub type Vector = BTreeMap<Actor, u64>;
 
 /// One value to write.
@@ -141,9 +143,9 @@ pub struct Written {
 /// The result of receiving a change from a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Received {
-    /// It is new and must be saved.
+    /// The change is new and must be saved.
     New(NewChange),
-    /// It is already here.
+    /// The change was applied before.
     Duplicate {
         /// The change.
         id: ChangeId,
@@ -159,7 +161,7 @@ pub enum Rejected {
     /// A change that it depends on is missing here; a pull of the document fixes that.
     #[error("the change depends on a missing change")]
     Missing,
-    /// It belongs to another generation of the document.
+    /// The change belongs to another generation of the document.
     #[error("the change belongs to generation {0} of its document")]
     Generation(Generation),
     /// The actor belongs to no present or former member. The roster here may be outdated.
@@ -179,7 +181,7 @@ pub enum Rejected {
     /// Its bytes are not a valid change of attributes.
     #[error("the change {0}")]
     Malformed(&'static str),
-    /// It is a snapshot that cannot be merged.
+    /// A snapshot cannot be merged.
     #[error("the snapshot {0}")]
     Snapshot(String),
 }
@@ -224,7 +226,7 @@ pub struct StoredSnapshot {
     pub shard: ShardId,
     /// Its generation.
     pub generation: Generation,
-    /// Its values and how far it follows each author. Earlier releases store a whole document of Automerge.
+    /// Its values and its version vector. Earlier releases store a whole Automerge document.
     pub bytes: Vec<u8>,
 }
 
@@ -245,11 +247,12 @@ pub struct NewSnapshot {
 pub struct Damage {
     /// The document.
     pub shard: ShardId,
-    /// What is wrong with it.
+    /// A description of the damage.
     pub reason: String,
 }
 
-/// An attribute whose visible value changed, or that has concurrent values. A rename changes [`PRESENT`] under both names.
+/// An attribute whose visible value changed, or that has concurrent values. A rename changes [`PRESENT`] under both
+/// names.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Touched {
     /// The entity.
@@ -260,12 +263,12 @@ pub struct Touched {
     pub is_changed: bool,
 }
 
-/// What a peer lacks of a document.
+/// The data that a peer needs to catch up with a document.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Lacking {
-    /// Changes.
+    /// Changes from the log.
     Changes(Missing),
-    /// Changes that are no longer known one by one. It needs [`Documents::packed`].
+    /// A snapshot from [`Documents::packed`], because some of the changes have been compacted.
     Snapshot,
 }
 
@@ -304,7 +307,8 @@ pub struct Version {
 #[derive(Clone, derive_more::Debug)]
 #[debug("Documents {{ root: {:?}, .. }}", self.root())]
 pub struct Documents {
-    /// By number, [`SHARDS`] of them. A write copies a document only if somebody still reads it ([`ChangeHistory`]).
+    /// The [`SHARDS`] documents, indexed by number. A write copies a document only if a [`ChangeHistory`] still shares
+    /// it.
     shards: Vec<Arc<Shard>>,
     read: Values,
     /// The logical time of the latest change that was added, durable or not.
@@ -313,7 +317,7 @@ pub struct Documents {
     digests: [[u8; 8]; SHARDS],
     /// The hash of the digests. It is computed on demand, so that a batch of changes needs it once.
     root: OnceLock<[u8; 8]>,
-    /// After how many bytes of changes a document is stored whole again.
+    /// The size in bytes of new changes at which a snapshot is due.
     snapshot_after: usize,
 }
 
@@ -327,10 +331,15 @@ impl Documents {
     /// Creates the empty database, which is the same on every member.
     pub fn new() -> Self {
         let shards = ShardId::all().map(|shard| Arc::new(Shard::genesis(shard))).collect();
-        let (digests, root, snapshot_after) = ([[0; 8]; SHARDS], OnceLock::new(), SNAPSHOT_AFTER);
-        let mut documents =
-            Self { shards, read: Values::default(), latest: LogicalTime::NONE, digests, root, snapshot_after };
-        ShardId::all().for_each(|shard| documents.renew_digest(shard));
+        let mut documents = Self {
+            shards,
+            read: Values::default(),
+            latest: LogicalTime::NONE,
+            digests: [[0; 8]; SHARDS],
+            root: OnceLock::new(),
+            snapshot_after: SNAPSHOT_AFTER,
+        };
+        ShardId::all().for_each(|shard| documents.update_digest(shard));
         documents
     }
 
@@ -353,7 +362,7 @@ impl Documents {
         }
         let mut damages = Vec::new();
         for (shard, (snapshot, changes)) in stored {
-            damages.extend(documents.read_in(shard, snapshot, &changes).err());
+            damages.extend(documents.load_shard(shard, snapshot, &changes).err());
         }
         (documents, damages)
     }
@@ -361,11 +370,11 @@ impl Documents {
     fn empty(&mut self, shard: ShardId) {
         self.read.forget(shard);
         self.shards[shard.index()] = Arc::new(Shard::genesis(shard));
-        self.renew_digest(shard);
+        self.update_digest(shard);
     }
 
     /// Fills an empty document from the stored data. It stays empty if that does not load.
-    fn read_in(
+    fn load_shard(
         &mut self,
         shard: ShardId,
         snapshot: Option<(Generation, Result<load::Opened, String>)>,
@@ -380,10 +389,11 @@ impl Documents {
         match Shard::load(shard, snapshot.map(|(_, opened)| opened), changes, &mut self.read) {
             Ok(loaded) => {
                 self.shards[shard.index()] = Arc::new(loaded);
-                self.renew_digest(shard);
+                self.update_digest(shard);
                 Ok(())
             }
             Err(reason) => {
+                // Some of the document's values may already be in the read map.
                 self.empty(shard);
                 Err(Damage { shard, reason })
             }
@@ -413,7 +423,8 @@ impl Documents {
     }
 
     /// Checks a change from a peer and applies it in memory. `known_actor` returns whether an actor belongs to a
-    /// present or former member. `is_answer` says that the peer sent everything that this member lacked.
+    /// present or former member. `is_answer` means that the change answers a pull, so the peer has sent all its missing
+    /// dependencies first.
     ///
     /// # Errors
     /// [`Rejected`] when it is not applied.
@@ -436,8 +447,8 @@ impl Documents {
         Ok(received)
     }
 
-    /// Merges a document that a peer packed. Returns what must be stored, and the last changes that are new here: they are
-    /// visible once [`Self::durable`] is called for them. None if everything is here.
+    /// Merges a document that a peer packed. Returns what must be stored, and the last changes that are new here: they
+    /// are visible once [`Self::durable`] is called for them. None if everything is here.
     ///
     /// # Errors
     /// [`Rejected`] when it is not merged.
@@ -466,7 +477,7 @@ impl Documents {
         Arc::make_mut(&mut self.shards[id.shard.index()]).durable(id, |WrittenValue { op, id, time }| {
             read.apply_and_report(op, *id, *time, |changed| touched.push(changed))
         });
-        self.renew_digest(id.shard);
+        self.update_digest(id.shard);
         touched
     }
 
@@ -521,7 +532,7 @@ impl Documents {
     }
 
     /// Updates the digest of a document after its durable changes changed.
-    fn renew_digest(&mut self, shard: ShardId) {
+    fn update_digest(&mut self, shard: ShardId) {
         self.digests[shard.index()] = key::digest_of(Generation::default(), self.heads(shard));
         self.root.take();
     }
@@ -536,28 +547,28 @@ impl Documents {
         self.shards[shard.index()].snapshot(&self.read).encode()
     }
 
-    /// Sets after how many bytes of changes a document is stored whole again.
+    /// Sets the size in bytes of new changes at which a snapshot is due.
     pub fn snapshot_after(&mut self, bytes: usize) {
         self.snapshot_after = bytes;
     }
 
-    /// Returns whether so much was written to a document that it should be stored whole again.
+    /// Returns whether enough was written to a document to justify a new snapshot.
     pub fn is_snapshot_due(&self, shard: ShardId) -> bool {
         self.shards[shard.index()].has_grown(self.snapshot_after, 1)
     }
 
-    /// Returns whether the changes since a document was stored whole take too much memory.
+    /// Returns whether the changes since a document's last snapshot take too much memory.
     pub fn is_log_full(&self, shard: ShardId) -> bool {
         self.shards[shard.index()].has_grown(LOGGED_BYTES_MAX, LOGGED_SNAPSHOTS_MAX)
     }
 
-    /// Drops the changes of a document from the memory that were stored with the last snapshot.
+    /// Drops the changes that a document's last snapshot covers from memory.
     pub fn forget_stored(&mut self, shard: ShardId) {
         Arc::make_mut(&mut self.shards[shard.index()]).forget_stored();
     }
 
-    /// Returns a document for the store, which may then delete earlier changes of it. They also leave the memory, at the next
-    /// snapshot or with [`Documents::forget_stored`].
+    /// Returns a snapshot for the store, which may then delete the changes that it covers. They are dropped from memory
+    /// at the next snapshot, or by [`Documents::forget_stored`].
     pub fn take_snapshot(&mut self, shard: ShardId) -> NewSnapshot {
         new_snapshot(shard, Arc::make_mut(&mut self.shards[shard.index()]).take_snapshot(&self.read))
     }
@@ -572,7 +583,8 @@ impl Documents {
         self.shards[shard.index()].ahead(&self.read)
     }
 
-    /// Returns values in which these attributes of the entity with this ID are as they will be once all changes are durable.
+    /// Returns values in which these attributes of the entity with this ID are as they will be once all changes are
+    /// durable.
     pub fn values_ahead_for(&self, id: &Entity, attributes: &[String]) -> Values {
         let shard = &self.shards[id.shard().index()];
         if attributes.iter().any(|name| shard.is_saving(id, name)) {
@@ -648,7 +660,7 @@ impl Documents {
     }
 }
 
-fn new_snapshot(shard: ShardId, taken: Taken) -> NewSnapshot {
-    let Taken { bytes, covers, past } = taken;
-    NewSnapshot { snapshot: StoredSnapshot { shard, generation: Generation::default(), bytes }, covers, past }
+fn new_snapshot(shard: ShardId, taken: FinishedSnapshot) -> NewSnapshot {
+    let FinishedSnapshot { bytes, covers, history } = taken;
+    NewSnapshot { snapshot: StoredSnapshot { shard, generation: Generation::default(), bytes }, covers, past: history }
 }

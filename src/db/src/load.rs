@@ -13,7 +13,7 @@ use super::logical_time::Timestamp;
 use super::read_map::Values;
 use super::snapshot::Snapshot;
 
-/// What was stored of a document.
+/// The decoded content of a stored document.
 #[derive(Debug)]
 pub(super) enum Opened {
     /// A snapshot, and its size in bytes as it is stored.
@@ -24,11 +24,10 @@ pub(super) enum Opened {
 
 impl Opened {
     fn read(stored: &StoredSnapshot) -> Result<Self, String> {
-        if Snapshot::is_one(&stored.bytes) {
-            let of = |reason| format!("the snapshot {reason}");
-            return Snapshot::decode(&stored.bytes, stored.shard)
-                .map(|one| Self::Snapshot(one, stored.bytes.len()))
-                .map_err(of);
+        if Snapshot::has_magic(&stored.bytes) {
+            let snapshot =
+                Snapshot::decode(&stored.bytes, stored.shard).map_err(|reason| format!("the snapshot {reason}"))?;
+            return Ok(Self::Snapshot(snapshot, stored.bytes.len()));
         }
         open(&stored.bytes).map(|doc| Self::Automerge(Box::new(doc)))
     }
@@ -49,7 +48,7 @@ impl StoredSnapshot {
     }
 }
 
-/// Loads a document of Automerge.
+/// Loads an Automerge document.
 fn open(bytes: &[u8]) -> Result<Automerge, String> {
     let load = || {
         let doc = Automerge::load(bytes).map_err(|error| format!("cannot load the snapshot: {error}"))?;
@@ -58,6 +57,7 @@ fn open(bytes: &[u8]) -> Result<Automerge, String> {
         }
         Ok(doc)
     };
+    // The library panics on some damaged documents.
     catch_unwind(AssertUnwindSafe(load)).map_err(|_| "the snapshot cannot be read".to_owned())?
 }
 

@@ -38,7 +38,7 @@ impl Replaced {
     }
 }
 
-/// A change as the history keeps it.
+/// A change in the history, with the values that it replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 #[cbor(map)]
 pub struct PastChange {
@@ -63,7 +63,7 @@ pub(super) struct Logged {
     pub(super) seq: u64,
     hash: ChangeHash,
     max_op: u64,
-    pub(super) past: PastChange,
+    pub(super) entry: PastChange,
 }
 
 /// The latest changes of a document. Each one comes after those it depends on.
@@ -73,14 +73,14 @@ pub(super) struct Log(VecDeque<Logged>);
 impl Log {
     pub(super) fn push(&mut self, change: &Parsed, bytes: Vec<u8>) {
         let Parsed { actor, seq, hash, .. } = *change;
-        let past = PastChange::new(bytes);
-        self.0.push_back(Logged { actor, seq, hash, max_op: change.max_op(), past });
+        let entry = PastChange::new(bytes);
+        self.0.push_back(Logged { actor, seq, hash, max_op: change.max_op(), entry });
     }
 
-    /// Adds a change that is known to be sound.
+    /// Adds a change that the Automerge library has validated.
     pub(super) fn push_known(&mut self, actor: Actor, seq: u64, hash: ChangeHash, max_op: u64, bytes: Vec<u8>) {
-        let past = PastChange::new(bytes);
-        self.0.push_back(Logged { actor, seq, hash, max_op, past });
+        let entry = PastChange::new(bytes);
+        self.0.push_back(Logged { actor, seq, hash, max_op, entry });
     }
 
     pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &Logged> {
@@ -96,10 +96,10 @@ impl Log {
         self.0.iter().rev().find(|change| (change.actor, change.seq) == (actor, seq)).map(|change| change.hash)
     }
 
-    /// Notes what a change replaced.
-    pub(super) fn note(&mut self, actor: Actor, seq: u64, replaced: Vec<Replaced>) {
+    /// Records the values that a change replaced.
+    pub(super) fn set_replaced(&mut self, actor: Actor, seq: u64, replaced: Vec<Replaced>) {
         if let Some(change) = self.0.iter_mut().rev().find(|change| (change.actor, change.seq) == (actor, seq)) {
-            change.past.replaced = replaced;
+            change.entry.replaced = replaced;
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Every member's clock advances with its own boot clock, and jumps forward to any later reading that another member
 //! sends. So the clocks agree to within the delay of a message, whatever the wall clocks show, and a write that begins
-//! after another one has ended gets the later time even if it never hears of that one (R18).
+//! after another one has ended gets the later time even if its member has not received the earlier write (R18).
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ impl LogicalTime {
 /// When a change was written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Timestamp {
-    /// By the author's wall clock, for display.
+    /// The author's wall-clock time, for display.
     pub(super) seconds: i64,
     pub(super) logical: LogicalTime,
 }

@@ -30,7 +30,8 @@ impl Values {
         })
     }
 
-    /// Returns the writes that merge concurrently edited group lists: all their groups, except those that were left last.
+    /// Returns the writes that merge concurrently edited group lists. The result is their union, without the groups
+    /// whose last edit was a removal.
     pub fn merged_lists(&self) -> Vec<Put> {
         let nodes: BTreeSet<_> = self.contested(GROUPS).chain(self.contested(EDITS)).collect();
         let mut puts = Vec::new();

@@ -13,7 +13,7 @@ use super::read_map::Values;
 /// The start of the text of a precondition that covers no attributes.
 const NAME_ONLY: &str = "name-of-";
 
-/// Nodes and groups, each with some of its attributes; with all of them if none is named.
+/// Nodes and groups, each with a list of its attributes. An empty list means all attributes.
 type Scope = Vec<(Entity, Vec<String>)>;
 
 /// The versions that some values had when they were read.
@@ -29,7 +29,8 @@ impl Precondition {
         Self { digest: digest(values, &scope), scope }
     }
 
-    /// Returns the condition that a whole node or group stays as it is, as a text for clients. It is valid on every member.
+    /// Returns the condition that a whole node or group stays as it is, as a text for clients. It is valid on every
+    /// member.
     pub fn text_for(values: &Values, entity: &Entity) -> String {
         text_of(values, entity, Vec::new())
     }

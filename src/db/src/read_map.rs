@@ -34,11 +34,11 @@ pub struct Row<'a> {
     values: &'a Values,
 }
 
-/// Where an attribute was found in a row.
+/// The position at which an attribute was last found, as a hint for the next row.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Near<'a> {
     place: usize,
-    /// The name, which is in memory once.
+    /// The interned name of the attribute.
     name: Option<&'a Arc<str>>,
 }
 
@@ -48,8 +48,8 @@ impl<'a> Row<'a> {
         self.record.cell(attribute).map(|cell| self.values.text_of(cell))
     }
 
-    /// Returns the same as [`Self::get`], and updates where the attribute was found. Most nodes have the same attributes,
-    /// so it is usually at the same place as in the last row, and little memory is read.
+    /// Returns the same as [`Self::get`], and updates where the attribute was found. Most nodes have the same
+    /// attributes, so it is usually at the same place as in the last row, and little memory is read.
     pub fn get_near(self, attribute: &str, last: &mut Near<'a>) -> Option<&'a str> {
         let cells = &self.record.visible;
         if !cells.get(last.place).zip(last.name).is_some_and(|(cell, name)| Arc::ptr_eq(&cell.attribute, name)) {
@@ -124,7 +124,7 @@ pub(super) struct Stored<'a> {
     pub(super) time: LogicalTime,
 }
 
-/// What a record has of the attribute that an operation writes.
+/// The state of one attribute in a record, which is compared before and after an operation.
 struct ValueState {
     visible: Option<SmolStr>,
     versions: usize,
@@ -132,7 +132,7 @@ struct ValueState {
 }
 
 impl ValueState {
-    fn of(record: &Record, op: &Op) -> Self {
+    fn new(record: &Record, op: &Op) -> Self {
         let visible = record.cell(&op.attribute);
         let versions = record.hidden_versions(&op.attribute).iter().chain(visible);
         Self {
@@ -170,9 +170,9 @@ impl Values {
         bytes.resize(SHARDS, 0);
         let write = |record: &mut Record| {
             let shard = *record.shard.get_or_insert_with(|| op.entity.shard());
-            let before = ValueState::of(record, op);
+            let before = ValueState::new(record, op);
             let replaced = record.write(&op.attribute, new, &op.preds, actors);
-            let after = ValueState::of(record, op);
+            let after = ValueState::new(record, op);
             bytes[shard.index()] = (bytes[shard.index()] + after.bytes).saturating_sub(before.bytes);
             (replaced, after.visible != before.visible, after.versions > 1)
         };
@@ -205,7 +205,8 @@ impl Values {
             report(Touched { entity, attribute: op.attribute.clone(), is_changed });
         }
         self.has_ids |= op.attribute == NAME;
-        // A new list only makes an entry useless, but those would accumulate.
+        // A renamed group makes cached lists wrong. A changed list only leaves an unused entry, but those would
+        // accumulate.
         let outdates_lists = op.attribute == GROUPS || (affects_name && matches!(op.entity, Entity::Group(_)));
         if self.has_ids && outdates_lists {
             self.group_lists = Arc::default();
@@ -253,7 +254,8 @@ impl Values {
     }
 
     fn written_value(&self, entity: &Entity, cell: &Cell) -> WrittenValue {
-        let (entity, attribute) = (entity.clone(), cell.attribute.as_ref().into());
+        let entity = entity.clone();
+        let attribute = cell.attribute.as_ref().into();
         let op = Op { entity, attribute, value: Some(cell.value.clone()), preds: SmallVec::new() };
         let time = Timestamp { seconds: cell.seconds.into(), logical: cell.time };
         WrittenValue { op, id: cell.op(&self.actors), time }
@@ -261,7 +263,9 @@ impl Values {
 
     /// Removes every entity of a document that is about to be loaded again.
     pub(super) fn forget(&mut self, shard: ShardId) {
-        self.bytes.get_mut(shard.index()).into_iter().for_each(|bytes| *bytes = 0);
+        if let Some(bytes) = self.bytes.get_mut(shard.index()) {
+            *bytes = 0;
+        }
         let ids: Vec<_> = self.records_in(shard).into_iter().map(|(id, _)| id).collect();
         for id in ids {
             match id {
@@ -325,14 +329,16 @@ impl Values {
         self.record(entity)?.cell(attribute).map(|cell| self.written(cell))
     }
 
-    /// Returns the logical time of a concurrent version that hides the one that `actor` wrote to the entity with this ID.
+    /// Returns the logical time of a concurrent version that hides the one that `actor` wrote to the entity with this
+    /// ID.
     pub fn overruled_at(&self, id: &Entity, attribute: &str, actor: Actor) -> Option<LogicalTime> {
         let mut versions = self.versions(id, attribute).rev();
         let highest = versions.next().filter(|highest| highest.op.actor != actor)?;
         versions.any(|version| version.op.actor == actor && version.value != highest.value).then_some(highest.time)
     }
 
-    /// Returns whether the version that `actor` wrote to the entity with this ID hides another value of a concurrent write.
+    /// Returns whether the version that `actor` wrote to the entity with this ID hides another value of a concurrent
+    /// write.
     pub fn overrules(&self, id: &Entity, attribute: &str, actor: Actor) -> bool {
         let mut versions = self.versions(id, attribute).rev();
         let Some(highest) = versions.next() else { return false };
@@ -396,8 +402,8 @@ impl Values {
         self.nodes.names_after(name)
     }
 
-    /// Returns the nodes that were defined, renamed or changed since the last call with `seen`, in a time that grows with
-    /// their number.
+    /// Returns the nodes that were defined, renamed or changed since the last call with `seen`, in a time that grows
+    /// with their number.
     pub fn unseen_nodes(&self, seen: &mut SeenVersions) -> Vec<&NodeName> {
         self.nodes.unseen(&mut seen.nodes)
     }

@@ -8,6 +8,11 @@
 //! - A value that is older than the definition of its node or group belongs to a former one, and is hidden.
 //!
 //! Changes in document format 1 have no logical time. Among them Automerge's rule applies: the highest counter wins.
+//!
+//! # Invariants
+//!
+//! - An attribute has at most one visible version. It has the highest precedence, and is never a tombstone.
+//! - Visibility depends only on the stored versions, not on their order of arrival, so all members agree.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -25,7 +30,7 @@ use super::logical_time::LogicalTime;
 /// The stored form of a value that a request has cleared.
 pub(super) const TOMBSTONE: &str = "\0";
 
-/// How many internal keys most nodes have at most.
+/// The number of internal keys that a typical node does not exceed.
 const INTERNAL_KEYS: usize = 4;
 
 /// Returns the rank of a version among concurrent ones. The highest is visible.
@@ -68,7 +73,7 @@ pub(super) struct Record {
     pub(super) visible: Vec<Cell>,
     /// All other versions, ordered by attribute and precedence.
     pub(super) hidden: Vec<Cell>,
-    /// The document, which takes a hash to find.
+    /// The document of the entity. It is cached, because computing it requires a hash.
     pub(super) shard: Option<ShardId>,
 }
 
@@ -123,6 +128,7 @@ impl Record {
             self.take(attribute).into_iter().partition(|cell| preds.contains(&cell.op(actors)));
         if let Some(new) = new {
             let rank = precedence(new.time, new.op(actors));
+            // An equal rank means the same operation, so applying it twice has no effect.
             if let Err(at) = kept.binary_search_by(|cell| precedence(cell.time, cell.op(actors)).cmp(&rank)) {
                 kept.insert(at, new);
             }
@@ -132,7 +138,7 @@ impl Record {
             self.apply_definition();
         }
         if self.visible.capacity() > 2 * self.visible.len() + 4 {
-            // Little is left of a node that was removed, but that stays forever.
+            // The record of a removed node is nearly empty, but is never dropped.
             self.visible.shrink_to_fit();
         }
         replaced
@@ -155,7 +161,9 @@ impl Record {
                 // There are many small records, so doubling their capacity would waste a third of the memory.
                 self.visible.reserve_exact(4);
             }
-            let (Ok(at) | Err(at)) = self.position(&cell.attribute);
+            let position = self.position(&cell.attribute);
+            debug_assert!(position.is_err(), "an attribute must have at most one visible version");
+            let (Ok(at) | Err(at)) = position;
             self.visible.insert(at, cell);
         }
         if let Some(first) = versions.first() {

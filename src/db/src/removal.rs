@@ -1,9 +1,9 @@
 //! Keeps an unconfirmed removal from deleting a node or group that a later command wrote to (R18).
 //!
-//! Logical time orders the versions of each value, but a removal concerns all values of its entity. It therefore takes two
-//! writes. The first only announces it, and a majority must have that before the second is written. A later command thus
-//! finds either the removal or its announcement. In the latter case it defines the entity again with all its values, which
-//! gives each of them a later logical time than the removal.
+//! Logical time orders the versions of each value, but a removal concerns all values of its entity. It therefore takes
+//! two writes. The first only announces it, and a majority must have that before the second is written. A later command
+//! thus finds either the removal or its announcement. In the latter case it defines the entity again with all its
+//! values, which gives each of them a later logical time than the removal.
 
 use std::collections::BTreeSet;
 

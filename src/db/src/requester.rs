@@ -13,7 +13,7 @@ use super::decode::{Op, Parsed};
 use super::internal_keys::REQUESTER;
 use super::precondition::Precondition;
 
-/// The command of an undo, which the label of the undone change follows. It is the stored form of [`Requester::undoes`].
+/// The stored form of [`Requester::undoes`]: this prefix, followed by the label of the undone change.
 const UNDO_COMMAND: &str = "attrib undo ";
 
 /// The user who requested a change, and the command.
@@ -23,12 +23,12 @@ pub struct Requester {
     pub user: String,
     /// The command without its arguments.
     pub command: String,
-    /// The number of the request in that run of the member: the same in all documents that the command changed. Members of the
-    /// previous release do not keep it.
+    /// The number of the request in that run of the member: the same in all documents that the command changed. Members
+    /// of the previous release do not keep it.
     pub request: Option<u64>,
     /// The user and their groups, if they may only do what their rights allow. It is not stored.
     pub limited: Option<Arc<Person>>,
-    /// What the user has read, if the request must fail once that has changed. It is not stored.
+    /// The versions that the user has read, if the request must fail once they have changed. It is not stored.
     pub precondition: Option<Arc<Precondition>>,
     /// The label of the change that the request undoes.
     pub undoes: Option<String>,
@@ -61,7 +61,7 @@ impl Requester {
     }
 
     /// Returns on whose behalf a change was written; none for changes that members write by themselves.
-    pub(super) fn of(change: &Parsed) -> Option<Self> {
+    pub(super) fn from_change(change: &Parsed) -> Option<Self> {
         Self::parse(change.ops.last().filter(|op| is_about_requester(op))?.value.as_deref()?)
     }
 

@@ -25,18 +25,18 @@ pub struct ReservationRecord {
 }
 
 impl ReservationRecord {
-    /// Returns the reservations of a node, also those that have ended.
+    /// Returns the reservations of a node, including expired ones.
     pub fn all_of(values: &Values, node: &NodeName) -> Vec<Self> {
         let attributes = values.node_attributes(node).filter(|(name, _)| name.starts_with(RESERVATION_PREFIX));
         attributes.filter_map(|(_, text)| serde_json::from_str(text).ok()).collect()
     }
 
-    /// Returns those that hold at a time.
+    /// Returns the reservations of a node that have not expired.
     pub fn in_force(values: &Values, node: &NodeName, now: WallTime) -> impl Iterator<Item = Self> + use<> {
         Self::all_of(values, node).into_iter().filter(move |record| record.until_ms > now.0)
     }
 
-    /// Returns whether it belongs to whoever signs so.
+    /// Returns whether the reservation has the same owner as `by`, which has the form `user@member`.
     pub fn is_of(&self, by: &str) -> bool {
         owner_of(&self.by) == owner_of(by)
     }
@@ -48,7 +48,7 @@ impl ReservationRecord {
 
     /// Returns the write that ends it.
     pub fn removal(&self, node: &NodeName) -> Put {
-        // Names of users may have letters that those of attributes may not.
+        // The owner is hashed, because user names may contain characters that attribute names may not.
         let owner = HEXLOWER.encode(&digest(&SHA256, owner_of(&self.by).as_bytes()).as_ref()[..8]);
         Put::new(Entity::Node(node.clone()), format!("{RESERVATION_PREFIX}{owner}"), None)
     }

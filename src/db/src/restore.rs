@@ -10,16 +10,16 @@ use super::internal_keys::{
 };
 use super::{Entity, ReservationRecord, Values};
 
-/// A kind of settings that users make, and that mean the same in any collective.
+/// A kind of user-defined setting that has the same meaning in any collective.
 #[derive(Debug)]
 pub struct Kind {
-    /// The beginning of their names.
+    /// The prefix of their names.
     prefix: &'static str,
-    /// What one of them is called.
+    /// The noun for one such setting in messages.
     pub word: &'static str,
     /// Whether release 0.3 introduced them. A restore does not depend on it.
     pub is_new: bool,
-    /// Whether one that is there gets the value of the backup.
+    /// Whether the value in the backup replaces an existing one.
     pub replaces: bool,
 }
 
@@ -27,9 +27,9 @@ pub struct Kind {
 const RESTORED: &[Kind] = &[
     Kind { prefix: ACTION_PREFIX, word: "action", is_new: false, replaces: true },
     Kind { prefix: HOOK_PREFIX, word: "hook", is_new: true, replaces: true },
-    // Nodes may be booting the present one.
+    // Nodes may be booting the existing profile.
     Kind { prefix: PROFILE_PREFIX, word: "profile", is_new: false, replaces: false },
-    // What was revoked since must not come back.
+    // Rights that were revoked after the backup must not return.
     Kind { prefix: RIGHT_PREFIX, word: "right", is_new: false, replaces: false },
 ];
 
@@ -44,7 +44,7 @@ impl Values {
         self.entity(&Entity::Settings).into_iter().flatten().filter(|(name, _)| kind_of(name).is_some())
     }
 
-    /// Returns a sentence about each thing that users made and that a restore leaves out, as it is about members or people.
+    /// Returns a note for each user-defined item that a restore skips because it concerns members or users.
     pub fn left_out_of_restore(&self, now: WallTime) -> Vec<String> {
         let setting = |name| self.get(&Entity::Settings, name);
         let ideal = setting(IDEAL_VOTERS).map(|number| format!(" --ideal {number}"));

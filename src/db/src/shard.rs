@@ -6,18 +6,26 @@
 //!
 //! Version vectors, heads and operations for the read map cover durable changes only. Peers may also be sent the
 //! others, because a later change that they have may depend on them.
+//!
+//! # Invariants
+//!
+//! - Each actor's changes are applied in sequence and without gaps, so a version vector describes the document.
+//! - Changes become durable in the order in which they were applied, so `durable` never exceeds `applied`.
+//! - Every applied change is in the log or covered by `compacted`, so any peer can catch up.
+//! - A change from a peer is validated completely before any part of it is applied.
+
+mod recovery;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::OnceLock;
 
-use automerge::{Automerge, ChangeHash};
+use automerge::ChangeHash;
 use collective_types::time::WallTime;
 use smallvec::SmallVec;
 
-use super::decode::{self, GENESIS, Op, OpId, Parsed, Preds};
+use super::decode::{self, GENESIS, Malformed, Op, OpId, Parsed, Preds};
 use super::genesis::GENESIS_DOCUMENT;
 use super::key::{Actor, BUCKETS, ChangeId, Entity, ShardId};
-use super::load::{self, actor_of};
 use super::log::{Log, Logged, PastChange, Replaced};
 use super::logical_time::{LogicalTime, Timestamp};
 use super::read_map::{Stored, Values};
@@ -30,7 +38,7 @@ use super::{Batch, DocumentError, Lacking, Missing, NewChange, REQUESTER, Receiv
 #[derive(Clone, Debug)]
 pub(super) struct Shard {
     id: ShardId,
-    /// How far the document follows each author, durable or not.
+    /// The last applied change and operation of each author, durable or not.
     applied: Reached,
     /// The changes that no other change depends on, durable or not.
     tips: Tips,
@@ -40,19 +48,19 @@ pub(super) struct Shard {
     durable_ops: BTreeMap<Actor, u64>,
     /// The durable changes that no durable change depends on.
     heads: Tips,
-    /// What is not durable yet, in the order in which it becomes durable.
+    /// The changes and merged snapshots that are being saved, in the order in which they become durable.
     pending: VecDeque<Pending>,
-    /// Every change after those in `forgotten`.
+    /// Every change after those in `compacted`.
     log: Log,
-    /// The changes that are no longer in the log. Who lacks one of them gets a snapshot.
-    forgotten: Vector,
+    /// The changes that are no longer in the log. A peer that lacks one of them gets a snapshot.
+    compacted: Vector,
     /// The changes that the last snapshot covers. The history has them.
-    snapped: Vector,
-    /// What the next snapshot hands to the history besides the changes in the log.
-    unkept: Vec<PastChange>,
-    /// Whether changes are missing in the history: the document came without them, or they gave way on a full disk.
-    lacks_past: bool,
-    /// The number of the last loss on the disk; 0 if this run knows of none.
+    in_snapshot: Vector,
+    /// Changes outside the log that the next snapshot adds to the history on disk.
+    unsaved_history: Vec<PastChange>,
+    /// Whether the history lacks changes, because a snapshot was merged or a full disk evicted them.
+    has_history_gap: bool,
+    /// The sequence number of the last loss of history on disk; 0 if this run knows of none.
     last_loss: u64,
     /// Bytes of the changes since the last snapshot, and of that snapshot.
     new_bytes: usize,
@@ -103,15 +111,15 @@ impl Pending {
     }
 }
 
-/// A document for the store, and what it makes superfluous there.
+/// A snapshot for the store, and the stored changes that it replaces.
 #[derive(Debug)]
-pub(super) struct Taken {
+pub(super) struct FinishedSnapshot {
     /// The document, as [`Snapshot`] encodes it.
     pub(super) bytes: Vec<u8>,
     /// The last change of each author that need not be stored any more.
     pub(super) covers: Vector,
-    /// Those changes, for the history.
-    pub(super) past: Vec<PastChange>,
+    /// The covered changes, which move to the history.
+    pub(super) history: Vec<PastChange>,
 }
 
 impl Shard {
@@ -127,10 +135,10 @@ impl Shard {
             durable_ops: BTreeMap::new(),
             pending: VecDeque::new(),
             log: Log::default(),
-            forgotten: Vector::new(),
-            snapped: Vector::new(),
-            unkept: Vec::new(),
-            lacks_past: false,
+            compacted: Vector::new(),
+            in_snapshot: Vector::new(),
+            unsaved_history: Vec::new(),
+            has_history_gap: false,
             last_loss: 0,
             new_bytes: 0,
             snapshot_bytes: 0,
@@ -138,103 +146,10 @@ impl Shard {
         }
     }
 
-    /// Restores the document from the stored data and adds its values to the read map, which must not contain any of
-    /// it. Everything in it is durable.
-    ///
-    /// # Errors
-    /// Returns what is damaged. Then the read map may contain a part of the document.
-    pub(super) fn load(
-        id: ShardId,
-        snapshot: Option<Result<load::Opened, String>>,
-        changes: &[(ChangeId, Vec<u8>)],
-        read: &mut Values,
-    ) -> Result<Self, String> {
-        let mut shard = Self::genesis(id);
-        match snapshot.transpose()? {
-            Some(load::Opened::Snapshot(snapshot, bytes)) => shard.begin_with(snapshot, bytes, read),
-            Some(load::Opened::Automerge(doc)) => shard.take_over(&doc, read)?,
-            None => {}
-        }
-        let mut all = Vec::with_capacity(changes.len());
-        for (id, bytes) in changes {
-            let parsed = decode::read(bytes).map_err(|reason| format!("change {} of {} {reason}", id.seq, id.actor))?;
-            if (parsed.actor, parsed.seq) != (id.actor, id.seq) {
-                return Err(format!("change {} of {} is stored under the wrong ID", id.seq, id.actor));
-            }
-            all.push((parsed, bytes));
-        }
-        // Operation counters continue from the changes that a change depends on, so this order puts those first.
-        all.sort_by_key(|(parsed, _)| (parsed.start_op, parsed.actor));
-        for (parsed, bytes) in all {
-            shard.restore(&parsed, bytes, read)?;
-        }
-        shard.durable = shard.applied();
-        shard.durable_ops = shard.applied.iter().map(|(actor, reach)| (*actor, reach.max_op)).collect();
-        shard.heads = shard.tips.clone();
-        Ok(shard)
-    }
-
-    fn begin_with(&mut self, snapshot: Snapshot, bytes: usize, read: &mut Values) {
-        for WrittenValue { op, id, time } in &snapshot.values {
-            read.apply(op, *id, *time);
-        }
-        self.forgotten = snapshot.reached.iter().map(|(actor, reach)| (*actor, reach.seq)).collect();
-        self.snapped = self.forgotten.clone();
-        self.snapshot_bytes = bytes;
-        self.lacks_past = snapshot.lacks_past;
-        self.applied = snapshot.reached;
-        self.tips = snapshot.heads;
-    }
-
-    /// Takes over a whole document of Automerge, as earlier releases store it. Its changes stay in the log until every
-    /// member can do without them.
-    fn take_over(&mut self, doc: &Automerge, read: &mut Values) -> Result<(), String> {
-        let mut tips: Tips = doc.get_heads().into_iter().map(|head| (head, GENESIS_TIP)).collect();
-        let genesis: Vec<_> = GENESIS_DOCUMENT.heads.iter().copied().collect();
-        for change in doc.get_changes(&genesis) {
-            let actor = actor_of(change.actor_id()).ok_or("a change has an unknown actor")?;
-            let (seq, max_op, hash) = (change.seq(), change.max_op(), change.hash());
-            self.applied.insert(actor, Reach { seq, max_op });
-            if let Some(tip) = tips.get_mut(&hash) {
-                *tip = Tip { actor, seq, max_op };
-            }
-            self.new_bytes += change.raw_bytes().len();
-            self.log.push_known(actor, seq, hash, max_op, change.raw_bytes().to_vec());
-        }
-        self.tips = tips;
-        load::fill(doc, &doc.get_changes_meta(&[]), &doc.get_heads(), read);
-        Ok(())
-    }
-
-    /// Restores a stored change. The changes that it depends on must come first.
-    fn restore(&mut self, parsed: &Parsed, bytes: &[u8], read: &mut Values) -> Result<(), String> {
-        let of = |what: &str| format!("change {} of {} {what}", parsed.seq, parsed.actor);
-        let last = self.applied.get(&parsed.actor).map_or(0, |reach| reach.seq);
-        if parsed.seq <= last {
-            // The snapshot contains it too.
-            match self.log.hash_of(parsed.actor, parsed.seq) {
-                Some(hash) if hash != parsed.hash => return Err(of("differs from the one in the snapshot")),
-                Some(_) => {}
-                None => self.unkept.push(PastChange::new(bytes.to_vec())),
-            }
-            return Ok(());
-        }
-        if parsed.seq != last + 1 || !self.follows(parsed, !self.forgotten.is_empty()) {
-            return Err(of("depends on a missing change"));
-        }
-        self.count(parsed, bytes.to_vec());
-        let mut replaced = Vec::new();
-        for (index, op) in parsed.ops.iter().enumerate() {
-            replaced.extend(read.apply(op, parsed.op_id(index), parsed.time));
-        }
-        self.log.note(parsed.actor, parsed.seq, replaced);
-        Ok(())
-    }
-
     /// Checks that the document has room for that number of puts.
     ///
     /// # Errors
-    /// [`DocumentError`] when it has not.
+    /// [`DocumentError::Full`] if the operation counters would exceed their limit.
     fn check_writable(&self, puts: usize) -> Result<(), DocumentError> {
         if self.max_op() + puts as u64 > COUNTER_MAX { Err(DocumentError::Full(self.id)) } else { Ok(()) }
     }
@@ -274,23 +189,23 @@ impl Shard {
 
     /// Creates the change that Automerge would create from these operations.
     fn compose(&mut self, ops: Vec<Op>, actor: Actor, time: Timestamp) -> Result<NewChange, DocumentError> {
-        let last = self.applied.get(&actor).map_or(0, |reach| reach.seq);
+        let last = self.last_seq(actor);
         let mut deps: Vec<_> = self.tips.keys().copied().collect();
         // Like Automerge: a change always depends on the last change of the same actor.
         deps.extend(self.log.hash_of(actor, last).filter(|hash| !self.tips.contains_key(hash)));
         deps.sort_unstable();
-        let mut made =
+        let mut change =
             Parsed { hash: ChangeHash([0; 32]), actor, seq: last + 1, start_op: self.max_op() + 1, time, deps, ops };
-        let (hash, bytes) = made.hash_and_bytes();
-        made.hash = hash;
-        // A change that peers would reject must not be stored. It would separate this member from them for ever. Its keys and
-        // values are checked already, and a small one is far from all limits.
-        if made.is_small(&bytes) {
-            debug_assert_eq!(decode::read(&bytes).as_ref(), Ok(&made));
+        let (hash, bytes) = change.hash_and_bytes();
+        change.hash = hash;
+        // A change that peers would reject must not be stored, because this member could never converge with them
+        // again. Keys and values are already validated, so only a large change can exceed a limit.
+        if change.is_small(&bytes) {
+            debug_assert_eq!(decode::read(&bytes).as_ref(), Ok(&change));
         } else {
             decode::read(&bytes).map_err(|_| DocumentError::Invalid(self.id))?;
         }
-        Ok(self.add(made, bytes))
+        Ok(self.add(change, bytes))
     }
 
     /// Applies the changes that are not durable yet to the durable versions of a value of the entity with this ID.
@@ -309,88 +224,101 @@ impl Shard {
         written.map(|written| written.time.logical).max().unwrap_or_default()
     }
 
-    /// Checks a change from a peer and applies it. `is_answer` says that the peer sent all that its changes follow on, unless
-    /// it was here already.
+    /// Validates a change from a peer and applies it. `is_answer` means that the change answers a pull, so the peer has
+    /// sent all its missing dependencies first.
     pub(super) fn receive(
         &mut self,
         bytes: &[u8],
         known_actor: &dyn Fn(Actor) -> bool,
         is_answer: bool,
     ) -> Result<Received, Rejected> {
-        // A busy member gets many changes twice, or too early. Their operations are not read.
+        // A busy member receives many changes twice or too early. The header is enough to detect that.
         let (own_hash, opened) = decode::open(bytes).map_err(Rejected::Malformed)?;
         let (actor, seq) = (opened.actor, opened.seq);
         if actor == GENESIS || !known_actor(actor) {
             return Err(Rejected::UnknownActor(actor));
         }
-        let last = self.applied.get(&actor).map_or(0, |reach| reach.seq);
+        let last = self.last_seq(actor);
         if seq == 0 || seq > last + 1 {
             return Err(Rejected::Missing);
         }
         if seq <= last {
             let id = self.change_id(actor, seq);
             return match self.log.hash_of(actor, seq) {
+                // Two different changes have the same ID, so a cloned or restored member has reused an actor.
                 Some(hash) if hash != own_hash => Err(Rejected::Forked(id)),
                 _ => Ok(Received::Duplicate { id, durable: self.is_durable(&id) }),
             };
         }
-        // What it follows on may be so old that its hash is forgotten.
-        let is_vouched = is_answer && !self.forgotten.is_empty();
-        if !is_vouched && !opened.deps.iter().all(|dep| self.max_op_of(dep).is_some()) {
+        // A dependency may have been compacted, so that its hash is unknown. Only the answer to a pull guarantees that
+        // it is not simply missing.
+        let allow_compacted = is_answer && !self.compacted.is_empty();
+        if !allow_compacted && !opened.deps.iter().all(|dep| self.max_op_of(dep).is_some()) {
             return Err(Rejected::Missing);
         }
         let parsed = opened.parse(own_hash).map_err(Rejected::Malformed)?;
         // An invalid start would ruin the document, because all later writes would have to continue from it.
-        if parsed.deps.is_empty() || !self.follows(&parsed, is_vouched) || parsed.max_op() > COUNTER_MAX {
+        if parsed.deps.is_empty() || !self.follows(&parsed, allow_compacted) || parsed.max_op() > COUNTER_MAX {
             return Err(Rejected::StartOp { expected: self.start_after(&parsed), found: parsed.start_op });
         }
-        if !parsed.belongs_to(self.id) {
-            return Err(Rejected::Malformed("writes a key that belongs to another document"));
-        }
-        for op in &parsed.ops {
-            if !op.preds.iter().all(|pred| self.has_op(*pred)) {
-                return Err(Rejected::Malformed("replaces a version that does not exist"));
-            }
-            if op.value.is_none() && op.preds.is_empty() {
-                return Err(Rejected::Malformed("deletes a value that does not exist"));
-            }
-        }
-        let mut values: Vec<_> = parsed.ops.iter().map(|op| (&op.entity, &*op.attribute)).collect();
-        values.sort_unstable();
-        if values.windows(2).any(|two| two[0] == two[1]) {
-            return Err(Rejected::Malformed("writes a value twice"));
-        }
-        if !parsed.is_written_as(bytes) {
+        self.validate_ops(&parsed).map_err(Rejected::Malformed)?;
+        if !parsed.has_canonical_encoding(bytes) {
             return Err(Rejected::Malformed("is not in canonical Automerge encoding"));
         }
         Ok(Received::New(self.add(parsed, bytes.to_vec())))
     }
 
-    /// Makes a change or a merged snapshot durable, and everything before. Passes what it writes to `apply`, which returns
-    /// the values that it replaces.
+    /// Checks that the operations of a received change can be applied to this document.
+    fn validate_ops(&self, parsed: &Parsed) -> Result<(), Malformed> {
+        if !parsed.belongs_to(self.id) {
+            return Err("writes a key that belongs to another document");
+        }
+        for op in &parsed.ops {
+            if !op.preds.iter().all(|pred| self.has_op(*pred)) {
+                return Err("replaces a version that does not exist");
+            }
+            if op.value.is_none() && op.preds.is_empty() {
+                return Err("deletes a value that does not exist");
+            }
+        }
+        let mut keys: Vec<_> = parsed.ops.iter().map(|op| (&op.entity, &*op.attribute)).collect();
+        keys.sort_unstable();
+        if keys.windows(2).any(|pair| pair[0] == pair[1]) {
+            return Err("writes a value twice");
+        }
+        Ok(())
+    }
+
+    /// Marks a change or a merged snapshot as durable, with everything that was applied before it. Each write is passed
+    /// to `apply`, which returns the values that it replaces.
     pub(super) fn durable(&mut self, id: &ChangeId, mut apply: impl FnMut(&WrittenValue) -> Vec<Replaced>) {
         let Some(position) = self.pending.iter().position(|pending| pending.has(id)) else { return };
         for Pending { written, adds, .. } in self.pending.drain(..=position) {
             let replaced: Vec<_> = written.iter().flat_map(&mut apply).collect();
             match adds {
                 Adds::Change { hash, deps, tip } => {
+                    debug_assert_eq!(
+                        tip.seq,
+                        self.durable.get(&tip.actor).map_or(1, |seq| seq + 1),
+                        "an actor's changes must become durable in sequence"
+                    );
                     for dep in &deps {
                         self.heads.remove(dep);
                     }
                     self.heads.insert(hash, tip);
                     self.durable.insert(tip.actor, tip.seq);
                     self.durable_ops.insert(tip.actor, tip.max_op);
-                    self.log.note(tip.actor, tip.seq, replaced);
+                    self.log.set_replaced(tip.actor, tip.seq, replaced);
                 }
                 Adds::Snapshot { reached, heads } => {
-                    self.heads = join(&self.heads, &self.durable, &heads, &vector_of(&reached));
+                    self.heads = merge_heads(&self.heads, &self.durable, &heads, &vector_of(&reached));
                     for (actor, reach) in reached {
                         let seq = self.durable.entry(actor).or_default();
                         *seq = reach.seq.max(*seq);
                         let max_op = self.durable_ops.entry(actor).or_default();
                         *max_op = reach.max_op.max(*max_op);
                     }
-                    self.unkept.extend(past_of(written, &replaced));
+                    self.unsaved_history.extend(history_of_merge(written, &replaced));
                 }
             }
         }
@@ -434,22 +362,23 @@ impl Shard {
         tips.map(|tip| self.change_id(tip.actor, tip.seq)).collect()
     }
 
-    /// Returns what `theirs` lacks: changes, durable or not, of which each one comes after those it depends on; or else the
-    /// whole document.
+    /// Returns the changes that `theirs` lacks in causal order, durable or not. If some of them have been compacted,
+    /// the peer needs a snapshot instead.
     pub(super) fn missing(&self, theirs: &Vector, bytes_max: usize) -> Lacking {
         let has = |actor: &Actor| theirs.get(actor).copied().unwrap_or(0);
-        if self.forgotten.iter().any(|(actor, seq)| has(actor) < *seq) {
+        if self.compacted.iter().any(|(actor, seq)| has(actor) < *seq) {
             return Lacking::Snapshot;
         }
         let mut missing = Missing { changes: Vec::new(), more: false };
         let mut sum = 0;
         for change in self.log.iter().filter(|change| change.seq > has(&change.actor)) {
-            sum += change.past.bytes.len();
+            sum += change.entry.bytes.len();
+            // At least one change is sent, so that every pull makes progress.
             if sum > bytes_max && !missing.changes.is_empty() {
                 missing.more = true;
                 break;
             }
-            missing.changes.push(change.past.bytes.clone());
+            missing.changes.push(change.entry.bytes.clone());
         }
         Lacking::Changes(missing)
     }
@@ -460,7 +389,7 @@ impl Shard {
             (*actor, Reach { seq: *seq, max_op: self.durable_ops.get(actor).copied().unwrap_or_default() })
         };
         let reached: BTreeMap<_, _> = self.durable.iter().map(reach).collect();
-        Snapshot::of(read, self.id, reached, self.heads.clone(), self.lacks_past)
+        Snapshot::new(read, self.id, reached, self.heads.clone(), self.has_history_gap)
     }
 
     /// Returns whether the changes since the last snapshot take more than `bytes`, and more than `factor` times that
@@ -470,12 +399,12 @@ impl Shard {
     }
 
     /// Returns the document for the store, and drops the changes that the last snapshot covered.
-    pub(super) fn take_snapshot(&mut self, read: &Values) -> Taken {
+    pub(super) fn take_snapshot(&mut self, read: &Values) -> FinishedSnapshot {
         self.finish_snapshot(self.begin_snapshot(read).encode())
     }
 
-    /// Returns the draft of a snapshot. It includes what is being saved: the store works in order, so it has that before.
-    /// Without it, this snapshot would replace one that was just merged.
+    /// Returns the draft of a snapshot. It includes what is being saved, which is safe because the store works in
+    /// order. Otherwise this snapshot could overwrite a just-merged one with older data.
     pub(super) fn begin_snapshot(&self, read: &Values) -> SnapshotDraft {
         let durable = self.durable.clone();
         SnapshotDraft {
@@ -483,7 +412,7 @@ impl Shard {
             values: self.ahead(read),
             reached: self.applied.clone(),
             heads: self.tips.clone(),
-            lacks_past: self.lacks_past,
+            has_history_gap: self.has_history_gap,
         }
     }
 
@@ -493,26 +422,27 @@ impl Shard {
     }
 
     /// Completes the snapshot of the latest draft. Later changes stay in the log and in the store.
-    pub(super) fn finish_snapshot(&mut self, EncodedSnapshot { basis, bytes }: EncodedSnapshot) -> Taken {
+    pub(super) fn finish_snapshot(&mut self, EncodedSnapshot { basis, bytes }: EncodedSnapshot) -> FinishedSnapshot {
+        debug_assert!(self.is_latest(&basis), "an outdated draft would overwrite a newer snapshot");
         let covers =
             |vector: &Vector, change: &Logged| vector.get(&change.actor).is_some_and(|last| change.seq <= *last);
-        let new = self.log.iter().filter(|change| covers(&basis.durable, change) && !covers(&self.snapped, change));
-        let mut past = std::mem::take(&mut self.unkept);
-        past.extend(new.map(|change| change.past.clone()));
+        let new = self.log.iter().filter(|change| covers(&basis.durable, change) && !covers(&self.in_snapshot, change));
+        let mut history = std::mem::take(&mut self.unsaved_history);
+        history.extend(new.map(|change| change.entry.clone()));
         self.forget_stored();
-        self.snapped.clone_from(&basis.durable);
+        self.in_snapshot.clone_from(&basis.durable);
         self.new_bytes -= basis.new_bytes;
         self.snapshot_bytes = bytes.len();
         self.snapshots += 1;
-        Taken { bytes, covers: basis.durable, past }
+        FinishedSnapshot { bytes, covers: basis.durable, history }
     }
 
     /// Drops the changes that the last snapshot covered.
     pub(super) fn forget_stored(&mut self) {
-        self.log.forget(&self.snapped);
-        for (actor, seq) in &self.snapped {
-            let forgotten = self.forgotten.entry(*actor).or_default();
-            *forgotten = (*forgotten).max(*seq);
+        self.log.forget(&self.in_snapshot);
+        for (actor, seq) in &self.in_snapshot {
+            let compacted = self.compacted.entry(*actor).or_default();
+            *compacted = (*compacted).max(*seq);
         }
     }
 
@@ -530,9 +460,9 @@ impl Shard {
         ahead
     }
 
-    /// Merges a peer's document into this one, unless everything in it is here. Returns the result for the store, with the
-    /// last changes that are new here. They are durable once it is stored.
-    pub(super) fn merge(&mut self, theirs: &Snapshot, read: &Values) -> Option<(Taken, Vec<ChangeId>)> {
+    /// Merges a peer's document into this one, unless everything in it is here. Returns the result for the store, with
+    /// the last changes that are new here. They are durable once it is stored.
+    pub(super) fn merge(&mut self, theirs: &Snapshot, read: &Values) -> Option<(FinishedSnapshot, Vec<ChangeId>)> {
         let is_here =
             |(actor, reach): (&Actor, &Reach)| self.applied.get(actor).is_some_and(|own| own.seq >= reach.seq);
         if theirs.reached.iter().all(is_here) {
@@ -540,56 +470,61 @@ impl Shard {
         }
         let merged = theirs.merge(&self.ahead(read).of_shard(self.id), &self.applied);
 
-        self.tips = join(&self.tips, &self.applied(), &theirs.heads, &vector_of(&theirs.reached));
-        let mut passed = Vector::new();
+        self.tips = merge_heads(&self.tips, &self.applied(), &theirs.heads, &vector_of(&theirs.reached));
+        let mut skipped = Vector::new();
         for (actor, reach) in &theirs.reached {
             let own = self.applied.entry(*actor).or_default();
             if reach.seq > own.seq {
                 *own = *reach;
-                passed.insert(*actor, reach.seq);
+                skipped.insert(*actor, reach.seq);
             }
         }
-        // The changes between are not here, so nobody can get them from here.
-        let is_passed = |change: &&Logged| {
-            passed.contains_key(&change.actor) && self.snapped.get(&change.actor).is_none_or(|last| change.seq > *last)
+        // The merge skips changes of these authors. The log must have no gaps, so their earlier changes leave it too.
+        let is_skipped = |change: &&Logged| {
+            skipped.contains_key(&change.actor)
+                && self.in_snapshot.get(&change.actor).is_none_or(|last| change.seq > *last)
         };
-        self.unkept.extend(self.log.iter().filter(is_passed).map(|change| change.past.clone()));
-        self.log.forget(&passed);
-        let new = passed.iter().map(|(actor, seq)| self.change_id(*actor, *seq)).collect();
-        self.forgotten.extend(passed);
+        self.unsaved_history.extend(self.log.iter().filter(is_skipped).map(|change| change.entry.clone()));
+        self.log.forget(&skipped);
+        let new = skipped.iter().map(|(actor, seq)| self.change_id(*actor, *seq)).collect();
+        self.compacted.extend(skipped);
         let adds = Adds::Snapshot { reached: theirs.reached.clone(), heads: theirs.heads.clone() };
         self.pending.push_back(Pending::new(merged, adds));
-        self.lacks_past = true;
+        self.has_history_gap = true;
         Some((self.take_snapshot(read), new))
     }
 
-    /// Returns whether the history lacks changes: the document came without them, or they gave way on a full disk.
-    pub(super) fn lacks_past(&self) -> bool {
-        self.lacks_past
+    /// Returns whether the history lacks changes, because a snapshot was merged or a full disk evicted them.
+    pub(super) fn has_history_gap(&self) -> bool {
+        self.has_history_gap
     }
 
     /// Notes that the history on disk lost changes.
-    pub(super) fn lose_past(&mut self, loss: u64) {
-        (self.lacks_past, self.last_loss) = (true, loss);
+    pub(super) fn record_history_loss(&mut self, loss: u64) {
+        self.has_history_gap = true;
+        self.last_loss = loss;
     }
 
-    /// Takes in changes from another member's history. If nothing is missing any more, `mends` is the last loss that was
-    /// known then.
-    pub(super) fn add_past(&mut self, changes: Vec<PastChange>, mends: Option<u64>) {
-        self.unkept.extend(changes);
-        self.lacks_past &= mends.is_none_or(|loss| loss < self.last_loss);
+    /// Adds changes from another member's history. If they complete it, `repaired_loss` is the last loss that was known
+    /// when the transfer began.
+    pub(super) fn backfill_history(&mut self, changes: Vec<PastChange>, repaired_loss: Option<u64>) {
+        self.unsaved_history.extend(changes);
+        // A loss during the transfer leaves a new gap.
+        if repaired_loss.is_some_and(|loss| loss >= self.last_loss) {
+            self.has_history_gap = false;
+        }
     }
 
-    /// Returns what the history on disk lacks.
+    /// Returns the changes in memory that the history on disk may lack.
     pub(super) fn recent(&self) -> impl Iterator<Item = &PastChange> {
         let durable = self.log.iter().filter(|change| self.is_durable(&self.change_id(change.actor, change.seq)));
-        self.unkept.iter().chain(durable.map(|change| &change.past))
+        self.unsaved_history.iter().chain(durable.map(|change| &change.entry))
     }
 
     /// Records a new change.
     fn add(&mut self, mut parsed: Parsed, bytes: Vec<u8>) -> NewChange {
         let id = self.change_id(parsed.actor, parsed.seq);
-        self.count(&parsed, bytes.clone());
+        self.append(&parsed, bytes.clone());
         let tip = Tip { actor: parsed.actor, seq: parsed.seq, max_op: parsed.max_op() };
         let ops = std::mem::take(&mut parsed.ops).into_iter().enumerate();
         let written = ops.map(|(index, op)| WrittenValue { op, id: parsed.op_id(index), time: parsed.time }).collect();
@@ -597,8 +532,16 @@ impl Shard {
         NewChange { id, bytes }
     }
 
-    fn count(&mut self, parsed: &Parsed, bytes: Vec<u8>) {
-        let (actor, seq, max_op) = (parsed.actor, parsed.seq, parsed.max_op());
+    /// Returns the sequence number of an actor's last applied change, or 0.
+    fn last_seq(&self, actor: Actor) -> u64 {
+        self.applied.get(&actor).map_or(0, |reach| reach.seq)
+    }
+
+    /// Appends a validated change to the log, and advances the version vector and the tips.
+    fn append(&mut self, parsed: &Parsed, bytes: Vec<u8>) {
+        let Parsed { actor, seq, .. } = *parsed;
+        let max_op = parsed.max_op();
+        debug_assert_eq!(seq, self.last_seq(actor) + 1, "an actor's changes must be applied in sequence");
         self.applied.insert(actor, Reach { seq, max_op });
         for dep in &parsed.deps {
             self.tips.remove(dep);
@@ -621,14 +564,15 @@ impl Shard {
         parsed.deps.iter().filter_map(|dep| self.max_op_of(dep)).fold(own, u64::max) + 1
     }
 
-    /// Returns whether the operations of a change continue from those it depends on. `may_forget` says that some of these may
-    /// be forgotten.
-    fn follows(&self, parsed: &Parsed, may_forget: bool) -> bool {
+    /// Returns whether the operation counters of a change continue from its dependencies. `allow_compacted` allows for
+    /// dependencies that have been compacted.
+    fn follows(&self, parsed: &Parsed, allow_compacted: bool) -> bool {
         let start = self.start_after(parsed);
         if parsed.deps.iter().all(|dep| self.max_op_of(dep).is_some()) {
             parsed.start_op == start
         } else {
-            may_forget && (start..=self.max_op() + 1).contains(&parsed.start_op)
+            // The counters of a compacted dependency are unknown, so only the bounds can be checked.
+            allow_compacted && (start..=self.max_op() + 1).contains(&parsed.start_op)
         }
     }
 
@@ -650,8 +594,10 @@ fn vector_of(reached: &Reached) -> Vector {
     reached.iter().map(|(actor, reach)| (*actor, reach.seq)).collect()
 }
 
-/// Returns the heads of two documents together. Of each, `heads` have no follower in it, and `has` tells its changes.
-fn join(heads: &Tips, has: &Vector, others: &Tips, other_has: &Vector) -> Tips {
+/// Returns the heads of the union of two documents, each given by its heads and its version vector.
+///
+/// A head remains one unless the other document contains it without having it as a head, and so has a successor.
+fn merge_heads(heads: &Tips, has: &Vector, others: &Tips, other_has: &Vector) -> Tips {
     let is_in = |vector: &Vector, tip: &Tip| {
         tip.actor == GENESIS || vector.get(&tip.actor).is_some_and(|last| tip.seq <= *last)
     };
@@ -660,21 +606,21 @@ fn join(heads: &Tips, has: &Vector, others: &Tips, other_has: &Vector) -> Tips {
     own.chain(new).map(|(hash, tip)| (*hash, *tip)).collect()
 }
 
-/// Returns what a merged snapshot replaced, for the history: as changes of the authors of the new values. Values that replace
-/// nothing need not be there, since the past is read together with the present values.
-fn past_of(written: Vec<WrittenValue>, replaced: &[Replaced]) -> Vec<PastChange> {
-    let mut past = Vec::new();
-    let (new, ended): (Vec<_>, Vec<_>) = written.into_iter().partition(|written| written.op.value.is_some());
-    // Nobody here knows who ended a value.
-    let ended = ended.into_iter().map(deletion_of);
+/// Returns synthetic changes that record in the history what a merged snapshot replaced. Values that replace nothing
+/// are omitted, because the history is read together with the current values.
+fn history_of_merge(written: Vec<WrittenValue>, replaced: &[Replaced]) -> Vec<PastChange> {
+    let mut history = Vec::new();
+    let (new, deleted): (Vec<_>, Vec<_>) = written.into_iter().partition(|written| written.op.value.is_some());
+    // A snapshot does not record who deleted a value.
+    let deleted = deleted.into_iter().map(deletion_of);
     let replaced: BTreeMap<_, _> = replaced.iter().map(|one| ((one.actor, one.counter), one)).collect();
     let replaces = |change: &Parsed| change.ops.iter().any(|op| !op.preds.is_empty());
-    for change in changes_of(new).into_iter().chain(ended).filter(replaces) {
+    for change in changes_of(new).into_iter().chain(deleted).filter(replaces) {
         let preds = change.ops.iter().flat_map(|op| &op.preds);
         let replaced = preds.filter_map(|id| replaced.get(&(id.actor, id.counter)).copied()).cloned().collect();
-        past.push(PastChange { bytes: change.bytes(), replaced });
+        history.push(PastChange { bytes: change.bytes(), replaced });
     }
-    past
+    history
 }
 
 /// The entry of genesis among the tips.

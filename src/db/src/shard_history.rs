@@ -2,6 +2,9 @@
 //!
 //! Most queries concern only a few changes. So at first only the header of each change is decoded (`decode::head`), and
 //! its operations on demand.
+//!
+//! The history may have gaps, because old changes expire and merged snapshots skip changes. A value whose *original*
+//! change is missing is represented by a *synthetic* change, which has its author and time but writes nothing else.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +17,7 @@ use super::archive::{self, Archive};
 use super::decode::{self, GENESIS, Op, OpId, Parsed};
 use super::history::{ReadHistory, Writing, writings_in};
 use super::internal_keys::{LAST_HOLDER, NAME, REQUESTER};
-use super::key::{Actor, BUCKETS, ChangeId, Entity, ShardId, UNNUMBERED};
+use super::key::{Actor, BUCKETS, ChangeId, Entity, SYNTHETIC_SEQ_BASE, ShardId};
 use super::log::{PastChange, Replaced};
 use super::read_map::Values;
 use super::record::TOMBSTONE;
@@ -25,7 +28,7 @@ use super::snapshot::{WrittenValue, changes_of, deletion_of};
 /// The known changes of one document.
 pub struct ShardHistory {
     id: ShardId,
-    changes: Vec<(Known, PastChange)>,
+    changes: Vec<(Header, PastChange)>,
     /// The present values.
     present: Vec<WrittenValue>,
     unknown: OnceCell<Unknown>,
@@ -42,32 +45,35 @@ pub struct Summary {
     pub time: WallTime,
 }
 
-/// What a change says of itself.
+/// The decoded header of a change.
 #[derive(Clone, Copy, Debug)]
-struct Known {
+struct Header {
     summary: Summary,
     first_op: u64,
     last_op: u64,
 }
 
-impl Known {
-    fn of(shard: ShardId, change: &PastChange) -> Option<Self> {
+impl Header {
+    fn from_change(shard: ShardId, change: &PastChange) -> Option<Self> {
         let head = decode::head(&change.bytes)?;
         let (key, value) = head.last;
         let is_signed = key.rsplit('\0').next() == Some(REQUESTER);
         let request = is_signed.then(|| Requester::request_in(value)).flatten();
-        let summary =
-            Summary { change: ChangeId::new(shard, head.actor, head.seq), request, time: in_seconds(head.time) };
+        let summary = Summary {
+            change: ChangeId::new(shard, head.actor, head.seq),
+            request,
+            time: wall_time_from_seconds(head.time),
+        };
         Some(Self { summary, first_op: head.start_op, last_op: head.max_op })
     }
 
-    /// Returns whether this is a change as its author made it. Otherwise it stands for values whose changes are not known.
+    /// Returns whether the change is original rather than synthetic.
     fn is_kept(&self) -> bool {
         self.summary.change.is_kept()
     }
 }
 
-/// The operations of some changes.
+/// The ranges of operation counters that some changes cover, by author.
 #[derive(Default)]
 struct Covered(BTreeMap<Actor, Vec<(u64, u64)>>);
 
@@ -80,7 +86,8 @@ impl Covered {
     }
 
     fn has(&self, actor: Actor, counter: u32) -> bool {
-        let (ranges, counter) = (self.0.get(&actor).map_or(&[][..], Vec::as_slice), u64::from(counter));
+        let ranges = self.0.get(&actor).map_or(&[][..], Vec::as_slice);
+        let counter = u64::from(counter);
         let next = ranges.partition_point(|(first, _)| *first <= counter);
         next.checked_sub(1).is_some_and(|at| counter <= ranges[at].1)
     }
@@ -105,29 +112,29 @@ impl Unknown {
 }
 
 impl ShardHistory {
-    /// Reads what is known of a document, on disk and in memory.
-    pub(super) fn of(shard: &Shard, now: &Values, read: Option<&ReadHistory>) -> Self {
+    /// Loads the history of a document from disk and memory.
+    pub(super) fn new(shard: &Shard, now: &Values, read: Option<&ReadHistory>) -> Self {
         let kept = read.map(|read| read.all(shard.id())).unwrap_or_default();
         let changes = kept.into_iter().chain(shard.recent().cloned());
-        let changes = changes.filter_map(|change| Some((Known::of(shard.id(), &change)?, change)));
+        let changes = changes.filter_map(|change| Some((Header::from_change(shard.id(), &change)?, change)));
         Self { id: shard.id(), changes: changes.collect(), present: now.of_shard(shard.id()), unknown: OnceCell::new() }
     }
 
-    /// Returns the changes that are known as their authors made them.
+    /// Returns the original changes.
     pub fn changes(&self) -> impl Iterator<Item = &Summary> {
         self.kept().map(|change| &change.summary)
     }
 
-    fn kept(&self) -> impl Iterator<Item = &Known> {
+    fn kept(&self) -> impl Iterator<Item = &Header> {
         self.changes.iter().map(|(known, _)| known).filter(|known| known.is_kept())
     }
 
-    /// Returns the operations of all changes that are known as their authors made them.
+    /// Returns the operations of all original changes.
     fn covered(&self) -> Covered {
         Covered::by(self.kept().map(|known| (known.summary.change.actor, known.first_op, known.last_op)))
     }
 
-    /// Returns what is known of values without their changes.
+    /// Returns the extent of the values whose original changes are missing.
     fn unknown(&self) -> &Unknown {
         self.unknown.get_or_init(|| self.find_unknown())
     }
@@ -155,16 +162,16 @@ impl ShardHistory {
     /// Returns the time in which changes may be missing: because they are too old, or because this member was away.
     pub fn gap(&self) -> Option<RangeInclusive<WallTime>> {
         let (first, last) = self.unknown().times?;
-        let (first, last) = (in_seconds(first), in_seconds(last));
-        // What was overwritten since left no trace, so the gap may begin right after the last change that is known before it.
+        let (first, last) = (wall_time_from_seconds(first), wall_time_from_seconds(last));
+        // Overwritten values leave no trace, so the gap may begin right after the preceding known change.
         let is_from_beginning = self.kept().any(|known| known.first_op == u64::from(BUCKETS) + 1);
         let before = self.changes().map(|change| change.time).filter(|time| *time <= first).max();
         let start = if is_from_beginning { before.unwrap_or_default() } else { WallTime::default() };
         Some(start..=last)
     }
 
-    /// Returns what was written since a command began, with what it replaced, but only to some attributes; none if nothing
-    /// of that command is in this document.
+    /// Returns the writes to the wanted attributes since a command began, with the values that they replaced. Returns
+    /// `None` if the command wrote nothing to this document.
     pub fn since(
         &self,
         author: Actor,
@@ -172,7 +179,7 @@ impl ShardHistory {
         is_wanted: impl Fn(&Entity, &str) -> bool,
     ) -> Option<Vec<Writing>> {
         let first = self.kept().filter(|known| is_of_command(&known.summary)).map(|known| known.first_op).min();
-        // Values without their changes may belong to it, too.
+        // Values whose changes are missing may also belong to the command.
         let unknown = self.unknown().first_ops.get(&author).copied();
         let first = first.into_iter().chain(unknown).min()?;
         let mut writings = Vec::new();
@@ -180,35 +187,36 @@ impl ShardHistory {
         Some(writings)
     }
 
-    /// Returns every known change, after those that its author had seen. Values that are older than the first kept change are
-    /// there, too, in changes that write nothing else.
+    /// Returns all original and synthetic changes in causal order.
     pub(super) fn parsed(&self) -> Vec<Parsed> {
         self.complete(self.changes.iter().filter_map(|(_, change)| parse(change)).collect(), &[])
     }
 
-    /// Returns the same, but without what was overwritten before an operation.
+    /// Like [`Self::parsed`], but omits the values that were overwritten before the operation `first`.
     ///
-    /// A value that two members replaced without having seen the other's may be there for longer: until the later one.
+    /// If two members replaced a value concurrently, it may appear to last until the later of the two changes.
     fn parsed_since(&self, first: u64) -> Vec<Parsed> {
         let (later, earlier): (Vec<_>, Vec<_>) = self.changes.iter().partition(|(known, _)| known.last_op >= first);
         let chosen: Vec<_> = later.into_iter().filter_map(|(_, change)| parse(change)).collect();
-        let told = chosen.iter().flat_map(|(_, replaced)| *replaced).map(|one| (one.actor, one.counter));
-        let told: BTreeSet<_> = told.collect();
+        let recorded = chosen.iter().flat_map(|(_, replaced)| *replaced).map(|one| (one.actor, one.counter));
+        let recorded: BTreeSet<_> = recorded.collect();
         let preds = chosen.iter().flat_map(|(change, _)| &change.ops).flat_map(|op| &op.preds).map(|id| key_of(*id));
-        let untold: BTreeSet<_> = preds.filter(|id| u64::from(id.1) < first && !told.contains(id)).collect();
-        // A change does not say what it replaced if another one did so before it, or if an earlier release stored it.
-        let has_untold = |known: &Known| {
+        let unrecorded: BTreeSet<_> = preds.filter(|id| u64::from(id.1) < first && !recorded.contains(id)).collect();
+        // A change does not record a replaced value if another change replaced it first, or if an earlier release
+        // stored the change. Such values are read from the changes that wrote them.
+        let has_unrecorded = |known: &Header| {
             let [from, to] = [known.first_op, known.last_op].map(|op| u32::try_from(op).unwrap_or(u32::MAX));
             let author = known.summary.change.actor;
-            untold.range((author, from)..=(author, to)).next().is_some()
+            unrecorded.range((author, from)..=(author, to)).next().is_some()
         };
         let mut replaced = Vec::new();
-        for (change, _) in earlier.into_iter().filter(|(known, _)| has_untold(known)).filter_map(|(_, one)| parse(one))
+        for (change, _) in
+            earlier.into_iter().filter(|(known, _)| has_unrecorded(known)).filter_map(|(_, one)| parse(one))
         {
-            let (time, logical_time) =
-                (u32::try_from(change.time.seconds).unwrap_or_default(), Some(change.time.logical));
+            let time = u32::try_from(change.time.seconds).unwrap_or_default();
+            let logical_time = Some(change.time.logical);
             let ids: Vec<_> = (0..change.ops.len()).map(|index| key_of(change.op_id(index))).collect();
-            for (op, (actor, counter)) in change.ops.into_iter().zip(ids).filter(|(_, id)| untold.contains(id)) {
+            for (op, (actor, counter)) in change.ops.into_iter().zip(ids).filter(|(_, id)| unrecorded.contains(id)) {
                 replaced.extend(op.value.map(|value| Replaced {
                     counter,
                     actor,
@@ -221,24 +229,28 @@ impl ShardHistory {
         self.complete(chosen, &replaced)
     }
 
-    /// Adds the values whose changes are not among these, and returns all in order. `more` is what they replaced besides what
-    /// comes with them.
+    /// Adds synthetic changes for the values that `changes` did not write, and returns all in causal order. `more`
+    /// holds replaced values that the changes do not record themselves.
     fn complete(&self, changes: Vec<(Parsed, &[Replaced])>, more: &[Replaced]) -> Vec<Parsed> {
         let kept = changes.iter().map(|(change, _)| change).filter(|change| is_kept(change));
         let covered = Covered::by(kept.map(|change| (change.actor, change.start_op, change.max_op())));
-        let others = self.left_by_others(&changes, more, &covered);
+        let others = self.synthetic_changes(&changes, more, &covered);
         let mut known: Vec<_> = changes.into_iter().map(|(change, _)| change).filter(is_kept).collect();
         known.extend(others);
-        // The same order on every member, also of concurrent changes.
+        // This order is the same on every member, even for concurrent changes.
         let order = |change: &Parsed| (change.start_op, change.actor, change.seq, change.hash);
         known.sort_by_key(order);
         known.dedup_by_key(|change| order(change));
         known
     }
 
-    /// Returns what is known of changes that are not: the values that they left and that these replaced, in changes that write
-    /// nothing else. `covered` are the operations of all known changes.
-    fn left_by_others(&self, changes: &[(Parsed, &[Replaced])], more: &[Replaced], covered: &Covered) -> Vec<Parsed> {
+    /// Returns synthetic changes for the current and replaced values whose operations are not in `covered`.
+    fn synthetic_changes(
+        &self,
+        changes: &[(Parsed, &[Replaced])],
+        more: &[Replaced],
+        covered: &Covered,
+    ) -> Vec<Parsed> {
         let is_covered = |id: OpId| covered.has(id.actor, id.counter);
         let replaced = changes.iter().flat_map(|(_, replaced)| *replaced).chain(more);
         let replaced = replaced.filter(|one| !covered.has(one.actor, one.counter));
@@ -256,7 +268,7 @@ impl ShardHistory {
                 }
             }
         }
-        let (ended, merged): (Vec<_>, Vec<_>) =
+        let (deleted, merged): (Vec<_>, Vec<_>) =
             changes().filter(|change| !is_kept(change)).partition(|change| change.actor == GENESIS);
         for change in merged {
             let written = change.ops.iter().enumerate().map(|(index, op)| (op, change.op_id(index)));
@@ -266,27 +278,28 @@ impl ShardHistory {
             }));
         }
         let mut left = changes_of(older.into_values().collect());
-        if !ended.is_empty() {
-            // What ended without its change is there twice if another member told that change later.
+        if !deleted.is_empty() {
+            // A synthetic deletion is redundant if the original change was backfilled later.
             let preds_of = |change: &Parsed| -> Vec<_> {
                 change.ops.iter().flat_map(|op| &op.preds).map(|id| key_of(*id)).collect()
             };
-            let told: BTreeSet<_> = changes().filter(|change| is_kept(change)).flat_map(preds_of).collect();
-            let is_new = |change: &&Parsed| !preds_of(change).iter().all(|id| told.contains(id));
-            left.extend(ended.into_iter().filter(is_new).cloned());
+            let recorded: BTreeSet<_> = changes().filter(|change| is_kept(change)).flat_map(preds_of).collect();
+            let is_new = |change: &&Parsed| !preds_of(change).iter().all(|id| recorded.contains(id));
+            left.extend(deleted.into_iter().filter(is_new).cloned());
         }
         left
     }
 
-    /// Returns the document with all that is known of its past, in Automerge's format. It has names instead of IDs, and any
+    /// Returns the document with its known history, in Automerge's format. It has names instead of IDs, and any
     /// implementation of Automerge shows the values of `now`.
     pub(super) fn archive(&self, now: &Values) -> Option<Archive> {
         let covered = self.covered();
-        // Few changes replaced something of unknown changes. Only those need be parsed here.
+        // Only the few changes that border on a gap need to be parsed here.
         let is_all_known = |replaced: &[Replaced]| replaced.iter().all(|one| covered.has(one.actor, one.counter));
-        let is_partly = |(known, change): &&(Known, PastChange)| !known.is_kept() || !is_all_known(&change.replaced);
+        let is_partly = |(known, change): &&(Header, PastChange)| !known.is_kept() || !is_all_known(&change.replaced);
         let partly: Vec<_> = self.changes.iter().filter(is_partly).filter_map(|(_, change)| parse(change)).collect();
-        let mut others = self.left_by_others(&partly, &[], &covered);
+        let mut others = self.synthetic_changes(&partly, &[], &covered);
+        // Automerge ignores logical time, so the hidden versions that it would show must be deleted.
         others.extend(now.overruled_in(self.id).into_iter().map(|mut value| {
             value.op.preds.push(value.id);
             deletion_of(value)
@@ -302,9 +315,9 @@ impl ShardHistory {
     }
 }
 
-/// Returns whether this is a change as its author made it. Otherwise it stands for values whose changes are not known.
+/// Returns whether the change is original rather than synthetic.
 fn is_kept(change: &Parsed) -> bool {
-    change.seq <= UNNUMBERED
+    change.seq <= SYNTHETIC_SEQ_BASE
 }
 
 /// Replaces the IDs in an operation by the present names.
@@ -326,8 +339,8 @@ const fn key_of(id: OpId) -> (Actor, u32) {
     (id.actor, id.counter)
 }
 
-/// Returns a time in seconds.
-pub(super) fn in_seconds(time: i64) -> WallTime {
+/// Converts seconds since 1970 to a wall-clock time.
+pub(super) fn wall_time_from_seconds(time: i64) -> WallTime {
     WallTime(u64::try_from(time).unwrap_or_default().saturating_mul(1_000))
 }
 
@@ -340,10 +353,10 @@ pub(super) mod tests {
 
     pub(crate) const SHARD: ShardId = ShardId::SETTINGS;
 
-    /// A repeatable series of numbers.
-    struct Chance(u64);
+    /// A seeded random number generator.
+    struct Rng(u64);
 
-    impl Chance {
+    impl Rng {
         fn below(&mut self, end: u64) -> u64 {
             self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (self.0 >> 33) % end
@@ -361,13 +374,13 @@ pub(super) mod tests {
     impl Pair {
         /// Lets them write 60 times.
         pub(crate) fn busy(seed: u64) -> Self {
-            let (mut chance, mut pair) = (Chance(seed), Self::default());
+            let (mut rng, mut pair) = (Rng(seed), Self::default());
             for request in 1..60 {
-                pair.write(chance.below(2) as usize, request, &mut chance);
-                if chance.below(3) > 0 {
+                pair.write(rng.below(2) as usize, request, &mut rng);
+                if rng.below(3) > 0 {
                     pair.meet();
                 }
-                if chance.below(6) == 0 {
+                if rng.below(6) == 0 {
                     let stored = pair.members[0].take_snapshot(SHARD);
                     pair.kept.lock().expect("no panic").extend(stored.past);
                 }
@@ -375,10 +388,10 @@ pub(super) mod tests {
             pair
         }
 
-        fn write(&mut self, author: usize, request: u64, chance: &mut Chance) {
+        fn write(&mut self, author: usize, request: u64, rng: &mut Rng) {
             let by = Requester { request: Some(request), ..Requester::new("ann", "attrib") };
             let put = |number| {
-                let value = (chance.below(4) > 0).then(|| format!("{request}-{number}"));
+                let value = (rng.below(4) > 0).then(|| format!("{request}-{number}"));
                 Put::setting(format!("custom.{}", (request + number) % 5), value)
             };
             let puts: Vec<_> = (0..1 + request % 3).map(put).collect();
@@ -400,25 +413,25 @@ pub(super) mod tests {
             }
         }
 
-        /// Returns the past of the first member, without its oldest changes.
-        pub(crate) fn past(&self, without: usize) -> ChangeHistory {
-            let (mut past, kept) = (self.members[0].past([SHARD]), self.kept.clone());
-            past.remember(ReadHistory::new(move |_, _| {
+        /// Returns the history of the first member, without its oldest changes.
+        pub(crate) fn history(&self, without: usize) -> ChangeHistory {
+            let (mut history, kept) = (self.members[0].history([SHARD]), self.kept.clone());
+            history.remember(ReadHistory::new(move |_, _| {
                 (kept.lock().expect("no panic").iter().skip(without).cloned().collect(), None)
             }));
-            past
+            history
         }
     }
 
     #[test]
-    fn what_was_written_since_a_command_is_the_same_as_in_the_whole_past() {
+    fn the_writes_since_a_command_match_the_full_history() {
         let mut compared = 0;
         for seed in 0..10 {
             let pair = Pair::busy(seed);
             for without in [0, 15] {
-                let past = pair.past(without);
-                let all = past.clone().writings(&Entity::Settings);
-                let document = past.chronicles().next().expect("one");
+                let history = pair.history(without);
+                let all = history.clone().writings(&Entity::Settings);
+                let document = history.shard_histories().next().expect("one");
                 for first in document.changes() {
                     let since = document.since(first.change.actor, |one| one.request == first.request, |_, _| true);
                     let from = |writings: Vec<Writing>| -> Vec<_> {
@@ -444,23 +457,23 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_change_says_the_same_of_itself_as_its_operations_do() {
-        let (mut chance, mut pair) = (Chance(7), Pair::default());
+    fn the_header_of_a_change_matches_its_parsed_operations() {
+        let (mut rng, mut pair) = (Rng(7), Pair::default());
         for request in 1..40 {
-            pair.write(chance.below(2) as usize, request, &mut chance);
+            pair.write(rng.below(2) as usize, request, &mut rng);
             pair.meet();
         }
-        let past = pair.past(0);
-        let document = past.chronicles().next().expect("one");
+        let history = pair.history(0);
+        let document = history.shard_histories().next().expect("one");
         assert!(document.changes.len() > 30);
         for (known, change) in &document.changes {
             let parsed = decode::read(&change.bytes).expect("sound");
-            let requester = Requester::of(&parsed).expect("signed");
+            let requester = Requester::from_change(&parsed).expect("signed");
             assert_eq!(known.summary.change, ChangeId::new(SHARD, parsed.actor, parsed.seq));
             assert_eq!((known.first_op, known.last_op), (parsed.start_op, parsed.max_op()));
             assert_eq!(
                 (known.summary.request, known.summary.time),
-                (requester.request, in_seconds(parsed.time.seconds))
+                (requester.request, wall_time_from_seconds(parsed.time.seconds))
             );
         }
     }

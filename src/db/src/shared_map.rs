@@ -1,7 +1,13 @@
 //! A copy-on-write ordered map: clones are very cheap, and share all data until one of them is modified.
 //!
-//! The map consists of chunks. For every clone in use, a write copies only the list of chunks, one chunk of keys and the
-//! record that it changes. So a query about a hundred thousand nodes can be answered from a clone while writes continue.
+//! The map consists of chunks. For every clone in use, a write copies only the list of chunks, one chunk of keys and
+//! the record that it changes. So a query about a hundred thousand nodes can be answered from a clone while writes
+//! continue.
+//!
+//! # Invariants
+//!
+//! - Keys increase strictly, within each chunk and from one chunk to the next.
+//! - Each chunk has between one and `CHUNK_MAX` entries.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -24,8 +30,8 @@ struct Chunk<K, V> {
 pub(super) struct SharedMap<K, V> {
     chunks: Arc<Vec<Chunk<K, V>>>,
     len: usize,
-    /// Where the last key was found, as `chunk * CHUNK_MAX + place`. Usually the same key is looked up several times, and
-    /// then the next one.
+    /// Where the last key was found, as `chunk * CHUNK_MAX + place`. Usually the same key is looked up several times,
+    /// and then the next one.
     hint: AtomicUsize,
 }
 
@@ -126,7 +132,9 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
                 (chunk, place) = (chunk + 1, place - middle);
             }
         }
-        self.entries_mut(chunk).insert(place, (key, Arc::new(value)));
+        let entries = self.entries_mut(chunk);
+        debug_assert!(entries.len() < CHUNK_MAX, "a full chunk must be split first");
+        entries.insert(place, (key, Arc::new(value)));
         self.len += 1;
         (chunk, place)
     }
@@ -151,7 +159,8 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         self.len
     }
 
-    /// Returns the keys whose values are new since the last call with `seen`. It reads only the chunks that have changed.
+    /// Returns the keys whose values are new since the last call with `seen`. It reads only the chunks that have
+    /// changed.
     pub(super) fn unseen(&self, seen: &mut Seen<K, V>) -> Vec<&K> {
         let is_same = |chunk: &Chunk<K, V>, old: &SeenChunk<K, V>| Arc::as_ptr(&chunk.entries) == old.entries.as_ptr();
         if self.chunks.len() == seen.chunks.len() && self.chunks.iter().zip(&seen.chunks).all(|(a, b)| is_same(a, b)) {
@@ -195,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_holds_what_an_ordinary_map_holds_and_copies_stay_as_they_were() {
+    fn a_shared_map_matches_an_ordinary_map_and_its_clones_never_change() {
         let (mut ours, mut theirs) = (SharedMap::<u32, u32>::default(), BTreeMap::new());
         let mut copies = Vec::new();
         let mut random = 1_u32;

@@ -32,7 +32,8 @@ impl Values {
         let mut puts: Vec<_> = puts.iter().collect();
         puts.sort_by_key(|put| (&put.entity, &put.attribute));
         for of_entity in puts.chunk_by(|a, b| a.entity == b.entity) {
-            let (exists, entity) = (self.entity(&of_entity[0].entity).is_some(), &self.id(&of_entity[0].entity));
+            let exists = self.entity(&of_entity[0].entity).is_some();
+            let entity = &self.id(&of_entity[0].entity);
             let bytes = &mut size.documents[entity.shard().index()];
             for put in of_entity.chunk_by(|a, b| a.attribute == b.attribute).filter_map(<[_]>::last) {
                 let bytes_of = |value: &str| value_bytes(entity, &put.attribute, value);

@@ -18,18 +18,18 @@ use minicbor::{Decode, Encode};
 use super::PUT_BYTES_MAX;
 use super::decode::{self, GENESIS, Op, OpId, Parsed};
 use super::genesis::GENESIS_DOCUMENT;
-use super::key::{Actor, Entity, ShardId, UNNUMBERED};
+use super::key::{Actor, Entity, SYNTHETIC_SEQ_BASE, ShardId};
 use super::logical_time::Timestamp;
 use super::read_map::Values;
 
-/// The first bytes of a stored snapshot. Documents of Automerge, which earlier releases store, begin otherwise.
+/// The magic number of a snapshot. It differs from that of the Automerge documents that earlier releases store.
 const MAGIC: &[u8; 4] = b"snp1";
 /// Maximum size of an unpacked snapshot in bytes.
 pub(super) const UNPACKED_BYTES_MAX: u64 = 64 << 20;
 /// The highest operation counter that a document may use; Automerge's limit is 2^32.
 pub(super) const COUNTER_MAX: u64 = 1 << 31;
 
-/// How far a document follows an author: its last change and operation.
+/// The last change and operation of one author that a document contains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct Reach {
@@ -39,7 +39,7 @@ pub(super) struct Reach {
     pub(super) max_op: u64,
 }
 
-/// A change that no other one follows.
+/// A change on which no other change depends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct Tip {
@@ -53,7 +53,7 @@ pub(super) struct Tip {
 
 /// The last change and operation of each author.
 pub(super) type Reached = BTreeMap<Actor, Reach>;
-/// Changes that no other one follows, by their hashes.
+/// The changes on which no other change depends, by hash.
 pub(super) type Tips = BTreeMap<ChangeHash, Tip>;
 
 /// A value with the operation that wrote it.
@@ -71,7 +71,7 @@ pub(super) struct Snapshot {
     pub(super) heads: Tips,
     pub(super) values: Vec<WrittenValue>,
     /// Whether changes are missing in the history of the member that stored it.
-    pub(super) lacks_past: bool,
+    pub(super) has_history_gap: bool,
 }
 
 /// The encoding of a snapshot, before it is deflated.
@@ -86,26 +86,26 @@ struct Encoded {
     #[n(2)]
     changes: Vec<ByteVec>,
     #[cbor(n(3), default)]
-    lacks_past: bool,
+    has_history_gap: bool,
 }
 
 impl Snapshot {
-    /// Returns whether stored bytes are a snapshot, and not a document of Automerge.
-    pub(super) fn is_one(bytes: &[u8]) -> bool {
+    /// Returns whether stored bytes are a snapshot rather than an Automerge document.
+    pub(super) fn has_magic(bytes: &[u8]) -> bool {
         bytes.starts_with(MAGIC)
     }
 
-    /// Takes the values of a document out of the read map.
-    pub(super) fn of(values: &Values, shard: ShardId, reached: Reached, heads: Tips, lacks_past: bool) -> Self {
-        Self { reached, heads, values: values.of_shard(shard), lacks_past }
+    /// Creates a snapshot from the values of a document in the read map.
+    pub(super) fn new(values: &Values, shard: ShardId, reached: Reached, heads: Tips, has_history_gap: bool) -> Self {
+        Self { reached, heads, values: values.of_shard(shard), has_history_gap }
     }
 
-    /// Encodes it.
+    /// Encodes and compresses the snapshot.
     pub(super) fn encode(self) -> Vec<u8> {
         let heads = self.heads.into_iter().map(|(hash, tip)| (hash.0.to_vec().into(), tip)).collect();
         let changes = changes_of(self.values).into_iter().map(|change| change.bytes().into()).collect();
         // Encoding and deflating into a Vec cannot fail.
-        let encoded = Encoded { reached: self.reached, heads, changes, lacks_past: self.lacks_past };
+        let encoded = Encoded { reached: self.reached, heads, changes, has_history_gap: self.has_history_gap };
         let encoded = minicbor::to_vec(encoded).unwrap_or_default();
         let mut encoder = DeflateEncoder::new(MAGIC.to_vec(), Compression::fast());
         let deflated = encoder.write_all(&encoded).and_then(|()| encoder.finish());
@@ -115,7 +115,7 @@ impl Snapshot {
     /// Decodes a snapshot of a document, and checks everything that does not depend on the documents here.
     ///
     /// # Errors
-    /// What is wrong with it, to follow "the snapshot".
+    /// The reason why it is invalid, worded to follow "the snapshot".
     pub(super) fn decode(bytes: &[u8], shard: ShardId) -> Result<Self, String> {
         let packed = bytes.strip_prefix(MAGIC).ok_or("has an unknown format")?;
         let mut unpacked = Vec::new();
@@ -150,16 +150,17 @@ impl Snapshot {
             let time = change.time;
             values.extend(change.ops.into_iter().zip(ids).map(|(op, id)| WrittenValue { op, id, time }));
         }
-        Ok(Self { reached, heads, values, lacks_past: encoded.lacks_past })
+        Ok(Self { reached, heads, values, has_history_gap: encoded.has_history_gap })
     }
 
-    /// Returns what another document, with these values and as far as it `reached`, must write to have everything that this
-    /// one has: its new values, and the end of those that were replaced since.
+    /// Returns the writes that merge this snapshot into a document with the values `mine` and the version vector
+    /// `reached`.
     pub(super) fn merge(&self, mine: &[WrittenValue], reached: &Reached) -> Vec<WrittenValue> {
         let covers = |reached: &Reached, id: OpId| {
             reached.get(&id.actor).is_some_and(|reach| u64::from(id.counter) <= reach.max_op)
         };
         let theirs: BTreeSet<_> = self.values.iter().map(|value| (value.id.actor, value.id.counter)).collect();
+        // A value that the snapshot's vector covers but that it does not contain was overwritten or deleted.
         let is_replaced = |value: &&WrittenValue| {
             covers(&self.reached, value.id) && !theirs.contains(&(value.id.actor, value.id.counter))
         };
@@ -173,10 +174,12 @@ impl Snapshot {
             preds.into()
         };
         let mut merged = Vec::new();
+        // Conversely, a value that the local vector covers must not be added again: it may have been deleted here.
         for value in self.values.iter().filter(|value| !covers(reached, value.id)) {
             let replaced = replaced.remove(&(&value.op.entity, &*value.op.attribute)).unwrap_or_default();
             merged.push(WrittenValue { op: Op { preds: preds(replaced), ..value.op.clone() }, ..value.clone() });
         }
+        // The remaining values have no successor, so they were deleted.
         for (_, replaced) in replaced {
             let Some(last) = replaced.iter().max_by_key(|value| (value.id.counter, value.id.actor)).copied() else {
                 continue;
@@ -212,7 +215,7 @@ pub(super) fn changes_of(mut values: Vec<WrittenValue>) -> Vec<Parsed> {
                 changes.push(Parsed {
                     hash: ChangeHash([0; 32]),
                     actor: id.actor,
-                    seq: UNNUMBERED + start_op,
+                    seq: SYNTHETIC_SEQ_BASE + start_op,
                     start_op,
                     time,
                     deps: GENESIS_DOCUMENT.heads.iter().copied().collect(),
@@ -224,10 +227,10 @@ pub(super) fn changes_of(mut values: Vec<WrittenValue>) -> Vec<Parsed> {
     changes
 }
 
-/// Returns a change by nobody that deletes a value. It stands for a deletion whose own change is not known.
+/// Returns a synthetic change without an author, which stands in for a deletion whose original change is unknown.
 pub(super) fn deletion_of(WrittenValue { op, id, time }: WrittenValue) -> Parsed {
     let start_op = u64::from(id.counter) + 1;
     let deps = GENESIS_DOCUMENT.heads.iter().copied().collect();
     let ops = vec![Op { value: None, ..op }];
-    Parsed { hash: ChangeHash([0; 32]), actor: GENESIS, seq: UNNUMBERED + start_op, start_op, time, deps, ops }
+    Parsed { hash: ChangeHash([0; 32]), actor: GENESIS, seq: SYNTHETIC_SEQ_BASE + start_op, start_op, time, deps, ops }
 }

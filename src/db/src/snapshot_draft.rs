@@ -19,7 +19,7 @@ pub struct SnapshotDraft {
     pub(super) values: Values,
     pub(super) reached: Reached,
     pub(super) heads: Tips,
-    pub(super) lacks_past: bool,
+    pub(super) has_history_gap: bool,
 }
 
 /// An encoded [`SnapshotDraft`].
@@ -30,7 +30,7 @@ pub struct EncodedSnapshot {
     pub(super) bytes: Vec<u8>,
 }
 
-/// How far a document was when a draft was taken.
+/// The state of a document when a draft was taken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Basis {
     pub(super) shard: ShardId,
@@ -44,8 +44,8 @@ pub(super) struct Basis {
 impl SnapshotDraft {
     /// Encodes the document, which takes time that grows with the database.
     pub fn encode(self) -> EncodedSnapshot {
-        let Self { basis, values, reached, heads, lacks_past } = self;
-        let snapshot = Snapshot::of(&values, basis.shard, reached, heads, lacks_past);
+        let Self { basis, values, reached, heads, has_history_gap } = self;
+        let snapshot = Snapshot::new(&values, basis.shard, reached, heads, has_history_gap);
         // Writes copy whatever they share with these values.
         drop(values);
         EncodedSnapshot { bytes: snapshot.encode(), basis }

@@ -29,12 +29,12 @@ impl<N: Ord + Clone + AsRef<str> + FromStr> Name for N {}
 pub(super) struct Table<N> {
     /// The entities that exist, by name.
     named: SharedMap<N, Record>,
-    /// What is stored of all others, by ID.
+    /// The records of removed and hidden entities, by ID.
     unnamed: SharedMap<N, Record>,
     /// The name of each ID and the ID of each name, where they differ.
     names: SharedMap<N, N>,
     ids: SharedMap<N, N>,
-    /// The IDs of the entities whose name another one has.
+    /// The IDs of the entities that have lost their name to another entity.
     displaced: BTreeSet<N>,
 }
 
@@ -115,8 +115,8 @@ impl<N: Name> Table<N> {
         noted.unwrap_or_else(|| name.clone())
     }
 
-    /// Returns the IDs of the entities that may have had a name without the knowledge of the command that gave it to its
-    /// present holder: those that lost it to the holder, and one that gave it up before that command arrived.
+    /// Returns the IDs of the entities that may have had a name without the knowledge of the command that gave it to
+    /// its present holder: those that lost it to the holder, and one that gave it up before that command arrived.
     pub(super) fn rivals(&self, name: &N) -> Vec<N> {
         let Some(holder) = self.named.get(name) else { return Vec::new() };
         let has_lost = |id: &&N| self.by_id(id).is_some_and(|record| wanted_name(*id, record) == *name);
@@ -125,8 +125,8 @@ impl<N: Name> Table<N> {
         self.displaced.iter().filter(has_lost).cloned().chain(former).collect()
     }
 
-    /// Returns the ID of the entity with this name, or the ID that it gets when it is defined. An entity that was removed
-    /// under this name gets its ID back, and with it its history and its lease.
+    /// Returns the ID of the entity with this name, or the ID that it gets when it is defined. An entity that was
+    /// removed under this name gets its ID back, and with it its history and its lease.
     pub(super) fn id_for(&self, name: &N) -> N {
         let last = self.last_holder(name);
         if self.named.get(name).is_some() || self.is_free(&last, name) {
@@ -171,12 +171,14 @@ impl<N: Name> Table<N> {
         (result, None)
     }
 
-    /// Changes the name or existence of an entity. Also returns the names that may now stand for another entity, or for none.
+    /// Changes the name or existence of an entity. Also returns the names that may now stand for another entity, or for
+    /// none.
     pub(super) fn reindex<R>(&mut self, id: &N, change: impl FnOnce(&mut Record) -> R) -> (R, BTreeSet<N>) {
         let mut affected = BTreeSet::new();
         let mut record = self.take(id, &mut affected);
         let result = change(&mut record);
         let mut unplaced = vec![(id.clone(), record)];
+        // The change may free a name that a displaced entity wants, so all of them are placed again.
         for other in std::mem::take(&mut self.displaced).into_iter().filter(|other| other != id) {
             let record = self.take(&other, &mut affected);
             unplaced.push((other, record));
@@ -190,6 +192,7 @@ impl<N: Name> Table<N> {
             let name = wanted_name(&id, &record);
             if let Some(holder) = self.named.get(&name) {
                 let holder_id = self.id_of(&name).clone();
+                // The later claim wins, and the ID breaks a tie.
                 if (claimed_at(holder), &holder_id) > (claimed_at(&record), &id) {
                     losers.push((id, record));
                     continue;
@@ -199,6 +202,7 @@ impl<N: Name> Table<N> {
             }
             self.insert(Some(name), id, record, &mut affected);
         }
+        // The losers return to their former names. If two want the same one, the later claim wins again.
         losers.sort_by(|(a, one), (b, other)| (claimed_at(other), b).cmp(&(claimed_at(one), a)));
         for (id, record) in losers {
             let former: Option<N> = record.get(NAME).and_then(|names| names.split(' ').nth(1)?.parse().ok());
@@ -220,6 +224,7 @@ impl<N: Name> Table<N> {
     fn insert(&mut self, name: Option<N>, id: N, record: Record, affected: &mut BTreeSet<N>) {
         match name {
             Some(name) => {
+                debug_assert!(self.named.get(&name).is_none(), "a name must belong to only one entity");
                 if name != id {
                     self.names.insert(id.clone(), name.clone());
                     self.ids.insert(name.clone(), id);

@@ -112,7 +112,7 @@ fn a_change_is_seen_and_counted_only_once_durable() {
 }
 
 #[test]
-fn a_received_change_is_as_invisible_until_durable() {
+fn a_received_change_is_invisible_until_durable() {
     let (mut a, mut b) = (Documents::new(), Documents::new());
     let n1 = node("n1");
     let changes = write(&mut a, &[put(&n1, PRESENT, "1")], actor(1));
@@ -126,7 +126,7 @@ fn a_received_change_is_as_invisible_until_durable() {
 }
 
 #[test]
-fn what_is_durable_shows_while_a_later_write_is_not() {
+fn the_durable_value_stays_visible_while_a_later_write_is_saved() {
     let mut documents = Documents::new();
     let s = Entity::Settings;
     let first = documents.write(&[put(&s, "custom.x", "1")], actor(1), NOON).expect("valid");
@@ -173,7 +173,7 @@ fn concurrent_puts_are_both_kept_with_their_authors() {
 }
 
 #[test]
-fn attributes_of_an_absent_node_are_hidden_but_found_by_whoever_defines_it_anew() {
+fn attributes_of_an_absent_node_are_hidden_but_still_stored() {
     let mut documents = Documents::new();
     let n1 = node("n1");
     write(&mut documents, &[put(&n1, PRESENT, "1"), put(&n1, "custom.x", "1")], actor(1));
@@ -192,7 +192,7 @@ fn nodes_are_listed_in_natural_order() {
 }
 
 #[test]
-fn a_large_write_is_cut_into_changes_that_peers_take() {
+fn a_large_write_is_split_into_changes_that_peers_accept() {
     let (mut a, mut b) = (Documents::new(), Documents::new());
     let long = "x".repeat(VALUE_BYTES_MAX);
     let mut puts: Vec<_> = (0..5).map(|i| put(&Entity::Settings, &format!("custom.a{i}"), &long)).collect();
@@ -277,7 +277,7 @@ fn a_damaged_document_is_named_and_left_empty_and_the_others_load() {
 }
 
 #[test]
-fn a_change_of_another_generation_never_meets_the_document() {
+fn a_change_of_another_generation_is_rejected() {
     let mut a = Documents::new();
     let change = &write(&mut a, &[put(&Entity::Settings, "custom.x", "1")], actor(1))[0];
     let mut b = Documents::new();
@@ -286,7 +286,7 @@ fn a_change_of_another_generation_never_meets_the_document() {
 }
 
 #[test]
-fn a_change_by_a_stranger_is_refused() {
+fn a_change_by_an_unknown_actor_is_rejected() {
     let mut a = Documents::new();
     let change = &write(&mut a, &[put(&Entity::Settings, "custom.x", "1")], actor(1))[0];
     let mut b = Documents::new();
@@ -296,7 +296,7 @@ fn a_change_by_a_stranger_is_refused() {
 }
 
 #[test]
-fn a_gap_is_refused_until_what_is_missing_came() {
+fn a_change_is_rejected_until_its_dependencies_have_arrived() {
     let mut a = Documents::new();
     let s = Entity::Settings;
     let changes: Vec<_> =
@@ -312,7 +312,7 @@ fn a_gap_is_refused_until_what_is_missing_came() {
 }
 
 #[test]
-fn two_changes_of_one_name_are_told_as_a_fork() {
+fn two_changes_with_the_same_id_are_reported_as_a_fork() {
     let (mut a, mut b) = (Documents::new(), Documents::new());
     let s = Entity::Settings;
     let ours = write(&mut a, &[put(&s, "custom.x", "1")], actor(1));
@@ -466,7 +466,7 @@ fn seal(bytes: &mut [u8]) {
 }
 
 #[test]
-fn ten_thousand_spoilt_changes_are_refused_without_a_panic() {
+fn ten_thousand_corrupted_changes_cause_no_panic() {
     use rand_chacha::rand_core::{Rng, SeedableRng};
     let (documents, mut doc) = hostile();
     let honest = crafted(&mut doc, |t, b| {
@@ -508,7 +508,7 @@ fn ten_thousand_spoilt_changes_are_refused_without_a_panic() {
 }
 
 #[test]
-fn a_frame_of_changes_ends_where_the_bytes_do() {
+fn missing_changes_are_returned_up_to_the_byte_limit() {
     let mut a = Documents::new();
     let s = Entity::Settings;
     for i in 0..20 {
@@ -529,7 +529,7 @@ fn a_frame_of_changes_ends_where_the_bytes_do() {
 }
 
 #[test]
-fn a_document_of_an_earlier_release_goes_into_the_history_once_it_is_stored_anew() {
+fn changes_of_an_earlier_release_move_to_the_history_at_the_next_snapshot() {
     let mut documents = Documents::new();
     let s = Entity::Settings;
     let changes: Vec<_> =

@@ -1,7 +1,7 @@
 //! Differential tests of a shard against the Automerge library.
 
 use automerge::transaction::{CommitOptions, Transactable};
-use automerge::{ActorId, Change, ScalarValue};
+use automerge::{ActorId, Automerge, Change, ScalarValue};
 
 use super::*;
 use crate::{Put, WriteOptions};
@@ -58,7 +58,7 @@ fn a_document_that_used_half_its_counters_takes_no_more_writes() {
 }
 
 #[test]
-fn what_is_composed_is_what_automerge_writes() {
+fn a_written_change_has_the_same_bytes_as_in_automerge() {
     let (mut composed, mut automerge) = (shard(), Peer::new());
     let mut read = Values::default();
     let mut changes = 0;
@@ -89,7 +89,7 @@ fn what_is_composed_is_what_automerge_writes() {
 }
 
 #[test]
-fn a_conflict_ends_as_automerge_ends_it() {
+fn a_conflict_is_resolved_as_in_automerge() {
     for value in ["1", "3"] {
         let read = Values::default();
         let (mut here, mut there, mut automerge) = (shard(), shard(), Peer::new());
@@ -106,13 +106,13 @@ fn a_conflict_ends_as_automerge_ends_it() {
 }
 
 #[test]
-fn what_was_forgotten_is_merged_and_recent_changes_are_sent() {
+fn a_peer_gets_a_snapshot_for_compacted_changes_and_the_log_for_recent_ones() {
     let (mut read, mut shard) = (Values::default(), shard());
     let mut store = |shard: &mut Shard, value: u32| {
         let change = write(shard, &[put("custom.x", &*value.to_string())], Actor([1; 16]), WallTime(0), &read);
         let id = change.expect("a change").id;
         shard.durable(&id, |written| read.apply(&written.op, written.id, written.time));
-        shard.take_snapshot(&read).past.len()
+        shard.take_snapshot(&read).history.len()
     };
     assert_eq!([store(&mut shard, 1), store(&mut shard, 2), store(&mut shard, 3)], [1; 3], "each is kept once");
     let lacks = |seq: u64| shard.missing(&Vector::from([(Actor([1; 16]), seq)]), 1 << 20);

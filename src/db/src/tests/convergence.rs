@@ -5,29 +5,29 @@ use super::*;
 
 #[derive(Clone, Debug)]
 enum Step {
-    Write { site: usize, node: u8, attribute: u8, value: Option<u8> },
-    Save { site: usize },
-    Forget { site: usize },
-    BeginSnapshots { site: usize },
-    FinishSnapshots { site: usize },
-    Crash { site: usize },
+    Write { replica: usize, node: u8, attribute: u8, value: Option<u8> },
+    Save { replica: usize },
+    Forget { replica: usize },
+    BeginSnapshots { replica: usize },
+    FinishSnapshots { replica: usize },
+    Crash { replica: usize },
     Send { from: usize, to: usize, most: usize },
 }
 
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         3 => (0..3_usize, 0..3_u8, 0..3_u8, proptest::option::of(0..3_u8))
-            .prop_map(|(site, node, attribute, value)| Step::Write { site, node, attribute, value }),
-        1 => (0..3_usize).prop_map(|site| Step::Save { site }),
-        2 => (0..3_usize).prop_map(|site| Step::Forget { site }),
-        2 => (0..3_usize).prop_map(|site| Step::BeginSnapshots { site }),
-        2 => (0..3_usize).prop_map(|site| Step::FinishSnapshots { site }),
-        1 => (0..3_usize).prop_map(|site| Step::Crash { site }),
+            .prop_map(|(replica, node, attribute, value)| Step::Write { replica, node, attribute, value }),
+        1 => (0..3_usize).prop_map(|replica| Step::Save { replica }),
+        2 => (0..3_usize).prop_map(|replica| Step::Forget { replica }),
+        2 => (0..3_usize).prop_map(|replica| Step::BeginSnapshots { replica }),
+        2 => (0..3_usize).prop_map(|replica| Step::FinishSnapshots { replica }),
+        1 => (0..3_usize).prop_map(|replica| Step::Crash { replica }),
         2 => (0..3_usize, 0..3_usize, 1..4_usize).prop_map(|(from, to, most)| Step::Send { from, to, most }),
     ]
 }
 
-/// What a member has asked its store for.
+/// A pending save.
 enum Saving {
     Change(NewChange),
     Snapshot(NewSnapshot, Vec<ChangeId>),
@@ -95,12 +95,12 @@ impl Replica {
 }
 
 /// Sends what `to` lacks, some of it twice.
-fn send(sites: &mut [Replica], from: usize, to: usize, most: usize) {
+fn send(replicas: &mut [Replica], from: usize, to: usize, most: usize) {
     for shard in ShardId::all() {
-        let theirs = sites[to].documents.applied(shard);
-        let lacking = sites[from].documents.missing(shard, &theirs, 1 << 20);
-        let packed = sites[from].documents.packed(shard);
-        let Replica { documents, unsaved, .. } = &mut sites[to];
+        let theirs = replicas[to].documents.applied(shard);
+        let lacking = replicas[from].documents.missing(shard, &theirs, 1 << 20);
+        let packed = replicas[from].documents.packed(shard);
+        let Replica { documents, unsaved, .. } = &mut replicas[to];
         let Lacking::Changes(missing) = lacking else {
             let merged = documents.merge(shard, &packed, &|_| true).expect("a snapshot");
             unsaved.extend(merged.map(|(snapshot, new)| Saving::Snapshot(snapshot, new)));
@@ -118,37 +118,37 @@ fn send(sites: &mut [Replica], from: usize, to: usize, most: usize) {
 
 #[test]
 fn no_snapshot_from_before_or_right_after_a_merge_loses_what_was_merged() {
-    let mut sites = [Replica::default(), Replica::default()];
+    let mut replicas = [Replica::default(), Replica::default()];
     for value in ["1", "2", "3"] {
-        let written = sites[0].documents.write(&[put(&Entity::Settings, "custom.a", value)], actor(1), NOON);
-        sites[0].unsaved.extend(written.expect("valid").changes.into_iter().map(Saving::Change));
-        sites[0].forget();
-        sites[0].save();
+        let written = replicas[0].documents.write(&[put(&Entity::Settings, "custom.a", value)], actor(1), NOON);
+        replicas[0].unsaved.extend(written.expect("valid").changes.into_iter().map(Saving::Change));
+        replicas[0].forget();
+        replicas[0].save();
     }
-    sites[1].begin_snapshots();
-    send(&mut sites, 0, 1, usize::MAX);
-    assert!(matches!(sites[1].unsaved[..], [Saving::Snapshot(..)]));
-    sites[1].forget();
-    sites[1].finish_snapshots();
-    sites[1].save();
-    sites[1].crash();
-    assert_eq!(sites[1].documents.get(&Entity::Settings, "custom.a"), Some("3"));
+    replicas[1].begin_snapshots();
+    send(&mut replicas, 0, 1, usize::MAX);
+    assert!(matches!(replicas[1].unsaved[..], [Saving::Snapshot(..)]));
+    replicas[1].forget();
+    replicas[1].finish_snapshots();
+    replicas[1].save();
+    replicas[1].crash();
+    assert_eq!(replicas[1].documents.get(&Entity::Settings, "custom.a"), Some("3"));
 }
 
 #[test]
 fn a_change_that_is_written_while_a_snapshot_is_encoded_stays_in_the_store() {
-    let mut site = Replica::default();
+    let mut replica = Replica::default();
     for value in ["1", "2"] {
-        site.begin_snapshots();
-        let written = site.documents.write(&[put(&Entity::Settings, "custom.a", value)], actor(1), NOON);
-        site.unsaved.extend(written.expect("valid").changes.into_iter().map(Saving::Change));
-        site.save();
+        replica.begin_snapshots();
+        let written = replica.documents.write(&[put(&Entity::Settings, "custom.a", value)], actor(1), NOON);
+        replica.unsaved.extend(written.expect("valid").changes.into_iter().map(Saving::Change));
+        replica.save();
     }
-    site.finish_snapshots();
-    site.save();
-    assert_eq!(site.changes.values().map(|change| change.id.seq).collect::<Vec<_>>(), [2]);
-    site.crash();
-    assert_eq!(site.documents.get(&Entity::Settings, "custom.a"), Some("2"));
+    replica.finish_snapshots();
+    replica.save();
+    assert_eq!(replica.changes.values().map(|change| change.id.seq).collect::<Vec<_>>(), [2]);
+    replica.crash();
+    assert_eq!(replica.documents.get(&Entity::Settings, "custom.a"), Some("2"));
 }
 
 proptest! {
@@ -158,38 +158,38 @@ proptest! {
     fn members_converge_whatever_the_order_and_agree_with_automerge(
         steps in proptest::collection::vec(step(), 1..50)
     ) {
-        let mut sites: Vec<_> = (0..3).map(|_| Replica::default()).collect();
+        let mut replicas: Vec<_> = (0..3).map(|_| Replica::default()).collect();
         let mut changes = Vec::new();
         for step in steps {
             match step {
-                Step::Write { site, node: number, attribute, value } => {
-                    let Replica { documents, unsaved, lives, .. } = &mut sites[site];
+                Step::Write { replica, node: number, attribute, value } => {
+                    let Replica { documents, unsaved, lives, .. } = &mut replicas[replica];
                     let n = node(&format!("n{number}"));
                     let attribute = [PRESENT, "custom.a", "custom.b"][usize::from(attribute)];
                     let value = value.map(|value| value.to_string());
                     let puts = [Put { entity: n, attribute: attribute.into(), value }];
-                    let author = actor(site as u8 + 1 + 3 * *lives);
+                    let author = actor(replica as u8 + 1 + 3 * *lives);
                     let written = documents.write(&puts, author, NOON).expect("valid").changes;
                     unsaved.extend(written.iter().cloned().map(Saving::Change));
                     changes.extend(written);
                 }
-                Step::Save { site } => sites[site].save(),
-                Step::Forget { site } => sites[site].forget(),
-                Step::BeginSnapshots { site } => sites[site].begin_snapshots(),
-                Step::FinishSnapshots { site } => sites[site].finish_snapshots(),
-                Step::Crash { site } => sites[site].crash(),
-                Step::Send { from, to, most } => send(&mut sites, from, to, most),
+                Step::Save { replica } => replicas[replica].save(),
+                Step::Forget { replica } => replicas[replica].forget(),
+                Step::BeginSnapshots { replica } => replicas[replica].begin_snapshots(),
+                Step::FinishSnapshots { replica } => replicas[replica].finish_snapshots(),
+                Step::Crash { replica } => replicas[replica].crash(),
+                Step::Send { from, to, most } => send(&mut replicas, from, to, most),
             }
         }
         for _ in 0..2 {
             for (from, to) in [(0, 1), (1, 2), (2, 0), (0, 2), (2, 1), (1, 0)] {
-                sites[from].save();
-                send(&mut sites, from, to, usize::MAX);
-                sites[to].save();
+                replicas[from].save();
+                send(&mut replicas, from, to, usize::MAX);
+                replicas[to].save();
             }
         }
-        sites.iter_mut().for_each(Replica::crash);
-        let all: Vec<_> = sites.iter().map(|site| &site.documents).collect();
+        replicas.iter_mut().for_each(Replica::crash);
+        let all: Vec<_> = replicas.iter().map(|replica| &replica.documents).collect();
         for other in &all[1..] {
             prop_assert_eq!(all[0].digests(), other.digests());
             prop_assert_eq!(dump(all[0]), dump(other));

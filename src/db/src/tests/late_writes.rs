@@ -15,15 +15,15 @@ pub(super) fn write_at(documents: &mut Documents, puts: &[Put], actor: Actor, ti
 
 /// Returns the values of a backup, as Automerge reads it.
 pub(super) fn backup_of(documents: &Documents) -> Values {
-    let (mut past, mut values) = (documents.past(ShardId::all()), Values::default());
-    while let Some(saved) = past.take_first() {
+    let (mut history, mut values) = (documents.history(ShardId::all()), Values::default());
+    while let Some(saved) = history.take_first() {
         values.add_saved(&saved.bytes, &[]).expect("Automerge reads it");
     }
     values
 }
 
-/// Lets a partitioned member write `late`, and the majority then each of `later`. Returns the values after the partition
-/// on both sides, after a restart, and in a backup.
+/// Lets a partitioned member write `late`, and the majority then each of `later`. Returns the values after the
+/// partition on both sides, after a restart, and in a backup.
 pub(super) fn healed(before: &[Put], late: &[Put], later: &[&[Put]]) -> Vec<Values> {
     let mut majority = Documents::new();
     write_at(&mut majority, before, actor(1), 10);

@@ -42,7 +42,7 @@ fn a_rename_of_which_only_the_copy_was_stored_is_completed() {
 }
 
 #[test]
-fn nodes_return_to_a_group_whose_rename_broke_off_and_the_flag_is_lowered() {
+fn an_interrupted_group_rename_is_rolled_back_and_its_flag_cleared() {
     let (mut documents, n1, flag) = (Documents::new(), node("n1"), format!("{NAME_FLAG}1"));
     let old = Entity::Group(GroupName::new("old").expect("a valid name"));
     let puts = [

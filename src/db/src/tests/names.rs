@@ -89,7 +89,7 @@ fn a_group_is_renamed_without_a_write_to_its_nodes() {
 }
 
 #[test]
-fn a_write_that_meets_a_rename_stays_with_the_node() {
+fn a_write_concurrent_with_a_rename_stays_with_the_node() {
     for values in
         healed(&definition("n1", "A"), &[put(&node("n1"), "id.serial", "B")], &[&[put(&node("n1"), NAME, "web")]])
     {
