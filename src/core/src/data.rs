@@ -1,5 +1,11 @@
 //! The replication component of the core: it holds the database, tracks writes until they are acknowledged, and syncs
 //! changes with other members.
+//!
+//! # Invariants
+//!
+//! - A change becomes visible here, and is acknowledged to its author, only after it is durable.
+//! - A member that is recovering lost data reports nothing as durable (R14); see `refill.rs`.
+//! - The store is marked as document format 2 no later than it receives a change in that format.
 
 pub(crate) mod address_cache;
 mod anti_entropy;
@@ -123,7 +129,8 @@ impl Data {
         cx.save(records, vec![after]);
     }
 
-    /// Saves this member's own new changes, and sends them to all linked members meanwhile: all disks sync side by side.
+    /// Saves this member's new changes and sends them to all linked members at once, so that all disks sync in
+    /// parallel.
     fn save_and_send(&mut self, cx: &mut Context, changes: Vec<NewChange>) {
         let messages = sync::push(&changes);
         let records = changes.iter().map(writes::record_of_change).collect();
@@ -136,8 +143,8 @@ impl Data {
         }
     }
 
-    /// Sends a newly linked member the changes that are being saved here. It missed them when they were sent, and digests
-    /// cover durable changes only.
+    /// Sends a newly linked member the changes that are being saved here. It missed them when they were sent, and
+    /// digests cover durable changes only.
     pub(crate) fn send_unsaved(cx: &mut Context, to: MemberId) {
         let written =
             |after: &AfterSave| if let AfterSave::Written(changes) = after { changes.clone() } else { Vec::new() };
@@ -166,7 +173,8 @@ impl Data {
     fn make_visible(&mut self, cx: &mut Context, ids: &[ChangeId]) {
         // Comparisons may have waited for these changes.
         self.comparisons.compared.extend(&self.comparisons.comparing);
-        let (mut attributes, mut named) = (0_usize, Vec::new());
+        let mut attributes = 0_usize;
+        let mut named = Vec::new();
         for id in ids {
             let touched = self.documents.durable(id);
             let is_shown = |touched: &&Touched| touched.is_changed && !touched.attribute.starts_with('!');
@@ -185,6 +193,7 @@ impl Data {
             self.barrier.on_stored(id.shard);
             self.compaction.on_written(id.shard);
         }
+        // R18: the next write here must be later than every visible one.
         cx.clock.observe(self.documents.latest(), cx.now.boot);
         if attributes > 0 {
             let values = if attributes == 1 { "value" } else { "values" };
@@ -194,6 +203,7 @@ impl Data {
         }
     }
 
+    /// Marks the jobs and nodes whose derived state depends on the changed attributes.
     fn touch(&self, cx: &mut Context, touched: &[Touched]) {
         for touched in touched {
             match &touched.entity {
@@ -221,6 +231,7 @@ impl Data {
                     }
                 }
                 Entity::Group(_) => {
+                    // Any node may inherit from the group.
                     if [PRESENT, assignments::ASSIGNMENT].contains(&&*touched.attribute)
                         || affects_placement(&touched.attribute)
                     {

@@ -1,5 +1,11 @@
 //! The lease component of the core: it drives both sides of the lease protocol, holding this member's leases (and so
 //! its quorum) and granting leases to other members.
+//!
+//! # Invariants
+//!
+//! - The holder and the voter both learn every member's counters, so either side detects a rollback (R9).
+//! - Every lease request and answer carries the logical clock, and the clock resumes before this member takes part in a
+//!   quorum (R18).
 
 pub(crate) mod clocks;
 pub(crate) mod quorum;
@@ -122,7 +128,7 @@ impl Leases {
         recorded: &dyn Fn(&Roster, &NodeName) -> Recorded,
     ) -> bool {
         if !cx.roster.grants_to(cx.me, from) && from != cx.me {
-            // This member is no longer a voter, or does not know its site yet. The newer roster tells.
+            // The two members disagree about who grants leases to the sender, so one of them needs the newer roster.
             if request.version < cx.roster.version {
                 cx.send_roster(from);
             } else if request.site_seated.is_some() {
@@ -146,28 +152,14 @@ impl Leases {
         let mut needs_update = !(request.claims.is_empty() && ack.verdict.is_plain());
         match &ack.verdict {
             Verdict::Granted { .. } => {
-                // R18: this grant may complete a quorum, whose writes must be later than all that earlier grants allowed.
+                // R18: this grant may complete a quorum, whose writes must be later than all that earlier grants
+                // allowed.
                 if from != cx.me {
                     self.clocks.resume_alone(cx);
                 }
                 peers.remember_stamp(cx, from, request.stamp);
                 self.remember(from, request.stamp);
-                if request.seated != self.seated.contains_key(&from) {
-                    if request.seated {
-                        self.seated.insert(from, cx.now.boot);
-                    } else {
-                        self.seated.remove(&from);
-                    }
-                    cx.changed.members.insert(from);
-                    needs_update = true;
-                }
-                let seated = &mut self.site.seated;
-                let is_news =
-                    if request.site_seated == Some(true) { seated.insert(from) } else { seated.remove(&from) };
-                if is_news {
-                    cx.changed.members.insert(from);
-                    needs_update = true;
-                }
+                needs_update |= self.record_standing(cx, from, request);
             }
             Verdict::StaleEpoch => cx.send_roster(from),
             Verdict::NewerEpoch => cx.ask_roster(from),
@@ -179,6 +171,23 @@ impl Leases {
         let seated = Some(self.standing == Standing::Seated && self.is_quorate(cx, cx.now.boot));
         cx.send(from, Message::LeaseAck(LeaseAck { clock, seated, wall: Some(cx.now.wall), ..ack }));
         needs_update
+    }
+
+    /// Records whether the sender of a granted request is seated, in the collective and in its site. Returns whether
+    /// that has changed.
+    fn record_standing(&mut self, cx: &mut Context, from: MemberId, request: &LeaseRequest) -> bool {
+        let mut has_changed = request.seated != self.seated.contains_key(&from);
+        if request.seated {
+            self.seated.entry(from).or_insert(cx.now.boot);
+        } else {
+            self.seated.remove(&from);
+        }
+        let in_site = &mut self.site.seated;
+        has_changed |= if request.site_seated == Some(true) { in_site.insert(from) } else { in_site.remove(&from) };
+        if has_changed {
+            cx.changed.members.insert(from);
+        }
+        has_changed
     }
 
     /// Handles a voter's answer.
@@ -210,6 +219,7 @@ impl Leases {
         let is_quorate = self.is_quorate(cx, now);
         let has_any_quorum = is_quorate || self.has_site_quorum(cx, now);
         let is_without_own_vote = (is_quorate && !cx.is_voter()) || (has_any_quorum && now < self.voter.quiet_until());
+        // A quorum that works without this member has kept the time while it was down.
         if is_without_own_vote || ack.seated == Some(true) {
             self.clocks.resume_with(ack.clock);
         }
@@ -218,7 +228,8 @@ impl Leases {
         }
     }
 
-    /// Stores the logical time when that is due. The clock may have skipped ahead, which the voters should learn at once.
+    /// Stores the logical time when that is due. The clock may have skipped ahead, which the voters should learn at
+    /// once.
     fn store_clock(&mut self, cx: &mut Context) {
         if self.clocks.store_if_due(cx) {
             self.holder.renew_now();
@@ -258,8 +269,8 @@ impl Leases {
         self.duplicates = duplicates;
     }
 
-    /// R9: takes this member's vote out of every count, also after its next start: its counters have caught up by then.
-    /// Returns whether that is news.
+    /// R9: stops counting this member's vote. The fact is saved, because after the next start its counters no longer
+    /// reveal the rollback. Returns whether it was unknown so far.
     pub(crate) fn on_old_disk(&mut self, cx: &mut Context) -> bool {
         let generation = cx.roster.version.generation;
         let old_disk = OldDisk::in_generation(Some(generation));

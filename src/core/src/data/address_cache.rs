@@ -1,8 +1,8 @@
 //! Finds the nodes that may have an address without reading all nodes.
 //!
-//! The cache reads only the nodes that have changed since its last use. It never forgets an address of a node until it is
-//! rebuilt, so it serves planning jobs with older snapshots too. Its users read the nodes that it names, so their results
-//! do not depend on its state.
+//! The cache reads only the nodes that have changed since its last use. It never forgets an address of a node until it
+//! is rebuilt, so it serves planning jobs with older snapshots too. Its users read the nodes that it names, so their
+//! results do not depend on its state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -32,7 +32,7 @@ struct Entries {
 }
 
 impl AddressCache {
-    /// Returns existing nodes, among which are all that have one of these addresses.
+    /// Returns a superset of the existing nodes that have one of these addresses.
     pub(crate) fn possible_holders(&self, values: &Values, addresses: &BTreeSet<&Address>) -> BTreeSet<NodeName> {
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         entries.update(values);

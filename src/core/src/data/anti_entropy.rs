@@ -1,5 +1,8 @@
 //! Schedules anti-entropy syncs with other members: on every new link, when quorum is regained, and when root digests
 //! keep differing.
+//!
+//! Pushed changes can be lost with a link or with their author, and these comparisons repair that. Each link has one
+//! comparison at a time. A new one has a higher round number, so answers to its predecessor cannot complete it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,8 +26,8 @@ use crate::peers::Peers;
 
 /// How often the published roots of members are compared.
 pub(crate) const WATCH_EVERY: Duration = Duration::from_secs(2);
-/// How long a comparison that is under way puts off the next one with a member that is ahead.
-const ALONE_FOR: Duration = Duration::from_secs(1);
+/// How long a comparison in progress delays the next one with a member that is ahead.
+const STAGGER: Duration = Duration::from_secs(1);
 /// How long a comparison may take without an answer.
 pub(crate) const COMPARE_WITHIN: Duration = Duration::from_secs(10);
 
@@ -45,25 +48,25 @@ pub(crate) struct Comparisons {
 }
 
 impl Comparisons {
-    /// Returns when the next member that is ahead is asked. Usually all of them have the same, and a member that is behind
-    /// because it is busy must not get that from each. So it waits a while for the comparisons that are under way.
+    /// Returns when to compare with the next member that is ahead. Such members usually have the same changes, and a
+    /// busy member should not fetch them from each, so comparisons in progress get some time to finish first.
     pub(crate) fn ahead_due(&self) -> Option<Instant> {
         let due = self.watch.due()?;
         let under_way = self.comparing.iter().filter_map(|id| self.with.get(id));
-        Some(under_way.map(|comparison| comparison.began + ALONE_FOR).fold(due, Instant::max))
+        Some(under_way.map(|comparison| comparison.began + STAGGER).fold(due, Instant::max))
     }
 }
 
 /// The comparison with one linked member.
 #[derive(Debug)]
 pub(crate) struct Comparison {
-    /// What is still to be received from it.
+    /// The state of the pulls from that member.
     pub(crate) resync: Resync,
     /// Whether everything was received that the member had when the comparison began.
     pub(crate) is_done: bool,
     /// When the current comparison began.
     pub(crate) began: Instant,
-    /// Whether no event reports it: nothing was wrong, a user only asked.
+    /// Whether the comparison is omitted from the event log, because a user requested it and nothing was wrong.
     is_silent: bool,
 }
 
@@ -93,11 +96,11 @@ impl Data {
 
     fn compare(&mut self, cx: &mut Context, peer: MemberId, is_silent: bool) {
         self.comparisons.round += 1;
-        let (resync, question) = Resync::start(self.comparisons.round, &self.documents);
+        let (resync, request) = Resync::start(self.comparisons.round, &self.documents);
         let Some(comparison) = self.comparisons.with.get_mut(&peer) else { return };
         *comparison = Comparison { resync, is_done: false, began: cx.now.boot, is_silent };
         self.comparisons.comparing.insert(peer);
-        cx.send(peer, Message::Sync(question));
+        cx.send(peer, Message::Sync(request));
     }
 
     pub(crate) fn on_sync(&mut self, cx: &mut Context, from: MemberId, message: SyncMessage) {
@@ -107,7 +110,7 @@ impl Data {
         if matches!(message, SyncMessage::Digests { .. } | SyncMessage::Changes(_) | SyncMessage::Snapshot { .. }) {
             self.comparisons.compared.insert(from);
         }
-        // R14: a member that is refilled cannot know what it lacks, so it vouches for nothing.
+        // R14: a member that is recovering lost data cannot know what it lacks, so it reports nothing as durable.
         let answers = if self.refill.is_some() {
             sync::answer_without_proof(&message, &self.documents)
         } else {
@@ -142,6 +145,7 @@ impl Data {
                 self.on_tips(cx, from, tips);
                 Ok(())
             }
+            // These were answered above, and change no state.
             SyncMessage::Compare { .. } | SyncMessage::Pull { .. } => Ok(()),
         };
         if let Err(error) = outcome {
@@ -162,6 +166,7 @@ impl Data {
         let Some(comparison) = self.comparisons.with.get_mut(&from) else { return Ok(()) };
         let is_refilling = self.refill.is_some();
         for message in comparison.resync.on_digests(round, digests, &self.documents)? {
+            // R14 applies to the reports that accompany a comparison, too.
             if !(is_refilling && matches!(message, SyncMessage::Durable { .. })) {
                 cx.send(from, Message::Sync(message));
             }
@@ -176,30 +181,31 @@ impl Data {
         }
     }
 
-    /// Pulls the documents from a member that have those of these changes which are neither here nor on their way to the disk.
+    /// Pulls from a member the documents in which any of these changes has not been applied yet.
     pub(super) fn fetch_missing(&mut self, cx: &mut Context, from: MemberId, changes: &[ChangeId]) {
         let Some(comparison) = self.comparisons.with.get_mut(&from) else { return };
         for id in changes.iter().filter(|id| !self.documents.is_applied(id)) {
-            for question in comparison.resync.fetch(id.shard, &self.documents) {
-                cx.send(from, Message::Sync(question));
+            for request in comparison.resync.fetch(id.shard, &self.documents) {
+                cx.send(from, Message::Sync(request));
             }
         }
     }
 
-    /// Takes in changes or a part of a snapshot, saves what is new, and sends the next pulls.
+    /// Applies changes or a part of a snapshot, saves what is new, and sends the next pulls.
     fn on_changes(
         &mut self,
         cx: &mut Context,
         from: MemberId,
-        take_in: impl FnOnce(&mut Resync, &mut Documents, &dyn Fn(Actor) -> bool) -> Result<Step, SyncError>,
+        apply: impl FnOnce(&mut Resync, &mut Documents, &dyn Fn(Actor) -> bool) -> Result<Step, SyncError>,
     ) -> Result<(), SyncError> {
         let roster = &cx.roster;
+        // Removed members remain valid authors, because later changes depend on theirs.
         let known = |actor: Actor| {
             let author = roster.by_prefix(actor.prefix());
             FORMER_AUTHORS.prefers(author.is_some(), || author.is_some_and(|id| roster.member(id).is_some()))
         };
         let Some(comparison) = self.comparisons.with.get_mut(&from) else { return Ok(()) };
-        let step = take_in(&mut comparison.resync, &mut self.documents, &known)?;
+        let step = apply(&mut comparison.resync, &mut self.documents, &known)?;
         if !comparison.is_done && !comparison.is_silent {
             let merged = step.merged.iter().flat_map(|(_, new)| new.iter().copied());
             self.comparisons.counts.on_fetched(from, merged.chain(step.save.iter().map(|change| change.id)));
@@ -222,6 +228,7 @@ impl Data {
         Ok(())
     }
 
+    /// Completes the comparisons whose changes are now all durable.
     pub(crate) fn finish_comparisons(&mut self, cx: &mut Context) {
         while let Some(id) = self.comparisons.compared.pop_first() {
             let Some(comparison) = self.comparisons.with.get_mut(&id).filter(|comparison| !comparison.is_done) else {
@@ -275,7 +282,8 @@ impl Data {
     /// persists starts a new comparison, and so does a comparison that got stuck, for example because the peer knew an
     /// author before this member did.
     pub(crate) fn watch_roots(&mut self, cx: &mut Context, peers: &Peers) {
-        let (root, now) = (self.documents.root(), cx.now.boot);
+        let root = self.documents.root();
+        let now = cx.now.boot;
         self.comparisons.watch.have(root);
         if self.comparisons.ahead_due().is_some_and(|due| due <= now)
             && let Some(id) = self.comparisons.watch.ahead(now).filter(|id| self.is_compared(*id))

@@ -1,4 +1,4 @@
-//! Compaction: stores a document as a snapshot once much was written to it, and drops its old changes from memory.
+//! Compaction: stores a document as a snapshot once enough was written to it, and drops its old changes from memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,8 @@ use crate::context::Context;
 use crate::data::Data;
 use crate::event::Effect;
 
-/// For how many leases changes stay in the log at least. A member that lags for a moment then gets them, not a snapshot.
+/// The minimum time for which changes stay in the log, in lease durations. A member that lags briefly then gets changes
+/// instead of a snapshot.
 const LOGGED_FOR: u32 = 4;
 
 /// The progress of compaction.
@@ -52,6 +53,7 @@ impl Data {
             !is_old
         });
         written.retain(|shard| self.documents.is_snapshot_due(*shard));
+        // A new snapshot drops the changes of the previous one, so it waits for them to age unless the log is full.
         let is_due = |shard: &ShardId| !stored_at.contains_key(shard) || self.documents.is_log_full(*shard);
         let Some(shard) = written.iter().copied().find(is_due) else { return };
         if cx.out.disk_trouble.is_none() {

@@ -42,9 +42,9 @@ const CHUNK_NODES: usize = 250;
 pub(crate) struct Keys {
     own: MemberKey,
     random: ChaCha20Rng,
-    /// What the leader knew when it last checked for members without a key: the roster, the members' own keys, and the
+    /// The inputs of the leader's last check for members without a key: the roster, the members' own keys, and the
     /// settings.
-    looked_at: Option<(Version, u64, [u8; 8])>,
+    last_checked: Option<(Version, u64, [u8; 8])>,
     /// The leader's progress in sealing older values again.
     renewal: Option<Renewal>,
     /// The same for the nodes of this member's site, which only its members write (R20), and the key of its last pass.
@@ -61,13 +61,13 @@ struct Renewal {
     nodes: usize,
     /// Whether this pass has sealed any value again.
     has_written: bool,
-    /// The values written since the key was replaced, to tell them from concurrent writes of others.
+    /// The values written since the key was replaced, to distinguish them from concurrent writes of others.
     written: BTreeMap<(Entity, Arc<str>), String>,
 }
 
 impl Keys {
     pub(crate) fn new(own: MemberKey, random: ChaCha20Rng) -> Self {
-        Self { own, random, looked_at: None, renewal: None, site_renewal: None, site_key: None }
+        Self { own, random, last_checked: None, renewal: None, site_renewal: None, site_key: None }
     }
 
     /// Returns the public key with which others seal data keys for this member.
@@ -94,7 +94,7 @@ impl Sealer<'_> {
     pub(crate) fn keyring(&self) -> Keyring {
         let settings = self.values.entity(&Entity::Settings).into_iter().flatten();
         let keys = settings.filter_map(|(name, value)| {
-            let (id, member) = read_name(name)?;
+            let (id, member) = parse_setting_name(name)?;
             if member == self.me { self.open(&id, value) } else { None }
         });
         keys.collect()
@@ -122,7 +122,8 @@ impl Sealer<'_> {
         if !puts.iter().any(is_secret) {
             return Ok(0);
         }
-        let (key, ring) = (self.key_in_use().ok_or_else(lacks_key)?, self.keyring());
+        let key = self.key_in_use().ok_or_else(lacks_key)?;
+        let ring = self.keyring();
         let before = puts.len();
         puts.retain_mut(|put| {
             let Some(value) = put.value.as_mut().filter(|value| !value.is_empty()) else { return true };
@@ -163,8 +164,7 @@ impl Data {
 
     /// Makes a new key and returns the settings to write for it.
     ///
-    /// A refusal that names the voters that could not open the key, when they are so many that the key could be lost
-    /// with the others.
+    /// Fails unless a majority of the voters can open the key, because it could otherwise be lost with a minority.
     pub(crate) fn make_key(&mut self, cx: &Context, peers: &Peers) -> Result<Vec<Put>, Refusal> {
         let holders = holders(cx, peers);
         let voters = cx.roster.voters();
@@ -182,12 +182,12 @@ impl Data {
         self.keys.random.fill_bytes(&mut secret[..]);
         let key = DataKey::new(secret);
         let mut puts = vec![Put::setting(DATA_KEY, Some(key.id.to_string()))];
-        puts.extend(holders.into_iter().filter_map(|(id, public)| self.give(&key, id, public)));
+        puts.extend(holders.into_iter().filter_map(|(id, public)| self.seal_for_member(&key, id, public)));
         Ok(puts)
     }
 
     /// Seals a key for a member.
-    fn give(&mut self, key: &DataKey, id: MemberId, public: PublicKey) -> Option<Put> {
+    fn seal_for_member(&mut self, key: &DataKey, id: MemberId, public: PublicKey) -> Option<Put> {
         let sealed = public.seal(key, &mut self.keys.random)?;
         Some(Put::setting(name_of(&key.id, id), Some(format!("{}.{sealed}", public.mark()))))
     }
@@ -201,7 +201,7 @@ impl Data {
         let own_keys = peers.facts.values().filter_map(|(facts, _)| facts.public_key);
         let known = own_keys.fold(0, |all, key| all ^ key.number());
         let now = (cx.roster.version, known, self.documents.digest(ShardId::SETTINGS));
-        if self.keys.looked_at.replace(now) != Some(now) {
+        if self.keys.last_checked.replace(now) != Some(now) {
             let puts = self.missing_keys(cx, peers);
             if !puts.is_empty() {
                 self.write_in_background(cx, puts);
@@ -213,7 +213,7 @@ impl Data {
         }
     }
 
-    /// Seals the secrets of this member's site again if the key has changed, and if it is the site's chunk on this member.
+    /// Seals the secrets of this member's site again if the key has changed and this member is responsible for that.
     pub(crate) fn renew_site_secrets(&mut self, cx: &mut Context, is_responsible: bool) {
         let pass = self.keys.site_renewal.take();
         let Some(site) = cx.site().map(|site| site.name.clone()) else { return };
@@ -233,13 +233,14 @@ impl Data {
         let holders = holders(cx, peers);
         let mut given: BTreeMap<KeyId, BTreeMap<MemberId, String>> = BTreeMap::new();
         for (name, value) in self.documents.entity(&Entity::Settings).into_iter().flatten() {
-            if let Some((id, member)) = read_name(name) {
+            if let Some((id, member)) = parse_setting_name(name) {
                 let mark = value.split_once('.').map_or("", |(mark, _)| mark);
                 given.entry(id).or_default().insert(member, mark.to_owned());
             }
         }
         let in_use = self.setting(DATA_KEY).and_then(|id| KeyId::new(&id));
         let is_gone = |member: &MemberId| cx.roster.member(*member).is_none();
+        // A removed member must not be able to open the secrets that are set from now on.
         if in_use.and_then(|id| given.get(&id)).is_some_and(|members| members.keys().any(is_gone)) {
             // This is tried again when facts of more members arrive.
             let Ok(mut puts) = self.make_key(cx, peers) else { return Vec::new() };
@@ -252,7 +253,7 @@ impl Data {
             let Some(key) = ring.get(&id) else { continue };
             let lacks = |(member, public): &(&MemberId, &PublicKey)| members.get(member) != Some(&public.mark());
             let lacking: Vec<_> = holders.iter().filter(lacks).map(|(member, public)| (*member, *public)).collect();
-            puts.extend(lacking.into_iter().filter_map(|(member, public)| self.give(key, member, public)));
+            puts.extend(lacking.into_iter().filter_map(|(member, public)| self.seal_for_member(key, member, public)));
         }
         puts
     }
@@ -306,7 +307,9 @@ impl Data {
         if is_last && site.is_none() {
             puts.push(Put::setting(DATA_KEY_RENEWAL, None));
         } else if is_over {
-            (pass.nodes, pass.has_written, pass.from) = (0, false, now + cx.roster.timing.lease() * 2);
+            pass.nodes = 0;
+            pass.has_written = false;
+            pass.from = now + cx.roster.timing.lease() * 2;
         }
         if !puts.is_empty() {
             // R18: with the earliest logical time, they hide no secret that an administrator sets meanwhile.
@@ -318,7 +321,8 @@ impl Data {
 
     /// Drops the leader's state: another member leads now and continues the work.
     pub(crate) fn leave_keys(&mut self) {
-        (self.keys.looked_at, self.keys.renewal) = (None, None);
+        self.keys.last_checked = None;
+        self.keys.renewal = None;
     }
 
     /// Returns when the leader continues to seal older values again.
@@ -338,7 +342,7 @@ fn name_of(key: &KeyId, member: MemberId) -> String {
     format!("{DATA_KEY}/{key}/{member}")
 }
 
-fn read_name(name: &str) -> Option<(KeyId, MemberId)> {
+fn parse_setting_name(name: &str) -> Option<(KeyId, MemberId)> {
     let (key, member) = name.strip_prefix(DATA_KEY)?.strip_prefix('/')?.split_once('/')?;
     Some((KeyId::new(key)?, member.parse().ok()?))
 }

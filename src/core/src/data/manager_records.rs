@@ -43,21 +43,22 @@ pub(crate) fn record_ahead(documents: &Documents, node: &Entity) -> Option<Manag
     highest_of(&documents.all_ahead(node, ManagerRecord::ATTRIBUTE))
 }
 
-/// Returns the token of a claim on a node. It is higher than that of the last record even if that is from a later roster,
-/// as after a restore in a new collective.
+/// Returns the token of a claim on a node. It is higher than that of the last record even if that is from a later
+/// roster, as after a restore in a new collective.
 pub(crate) fn token_of(documents: &Documents, roster: &Roster, node: &NodeName, term: u64) -> FencingToken {
     let version_of = |record: ManagerRecord| Version { generation: record.token.generation, epoch: record.token.epoch };
     let last = record_of(documents.values(), node).map(version_of);
     FencingToken::new(last.map_or(roster.version, |last| last.max(roster.version)), term)
 }
 
-/// Returns a token that is above `own` and not below `floor`. A manager that finds it in the record claims the node again.
+/// Returns a token that is above `own` and not below `floor`. A manager that finds it in the record claims the node
+/// again.
 pub(crate) fn raised(own: FencingToken, floor: FencingToken) -> FencingToken {
     FencingToken { term: floor.term.max(own.term.saturating_add(1)), ..floor.max(own) }
 }
 
-/// Drops the puts of manager records that a later claim has overtaken, and those that would clear one. A record outlives
-/// its node, because the next claim must find the highest term.
+/// Drops the puts of manager records that a later claim has overtaken, and those that would clear one. A record
+/// outlives its node, because the next claim must find the highest term.
 pub(crate) fn keep_newest_records(puts: &mut Vec<Put>, stored: impl Fn(&Entity) -> Option<ManagerRecord>) {
     puts.retain(|put| {
         if &*put.attribute != ManagerRecord::ATTRIBUTE {

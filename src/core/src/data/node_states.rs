@@ -25,7 +25,7 @@ pub(crate) struct StateRecord {
 }
 
 impl StateRecord {
-    /// Returns the record that counts if several managers wrote one without knowing the other: that of the later manager.
+    /// Returns the record with the highest fencing token, which decides between concurrent writes of several managers.
     pub(crate) fn latest(texts: &[String]) -> Option<Self> {
         let records = texts.iter().filter_map(|text| serde_json::from_str::<Self>(text).ok());
         records.max_by_key(|record| record.token.parse::<FencingToken>().ok())
@@ -43,14 +43,15 @@ impl StateRecord {
     }
 }
 
-/// Returns the values of a node, own or inherited, whose attributes begin so, by the rest of the name. Blank ones are left out.
-pub(crate) fn family<'a>(values: &'a Values, node: &'a NodeName, beginning: &str) -> BTreeMap<&'a str, &'a str> {
+/// Returns a node's own and inherited values whose attribute names have a prefix, keyed by the rest of the name. Blank
+/// values are omitted.
+pub(crate) fn family<'a>(values: &'a Values, node: &'a NodeName, prefix: &str) -> BTreeMap<&'a str, &'a str> {
     let lineage = Lineage::new(values, node);
     let everything = GroupName::new(EVERYTHING).ok();
     let inherited = lineage.groups().iter().chain(&everything).flat_map(|group| values.group_attributes(group));
     let names = values.node_attributes(node).chain(inherited).map(|(name, _)| name);
-    let names: BTreeSet<_> = names.filter(|name| name.starts_with(beginning)).collect();
-    names.into_iter().filter_map(|name| Some((&name[beginning.len()..], lineage.get(name)?.filled()?))).collect()
+    let names: BTreeSet<_> = names.filter(|name| name.starts_with(prefix)).collect();
+    names.into_iter().filter_map(|name| Some((&name[prefix.len()..], lineage.get(name)?.filled()?))).collect()
 }
 
 /// Converts a stored reservation to its form in the API.

@@ -1,12 +1,20 @@
-//! The read barrier: waits until this member has stored everything that a majority of the voters had at some moment after
-//! the barrier began. Any two majorities share a voter, so that includes every write that was acknowledged before (R14).
+//! The read barrier: waits until this member has stored everything that a majority of the voters had at some moment
+//! after the barrier began. Any two majorities share a voter, so that includes every write that was acknowledged before
+//! (R14).
 //!
 //! ```text
 //!   begin ─> Barrier, to each voter ─> Tips: its last changes ─> those are stored here ─(majority)─> passed
 //! ```
-//! One round serves everything that began in the same event batch. A voter names only the documents that have changed
-//! since its previous answer, so a round usually costs one small message each way. For the nodes of a site, its
-//! quorum is asked too (R20).
+//!
+//! One round serves all barriers that began in the same event batch. A voter lists only the documents that have changed
+//! since its previous answer, so a round usually costs one small message each way. For the nodes of a site, its quorum
+//! is asked too (R20).
+//!
+//! # Invariants
+//!
+//! - A barrier waits for a round that is sent after it began, never for one that is already in flight.
+//! - A round is passed with a voter only when all changes in its answers up to that round are durable here.
+//! - Answers are incremental, so they are discarded when the link or the set of voters changes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -26,7 +34,7 @@ use crate::data::Data;
 /// attempt waits twice as long, up to a lease.
 const RETRY_AFTER: Duration = Duration::from_millis(40);
 
-/// The number of one round of questions. Passing a round passes all earlier ones.
+/// The number of one round of requests. Passing a round passes all earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Round(u64);
 
@@ -36,7 +44,8 @@ pub(crate) struct ReadBarrier {
     /// The last round that was begun, and the last one that was sent.
     begun: Round,
     sent: Round,
-    /// Whether only writes that have been sent wait for the round that is not sent yet.
+    /// Whether the unsent round is needed only by writes that were already sent. Voters may then delay their answers
+    /// until they acknowledge those writes.
     follows_writes: bool,
     voters: BTreeMap<MemberId, Progress>,
     /// The sites that commands wait for. This member's own site is always asked.
@@ -52,10 +61,10 @@ pub(crate) struct ReadBarrier {
     held_back: Vec<(MemberId, Tips)>,
 }
 
-/// How far the barrier is with one voter.
+/// The progress of the barrier with one voter.
 #[derive(Debug, Default)]
 struct Progress {
-    /// The first and the last round that it was asked.
+    /// The first and the last round that were sent to the voter.
     first: Round,
     asked: Round,
     answered: Round,
@@ -68,11 +77,13 @@ struct Progress {
 }
 
 impl Progress {
-    /// Notes an answer, whose `tips` are not stored here.
+    /// Records an answer. Its `tips` must be only those that are not stored here yet.
     fn on_answer(&mut self, answer: &Tips) {
         if Round(answer.round) > self.answered {
             self.missing.extend(answer.tips.iter().map(|id| (self.answered, *id)));
-            (self.answered, self.mark, self.latest) = (Round(answer.round), answer.mark, answer.latest);
+            self.answered = Round(answer.round);
+            self.mark = answer.mark;
+            self.latest = answer.latest;
         }
     }
 
@@ -107,7 +118,7 @@ impl ReadBarrier {
         Round(self.sent.0 + 1)
     }
 
-    /// Begins a barrier. [`Data::update_barrier`] sends its questions.
+    /// Begins a barrier. [`Data::update_barrier`] sends its requests.
     pub(crate) fn begin(&mut self) -> Round {
         self.follows_writes = false;
         self.begin_with_write()
@@ -192,17 +203,21 @@ impl Data {
 
     /// Asks the voters for the rounds that have begun, and tries again if one takes long.
     pub(crate) fn update_barrier(&mut self, cx: &mut Context) {
-        let (round, now) = (self.barrier.begun, cx.now.boot);
+        let round = self.barrier.begun;
+        let now = cx.now.boot;
+        debug_assert!(round >= self.barrier.sent, "rounds must never go back");
         self.barrier.sent = round;
         let may_wait = std::mem::replace(&mut self.barrier.follows_writes, true);
         let mut scope = cx.local_scope();
         scope.sites.extend(self.barrier.sites.iter().cloned());
         let is_done = round == Round::default() || self.has_passed(cx, round, &scope);
         let asked = if is_done { BTreeSet::new() } else { scope.members(&cx.roster) };
+        // Either the round is passed, or nobody can be asked until a link comes up.
         if !asked.iter().any(|id| cx.links.contains_key(id)) {
             self.barrier.retry = None;
             return;
         }
+        // The backoff belongs to the oldest unfinished round, so that new rounds cannot postpone the retry.
         let stuck = self.barrier.retry.filter(|(stuck, ..)| !self.has_passed(cx, *stuck, &scope));
         let (stuck, retry_at, wait) =
             *self.barrier.retry.insert(stuck.unwrap_or((round, now + RETRY_AFTER, RETRY_AFTER)));
@@ -229,8 +244,9 @@ impl Data {
         }
     }
 
-    /// Answers another member's question.
+    /// Answers another member's barrier request.
     pub(super) fn on_barrier(&mut self, cx: &mut Context, from: MemberId, round: u64, since: u64, may_wait: bool) {
+        // R14: this member may have lost acknowledged writes, so its answer would prove nothing.
         if self.refill.is_some() {
             return;
         }
@@ -238,6 +254,7 @@ impl Data {
         let tips = changed.flat_map(|(shard, _)| self.documents.durable_tips(shard)).collect();
         let answer = Tips { round, mark: self.barrier.mark, latest: self.documents.values().latest(), tips };
         self.barrier.held_back.push((from, answer));
+        // An answer is held back only if a save is about to complete and release it.
         if !may_wait || cx.out.saves.is_empty() || cx.out.disk_trouble.is_some() {
             self.barrier.release_answers(cx);
         }
@@ -252,6 +269,7 @@ impl Data {
         self.acks.on_durable(from, &answer.tips);
         answer.tips.retain(|id| !self.documents.is_durable(id));
         progress.on_answer(&answer);
+        debug_assert!(progress.passed() <= progress.asked, "a round cannot pass before it was requested");
         let mut tips = answer.tips;
         // The changes of other linked members are usually on their way. The link to another site may be slow, though.
         let is_far = |author| cx.roster.sites().of_member(author).is_some_and(|site| !site.members.contains(&cx.me));

@@ -27,7 +27,8 @@ impl Data {
         }
     }
 
-    /// R14: returns whether a voter counts towards the majority for a write. Others that are refilled confirm nothing.
+    /// R14: returns whether a voter counts towards the majority for a write. Only this member needs the check, because
+    /// other members send no acknowledgements while they recover lost data.
     pub(super) fn vouches(&self, cx: &Context, voter: MemberId) -> bool {
         voter != cx.me || self.refill.is_none()
     }
@@ -50,7 +51,8 @@ impl Data {
         }
     }
 
-    /// Returns with how many more voters and members of its site this member must compare its documents; none if it lost nothing.
+    /// Returns with how many more voters and members of its site this member must compare its documents; none if it
+    /// lost nothing.
     pub(crate) fn refill_lacks(&self, cx: &Context) -> Option<usize> {
         let compared = self.refill.as_ref()?;
         let lacks = |voters: &BTreeSet<MemberId>| {
@@ -64,6 +66,7 @@ impl Data {
 
 /// Returns how many of the other voters include one of every majority of `voters` to which this member belonged.
 fn needed(others: usize, voters: usize) -> usize {
+    // At least `majority - 1` of the others have each write. One more than the rest must include one of them.
     (others + 2).saturating_sub(majority(voters)).min(others)
 }
 

@@ -1,7 +1,7 @@
 //! Tracks which revocations have not reached a site (R20).
 //!
-//! A revocation adds a numbered line to one setting, in the same change. A member of each site notes the last number that
-//! it has in another one. So each setting has one side as its only writer.
+//! A revocation adds a numbered line to one setting, in the same change. A member of each site notes the last number
+//! that it has in another one. So each setting has one side as its only writer.
 
 use collective_db::internal_keys::{REVOCATIONS, SITE_REVOCATION_PREFIX};
 use collective_db::{Entity, Put, Values};

@@ -12,7 +12,7 @@ use crate::data::Data;
 use crate::data::voter_catch_up::held;
 use crate::data::writes::OnConfirmed;
 
-/// For how many leases the collective is awaited before it is asked again.
+/// How long to wait for the collective's confirmation before trying again, in lease durations.
 const MERGED_WITHIN: u32 = 8;
 
 /// How far the changes of this member's site have spread.
@@ -43,7 +43,8 @@ impl Data {
         self.site_merge.before.map_or(0, |before| self.site_changes(cx).saturating_sub(before))
     }
 
-    /// Waits until a majority of the voters has the waiting changes. Call it while this member is seated in the collective.
+    /// Waits until a majority of the voters has the waiting changes. Call it while this member is seated in the
+    /// collective.
     pub(crate) fn await_merge(&mut self, cx: &mut Context) {
         if self.site_merge.before.is_none() || self.site_merge.is_awaited {
             return;

@@ -22,9 +22,9 @@ use crate::leases::Leases;
 use crate::peers::Peers;
 
 /// How often to check the progress. A check looks at the last change of every author.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long changes may be on their way to another member before it is asked for them.
-const ON_THE_WAY: Duration = Duration::from_millis(100);
+const PUSH_GRACE: Duration = Duration::from_millis(100);
 
 /// A request that waits until the live members have exchanged their documents.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub(crate) struct Exchange {
     above: u64,
     /// The last change of each author in each document that was durable here when the request came.
     held: Vec<ChangeId>,
-    look_at: Instant,
+    poll_at: Instant,
     ask_at: Instant,
 }
 
@@ -45,19 +45,21 @@ impl Data {
     /// Answers a request once every live member has what this one has now, and this one has what each of them has now.
     pub(crate) fn exchange(&mut self, cx: &Context, request: RequestId, within: Duration) {
         let now = cx.now.boot;
-        let (above, held) = (self.comparisons.round, held(&self.documents));
-        let (until, ask_at) = (now + within, now + ON_THE_WAY);
-        self.exchanges.push(Exchange { request, since: now, until, above, held, look_at: now, ask_at });
+        let above = self.comparisons.round;
+        let held = held(&self.documents);
+        let until = now + within;
+        let ask_at = now + PUSH_GRACE;
+        self.exchanges.push(Exchange { request, since: now, until, above, held, poll_at: now, ask_at });
     }
 
     /// Continues the exchanges that are due, and answers those that are complete or late.
     pub(crate) fn continue_exchanges(&mut self, cx: &mut Context, peers: &Peers, leases: &Leases) {
         let now = cx.now.boot;
-        if self.exchanges.iter().all(|exchange| exchange.look_at > now) {
+        if self.exchanges.iter().all(|exchange| exchange.poll_at > now) {
             return;
         }
         for mut exchange in std::mem::take(&mut self.exchanges) {
-            if exchange.look_at > now {
+            if exchange.poll_at > now {
                 self.exchanges.push(exchange);
                 continue;
             }
@@ -69,7 +71,7 @@ impl Data {
                 let message = format!("the data has not been synced with {} yet", names.join(", "));
                 cx.reply(exchange.request, Refusal::new(ErrorCode::TimedOut, message, "collective status"));
             } else {
-                exchange.look_at = (now + LOOK).min(exchange.until);
+                exchange.poll_at = (now + POLL_INTERVAL).min(exchange.until);
                 self.exchanges.push(exchange);
             }
         }
@@ -77,7 +79,7 @@ impl Data {
 
     /// Returns when to continue an exchange; none if there is none.
     pub(super) fn exchanges_due(&self) -> Option<Instant> {
-        self.exchanges.iter().map(|exchange| exchange.look_at).min()
+        self.exchanges.iter().map(|exchange| exchange.poll_at).min()
     }
 
     /// Returns the members with which the exchange is not complete.
@@ -107,6 +109,7 @@ impl Data {
             };
             let is_new = comparison.resync.round() > exchange.above;
             let is_received = comparison.is_done && is_new;
+            // An earlier comparison may have missed changes. It is allowed to finish before a new one starts.
             if comparison.is_done && !is_new {
                 self.compare_silently(cx, id);
             }
@@ -115,7 +118,7 @@ impl Data {
                 behind.insert(id);
             }
             if is_asked && !missing.is_empty() {
-                SyncMessage::ask(missing).for_each(|question| cx.send(id, Message::Sync(question)));
+                SyncMessage::ask(missing).for_each(|message| cx.send(id, Message::Sync(message)));
             }
         }
         behind

@@ -32,15 +32,14 @@ use crate::data::Data;
 /// The proposer's progress in moving the data ahead of a vote.
 #[derive(Debug, Default)]
 pub(crate) struct VoterCatchUp {
-    /// Since when the voters for which this began have been in force
-    /// ([`Tenure`](collective_protocols::epoch::Tenure)).
-    of: Option<Instant>,
+    /// The start of the [`Tenure`] in which the catch-up began. It identifies the set of voters.
+    tenure_start: Option<Instant>,
     scope: Scope,
     stage: Stage,
     /// Whether a change was waiting for this when the queue was last checked.
     is_awaited: bool,
     /// When to continue in that case, if no event comes before.
-    look_at: Instant,
+    poll_at: Instant,
 }
 
 impl VoterCatchUp {
@@ -50,13 +49,13 @@ impl VoterCatchUp {
             && round > *above
         {
             done.insert(member);
-            self.look_at = now;
+            self.poll_at = now;
         }
     }
 
     /// Returns when to check a waiting change again; none if no change waits.
     pub(crate) fn due(&self) -> Option<Instant> {
-        self.is_awaited.then_some(self.look_at)
+        self.is_awaited.then_some(self.poll_at)
     }
 
     /// Notes that no change waits, until the queue is checked again.
@@ -90,7 +89,8 @@ impl Data {
             _ if next.same_voters(&cx.roster) => return true,
             _ => Scope::default(),
         };
-        let is_begun = self.handover.of == tenure.since() && self.handover.scope == scope;
+        // Progress under other voters or for another site proves nothing about this change.
+        let is_begun = self.handover.tenure_start == tenure.since() && self.handover.scope == scope;
         if !is_begun || matches!(self.handover.stage, Stage::Idle) {
             self.begin_handover(cx, tenure, scope.clone());
         }
@@ -107,10 +107,10 @@ impl Data {
             self.handover.rest();
             return true;
         }
-        if cx.now.boot >= self.handover.look_at {
-            self.handover.look_at = cx.now.boot + cx.roster.timing.renewal();
+        if cx.now.boot >= self.handover.poll_at {
+            self.handover.poll_at = cx.now.boot + cx.roster.timing.renewal();
             for (id, missing) in behind {
-                SyncMessage::ask(missing).for_each(|question| cx.send(id, Message::Sync(question)));
+                SyncMessage::ask(missing).for_each(|message| cx.send(id, Message::Sync(message)));
             }
         }
         false
@@ -123,14 +123,14 @@ impl Data {
     }
 
     fn begin_handover(&mut self, cx: &mut Context, tenure: Tenure, scope: Scope) {
-        // Members that are linked later are compared with then.
+        // A member that connects later is compared when its link comes up.
         let linked: Vec<_> = scope.members(&cx.roster).into_iter().filter(|id| cx.links.contains_key(id)).collect();
         self.handover = VoterCatchUp {
-            of: tenure.since(),
+            tenure_start: tenure.since(),
             scope,
             stage: Stage::Reading { above: self.comparisons.round, done: BTreeSet::new() },
             is_awaited: false,
-            look_at: cx.now.boot + cx.roster.timing.renewal(),
+            poll_at: cx.now.boot + cx.roster.timing.renewal(),
         };
         linked.into_iter().for_each(|id| self.compare_with(cx, id));
     }
@@ -140,9 +140,9 @@ impl Data {
         let Stage::Reading { done, .. } = &self.handover.stage else { return };
         if cx.suffice(&self.handover.scope, |id| id == cx.me || done.contains(&id)) {
             self.handover.stage = Stage::Spreading { held: held(&self.documents) };
-            self.handover.look_at = cx.now.boot;
-        } else if cx.now.boot >= self.handover.look_at {
-            self.handover.look_at = cx.now.boot + cx.roster.timing.renewal();
+            self.handover.poll_at = cx.now.boot;
+        } else if cx.now.boot >= self.handover.poll_at {
+            self.handover.poll_at = cx.now.boot + cx.roster.timing.renewal();
         }
     }
 }
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_document_moves_before_a_vote_does() {
+    fn the_catch_up_covers_every_document() {
         let mut documents = Documents::new();
         let node = Entity::Node(NodeName::new("n1").expect("a name"));
         let put = Put { entity: node.clone(), attribute: "custom.a".into(), value: Some("1".to_owned()) };

@@ -1,8 +1,8 @@
-//! The clocks that lease messages carry. They keep the logical clock in step, also across restarts (R18), and show how far
-//! the wall clocks differ.
+//! The clocks that lease messages carry. They keep the logical clock in step, also across restarts (R18), and show how
+//! far the wall clocks differ.
 //!
-//! A member that restarts does not know how much time has passed, because its wall clock may show anything. It stores its
-//! logical time every few minutes, and resumes in one of two ways before it takes part in a quorum:
+//! A member that restarts does not know how much time has passed, because its wall clock may show anything. It stores
+//! its logical time every few minutes, and resumes in one of two ways before it takes part in a quorum:
 //!
 //! | Situation | The logical clock |
 //! |---|---|
@@ -27,7 +27,7 @@ const STORE_EVERY: Duration = Duration::from_secs(10 * 60);
 /// How far it skips beyond the stored time. The margin covers the leases that it had granted, and a disk that stalls.
 const SKIP: Duration = Duration::from_secs(60 * 60);
 
-/// What this member knows about its logical clock, and about the wall clocks of others.
+/// The state of this member's logical clock, and the skew of other members' wall clocks.
 #[derive(Debug)]
 pub(crate) struct Clocks {
     /// The logical time that was stored last.
@@ -39,7 +39,7 @@ pub(crate) struct Clocks {
 }
 
 impl Clocks {
-    /// Returns the state at a start, and the logical clock. That is too early until it has resumed.
+    /// Returns the initial state and the logical clock, which may be behind until it has resumed.
     pub(crate) fn start(stored: Option<LogicalTime>, now: Now) -> (Self, LogicalClock) {
         let stored = stored.unwrap_or(LogicalTime::NONE);
         let resuming_from = CLOCK_SURVIVES.prefers(Some(stored), || None);
@@ -86,7 +86,8 @@ impl Clocks {
         }
     }
 
-    /// Returns by how many milliseconds the wall clock of a member is ahead of this one's; none without a recent message.
+    /// Returns by how many milliseconds the wall clock of a member is ahead of this one's; none without a recent
+    /// message.
     pub(crate) fn skew_ms(&self, cx: &Context, member: MemberId) -> Option<i64> {
         if member == cx.me {
             return Some(0);

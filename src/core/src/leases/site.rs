@@ -37,7 +37,7 @@ pub(crate) struct SiteLeases {
     pub(crate) seated: BTreeSet<MemberId>,
     /// The shared locks that commands of this member need.
     shared: BTreeMap<SiteName, Shared>,
-    /// The promises that this member has given and not got back.
+    /// The promises that this member has given and that have not been returned.
     promises: BTreeMap<(MemberId, SessionId), Promise>,
 }
 
@@ -73,7 +73,7 @@ impl Shared {
 #[derive(Clone, Debug)]
 pub(crate) struct UnreachableSite {
     pub(crate) name: SiteName,
-    /// For how long; none if a missing member has not been heard since this one started.
+    /// How long it has been unreachable; `None` if no missing member was reachable since this one started.
     pub(crate) silent_for: Option<Duration>,
     /// Whether other members still reach a quorum of it.
     pub(crate) is_alive: bool,
@@ -182,7 +182,8 @@ impl Leases {
         Some(UnreachableSite { name: site.name.clone(), silent_for, is_alive, restored })
     }
 
-    /// Returns the refusal for a node whose quorum this member does not reach; none if it does, or if there are no sites.
+    /// Returns the refusal for a node whose quorum this member does not reach; none if it does, or if there are no
+    /// sites.
     pub(crate) fn refuse_node(&self, cx: &Context, peers: &Peers, node: &NodeName, id: &NodeName) -> Option<Refusal> {
         match (cx.roster.sites().of_id(id), cx.site()) {
             (Some(site), _) if !cx.is_autonomous => Some(self.unreachable(cx, peers, site)?.refusal(Some(node))),
@@ -217,6 +218,7 @@ impl Leases {
     /// Handles a request for a promise, a promise, or its return.
     pub(crate) fn on_shared_lock(&mut self, cx: &mut Context, from: MemberId, message: SharedLock) {
         follow_clock(cx, Some(message.clock));
+        // Under another roster, the site may have other members.
         if message.mark != cx.roster.mark() {
             return;
         }
@@ -254,6 +256,7 @@ impl Leases {
         let Some(shared) = self.site.shared.get_mut(&site.name).filter(|shared| shared.first_sent_at <= sent_at) else {
             return;
         };
+        // The promises had lapsed, so the site may have taken its lock meanwhile.
         if !shared.is_held(site, cx.now.boot) {
             shared.since = cx.now.boot;
         }

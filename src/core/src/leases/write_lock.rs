@@ -1,7 +1,7 @@
 //! The write locks of the collective and of the sites, which let commands that read before they write take turns (R17).
 //!
 //! A lock is a claim on a reserved node name. So the lease protocol makes it exclusive, and it expires when its holder
-//! fails or is cut off (R4 to R7). `site.rs` describes the two ways to hold the lock of a site.
+//! fails or is partitioned (R4 to R7). `site.rs` describes the two ways to hold the lock of a site.
 //!
 //! ```text
 //!   Free ─(the oldest command is here)─> Claimed ─(majority)─> Held ─(idle, or an older command elsewhere)─> Free
@@ -9,6 +9,11 @@
 //! ```
 //! Members announce when their oldest command arrived, and the oldest of all goes first. That makes the lock fair, and
 //! rarely lets two members claim it at once. Safety does not depend on the announcements.
+//!
+//! # Invariants
+//!
+//! - A command uses a lock only while a quorum confirms its claim (R5). The state `Held` alone is not enough.
+//! - Commands take their locks in the order of [`LockName`], so they cannot deadlock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -58,7 +63,8 @@ impl LockName {
         [Self::Nodes, Self::Settings].into_iter().chain(sites).find(|name| name.queue() == *queue)
     }
 
-    /// Returns the name to claim. A member of a site may be a voter too, so its two kinds of claim have different names.
+    /// Returns the name to claim. A member of a site may be a voter too, so its two kinds of claim have different
+    /// names.
     fn claim(&self, is_at_site: bool) -> NodeName {
         match self {
             Self::Site(site) if !is_at_site => reserved_name(&format!("for-site.{site}")),
@@ -71,12 +77,12 @@ fn reserved_name(lock: &str) -> NodeName {
     NodeName::new(&format!("{LOCK_PREFIX}{lock}")).expect("a valid name")
 }
 
-/// What the commands of this member need of a lock.
+/// The demand of this member's commands for one lock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Demand {
-    /// When the oldest of them arrived.
+    /// When the oldest of these commands arrived.
     pub(crate) since: LogicalTime,
-    /// Whether that one has taken the lock.
+    /// Whether that command has taken the lock.
     pub(crate) has_begun: bool,
     /// See [`Locks::is_at_site`].
     pub(crate) is_at_site: bool,
@@ -169,8 +175,9 @@ impl WriteLock {
         matches!(self.state, State::Free { .. }) && self.own.is_none() && self.waiters.is_empty()
     }
 
-    /// Returns whether this member was granted the lock and has not lost it. The claim may lack a majority for a moment,
-    /// as under a new roster. If the voters then confirm it again, nobody else has had the lock: its term is the highest.
+    /// Returns whether this member was granted the lock and has not lost it. The claim may lack a majority for a
+    /// moment, as under a new roster. If the voters then confirm it again, nobody else has had the lock: its term is
+    /// the highest.
     const fn is_granted(&self) -> bool {
         matches!(self.state, State::Held { .. })
     }
@@ -202,6 +209,7 @@ impl WriteLock {
             State::Free { claim_at } if is_next && *claim_at <= now => {
                 self.is_at_site = is_at_site;
                 self.node = self.name.claim(is_at_site);
+                // A claim is pointless while this member's own voter knows another holder.
                 if voter.holder(&self.node, now).is_none_or(|(id, ..)| id == cx.me) {
                     // The logical clock gives rising terms, without a record in the database.
                     holder.claim(self.node.clone(), cx.clock.tick(now).0, now);
@@ -230,7 +238,7 @@ impl WriteLock {
         }
     }
 
-    /// Tells the other members this member's place in the queue, if that has changed or is about to expire there.
+    /// Announces this member's place in the queue, if it has changed or is about to expire at the other members.
     fn announce(&mut self, cx: &mut Context, since: Option<LogicalTime>) {
         let is_fresh = |(_, at): (_, Instant)| cx.now.boot.since(at) < cx.roster.timing.lease() / 2;
         if self.own.map(|(own, _)| own) == since && self.own.is_none_or(is_fresh) {
@@ -245,9 +253,10 @@ impl WriteLock {
     }
 
     fn back_off(&mut self, cx: &Context, holder: &mut Holder) {
+        debug_assert!(matches!(self.state, State::Claimed { .. }), "only an unconfirmed claim is withdrawn");
         holder.release(&self.node, cx.now.boot);
         let wait = (BACKOFF * 2_u32.pow(self.failures.min(12))).min(cx.roster.timing.renewal());
-        // Members without a link do not hear each other's announcements. Different waits end their ties.
+        // Members without a link miss each other's announcements, so jitter must break their ties.
         let spread = u32::from(cx.session.0[0].wrapping_mul(self.failures.to_le_bytes()[0] | 1));
         self.failures = self.failures.saturating_add(1);
         self.state = State::Free { claim_at: cx.now.boot + wait + wait * spread / 512 };
@@ -326,7 +335,7 @@ impl Leases {
     }
 
     /// Returns whether the next command may begin. Its logical time must be before that of any command of the next
-    /// holder, so the lock must remain this member's for as long as those are set back (R18).
+    /// holder, so the lock must remain this member's for as long as commands can be backdated (R18).
     pub(crate) fn may_use_lock(&self, cx: &Context, name: &LockName, is_at_site: bool) -> bool {
         let Some(lock) = self.locks.get(name) else { return false };
         matches!(lock.state, State::Held { paused_until, .. } if paused_until <= cx.now.boot)
@@ -363,6 +372,7 @@ impl Leases {
             return false;
         }
         let now = cx.now.boot;
+        // Terms come from the logical clock, so advancing it makes the next claim acceptable.
         if let ClaimEvent::Refused { reason: RefusalReason::StaleTerm { at_least }, .. } = event {
             cx.clock.observe(LogicalTime(*at_least), now);
         }
