@@ -84,7 +84,10 @@ impl Refusal {
 
     /// Returns whether the daemon runs a release that does not know the request.
     pub fn is_unknown_request(&self) -> bool {
-        self.code == ErrorCode::Usage && self.message.contains("unknown variant") && self.message.contains("`status`")
+        // Those releases have no code for it, so their words are part of the protocol.
+        let is_of_0_5 = self.message.contains("unknown variant") && self.message.contains("`status`");
+        let is_since_0_6 = self.message.starts_with("invalid request: there is none named ");
+        self.code == ErrorCode::Usage && (is_of_0_5 || is_since_0_6)
     }
 }
 
