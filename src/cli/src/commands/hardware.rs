@@ -30,7 +30,7 @@ pub(crate) use self::power::{PowerArgs, power};
 pub(crate) use self::sensors::{SensorsArgs, sensors};
 pub(crate) use self::setboot::{SetbootArgs, set_boot};
 pub(crate) use self::shell::{ShellArgs, shell};
-pub(crate) use self::store::{Identities, store_identities};
+pub(crate) use self::store::{Identities, read_macs, store_identities};
 use super::run::{ActionCall, Run, RunOptions};
 use crate::context::{Context, Failure};
 use crate::hardware_output::{NOT_READ, TYPED, entries, keep_lines};

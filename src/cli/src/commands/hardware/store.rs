@@ -239,7 +239,7 @@ fn stored_macs(node: &EntityAttributes) -> impl Iterator<Item = (&str, String)> 
 }
 
 /// Returns the distinct MAC addresses that a node reported.
-fn read_macs(result: &ActionResult) -> Vec<String> {
+pub(crate) fn read_macs(result: &ActionResult) -> Vec<String> {
     let mut seen = BTreeSet::new();
     let macs = facts(result).filter(|(name, _)| *name == "mac").filter_map(|(_, mac)| hardware_address(mac));
     macs.filter(|mac| mac.contains(|sign| !matches!(sign, '0' | ':')) && seen.insert(mac.clone())).collect()

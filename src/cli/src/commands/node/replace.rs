@@ -3,9 +3,10 @@
 use clap::Args;
 use collective_api::{EntityAttributes, ErrorCode, Ran, Request, Target, Wait, call};
 use collective_nodes::attributes::assigned_name;
+use collective_nodes::schema::address::hardware_address;
 use collective_nodes::schema::{self, CONTROLLER, bmc_password};
 
-use crate::commands::hardware::{BmcpasswordArgs, bmcpassword, store_identities};
+use crate::commands::hardware::{BmcpasswordArgs, bmcpassword, read_macs, store_identities};
 use crate::commands::run::trouble;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, one_node, refuse};
 use crate::prompts::is_interactive;
@@ -38,6 +39,9 @@ pub(crate) struct ReplaceArgs {
     /// Values of the new hardware, such as bmcpass or net.hwaddr
     #[arg(value_name = "ATTR=VALUE")]
     assignments: Vec<String>,
+    /// Keep the MAC addresses of these named interfaces, such as add-in cards that stay
+    #[arg(long, value_name = "INTERFACES", value_delimiter = ',')]
+    keep: Vec<String>,
     /// Do not contact the BMC; use `collective discover` once it is connected
     #[arg(long)]
     no_inventory: bool,
@@ -52,17 +56,15 @@ pub(crate) struct ReplaceArgs {
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Failure> {
     let name = one_node(&args.node)?.to_string();
     let node = attributes_of(cx, &name)?;
-    let is_assigned = |name: &str| args.assignments.iter().any(|text| schema::resolve(assigned_name(text)) == name);
-    let own = node.attributes.iter().filter(|(_, held)| held.value.is_some() && held.inherited_from.is_none());
-    let mut clear: Vec<_> = own.map(|(name, _)| name.to_string()).collect();
-    clear.retain(|name| (OF_HARDWARE.contains(&name.as_str()) || is_hwaddr(name)) && !is_assigned(name));
+    let clear = attributes_to_clear(&node, &args.assignments, &args.keep)?;
     if !clear.is_empty() && !args.yes && !args.dry_run && is_interactive(cx) {
         let question = format!("{name} will lose {}. Continue?", clear.join(", "));
         if !cx.confirm(&question)? {
             return Err(refuse(ErrorCode::NeedsForce, "nothing was changed", ""));
         }
     }
-    let had_hwaddr = clear.iter().any(|name| is_hwaddr(name));
+    let hwaddrs = clear.iter().filter(|name| is_hwaddr(name));
+    let old_hwaddrs: Vec<_> = hwaddrs.filter_map(|name| Some((name.clone(), value(&node, name)?))).collect();
     if !clear.is_empty() || !args.assignments.is_empty() {
         cx.change(&write(&name, args.assignments.clone(), clear, args.dry_run), MANY_TIMEOUT)?;
     }
@@ -74,6 +76,11 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
         trust_certificate(cx, &name)?;
     }
     let inventory = run_action(cx, &name, "inventory", &["model,serial,uuid,mac"])?;
+    let staying = staying_hwaddrs(&old_hwaddrs, &inventory.results.iter().flat_map(read_macs).collect::<Vec<_>>());
+    if !staying.is_empty() {
+        cx.request(&write(&name, staying.clone(), Vec::new(), false), MANY_TIMEOUT)?;
+        cx.note(&format!("kept, because the new BMC reports them: {}", staying.join(" ")))?;
+    }
     if !store_identities(cx, inventory)?.verified.contains(&name) {
         let message = format!("the old hardware of {name} is forgotten, but its new BMC was not read");
         let hint = format!("once it is connected: collective node replace {name} bmcpass=PASSWORD");
@@ -87,12 +94,45 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ReplaceArgs) -> Result<u8, Fa
     }
     let stored = attributes_of(cx, &name)?;
     let has_hwaddr = stored.attributes.iter().any(|(name, held)| is_hwaddr(name.as_str()) && held.value.is_some());
-    if had_hwaddr && !has_hwaddr {
+    if !old_hwaddrs.is_empty() && !has_hwaddr {
         cx.note(&format!("! {name} has no MAC address now; set net.hwaddr, or adopt its NIC: collective discover"))?;
     } else {
         cx.note(&format!("to check its interfaces before you deploy it: collective node show {name}"))?;
     }
     Ok(0)
+}
+
+/// Returns the node's own attributes that belong to its old hardware, except those that the user assigns or keeps.
+fn attributes_to_clear(
+    node: &EntityAttributes,
+    assignments: &[String],
+    keep: &[String],
+) -> Result<Vec<String>, Failure> {
+    let mut spared: Vec<_> = assignments.iter().map(|text| schema::resolve(assigned_name(text)).to_string()).collect();
+    for interface in keep {
+        let attribute = format!("net.{interface}.hwaddr");
+        if value(node, &attribute).is_none() {
+            let message = format!("nothing was changed: {} has no {attribute} to keep", node.node);
+            return Err(refuse(ErrorCode::NotFound, message, format!("collective node show {}", node.node)));
+        }
+        spared.push(attribute);
+    }
+    let own = node.attributes.iter().filter(|(_, held)| held.value.is_some() && held.inherited_from.is_none());
+    let mut clear: Vec<_> = own.map(|(name, _)| name.to_string()).collect();
+    clear.retain(|name| (OF_HARDWARE.contains(&name.as_str()) || is_hwaddr(name)) && !spared.contains(name));
+    Ok(clear)
+}
+
+/// Returns the assignments that give interfaces their old MAC addresses back, if the new BMC reports all of them.
+fn staying_hwaddrs(old: &[(String, &str)], reported: &[String]) -> Vec<String> {
+    let mut assignments = Vec::new();
+    for (attribute, value) in old {
+        // A bond has the addresses of all its ports.
+        if value.split(',').all(|text| hardware_address(text.trim()).is_some_and(|mac| reported.contains(&mac))) {
+            assignments.push(format!("{attribute}={value}"));
+        }
+    }
+    assignments
 }
 
 fn is_hwaddr(attribute: &str) -> bool {
@@ -133,4 +173,37 @@ fn trust_certificate(cx: &mut Context<'_, '_>, node: &str) -> Result<(), Failure
     };
     cx.request(&write(node, vec![format!("{BMC_CERTIFICATE}={fingerprint}")], Vec::new(), false), MANY_TIMEOUT)?;
     cx.note(&format!("trusted the BMC's certificate {fingerprint}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn cleared(assignments: &[&str], keep: &[&str]) -> Option<String> {
+        let names = ["id.serial", "net.eth0.hwaddr", "net.eth0.ipv4_address", "net.hwaddr", "net.ib0.hwaddr"];
+        let attributes = serde_json::Map::from_iter(names.map(|name| (name.to_owned(), json!({ "value": "old" }))));
+        let node = serde_json::from_value(json!({ "node": "n1", "attributes": attributes })).expect("a node");
+        let owned = |words: &[&str]| words.iter().map(ToString::to_string).collect::<Vec<_>>();
+        Some(attributes_to_clear(&node, &owned(assignments), &owned(keep)).ok()?.join(" "))
+    }
+
+    #[test]
+    fn the_mac_address_of_a_named_interface_is_cleared_unless_it_is_assigned_or_kept() {
+        assert_eq!(cleared(&[], &[]).as_deref(), Some("id.serial net.eth0.hwaddr net.hwaddr net.ib0.hwaddr"));
+        assert_eq!(cleared(&["net.eth0.hwaddr=new"], &["ib0"]).as_deref(), Some("id.serial net.hwaddr"));
+        assert_eq!(cleared(&[], &["ib1"]), None);
+    }
+
+    #[test]
+    fn only_an_interface_that_the_new_bmc_reports_gets_its_address_back() {
+        let old = [
+            ("net.board.hwaddr".to_owned(), "02:00:00:00:00:01"),
+            ("net.card.hwaddr".to_owned(), "02:00:00:00:00:0A"),
+            ("net.bond.hwaddr".to_owned(), "02:00:00:00:00:02,02:00:00:00:00:0b"),
+        ];
+        let reported = ["02:00:00:00:00:0a", "02:00:00:00:00:0b"].map(str::to_owned);
+        assert_eq!(staying_hwaddrs(&old, &reported), ["net.card.hwaddr=02:00:00:00:00:0A"]);
+    }
 }
