@@ -329,7 +329,7 @@ impl InventoryBuilder {
             return self.leave_secret(name, &format!("a secret {rule}"), place);
         }
         if found.as_str() != name {
-            self.report(Severity::Note, place, format!("{}: {}", cut(name), kept_as(&found)));
+            self.report(Severity::SecretName, place, format!("{}: {}", cut(name), kept_as(&found)));
             let plain = attribute.or(known.custom.as_deref()).filter(|plain| !schema::is_sealed(plain));
             let plain = plain.and_then(|plain| self.attribute(plain));
             self.plan.supposed.extend(plain.map(|plain| (found.clone(), plain)));
@@ -529,7 +529,7 @@ impl InventoryBuilder {
     ///
     /// # Errors
     /// [`InventoryProblem::Misfits`] if something is not valid, and the import is strict or has no valid node.
-    pub(super) fn finish(mut self) -> Result<Inventory, InventoryError> {
+    pub(super) fn finish(mut self) -> Result<(Inventory, crate::WarningKinds), InventoryError> {
         self.check_room(0, 0, "")?;
         self.finish_reading()?;
         self.note_scope();
@@ -563,8 +563,9 @@ impl InventoryBuilder {
             return Err(InventoryError::at(what, InventoryProblem::Misfits(misfits)));
         }
         self.plan.strict = strict;
+        let kinds = self.findings.kinds();
         self.plan.warnings = self.findings.into_warnings();
-        Ok(self.plan)
+        Ok((self.plan, kinds))
     }
 }
 

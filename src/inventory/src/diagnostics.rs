@@ -11,10 +11,22 @@ const FINDINGS_MAX: usize = 1_000;
 /// The importance of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Severity {
-    /// Information for the user, such as the name under which a secret is stored, or why it is left out.
+    /// Information for the user, such as why a secret is left out.
     Note,
+    /// The name under which a secret is stored.
+    SecretName,
     /// Something that is not valid. A strict import is then refused.
     Misfit,
+}
+
+/// What kinds of warnings an inventory has.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct WarningKinds {
+    /// Whether an entry is invalid, so that a strict import would be refused.
+    pub has_invalid_entries: bool,
+    /// The warnings that only say under which name a secret is stored.
+    pub secret_names: Vec<String>,
 }
 
 /// A message, with all places to which it applies.
@@ -62,7 +74,15 @@ impl Findings {
 
     /// Returns what is not valid.
     pub(super) fn misfits(&self) -> Vec<String> {
-        self.found.iter().filter(|finding| finding.weight == Severity::Misfit).map(Finding::to_string).collect()
+        self.texts(Severity::Misfit)
+    }
+
+    pub(super) fn kinds(&self) -> WarningKinds {
+        WarningKinds { has_invalid_entries: !self.misfits().is_empty(), secret_names: self.texts(Severity::SecretName) }
+    }
+
+    fn texts(&self, severity: Severity) -> Vec<String> {
+        self.found.iter().filter(|finding| finding.weight == severity).map(Finding::to_string).collect()
     }
 
     /// Returns all findings as text.

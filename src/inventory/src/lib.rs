@@ -65,6 +65,7 @@ use collective_types::name::{AttributeName, GroupName};
 
 pub use self::ansible_reimport::ansible_host;
 use self::builder::{InventoryBuilder, Severity};
+pub use self::diagnostics::WarningKinds;
 pub use self::fields::destination;
 pub use self::slurm::with_includes;
 pub use self::values::{hardware_address, is_date, is_no_value, is_rounded, is_unusable};
@@ -91,6 +92,7 @@ fn too_many(place: impl Display, what: &'static str, max: usize) -> InventoryErr
 /// [`InventoryError`] states where the text is not an inventory, or which parts are not valid.
 pub fn parse(format: ImportFormat, document: &str) -> Result<Inventory, InventoryError> {
     read_bytes_within(document.as_bytes(), &Reading { strict: true, ..format.reading() }, &Allowance::default())
+        .map(|(inventory, _)| inventory)
 }
 
 /// Reads the document of a request. Invalid parts are left out and reported, unless the request is strict.
@@ -106,6 +108,12 @@ pub fn read(import: &Import) -> Result<Inventory, InventoryError> {
 /// # Errors
 /// Those of [`read`], and [`InventoryProblem::Memory`].
 pub fn read_within(import: &Import, memory: &Allowance) -> Result<Inventory, InventoryError> {
+    Ok(read_classified(import, memory)?.0)
+}
+
+/// Like [`read_within`], with the kinds of the inventory's warnings.
+#[doc(hidden)]
+pub fn read_classified(import: &Import, memory: &Allowance) -> Result<(Inventory, WarningKinds), InventoryError> {
     // Decoding base64 and the text's encoding may copy it.
     memory.spend(import.document.len() * 3)?;
     let reading = import.format.reading();
@@ -116,7 +124,7 @@ pub fn read_within(import: &Import, memory: &Allowance) -> Result<Inventory, Inv
             .map_err(|error| refuse("", format!("the document is not valid base64: {error}")))?;
         bytes = Cow::Owned(decoded);
     }
-    let read = read_bytes_within(&bytes, &reading, memory)?;
+    let (read, kinds) = read_bytes_within(&bytes, &reading, memory)?;
     let Reading { replace, new_only, skip_unreachable, regroup, file, .. } = reading;
     let mut inventory = Inventory { replace, new_only, skip_unreachable, regroup, file, ..read };
     inventory.scope.groups.extend(reading.prune_groups);
@@ -125,7 +133,22 @@ pub fn read_within(import: &Import, memory: &Allowance) -> Result<Inventory, Inv
         // This group always exists, and may have attributes that the inventory lacks.
         inventory.groups.extend(GroupName::new(EVERYTHING));
     }
-    Ok(inventory)
+    Ok((inventory, kinds))
+}
+
+/// Returns the notes in the response to an import that name the format and the guesses.
+#[doc(hidden)]
+pub fn reading_notes(inventory: &Inventory) -> Vec<String> {
+    let mut notes = Vec::new();
+    // A restore and an undo have no file whose format was detected.
+    if inventory.replace == Replace::Nothing && !inventory.read_as.is_empty() {
+        notes.push(format!("read as {}", inventory.read_as));
+    }
+    notes.extend(inventory.guesses.iter().map(|guess| format!("guessed: {guess}")));
+    for column in inventory.columns.iter().filter(|column| column.is_guess) {
+        notes.push(format!("guessed: {} -> {}: {}", column.name, column.to, column.why));
+    }
+    notes
 }
 
 /// Returns the text of a file that is not an inventory, whichever editor saved it.
@@ -147,10 +170,14 @@ pub fn shared_name_note(name: &str) -> String {
 
 #[cfg(test)]
 fn read_bytes(bytes: &[u8], reading: &Reading) -> Result<Inventory, InventoryError> {
-    read_bytes_within(bytes, reading, &Allowance::default())
+    Ok(read_bytes_within(bytes, reading, &Allowance::default())?.0)
 }
 
-fn read_bytes_within(bytes: &[u8], reading: &Reading, memory: &Allowance) -> Result<Inventory, InventoryError> {
+fn read_bytes_within(
+    bytes: &[u8],
+    reading: &Reading,
+    memory: &Allowance,
+) -> Result<(Inventory, WarningKinds), InventoryError> {
     let mut builder = InventoryBuilder::new(reading.clone());
     builder.memory = memory.clone();
     for (name, to) in &mut builder.reading.columns {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use collective_api::text::undo_note;
 use collective_api::{
     DiscoveredMachine, Done, ErrorCode, Lock, Person, ReadBarrier, Refusal, Request, Response, ServedBy,
 };
@@ -492,8 +493,10 @@ fn undo_of(puts: &[Put], change: &str, notes: &mut Vec<String>) -> Option<(Strin
     let renamed = puts.iter().find(|put| &*put.attribute == RENAMED_FROM && put.value.is_some());
     let renamed = renamed.map(|put| as_typed(&put.entity));
     if touched.any(|other| other != first) {
-        let what = renamed.clone().unwrap_or_else(|| format!("--change {change}"));
-        notes.push(format!("to undo it: collective attrib undo {what}"));
+        notes.push(match &renamed {
+            Some(name) => format!("to undo it: collective attrib undo {name}"),
+            None => undo_note(change),
+        });
     }
     let named = renamed.map(|name| name + " ").unwrap_or_default();
     Some((change.to_owned(), format!("collective attrib undo {named}--change {change}")))

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
+use collective_api::change_line::ChangeLine;
 use collective_api::{Done, ErrorCode, Import, ImportFormat, Refusal, Request, Response, Status, call};
 use collective_client::transport::DATABASE_BYTES_MAX;
 use collective_db::{Entity, Values};
@@ -97,7 +98,7 @@ fn ask_first(cx: &mut Context<'_, '_>, backup: &Backup, noderange: Option<&str>,
         settings.map(|()| would)
     };
     let would = preview(cx)?;
-    let touched: BTreeSet<_> = would.changes.iter().filter_map(|line| Some(line.split_once(": ")?.0)).collect();
+    let touched: BTreeSet<_> = would.changes.iter().filter_map(|line| Some(ChangeLine::parse(line)?.subject)).collect();
     // The group `everything` is always there.
     let has_data = here.data.nodes > 0 || here.data.groups > 1;
     if would.warnings().next().is_none() && (!has_data || touched.len() <= usize::from(noderange.is_some())) {

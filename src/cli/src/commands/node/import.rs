@@ -15,8 +15,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use collective_api::text::undo_note;
 use collective_api::{Done, ErrorCode, Import, ImportFormat, Request, Response};
-use collective_inventory::{DumpKey, DumpKeyError, FileFormat, Inventory, Reading, SKIPPED_PREFIX};
+use collective_inventory::{
+    DumpKey, DumpKeyError, FileFormat, Inventory, Reading, WarningKinds, read_classified, reading_notes,
+};
+use collective_types::memory::Allowance;
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
@@ -184,8 +188,10 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     let mut import = Import { format: ImportFormat::As(Box::new(reading)), document, dry_run: args.dry_run };
     // If it cannot be read, the daemon refuses it, too, and says why.
     let (mut told, mut gone, mut renames) = (Vec::new(), Vec::new(), Vec::new());
-    if let Ok(inventory) = collective_inventory::read(&import) {
-        told = show(cx, args, &file, &inventory)?;
+    let mut has_invalid_entries = false;
+    if let Ok((inventory, kinds)) = read_classified(&import, &Allowance::default()) {
+        told = show(cx, args, &file, &inventory, &kinds)?;
+        has_invalid_entries = kinds.has_invalid_entries;
         // A reading file may serve several files, but what is typed is meant for this one.
         let columns = args.column.iter().filter_map(|text| Some((text.rsplit_once('=')?.0, "--column")));
         let mut typed = columns.chain(args.group_by.iter().map(|word| (word.as_str(), "--group-by")));
@@ -221,19 +227,15 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     let answer = cx.request(&request, BULK_TIMEOUT).map_err(|failure| with_skip_hint(cx, failure));
     drop(progress);
     let mut done = Done::try_from(answer?)?;
-    let has_skipped = done.notes.iter().any(|note| note.contains(": skipped: "));
     if is_shown {
-        let is_told = |note: &String| {
-            ["read as ", "guessed: ", SKIPPED_PREFIX].iter().any(|start| note.starts_with(start)) || told.contains(note)
-        };
-        done.notes.retain(|note| !is_told(note));
+        done.notes.retain(|note| !told.contains(note));
     }
     note_undo(&mut done);
     renames::report(&renames, &mut done);
     let removed = prune::remove(cx, &gone, args.dry_run);
     if let Ok(Some(removed)) = &removed {
         done.changes.extend(removed.changes.iter().cloned());
-        done.notes.extend(removed.notes.iter().map(|note| note.replace("to undo it", "to undo the removal")));
+        done.notes.extend(removed.notes.iter().cloned());
         done.message = match done.changed {
             Some(false) => removed.message.clone(),
             _ => format!("{}; {}", done.message, removed.message),
@@ -246,30 +248,34 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     }
     // What was imported is told, also if the removal failed.
     cx.print_change(&Response::Done(done))?;
-    if has_skipped && is_shown {
-        cx.note("! the skipped values are left out; to refuse such a file instead, add --strict")?;
+    if has_invalid_entries && is_shown {
+        cx.note("! the file has invalid entries; to refuse such a file, add --strict")?;
     }
     removed.map(|_| u8::from(args.check && differs))
 }
 
-/// Prints how an inventory was read. At a terminal its warnings follow, so that they are seen before a question; they are
-/// returned.
+/// Prints how an inventory was read. At a terminal its warnings follow, so that they are seen before a question.
+/// Returns the notes of the response that would only repeat this.
 fn show(
     cx: &mut Context<'_, '_>,
     args: &ImportArgs,
     file: &Path,
     inventory: &Inventory,
+    kinds: &WarningKinds,
 ) -> Result<Vec<String>, Failure> {
     preview::reading(&file.display().to_string(), inventory, cx.verbose).iter().try_for_each(|line| cx.note(line))?;
+    let mut told = reading_notes(inventory);
+    told.extend(inventory.skipped_note());
     if !can_ask(cx, args) && !cx.io.stdout_is_terminal {
-        return Ok(Vec::new());
+        return Ok(told);
     }
     // The reading shows where secrets go.
     let mut lines = inventory.warnings.clone();
-    lines.retain(|line| !line.contains("kept as the secret"));
+    lines.retain(|line| !kinds.secret_names.contains(line));
     cut(cx, &mut lines, WARNINGS_MAX);
     lines.iter().try_for_each(|line| cx.note(line))?;
-    Ok(inventory.warnings.clone())
+    told.extend_from_slice(&inventory.warnings);
+    Ok(told)
 }
 
 /// Shortens lines that would push the reading off a terminal.
@@ -303,17 +309,10 @@ fn confirm(cx: &mut Context<'_, '_>, args: &ImportArgs, question: &str) -> Resul
 
 /// Adds the command that takes a change back. The daemon names it only for changes of several nodes.
 pub(crate) fn note_undo(done: &mut Done) {
-    // The daemon lists only the first values that were replaced.
-    if let (Some(change), Some(at)) = (&done.change, done.notes.iter().position(|note| note.starts_with("  and "))) {
-        done.notes.insert(
-            at + 1,
-            format!("  to list all previous values: collective attrib undo --change {change} --dry-run"),
-        );
-    }
-    if let Some(change) = &done.change
-        && !done.notes.iter().any(|note| note.starts_with("to undo it"))
+    if let Some(note) = done.change.as_deref().map(undo_note)
+        && !done.notes.contains(&note)
     {
-        done.notes.push(format!("to undo it: collective attrib undo --change {change}"));
+        done.notes.push(note);
     }
 }
 

@@ -89,6 +89,9 @@ impl Changed {
                 notes.extend(listed.iter().map(|line| format!("  {line}")));
                 if !self.unlisted.is_empty() {
                     notes.push(format!("  and {} more: {}", self.replaced - listed.len(), tally(self.unlisted)));
+                    if !dry_run {
+                        notes.push("  to list all previous values, add --dry-run to the undo command".to_owned());
+                    }
                 }
             }
         }
@@ -165,11 +168,6 @@ impl Planner {
             Replace::Nodes | Replace::All => ("restore", "restored"),
         };
         let is_import = inventory.replace == Replace::Nothing && !inventory.read_as.is_empty();
-        let read_as = is_import.then(|| format!("read as {}", inventory.read_as));
-        let columns = inventory.columns.iter().filter(|column| column.is_guess);
-        let columns = columns.map(|column| format!("{} -> {}: {}", column.name, column.to, column.why));
-        let guesses: Vec<_> =
-            inventory.guesses.iter().cloned().chain(columns).map(|guess| format!("guessed: {guess}")).collect();
         let is_undo = inventory.is_undo();
         let source =
             if is_undo || inventory.replace != Replace::Nothing { ValueSource::Past } else { ValueSource::File };
@@ -184,9 +182,8 @@ impl Planner {
         let mut plan = PlannedWrite {
             message,
             is_undo,
-            notes: read_as
+            notes: collective_inventory::reading_notes(&inventory)
                 .into_iter()
-                .chain(guesses)
                 .chain(if is_import { notes_on_boot_columns(&inventory) } else { Vec::new() })
                 .chain(inventory.skipped_note())
                 .chain(inventory.warnings.iter().cloned())

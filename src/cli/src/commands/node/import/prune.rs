@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use collective_api::change_line::{Change, ChangeLine};
+use collective_api::text::undo_note;
 use collective_api::{Done, ErrorCode, NODES_UNASKED_MAX, Reservation, Target, call};
 use collective_inventory::Inventory;
 use collective_nodes::attributes::{EVERYTHING, GROUPS};
 use collective_types::count::count;
 use collective_types::name::{GroupName, NodeName};
 
-use super::{IMPORT_TIMEOUT, ImportArgs, can_ask, confirm, note_undo};
+use super::{IMPORT_TIMEOUT, ImportArgs, can_ask, confirm};
 use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::text::shown;
@@ -130,7 +132,11 @@ pub(super) fn remove(cx: &mut Context<'_, '_>, nodes: &[NodeName], dry_run: bool
     // So the log and the history say what this part of the import does.
     cx.set_command("node import --prune: remove");
     let mut done = cx.call(call::RemoveNodes { nodes, dry_run, yes: true }, IMPORT_TIMEOUT)?;
-    done.changes.retain(|line| line.ends_with(": removed"));
-    note_undo(&mut done);
+    done.changes.retain(|line| ChangeLine::parse(line).is_some_and(|line| line.change == Change::Removed));
+    if let Some(change) = &done.change {
+        // The import is another change, with a note of its own.
+        done.notes.retain(|note| *note != undo_note(change));
+        done.notes.push(format!("to undo the removal: collective attrib undo --change {change}"));
+    }
     Ok(Some(done))
 }

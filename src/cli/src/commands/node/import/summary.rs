@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use collective_api::change_line::{Change, ChangeLine};
 use collective_types::count::{count, tally};
 
 use crate::context::Context;
@@ -25,13 +26,15 @@ pub(crate) fn shorten(cx: &Context<'_, '_>, changes: &mut Vec<String>) {
 /// Sums up lines such as `node n1: created` and `node n1: id.serial=J3`: what is created, changed and removed, and which values.
 pub(crate) fn summary(changes: &[String]) -> Vec<String> {
     let (mut fates, mut values) = (BTreeMap::new(), BTreeMap::<&str, usize>::new());
-    for (owner, what) in changes.iter().filter_map(|line| line.split_once(": ")) {
-        let Some(owner) = owner.split_once(' ') else { continue };
-        if matches!(what, "created" | "removed" | "set") {
-            fates.insert(owner, what);
-        } else {
-            fates.entry(owner).or_insert("changed");
-            *values.entry(what.split(['=', ' ']).next().unwrap_or(what)).or_default() += 1;
+    for ChangeLine { subject, change } in changes.iter().filter_map(|line| ChangeLine::parse(line)) {
+        let Some(owner) = subject.split_once(' ') else { continue };
+        let fate = fates.entry(owner).or_insert("changed");
+        match change {
+            Change::Created => *fate = "created",
+            Change::Removed => *fate = "removed",
+            Change::Set => *fate = "set",
+            Change::Assigned(attribute, _) | Change::Cleared(attribute) => *values.entry(attribute).or_default() += 1,
+            Change::Other(_) => {}
         }
     }
     let mut names: BTreeMap<_, Vec<&str>> = BTreeMap::new();
