@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
 """Runs jobs on real members. The exit code is 0 if every guarantee held.
 
-usage: BIN=target/release benches/rollouts.py kills [KILLS [NODES]] | large [NODES]
+usage: BIN=target/release benches/rollouts.py kills [KILLS [NODES]] | large [NODES] | check [NODES]
 
   kills  rolling power cycles and deployments of 200 simulated BMCs that act 2 s late, while the client, the
          job's member and managers are killed 50 times; judged by the commands that the BMCs received.
          At most 2% of the outcomes may be unknown, and none if members are restarted cleanly instead.
   large  a job of 10,000 nodes must end within 60 s, without a loss of quorum or an event of 100 ms
+  check  times `deploy --dry-run` for 10,000 nodes, which must cause no event of 100 ms
 
 Needs root, iproute2, and Debian's package openipmi. SEED selects the kills.
 """
@@ -42,6 +43,25 @@ fi
 """
 
 
+def serve_profile(site: Site):
+    """Starts a boot service with the profile `tiny`, without which `deploy` reboots nothing."""
+    serve = ["os", "serve", "--listen", "10.77.0.1:7463", "--state-dir", f"{site.lab}/boot"]
+    env = {**os.environ, "COLLECTIVE_BOOT": "10.77.0.0/24,10.78.0.0/16", "COLLECTIVE_BOOT_DHCP": "false"}
+    words = ["ip", "netns", "exec", "m1", f"{BIN}/collective", "--socket", f"{site.lab}/mgt1/run/admin.sock", *serve]
+    site.others.append(subprocess.Popen(words, env=env, stderr=subprocess.DEVNULL))
+    Path(site.lab, "tiny").mkdir()
+    site.write("tiny/profile.toml", "kind = 'install'\n")
+    site.write("tiny/boot.ipxe", "#!ipxe\necho {{ node.name }}\nexit\n")
+    wait_until("the profile is added", lambda: site.on(1, "os", "add", f"{site.lab}/tiny").returncode == 0)
+    addresses = ["net.ipv4_address=10.78.{n1/250}.{n1%250+1}", "net.hwaddr=02:00:00:00:{n1/256:02x}:{n1%256:02x}"]
+    site.ok(1, "attrib", "everything", *addresses, "-y")
+
+
+def slow_events(site: Site) -> int:
+    logs = [Path(f"{site.lab}/mgt{member}/log").read_text() for member in site.members]
+    return sum(log.count("kept this member busy") for log in logs)
+
+
 class Trial:
     """Three members, whose nodes have simulated BMCs, and what has gone wrong with them."""
 
@@ -53,24 +73,11 @@ class Trial:
         self.violations: list[str] = []
         machines(site, nodes)
         site.write("chassis", CHASSIS)
-        self.serve_profile()
+        serve_profile(site)
         site.ok(1, "power", "everything", "on", "-y")
 
     def client(self, member: int) -> list[str]:
         return [f"{BIN}/collective", "--socket", f"{self.lab}/mgt{member}/run/admin.sock"]
-
-    def serve_profile(self):
-        """Starts a boot service with the profile `tiny`, without which `deploy` reboots nothing."""
-        serve = ["os", "serve", "--listen", "10.77.0.1:7463", "--state-dir", f"{self.lab}/boot"]
-        env = {**os.environ, "COLLECTIVE_BOOT": "10.77.0.0/24,10.78.0.0/16", "COLLECTIVE_BOOT_DHCP": "false"}
-        words = ["ip", "netns", "exec", "m1", *self.client(1), *serve]
-        self.site.others.append(subprocess.Popen(words, env=env, stderr=subprocess.DEVNULL))
-        (self.lab / "tiny").mkdir()
-        self.site.write("tiny/profile.toml", "kind = 'install'\n")
-        self.site.write("tiny/boot.ipxe", "#!ipxe\nexit\n")
-        wait_until("the profile is added", lambda: self.site.on(1, "os", "add", f"{self.lab}/tiny").returncode == 0)
-        addresses = ["net.ipv4_address=10.78.{n1/250}.{n1%250+1}", "net.hwaddr=02:00:00:00:{n1/256:02x}:{n1%256:02x}"]
-        self.site.ok(1, "attrib", "everything", *addresses, "-y")
 
     def job_ids(self) -> list[str]:
         return self.site.ok(1, "jobs", "list", "-o", "names").split()
@@ -188,25 +195,35 @@ def kills(count: int = 50, nodes: int = 200) -> bool:
 
 def large(nodes: int = 10_000) -> bool:
     with Site(3) as site:
-
-        def slow_events() -> int:
-            logs = [Path(f"{site.lab}/mgt{member}/log").read_text() for member in site.members]
-            return sum(log.count("kept this member busy") for log in logs)
-
         site.ok(1, "action", "add", site.write("nothing.toml", "command = ['/bin/true']\n"))
         site.ok(1, "node", "define", f"n[1-{nodes}]", "collective.managercandidates=mgt[1-3]")
         site.settle()
-        losses, slow, began = site.quorum_losses(), slow_events(), time.monotonic()
+        losses, slow, began = site.quorum_losses(), slow_events(site), time.monotonic()
         ran = site.on(1, "run", "--at-once", "5%", "-y", "everything", "nothing")
         took = time.monotonic() - began
-        losses, slow = site.quorum_losses() - losses, slow_events() - slow
+        losses, slow = site.quorum_losses() - losses, slow_events(site) - slow
         done = site.json(1, "jobs", "list")["jobs"][0]["counts"]["done"]
         print(f"{done} of {nodes} nodes done in {took:.1f} s; quorum lost {losses} times; {slow} events of 100 ms")
         return done == nodes and took <= LARGE_SECONDS_MAX and ran.returncode == losses == slow == 0
 
 
+def check(nodes: int = 10_000) -> bool:
+    with Site(1) as site:
+        site.ok(1, "node", "define", f"n[1-{nodes}]")
+        serve_profile(site)
+        site.settle()
+        slow, times = slow_events(site), []
+        for _ in range(3):
+            began = time.monotonic()
+            site.ok(1, "deploy", "everything", "tiny", "--dry-run")
+            times.append(time.monotonic() - began)
+        slow = slow_events(site) - slow
+        print(f"{nodes} nodes checked in {min(times):.1f} to {max(times):.1f} s; {slow} events of 100 ms")
+        return slow == 0
+
+
 if __name__ == "__main__":
-    modes = {"kills": kills, "large": large}
+    modes = {"kills": kills, "large": large, "check": check}
     if len(sys.argv) < 2 or sys.argv[1] not in modes:
         sys.exit(__doc__)
     apart()
