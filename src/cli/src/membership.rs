@@ -25,7 +25,7 @@ pub(crate) fn own_name(cx: &mut Context<'_, '_>) -> Result<MemberName, Failure> 
 /// Returns the members that can be queried. Each is addressed by its name, including this one.
 pub(crate) fn live_members(cx: &mut Context<'_, '_>) -> Result<Vec<Option<MemberName>>, Failure> {
     let found = cx.call(call::Members { expression: None }, ANSWER_TIMEOUT)?;
-    Ok(found.members.into_iter().filter(|member| member.state == "alive").map(|member| Some(member.name)).collect())
+    Ok(found.members.into_iter().filter(|member| member.is_alive()).map(|member| Some(member.name)).collect())
 }
 
 /// Asks each live member about itself. One that does not answer gets a note, which ends with `missing`.

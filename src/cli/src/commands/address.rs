@@ -39,7 +39,7 @@ fn report_missing(cx: &mut Context<'_, '_>, name: &str) -> Result<(), Failure> {
     let mut is_found = false;
     let missing = loop {
         let Ok(status) = cx.call(call::Status, ANSWER_TIMEOUT) else { return Ok(()) };
-        let missing = status.members.iter().filter(|member| member.state != "alive");
+        let missing = status.members.iter().filter(|member| !member.is_alive());
         let missing: Vec<_> = missing.map(|member| member.name.to_string()).collect();
         if !is_found && !missing.iter().any(|missing| missing == name) {
             is_found = true;

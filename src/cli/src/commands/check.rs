@@ -66,7 +66,7 @@ fn services(cx: &mut Context<'_, '_>) -> Vec<Health> {
 fn missing_loaders(cx: &mut Context<'_, '_>, members: &[collective_api::MemberStatus]) -> Vec<Health> {
     let Some(mut profiles) = cx.call_optional(call::Profiles, ANSWER_TIMEOUT) else { return Vec::new() };
     // A member that is down would only delay the check.
-    profiles.servers.retain(|name, _| members.iter().any(|member| member.name == *name && member.state == "alive"));
+    profiles.servers.retain(|name, _| members.iter().any(|member| member.name == *name && member.is_alive()));
     let mut found = Vec::new();
     for (member, answer) in super::os::availability::poll_servers(cx, &profiles) {
         found.extend(answer.into_iter().flat_map(|(_, status)| status.missing_loaders).map(|advice| Health {

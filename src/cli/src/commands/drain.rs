@@ -66,7 +66,7 @@ fn confirm_last_managers(cx: &mut Context<'_, '_>, expression: &str) -> Result<(
 }
 
 fn can_take_over(member: &MemberStatus) -> bool {
-    member.state == "alive" && !member.draining && member.role != Role::Witness
+    member.is_alive() && !member.draining && member.role != Role::Witness
 }
 
 /// Makes a member hand over its nodes, and waits until it has none. Unless they are cancelled `now`, running actions

@@ -251,7 +251,7 @@ fn overview(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
         all.jobs.into_iter().partition(|job| !job.is_at_rest() || job.state == JobState::Paused);
     let found = cx.call(call::Members { expression: None }, ANSWER_TIMEOUT)?;
     let mut jobs = Vec::new();
-    let (alive, others): (Vec<_>, Vec<_>) = found.members.into_iter().partition(|member| member.state == "alive");
+    let (alive, others): (Vec<_>, Vec<_>) = found.members.into_iter().partition(|member| member.is_alive());
     if !others.is_empty() {
         let names = fold_for_people(others.iter().map(|member| member.name.as_str()));
         cx.note(&format!("! incomplete: no response from {names}"))?;

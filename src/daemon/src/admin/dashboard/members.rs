@@ -55,12 +55,12 @@ fn state<'a>(member: &'a MemberStatus, status: &Status) -> (Tone, &'a str) {
 
 /// Returns the connection problems of a member that is online.
 fn problems(member: &MemberStatus, status: &Status, view: &View) -> Vec<String> {
-    if member.state != "alive" {
+    if !member.is_alive() {
         return Vec::new();
     }
     let silent = member.addresses.iter().filter(|address| address.down);
     let mut problems: Vec<_> = silent.map(|it| format!("Unreachable at {}", it.address)).collect();
-    let others = status.members.iter().filter(|other| other.state == "alive" && misses(other, member, view));
+    let others = status.members.iter().filter(|other| other.is_alive() && misses(other, member, view));
     let others = text::names(others.map(|other| other.name.as_str()));
     if !others.is_empty() {
         problems.push(format!("Unreachable from {others}"));
@@ -87,7 +87,7 @@ fn link(ends: [&MemberStatus; 2], status: &Status, view: &View) -> &'static str 
     let [one, other] = ends;
     let is_own = ends.iter().any(|end| Some(&end.name) == status.me.as_ref());
     let is_impaired = |end: &&MemberStatus| has_no_direct_link(end, view) || end.addresses.iter().any(|at| at.down);
-    match ends.map(|end| end.state == "alive") {
+    match ends.map(|end| end.is_alive()) {
         [false, false] => "unknown",
         [true, true] if misses(one, other, view) || misses(other, one, view) => "down",
         [true, true] if is_own && ends.iter().any(is_impaired) => "degraded",
