@@ -262,8 +262,10 @@ pub fn is_unknown_to_confluent(name: &str) -> bool {
             name,
             "collective.failback"
                 | "collective.managerpolicy"
+                | "deployment.ignoreunits"
                 | "deployment.overlays"
                 | "deployment.timeout"
+                | "deployment.wipedisks"
                 | "dns.search"
                 | "hardwaremanagement.deviceid"
                 | "hardwaremanagement.type"
@@ -544,7 +546,7 @@ mod tests {
             assert!(!found.about.is_empty() && !found.about.ends_with('.'), "{}", found.name);
             assert!(families.contains(&found.name.split('.').next().unwrap_or_default()), "{}", found.name);
         }
-        assert_eq!(DEFINITIONS.len(), 109);
+        assert_eq!(DEFINITIONS.len(), 112);
     }
 
     #[test]

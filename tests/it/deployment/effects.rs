@@ -22,6 +22,7 @@ fn example(name: &str, effect: Effect) -> String {
         "disk.NAME.device" => "disk.scratch.device=sdd",
         "disk.NAME.format" => "disk.scratch.format=xfs",
         "disk.NAME.mount" => "disk.scratch.mount=/data",
+        "disk.NAME.options" => "disk.scratch.options=nodev",
         "disk.NAME.size" => "disk.scratch.size=1G",
         "ssh.trustnodes" => "ssh.trustnodes=n2",
         "dns.domain" => "dns.domain=lab.example",
