@@ -25,6 +25,9 @@ use crate::schema::{self, address};
 
 /// The name of the BMC's interface.
 pub const BMC: &str = "bmc";
+/// The method of a static interface whose DHCP requests the members do not answer.
+#[doc(hidden)]
+pub const WITHOUT_DHCP: &str = "firmwarenone";
 /// The length of an Ethernet address in the usual notation. InfiniBand addresses are longer.
 const ETHERNET_CHARS: usize = 17;
 /// The smallest MTU of IPv4 (RFC 791).
@@ -235,7 +238,7 @@ impl Entry<'_> {
         IpSettings {
             method: match self.text(&format!("{version}_method")) {
                 "dhcp" | "firmwaredhcp" => Method::Dhcp,
-                "none" | "firmwarenone" => Method::Disabled,
+                "none" => Method::Disabled,
                 _ => Method::Static,
             },
             // A router may be known by its link-local address, but a node cannot be reached by one.

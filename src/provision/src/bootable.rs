@@ -7,7 +7,7 @@ use collective_api::{ErrorCode, GRUB_SCRIPT, NodeSettings, OsProfile, Refusal, S
 use collective_boot::{Network, Status};
 use collective_image::Architecture;
 use collective_nodes::interfaces::links::links;
-use collective_nodes::interfaces::{Method, interfaces, login};
+use collective_nodes::interfaces::{Method, WITHOUT_DHCP, interfaces, login};
 use collective_nodes::schema::boolean;
 
 use crate::Session;
@@ -54,6 +54,12 @@ pub fn pxe_warnings(node: &str, attributes: &BTreeMap<String, String>, services:
         let remedy = "set net.hwaddr, or use collective discover";
         warnings.push(format!("DHCP cannot recognize the node until a bootable interface has a MAC address; {remedy}"));
     }
+    for interface in found.iter().map(|link| &link.interface).filter(|it| it.is_bootable() && !it.hwaddrs.is_empty()) {
+        let method = interface.attribute("ipv4_method");
+        if attributes.get(&method).is_some_and(|value| value == WITHOUT_DHCP) {
+            warnings.push(format!("{method} is {WITHOUT_DHCP}, so that interface gets no DHCP replies"));
+        }
+    }
     let is_arm = architecture_of(attributes) == Some(Architecture::Aarch64);
     for service in services {
         if let Some(advice) = service.loader_advice(is_arm, has_secure_boot(attributes)) {
@@ -79,7 +85,7 @@ fn login_warning(node: &NodeSettings, services: &[&Status]) -> Option<String> {
     if networks.is_empty() || networks.iter().any(|network| network.contains(address)) {
         return None;
     }
-    let remedy = "to log in at a named interface, give it bootable=true and leave net.ipv4_address unset";
+    let remedy = "give the interface from which the node boots bootable=true";
     Some(format!("{}: the members log in at this address, which is in no boot network; {remedy}", login.attribute))
 }
 

@@ -50,7 +50,10 @@ fn script(service: &Service, node: &BootNode) -> Option<String> {
         let address = interface.address?;
         Some((interface, address, network_of(&service.options.networks, address)?))
     })?;
-    let mut commands = vec![format!("set m {}", hwaddr_text(*interface.hwaddrs.first()?, ":"))];
+    // An interface that gets no DHCP replies has its MAC addresses in a second entry.
+    let second = node.interfaces.iter().find(|it| it.address.is_none() && it.names == interface.names);
+    let hwaddr = interface.hwaddrs.first().or_else(|| second?.hwaddrs.first())?;
+    let mut commands = vec![format!("set m {}", hwaddr_text(*hwaddr, ":"))];
     commands.extend((0..CARDS_MAX).map(|card| format!("iseq ${{net{card}/mac}} ${{m}} && set c net{card}")));
     commands.push("isset ${c} || echo No NIC has the MAC address ${m}".to_owned());
     commands.extend(interface.vlan.map(|id| format!("vcreate --tag {id} ${{c}} ; set c ${{c}}-{id} ; set vlan {id}")));

@@ -7,7 +7,7 @@ use collective_types::name::NodeName;
 use super::{Interface, Method, entries, interfaces_of, is_link_local};
 use crate::schema::address;
 
-/// The attributes that come before all named interfaces. They may also hold a host name.
+/// The attributes that come before the named interfaces, unless `bootable` says otherwise. They may hold a host name.
 pub const UNNAMED_ADDRESSES: [&str; 2] = ["net.ipv4_address", "net.ipv6_address"];
 /// The last words of the attributes that decide among the interfaces.
 const INPUTS: [&str; 9] = [
@@ -63,17 +63,29 @@ pub fn depends_on(attribute: &str) -> bool {
 /// Returns the address of a node, given its effective attributes; none if only its name is known.
 pub fn address<'a>(attributes: impl IntoIterator<Item = (&'a str, &'a str)>) -> Option<LoginAddress> {
     let attributes: Vec<_> = attributes.into_iter().filter(|(name, _)| depends_on(name)).collect();
-    for attribute in UNNAMED_ADDRESSES {
-        let value = attributes.iter().find(|(name, _)| *name == attribute);
-        if let Some(host) = value.and_then(|(_, value)| usable_host(value)) {
-            return Some(LoginAddress { attribute: attribute.to_owned(), host });
-        }
+    let unnamed = unnamed_address(&attributes);
+    if unnamed.is_some() && !attributes.iter().any(|(name, _)| name.ends_with(".bootable")) {
+        return unnamed;
     }
     let interfaces = interfaces_of("", &entries(attributes), &mut Vec::new());
-    let interface = interfaces.iter().filter(|it| is_candidate(it)).min_by_key(|it| Rank::of(it))?;
+    let Some(best) = interfaces.iter().filter(|it| is_candidate(it)).min_by_key(|it| Rank::of(it)) else {
+        return unnamed;
+    };
     // Another DHCP server may assign an address that is not stored.
-    let (last, address) = stored_address(interface)?;
-    Some(LoginAddress { attribute: interface.attribute(last), host: address.to_string() })
+    let stored = stored_address(best)
+        .map(|(last, address)| LoginAddress { attribute: best.attribute(last), host: address.to_string() });
+    let boots_elsewhere = match interfaces.iter().find(|it| it.name.is_empty()).and_then(|it| it.bootable) {
+        Some(is_bootable) => !is_bootable,
+        None => best.bootable == Some(true),
+    };
+    if boots_elsewhere { stored.or(unnamed) } else { unnamed.or(stored) }
+}
+
+fn unnamed_address(attributes: &[(&str, &str)]) -> Option<LoginAddress> {
+    UNNAMED_ADDRESSES.into_iter().find_map(|attribute| {
+        let (_, value) = attributes.iter().find(|(name, _)| *name == attribute)?;
+        Some(LoginAddress { attribute: attribute.to_owned(), host: usable_host(value)? })
+    })
 }
 
 fn is_candidate(interface: &Interface) -> bool {
@@ -114,6 +126,11 @@ mod tests {
             ("eth0.ipv4_address=10.1.0.1 eth1.ipv4_address=10.0.0.1 eth1.hwaddr=#", Some("10.0.0.1")),
             ("a.ipv4_address=10.1.0.1 a.hwaddr=# b.ipv4_address=10.0.0.1 b.bootable=yes", Some("10.0.0.1")),
             ("a.ipv4_address=10.7.0.1 a.vlan_id=7 bond0.ipv6_address=fd00::1/64", Some("fd00::1")),
+            ("ipv4_address=192.0.2.1 prov.ipv4_address=10.0.0.1 prov.bootable=true", Some("10.0.0.1")),
+            ("ipv4_address=192.0.2.1 bootable=false prov.ipv4_address=10.0.0.1", Some("10.0.0.1")),
+            ("ipv4_address=10.0.0.1 bootable=true b.ipv4_address=10.1.0.1 b.bootable=true", Some("10.0.0.1")),
+            ("ipv4_address=10.0.0.1 port.hwaddr=# port.bootable=true", Some("10.0.0.1")),
+            ("eth0.ipv4_address=10.0.0.1 eth0.ipv4_method=firmwarenone", Some("10.0.0.1")),
             ("eth0.ipv4_method=dhcp eth0.hwaddr=# data.ipv4_address=10.1.0.1", None),
             ("eth0.ipv4_address=10.0.0.1 eth0.ipv4_method=none", None),
             ("bmc.ipv4_address=10.2.0.1 bmc.bootable=yes ib0.ipv4_address=10.1.0.1", None),

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use collective_api::BootInterface;
 use collective_db::{Entity, PRESENT, Values};
 use collective_nodes::attributes::{Shown, Source, all_of};
-use collective_nodes::interfaces::{self, Interface, Method, name_with_suffix};
+use collective_nodes::interfaces::{self, Interface, Method, WITHOUT_DHCP, name_with_suffix};
 use collective_nodes::schema::{CONTROLLER, address};
 use collective_types::name::NodeName;
 use data_encoding::HEXLOWER;
@@ -31,7 +31,8 @@ pub(crate) fn model_from(node: &NodeName, attributes: &BTreeMap<&str, Shown<'_>>
 
 /// Returns the interfaces of a node that have a MAC address or an IPv4 address.
 pub(crate) fn interfaces_of(values: &Values, node: &NodeName) -> Vec<BootInterface> {
-    let model = model_of(values, node);
+    let attributes = all_of(values, node);
+    let model = model_from(node, &attributes);
     let mut found = Vec::new();
     for interface in &model {
         // `net.hwaddr` alone also asks for proxy DHCP, in the networks where the node has no address.
@@ -40,7 +41,7 @@ pub(crate) fn interfaces_of(values: &Values, node: &NodeName) -> Vec<BootInterfa
             continue;
         }
         let own_name = interface.is_bmc().then(|| name_with_suffix(node.as_str(), interfaces::BMC));
-        found.push(BootInterface {
+        let mut entry = BootInterface {
             hwaddrs: interface.ethernet_addresses().filter_map(|hwaddr| bytes_of(hwaddr)).collect(),
             address: ipv4(interface.ipv4.static_address()),
             netmask: interface.ipv4.prefix.map(netmask),
@@ -51,10 +52,24 @@ pub(crate) fn interfaces_of(values: &Values, node: &NodeName) -> Vec<BootInterfa
             since_ms: last_written(values, node, &model, interface),
             names: interface.names.clone(),
             vlan: interface.vlan,
-        });
+        };
+        if is_without_dhcp(&attributes, &model, interface) {
+            // DHCP has nothing to offer to these MAC addresses, and does not take them for strangers. The IP address
+            // stays in /etc/hosts, and still identifies the node.
+            let hwaddrs = std::mem::take(&mut entry.hwaddrs);
+            found.push(BootInterface { hwaddrs, address: None, bootable: false, ..entry.clone() });
+        }
+        found.push(entry);
     }
     found.retain(|interface| interface.address.is_some() || !interface.hwaddrs.is_empty());
     found
+}
+
+/// Returns whether an interface, one of its ports or the interface that it is a port of asks to get no DHCP replies.
+fn is_without_dhcp(attributes: &BTreeMap<&str, Shown<'_>>, all: &[Interface], interface: &Interface) -> bool {
+    let owner = interface.port_of.as_ref().unwrap_or(&interface.name);
+    let mut related = all.iter().filter(|it| it.port_of.as_ref().unwrap_or(&it.name) == owner);
+    related.any(|it| attributes.get(it.attribute("ipv4_method").as_str()).is_some_and(|it| it.text() == WITHOUT_DHCP))
 }
 
 /// Returns when the addresses of an interface or of its ports were last set.
