@@ -116,6 +116,12 @@ impl<'a, 'r> Records<'a, 'r> {
         self.table.rows.push(Row { place: place.to_string(), cells, ..Row::default() });
     }
 
+    /// Returns whether the value at a path becomes an attribute that the product knows, or one that the user chose.
+    pub(super) fn maps(&mut self, path: &str) -> bool {
+        let is_known = fields::own(path).is_some() || (!path.contains('.') && fields::column(path).is_some());
+        is_known || matches!(self.wanted(path), Wanted::Told | Wanted::Address | Wanted::Always)
+    }
+
     fn cell(&mut self, name: &str, tree: Tree<'a>) -> Cell<'a> {
         let (text, tree) =
             tree.text().map_or_else(|| (lines(&tree), Some(Box::new(tree))), |text| (text.into_owned(), None));

@@ -1,5 +1,6 @@
 //! Imports Warewulf's `nodes.conf` and the output of `wwctl node export`. Profiles become groups with attributes.
 
+mod layers;
 mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,12 +37,12 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
     records.table.format = Some(&[("profiles", GROUPS)]);
     let (mut nested, mut networks) = (BTreeMap::new(), BTreeMap::new());
     let mut layers = BTreeMap::new();
-    let mut unused = BTreeSet::new();
+    let mut unused = settings::Unused::default();
+    let mut applied = BTreeSet::new();
     for (name, profile) in profiles.iter().flat_map(Tree::entries) {
         nested.insert(name.to_string(), profiles_of(&profile));
         networks.extend(profile.get(NETWORKS).map(|found| (name.to_string(), found)));
         let attributes = settings::of_profile(&profile);
-        unused.extend(settings::unused(&profile));
         records.add(&(Some(name.clone()), with_attributes(&with_profiles(&profile, Vec::new()), attributes.clone())));
         layers.insert(name.into_owned(), (profile, attributes));
     }
@@ -52,13 +53,21 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
         let inherited: Vec<_> = profiles.iter().filter_map(|profile| networks.get(profile)).collect();
         let node = with_prefixes(&node, &inherited, &Place::TOP.key(&name, &node), builder);
         let own_layers: Vec<_> = profiles.iter().filter_map(|profile| layers.get(profile)).collect();
-        let mut attributes = settings::of_node(&node, own_layers.iter().map(|(profile, _)| profile));
+        let mut attributes =
+            settings::of_node(&name, &node, own_layers.iter().map(|(profile, _)| profile), &mut unused);
+        for attribute in own_layers.iter().flat_map(|(_, it)| it.keys()).filter(|it| !attributes.contains_key(*it)) {
+            unused.features.insert(format!("the removal of an inherited {attribute}"));
+        }
         // Warewulf joins the lists of all profiles, and here the first group wins.
         attributes.retain(|name, value| own_layers.iter().find_map(|(_, it)| it.get(name)) != Some(value));
-        unused.extend(settings::unused(&node));
+        applied.extend(profiles.iter().cloned());
         records.add(&(Some(name), with_attributes(&with_profiles(&node, profiles), attributes)));
     }
-    builder.report_unused(unused);
+    for (name, (profile, _)) in layers.iter().filter(|(name, _)| !applied.contains(*name)) {
+        settings::of_node(name, profile, [].iter(), &mut unused);
+    }
+    unused.paths.retain(|path| !records.maps(&path.join(".")));
+    builder.report_unused(unused.into_names());
     if profiles.is_some() || tree.get("nodes").is_some() {
         for (name, other) in tree.entries().into_iter().filter(|(name, _)| name != PROFILES && name != "nodes") {
             records.add_shared(&name, &other);
@@ -138,15 +147,26 @@ fn with_profiles<'a>(tree: &Tree<'a>, profiles: Vec<String>) -> Tree<'a> {
     tree.with(Value::Map(entries))
 }
 
-/// Returns all profiles of a node, the one that wins first. In Warewulf the last one wins, the profiles of a profile
-/// follow it, and `~NAME` removes one.
-fn by_precedence(mut pending: Vec<String>, nested: &BTreeMap<String, Vec<String>>) -> Vec<String> {
+/// Returns all profiles of a node, the one that wins first. In Warewulf the last one wins, a profile overrides those
+/// that it includes, and `~NAME` removes one.
+fn by_precedence(listed: Vec<String>, nested: &BTreeMap<String, Vec<String>>) -> Vec<String> {
+    enum Step {
+        Expand(String),
+        Apply(String),
+    }
+
     let mut profiles: Vec<String> = Vec::new();
-    pending.reverse();
-    while let Some(name) = pending.pop() {
-        if !profiles.contains(&name) {
-            pending.extend(nested.get(&name).into_iter().flatten().rev().cloned());
-            profiles.push(name);
+    let mut seen = BTreeSet::new();
+    let mut pending: Vec<_> = listed.into_iter().rev().map(Step::Expand).collect();
+    while let Some(step) = pending.pop() {
+        match step {
+            Step::Apply(name) => profiles.push(name),
+            Step::Expand(name) if seen.insert(name.clone()) => {
+                let included = nested.get(&name).into_iter().flatten();
+                pending.push(Step::Apply(name));
+                pending.extend(included.rev().cloned().map(Step::Expand));
+            }
+            Step::Expand(_) => {}
         }
     }
     let is_kept = |name: &&String| !name.starts_with('~') && !profiles.contains(&format!("~{name}"));

@@ -3,92 +3,116 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::NETWORKS;
+use super::layers::{Layers, Path};
 use crate::tree::Tree;
 
 type Attributes = BTreeMap<String, String>;
 
-/// The overlays that Warewulf ships. The built-in overlay does the work of most.
-const SHIPPED_OVERLAYS: &str = "NetworkManager chrony debian.interfaces debug fstab generic host hostname hosts ifcfg ifupdown \
-    ignition issue localtime mkfs mkswap netplan resolv sfdisk ssh.authorized_keys ssh.host_keys syncuser systemd.mount \
-    systemd.netname systemd.networkd systemd.swap udev.netname wicked wwclient wwinit";
-const OVERLAY_KEYS: [&str; 2] = ["system overlay", "runtime overlay"];
-/// The settings that change how a node boots, and have no counterpart.
-const UNUSED_PATHS: [&str; 9] = [
-    "image name",
-    "container name",
-    "kernel.version",
-    "kernel.override",
-    "init",
-    "root",
-    "ipxe template",
-    "resources",
-    "asset key",
-];
+/// The overlays of Warewulf whose work the built-in overlay does.
+const REPLACED_OVERLAYS: &str = "NetworkManager debian.interfaces hostname hosts ifcfg ifupdown ignition mkfs mkswap \
+    netplan resolv sfdisk ssh.host_keys systemd.mount systemd.netname systemd.networkd systemd.swap udev.netname \
+    wicked wwclient wwinit";
+/// The other overlays that Warewulf ships.
+const OTHER_OVERLAYS: &str = "chrony debug fstab generic host issue localtime mig ssh.authorized_keys syncuser";
+const PRIMARY: &str = "primary network";
+const TIME_SERVERS: &str = "ntp.servers";
 
-/// A node or profile, followed by the profiles that it overrides.
-struct Layers<'a>(Vec<Tree<'a>>);
+/// What has no effect here.
+#[derive(Default)]
+pub(super) struct Unused {
+    /// The settings that this module has not translated.
+    pub(super) paths: BTreeSet<Path>,
+    /// What Warewulf does without a setting of its own.
+    pub(super) features: BTreeSet<String>,
+}
 
-impl<'a> Layers<'a> {
-    fn below(&self, key: &str) -> Self {
-        Self(self.0.iter().filter_map(|layer| layer.get(key)).collect())
-    }
-
-    fn text(&self, key: &str) -> Option<String> {
-        self.below(key).0.iter().filter_map(Tree::text).map(|text| text.trim().to_owned()).find(|text| !text.is_empty())
-    }
-
-    fn keys(&self) -> BTreeSet<String> {
-        self.0.iter().flat_map(Tree::entries).map(|(key, _)| key.into_owned()).collect()
-    }
-
-    /// Returns a list as Warewulf merges it: lists are joined, a text replaces them, and `~ITEM` removes an item.
-    fn list(&self, key: &str) -> Vec<String> {
-        let mut all = Vec::new();
-        for layer in self.below(key).0.iter().rev() {
-            match layer.text() {
-                Some(text) => all = vec![text.into_owned()],
-                None => all.extend(layer.items().iter().filter_map(Tree::text).map(String::from)),
+impl Unused {
+    pub(super) fn into_names(mut self) -> BTreeSet<String> {
+        for mut path in self.paths {
+            // Each node may have other devices.
+            if path.len() > 2 && ["disks", "filesystems"].contains(&path[0].as_str()) {
+                "*".clone_into(&mut path[1]);
             }
+            self.features.insert(path.join("."));
         }
-        let removed: Vec<_> = all.iter().filter_map(|item| item.strip_prefix('~')).map(str::to_owned).collect();
-        all.retain(|item| !item.is_empty() && !item.starts_with('~') && !removed.contains(item));
-        all
+        self.features
     }
 }
 
 /// Returns the attributes for the group of a profile.
 pub(super) fn of_profile(profile: &Tree<'_>) -> Attributes {
-    common(&Layers(vec![profile.clone()]))
+    common(&Layers::new(vec![profile.clone()]))
 }
 
-/// Returns the attributes of a node with its profiles, the one that wins first.
-pub(super) fn of_node<'a>(node: &'a Tree<'a>, profiles: impl Iterator<Item = &'a Tree<'a>>) -> Attributes {
-    let layers = Layers([node].into_iter().chain(profiles).cloned().collect());
+/// Returns the attributes of a node with its profiles, the one that wins first. Adds all else to `unused`.
+pub(super) fn of_node<'a>(
+    name: &str,
+    node: &'a Tree<'a>,
+    profiles: impl Iterator<Item = &'a Tree<'a>>,
+    unused: &mut Unused,
+) -> Attributes {
+    let layers = Layers::new([node].into_iter().chain(profiles).cloned().collect());
+    layers.mark_used("profiles");
     let mut attributes = common(&layers);
     add_interfaces(&layers.below(NETWORKS), &mut attributes);
+    attributes.extend(primary_network(name, &layers));
+    layers.collect_unused(&mut unused.paths);
+    for overlay in overlays_of(&layers) {
+        let is_translated = overlay == "chrony" && attributes.contains_key(TIME_SERVERS);
+        if overlay == "hosts" {
+            unused.features.insert("the host name warewulf".to_owned());
+        } else if is_listed(OTHER_OVERLAYS, &overlay) && !is_translated {
+            unused.features.insert(format!("the overlay {overlay}"));
+        }
+    }
     attributes
 }
 
-/// Returns the settings of a node or profile that have no effect here.
-pub(super) fn unused(tree: &Tree<'_>) -> Vec<String> {
-    let mut found: Vec<_> =
-        UNUSED_PATHS.into_iter().filter(|path| tree.at(path).is_some()).map(str::to_owned).collect();
-    let layers = Layers(vec![tree.clone()]);
-    let overlays = OVERLAY_KEYS.iter().flat_map(|key| layers.list(key));
-    found.extend(
-        overlays.filter(|name| name == "syncuser" || name == "fstab").map(|name| format!("the overlay {name}")),
-    );
+fn is_listed(words: &str, name: &str) -> bool {
+    words.split_whitespace().any(|word| word == name)
+}
+
+fn overlays_of(layers: &Layers<'_>) -> Vec<String> {
+    [layers.list("system overlay"), layers.list("runtime overlay")].concat()
+}
+
+fn attribute_of(network: &str, last: &str) -> String {
+    if network == "default" { format!("net.{last}") } else { format!("net.{network}.{last}") }
+}
+
+/// Returns the attribute that puts the node's name on its primary network, which by default is the first by name.
+fn primary_network(node: &str, layers: &Layers<'_>) -> Option<(String, String)> {
     let networks = layers.below(NETWORKS);
-    let stays_down =
-        |name: &String| networks.below(name).text("onboot").is_some_and(|it| ["false", "no"].contains(&&*it));
-    found.extend(networks.keys().iter().any(stays_down).then(|| "onboot".to_owned()));
-    found
+    let names = networks.keys();
+    let chosen = layers.peek(PRIMARY).filter(|name| names.contains(name));
+    if chosen.is_some() {
+        layers.mark_used(PRIMARY);
+    }
+    let name = chosen.as_ref().or_else(|| names.first())?;
+    let network = networks.below(name);
+    let has_address = ["ipaddr", "ipaddr6", "ip6addr"].iter().any(|key| network.peek(key).is_some());
+    if name == "default" || names.len() == 1 || !has_address {
+        return None;
+    }
+    let kind = network.peek("type").unwrap_or_default().to_ascii_lowercase();
+    let can_boot = !["infiniband", "vlan"].contains(&kind.as_str()) && !name.starts_with("ib");
+    if chosen.is_some() && can_boot {
+        // The members then log in there, too.
+        Some((attribute_of(name, "bootable"), "true".to_owned()))
+    } else {
+        Some((attribute_of(name, "hostname"), node.to_owned()))
+    }
 }
 
 fn common(layers: &Layers<'_>) -> Attributes {
     let mut overlays = Vec::new();
-    for name in OVERLAY_KEYS.iter().flat_map(|key| layers.list(key)) {
-        if !SHIPPED_OVERLAYS.split_whitespace().any(|shipped| shipped == name) && !overlays.contains(&name) {
+    let mut time_servers = Vec::new();
+    for name in overlays_of(layers) {
+        if name == "chrony" {
+            let tags = layers.below("tags");
+            time_servers = ["ntp_server", "ntp_servers"].iter().filter_map(|key| tags.text(key)).collect();
+        }
+        if !is_listed(REPLACED_OVERLAYS, &name) && !is_listed(OTHER_OVERLAYS, &name) && !overlays.contains(&name) {
             overlays.push(name);
         }
     }
@@ -106,6 +130,7 @@ fn common(layers: &Layers<'_>) -> Attributes {
         ("deployment.overlays".to_owned(), overlays.join(",")),
         ("dns.servers".to_owned(), servers.join(",")),
         ("dns.search".to_owned(), domains.join(",")),
+        (TIME_SERVERS.to_owned(), time_servers.join(",")),
     ]);
     add_disks(layers, &mut attributes);
     attributes.retain(|_, value| !value.is_empty());
@@ -119,11 +144,15 @@ fn add_disks(layers: &Layers<'_>, attributes: &mut Attributes) {
         let partitions = disks.below(&device).below("partitions");
         for name in partitions.keys() {
             let file_system = layers.below("filesystems").below(&format!("/dev/disk/by-partlabel/{name}"));
-            let Some(format) = file_system.text("format") else { continue };
-            let mount = file_system.text("path").filter(|path| path.starts_with('/'));
-            if mount.as_deref() == Some("/") {
+            if file_system.peek("path").as_deref() == Some("/") || is_off(&partitions.below(&name), "should_exist") {
                 continue;
             }
+            let Some(format) = file_system.text("format") else { continue };
+            partitions.below(&name).mark_used("should_exist");
+            let mount = file_system.text("path").filter(|path| path.starts_with('/'));
+            let options = file_system.list("mount_options").join(",");
+            let options: Vec<_> = options.split([',', ' ']).filter(|option| !option.is_empty()).collect();
+            attributes.insert(format!("disk.{name}.options"), options.join(","));
             let size = partitions.below(&name).text("size_mib").filter(|mib| mib != "0").map(|mib| mib + "M");
             for (last, value) in
                 [("device", Some(device.clone())), ("format", Some(format)), ("mount", mount), ("size", size)]
@@ -131,6 +160,23 @@ fn add_disks(layers: &Layers<'_>, attributes: &mut Attributes) {
                 attributes.extend(value.map(|value| (format!("disk.{name}.{last}"), value)));
             }
         }
+    }
+}
+
+fn is_off(layers: &Layers<'_>, key: &str) -> bool {
+    layers.peek(key).is_some_and(|text| collective_nodes::schema::boolean(&text) == Some(false))
+}
+
+/// Marks the settings of a network that need no attribute of their own.
+fn mark_implied(network: &Layers<'_>) {
+    for key in ["netmask", "prefix", "prefixlen6"] {
+        network.mark_used(key);
+    }
+    if !is_off(network, "onboot") {
+        network.mark_used("onboot");
+    }
+    if network.peek("type").is_some_and(|kind| is_listed("bond ethernet infiniband vlan", &kind.to_ascii_lowercase())) {
+        network.mark_used("type");
     }
 }
 
@@ -142,12 +188,20 @@ fn add_interfaces(networks: &Layers<'_>, attributes: &mut Attributes) {
         if is_known_by_hwaddr { Some(name.clone()) } else { network.text("device") }
     };
     for (network, name) in &all {
-        let (device, tags) = (network.text("device"), network.below("tags"));
+        let (device, tags) = (network.peek("device"), network.below("tags"));
+        mark_implied(network);
+        // A NIC that is found by its MAC address keeps the name that the kernel gives it.
+        if network.peek("hwaddr").is_none() {
+            network.mark_used("device");
+        }
         // A route tag is `NETWORK,GATEWAY`.
         let routes = tags.keys().into_iter().filter(|key| key.starts_with("route")).filter_map(|key| tags.text(&key));
         let routes: Vec<_> = routes.map(|route| route.replace(',', " via ")).collect();
         let mut values = vec![("ipv6_gateway", network.text("gateway6")), ("routes", Some(routes.join(",")))];
-        match network.text("type").unwrap_or_default().to_ascii_lowercase().as_str() {
+        if name == "default" {
+            values.push(("ipv6_address", network.text("ipaddr6")));
+        }
+        match network.peek("type").unwrap_or_default().to_ascii_lowercase().as_str() {
             "bond" => {
                 let ports =
                     all.iter().filter(|(port, _)| device.is_some() && port.below("tags").text("master") == device);
@@ -158,7 +212,7 @@ fn add_interfaces(networks: &Layers<'_>, attributes: &mut Attributes) {
                 let in_name = device.as_deref().and_then(|device| device.rsplit_once('.'));
                 let parent = tags.text("parent_device").or_else(|| Some(in_name?.0.to_owned()));
                 let hwaddr =
-                    all.iter().find(|(it, _)| it.text("device") == parent).and_then(|(it, _)| it.text("hwaddr"));
+                    all.iter().find(|(it, _)| it.peek("device") == parent).and_then(|(it, _)| it.text("hwaddr"));
                 values.push(("vlan_id", tags.text("vlan_id").or_else(|| Some(in_name?.1.to_owned()))));
                 match (network.text("hwaddr"), hwaddr) {
                     (None, Some(hwaddr)) => values.push(("hwaddr", Some(hwaddr))),
@@ -168,13 +222,12 @@ fn add_interfaces(networks: &Layers<'_>, attributes: &mut Attributes) {
             }
             kind => {
                 values.push(("type", (kind == "infiniband").then(|| kind.to_owned())));
-                if network.text("hwaddr").is_none() && tags.text("master").is_none() {
+                if network.text("hwaddr").is_none() && tags.peek("master").is_none() {
                     values.push(("interface_names", device));
                 }
             }
         }
-        let family = if name == "default" { "net.".to_owned() } else { format!("net.{name}.") };
-        let set = values.into_iter().filter_map(|(last, value)| Some((format!("{family}{last}"), value?)));
+        let set = values.into_iter().filter_map(|(last, value)| Some((attribute_of(name, last), value?)));
         attributes.extend(set.filter(|(_, value)| !value.is_empty()));
     }
 }
@@ -224,6 +277,52 @@ nodes:
             assert!(n1.contains(expected), "{expected} is not in {n1}");
         }
         assert!(!n1.contains("net.interface_names"), "Warewulf has renamed that NIC: {n1}");
+    }
+
+    const LOGIN: &str = "\
+nodeprofiles:
+  default:
+    profiles: [login]
+    comment: all nodes
+    system overlay: [hosts, chrony, localtime]
+    ipmi: {username: admin, template: ipmitool.tmpl}
+  login: {profiles: [default], primary network: cluster, tags: {ntp_server: 10.0.0.1, zone: east}}
+  spare: {future: {setting: 1}}
+nodes:
+  n1:
+    profiles: [login]
+    disks: {/dev/vdb: {partitions: {scratch: {should_exist: true}}}}
+    filesystems:
+      /dev/disk/by-partlabel/scratch: {format: xfs, path: /s, mount_options: 'nosuid, nodev', wipe_filesystem: true}
+    network devices:
+      campus: {ipaddr: 192.0.2.1, netmask: 255.255.255.0, onboot: false, type: bridge}
+      cluster: {ipaddr: 10.0.0.21, mtu: 9000, onboot: true, type: Ethernet}
+  n2:
+    primary network: fast
+    network devices: {default: {ipaddr: 10.0.0.22, ipaddr6: 'fd00::2'}, fast: {type: infiniband, ipaddr: 10.1.0.22}}
+";
+
+    #[test]
+    fn nested_profiles_the_primary_network_and_mount_options_keep_their_meanings() {
+        let all = read(LOGIN).join("\n");
+        for expected in [
+            "node n1 [login,default]",
+            "net.cluster.bootable=true",
+            "disk.scratch.options=nosuid,nodev",
+            "ntp.servers=10.0.0.1",
+            "net.fast.hostname=n2",
+            "net.ipv6_address=fd00::2",
+        ] {
+            assert!(all.contains(expected), "{expected} is not in {all}");
+        }
+    }
+
+    #[test]
+    fn exactly_what_is_not_mapped_is_named() {
+        let expected = "without effect: filesystems.*.wipe_filesystem, future.setting, ipmi.template, \
+                        network devices.campus.onboot, network devices.campus.type, tags.zone, \
+                        the host name warewulf, the overlay localtime";
+        assert!(told(LOGIN).iter().any(|note| note.ends_with(expected)), "{:?}", told(LOGIN));
     }
 
     #[test]
