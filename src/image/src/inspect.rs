@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use crate::architecture::Elf;
 use crate::drivers::Modules;
 use crate::kernel::{self, Kernel};
-use crate::record::{Record, account_names, denies_root_login};
+use crate::record::{Record, account_ids, account_names, denies_root_login};
 use crate::root::Root;
 use crate::survey::Survey;
-use crate::{Error, Options};
+use crate::{Error, Options, excludes};
 
 /// The programs that write an image to a disk, each with its alternatives, and their packages.
 const DISK_PROGRAMS: [(&[&str], &str); 3] =
@@ -69,6 +69,8 @@ impl System {
             modules: modules.names(),
             users: account_names(&root.text("etc/passwd")),
             groups: account_names(&root.text("etc/group")),
+            user_ids: account_ids(&root.text("etc/passwd")),
+            group_ids: account_ids(&root.text("etc/group")),
             late_accounts: late_accounts(root),
             has_directory_service: has_directory_service(root),
             masked_units: masked_units(root),
@@ -90,6 +92,7 @@ impl System {
         notes.extend(notes_on_system(root, &record, selinux));
         notes.extend(notes_on_files(root, &survey));
         record.directories = survey.directories;
+        record.filled_directories = survey.filled_directories;
         record.files = survey.files;
         let config =
             root.text(&format!("boot/config-{}", kernel.release)) + &root.text(&format!("{}/config", kernel.modules));
@@ -210,6 +213,10 @@ fn notes_on_system(root: &Root, record: &Record, selinux: Selinux) -> Vec<String
 
 fn notes_on_files(root: &Root, survey: &Survey) -> Vec<String> {
     let mut notes = Vec::new();
+    let excluded = excludes::patterns(root);
+    if !excluded.is_empty() {
+        notes.push(format!("left out, as /{} asks: {}", excludes::LIST, listed(&excluded)));
+    }
     if !survey.keys.is_empty() {
         let keys = listed(&survey.keys);
         notes.push(format!(

@@ -6,6 +6,7 @@
 mod architecture;
 mod decompress;
 mod drivers;
+mod excludes;
 mod first_stage;
 mod inspect;
 mod kernel;
@@ -137,7 +138,8 @@ fn build_in(work_dir: WorkDir, options: Options<'_>) -> Result<Image, Error> {
     system.record.kernel_architecture = Architecture::of_kernel(&kernel);
     // A mistyped driver shows before the slow work.
     system.modules.require(&root, &system.kernel, options.drivers)?;
-    squashfs::write(root.path(), system.has_zstd, &rootfs, options.progress)?;
+    let excluded = excludes::for_mksquashfs(&excludes::patterns(&root));
+    squashfs::write(root.path(), &excluded, system.has_zstd, &rootfs, options.progress)?;
     let image_bytes = fs::metadata(&rootfs).map_err(Error::at(&rootfs))?.len();
     system.record.drivers = first_stage::write(&root, &system, &busybox, image_bytes, &first_stage, options)?;
     system.record.drivers.extend(system.modules.builtin_names());

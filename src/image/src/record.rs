@@ -1,6 +1,6 @@
 //! What the import has found out about an image. It is stored with the image, and overlays and deployments are checked against it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -32,6 +32,10 @@ pub struct Record {
     pub users: BTreeSet<String>,
     /// The names in `/etc/group`.
     pub groups: BTreeSet<String>,
+    /// The IDs of those users. Release 0.6 has recorded none.
+    pub user_ids: BTreeMap<String, u32>,
+    /// The IDs of those groups.
+    pub group_ids: BTreeMap<String, u32>,
     /// The users and groups that systemd-sysusers creates during the boot.
     pub late_accounts: BTreeSet<String>,
     /// Whether it also looks accounts up in a directory service.
@@ -50,6 +54,8 @@ pub struct Record {
     pub unpacked_bytes: u64,
     /// Its directories near the top, where an overlay cannot put a file.
     pub directories: BTreeSet<String>,
+    /// Those of them that are not empty.
+    pub filled_directories: BTreeSet<String>,
     /// Its files in `/etc`, where an overlay cannot put a directory.
     pub files: BTreeSet<String>,
 }
@@ -80,6 +86,14 @@ impl Record {
         units.into_iter().any(|unit| self.services.contains(unit) && !self.masked_units.contains(unit))
     }
 
+    /// Returns whether a directory is known to have entries.
+    pub fn has_files_in(&self, dir: &str) -> bool {
+        // A record of release 0.6 shows only subdirectories.
+        let prefix = format!("{dir}/");
+        let next = self.directories.range(prefix.clone()..).next();
+        self.filled_directories.contains(dir) || next.is_some_and(|path| path.starts_with(&prefix))
+    }
+
     pub(crate) fn has_network_service(&self) -> bool {
         NETWORK_UNITS.into_iter().any(|unit| self.services.contains(unit))
     }
@@ -92,6 +106,12 @@ impl Record {
 /// Returns the names in the text of `/etc/passwd` or `/etc/group`.
 pub fn account_names(text: &str) -> BTreeSet<String> {
     text.lines().filter_map(|line| line.split_once(':')).map(|(name, _)| name.to_owned()).collect()
+}
+
+/// Returns the IDs in the text of `/etc/passwd` or `/etc/group`, by their names.
+pub(crate) fn account_ids(text: &str) -> BTreeMap<String, u32> {
+    let rows = text.lines().map(|line| line.split(':'));
+    rows.filter_map(|mut fields| Some((fields.next()?.to_owned(), fields.nth(1)?.parse().ok()?))).collect()
 }
 
 /// Returns whether a file is a key that only its node should have, by its absolute path or its content.

@@ -24,7 +24,13 @@ const EXCLUDED: [&str; 9] = [
 /// Where the superblock has the time at which the file was made.
 const CREATION_TIME_AT: u64 = 8;
 
-pub(crate) fn write(root: &Path, has_zstd: bool, path: &Path, progress: &dyn Fn(&str, u64)) -> Result<(), Error> {
+pub(crate) fn write(
+    root: &Path,
+    excluded: &[String],
+    has_zstd: bool,
+    path: &Path,
+    progress: &dyn Fn(&str, u64),
+) -> Result<(), Error> {
     let is_recent = is_recent()?;
     let compression: &[&str] =
         if has_zstd && is_recent { &["-comp", "zstd", "-Xcompression-level", "3"] } else { &["-comp", "gzip"] };
@@ -33,7 +39,7 @@ pub(crate) fn write(root: &Path, has_zstd: bool, path: &Path, progress: &dyn Fn(
     // The dot keeps a name that begins with a dash from being an option.
     command.arg(Path::new(".").join(root)).arg(path).args(compression);
     command.args(["-noappend", "-exit-on-error", "-progress", "-mem", "128M"]).args(is_recent.then_some("-quiet"));
-    command.args(["-wildcards", "-e"]).args(EXCLUDED).env_remove("SOURCE_DATE_EPOCH");
+    command.args(["-wildcards", "-e"]).args(EXCLUDED).args(excluded).env_remove("SOURCE_DATE_EPOCH");
     command.stdin(Stdio::null()).stdout(writer.try_clone().map_err(Error::at(path))?).stderr(writer);
     let mut child = command.spawn().map_err(|error| Error::starting("mksquashfs", "squashfs-tools", &error))?;
     // The command holds the pipe open.

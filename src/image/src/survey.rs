@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::fs::{self, Metadata};
 use std::path::Path;
 
-use crate::Error;
 use crate::record::is_private_key;
 use crate::root::Root;
+use crate::{Error, excludes};
 
 /// The directories that are searched for keys. Elsewhere, packages have keys for their own tests.
 const KEY_DIRECTORIES: [&str; 4] = ["/etc/", "/root/", "/home/", "/usr/local/etc/"];
@@ -24,6 +24,7 @@ const BLOCK_BYTES: u64 = 4_096;
 pub(crate) struct Survey {
     pub(crate) bytes: u64,
     pub(crate) directories: BTreeSet<String>,
+    pub(crate) filled_directories: BTreeSet<String>,
     pub(crate) files: BTreeSet<String>,
     pub(crate) keys: BTreeSet<String>,
     pub(crate) with_acls: BTreeSet<String>,
@@ -32,6 +33,7 @@ pub(crate) struct Survey {
 impl Survey {
     pub(crate) fn of(root: &Root) -> Result<Self, Error> {
         let mut survey = Self::default();
+        let patterns = excludes::patterns(root);
         let mut pending = vec![(root.path().to_owned(), String::new())];
         while let Some((dir, prefix)) = pending.pop() {
             let mut entries: Vec<_> = fs::read_dir(&dir).and_then(Iterator::collect).map_err(Error::at(&dir))?;
@@ -39,8 +41,13 @@ impl Survey {
             entries.sort_by_key(fs::DirEntry::file_name);
             for entry in entries {
                 let path = format!("{prefix}/{}", entry.file_name().to_string_lossy());
-                if EXCLUDED.iter().any(|start| path.starts_with(start)) {
+                if EXCLUDED.iter().any(|start| path.starts_with(start))
+                    || patterns.iter().any(|pattern| excludes::covers(pattern, &path))
+                {
                     continue;
+                }
+                if survey.directories.contains(&prefix) {
+                    survey.filled_directories.insert(prefix.clone());
                 }
                 let metadata = entry.metadata().map_err(Error::at(&entry.path()))?;
                 survey.add(&entry.path(), &path, &metadata);

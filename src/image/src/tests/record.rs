@@ -10,6 +10,25 @@ fn change(dir: &TempDir, script: &str) {
 }
 
 #[test]
+fn the_excludes_of_warewulf_are_left_out_and_the_rest_is_recorded() {
+    if !can_build() {
+        return;
+    }
+    let dir = workplace();
+    change(
+        &dir,
+        r"mkdir -p etc/warewulf opt/keys opt/cache opt/app
+        touch opt/keys/a opt/cache/.b opt/cache/c opt/app/d.log opt/app/kept
+        printf '/boot/\r\n/opt/keys/\r\n\r\n./opt/cache/*\n/opt/*/*.log\n/\n' >etc/warewulf/excludes",
+    );
+    let image = import_with(&dir, "@root", &Choices::default()).expect("no error");
+    let packed = output_of("unsquashfs -l $1 | cut -d/ -f2- | grep -E '^(opt|boot)/' | xargs", &image.rootfs);
+    assert_eq!(packed, "boot/vmlinuz-6.9 opt/app opt/app/kept opt/cache\n");
+    assert!(image.record.has_files_in("/opt/app") && !image.record.has_files_in("/opt/cache"));
+    assert_eq!(image.record.user_ids["munge"], 101);
+}
+
+#[test]
 fn a_driver_is_selected_by_its_name_wherever_it_lies() {
     if !can_build() {
         return;
