@@ -14,10 +14,12 @@ use crate::inspect::System;
 use crate::root::Root;
 use crate::{Error, Options, decompress};
 
-const SCRIPTS: [(&str, &str); 5] = [
+const SCRIPTS: [(&str, &str); 7] = [
     ("init", include_str!("stage/init")),
     ("collective/functions.sh", include_str!("stage/functions.sh")),
     ("collective/disk", include_str!("stage/disk")),
+    ("collective/classify.sh", include_str!("stage/classify.sh")),
+    ("collective/wipe.sh", include_str!("stage/wipe.sh")),
     ("collective/report", include_str!("stage/report")),
     ("collective/collective-report.service", include_str!("stage/collective-report.service")),
 ];

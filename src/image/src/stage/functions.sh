@@ -41,6 +41,17 @@ has_ticket() { [ ${#self} -gt 20 ]; }
 # Reports the state, if a member takes it now.
 report() { has_ticket && request_any 20 "$self/state" -O /dev/null --post-data "$1"; }
 
+# Prints a line for each software RAID array that lacks disks, in the form of a failed unit with its cause.
+degraded_arrays() { # THE DIRECTORY /sys/block
+    for array in "$1"/md*; do
+        [ -e "$array/md/degraded" ] || continue
+        read -r lacking <"$array/md/degraded"
+        [ "$lacking" != 0 ] || continue
+        read -r members _ <"$array/md/raid_disks"
+        echo "${array##*/}.degraded: the array lacks $lacking of its $members disks"
+    done
+}
+
 # Reports a failure with the end of a log.
 report_failure() { # REASON LOG-FILE
     report "failed $1

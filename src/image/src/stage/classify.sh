@@ -1,0 +1,144 @@
+# shellcheck shell=sh disable=SC2034
+# Finds and classifies the disks of a node, for installations, wipes and scratch space. Nothing here writes to a disk.
+#
+#   class      what it is                                                  used
+#   local      a disk of this node alone                                   also without being named
+#   protected  a local disk whose data may belong to somebody else         only if it is named
+#   shared     a SAN volume, or a cluster file system on a shareable bus   only if it is named
+#   unusable   a local disk that cannot be written                         never
+#   no-disk    an empty card reader, or virtual media of the BMC           never
+
+# How many seconds the list of disks must stay the same, and how long a missing disk or driver is waited for.
+quiet_seconds=10
+patience_seconds=60
+gpfs_partition=37affc90-ef7d-4e96-91c3-2d7ae055b174
+
+# Prints the devices of all disks, without RAM disks and the firmware areas of eMMC.
+list_disks() { lsblk -adnpo NAME,TYPE | sed -nE '\,^/dev/(z?ram|fd|nbd|mmcblk[0-9]+(boot|rpmb)),d; s/ +disk *$//p'; }
+
+property() { lsblk -abdno "$2" "$1" | sed 's/^ *//; s/ *$//'; } # DISK COLUMN
+
+describe_disk() { # DISK
+    serial=$(property "$1" SERIAL)
+    echo "$1, serial number ${serial:-unknown}"
+}
+
+# Prints the class and a description of each storage controller whose disks cannot be seen.
+driverless_controllers() {
+    for device in /sys/bus/pci/devices/* /sys/bus/virtio/devices/*; do
+        if [ ! -e "$device" ] || [ -L "$device/driver" ] || [ -e "$device/driver" ]; then continue; fi
+        case $device in */pci/*) read -r code <"$device/class" ;; *) read -r code <"$device/device" ;; esac
+        case $code in
+            # A floppy controller.
+            0x0102??) ;;
+            # PCI mass storage, virtio-blk and virtio-scsi.
+            0x01???? | 0x0002 | 0x0008) echo "local storage controller ${device##*/}" ;;
+            0x0c04??) echo "shared Fibre Channel adapter ${device##*/}" ;;
+        esac
+    done
+}
+
+# Waits until no more disks appear, because some controllers need a while to show theirs.
+wait_for_all_disks() {
+    seen='' unchanged=0
+    for _ in $(seq $((3 * patience_seconds))); do
+        present=$(list_disks)
+        if [ "$present" = "$seen" ]; then unchanged=$((unchanged + 1)); else seen=$present unchanged=0; fi
+        [ $unchanged -lt $patience_seconds ] || break
+        if [ $unchanged -ge $quiet_seconds ] && [ -n "$present" ] && ! is_scanning; then break; fi
+        sleep 1
+    done
+    udevadm settle || echo "some devices are not ready yet"
+}
+
+# Succeeds while a driver is still looking for its disks.
+is_scanning() {
+    ! udevadm settle --timeout=1 || grep -qsxE 'new|resetting|connecting' /sys/class/nvme/*/state
+}
+
+# Waits for a named disk, and sets `disk` to its device.
+find_named_disk() { # PATH
+    for _ in $(seq $patience_seconds); do [ -b "$1" ] || sleep 1; done
+    disk=$(readlink -m "$1")
+    [ -b "$disk" ] && [ "$(property "$disk" TYPE)" != part ]
+}
+
+transport_of() { # DISK
+    device=/sys/block/${1##*/}
+    # lsblk calls NVMe over a fabric `nvme`, too.
+    for file in "$device"/device/transport "$device"/device/nvme*/transport; do
+        [ ! -f "$file" ] || { cat "$file" && return; }
+    done
+    device=$(readlink -f "$device")
+    host=${device##*/host}
+    case $device:$(cat "/sys/class/scsi_host/host${host%%/*}/proc_name" 2>/dev/null) in
+        */rport-*) echo fc ;;
+        */session[0-9]* | *:*iscsi*) echo iscsi ;;
+        *:ib_srp) echo srp ;;
+        */nvme-fabrics/* | */rbd[0-9]* | */drbd[0-9]* | */etherd*) echo network ;;
+        */usb[0-9]* | *:usb* | *:uas) echo usb ;;
+        *) property "$1" TRAN ;;
+    esac
+}
+
+# Prints the other devices that lead to the same volume.
+other_paths() { # DISK
+    wwid=$(grep -sE '^(naa|eui)\..*[1-9a-f]' "/sys/block/${1##*/}/device/wwid") || return 0
+    grep -slxF "$wwid" /sys/block/*/device/wwid | cut -d/ -f4 | sed "/^${1##*/}\$/d; s,^,/dev/,"
+}
+
+# Prints the name of the first cluster file system on a disk or its partitions.
+cluster_file_system() { # DISK
+    for device in $(lsblk -lnpo NAME "$1"); do
+        # blkid prints nothing for a device with conflicting signatures, and wipefs no partition types.
+        found=$({ blkid -p -o export "$device" || wipefs -n -i -O TYPE "$device" | sed 's/^/TYPE=/'; } 2>/dev/null)
+        case $found in
+            *TYPE=gfs*) echo GFS2 ;;
+            *TYPE=ocfs*) echo OCFS2 ;;
+            *TYPE=VMFS*) echo VMFS ;;
+            *TYPE=oracleasm*) echo Oracle ASM ;;
+            *TYPE=$gpfs_partition*) echo GPFS ;;
+            *LABEL=*[-:]OST[0-9a-f][0-9a-f]* | *LABEL=*[-:]MDT[0-9a-f][0-9a-f]* | *LABEL=MGS[[:space:]]*) echo Lustre ;;
+            *TYPE=LVM2_member*)
+                head -c 1M "$device" | grep -qaE 'lock_type = "(dlm|sanlock|idm)"|"CLUSTERED"' || continue
+                echo shared LVM
+                ;;
+            *) continue ;;
+        esac
+        return
+    done
+}
+
+# Sets `class`, and for any class but `local` the `reason`.
+classify_disk() { # DISK
+    transport=$(transport_of "$1") removable=$(property "$1" RM) bytes=$(property "$1" SIZE)
+    class=local reason=
+    case $transport:$(property "$1" VENDOR,MODEL) in
+        fc:* | fcoe:* | iscsi:* | srp:* | rdma:* | tcp:* | network:*)
+            class=shared reason="it is a SAN volume ($transport)"
+            ;;
+        usb:*[Vv]irtual* | usb:*iDRAC* | usb:*File-Stor*) class=no-disk reason="it is virtual media of the BMC" ;;
+        *) classify_attached_disk "$1" ;;
+    esac
+}
+
+classify_attached_disk() { # DISK
+    if [ -n "$(other_paths "$1")" ]; then
+        class=shared reason="it has several paths, like a SAN volume"
+    elif [ "${bytes:-0}" = 0 ] && [ "$removable" = 1 ]; then
+        class=no-disk reason="it has no medium"
+    elif [ "${bytes:-0}" = 0 ]; then
+        class=unusable reason="it reports no capacity"
+    elif content=$(cluster_file_system "$1") && [ -n "$content" ]; then
+        reason="it holds a cluster file system ($content)"
+        case $transport in ata | sata | pcie | nvme | usb) class=protected ;; *) class=shared ;; esac
+    elif [ "$(property "$1" RO)" = 1 ]; then
+        class=unusable reason="it is read-only"
+    elif [ "$transport:$removable" = usb:1 ]; then
+        # On other buses, the flag only means that the port is hot-pluggable.
+        class=protected reason="it is a removable USB medium"
+    fi
+}
+
+# Succeeds if the classified disk may be written once it is named.
+is_usable() { [ "$class" != unusable ] && [ "$class" != no-disk ]; }
