@@ -4,11 +4,14 @@
 //! not everyone may read is *private*: it is stored encrypted, its template sees the node's secrets, and it travels only over SSH.
 
 pub(crate) mod builtin;
+mod conflicts;
 mod directory;
 pub(crate) mod disks;
 mod inventory;
 pub(crate) mod network;
 pub mod script;
+#[cfg(test)]
+mod sync_tests;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +26,7 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 
 pub use self::builtin::{Host, TRUSTED_NODES, hosts};
+pub use self::disks::mount_obstacle;
 pub use self::inventory::{Inventory, InventoryNode, uses_inventory};
 use crate::templates::{Render, TemplateInput, Texts};
 
@@ -64,6 +68,18 @@ pub fn is_warewulf_template(path: &str) -> bool {
 /// Returns the file to which an entry with this path adds lines; none if it is an ordinary entry.
 pub fn appends_to(path: &str) -> Option<&str> {
     stored_path(path).strip_suffix(APPEND_SUFFIX).filter(|file| !file.ends_with('/'))
+}
+
+/// Returns whether an entry with this path holds password hashes.
+fn is_shadow_file(path: &str) -> bool {
+    // The tools that edit these files leave a backup whose name ends in a dash.
+    let file = appends_to(path).unwrap_or(path).trim_end_matches('-');
+    ["/etc/shadow", "/etc/gshadow", "/etc/security/opasswd"].contains(&file)
+}
+
+/// Returns whether an entry travels only over SSH. Release 0.6 has stored shadow files with any mode, unencrypted.
+fn needs_ssh(path: &str, entry: &Entry) -> bool {
+    entry.is_private() || (is_shadow_file(path) && matches!(entry.content, Content::File(_) | Content::Template(_)))
 }
 
 /// Returns the path that an entry of a combination has in its own overlay.
@@ -247,7 +263,7 @@ impl Overlay {
         let mut templates = Texts::new();
         for (path, entry) in &self.entries {
             if let Content::Template(bytes) = &entry.content
-                && entry.is_private() == are_private
+                && needs_ssh(path, entry) == are_private
                 && !(are_private && self.is_sealed)
             {
                 templates.insert(format!("{path}{TEMPLATE_SUFFIX}"), String::from_utf8_lossy(bytes).into_owned());
@@ -261,11 +277,14 @@ impl Overlay {
         let mut texts =
             if templates.is_empty() { Texts::new() } else { render(&templates, &target.input_for(&templates))? };
         let mut files = Files::new();
-        for (path, entry) in self.entries.iter().filter(|(_, entry)| entry.is_private() == are_private) {
+        for (path, entry) in self.entries.iter().filter(|(path, entry)| needs_ssh(path, entry) == are_private) {
             if is_reserved(path) || is_warewulf_template(path) {
                 continue;
             }
             let mut entry = entry.clone();
+            if is_shadow_file(path) {
+                entry.mode &= !0o007;
+            }
             if let Some(text) = texts.remove(&format!("{path}{TEMPLATE_SUFFIX}")) {
                 entry.content = Content::File(text.into_bytes());
             }

@@ -37,7 +37,7 @@ pub struct Machine {
     pub address: Ipv4Addr,
     /// The network of that address.
     pub network: Network,
-    /// The interfaces of the node that it lacks, such as `net.ib0`.
+    /// The interfaces and disks of the node that it lacks, such as `net.ib0`.
     pub untested: Vec<String>,
     links: Vec<Link>,
 }
@@ -63,6 +63,9 @@ impl Machine {
                 }
                 _ => {}
             }
+        }
+        if !overlay::disks::partitions(attributes, &mut Vec::new()).is_empty() {
+            machine.untested.push("disk.*".to_owned());
         }
         // The emulated network has no DHCP server for further interfaces.
         machine.links.retain(|link| link.interface.ipv4.method != Method::Dhcp);
@@ -119,6 +122,8 @@ impl Machine {
     /// Returns the script that applies the public files of a node, with the network files of this machine in place of its own.
     pub fn overlay_script(&self, mut files: Files, attributes: &Attributes, authority: &str) -> String {
         files.retain(|path, _| !network::is_generated(path));
+        // The machine has no disk for scratch space.
+        files.remove(overlay::disks::ACTIVATION);
         let own = Plan::new(&self.links, Some(&self.hwaddrs[0])).files(&dns_of(attributes, &mut Vec::new()));
         files.extend(own.into_iter().map(|(path, text)| (path, Entry::file(text))));
         overlay::script::for_boot(&files, Some(authority))

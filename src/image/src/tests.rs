@@ -1,3 +1,4 @@
+mod disks;
 mod record;
 
 use std::fs;

@@ -176,6 +176,10 @@ impl Family {
         assert!(!changes.contains("leaked") && inside("cat /etc/motd") == "hello\n", "{changes}");
         ok(member, "os sync n1");
         assert_eq!(inside("grep ^ann: /etc/passwd | cut -d: -f3"), "902\n");
+        assert_eq!(inside("cat /etc/passwd /etc/shadow | grep -c ^bob: || true"), "0\n");
+        ok(member, "attrib n1 deployment.overlays=users");
+        assert!(ok(member, "os sync n1").contains("obsolete: /etc/new") && node.join("etc/new").exists());
+        assert!(ok(member, "os sync n1 --prune").contains("removed: /etc/new") && !node.join("etc/new").exists());
         let certificate = "/etc/ssh/ssh_host_ed25519_key-cert.pub";
         let old = inside(&format!("cat {certificate}"));
         ok(member, "run n1 os-sync certificate");

@@ -1,36 +1,71 @@
-# shellcheck shell=sh
-# Makes the functions that apply an overlay work on copies, and compares those with the node's files.
-# The copies of private files must stay in memory.
-root=$(mktemp -d -p /run)
-trap 'rm -rf "$root"' EXIT
+# shellcheck shell=sh disable=SC2154
+# Replaces the functions of files.sh that change the node with ones that print what would change.
 
-label() { :; }
+open_records() {
+    if [ -d "$records" ]; then cp -a "$records" "$work/records"; else mkdir "$work/records"; fi
+    real_records=$records records=$work/records
+}
+
 # The overlay may add the account itself.
 chown() { command chown "$@" 2>/dev/null || :; }
 
-copy() { # PATH
-    mkdir -p "$root${1%/*}"
-    if [ -d "$1" ] && [ ! -L "$1" ]; then
-        mkdir -p "$root$1" && chown "$(stat -c %u:%g "$1")" "$root$1" && chmod "$(stat -c %a "$1")" "$root$1"
-    elif [ -e "$1" ] || [ -L "$1" ]; then
-        cp -a "$1" "$root$1"
+permissions_of() { stat -L -c '%a %u:%g' "$1"; }
+
+# `trust_authority` rewrites these files after the overlays, with a mode of its own.
+has_authority_line() { [ "$path" = "$root_keys" ] || [ "$path" = /etc/ssh/ssh_known_hosts ]; }
+
+# Prints a file without the differences that do not count: the collective's own lines, and the order of a table.
+comparable() { # FILE
+    if is_table; then
+        sort "$1"
+    elif has_authority_line; then
+        filter -v ' collective-ca$' "$1"
+    elif has_own_block "$path"; then
+        without_own_block <"$1"
+    else
+        cat "$1"
     fi
 }
 
-compare() { # PATH IS-PRIVATE
-    if [ ! -e "$1" ] && [ ! -L "$1" ]; then
-        echo "new: $1"
-        return
-    fi
-    if [ "$(readlink "$1")" != "$(readlink "$root$1")" ]; then
-        echo "changed: $1"
-    elif [ -f "$1" ] && [ ! -L "$1" ] && [ "$(sha256sum <"$1")" != "$(sha256sum <"$root$1")" ]; then
-        echo "changed: $1"
-        # The node's present file may be a secret, too.
-        case $2$(stat -c %a "$1") in
-            false*[4-7]) ! command -v diff >/dev/null || diff -U0 "$1" "$root$1" | sed '1,2d; /^@@/d; s/^/  /' ;;
-        esac
-    elif [ "$(stat -c '%a %u:%g' "$1")" != "$(stat -c '%a %u:%g' "$root$1")" ]; then
-        echo "mode or owner: $1"
+may_show_lines() {
+    for prefix in "$wanted" "$real_records/${record##*/}"; do
+        if [ -e "$prefix+private" ] || grep -qs '^private' "$prefix+file"; then return 1; fi
+    done
+    # The node's present file may be a secret, too.
+    case $(stat -c %a "$path"):$(stat -c %a "$draft") in *[4-7]:*[4-7]) ;; *) return 1 ;; esac
+    command -v diff >/dev/null
+}
+
+install_draft() {
+    if ! exists "$path"; then
+        echo "new: $path"
+    elif is_directory "$path" || [ "$(readlink "$path")" != "$(readlink "$draft")" ]; then
+        echo "changed: $path"
+    elif [ ! -L "$path" ]; then
+        compare_contents
     fi
 }
+
+compare_contents() {
+    comparable "$path" >"$work/present"
+    if ! comparable "$draft" | equals "$work/present"; then
+        echo "changed: $path"
+        if may_show_lines; then comparable "$draft" | diff -U0 "$work/present" - | sed '1,2d; /^@@/d; s/^/  /'; fi
+    elif ! has_authority_line && [ "$(permissions_of "$path")" != "$(permissions_of "$draft")" ]; then
+        echo "mode or owner: $path"
+    fi
+}
+
+remove_file() { echo "to be removed: $path"; }
+
+install_directory() { # MODE OWNER
+    mkdir "$wanted+example"
+    set_permissions "$wanted+example" "$1" "$2"
+    if [ ! -d "$path" ]; then
+        echo "new: $path"
+    elif [ "$(permissions_of "$path")" != "$(permissions_of "$wanted+example")" ]; then
+        echo "mode or owner: $path"
+    fi
+}
+
+remove_directory() { :; }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use nix::unistd::{Gid, Group, Uid, User};
 
-use super::{Content, Entry, Overlay, TEMPLATE_SUFFIX, appends_to};
+use super::{Content, Entry, Overlay, TEMPLATE_SUFFIX, appends_to, is_shadow_file};
 
 /// Lists owners and modes, which Git does not store and which may name users that only the image has.
 const PERMISSIONS: &str = ".permissions";
@@ -39,12 +39,12 @@ impl Overlay {
         Ok(reader.overlay)
     }
 
-    /// Makes the files private that are in a directory which not everyone may enter.
+    /// Makes shadow files private, and the files in a directory which not everyone may enter.
     fn protect_hidden_files(&mut self) {
         let mut closed: Vec<String> = Vec::new();
         for (path, entry) in &mut self.entries {
             if !matches!(entry.content, Content::Directory { .. }) {
-                if closed.iter().any(|dir| path.starts_with(dir)) {
+                if is_shadow_file(path) || closed.iter().any(|dir| path.starts_with(dir)) {
                     entry.mode &= !0o007;
                 }
             } else if entry.mode & 0o001 == 0 {

@@ -6,11 +6,16 @@ use super::builtin::UNITS;
 use crate::settings::Attributes;
 
 const SCRIPT_PATH: &str = "/usr/libexec/collective/disks";
-const SCRIPT: &str = include_str!("disks.sh");
+const SCRIPT: &str = concat!(include_str!("../../../image/src/stage/classify.sh"), include_str!("disks.sh"));
 /// GPT has room for 36 characters, and the label of a partition begins with `collective-`.
 const NAME_CHARS_MAX: usize = 25;
 const SYSTEM_DIRECTORIES: [&str; 10] =
     ["/bin", "/dev", "/etc", "/lib", "/lib64", "/proc", "/run", "/sbin", "/sys", "/usr"];
+/// Every node has files in these, even if its image has none.
+const FILLED_AT_BOOT: [&str; 3] = ["/root", "/var", "/var/lib"];
+const TEMPORARY_DIRECTORIES: [&str; 2] = ["/tmp", "/var/tmp"];
+/// The file that starts the service at boot.
+pub(crate) const ACTIVATION: &str = "/etc/systemd/system/local-fs.target.d/collective.conf";
 const SWAP: &str = "swap";
 
 /// One partition. Its values are validated, so a shell takes each as one plain word.
@@ -22,6 +27,7 @@ pub(crate) struct Partition<'a> {
     size_mib: Option<u64>,
     pub(crate) format: &'a str,
     mount: &'a str,
+    options: &'a str,
 }
 
 /// Returns the partitions of a node, those with a size first. An invalid one is left out, and described in `problems`.
@@ -63,11 +69,25 @@ fn read<'a>(attributes: &'a Attributes, name: &'a str, others: &[Partition<'_>])
     if format != SWAP && SYSTEM_DIRECTORIES.contains(&mount) {
         return Err(format!("an empty file system at {mount} would hide the operating system"));
     }
+    let options = if value("options").is_empty() { "defaults" } else { value("options") };
+    if !options.split([',', '=']).all(is_plain) {
+        return Err("its options are not words that are separated by commas".to_owned());
+    }
     let device = format!("/dev/{device}");
     if size_mib.is_none() && others.iter().any(|other| other.device == device && other.size_mib.is_none()) {
         return Err(format!("another partition without a size takes the rest of {device}"));
     }
-    Ok(Partition { name, device, size_mib, format, mount: if format == SWAP { "none" } else { mount } })
+    Ok(Partition { name, device, size_mib, format, mount: if format == SWAP { "none" } else { mount }, options })
+}
+
+/// Returns why a partition must not be mounted where its attribute says. `has_files` tells that of a directory.
+pub fn mount_obstacle(attributes: &Attributes, has_files: impl Fn(&str) -> bool) -> Option<String> {
+    for Partition { name, mount, .. } in partitions(attributes, &mut Vec::new()) {
+        if FILLED_AT_BOOT.contains(&mount) || (has_files(mount) && !TEMPORARY_DIRECTORIES.contains(&mount)) {
+            return Some(format!("disk.{name}.mount would hide the files in {mount}"));
+        }
+    }
+    None
 }
 
 fn is_plain(text: &str) -> bool {
@@ -89,17 +109,19 @@ fn mebibytes(text: &str) -> Option<u64> {
 
 /// Returns the script and its units, by their paths; nothing for a node without such partitions.
 pub(super) fn files(attributes: &Attributes) -> Vec<(String, String)> {
-    let partitions = partitions(attributes, &mut Vec::new());
+    let mut partitions = partitions(attributes, &mut Vec::new());
     if partitions.is_empty() {
         return Vec::new();
     }
     let mut script = SCRIPT.to_owned();
     // The kernel rereads a partition table only while none of its partitions is in use.
     for step in ["create", "activate"] {
-        for Partition { name, device, size_mib, format, mount } in &partitions {
+        for Partition { name, device, size_mib, format, mount, options } in &partitions {
             let size = size_mib.map_or_else(|| "+".to_owned(), |mib| format!("{mib}MiB"));
-            script += &format!("({step} {name} {device} {size} {format} {mount}) || code=1\n");
+            script += &format!("({step} {name} {device} {size} {format} {mount} {options}) || code=1\n");
         }
+        // A mount comes before those below it.
+        partitions.sort_by_key(|partition| partition.mount);
     }
     let service = format!(
         "[Unit]\nDescription=Scratch and swap partitions\nDefaultDependencies=no\n\
@@ -109,7 +131,7 @@ pub(super) fn files(attributes: &Attributes) -> Vec<(String, String)> {
     vec![
         (SCRIPT_PATH.to_owned(), script + "exit \"${code:-0}\"\n"),
         (format!("{UNITS}/collective-disks.service"), service),
-        (format!("{UNITS}/local-fs.target.d/collective.conf"), "[Unit]\nWants=collective-disks.service\n".to_owned()),
+        (ACTIVATION.to_owned(), "[Unit]\nWants=collective-disks.service\n".to_owned()),
     ]
 }
 
@@ -124,12 +146,25 @@ mod tests {
 
     #[test]
     fn the_partition_without_a_size_comes_last() {
-        let attributes = attributes("a.device=sdb a.mount=/scratch/ b.device=/dev/sdb b.size=2GiB b.format=swap");
+        let attributes = attributes(
+            "a.device=sdb a.mount=/scratch/ a.options=nosuid,commit=9 b.device=/dev/sdb b.size=2GiB b.format=swap",
+        );
         let script = &files(&attributes)[0].1;
         let calls: Vec<_> = script.lines().filter(|line| line.starts_with("(create ")).collect();
-        let expected =
-            ["(create b /dev/sdb 2048MiB swap none) || code=1", "(create a /dev/sdb + ext4 /scratch) || code=1"];
+        let expected = [
+            "(create b /dev/sdb 2048MiB swap none defaults) || code=1",
+            "(create a /dev/sdb + ext4 /scratch nosuid,commit=9) || code=1",
+        ];
         assert_eq!(calls, expected);
+    }
+
+    #[test]
+    fn a_mount_must_hide_no_files() {
+        for (mount, is_refused) in [("/var/log/", true), ("/var", true), ("/var/tmp", false), ("/scratch", false)] {
+            let attributes = attributes(&format!("a.device=sdb a.mount={mount}"));
+            let obstacle = mount_obstacle(&attributes, |dir| ["/var/log", "/var/tmp"].contains(&dir));
+            assert_eq!(obstacle.is_some(), is_refused, "{mount}");
+        }
     }
 
     #[test]
@@ -141,6 +176,7 @@ mod tests {
             "a.device=sdb a.mount=/etc/",
             "a.device=sdb a.mount=/$(id)",
             "a.device=sdb a.mount=/s a.size=12",
+            "a.device=sdb a.mount=/s a.options=ro;id",
             "a.device=sdb a.mount=/s a.format=ext4;id",
         ] {
             let (attributes, mut problems) = (attributes(wrong), Vec::new());

@@ -1,5 +1,6 @@
-# shellcheck shell=sh
-# Provides the scratch and swap partitions of this node. It writes only to a disk that is blank, or has only such partitions.
+# shellcheck shell=sh disable=SC2154
+# Provides the scratch and swap partitions of this node. It partitions only a disk that is blank, or has only such
+# partitions. It follows classify.sh of the first stage.
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C
 
 fail() { echo "$*" >&2; exit 1; }
@@ -8,39 +9,63 @@ fail() { echo "$*" >&2; exit 1; }
 partitions() { sfdisk -d "$1" 2>/dev/null | grep '^/dev/'; }
 
 partition_named() { # DISK NAME
-    partitions "$1" | grep -F "name=\"collective-$2\"" | cut -d' ' -f1
+    partitions "$1" | grep -m1 -F "name=\"$2\"" | cut -d' ' -f1
+}
+
+signatures_of() { wipefs --no-act --noheadings --output TYPE "$1"; }
+
+is_active() { [ -n "$(lsblk -dno MOUNTPOINT "$1")" ]; }
+
+hides_files() { # MOUNT
+    case $1 in none | /tmp | /var/tmp) return 1 ;; esac
+    [ -n "$(ls -A "$1" 2>/dev/null)" ]
+}
+
+# Sets `partition`, and `is_own` to whether the collective has created it.
+find_partition() { # DISK NAME
+    is_own=true partition=$(partition_named "$1" "collective-$2")
+    [ -n "$partition" ] || is_own=false partition=$(partition_named "$1" "$2")
+    [ -n "$partition" ]
 }
 
 # Adds a partition, unless the disk has it.
-create() { # NAME DEVICE SIZE
-    # Some controllers need a while to show their disks.
-    for _ in $(seq 60); do [ -b "$2" ] || sleep 0.5; done
-    disk=$(readlink -f "$2")
-    [ "$(lsblk -dno TYPE "$disk")" = disk ] || fail "$2 is not a disk of this node"
-    [ -z "$(partition_named "$disk" "$1")" ] || return 0
-    signatures=$(wipefs --no-act --noheadings --output TYPE "$disk") || fail "cannot read $2"
+create() { # NAME DEVICE SIZE FORMAT MOUNT
+    find_named_disk "$2" || fail "$2 is not a disk of this node"
+    ! find_partition "$disk" "$1" || return 0
+    ! hides_files "$5" || fail "$1 is not mounted, because it would hide the files in $5"
+    classify_disk "$disk"
+    is_usable || fail "$2 is not partitioned, because $reason"
+    signatures=$(signatures_of "$disk") || fail "cannot read $2"
     if [ -z "$signatures" ]; then
         echo 'label: gpt' | sfdisk -q "$disk" || fail "cannot partition $2"
     elif echo "$signatures" | grep -qvxE 'gpt|PMBR' || partitions "$disk" | grep -qvF 'name="collective-'; then
-        fail "$2 holds other data, so it is not formatted; to erase it: collective deploy NODE IMAGE --wipe"
+        [ "$class" = local ] || fail "$2 holds other data, and $reason, so it is not formatted"
+        fail "$2 holds other data, so it is not formatted; to erase only this disk," \
+            "name it in deployment.wipedisks and deploy with --wipe"
     fi
     udevadm settle
-    echo "size=$3, name=collective-$1" | sfdisk -q --append --wipe-partitions always "$disk" || fail "$2 has no room for $1"
+    echo "size=$3, name=collective-$1" | sfdisk -q --append --wipe-partitions always "$disk" ||
+        fail "$2 has no room for $1"
     udevadm settle
 }
 
-# Formats a partition that has no file system yet, and mounts it.
-activate() { # NAME DEVICE SIZE FORMAT MOUNT
-    partition=$(partition_named "$(readlink -f "$2")" "$1")
+# Mounts a partition. It formats only a blank one that the collective has created.
+activate() { # NAME DEVICE SIZE FORMAT MOUNT OPTIONS
     # `create` has reported the reason.
-    [ -b "$partition" ] || exit 1
-    found=$(wipefs --no-act --noheadings --output TYPE "$partition") || fail "cannot read $partition"
-    [ -z "$found" ] || [ "$found" = "$4" ] || fail "$partition has $found instead of $4, so it is not formatted"
+    find_partition "$(readlink -f "$2")" "$1" || exit 1
+    [ -b "$partition" ] || udevadm settle
+    ! is_active "$partition" || return 0
+    ! hides_files "$5" || fail "$1 is not mounted, because it would hide the files in $5"
+    found=$(signatures_of "$partition") || fail "cannot read $partition"
+    if [ -n "$found" ] || ! $is_own; then
+        [ "$found" = "$4" ] || fail "$partition has ${found:-unknown data} instead of $4, so it is not formatted"
+    fi
     if [ "$4" = swap ]; then
-        { [ -n "$found" ] || mkswap "$partition"; } && swapon "$partition"
+        { [ -n "$found" ] || mkswap "$partition"; } && swapon -o "$6" "$partition"
         return
     fi
-    { [ -n "$found" ] || "mkfs.$4" -q "$partition"; } && mkdir -p "$5" && mount -t "$4" "$partition" "$5" || return
+    [ -n "$found" ] || "mkfs.$4" -q "$partition" || return
+    mkdir -p "$5" && mount -t "$4" -o "$6" "$partition" "$5" || return
     [ -n "$found" ] || chmod 1777 "$5"
 }
 

@@ -1,24 +1,36 @@
 //! Turns the files of an overlay into a shell script that writes them on the node.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
 use data_encoding::BASE64_MIME;
 
-use super::network::BOOT_PREFIX;
-use super::{Content, Files, appends_to};
+use super::network::{BOOT_PREFIX, is_generated};
+use super::{Content, Entry, Files, ROOT, appends_to};
 
 /// The file whose existence says that the secrets have arrived.
 pub(super) const SECRETS_MARK: &str = "/var/lib/collective-node/secrets-arrived";
-const ACCOUNTS: [&str; 2] = ["/etc/group", "/etc/passwd"];
-const FUNCTIONS: &str = include_str!("functions.sh");
+const FUNCTIONS: &str = concat!(
+    include_str!("functions.sh"),
+    include_str!("files.sh"),
+    include_str!("lines.sh"),
+    include_str!("services.sh")
+);
 const COMPARISON: &str = include_str!("comparison.sh");
 
-/// What only a trusted node receives.
+/// The files that a running node is to have. A part that is `None` stays as it is; an empty one is withdrawn.
+#[derive(Debug, Default)]
+pub struct Delivery {
+    /// The built-in and the public files.
+    pub public: Option<Files>,
+    /// The private files.
+    pub private: Option<Files>,
+    /// Whether files that no overlay has any more are removed, instead of named.
+    pub prunes: bool,
+}
+
+/// What only a trusted node receives, beside the private files.
 #[derive(Debug)]
 pub struct Secrets {
-    /// The private files.
-    pub files: Files,
     /// The certificate of its host key.
     pub host_certificate: String,
     /// The hash of its root password.
@@ -27,29 +39,32 @@ pub struct Secrets {
 
 /// Returns the script that the first stage runs inside the image, before systemd.
 pub(crate) fn for_boot(files: &Files, authority: Option<&str>) -> String {
-    let mut commands = write_files(files);
+    let (network, public) = files.clone().into_iter().partition(|(path, _)| is_generated(path));
+    // The image's own lines name the disk of the machine that built it.
+    let mut commands = vec!["remove_system_mounts /etc/fstab".to_owned()];
+    commands.extend(apply(&[("network", network), ("public", with_directories(public))]));
     commands.extend(authority.map(|key| format!("trust_authority {}", quoted(key))));
     commands.push(format!("prepare_boot {BOOT_PREFIX}"));
-    commands.push("allow_trusted_nodes".to_owned());
+    commands.push("configure_services".to_owned());
     script(&commands)
 }
 
-/// Returns the script that updates a running node. It leaves the network settings alone, because they apply only at boot.
-pub fn for_sync(mut files: Files, authority: &str, secrets: Option<&Secrets>) -> String {
-    files.retain(|path, _| !super::network::is_generated(path));
-    // The overlay may replace the file of authorized keys, and a later failure must not lock the members out.
-    let mut commands =
-        vec![format!("authority={}", quoted(authority)), r#"trap 'trust_authority "$authority"' EXIT"#.to_owned()];
-    commands.extend(write_files(&files));
+/// Returns the script that updates a running node. It prints what it has removed, skipped or found obsolete.
+pub fn for_sync(delivery: Delivery, authority: &str, secrets: Option<&Secrets>) -> String {
+    let mut commands = vec![
+        format!("authority={}", quoted(authority)),
+        // The overlay may replace the files of SSH, and a later failure must not lock the members out.
+        r#"trap 'set +e; (trust_authority "$authority"; configure_services) 2>/dev/null; finish' EXIT"#.to_owned(),
+    ];
+    commands.extend(deliver(delivery));
     // The certificate is installed afterwards, which reloads sshd.
-    commands.push("allow_trusted_nodes".to_owned());
+    commands.push(r#"trust_authority "$authority"; configure_services; trap finish EXIT"#.to_owned());
     if let Some(secrets) = secrets {
-        commands.extend(write_files(&secrets.files));
         commands.extend(
             secrets.root_password.iter().map(|hash| format!("printf 'root:%s\\n' {} | chpasswd -e", quoted(hash))),
         );
         commands.push(format!("install_certificate {}", quoted(secrets.host_certificate.trim())));
-        commands.push(format!("put {SECRETS_MARK} 0644 root:root </dev/null"));
+        commands.push(format!("write_text {SECRETS_MARK} </dev/null"));
     }
     script(&commands)
 }
@@ -59,18 +74,10 @@ pub fn for_renewal(host_certificate: &str) -> String {
     script(&[format!(r#"[ ! -e "$certificate" ] || install_certificate {}"#, quoted(host_certificate.trim()))])
 }
 
-/// Returns the script that prints what [`for_sync`] would change. It applies the files to copies, and compares those.
-pub fn for_comparison(mut public: Files, private: &Files) -> String {
-    public.retain(|path, _| !super::network::is_generated(path));
-    let mut paths = BTreeMap::new();
-    for (path, entry) in public.iter().chain(private) {
-        *paths.entry(appends_to(path).unwrap_or(path)).or_insert(false) |= entry.is_private();
-    }
+/// Returns the script that prints what [`for_sync`] would change.
+pub fn for_comparison(delivery: Delivery) -> String {
     let mut commands = vec![COMPARISON.to_owned()];
-    commands.extend(paths.keys().map(|path| format!("copy {}", quoted(path))));
-    commands.extend(write_files(&public).into_iter().chain(write_files(private)));
-    let compare = |(path, is_private): (&str, bool)| format!("compare {} {is_private}", quoted(path));
-    commands.extend(paths.into_iter().map(compare));
+    commands.extend(deliver(delivery));
     script(&commands)
 }
 
@@ -79,25 +86,59 @@ fn script(commands: &[String]) -> String {
     format!("{{\n{FUNCTIONS}\n{}\n}} </dev/null\n", commands.join("\n"))
 }
 
-fn write_files(files: &Files) -> Vec<String> {
-    let mut commands = Vec::new();
-    // The other files may belong to accounts that these define.
-    let is_of_accounts = |path: &str| ACCOUNTS.contains(&appends_to(path).unwrap_or(path));
-    let (accounts, others): (Vec<_>, Vec<_>) = files.iter().partition(|(path, _)| is_of_accounts(path));
-    for (path, entry) in accounts.into_iter().chain(others) {
-        let (write, path) = appends_to(path).map_or(("put", path.as_str()), |file| ("add_lines", file));
-        // The leading zeros clear the set-group-ID bit that a directory may have.
-        let target = format!("{} {:05o} {}", quoted(path), entry.mode, quoted(&entry.owner));
-        commands.push(match &entry.content {
-            Content::Directory { is_enforced: true } => format!("directory {target}"),
-            Content::Directory { is_enforced: false } => format!("[ -d {} ] || directory {target}", quoted(path)),
-            Content::Link(destination) => format!("link {} {}", quoted(path), quoted(destination)),
-            Content::File(bytes) | Content::Template(bytes) => {
-                format!("{write} {target} <<'END_'\n{}END_", BASE64_MIME.encode(bytes).replace('\r', ""))
-            }
-        });
+fn deliver(delivery: Delivery) -> Vec<String> {
+    let mut parts = Vec::new();
+    if let Some(mut public) = delivery.public {
+        // The network settings apply only at boot.
+        public.retain(|path, _| !is_generated(path));
+        parts.push(("public", with_directories(public)));
     }
+    parts.extend(delivery.private.map(|private| ("private", private)));
+    if parts.is_empty() {
+        return Vec::new();
+    }
+    let mut commands = vec![format!("prunes={}", delivery.prunes)];
+    commands.extend(apply(&parts));
     commands
+}
+
+/// Adds the directories that the built-in files need, so that the node records which of them it creates.
+fn with_directories(mut files: Files) -> Files {
+    let directory = |mode| Entry { mode, owner: ROOT.to_owned(), content: Content::Directory { is_enforced: false } };
+    files.entry("/root/.ssh".to_owned()).or_insert_with(|| directory(0o700));
+    let mut parents = Vec::new();
+    for path in files.keys() {
+        parents.extend(path.match_indices('/').skip(1).map(|(end, _)| path[..end].to_owned()));
+    }
+    for parent in parents {
+        files.entry(parent).or_insert_with(|| directory(0o755));
+    }
+    files
+}
+
+/// Returns the commands of `files.sh` that declare and apply these parts.
+fn apply(parts: &[(&str, Files)]) -> Vec<String> {
+    let names: Vec<_> = parts.iter().map(|(name, _)| *name).collect();
+    let mut commands = vec![format!("begin {}", names.join(" "))];
+    for (name, files) in parts {
+        commands.push(format!("part={name}"));
+        commands.extend(files.iter().map(|(path, entry)| declare(path, entry)));
+    }
+    commands.push("apply".to_owned());
+    commands
+}
+
+fn declare(path: &str, entry: &Entry) -> String {
+    let (write, path) = appends_to(path).map_or(("put", path), |file| ("add_lines", file));
+    // The leading zeros clear the set-group-ID bit that a directory may have.
+    let target = format!("{} {:05o} {}", quoted(path), entry.mode, quoted(&entry.owner));
+    match &entry.content {
+        Content::Directory { is_enforced } => format!("directory {target} {is_enforced}"),
+        Content::Link(destination) => format!("link {} {}", quoted(path), quoted(destination)),
+        Content::File(bytes) | Content::Template(bytes) => {
+            format!("{write} {target} <<'END_'\n{}END_", BASE64_MIME.encode(bytes).replace('\r', ""))
+        }
+    }
 }
 
 fn quoted(text: &str) -> Cow<'_, str> {

@@ -1,9 +1,21 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
-use std::process::Command;
 
 use super::*;
+
+/// Returns an overlay of public files.
+pub(super) fn overlay_of(texts: &[(&str, &str)]) -> Overlay {
+    let entries = texts.iter().map(|(path, text)| ((*path).to_owned(), Entry::file((*text).to_owned()))).collect();
+    Overlay { entries, is_sealed: false }
+}
+
+fn rendered(overlay: &Overlay, are_private: bool) -> Files {
+    let node = NodeName::new("n1").expect("a name");
+    let settings = collective_api::BootSettings::default();
+    let input = TemplateInput { node, settings, variables: serde_json::json!({}), inventory: None };
+    let target = Target { input, hosts: &[], trusted: &[], inventory: None, boot_hwaddr: None };
+    overlay.rendered(are_private, &target, |templates, _| Ok(templates.clone())).expect("no error")
+}
 
 fn directory_with(files: &[(&str, u32, &str)]) -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("no error");
@@ -60,16 +72,24 @@ fn a_wrong_directory_is_refused_with_the_cause() {
 }
 
 #[test]
-fn the_script_writes_any_name_and_content_and_nothing_if_it_is_truncated() {
-    let dir = tempfile::tempdir().expect("no error");
-    let path = format!("{}/it's $(here)/a b", dir.path().display());
-    let content = b"END_\n$(exit 1)\0\xff".to_vec();
-    let entry = Entry { mode: 0o751, owner: ROOT.to_owned(), content: Content::File(content.clone()) };
-    // The rest of the script would configure this machine.
-    let script = script::for_boot(&Files::from([(path.clone(), entry)]), None).replace("\nprepare_boot BOOT", "\n: ");
-    let run = |script: &str| Command::new("sh").args(["-c", script]).output().expect("no error").status.success();
-    assert!(!run(&script[..script.rfind('}').expect("no error")]) && !Path::new(&path).exists());
-    assert!(run(&script));
-    assert_eq!(fs::read(&path).expect("no error"), content);
-    assert_eq!(fs::metadata(&path).expect("no error").permissions().mode() & 0o7777, 0o751);
+fn a_replaced_file_loses_the_lines_of_earlier_overlays_and_gets_those_of_later_ones() {
+    let combined = Overlay::combine([
+        overlay_of(&[("/keys.append", "earlier"), ("/keys2.append", "other")]),
+        overlay_of(&[("/keys", "replaced"), ("/keys.append", "same")]),
+        overlay_of(&[("/keys.append", "later")]),
+    ]);
+    let expected = overlay_of(&[("/keys", "replaced"), ("/keys.append", "same\nlater"), ("/keys2.append", "other")]);
+    assert_eq!(rendered(&combined, false), expected.entries);
+}
+
+#[test]
+fn shadow_files_are_private_whatever_their_mode() {
+    let files = ["etc/shadow.append.j2", "etc/gshadow", "etc/passwd.append"].map(|name| (name, 0o644, ""));
+    let overlay = Overlay::from_directory(directory_with(&files).path()).expect("no error");
+    let private = overlay.entries.iter().filter(|(_, entry)| entry.is_private());
+    assert_eq!(private.map(|(path, _)| path).collect::<Vec<_>>(), ["/etc/gshadow", "/etc/shadow.append"]);
+
+    let of_release_0_6 = Overlay::combine([overlay_of(&[("/etc/shadow.append", "hash")])]);
+    assert!(rendered(&of_release_0_6, false).is_empty());
+    assert!(rendered(&of_release_0_6, true)["/etc/shadow.append"].is_private());
 }

@@ -12,8 +12,7 @@ use std::process::{Command, Stdio};
 use clap::{Args, ValueEnum};
 use collective_api::operation::DeployMode;
 use collective_api::{ErrorCode, NODE_SECRETS, NodeSettings, OLD_SSH_AUTHORITY, SSH_AUTHORITY, Target, call};
-use collective_boot::overlay::Files;
-use collective_boot::overlay::script::{Secrets, for_comparison, for_renewal, for_sync};
+use collective_boot::overlay::script::{Delivery, Secrets, for_comparison, for_renewal, for_sync};
 use collective_nodes::interfaces::interfaces;
 use collective_nodes::interfaces::names::{DOMAIN, host_names};
 use tempfile::TempDir;
@@ -42,6 +41,8 @@ pub(crate) struct PushArgs {
 enum Part {
     /// Everything
     All,
+    /// Everything, and remove obsolete files
+    Prune,
     /// The secrets; the node has just fetched its public files itself
     Boot,
     /// A new host certificate
@@ -96,7 +97,7 @@ impl Access {
     }
 
     /// Returns the public and the private files that the node is to get.
-    fn files(&self, cx: &mut Context<'_, '_>, mut preview: Preview, part: Part) -> Result<[Files; 2], Failure> {
+    fn files(&self, cx: &mut Context<'_, '_>, mut preview: Preview, part: Part) -> Result<Delivery, Failure> {
         let wrong = |error| refuse(ErrorCode::BadData, error, "");
         if self.is_trusted() {
             unseal(cx, &mut preview.overlay)?;
@@ -106,12 +107,16 @@ impl Access {
             preview.load_hosts(cx)?;
             preview.load_other_nodes(cx)?;
         }
-        let mut public = Files::new();
+        let mut delivery = Delivery { prunes: part == Part::Prune, ..Delivery::default() };
         if part != Part::Boot {
-            public = preview.overlay.public_files(&preview.target(&self.node, |_| None), render_here).map_err(wrong)?;
+            let target = preview.target(&self.node, |_| None);
+            delivery.public = Some(preview.overlay.public_files(&target, render_here).map_err(wrong)?);
         }
-        let target = preview.target(&self.node, |name| self.secrets.get(name).cloned());
-        Ok([public, preview.overlay.private_files(&target, render_here).map_err(wrong)?])
+        if self.is_trusted() {
+            let target = preview.target(&self.node, |name| self.secrets.get(name).cloned());
+            delivery.private = Some(preview.overlay.private_files(&target, render_here).map_err(wrong)?);
+        }
+        Ok(delivery)
     }
 }
 
@@ -124,7 +129,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &PushArgs) -> Result<u8, Failu
     let access = Access::load(cx, &args.node)?;
     let keys = Keys::new().map_err(failed)?;
     let outcome = match args.part {
-        Part::All | Part::Boot => sync(cx, args, &access, &keys)?,
+        Part::All | Part::Prune | Part::Boot => sync(cx, args, &access, &keys)?,
         Part::Certificate if access.is_trusted() => {
             access.run(&keys, &args.address, &for_renewal(&access.certificate(&keys)?))?;
             "renewed".to_owned()
@@ -139,14 +144,17 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &PushArgs) -> Result<u8, Failu
 fn sync(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Keys) -> Result<String, Failure> {
     let image = image_of(cx, &args.node)?;
     let is_image = image.is_some();
-    let [public, private] = image.map(|preview| access.files(cx, preview, args.part)).transpose()?.unwrap_or_default();
+    let delivery = image.map(|preview| access.files(cx, preview, args.part)).transpose()?.unwrap_or_default();
     let mut delivered = None;
     if access.is_trusted() {
         // An installer has set the password itself, and it may have been changed since.
         let root_password = if is_image { access.secrets.get(ROOT_PASSWORD).cloned() } else { None };
-        delivered = Some(Secrets { files: private, host_certificate: access.certificate(keys)?, root_password });
+        delivered = Some(Secrets { host_certificate: access.certificate(keys)?, root_password });
     }
-    access.run(keys, &args.address, &for_sync(public, &access.public_key, delivered.as_ref()))?;
+    let notes = access.run(keys, &args.address, &for_sync(delivery, &access.public_key, delivered.as_ref()))?;
+    if !notes.is_empty() {
+        cx.print_text(&Text::of_lines(notes.lines()))?;
+    }
     // A boot is complete without its secrets, and raises an alert instead.
     if is_image && !access.is_trusted() && args.part != Part::Boot {
         let message =
@@ -162,8 +170,8 @@ fn compare(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Ke
     let Some(preview) = image_of(cx, &args.node)? else {
         return Ok("no overlay, because its last deployment is no image that it runs".to_owned());
     };
-    let [public, private] = access.files(cx, preview, args.part)?;
-    let changes = access.run(keys, &args.address, &for_comparison(public, &private))?;
+    let delivery = access.files(cx, preview, args.part)?;
+    let changes = access.run(keys, &args.address, &for_comparison(delivery))?;
     let changes = if changes.is_empty() { "no changes\n".to_owned() } else { changes };
     Ok(changes
         + if access.is_trusted() { "" } else { "private files are not compared, because its boot is not trusted" })

@@ -16,12 +16,15 @@ pub(crate) struct SyncArgs {
     /// Trust the host keys that the nodes have reported, after boots that the collective did not start
     #[arg(long)]
     trust: bool,
+    /// Remove the files that no overlay has any more, or restore those that they had replaced
+    #[arg(long)]
+    prune: bool,
     /// Nodes to update
     noderange: String,
 }
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: SyncArgs) -> Result<u8, Failure> {
-    let order = ActionCall::new(&args.noderange, SYNC_ACTION, ["all"]);
+    let order = ActionCall::new(&args.noderange, SYNC_ACTION, [if args.prune { "prune" } else { "all" }]);
     let Some(mut run) = Run::allow(cx, args.run_options, &order)? else { return print_changes(cx, &args.noderange) };
     if args.trust {
         let nodes = run.nodes(cx, &args.noderange)?;

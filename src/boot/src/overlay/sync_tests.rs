@@ -1,0 +1,335 @@
+//! Runs the real scripts of a boot, a sync and a comparison in a chroot that borrows `/usr` from this machine.
+
+use std::fs;
+use std::process::{Command, Output};
+
+use rand_chacha::ChaCha8Rng;
+use rand_core::{Rng, SeedableRng};
+use tempfile::TempDir;
+
+use super::script::{Delivery, Secrets, for_boot, for_comparison, for_sync};
+use super::{Content, Entry, Files};
+
+const AUTHORITY: &str = "ssh-ed25519 AUTHORITY";
+const IMAGE: &str = r"mkdir -p dev proc run usr home opt root var/lib etc/ssh etc/sudoers.d
+    for name in bin sbin lib lib64; do ln -s usr/$name .; done
+    touch dev/null; cd etc
+    printf 'root:x:0:0::/root:/bin/sh\nmunge:x:101:101::/:/bin/false\nsshd:x:74:74::/:/bin/false\n' >passwd
+    printf 'root:x:0:\nmunge:x:101:\n' >group
+    printf 'root:*:1::::::\nmunge:!:1::::::\n' >shadow; chmod 600 shadow
+    printf 'if true; then\n  A=1\nfi\n' >profile
+    printf '# mounts\nLABEL=builder / xfs defaults 0 0\nold:/data /data nfs ro 0 0\ntmpfs /tmp tmpfs rw 0 0\n' >fstab
+    printf 'no line break' >motd; echo 'UsePAM yes' >ssh/sshd_config; echo 'pool example' >chrony.conf
+    echo Tiny >release; ln -s release issue";
+const ENTER: &str = "mount --bind -o ro /usr usr; mount --bind /dev/null dev/null; mount -t proc proc proc";
+/// Prints all files with their types, modes, owners and contents.
+const LIST: &str = r"find /etc /root /opt /home -printf '%p %y %m %U:%G %l\n' | sort
+    find /etc /root /opt /home -type f | sort | xargs -d '\n' tail -n +1";
+
+struct Node {
+    root: TempDir,
+    /// Commands that mount further file systems.
+    mounts: &'static str,
+    shell: &'static str,
+}
+
+fn can_run() -> bool {
+    let is_root = nix::unistd::geteuid().is_root();
+    if !is_root {
+        test_support::skip("a chroot needs root");
+    }
+    is_root
+}
+
+fn delivery(files: &Files, prunes: bool) -> Delivery {
+    let (private, public) = files.clone().into_iter().partition(|(_, entry)| entry.is_private());
+    Delivery { public: Some(public), private: Some(private), prunes }
+}
+
+/// Returns files with these texts. A path after `!` is private.
+fn files(texts: &[(&str, &str)]) -> Files {
+    let mut files = Files::new();
+    for (path, text) in texts {
+        let mode = if path.starts_with('!') { 0o600 } else { 0o644 };
+        files.insert(path.trim_start_matches('!').to_owned(), Entry { mode, ..Entry::file((*text).to_owned()) });
+    }
+    files
+}
+
+impl Node {
+    fn unbooted() -> Self {
+        let root = tempfile::tempdir().expect("a directory");
+        assert!(Command::new("sh").args(["-ec", IMAGE]).current_dir(&root).status().expect("a shell").success());
+        Self { root, mounts: "", shell: "/bin/sh" }
+    }
+
+    fn boot(files: &Files) -> Self {
+        let node = Self::unbooted();
+        let mut delivery = delivery(files, false);
+        let public = delivery.public.take().expect("it has both parts");
+        // That step needs the units of a real image.
+        node.run(&for_boot(&public, Some(AUTHORITY)).replace("\nprepare_boot BOOT", "\n: "));
+        node.deliver(delivery);
+        node
+    }
+
+    fn try_run(&self, script: &str) -> Output {
+        fs::write(self.root.path().join("script"), script).expect("our directory");
+        let enter = format!("{ENTER}\n{}\nexec chroot . {} -e /script", self.mounts, self.shell);
+        Command::new("unshare")
+            .args(["--mount", "sh", "-ec", &enter])
+            .current_dir(&self.root)
+            .output()
+            .expect("unshare")
+    }
+
+    fn run(&self, script: &str) -> String {
+        let output = self.try_run(script);
+        assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    fn deliver(&self, delivery: Delivery) -> String {
+        let secrets = Secrets { host_certificate: "a certificate".to_owned(), root_password: None };
+        self.run(&for_sync(delivery, AUTHORITY, Some(&secrets)))
+    }
+
+    fn sync(&self, files: &Files) -> String {
+        self.deliver(delivery(files, false))
+    }
+
+    fn prune(&self, files: &Files) -> String {
+        self.deliver(delivery(files, true))
+    }
+
+    fn compare(&self, files: &Files) -> String {
+        self.run(&for_comparison(delivery(files, false)))
+    }
+
+    fn text(&self, path: &str) -> String {
+        fs::read_to_string(self.root.path().join(path)).unwrap_or_else(|_| "absent".to_owned())
+    }
+}
+
+/// The paths of random overlays, each with the lines from which its text is drawn.
+const CHOICES: [(&str, &str); 20] = [
+    ("/etc/passwd.append", "ann:x:900:9::/:/bin/sh|ann:x:902:9::/:/bin/sh|bob:x:901:9::/:/bin/sh|munge:x:7:7::/:/x"),
+    ("/etc/group.append", "users:x:9:ann|munge:x:101:bob"),
+    ("/etc/shadow.append", "ann:hash:1::::::|root:hash:1::::::"),
+    ("/etc/fstab", "a:/a /a nfs ro 0 0|/dev/x / ext4 rw 0 0"),
+    ("/etc/fstab.append", "new:/data /data/ nfs rw 0 0|/dev/a none swap sw 0 0|/dev/b none swap sw 0 0|# note"),
+    ("/etc/profile.append", "if true; then|fi||  A=1|-e \\n *"),
+    ("/etc/motd", "hello|bye"),
+    ("/etc/motd.append", "hello|no line break"),
+    ("/etc/issue", "Other"),
+    ("/etc/issue.append", "Tiny|more"),
+    ("/etc/chrony.conf.append", "makestep 1 3"),
+    ("/etc/chrony.collective.conf", "server a"),
+    ("/etc/ssh/shosts.equiv", "n1|n2"),
+    ("/etc/ssh/sshd_config", "UsePAM no"),
+    ("/etc/ssh/sshd_config.append", "Match User ann|UsePAM yes"),
+    ("/etc/ssh/ssh_config.append", "Host *"),
+    ("/etc/sudoers.d/it's 100%", "ann"),
+    ("/etc/created.append", "one|two"),
+    ("/root/.ssh/authorized_keys", "key0"),
+    ("/root/.ssh/authorized_keys.append", "key1|key2|key3"),
+];
+
+fn pick<T: Copy>(random: &mut ChaCha8Rng, choices: &[T]) -> T {
+    choices[random.next_u32() as usize % choices.len()]
+}
+
+fn random_overlay(random: &mut ChaCha8Rng) -> Files {
+    let mut contents = Vec::new();
+    for (path, lines) in CHOICES {
+        let lines: Vec<_> = lines.split('|').collect();
+        let text: Vec<_> = (0..pick(random, &[1, 2, 4])).map(|_| pick(random, &lines)).collect();
+        contents.push((path, Content::File((text.join("\n") + pick(random, &["", "\n"])).into_bytes())));
+    }
+    contents.push(("/etc/sudoers.d", Content::Directory { is_enforced: pick(random, &[false, true]) }));
+    contents.retain(|_| pick(random, &[false, false, true]));
+    match random.next_u32() % 4 {
+        0 => contents.push(("/opt/app", Content::File(Vec::new()))),
+        1 => contents.push(("/opt/app", Content::Link("/home".to_owned()))),
+        2 => {
+            contents.push(("/opt/app", Content::Directory { is_enforced: false }));
+            contents.push(("/opt/app/file", Content::File(Vec::new())));
+        }
+        _ => {}
+    }
+    let mut files = Files::new();
+    for (path, content) in contents {
+        let owner = pick(random, &["root:root", "5:6"]).to_owned();
+        files.insert(path.to_owned(), Entry { mode: pick(random, &[0o644, 0o755, 0o640]), owner, content });
+    }
+    files
+}
+
+fn check_random_changes(seed: u64) {
+    let random = &mut ChaCha8Rng::seed_from_u64(seed);
+    let mut node = Node::boot(&random_overlay(random));
+    if seed % 2 == 1 {
+        // This is the sh of RHEL and SUSE.
+        node.shell = "/bin/bash --posix";
+    }
+    for step in 0..3 {
+        node.run(&format!("echo local{step} >>/etc/profile; echo local{step}:x:5{step}: >>/etc/group"));
+        if pick(random, &[false, true]) {
+            // Without --prune, a file cannot take the place of a full directory, so this sync may stop halfway.
+            node.try_run(&for_sync(delivery(&random_overlay(random), false), AUTHORITY, None));
+        }
+        let overlay = random_overlay(random);
+        node.prune(&overlay);
+        assert_eq!(node.compare(&overlay), "", "seed {seed}, step {step}");
+        let synced = node.run(LIST);
+        let (local, synced): (Vec<_>, Vec<_>) = synced.lines().partition(|line| line.starts_with("local"));
+        assert_eq!(local.len(), 2 * (step + 1), "seed {seed}: {local:?}");
+        assert_eq!(synced, Node::boot(&overlay).run(LIST).lines().collect::<Vec<_>>(), "seed {seed}, step {step}");
+    }
+}
+
+/// The variable `SYNC_SEEDS` sets how many seeds are tried.
+#[test]
+fn a_pruned_node_equals_a_freshly_booted_one() {
+    let seeds = std::env::var("SYNC_SEEDS").map_or(2, |count| count.parse().expect("a number"));
+    if can_run() {
+        (0..seeds).for_each(check_random_changes);
+    }
+}
+
+#[test]
+fn lines_and_trust_go_at_once_and_files_only_with_prune() {
+    if !can_run() {
+        return;
+    }
+    let node = Node::boot(&files(&[
+        ("/etc/passwd.append", "ann:x:900:9::/:/bin/sh"),
+        ("!/etc/profile.append", "hush"),
+        ("/etc/motd", "hello"),
+        ("/etc/sudoers.d/ann", "ALL"),
+        ("/etc/ssh/shosts.equiv", "n2"),
+    ]));
+    let none = Files::new();
+    let before = node.run(LIST);
+    let preview = node.compare(&none);
+    assert_eq!(node.run(LIST), before);
+    let obsolete = ["obsolete: /etc/sudoers.d/ann (--prune removes", "obsolete: /etc/motd (--prune restores"];
+    for line in ["  -ann:x:900", "changed: /etc/profile", "to be removed: /etc/ssh/shosts"].iter().chain(&obsolete) {
+        assert!(preview.contains(line) && !preview.contains("hush"), "{line}: {preview}");
+    }
+    let output = node.sync(&none);
+    assert!(obsolete.iter().all(|line| output.contains(line)), "{output}");
+    assert_eq!(node.run("grep -rlE 'ann:|hush|n2|Hostbased|ALL|hello' /etc | sort"), "/etc/motd\n/etc/sudoers.d/ann\n");
+    assert_eq!(node.prune(&none), "removed: /etc/sudoers.d/ann\nrestored: /etc/motd\n");
+}
+
+#[test]
+fn a_part_that_is_not_sent_stays() {
+    if !can_run() {
+        return;
+    }
+    let network = "/etc/systemd/network/10-collective-eth0.network";
+    let node = Node::boot(&files(&[("!/etc/key", "hush"), ("!/etc/profile.append", "B=2"), (network, "[Match]")]));
+    let before = node.run(LIST);
+    assert_eq!(node.deliver(Delivery { public: Some(Files::new()), private: None, prunes: true }), "");
+    assert_eq!(node.run(LIST), before);
+}
+
+#[test]
+fn edits_on_the_node_survive_also_inside_the_added_lines() {
+    if !can_run() {
+        return;
+    }
+    let ann = ("/etc/passwd.append", "ann:x:900:9::/:/bin/sh");
+    let node = Node::boot(&files(&[("/etc/profile.append", "if false; then\n  B=2\nfi\n"), ann]));
+    node.run(r"sed -i '/B=2/a C=3' /etc/profile; printf 'if :; then :\nfi\n' >>/etc/profile");
+    node.run("sed -i 's/^ann:[*]/ann:own/' /etc/shadow");
+    node.sync(&files(&[ann]));
+    assert_eq!(node.text("etc/profile"), "if true; then\n  A=1\nfi\nC=3\nif :; then :\nfi\n");
+    assert!(node.text("etc/shadow").contains("ann:own:"));
+
+    // The image's own copy of a line is not taken for one that somebody has deleted.
+    node.sync(&files(&[("/etc/release.append", "Tiny")]));
+    node.run("sed -i 2d /etc/release");
+    node.sync(&Files::new());
+    assert_eq!(node.text("etc/release"), "Tiny\n");
+    assert!(!node.text("etc/shadow").contains("ann"));
+}
+
+#[test]
+fn a_mount_replaces_the_one_at_its_place_and_all_swap_areas_arrive() {
+    if !can_run() {
+        return;
+    }
+    let added = "new:/data /data/ nfs rw 0 0\n/dev/a none swap sw 0 0\n/dev/b none swap sw 0 0\n";
+    let node = Node::boot(&files(&[("/etc/fstab.append", added)]));
+    assert_eq!(node.text("etc/fstab"), format!("# mounts\ntmpfs /tmp tmpfs rw 0 0\n{added}"));
+}
+
+#[test]
+fn only_the_own_file_systems_are_written_or_pruned() {
+    if !can_run() {
+        return;
+    }
+    let mut node = Node::boot(&files(&[("/home/old", "overlay")]));
+    node.run("mkdir /share /scratch; echo user | tee /share/key >/share/old; ln -s /home /users");
+    node.mounts = "mount --bind share home; mount -t tmpfs -o ro tmpfs opt; mount -t tmpfs tmpfs scratch";
+    let paths = ["!/home/key", "/users/key.append", "/opt/a/b", "/scratch/file", "!/etc/key"];
+    let output = node.prune(&files(&paths.map(|path| (path, "overlay"))));
+    let skipped: Vec<_> = output.lines().filter_map(|line| line.strip_prefix("skipped: ")?.split(' ').next()).collect();
+    assert_eq!(skipped, ["/home/old", "/home/key", "/users/key", "/opt/a/b"]);
+    assert_eq!(node.run("cat /share/* /etc/key"), "user\nuser\noverlay");
+}
+
+#[test]
+fn a_node_without_a_record_adopts_the_lines_that_it_has() {
+    if !can_run() {
+        return;
+    }
+    let node = Node::unbooted();
+    node.run("echo ann:x:1900:9::/:/bin/sh >>/etc/passwd; echo B=2 >>/etc/profile; echo ALL >/etc/sudoers.d/ann");
+    let accounts = "root:x:0:0::/root:/bin/sh\nann:x:1900:9::/:/bin/sh";
+    let same =
+        files(&[("/etc/passwd.append", accounts), ("/etc/profile.append", "B=2"), ("/etc/sudoers.d/ann", "ALL")]);
+    assert!(node.sync(&same).starts_with("no record"));
+    assert!(node.prune(&Files::new()).starts_with("obsolete: /etc/sudoers.d/ann (kept"));
+    for file in ["etc/passwd", "etc/profile"] {
+        assert_eq!(node.text(file), Node::unbooted().text(file));
+    }
+}
+
+#[test]
+fn a_failed_sync_does_not_lock_the_members_out() {
+    if !can_run() {
+        return;
+    }
+    let node = Node::boot(&Files::new());
+    let mut overlay = files(&[("/root/.ssh/authorized_keys", "key")]);
+    overlay.insert("/opt/a/b/c".to_owned(), Entry { owner: "typo:root".to_owned(), ..Entry::file(String::new()) });
+    let output = node.try_run(&for_sync(delivery(&overlay, false), AUTHORITY, None));
+    assert!(
+        !output.status.success() && output.stderr.ends_with(b"cannot give /opt/a/b/c to typo:root\n"),
+        "{output:?}"
+    );
+    assert_eq!(node.text("root/.ssh/authorized_keys"), format!("key\ncert-authority {AUTHORITY} collective-ca\n"));
+    assert_eq!(node.run("ls -A /run"), "", "no draft is left");
+}
+
+#[test]
+fn the_script_writes_any_name_and_content_and_nothing_if_it_is_truncated() {
+    if !can_run() {
+        return;
+    }
+    let node = Node::boot(&Files::new());
+    let path = format!("opt/it's $(here)/a\n\\b *{}", "x".repeat(220));
+    let content = b"END_\n$(exit 1)\0\xff".to_vec();
+    let entry = Entry { mode: 0o4751, owner: "5:6".to_owned(), content: Content::File(content.clone()) };
+    let script = for_sync(delivery(&Files::from([(format!("/{path}"), entry)]), false), AUTHORITY, None);
+    assert!(!node.try_run(&script[..script.rfind('}').expect("it ends in a brace")]).status.success());
+    assert_eq!(node.run("ls /opt"), "");
+    node.run(&script);
+    assert_eq!(fs::read(node.root.path().join(&path)).expect("it was written"), content);
+    assert_eq!(node.run("stat -c '%a %u' /opt/*/*"), "4751 5\n");
+    node.prune(&Files::new());
+    assert_eq!(node.run("find /opt -type f"), "");
+}
