@@ -59,16 +59,23 @@ pub fn image_obstacles(record: &Record, overlay: &Overlay) -> Vec<String> {
 impl Findings {
     /// Checks what depends on no image.
     pub fn of_content(overlay: &Overlay) -> Self {
+        Self::of_files(overlay, &Record::default())
+    }
+
+    fn of_files(overlay: &Overlay, record: &Record) -> Self {
         let mut findings = Self::default();
+        findings.warnings.extend(overlay.id_conflicts("/etc/passwd", &record.user_ids));
+        findings.warnings.extend(overlay.id_conflicts("/etc/group", &record.group_ids));
         for (path, entry) in &overlay.entries {
             findings.check_content(appends_to(path).unwrap_or(path), entry);
         }
+        findings.warnings.extend(overlay.files_below_mounts());
         findings
     }
 
     /// Compares an overlay with its image. What is wrong with the image alone does not count.
     pub fn of(overlay: &Overlay, record: Option<&Record>) -> Self {
-        let mut findings = Self::of_content(overlay);
+        let mut findings = Self::of_files(overlay, record.unwrap_or(&Record::default()));
         let Some(record) = record else {
             if overlay.entries.values().any(|entry| entry.owner != "root:root") {
                 findings

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::operation::DeployMode;
 use collective_api::text::{fold_for_people, shell_word, shortened};
-use collective_api::{ErrorCode, NodeSettings, Refusal, Target, call};
+use collective_api::{BOOT_SCRIPT, ErrorCode, NodeSettings, Refusal, Target, call};
+use collective_boot::overlay::mount_obstacle;
 use collective_boot::settings::{
     Attributes, ENCRYPTION, encryption_obstacle, needed_modules, needed_programs, unapplied,
 };
@@ -19,6 +20,10 @@ use crate::services::BootServices;
 
 /// The attribute that names the disk to install on, or the two of a mirror.
 pub const STORAGE: &str = "deployment.storage";
+/// The attribute that names the disks to erase.
+pub const WIPE_DISKS: &str = "deployment.wipedisks";
+/// That list shares the 2,048 bytes of the kernel's command line with the other settings.
+const WIPE_DISKS_BYTES_MAX: usize = 1_000;
 const ARCHITECTURE: &str = "id.architecture";
 
 /// The nodes that each problem concerns.
@@ -56,12 +61,8 @@ pub fn require_encryption(preview: &Preview) -> Result<(), Refusal> {
 
 /// Refuses a deployment that the image or its overlay cannot carry out.
 pub fn require_image(session: &mut dyn Session, preview: &Preview, record: Option<&Record>) -> Result<(), Refusal> {
-    if preview.profile.mode() == DeployMode::Disk {
-        for node in &preview.nodes {
-            let Some(why) = disk_obstacle(&node.settings.attributes) else { continue };
-            let hint = format!("collective attrib {} {STORAGE} disk", node.node);
-            return Err(Refusal::new(ErrorCode::BadData, format!("nothing was deployed: {}: {why}", node.node), hint));
-        }
+    if preview.profile.is_image() {
+        require_disks(session, preview, record)?;
     }
     if let Some(record) = record {
         let mut obstacles = image_obstacles(record, &preview.overlay);
@@ -84,6 +85,40 @@ pub fn require_image(session: &mut dyn Session, preview: &Preview, record: Optio
         require_architecture(session, &preview.nodes, record, "nothing was deployed")?;
     }
     Findings::of(&preview.overlay, record).report(session, "nothing was deployed")
+}
+
+/// Refuses a deployment whose nodes name disks or scratch mounts that cannot work.
+fn require_disks(session: &mut dyn Session, preview: &Preview, record: Option<&Record>) -> Result<(), Refusal> {
+    let mode = preview.profile.mode();
+    let has_files = |dir: &str| {
+        let prefix = format!("{dir}/");
+        let next = preview.overlay.entries.range(prefix.clone()..).next();
+        next.is_some_and(|(path, _)| path.starts_with(&prefix)) || record.is_some_and(|it| it.has_files_in(dir))
+    };
+    for node in &preview.nodes {
+        let attributes = &node.settings.attributes;
+        let obstacle = match mode {
+            DeployMode::Boot => mount_obstacle(attributes, has_files),
+            DeployMode::Disk => disk_obstacle(attributes).or_else(|| mount_obstacle(attributes, has_files)),
+            DeployMode::Wipe => wipe_obstacle(attributes),
+        };
+        if let Some(why) = obstacle {
+            let hint = format!("show the settings: collective attrib {} deployment disk", node.node);
+            return Err(Refusal::new(ErrorCode::BadData, format!("nothing was deployed: {}: {why}", node.node), hint));
+        }
+    }
+    // The first stage is part of the image, and so is as old as its boot script.
+    let classifies_disks = preview.profile.templates.get(BOOT_SCRIPT).is_some_and(|it| it.contains(WIPE_DISKS));
+    if mode != DeployMode::Boot && !classifies_disks {
+        session
+            .note("! an image from before release 0.7 may overlook local disks and erase shared ones; import it again");
+    }
+    Ok(())
+}
+
+fn wipe_obstacle(attributes: &Attributes) -> Option<String> {
+    let is_too_long = attributes.get(WIPE_DISKS)?.len() > WIPE_DISKS_BYTES_MAX;
+    is_too_long.then(|| format!("{WIPE_DISKS} has more than {WIPE_DISKS_BYTES_MAX} characters"))
 }
 
 /// Returns why an image cannot be written to the disks that a node names.

@@ -74,7 +74,9 @@ fn a_wipe_respects_the_lock_and_records_the_serial_numbers() {
     ok(member, "attrib n1 deployment.lock=locked deployment.profile=compute/disk");
     member.refuses(&["deploy", "n1", "compute", "--wipe"], 107);
     ok(member, "attrib n1 deployment.lock=unlocked");
-    assert!(ok(member, "deploy n1 compute --wipe --dry-run").contains("erases all local disks of n1"));
+    ok(member, "attrib n2 deployment.wipedisks=sdb");
+    let preview = ok(member, "deploy n[1-2] compute --wipe --dry-run");
+    assert!(preview.contains("erases all local disks of n1; disk sdb on n2"), "{preview}");
     ok(member, "deploy n1 compute --wipe");
     let script = wait_for("the wipe is served", PATIENCE, || {
         Some(rack.service.boot(1)).filter(|script| script.contains("collective.target=wipe"))
@@ -87,6 +89,35 @@ fn a_wipe_respects_the_lock_and_records_the_serial_numbers() {
     assert!(!ok(member, "attrib n1 deployment.profile").contains("compute"));
     wait_until("the log has the disk", PATIENCE, || ok(member, "log n1 -o json").contains("serial number WX41"));
     assert!(!rack.service.boot(1).contains("collective.target"), "a disk is not erased twice");
+}
+
+#[test]
+fn a_wipe_gets_the_disks_that_its_node_names() {
+    let Some(rack) = Rack::start() else { return };
+    let member = &rack.member;
+    ok(member, "attrib n1 deployment.wipedisks=sdb,/dev/disk/by-id/wwn-0x5");
+    for script in ["boot.ipxe", "boot.grub"] {
+        let named = ok(member, &format!("os render compute/wipe n1 {script}"));
+        assert!(named.contains(" collective.disks=/dev/sdb,/dev/disk/by-id/wwn-0x5 "), "{named}");
+        assert!(ok(member, &format!("os render compute/wipe n2 {script}")).contains(" collective.disks=all "));
+    }
+    for (disks, cause) in [("sdb;reboot".to_owned(), "not the name"), (["sdb"; 300].join(","), "1000 characters")] {
+        ok(member, &format!("attrib n1 deployment.wipedisks={disks}"));
+        assert!(refuses(member, "deploy n1 compute --wipe", 65).contains(cause), "{disks}");
+    }
+}
+
+#[test]
+fn conflicts_with_the_image_are_reported_before_a_node_boots() {
+    let Some(rack) = Rack::start() else { return };
+    let member = &rack.member;
+    ok(member, "attrib n1 disk.x.device=sdb disk.x.mount=/boot");
+    assert!(refuses(member, "deploy n1 compute", 65).contains("would hide the files in /boot"));
+    let dir = member.home().join("accounts");
+    fs::create_dir_all(dir.join("etc")).expect("our directory");
+    fs::write(dir.join("etc/passwd.append"), "munge:x:998:101::/:/bin/false").expect("our directory");
+    let stored = member.run(&["os", "overlay", "compute", &dir.to_string_lossy()]);
+    assert!(stored.code == 0 && stored.stderr.contains("munge gets the UID 998"), "{stored:?}");
 }
 
 #[test]
@@ -140,7 +171,20 @@ nodes:
   n1:
     profiles: [rack1]
     network devices: {default: {hwaddr: '02:00:00:00:00:01', ipaddr: 127.0.0.101}}
+  n2:
+    network devices: {default: {hwaddr: '02:00:00:00:00:02', ipaddr: 127.0.0.102}}
 ";
+
+/// Returns whether the boot service has an address or a boot file for a MAC address of a node.
+fn gets_dhcp_replies(member: &TestMember, name: &str) -> bool {
+    let table = boot_nodes(member);
+    let buckets = table["buckets"].as_array().expect("a list");
+    let mut nodes = buckets.iter().flat_map(|bucket| bucket["nodes"].as_array().expect("a list"));
+    let node = nodes.find(|node| node["node"] == name).expect("it is defined");
+    let mut interfaces = node["interfaces"].as_array().expect("a list").iter();
+    let nic = interfaces.find(|it| !it["hwaddrs"][0].is_null()).expect("no pool takes it for a stranger");
+    !nic["address"].is_null() || nic["bootable"] == true
+}
 
 #[test]
 fn a_rack_moves_from_warewulf_and_back_as_the_guide_says() {
@@ -153,12 +197,18 @@ fn a_rack_moves_from_warewulf_and_back_as_the_guide_says() {
     fs::write(home.join("overlays/slurm/rootfs/etc/role.j2"), "{{ node.name }} computes").expect("our directory");
     run(&mut block("Import the inventory and the image")).good();
     assert_eq!(member.attribute("n1", "net.ipv4_method").as_deref(), Some("firmwarenone"));
-    assert!(run(&mut block("Convert the overlays")).good().contains("n1 computes"));
+    let rendered = run(&mut block("Convert the overlays")).good();
+    assert!(rendered.contains("n1 computes") && rendered.contains("Address=127.0.0.101/"), "{rendered}");
+    assert!(!gets_dhcp_replies(member, "n1"));
 
     let mut deploy = Process(block("Move a rack").stdout(Stdio::null()).spawn().expect("a shell"));
     rack.machines.wait_for("n1 power boot");
     assert!(rack.service.boot(1).contains("iommu=pt") && rack.boot(1));
     assert!(wait_for("the canary has succeeded", PATIENCE, || deploy.0.try_wait().expect("our own child")).success());
+    let hosts = ok(member, "os render compute n1 /etc/hosts");
+    assert!(hosts.contains("127.0.0.102 n2\n"), "it knows the node that has not moved: {hosts}");
+    assert!(receives(&rack, 1, &hosts) && receives(&rack, 1, "n1 computes"));
+    assert!(gets_dhcp_replies(member, "n1") && !gets_dhcp_replies(member, "n2"));
 
     run(&mut block("Go back")).good();
     assert_eq!(member.attribute("n1", "net.ipv4_method").as_deref(), Some("firmwarenone"));
@@ -168,12 +218,14 @@ fn a_rack_moves_from_warewulf_and_back_as_the_guide_says() {
 #[test]
 fn the_guide_gives_a_group_its_overlays() {
     let Some(rack) = Rack::start() else { return };
-    ok(&rack.member, "group define gpu nodes=n2");
+    ok(&rack.member, "group define gpu nodes=n2,n3");
     rack.add_overlay("cuda", &[("etc/driver", "nvidia")]);
     fs::create_dir(rack.member.home().join("slurm-files")).expect("our directory");
-    fs::write(rack.member.home().join("slurm-files/nodes.j2"), "{{ groups.gpu | join }} has GPUs")
-        .expect("our directory");
+    let example = "NodeName={{ groups.gpu | join(',') }}";
+    assert!(include_str!("../../../docs/how-to/images.md").contains(example));
+    let template = [example, "\n{% if true %}kept{% endif +%}\n{% if true %}joi{% endif %}\nned"].concat();
+    fs::write(rack.member.home().join("slurm-files/nodes.j2"), template).expect("our directory");
     run(&mut block_of_guide(&rack.member, "docs/how-to/images.md", "Give groups their own files")).good();
     let rendered = ok(&rack.member, "os render compute n2");
-    assert!(rendered.contains("n2 has GPUs") && rendered.contains("nvidia"), "{rendered}");
+    assert!(rendered.contains("NodeName=n2,n3\nkept\njoined") && rendered.contains("nvidia"), "{rendered}");
 }

@@ -14,7 +14,7 @@ use collective_nodes::noderange;
 use collective_provision::availability::require_server;
 use collective_provision::preflight::{BootMethod, Preflight};
 use collective_provision::preview::stored_profile;
-use collective_provision::readiness::STORAGE;
+use collective_provision::readiness::{STORAGE, WIPE_DISKS};
 use collective_types::count::count;
 use collective_types::name::NodeName;
 use collective_types::time::millis;
@@ -57,7 +57,8 @@ pub(crate) struct DeployArgs {
     /// Erase the disk in deployment.storage and write the image to it, instead of running it from memory
     #[arg(long, requires = "profile")]
     disk: bool,
-    /// Boot the image only to erase all local disks, and then power off; the audit log gets their serial numbers
+    /// Boot the image only to erase the disks in deployment.wipedisks, or else all local ones, and then power off;
+    /// the audit log gets their serial numbers
     #[arg(long, requires = "profile", conflicts_with = "disk")]
     wipe: bool,
     /// Print the end of the log of each failed boot or installation
@@ -192,7 +193,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     run.hold_back();
     erases.iter().try_for_each(|line| cx.note(line))?;
     let verb = if is_installer { "install" } else { "run" };
-    let what = if mode == DeployMode::Wipe { "erase all local disks".to_owned() } else { format!("{verb} {profile}") };
+    let what = if mode == DeployMode::Wipe { "erase disks".to_owned() } else { format!("{verb} {profile}") };
     let started = Response::done(format!("{} will {what} at the next network boot", count(agreed.len(), "node")));
     let prints_start = matches!(cx.format, Format::Table | Format::Wide) && !cx.is_confluent;
     let job = run.submit(cx, operation)?;
@@ -245,20 +246,20 @@ fn arm(
 
 /// Returns the line that names the disks which an installer erases on these nodes.
 fn erased_disks(cx: &mut Context<'_, '_>, noderange: &str, mode: DeployMode) -> Result<String, Failure> {
-    if mode == DeployMode::Wipe {
-        return Ok(format!("! this erases all local disks of {}", shortened(&fold(&nodes_of(cx, noderange)?))));
-    }
+    let is_wipe = mode == DeployMode::Wipe;
+    let attribute = if is_wipe { WIPE_DISKS } else { STORAGE };
     let is_image = mode == DeployMode::Disk;
-    let (target, names) = (Target::Nodes(noderange.to_owned()), vec![STORAGE.to_owned()]);
+    let (target, names) = (Target::Nodes(noderange.to_owned()), vec![attribute.to_owned()]);
     let found = cx.call(call::Attributes { target, names, blame: false, stale: false }, MANY_TIMEOUT)?;
     let mut disks: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for node in &found.nodes {
-        let disk = node.attributes.iter().find(|(name, _)| name.as_str() == STORAGE);
+        let disk = node.attributes.iter().find(|(name, _)| name.as_str() == attribute);
         disks.entry(disk.and_then(|(_, it)| it.value.as_deref()).unwrap_or_default()).or_default().push(&node.node);
     }
     let describe = |(disk, nodes): (&str, Vec<&str>)| {
         let nodes = shortened(&fold_for_people(nodes));
         match disk {
+            "" | "local" if is_wipe => format!("all local disks of {nodes}"),
             "" if is_image => format!("the only disk of {nodes}"),
             "" => format!("the disks that the profile selects, possibly all, on {nodes} ({STORAGE} is not set)"),
             disk => format!("disk {disk} on {nodes}"),
@@ -266,7 +267,7 @@ fn erased_disks(cx: &mut Context<'_, '_>, noderange: &str, mode: DeployMode) -> 
     };
     let more = disks.len().checked_sub(DISKS_NAMED_MAX + 1).map(|more| format!("{} other disks", more + 1));
     let named: Vec<_> = disks.into_iter().take(DISKS_NAMED_MAX).map(describe).chain(more).collect();
-    Ok(format!("! the installer erases {}", named.join("; ")))
+    Ok(format!("! {} erases {}", if is_wipe { "this" } else { "the installer" }, named.join("; ")))
 }
 
 /// Names the nodes that did not reboot although their deployment was armed.
