@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
 
+use crate::level::Level;
 use crate::run::{Report, run_with};
 use crate::runner::Options;
 use crate::scenario::{Kept, Mistake, Scenario};
@@ -48,7 +49,8 @@ impl Case {
     /// Fails if the file cannot be read, or contains a mistake; the error names its place.
     pub(crate) fn load(path: &Path) -> anyhow::Result<Self> {
         let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
-        Self::parse(&text).map_err(|mistake| anyhow!("{}:{mistake}", path.display()))
+        let case = Self::parse(&text).and_then(|case| Level::Core.check(&case.scenario).map(|()| case));
+        case.map_err(|mistake| anyhow!("{}:{mistake}", path.display()))
     }
 
     /// Writes the case to a directory, with the trace beside it. Returns the path of the case.

@@ -10,6 +10,7 @@ use collective_config::DaemonArgs;
 
 use crate::audit::audit;
 use crate::case::{CODE, Case, difference, trace_of};
+use crate::level::Level;
 use crate::member::name;
 use crate::notation::units;
 use crate::run::{Report, run, run_with};
@@ -33,38 +34,49 @@ const UNREAD: i32 = 128 + 13;
 /// Simulates collectives whose networks, disks and processes fail.
 #[derive(Debug, Parser)]
 #[command(name = "collective-sim", version)]
+#[command(after_help = "To begin: collective-sim list, then collective-sim run NAME or FILE")]
 struct Args {
     #[command(subcommand)]
     command: Command,
 }
 
+#[derive(Debug, clap::Args)]
+struct RunArgs {
+    #[command(flatten)]
+    which: Which,
+    /// The seed of all random draws
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// The format of the report
+    #[arg(short, long, value_enum, default_value_t)]
+    output: Output,
+    /// How much of the production code is run
+    #[arg(long, value_enum, default_value_t)]
+    level: Level,
+    /// Stop at this time of the scenario, such as 300s
+    #[arg(long, value_parser = units::read_duration)]
+    until: Option<u64>,
+    /// Print every event to stderr
+    #[arg(long)]
+    story: bool,
+    /// Measure the outages in the checked run instead of a second one, and add each probe to the JSON report
+    #[arg(long)]
+    probe: bool,
+    /// Do not measure the outages, which is faster
+    #[arg(long, conflicts_with = "probe")]
+    no_probe: bool,
+    /// Directory of the production binaries, for level netns [default: the directory of this program]
+    #[arg(long, value_name = "DIR")]
+    bin_dir: Option<PathBuf>,
+    /// Run for `collective what-if`, whose user knows the scenario by this file name
+    #[arg(long, hide = true, conflicts_with = "level")]
+    what_if: Option<String>,
+}
+
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run one scenario with one seed
-    Run {
-        #[command(flatten)]
-        which: Which,
-        #[arg(long, default_value_t = 1)]
-        seed: u64,
-        #[arg(short, long, value_enum, default_value_t)]
-        output: Output,
-        /// How much of the production code is run
-        #[arg(long, value_enum, default_value_t)]
-        level: Level,
-        /// Stop this long after the workload and the faults start, such as 300s
-        #[arg(long, value_parser = units::read_duration)]
-        until: Option<u64>,
-        /// Print every event to stderr
-        #[arg(long)]
-        story: bool,
-        /// Attempt a write on each member every second, and add the results and the managers to the JSON report (level
-        /// core only)
-        #[arg(long, conflicts_with = "level")]
-        probe: bool,
-        /// Directory of the production binaries, for level netns [default: the directory of this program]
-        #[arg(long, value_name = "DIR")]
-        bin_dir: Option<PathBuf>,
-    },
+    /// Run a scenario, and report its outages and whether the guarantees held
+    Run(RunArgs),
     /// Run many seeds and stop at the first violation
     Sweep {
         #[command(flatten)]
@@ -221,18 +233,6 @@ enum Command {
     },
 }
 
-/// Which parts of the shipped code run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-enum Level {
-    /// The core state machine and the database
-    #[default]
-    Core,
-    /// Complete daemons over simulated UDP
-    Quic,
-    /// The production binaries in network namespaces, in real time
-    Netns,
-}
-
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 enum Output {
     #[default]
@@ -290,30 +290,17 @@ pub fn main() -> ExitCode {
 
 fn carry_out(command: Command) -> anyhow::Result<u8> {
     match command {
-        Command::Run { which, seed, output, level, until, story, probe, bin_dir } => {
-            let is_traced = matches!(output, Output::Jsonl | Output::Html);
-            let until_ms = until.map(|until| until / fault::MS);
-            let report = match level {
-                Level::Core => run_with(&which.find()?, seed, &Options { story, trace: is_traced, probe, until_ms }),
-                Level::Quic if is_traced || until.is_some() => {
-                    bail!("level quic supports only text and JSON output, and does not support --until");
-                }
-                Level::Quic => quic::run(&which, seed, story)?,
-                Level::Netns => netns::run(&which, &netns::How { seed, bin_dir, until_ms, tells: story })?,
-            };
-            report.story.iter().for_each(|line| eprintln!("{line}"));
-            show(&report, output)?;
-            Ok(report.exit)
-        }
+        Command::Run(args) => run_one(&args),
         Command::Trial(trial) => netns::trial::run(&trial),
         Command::Sweep { which, seeds, jobs, level, budget, keep_going, out, no_shrink, output } => {
             let budget = budget.map(Duration::from_nanos);
+            let window = which.window;
             let (scenario, apart) = match level {
-                Level::Core => (which.find()?, None),
+                Level::Core => (which.find(Level::Core)?, None),
                 Level::Quic => (quic::find(&which)?, Some(which)),
                 Level::Netns => bail!("{REAL_TIME}: run the seeds one at a time"),
             };
-            let how = Sweep { seeds, jobs: jobs.max(1), keep_going, budget, out, shrinks: !no_shrink, apart };
+            let how = Sweep { seeds, jobs: jobs.max(1), keep_going, budget, out, window, shrinks: !no_shrink, apart };
             sweep(&scenario, &how, output == Plain::Json)
         }
         Command::Replay { case, seed, level, diff, story } => match seed {
@@ -324,14 +311,14 @@ fn carry_out(command: Command) -> anyhow::Result<u8> {
                 compare(seed, &quic::run_apart(&which, seed, true)?, &quic::run_apart(&which, seed, true)?)
             }
             Some(seed) => {
-                let scenario = scenario::find(&case)?;
+                let scenario = Which { scenario: case, window: None }.find(Level::Core)?;
                 compare(seed, &run(&scenario, seed, true), &run(&scenario, seed, true))
             }
             None => replay(Path::new(&case), diff.as_deref(), story),
         },
         Command::Shrink { case, seed, budget, out } => shrink_one(&case, seed, budget, out.as_deref()),
         Command::Check { trace } => check(&trace),
-        Command::Coverage { which, seeds, jobs } => coverage(&which.find()?, seeds, jobs.max(1)),
+        Command::Coverage { which, seeds, jobs } => coverage(&which.find(Level::Core)?, seeds, jobs.max(1)),
         Command::Figures { seeds, jobs, only } => Ok(failover_times::measure(seeds, jobs.max(1), only.as_deref())),
         Command::Bench { members, window, gossip } => {
             let sizes: Vec<_> = members.into_iter().map(usize::from).collect();
@@ -351,12 +338,15 @@ fn carry_out(command: Command) -> anyhow::Result<u8> {
             Ok(0)
         }
         Command::List => {
-            for (scenario, _) in scenario::all()? {
-                println!("{:20} {}", scenario.name, scenario.about);
+            for (number, (scenario, _)) in scenario::all()?.into_iter().enumerate() {
+                if number == scenario::FOR_ADMINISTRATORS {
+                    println!();
+                }
+                println!("{:28} {}", scenario.name, scenario.about);
             }
             println!("\nat level quic only:");
             for test in quic::handshakes::ALL {
-                println!("{:20} {}", test.name, test.about);
+                println!("{:28} {}", test.name, test.about);
             }
             Ok(0)
         }
@@ -365,6 +355,39 @@ fn carry_out(command: Command) -> anyhow::Result<u8> {
             Ok(0)
         }
     }
+}
+
+fn run_one(args: &RunArgs) -> anyhow::Result<u8> {
+    let trace = matches!(args.output, Output::Jsonl | Output::Html);
+    if args.level == Level::Quic && (trace || args.until.is_some()) {
+        bail!("level quic supports only text and JSON output, and does not support --until");
+    }
+    let scenario = match (&args.what_if, args.level) {
+        (Some(file), _) => scenario::of_what_if(&args.which.scenario, file)?,
+        (None, Level::Quic) => quic::find(&args.which)?,
+        (None, level) => args.which.find(level)?,
+    };
+    let test = quic::handshakes::named(&args.which.scenario);
+    let play = |options: Options| match args.level {
+        Level::Core => Ok(run_with(&scenario, args.seed, &options)),
+        Level::Quic => quic::play(&scenario, test, args.seed, options),
+        Level::Netns => netns::run(&scenario, &netns::How { seed: args.seed, bin_dir: args.bin_dir.clone(), options }),
+    };
+    // Probes are writes, and a seed must give the same run here as in a sweep. So they get a run of their own, except in
+    // real time, where no run can be repeated anyway.
+    let shows_outages = !args.no_probe && args.output != Output::Jsonl && test.is_none();
+    let probe = args.probe || (shows_outages && args.level == Level::Netns);
+    let until_ms = args.until.map(|until| until / fault::MS);
+    let mut report = play(Options { story: args.story, trace, probe, until_ms, ..Options::default() })?;
+    if shows_outages && !probe {
+        report.add_probed(play(Options { probe: true, skips_final_checks: true, until_ms, ..Options::default() })?);
+    }
+    if !args.probe {
+        report.probes.clear();
+    }
+    report.story.iter().for_each(|line| eprintln!("{line}"));
+    show(&report, args.output)?;
+    Ok(report.exit)
 }
 
 fn show(report: &Report, output: Output) -> anyhow::Result<()> {
@@ -378,7 +401,7 @@ fn show(report: &Report, output: Output) -> anyhow::Result<()> {
         }
         Output::Html => {
             let (head, lines) = trace()?;
-            print!("{}", html::page(head, lines));
+            print!("{}", html::page(report, head, lines));
         }
     }
     Ok(())
@@ -436,7 +459,7 @@ fn tell_difference(a: &str, b: &str) {
 
 fn shrink_one(named: &str, seed: Option<u64>, budget: u64, out: Option<&Path>) -> anyhow::Result<u8> {
     let (scenario, seed) = match seed {
-        Some(seed) => (scenario::find(named)?, seed),
+        Some(seed) => (Which { scenario: named.to_owned(), window: None }.find(Level::Core)?, seed),
         None => {
             let case = Case::load(Path::new(named))?;
             (case.scenario, case.kept.seed)
@@ -467,7 +490,8 @@ fn check(path: &Path) -> anyhow::Result<u8> {
 }
 
 fn coverage(scenario: &Scenario, seeds: (u64, u64), jobs: usize) -> anyhow::Result<u8> {
-    let how = Sweep { seeds, jobs, keep_going: true, budget: None, out: None, shrinks: false, apart: None };
+    let how =
+        Sweep { seeds, jobs, keep_going: true, budget: None, out: None, window: None, shrinks: false, apart: None };
     let reports = run_all(scenario, &how)?;
     let seen = report::coverage(reports.values());
     let kinds = scenario.random.as_ref().map(|random| random.kinds.clone());
@@ -498,11 +522,11 @@ fn describe(named: &str) -> anyhow::Result<String> {
     for (a, b) in &scenario.mesh.unlinked {
         output.push_str(&format!("no link between {} and {}\n", name(*a), name(*b)));
     }
-    let (window_s, converge_s) = (scenario.workload.window_ms as f64 / 1e3, scenario.expect.converge_ms as f64 / 1e3);
+    let (window_s, converge_s) = (scenario.length_ms() as f64 / 1e3, scenario.expect.converge_ms as f64 / 1e3);
     output.push_str(&format!(
         "{} members{spare}, {} nodes, leases of {:.1} s\n",
         scenario.joined(),
-        scenario.mesh.nodes,
+        scenario.node_count(),
         f64::from(scenario.timing().lease_ms) / 1e3
     ));
     output.push_str(&format!("{window_s:.1} s of workload and faults, then convergence within {converge_s:.1} s\n"));

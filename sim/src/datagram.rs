@@ -71,31 +71,31 @@ impl Datagrams {
         *count += 1;
         let packet = (from as u64) << 56 | (to as u64) << 48 | *count;
         let delay = |packet| delay(mix, (active, usual), way, packet, now);
-        if active.is_too_large(bytes.len()) {
+        if active.is_too_large(way, bytes.len()) {
             return (Fate::TooLarge, Vec::new());
         }
-        if self.narrow.is_full(way, now) {
+        if self.narrow.is_full(active.queue(way), now) {
             return (Fate::Dropped, Vec::new());
         }
         if !active.passes_on(network, from, to, now) {
             return (Fate::Cut, Vec::new());
         }
-        if mix.chance(Purpose::Loss, packet, active.loss_on(network).max(usual.loss)) {
+        if mix.chance(Purpose::Loss, packet, active.loss_on(network, way).max(usual.loss)) {
             return (Fate::Lost, Vec::new());
         }
         let (mut fate, mut arrives) = (Fate::Sent, Vec::new());
-        if mix.chance(Purpose::Corrupt, packet, active.most(Kind::Corrupt)) {
+        if mix.chance(Purpose::Corrupt, packet, active.most(Kind::Corrupt, (from, to))) {
             let place = mix.bits(Purpose::Corrupt, packet ^ 1 << 63) as usize % bytes.len().max(1);
             bytes.iter_mut().skip(place).take(1).for_each(|byte| *byte ^= 1);
             fate = Fate::Damaged;
         }
-        if mix.chance(Purpose::Duplicate, packet, active.most(Kind::Duplicate)) {
+        if mix.chance(Purpose::Duplicate, packet, active.most(Kind::Duplicate, (from, to))) {
             arrives.push((delay(packet ^ 1 << 62), bytes.clone()));
             fate = Fate::Doubled;
         }
-        let squeeze = |kbit| self.narrow.carry(way, now, bytes.len() + HEADER_BYTES, kbit);
-        let mut late = active.bandwidth_kbit().map_or(0, squeeze) + delay(packet);
-        if mix.chance(Purpose::Reorder, packet, active.most(Kind::Reorder)) {
+        let squeeze = |(kbit, link)| self.narrow.carry(link, now, bytes.len() + HEADER_BYTES, kbit);
+        let mut late = active.bandwidth(way).map_or(0, squeeze) + delay(packet);
+        if mix.chance(Purpose::Reorder, packet, active.most(Kind::Reorder, (from, to))) {
             late += mix.range(Purpose::Reorder, packet ^ 1 << 63, 10, 800) * MS;
             fate = Fate::HeldBack;
         }
@@ -112,10 +112,10 @@ fn delay(mix: Mix, (active, usual): (&Active, Usual), (from, to): (usize, usize)
     let path = (from.min(to) << 8 | from.max(to)) as u64;
     let length = mix.range(Purpose::Delay, path, least, most - spread);
     let jitter = mix.range(Purpose::Delay, packet, 0, spread);
-    let late = match active.most(Kind::Jitter) {
+    let late = match active.most(Kind::Jitter, (from, to)) {
         0 => 0,
         most => mix.range(Purpose::Resend, packet, 0, most) * MS,
     };
     let jammed = active.jam(from, to).map_or(0, |until| until.saturating_sub(now));
-    length + jitter + active.most(Kind::Delay) * MS + late + jammed
+    length + jitter + active.most(Kind::Delay, (from, to)) * MS + late + jammed
 }

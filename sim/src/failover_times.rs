@@ -424,6 +424,6 @@ fn moved_on_return(world: &mut World) -> Option<u64> {
     world.boot(gone);
     let has_moved = |now: &Option<usize>, before: &Option<usize>| now.is_some() && before.is_some() && now != before;
     world.until(60 * SECOND, |world| {
-        world.managers_now().iter().zip(&before).any(|(now, before)| has_moved(now, before))
+        world.managers_now().values().zip(before.values()).any(|(now, before)| has_moved(now, before))
     })
 }

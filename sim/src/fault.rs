@@ -12,6 +12,7 @@ use toml::Value;
 pub(crate) use self::active::Active;
 use crate::member::name;
 use crate::notation::form::{As, First, Form};
+use crate::notation::place::Place;
 pub(crate) use crate::notation::units::{MS, SECOND};
 use crate::notation::units::{tell_duration, tell_permille};
 use crate::notation::values::{
@@ -50,10 +51,10 @@ pub(crate) enum Kind {
     },
     /// The two members cannot reach each other.
     Link(#[serde(with = "As::<Member>")] usize, #[serde(with = "As::<Member>")] usize),
-    /// The member is isolated every other period.
+    /// The links of the member, or those between the groups of the fault, are down every other period.
     Flap {
-        #[serde(with = "As::<Member>")]
-        member: usize,
+        #[serde(default, with = "As::<Option<Member>>")]
+        member: Option<usize>,
         #[serde(rename = "period", with = "As::<SomeMs>")]
         period_ms: u64,
     },
@@ -240,9 +241,18 @@ impl Kind {
     }
 
     /// Returns whether the fault only drops packets, so that it can be limited to one network.
-    const fn drops(&self) -> bool {
+    pub(crate) const fn drops(&self) -> bool {
         matches!(self, Self::Split(_) | Self::Isolate(_) | Self::Bridge { .. } | Self::Ring(_) | Self::Link(..))
             || matches!(self, Self::Deaf(_) | Self::Mute(_) | Self::OneWay { .. } | Self::Flap { .. } | Self::Loss(_))
+    }
+
+    /// Returns the strength of a fault that degrades links, in the unit of its kind.
+    pub(crate) const fn amount(&self) -> Option<u64> {
+        match *self {
+            Self::Loss(share) | Self::Duplicate(share) | Self::Reorder(share) | Self::Corrupt(share) => Some(share),
+            Self::Delay(amount) | Self::Jitter(amount) | Self::Bandwidth(amount) | Self::Mtu(amount) => Some(amount),
+            _ => None,
+        }
     }
 
     /// Returns whether the fault needs earlier contents of the members' disks.
@@ -266,7 +276,7 @@ impl Kind {
             Self::OneWay { from: a, to: b } => from == *a && to == *b,
             Self::Link(a, b) => touches(*a) && touches(*b),
             Self::Flap { member, period_ms } => {
-                touches(*member) && ((now - since) / (period_ms * MS).max(1)).is_multiple_of(2)
+                member.is_none_or(touches) && ((now - since) / (period_ms * MS).max(1)).is_multiple_of(2)
             }
             _ => false,
         }
@@ -333,6 +343,9 @@ pub(crate) struct Fault {
     pub(crate) kind: Kind,
     /// The only network that the fault concerns; `None` for all.
     pub(crate) network: Option<Network>,
+    /// The groups of members between which the fault applies. If there are none, it applies to all links.
+    pub(crate) between: Vec<Vec<usize>>,
+    pub(crate) place: Place,
 }
 
 /// The form of a fault in `[[fault]]`.
@@ -353,6 +366,8 @@ struct Written {
     age: Option<u64>,
     #[serde(default)]
     network: Option<Network>,
+    #[serde(default, with = "As::<Option<Sides>>")]
+    between: Option<Vec<Vec<usize>>>,
     kind: Kind,
 }
 
@@ -360,7 +375,11 @@ impl TryFrom<Written> for Fault {
     type Error = String;
 
     fn try_from(written: Written) -> Result<Self, String> {
-        let Written { number, at, length, forever, disk, age, network, mut kind } = written;
+        let Written { number, at, length, forever, disk, age, network, between, mut kind } = written;
+        check_between(&kind, between.as_deref())?;
+        if age.is_some() && !matches!(kind, Kind::Restore { .. }) && !matches!(disk, Some(Fate::Stale(_))) {
+            return Err("only `restore` and `disk = \"stale\"` have an `age`".to_owned());
+        }
         if network.is_some() && !kind.drops() {
             return Err(format!("only cuts and `loss` can be limited to a `network`, not `{}`", kind.word()));
         }
@@ -382,12 +401,28 @@ impl TryFrom<Written> for Fault {
             (None, true, Kind::Stall(_)) => return Err("a stall must end; a `split` can stay".to_owned()),
             (None, true, _) => None,
         };
-        Ok(Self { number: number.unwrap_or(UNNUMBERED), at, until, kind, network })
+        let between = between.unwrap_or_default();
+        Ok(Self { number: number.unwrap_or(UNNUMBERED), at, until, kind, network, between, place: Place::NOWHERE })
+    }
+}
+
+/// Checks that a fault has the groups of `between` only if it can use them, and if it needs them.
+fn check_between(kind: &Kind, between: Option<&[Vec<usize>]>) -> Result<(), String> {
+    let needs_groups = matches!(kind, Kind::Flap { member: None, .. });
+    match between {
+        None if needs_groups => Err("`flap` needs a `member`, or the fault needs `between`".to_owned()),
+        Some(_) if !needs_groups && kind.amount().is_none() => {
+            Err(format!("this `{}` names its members itself, so it cannot have `between`", kind.word()))
+        }
+        Some(groups) if groups.len() < 2 || groups.iter().any(Vec::is_empty) => {
+            Err("`between` needs two or more groups of members, such as [[\"a\", \"b\"], [\"c\"]]".to_owned())
+        }
+        _ => Ok(()),
     }
 }
 
 impl From<Fault> for Written {
-    fn from(Fault { number, at, until, kind, network }: Fault) -> Self {
+    fn from(Fault { number, at, until, kind, network, between, .. }: Fault) -> Self {
         let (disk, age) = match &kind {
             Kind::Power { disk: Fate::Clean, .. } => (None, None),
             Kind::Power { disk: Fate::Stale(age_ms), .. } => (Some(Fate::Stale(*age_ms)), Some(*age_ms)),
@@ -396,27 +431,41 @@ impl From<Fault> for Written {
             _ => (None, None),
         };
         let length = until.map(|until| until - at);
-        Self { number: Some(number), at, length, forever: until.is_none(), disk, age, network, kind }
+        let between = (!between.is_empty()).then_some(between);
+        Self { number: Some(number), at, length, forever: until.is_none(), disk, age, network, between, kind }
     }
 }
 
 impl Fault {
     /// Creates a fault from its start and duration in milliseconds.
     pub(crate) const fn new(at_ms: u64, for_ms: u64, kind: Kind) -> Self {
-        Self { number: 0, at: at_ms * MS, until: Some((at_ms + for_ms) * MS), kind, network: None }
+        Self {
+            number: 0,
+            at: at_ms * MS,
+            until: Some((at_ms + for_ms) * MS),
+            kind,
+            network: None,
+            between: Vec::new(),
+            place: Place::NOWHERE,
+        }
     }
 
     /// Creates a fault that never ends.
     pub(crate) const fn forever(at_ms: u64, kind: Kind) -> Self {
-        Self { number: 0, at: at_ms * MS, until: None, kind, network: None }
+        Self { number: 0, at: at_ms * MS, until: None, kind, network: None, between: Vec::new(), place: Place::NOWHERE }
     }
 
     /// Returns what is broken and where, such as `deaf m0 on network b`.
     pub(crate) fn what(&self) -> String {
-        match self.network {
-            Some(network) => format!("{} on network {}", self.kind, tag(&network)),
-            None => self.kind.to_string(),
+        let mut what = self.kind.to_string();
+        if !self.between.is_empty() {
+            let groups: Vec<_> = self.between.iter().map(|group| names(group)).collect();
+            what += &format!(" between {}", groups.join(" | "));
         }
+        if let Some(network) = self.network {
+            what += &format!(" on network {}", tag(&network));
+        }
+        what
     }
 }
 
@@ -459,7 +508,10 @@ impl fmt::Display for Kind {
             | Self::Upgrade(member) => write!(f, " {}", name(*member)),
             Self::OneWay { from, to } => write!(f, " from {} to {}", name(*from), name(*to)),
             Self::Link(a, b) | Self::Jam(a, b) => write!(f, " {} {}", name(*a), name(*b)),
-            Self::Flap { member, period_ms } => write!(f, " {} every {}", name(*member), tell_duration(period_ms * MS)),
+            Self::Flap { member: None, period_ms } => write!(f, " every {}", tell_duration(period_ms * MS)),
+            Self::Flap { member: Some(member), period_ms } => {
+                write!(f, " {} every {}", name(*member), tell_duration(period_ms * MS))
+            }
             Self::Loss(share) | Self::Reorder(share) | Self::Duplicate(share) | Self::Corrupt(share) => {
                 write!(f, " {}", tell_permille(*share))
             }

@@ -1,12 +1,17 @@
-//! Generates the HTML report of a run: one self-contained page, built from the trace alone.
+//! Generates the HTML report of a run: one self-contained page, with the findings and a picture of the trace.
 //!
 //! Its data are intervals, not events: which state each member had, from when to when. The page shows them as a
 //! timeline and as text.
 
 use std::collections::BTreeMap;
 
+use collective_types::name::NodeName;
+use indexmap::IndexMap;
 use serde_json::{Value, json};
 
+use crate::notation::values::tag;
+use crate::report::{self, Availability, Finding, text};
+use crate::run::Report;
 use crate::trace::{Head, Line, Seen, tell};
 
 /// The template of the page, with placeholders for the data of a run.
@@ -19,28 +24,44 @@ const CUTS: [&str; 11] =
     ["split", "isolate", "bridge", "ring", "deaf", "mute", "one-way", "link", "flap", "jam", "partition"];
 
 /// Creates the page for a trace.
-pub(crate) fn page(head: &Head, lines: &[Line]) -> String {
+pub(crate) fn page(report: &Report, head: &Head, lines: &[Line]) -> String {
     let picture = Picture::of(head, lines);
     let words: String = tell(lines).iter().map(|line| format!("{}\n", escape(line))).collect();
-    let members = head.members.len();
-    let verdict = match picture.violations.first() {
-        Some((at, what)) => format!("violated at {at:.3} s: {what}"),
-        None => "no violation".to_owned(),
-    };
     // The data must not contain `</script>`, which would end the script.
-    let data = picture.json(head).to_string().replace('<', "\\u003c");
-    let summary = format!("seed {}, {members} members, {:.1} s, {verdict}", head.seed, picture.end);
+    let data = picture.json(head, report.availability.as_ref()).to_string().replace('<', "\\u003c");
+    let summary = format!("{}, seed {}", report.design, head.seed);
     PAGE.replace("{{title}}", &escape(&head.scenario))
         .replace("{{summary}}", &escape(&summary))
+        .replace("{{findings}}", &report.findings().map(finding).collect::<String>())
+        .replace("{{rows}}", &table_rows(report))
+        .replace("{{steps}}", &escape(&text::account(report).join("\n")))
         .replace("{{style}}", STYLE)
         .replace("{{words}}", &words)
         .replace("{{script}}", SCRIPT)
         .replace("{{data}}", &data)
 }
 
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+fn finding(finding: &Finding) -> String {
+    let label = tag(&finding.label);
+    format!("<dt class=\"{label}\">{label}</dt><dd>{}</dd>\n", escape(&finding.text))
 }
+
+fn table_rows(report: &Report) -> String {
+    let mut rows = String::new();
+    for (number, cells) in text::timeline(report).into_iter().enumerate() {
+        let element = if number == 0 { "th" } else { "td" };
+        let cells = cells.map(|cell| format!("<{element}>{}</{element}>", escape(&cell)));
+        rows += &format!("<tr>{}</tr>\n", cells.concat());
+    }
+    rows
+}
+
+fn escape(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('{', "&#123;")
+}
+
+/// An interval in which a member managed a node: its start, its end, the member, and the end of the lease.
+type Tenure = (f64, f64, usize, f64);
 
 /// The data of the page. Times are in seconds after load and faults began.
 #[derive(Debug, Default)]
@@ -48,8 +69,7 @@ struct Picture {
     end: f64,
     /// For each member, the intervals of its states.
     lanes: Vec<Vec<(f64, f64, &'static str)>>,
-    /// For each node, the intervals in which a member acted for it: start, end, member, and end of the lease.
-    nodes: BTreeMap<String, Vec<(f64, f64, usize, f64)>>,
+    nodes: BTreeMap<String, Vec<Tenure>>,
     /// The faults: start, end, description, and the members whose lanes they cut off.
     faults: Vec<(f64, f64, String, Vec<usize>)>,
     violations: Vec<(f64, String)>,
@@ -160,14 +180,29 @@ impl Picture {
         }
     }
 
-    fn json(&self, head: &Head) -> Value {
-        let mut nodes: Vec<_> = self.nodes.iter().collect();
-        nodes.sort_by_key(|(name, _)| (name.len(), *name));
+    /// Returns one lane for all nodes that had the same managers at the same times, to half a second.
+    fn grouped_nodes(&self, availability: Option<&Availability>) -> Vec<(String, &[Tenure])> {
+        let mut nodes: Vec<_> =
+            self.nodes.iter().filter_map(|(node, tenures)| Some((NodeName::new(node).ok()?, node, tenures))).collect();
+        nodes.sort_by(|a, b| a.0.cmp(&b.0));
+        let mut groups: IndexMap<Vec<_>, (Vec<&str>, &[Tenure])> = IndexMap::new();
+        for (node, name, tenures) in nodes {
+            let history = tenures.iter().map(|(from, to, member, _)| ((from * 2.0) as u64, (to * 2.0) as u64, *member));
+            let (names, _) = groups.entry(history.collect()).or_insert((Vec::new(), tenures));
+            let represented = availability.and_then(|availability| availability.represented.get(&node));
+            names.push(name);
+            names.extend(represented.into_iter().flatten().map(NodeName::as_str));
+        }
+        groups.into_values().map(|(names, tenures)| (report::list(&names, "node"), tenures)).collect()
+    }
+
+    fn json(&self, head: &Head, availability: Option<&Availability>) -> Value {
         json!({
             "end": round(self.end),
             "members": head.members,
             "lanes": self.lanes,
-            "nodes": nodes,
+            "nodes": self.grouped_nodes(availability),
+            "cannot_write": availability.map(|availability| &availability.cannot_write),
             "faults": self.faults,
             "violations": self.violations,
         })
@@ -242,16 +277,19 @@ mod tests {
         let picture = Picture::of(&head, &lines);
         assert_eq!(picture.nodes["n1"], [(1.0, 2.0, 1, 3.0)]);
         assert_eq!(picture.lanes[1], [(0.0, 2.0, "isolated"), (2.0, 7.0, "down")]);
-        let page = page(&head, &lines);
-        assert!(page.contains("<title>&lt;x&gt;") && !page.contains("{{"), "every place is filled");
+    }
+
+    #[test]
+    fn a_text_from_a_scenario_is_neither_markup_nor_a_placeholder() {
+        assert_eq!(escape("<x>&{{data}}"), "&lt;x&gt;&amp;&#123;&#123;data}}");
     }
 
     #[test]
     fn a_page_stays_small_and_fetches_nothing() {
         let scenario = find("random").expect("in the library");
         let report = run_with(&scenario, 1, &Options { trace: true, ..Options::default() });
-        let (head, lines) = report.trace.expect("a trace was asked for");
-        let page = page(&head, &lines);
+        let (head, lines) = report.trace.as_ref().expect("a trace was asked for");
+        let page = page(&report, head, lines);
         let fixed = PAGE.len() + STYLE.len() + SCRIPT.len();
         let an_hour = fixed as f64 + (page.len() - fixed) as f64 * 3_600.0 / report.virtual_s;
         assert!(an_hour < 1e6, "{an_hour:.0} bytes a virtual hour");
@@ -270,16 +308,16 @@ mod tests {
             println!("skipped: none of {browsers:?} is installed");
             return;
         };
-        let report = run_with(
-            &find("split-minority").expect("in the library"),
-            1,
-            &Options { trace: true, ..Options::default() },
-        );
-        let (head, lines) = report.trace.expect("a trace was asked for");
+        let text = "mesh.members = 3\nworkload = { for = '7s', every = '0s' }\n\
+            mesh.pools = [{ nodes = 'a[1-200]', candidates = 'm0' }, { nodes = 'b[1-200]', candidates = ['m1', 'm2'] }]\n\
+            fault = [{ at = '1s', for = '5s', split = ['m0', ['m1', 'm2']] }]";
+        let options = Options { trace: true, probe: true, skips_final_checks: true, ..Options::default() };
+        let report = run_with(&crate::scenario::Scenario::parse(text).expect("valid"), 1, &options);
+        let (head, lines) = report.trace.as_ref().expect("a trace was asked for");
         let directory = std::env::temp_dir().join(format!("collective-sim-page-{}", std::process::id()));
         std::fs::create_dir_all(&directory).expect("a directory for the page");
         let (file, picture) = (directory.join("page.html"), directory.join("page.png"));
-        std::fs::write(&file, page(&head, &lines)).expect("the page is written");
+        std::fs::write(&file, page(&report, head, lines)).expect("the page is written");
         let open = |argument: &str| {
             let flags = ["--headless", "--no-sandbox", "--disable-gpu", "--window-size=1280,900"];
             let address = format!("file://{}", file.display());
@@ -295,10 +333,11 @@ mod tests {
             drop(std::fs::remove_dir_all(&directory));
         }
         assert!(shown.contains("class=\"bar seated\"") && shown.contains("class=\"cut\""), "the script has drawn");
+        assert_eq!(shown.matches("class=\"track\"").count(), 3 + 3, "a lane for each member, and for its nodes");
         let text = text_of(&shown);
         // The legend and the states in the middle of the split are written only by the script.
-        let words = ["split-minority", "no violation", "split m0 m1 | m2 m3 m4", "m0 is rejoining"];
-        for words in words.into_iter().chain(["isolated: no quorum", "m0 isolated", "m2 seated"]) {
+        let words = ["400 nodes", "a[1-200] had no manager", "No node had two", "split m0 | m1 m2", "m0 is rejoining"];
+        for words in words.into_iter().chain(["isolated: no quorum", "m0 isolated", "m2 seated", "writes fail"]) {
             assert!(text.contains(words), "the page does not show {words:?}: {text}");
         }
         assert!(picture.starts_with(b"\x89PNG"), "a picture of {} bytes", picture.len());

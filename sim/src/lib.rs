@@ -26,6 +26,7 @@ mod hash;
 mod history;
 mod host;
 mod html;
+mod level;
 mod machine;
 mod member;
 mod mix;

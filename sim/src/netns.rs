@@ -31,8 +31,8 @@ use crate::check::Violation;
 use crate::fault::Active;
 use crate::mix::Mix;
 use crate::run::Report;
-use crate::runner::{Platform as _, Runner, View as _};
-use crate::scenario::{self, Scenario, Which};
+use crate::runner::{self, Platform as _, Runner, View as _};
+use crate::scenario::Scenario;
 use crate::trace::{self, Head, Line, Seen, seconds};
 use cluster::{Cluster, Fabric};
 use lab::Lab;
@@ -52,10 +52,7 @@ pub(crate) struct How {
     pub(crate) seed: u64,
     /// The directory of `collectived`; by default that of this program.
     pub(crate) bin_dir: Option<PathBuf>,
-    /// When to stop, in milliseconds after load and faults begin.
-    pub(crate) until_ms: Option<u64>,
-    /// Whether to print all events on stderr as they happen.
-    pub(crate) tells: bool,
+    pub(crate) options: runner::Options,
 }
 
 /// Runs a scenario.
@@ -63,14 +60,9 @@ pub(crate) struct How {
 /// # Errors
 /// Fails if the scenario cannot run at this level or on this machine, or if the run is interrupted. All started
 /// processes have then ended.
-pub(crate) fn run(which: &Which, how: &How) -> anyhow::Result<Report> {
-    let (scenario, named) = (which.find()?, &which.scenario);
-    // Errors point to the place of a mistake in the text.
-    let text = match scenario::text_of(named) {
-        Some(text) => text.to_owned(),
-        None => std::fs::read_to_string(named).with_context(|| format!("cannot read {named}"))?,
-    };
-    let scenario = limits::at_this_level(&scenario, how.seed, &text).map_err(|wrong| anyhow!("{named}:{wrong}"))?;
+pub(crate) fn run(scenario: &Scenario, how: &How) -> anyhow::Result<Report> {
+    let file = scenario.source.file.as_ref().unwrap_or(&scenario.name);
+    let scenario = limits::at_this_level(scenario, how.seed).map_err(|mistake| anyhow!("{file}:{mistake}"))?;
     if scenario.machines() > MACHINES_MAX {
         bail!(
             "{} machines are too many: level netns starts a process for each, {MACHINES_MAX} at most",
@@ -166,7 +158,7 @@ async fn perform(scenario: &Scenario, how: &How, setup: &Setup) -> anyhow::Resul
         biased;
         _ = interrupt.recv() => None,
         _ = terminate.recv() => None,
-        converged = runner.play(scenario, how.until_ms) => Some(converged),
+        converged = runner.play(scenario, &how.options) => Some(converged),
     };
     let converged = converged.context("interrupted; everything that was started is taken away again")?;
     cluster.end_all();
@@ -190,7 +182,6 @@ async fn perform(scenario: &Scenario, how: &How, setup: &Setup) -> anyhow::Resul
         state.lines.push(Line { t: from, member: Some(mark.member), seen });
     }
     let time = state.time();
-    state.run.judge(scenario, time, how.until_ms.is_none());
     let head = Head::new(scenario, how.seed);
     let mut lines = std::mem::take(&mut state.lines);
     // Some events are only discovered later, so the lines are sorted by the time of the event.
@@ -199,6 +190,7 @@ async fn perform(scenario: &Scenario, how: &How, setup: &Setup) -> anyhow::Resul
     for (what, times) in audit.premises {
         *state.coverage.entry(told_as(what)).or_default() += times;
     }
+    state.run.judge(scenario, time, how.options.cut_short_at(scenario).is_none());
     let violations = &mut state.checker.violations;
     violations.extend(audit.violations);
     violations.sort_by_key(|violation| violation.at);

@@ -3,5 +3,6 @@
 
 pub(crate) mod form;
 pub(crate) mod names;
+pub(crate) mod place;
 pub(crate) mod units;
 pub(crate) mod values;

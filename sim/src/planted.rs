@@ -9,8 +9,10 @@ use collective_types::planted::{Planted, PlantedBug};
 
 use crate::check::Rule;
 use crate::cpu_time::Spent;
+use crate::level::BELOW_THE_CORE;
 use crate::quic;
 use crate::run::{Report, run};
+use crate::runner::Options;
 use crate::scenario::{Scenario, find, scenarios};
 
 /// How to find a bug.
@@ -49,8 +51,8 @@ impl Find {
 
 /// Runs a scenario at the level that has the code of a bug; `None` if it cannot run there.
 fn run_for(bug: PlantedBug, scenario: &Scenario, seed: u64) -> Option<Report> {
-    if quic::BELOW_THE_CORE.contains(&bug) {
-        quic::play(scenario, None, seed, false).ok()
+    if BELOW_THE_CORE.contains(&bug) {
+        quic::play(scenario, None, seed, Options::default()).ok()
     } else {
         Some(run(scenario, seed, false))
     }

@@ -22,37 +22,27 @@ use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::time::Instant;
 
-use anyhow::{Context as _, bail};
-use collective_types::planted::{Planted, PlantedBug};
+use anyhow::Context as _;
+use collective_types::planted::Planted;
 
 use crate::check::Rule;
+use crate::level::Level;
 use crate::mix::{Mix, Purpose};
 use crate::notation::units::tell_duration;
 use crate::run::Report;
-use crate::runner::{Runner, View as _};
+use crate::runner::{Options, Runner, View as _};
 use crate::scenario::{Scenario, Which};
 use cluster::Cluster;
 use handshakes::HandshakeTest;
 use platform::Simulated;
 
-/// The bugs that are planted at this level, because level `core` does not run their code.
-pub(crate) const BELOW_THE_CORE: [PlantedBug; 1] = [PlantedBug::NoTurns];
-
 /// The first panic in any task.
 static PANIC: Mutex<Option<String>> = Mutex::new(None);
 
-/// Runs a scenario, given by its name or file, or a handshake test, with a seed.
+/// Runs a scenario with a seed, or a handshake test in its place.
 ///
 /// The hash is only reproducible in the first run of a process, because the random order of tokio's `select!` depends
 /// on how many runtimes the process had before.
-///
-/// # Errors
-/// Fails if there is no such scenario or test, or if it cannot run at this level.
-pub(crate) fn run(what: &Which, seed: u64, tell: bool) -> anyhow::Result<Report> {
-    play(&find(what)?, handshakes::named(&what.scenario), seed, tell)
-}
-
-/// Runs a scenario with a seed, or a handshake test in its place.
 ///
 /// # Errors
 /// Fails if it cannot run at this level.
@@ -60,9 +50,10 @@ pub(crate) fn play(
     scenario: &Scenario,
     test: Option<&'static HandshakeTest>,
     seed: u64,
-    tell: bool,
+    options: Options,
 ) -> anyhow::Result<Report> {
-    let scenario = at_this_level(scenario, seed)?;
+    let mut scenario = scenario.expanded(seed);
+    scenario.mesh.restored = None; // Here, all members join.
     // A new thread, whose random numbers are seeded from the start.
     let thread = std::thread::Builder::new().name("simulation".into()).spawn(move || {
         scenario.expect.planted.map(Planted::only).unwrap_or_default().in_thread();
@@ -70,7 +61,7 @@ pub(crate) fn play(
         entropy::seed_thread(mix.bytes(Purpose::Entropy, u64::MAX));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;
         let started = Instant::now();
-        let report = runtime.block_on(perform(&scenario, test, seed, tell));
+        let report = runtime.block_on(perform(&scenario, test, seed, &options));
         report.map(|report| Report { took_s: started.elapsed().as_secs_f64(), ..report })
     })?;
     thread.join().map_err(|_| anyhow::anyhow!("the simulation panicked"))?
@@ -85,7 +76,7 @@ pub(crate) fn run_apart(what: &Which, seed: u64, tell: bool) -> anyhow::Result<R
     let program = std::env::current_exe().context("this program's own file")?;
     let window = what.window.map(|window| format!("--window={}", tell_duration(window)));
     let output = Command::new(program)
-        .args(["run", &what.scenario, "--level", "quic", "--seed", &seed.to_string(), "-o", "json"])
+        .args(["run", &what.scenario, "--level", "quic", "--seed", &seed.to_string(), "-o", "json", "--no-probe"])
         .args(window)
         .args(tell.then_some("--story"))
         .stdin(Stdio::null())
@@ -104,29 +95,19 @@ pub(crate) fn run_apart(what: &Which, seed: u64, tell: bool) -> anyhow::Result<R
 /// # Errors
 /// Fails if there is none of that name, or if it cannot run at this level.
 pub(crate) fn find(what: &Which) -> anyhow::Result<Scenario> {
-    let scenario = match handshakes::named(&what.scenario) {
-        Some(test) => what.adjust(Scenario::new(test.name, test.members)),
-        None => what.find()?,
-    };
-    at_this_level(&scenario, 0)?;
-    Ok(scenario)
+    match handshakes::named(&what.scenario) {
+        Some(test) => Ok(what.adjust(Scenario::new(test.name, test.members))),
+        None => what.find(Level::Quic),
+    }
 }
 
-/// Returns the scenario in the form that this level runs, with the seed's random faults written out.
-fn at_this_level(scenario: &Scenario, seed: u64) -> anyhow::Result<Scenario> {
-    if let Some(bug) = scenario.expect.planted.filter(|bug| !Planted::POSSIBLE || !BELOW_THE_CORE.contains(bug)) {
-        bail!("level quic has no bug {} to plant in this build; level core has those of the core", bug.name());
-    }
-    if scenario.workload.rollouts_every_ms > 0 {
-        bail!("level quic does not simulate the machines of rollouts; level core does");
-    }
-    let mut scenario = scenario.expanded(seed);
-    scenario.mesh.restored = None; // Here, all members join.
-    Ok(scenario)
-}
-
-async fn perform(scenario: &Scenario, test: Option<&HandshakeTest>, seed: u64, tell: bool) -> anyhow::Result<Report> {
-    let cluster = Cluster::new(seed, scenario, tell);
+async fn perform(
+    scenario: &Scenario,
+    test: Option<&HandshakeTest>,
+    seed: u64,
+    options: &Options,
+) -> anyhow::Result<Report> {
+    let cluster = Cluster::new(seed, scenario, options.story);
     let profile = scenario.profile().context("at level quic the timing is local, lan or wan")?;
     let runner = Runner(Simulated { cluster: cluster.clone(), profile });
     let converged = match test {
@@ -136,7 +117,7 @@ async fn perform(scenario: &Scenario, test: Option<&HandshakeTest>, seed: u64, t
             }
             None
         }
-        None => runner.play(scenario, None).await,
+        None => runner.play(scenario, options).await,
     };
     let mut state = cluster.lock();
     let time = state.time();

@@ -1,24 +1,290 @@
-//! Prints the results of runs on the terminal.
+//! The report of a run: the outages, the verdict, the timeline and the steps. Text, JSON and HTML show the same.
 
-use std::collections::BTreeMap;
+mod notices;
+mod summary;
+#[cfg(test)]
+mod tests;
+pub(crate) mod text;
+mod timeline;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-use crate::run::Report;
+use collective_api::text::fold_for_people;
+use collective_types::count::count;
+use collective_types::name::NodeName;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
-/// Prints the result of one run.
+use crate::check::{Rule, Violation};
+use crate::fault::{Kind, MS, SECOND};
+use crate::member::name;
+use crate::notation::units::in_seconds;
+use crate::run::Report;
+use crate::runner::probes::{Cause, Probe};
+use crate::runner::run::Run;
+use crate::scenario::Scenario;
+
+/// The longest list of names in a sentence or a table, in characters.
+const LIST_WIDTH: usize = 40;
+
+/// One statement at the top of a report.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Finding {
+    pub(crate) label: Label,
+    pub(crate) text: String,
+}
+
+/// The kind of a finding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Label {
+    /// Writes stayed possible, or no node waited longer than a failover.
+    Ok,
+    /// Nobody could write, or nodes waited longer than a failover.
+    Outage,
+    /// The safety guarantees held.
+    Safe,
+    /// A guarantee was violated.
+    Broken,
+    /// An expectation of the scenario was not met.
+    Failed,
+    /// A limit of the verdict.
+    Note,
+}
+
+impl Finding {
+    pub(crate) fn new(label: Label, text: impl Into<String>) -> Self {
+        Self { label, text: text.into() }
+    }
+}
+
+/// What users could do during a run, sampled once per second.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Availability {
+    /// One finding about writes, and one about the managers of nodes.
+    pub(crate) summary: Vec<Finding>,
+    /// Each period in which members could not write or nodes had no manager.
+    pub(crate) notices: Vec<notices::Notice>,
+    pub(crate) timeline: Vec<timeline::Row>,
+    /// For each member, the periods in which it could not write: the first second, and the one after the last.
+    pub(crate) cannot_write: BTreeMap<String, Vec<[usize; 2]>>,
+    /// The nodes that were left out of a sample, by the simulated node that stands for them.
+    #[serde(skip)]
+    pub(crate) represented: BTreeMap<NodeName, Vec<NodeName>>,
+}
+
+impl Availability {
+    /// Evaluates the probes of a run, if it has any.
+    pub(crate) fn of(scenario: &Scenario, probes: &[Probe]) -> Option<Self> {
+        let is_decided = |probe: &&Probe| probe.writes.contains(&Some(true)) || probe.members_with(None).is_empty();
+        let probes = &probes[..probes.iter().take_while(is_decided).count()];
+        if probes.is_empty() {
+            return None;
+        }
+        let samples = Samples { scenario, probes, represented: scenario.inventory().represented };
+        let periods = |member| samples.write_gaps(member).iter().map(|gap| [gap.from, gap.to]).collect();
+        Some(Self {
+            summary: vec![summary::of_writes(&samples), summary::of_nodes(&samples)],
+            notices: notices::of(&samples),
+            timeline: timeline::of(&samples),
+            cannot_write: (0..scenario.machines()).map(|member| (name(member), periods(member))).collect(),
+            represented: samples.represented,
+        })
+    }
+}
+
+/// The probes of a run, one for each second.
+struct Samples<'a> {
+    scenario: &'a Scenario,
+    probes: &'a [Probe],
+    represented: BTreeMap<NodeName, Vec<NodeName>>,
+}
+
+/// The seconds from `from` to before `to`, in which something was unavailable.
+#[derive(Clone, Copy, Debug)]
+struct Gap {
+    from: usize,
+    to: usize,
+    /// The cause during most of that time.
+    cause: Cause,
+    /// Whether another member took a node over in the usual time.
+    is_failover: bool,
+}
+
+impl Gap {
+    const fn seconds(&self) -> usize {
+        self.to - self.from
+    }
+}
+
+impl<'a> Samples<'a> {
+    fn lease_s(&self) -> usize {
+        self.scenario.longest_lease_ms().div_ceil(1_000) as usize
+    }
+
+    /// Returns the longest normal failover. Most take one or two leases.
+    fn failover_s(&self) -> usize {
+        3 * self.lease_s() + 1
+    }
+
+    /// Returns the periods in which there is a cause.
+    fn gaps(&self, cause: impl Fn(&Probe) -> Option<Cause>) -> Vec<Gap> {
+        let causes: Vec<_> = self.probes.iter().map(cause).collect();
+        let mut gaps = Vec::new();
+        let mut from = 0;
+        for period in causes.chunk_by(|one, next| one.is_some() == next.is_some()) {
+            let to = from + period.len();
+            // Of equally long causes, the first is the reason for the others.
+            let longest = period.chunk_by(PartialEq::eq).rev().max_by_key(|same| same.len());
+            gaps.extend(longest.and_then(|same| same[0]).map(|cause| Gap { from, to, cause, is_failover: false }));
+            from = to;
+        }
+        gaps
+    }
+
+    /// Returns the periods in which no member could write.
+    fn total_gaps(&self) -> Vec<Gap> {
+        self.gaps(total_outage)
+    }
+
+    fn write_gaps(&self, member: usize) -> Vec<Gap> {
+        self.gaps(|probe| (probe.writes[member] == Some(false)).then_some(probe.members[member].obstacle))
+    }
+
+    fn manager_gaps(&self, node: &NodeName) -> Vec<Gap> {
+        let manager = |second: usize| self.probes.get(second)?.nodes.get(node)?.ok();
+        let mut gaps = self.gaps(|probe| probe.nodes.get(node)?.err());
+        for gap in &mut gaps {
+            let has_moved = manager(gap.to).is_some() && manager(gap.to) != gap.from.checked_sub(1).and_then(manager);
+            gap.is_failover = has_moved && gap.seconds() <= self.failover_s();
+        }
+        gaps
+    }
+
+    /// Returns whether a gap is hardly more than a period in which no member could write.
+    fn is_part_of(&self, gap: &Gap, total: &Gap) -> bool {
+        let overlaps = gap.from <= total.to && gap.to > total.from;
+        overlaps && gap.from + 1 >= total.from && gap.to <= total.to + self.failover_s()
+    }
+
+    /// Returns the members, except those that are stopped for the whole run.
+    fn members(&self) -> impl Iterator<Item = usize> {
+        (0..self.scenario.machines()).filter(|member| {
+            let mut faults = self.scenario.faults.iter();
+            !faults.any(|fault| fault.at == 0 && fault.until.is_none() && fault.kind == Kind::Stop(*member))
+        })
+    }
+
+    fn nodes(&self) -> BTreeSet<&'a NodeName> {
+        self.probes.iter().flat_map(|probe| probe.nodes.keys()).collect()
+    }
+
+    fn has_site(&self, member: usize) -> bool {
+        self.probes.iter().any(|probe| probe.members[member].site_node.is_some())
+    }
+
+    /// Returns the names of these simulated nodes, and of those for which they stand.
+    fn names_of<'s>(&'s self, nodes: &[&'s NodeName]) -> BTreeSet<&'s str> {
+        let others = nodes.iter().filter_map(|node| self.represented.get(*node)).flatten();
+        nodes.iter().copied().chain(others).map(NodeName::as_str).collect()
+    }
+
+    fn list_nodes(&self, nodes: &[&NodeName]) -> String {
+        list(&Vec::from_iter(self.names_of(nodes)), "node")
+    }
+}
+
+/// Returns why no member could write, if none could: the obstacle of the member that came closest.
+fn total_outage(probe: &Probe) -> Option<Cause> {
+    if probe.writes.contains(&Some(true)) {
+        return None;
+    }
+    probe.members.iter().filter(|member| member.is_member).map(|member| member.obstacle).max()
+}
+
+fn list_members(members: &[usize]) -> String {
+    let names: Vec<_> = members.iter().map(|member| name(*member)).collect();
+    list(&names.iter().map(String::as_str).collect::<Vec<_>>(), "member")
+}
+
+/// Folds names into a noderange. A long one is cut, and preceded by their number.
+pub(crate) fn list(names: &[&str], thing: &str) -> String {
+    let folded = fold_for_people(names.iter().copied());
+    if folded.len() <= LIST_WIDTH {
+        return folded;
+    }
+    format!("{} ({})", count(names.len(), thing), shortened(&folded, LIST_WIDTH / 2))
+}
+
+/// Cuts a noderange at the first comma after that many characters.
+fn shortened(folded: &str, width: usize) -> String {
+    match folded.match_indices(',').find(|(at, _)| *at >= width) {
+        Some((at, _)) => format!("{},...", &folded[..at]),
+        None => folded.to_owned(),
+    }
+}
+
+/// Describes the collective of a scenario in one line.
+pub(crate) fn design(scenario: &Scenario, run: &Run) -> String {
+    let mesh = &scenario.mesh;
+    let mut parts = vec![count(scenario.joined(), "member"), count(mesh.voters(), "vote")];
+    if !mesh.sites.is_empty() {
+        parts.push(count(mesh.sites.len(), "site"));
+    }
+    parts.push(count(scenario.node_count(), "node"));
+    parts.push(match scenario.profile() {
+        Some(profile) => format!("{profile} timing"),
+        None => format!("leases of {}", in_seconds(scenario.timing().lease_ms.into())),
+    });
+    let length = run.played.zip(run.begun).map_or(scenario.length_ms() * MS, |(played, begun)| played - begun);
+    parts.push(format!("{} s", length / SECOND));
+    parts.join(", ")
+}
+
+/// States whether the guarantees held, and which expectations failed.
+pub(crate) fn verdict(run: &Run) -> Vec<Finding> {
+    let violations = &run.checker.violations;
+    let Some(begun) = run.begun else {
+        return violations.iter().map(|violation| Finding::new(Label::Failed, &violation.what)).collect();
+    };
+    let describe = |Violation { at, rule, what }: &Violation, remark: &str| {
+        if *rule == Rule::BoundedTime {
+            return Finding::new(Label::Failed, format!("{what}{remark}"));
+        }
+        let time = in_seconds(at.saturating_sub(begun) / MS);
+        Finding::new(Label::Broken, format!("At {time}{remark}: {what} ({rule})."))
+    };
+    let mut findings = Vec::new();
+    if violations.iter().chain(&run.expected).all(|violation| violation.rule == Rule::BoundedTime) {
+        findings.push(safety(run));
+    }
+    findings.extend(run.expected.first().map(|violation| describe(violation, ", as the scenario expects")));
+    findings.extend(violations.iter().map(|violation| describe(violation, "")));
+    if let Some(why) = run.no_recovery {
+        findings.push(Finding::new(Label::Note, format!("The collective does not recover fully, because {why}.")));
+    } else if run.played.is_none() && violations.is_empty() && run.expected.is_empty() {
+        findings.push(Finding::new(Label::Note, "The run was stopped early, so the final checks were skipped."));
+    }
+    findings
+}
+
+/// States what held in a run without violations.
+fn safety(run: &Run) -> Finding {
+    // Durability assumes that a majority keeps its disks.
+    let has_lost_disks = run.no_recovery.is_some() && run.faults.iter().any(|fault| !fault.kind.forgets().is_empty());
+    if has_lost_disks || run.coverage.contains_key("write lost with a disk") {
+        return Finding::new(
+            Label::Note,
+            "No node had two managers, but acknowledged writes may be lost with the disks.",
+        );
+    }
+    Finding::new(Label::Safe, "No node had two managers, and no acknowledged write was lost.")
+}
+
+/// Prints the report of one run.
 pub(crate) fn print(report: &Report) {
-    for fault in &report.faults {
-        println!("  fault {fault}");
-    }
-    for violation in &report.violations {
-        println!("{violation}");
-    }
-    let verdict = if report.exit == 0 { "clean" } else { "VIOLATED" };
-    let (name, seed, events) = (&report.scenario, report.seed, report.events);
-    println!("{name} seed {seed}: {verdict}, {:.1} virtual s, {events} events", report.virtual_s);
-    if let Some(time) = report.converged_after_ms {
-        println!("everything equal again after {time} ms");
-    }
+    print!("{}", text::render(report));
     print_coverage(&report.coverage);
     println!("trace {}", report.hash);
 }

@@ -9,26 +9,39 @@ use serde::{Deserialize, Serialize};
 use crate::check::{Rule, Violation};
 use crate::cpu_time::Spent;
 use crate::fault::MS;
+use crate::report::{self, Availability, Finding, Label};
 use crate::runner::probes::Probe;
 use crate::runner::run::Run;
+use crate::runner::steps::StepResult;
 use crate::runner::{Options, Platform as _, Runner};
 use crate::scenario::Scenario;
 use crate::trace::{Head, Line};
 use crate::world::Cores;
 
-/// The name of the report's JSON format. Its number changes when the fields change.
+/// The name of the report's JSON format. Its number changes when a field is changed or removed.
 const SCHEMA: &str = "collective.sim.report/1";
 
 /// The result of one run.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Report {
-    /// The name of this format; its number changes when the fields change.
+    /// The name of this format; its number changes when a field is changed or removed.
     #[schemars(extend("const" = SCHEMA))]
     pub(crate) schema: Cow<'static, str>,
     /// The name of the scenario.
     pub(crate) scenario: String,
     /// The seed of all random draws.
     pub(crate) seed: u64,
+    /// The members, nodes and timing of the scenario, in one line.
+    pub(crate) design: String,
+    /// The outages and their timeline; absent in sweeps and with `--no-probe`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) availability: Option<Availability>,
+    /// Whether the guarantees held, and which expectations failed.
+    pub(crate) verdict: Vec<Finding>,
+    /// The result of each step.
+    pub(crate) steps: Vec<StepResult>,
+    /// How many of the faults began before the run ended.
+    pub(crate) faults_played: usize,
     /// The hash of everything that happened, in hexadecimal.
     pub(crate) hash: String,
     /// The exit code: 0, or that of the first violation.
@@ -66,17 +79,25 @@ pub(crate) struct Report {
 impl Report {
     /// Creates the report of a run, without its trace.
     pub(crate) fn of(scenario: &Scenario, seed: u64, run: &mut Run, time: u64, converged: Option<u64>) -> Self {
+        let begun = run.begun.unwrap_or(0);
         let violations = &run.checker.violations;
+        let on_file_clock =
+            |violation: &Violation| Violation { at: violation.at.saturating_sub(begun), ..violation.clone() };
         Self {
             schema: SCHEMA.into(),
             scenario: scenario.name.clone(),
             seed,
+            design: report::design(scenario, run),
+            availability: Availability::of(scenario, &run.probes),
+            verdict: report::verdict(run),
+            steps: run.steps.clone(),
+            faults_played: run.faults_played,
             hash: run.hash.text(),
             exit: violations.first().map_or(0, |first| first.rule.exit()),
             first: violations.first().map(|first| first.rule),
-            violations: violations.iter().map(ToString::to_string).collect(),
+            violations: violations.iter().map(|violation| on_file_clock(violation).to_string()).collect(),
             violated_ms: violations.first().zip(run.begun).map(|(first, begun)| first.at.saturating_sub(begun) / MS),
-            faults: run.faults.iter().map(ToString::to_string).collect(),
+            faults: scenario.faults.iter().map(ToString::to_string).collect(),
             virtual_s: time as f64 / 1e9,
             converged_after_ms: converged.map(|time| time / MS),
             events: run.events,
@@ -86,6 +107,21 @@ impl Report {
             trace: None,
             took_s: 0.0,
         }
+    }
+
+    /// Adds the outages that a second run of the same seed has measured.
+    pub(crate) fn add_probed(&mut self, probed: Self) {
+        self.availability = probed.availability;
+        if self.exit == 0 && probed.first.is_some_and(|rule| rule != Rule::BoundedTime) {
+            self.verdict.retain(|finding| finding.label != Label::Safe);
+            let text = "A guarantee was violated in the run that measured the outages. To see it, add --probe.";
+            self.verdict.push(Finding::new(Label::Note, text));
+        }
+    }
+
+    /// Returns the sentences with which the report begins.
+    pub(crate) fn findings(&self) -> impl Iterator<Item = &Finding> {
+        self.availability.iter().flat_map(|availability| &availability.summary).chain(&self.verdict)
     }
 }
 
@@ -99,15 +135,14 @@ pub(crate) fn run_with(scenario: &Scenario, seed: u64, options: &Options) -> Rep
     let spent = Spent::new();
     let scenario = &scenario.expanded(seed);
     let cores = Cores::new(scenario, seed, options);
-    cores.lock().is_probed = options.probe;
-    let converged = cores.run(Runner(cores.clone()).play(scenario, options.until_ms));
+    let converged = cores.run(Runner(cores.clone()).play(scenario, options));
     let mut world = cores.lock();
     let time = world.time;
     world.check_budget();
+    world.judge(scenario, time, options.cut_short_at(scenario).is_none());
     // An expected violation is still part of the trace, although it is not a failure.
-    let wanted = world.judge(scenario, time, options.until_ms.is_none());
     let lines = world.trace.take().map(|mut trace| {
-        trace.lines.extend(wanted.iter().chain(&world.checker.violations).map(Violation::line));
+        trace.lines.extend(world.expected.iter().chain(&world.checker.violations).map(Violation::line));
         trace.lines
     });
     Report {

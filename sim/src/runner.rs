@@ -7,18 +7,26 @@ pub(crate) mod actions;
 mod admin;
 mod backup;
 mod clients;
+mod conditions;
 mod consistency;
+mod convergence;
 mod deployments;
 mod faults;
+#[cfg(test)]
+mod inversion;
 pub(crate) mod jobs;
 mod joins;
 mod load;
 mod manager_agreement;
 pub(crate) mod probes;
+mod requests;
 mod rollouts;
 pub(crate) mod run;
 pub(crate) mod services;
-mod steps;
+mod setup;
+pub(crate) mod steps;
+#[cfg(test)]
+mod tests;
 pub(crate) mod view;
 mod watch;
 #[cfg(test)]
@@ -30,18 +38,15 @@ use std::time::Duration;
 
 use collective_api::{ErrorCode, Request, Response, TokenText};
 use collective_types::name::MemberName;
-use collective_types::roster::Role;
-use tokio::task::JoinHandle;
 
 use crate::check::Rule;
 use crate::client_request::ClientRequest;
-use crate::fault::{MS, SECOND, standstill};
+use crate::fault::{MS, SECOND};
 use crate::host::Death;
 use crate::member::name;
-use crate::outcome::Outcome;
+use crate::outcome::failure_of;
 use crate::scenario::Scenario;
 use crate::trace::Seen;
-use run::Convergence;
 pub(crate) use view::View;
 
 /// How long a request may take.
@@ -50,8 +55,6 @@ pub(crate) const WITHIN: Duration = Duration::from_secs(5);
 const GRACE: Duration = Duration::from_secs(1);
 /// How long a joiner may take to receive the data.
 pub(crate) const JOIN_WITHIN: Duration = Duration::from_secs(60);
-/// How many seconds may pass before a quiet moment, when members were invited again until the end.
-const QUIET_WITHIN_S: u64 = 60;
 /// How often a condition is checked.
 pub(crate) const LOOK: Duration = Duration::from_millis(50);
 
@@ -196,47 +199,44 @@ impl<P: Platform> Runner<P> {
     }
 
     /// Runs a scenario. Returns how long convergence took at the end, in nanoseconds.
-    pub(crate) async fn play(&self, scenario: &Scenario, until_ms: Option<u64>) -> Option<u64> {
-        let prepare = async {
-            self.assemble(scenario.joined(), scenario.mesh.restored).await?;
-            self.define_nodes(scenario).await?;
-            self.define_groups(scenario).await
-        };
-        if let Err(what) = prepare.await {
-            self.fail(Rule::Convergence, what);
+    pub(crate) async fn play(&self, scenario: &Scenario, options: &Options) -> Option<u64> {
+        if let Err(why) = self.set_up(scenario).await {
+            self.fail(Rule::Convergence, format!("the collective could not be set up: {why}"));
             return None;
         }
         let begin = self.lock().time();
         self.lock().begun = Some(begin);
         self.lock().note(None, Seen::Begin);
-        let window_ms = until_ms.map_or(scenario.workload.window_ms, |until| until.min(scenario.workload.window_ms));
         let faults = self.schedule(scenario.faults.clone());
-        let end = begin + window_ms * MS;
         if scenario.needs_admin() {
             self.start_admin(scenario.joined());
         }
-        self.start_load(scenario.workload, end);
-        let (runner, members, is_probed) = (self.clone(), scenario.joined(), self.lock().is_probed);
-        let probing = is_probed.then(|| tokio::spawn(async move { runner.probe(members, begin, end).await }));
-        for step in scenario.steps.iter().filter(|step| step.at_ms <= window_ms) {
-            self.sleep_until(begin + step.at_ms * MS).await;
-            if self.is_over() {
-                return None;
-            }
-            if let Err(what) = self.take_step(step).await {
-                self.fail(Rule::BoundedTime, format!("not so in time: {what}"));
-            }
-        }
-        self.sleep_until(end).await;
-        if until_ms.is_some_and(|until| until <= scenario.workload.window_ms) {
+        self.start_load(scenario.workload, begin + scenario.workload.window_ms * MS);
+        let runner = self.clone();
+        let probing = options.probe.then(|| tokio::spawn(async move { runner.probe(begin).await }));
+        if let Some(until_ms) = options.cut_short_at(scenario) {
+            // The extra nanosecond lets a step at that very time run.
+            let limit = Duration::from_nanos(until_ms * MS + 1);
+            self.in_time(limit, self.play_steps(&scenario.steps, begin)).await;
+            self.sleep_until(begin + until_ms * MS).await;
             return None;
         }
+        self.play_steps(&scenario.steps, begin).await;
+        self.sleep_until(begin + scenario.length_ms() * MS).await;
+        if self.is_over() {
+            return None;
+        }
+        // In real time, a fault takes a moment to end, and an endless flap keeps the task busy.
+        self.wait(WITHIN.as_secs(), |_| faults.is_finished()).await;
+        let played = self.lock().time();
+        self.lock().played = Some(played);
         if let Some(probing) = probing {
             let _ = probing.await;
         }
-        self.check_jobs().await;
-        self.await_rollouts().await;
-        self.converge(scenario.expect.converge_ms, faults).await
+        if options.skips_final_checks {
+            return None;
+        }
+        self.converge(scenario).await
     }
 
     /// Lets the first member found a collective, and the others join one after the other. If the collective was
@@ -257,7 +257,9 @@ impl<P: Platform> Runner<P> {
                 }
             }
         }
-        let voters = restored.unwrap_or(joined);
+        // The founder votes until its role is changed.
+        let invited_voters = self.lock().roles[1..joined].iter().filter(|role| role.votes()).count();
+        let voters = restored.unwrap_or(1 + invited_voters);
         let is_settled = |state: &P::State| {
             (0..joined).all(|at| state.is_seated(at) && state.voters_at(at) == voters)
                 && (restored.is_none() || state.is_linked())
@@ -266,16 +268,21 @@ impl<P: Platform> Runner<P> {
         if is_whole { Ok(()) } else { Err("not everybody has a vote, a seat and its links within 90 s".into()) }
     }
 
+    async fn request_invitation(&self, joiner: usize, via: usize) -> Option<Response> {
+        let name = MemberName::new(&name(joiner)).ok()?;
+        let role = self.lock().roles[joiner];
+        let invite = Request::Invite { name, role, ttl_ms: 3_600_000, uses: 1 };
+        self.request(via, invite, WITHIN).await
+    }
+
     /// Requests an invitation from a member, and returns its token.
     ///
     /// # Errors
     /// Returns any other answer.
     pub(crate) async fn invite(&self, joiner: usize, via: usize) -> Result<String, String> {
-        let name = MemberName::new(&name(joiner)).map_err(|error| error.to_string())?;
-        let invite = Request::Invite { name, role: Role::Voter, ttl_ms: 3_600_000, uses: 1 };
-        match self.request(via, invite, WITHIN).await {
+        match self.request_invitation(joiner, via).await {
             Some(Response::Invited(invited)) => Ok(invited.token.0.clone()),
-            other => Err(format!("no invitation: {other:?}")),
+            other => Err(format!("no invitation: {}", failure_of(other))),
         }
     }
 
@@ -305,8 +312,7 @@ impl<P: Platform> Runner<P> {
                 self.lock().count("enrolled");
                 Ok(())
             }
-            Some(Response::Error(refused)) => Err(refused.error.message),
-            other => Err(format!("{other:?}")),
+            other => Err(failure_of(other)),
         }
     }
 
@@ -317,115 +323,6 @@ impl<P: Platform> Runner<P> {
     pub(crate) async fn enrol(&self, joiner: usize, via: usize) -> Result<(), String> {
         let token = self.invite(joiner, via).await?;
         self.join(joiner, via, token).await
-    }
-
-    /// Defines the nodes of a run, each with its candidates.
-    pub(crate) async fn define_nodes(&self, scenario: &Scenario) -> Result<(), String> {
-        let members = scenario.joined();
-        self.lock().nodes = scenario.nodes().collect();
-        for (number, define) in scenario.definitions().into_iter().enumerate() {
-            // After each promotion of a member, the write lock waits for one quiet time (R7).
-            match self.request(number % members, define, WITHIN * 3).await {
-                Some(response) if Outcome::of(&response) == Outcome::Done => {}
-                other => return Err(format!("definition {number} of nodes failed: {other:?}")),
-            }
-        }
-        for site in &scenario.mesh.sites {
-            let mut response = None;
-            // The roster of the previous site can interrupt the write lock.
-            for _ in 0..2 {
-                response = self.request(0, site.request(), P::DECIDED_WITHIN * 2).await;
-                if response.as_ref().map(Outcome::of) != Some(Outcome::Refused(ErrorCode::TryAgain)) {
-                    break;
-                }
-            }
-            if response.as_ref().map(Outcome::of) != Some(Outcome::Done) {
-                return Err(format!("a site was not added: {response:?}"));
-            }
-        }
-        let managed =
-            |state: &P::State| state.nodes.iter().all(|(node, _)| (0..members).any(|member| state.acts(member, node)));
-        if self.wait(20, managed).await { Ok(()) } else { Err("not every node is managed within 20 s".into()) }
-    }
-
-    /// The last phase: all members without a permanent fault must hold equal data, have quorum, and manage all nodes.
-    async fn converge(&self, within_ms: u64, faults: JoinHandle<()>) -> Option<u64> {
-        if P::IS_REAL && !self.is_over() {
-            // The last fault may end together with the load, and takes some time to do so.
-            let _ = faults.await;
-        }
-        let (healed, core) = {
-            let mut state = self.lock();
-            state.note(None, Seen::Calm);
-            (state.time(), state.healthy())
-        };
-        let end = healed + within_ms * MS;
-        let (mut equal, mut why) = (Convergence::default(), None);
-        while self.lock().time() < end && !self.is_over() {
-            self.sleep(Duration::from_millis(250)).await;
-            self.look_after_processes();
-            let state = self.lock();
-            why = state.unconverged(&core);
-            if equal.has_lasted(why.is_none(), state.time()) {
-                break;
-            }
-        }
-        if self.is_over() {
-            return None;
-        }
-        let Some(since) = equal.since else {
-            let why = why.unwrap_or_else(|| "nothing is left".into());
-            self.post_mortem(&core).await;
-            self.fail(Rule::Convergence, format!("{} s after the last fault: {why}", within_ms / 1_000));
-            return None;
-        };
-        self.lock().note(None, Seen::Converged);
-        self.check_writes(&core).await;
-        self.check_truth(healed).await;
-        self.check_histories(&core).await;
-        Some(since - healed)
-    }
-
-    /// Asks all members who manages each node and why, and for their status, if a story is printed.
-    async fn post_mortem(&self, core: &[usize]) {
-        if !self.lock().has_story {
-            return;
-        }
-        for member in core {
-            for request in [Request::Managers { nodes: None, why: true }, Request::Status] {
-                let response = self.request(*member, request, WITHIN).await;
-                self.lock().tell(|| format!("{} says {response:?}", name(*member)));
-            }
-        }
-    }
-
-    /// I7: waits for a quiet moment after `since`, at which all members tell who manages the nodes.
-    async fn check_truth(&self, since: u64) {
-        // In real time, cores are not observed.
-        if !P::IS_REAL && self.lock().active.is_quiet() {
-            self.wait(QUIET_WITHIN_S, |state| state.quiet.true_at > Some(since)).await;
-        }
-    }
-
-    /// The final check of writes: acknowledged ones must be present, refused ones must not.
-    async fn check_writes(&self, core: &[usize]) {
-        let late = {
-            let state = self.lock();
-            (0..state.members()).map(|member| standstill(&state.faults, member)).max().unwrap_or(0)
-        };
-        let most = WITHIN + GRACE + Duration::from_nanos(late);
-        self.wait(most.as_secs() + 1, |state| state.unanswered == 0).await;
-        // A removed member keeps its data, but receives no updates.
-        let members = core.iter().copied().filter(|at| !self.lock().is_removed(*at)).collect();
-        let written = P::written(self, members).await;
-        let mut state = self.lock();
-        for (at, values) in written {
-            for (write, found) in state.writes.clone().into_iter().zip(values) {
-                if let Some((rule, what)) = write.judge(&state.rewrites, at, found.as_deref()) {
-                    state.violate(rule, what);
-                }
-            }
-        }
     }
 }
 
@@ -438,6 +335,15 @@ pub(crate) struct Options {
     pub(crate) trace: bool,
     /// Whether to try each second what users can do.
     pub(crate) probe: bool,
+    /// Whether the run only serves its probes, and so needs no final checks.
+    pub(crate) skips_final_checks: bool,
     /// When to stop, in true milliseconds after load and faults begin; by default after convergence.
     pub(crate) until_ms: Option<u64>,
+}
+
+impl Options {
+    /// Returns when the run stops, if that is before the scenario has ended.
+    pub(crate) fn cut_short_at(&self, scenario: &Scenario) -> Option<u64> {
+        self.until_ms.filter(|until_ms| *until_ms <= scenario.length_ms())
+    }
 }

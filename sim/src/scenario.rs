@@ -8,35 +8,43 @@ use anyhow::{Context, anyhow, bail};
 use clap::Args;
 use collective_api::Request;
 use collective_config::Profile;
-use collective_types::name::{NodeName, SiteName};
+use collective_types::name::{GroupName, SiteName};
 use collective_types::planted::PlantedBug;
-use collective_types::roster::Timing;
+use collective_types::roster::{Role, Timing};
 use serde::{Deserialize, Serialize};
 
 use crate::check::Rule;
 use crate::fault::plan::{Random, plan};
 use crate::fault::{Fault, MS};
+use crate::level::Level;
 use crate::member::name;
 use crate::mix::Mix;
 use crate::notation::form::As;
 pub(crate) use crate::notation::names::Members;
 use crate::notation::units;
-use crate::notation::values::{Candidates, Group, Joiner, Lease, Ms, Planted, Range, Seed, Share, Within, Word};
-use crate::step::{Bound, Step, What, define, named};
-use crate::trace::{FEW_NODES, FORMAT, Head};
+use crate::notation::values::{
+    Candidates, Group, Joiner, Lease, Ms, Planted, Range, Seed, Share, SomeMs, Within, Word,
+};
+use crate::step::{Bound, Step, What, named};
+use crate::trace::{FORMAT, Head};
 use crate::workload::Load;
 
+mod inventory;
+mod source;
 mod text;
+mod validation;
 
-pub(crate) use text::Mistake;
+use inventory::Pool;
+pub(crate) use source::{Mistake, Source};
 
 /// One scenario. Fields are named like their keys, except for units.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Scenario {
-    #[serde(with = "As::<Word>")]
+    #[serde(default = "unnamed", with = "As::<Word>")]
     pub(crate) name: String,
     /// A description, in one sentence.
+    #[serde(default)]
     pub(crate) about: String,
     /// The expected result, if the scenario was saved as a case.
     pub(crate) case: Option<Kept>,
@@ -58,6 +66,16 @@ pub(crate) struct Scenario {
     pub(crate) faults: Vec<Fault>,
     #[serde(rename = "step", default)]
     pub(crate) steps: Vec<Step>,
+    #[serde(skip)]
+    pub(crate) source: Source,
+}
+
+fn unnamed() -> String {
+    "scenario".to_owned()
+}
+
+const fn is_zero(number: &usize) -> bool {
+    *number == 0
 }
 
 /// The members and the nodes.
@@ -69,8 +87,29 @@ pub(crate) struct Mesh {
     /// Additional machines, for joins and clones.
     #[serde(with = "As::<Within<0, 1_000>>")]
     pub(crate) spare: usize,
-    #[serde(with = "As::<Within<1, 100_000>>")]
+    #[serde(with = "As::<Group>", skip_serializing_if = "Vec::is_empty")]
+    pub(crate) witnesses: Vec<usize>,
+    #[serde(with = "As::<Group>", skip_serializing_if = "Vec::is_empty")]
+    pub(crate) nonvoting: Vec<usize>,
+    #[serde(with = "As::<Group>", skip_serializing_if = "Vec::is_empty")]
+    pub(crate) drained: Vec<usize>,
+    /// The settings of `collective member voters`.
+    #[serde(rename = "ideal-voters", with = "As::<Option<Within<1, 1_000>>>")]
+    pub(crate) ideal_voters: Option<usize>,
+    #[serde(rename = "replace-after", with = "As::<Option<SomeMs>>")]
+    pub(crate) replace_after_ms: Option<u64>,
+    /// The number of nodes that are named `n0`, `n1` and so on.
+    #[serde(with = "As::<Within<1, 100_000>>", skip_serializing_if = "is_zero")]
     pub(crate) nodes: usize,
+    /// Nodes with names of their own.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pools: Vec<Pool>,
+    /// If set, about this many nodes of the pools are simulated, and stand for the others.
+    #[serde(with = "As::<Option<Within<1, 100_000>>>")]
+    sample: Option<usize>,
+    /// The nodes of each group.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    groups: BTreeMap<GroupName, String>,
     /// The candidates of the nodes: lists that the nodes use in turn. If empty, each node has three of the members.
     #[serde(with = "As::<Candidates>", skip_serializing_if = "Vec::is_empty")]
     candidates: Vec<Vec<usize>>,
@@ -92,6 +131,29 @@ pub(crate) struct Mesh {
     lease: Option<u32>,
     #[serde(with = "As::<Option<Share>>")]
     pub(crate) margin: Option<u64>,
+}
+
+impl Mesh {
+    /// Returns how many members vote at the start.
+    pub(crate) fn voters(&self) -> usize {
+        let eligible = self.members.len() - self.nonvoting.len();
+        self.restored.or(self.ideal_voters).map_or(eligible, |voters| voters.min(eligible))
+    }
+
+    pub(crate) fn role(&self, member: usize) -> Role {
+        if self.witnesses.contains(&member) {
+            Role::Witness
+        } else if self.nonvoting.contains(&member) {
+            Role::Nonvoting
+        } else {
+            Role::Voter
+        }
+    }
+
+    /// Returns whether a member may manage nodes at the start.
+    pub(crate) fn may_manage(&self, member: usize) -> bool {
+        !self.witnesses.contains(&member) && !self.drained.contains(&member)
+    }
 }
 
 /// A site that exists from the start.
@@ -171,7 +233,15 @@ impl Default for Mesh {
         Self {
             members: Members::of(5),
             spare: 0,
+            witnesses: Vec::new(),
+            nonvoting: Vec::new(),
+            drained: Vec::new(),
+            ideal_voters: None,
+            replace_after_ms: None,
             nodes: 6,
+            pools: Vec::new(),
+            sample: None,
+            groups: BTreeMap::new(),
             candidates: Vec::new(),
             ordered: false,
             sites: Vec::new(),
@@ -251,7 +321,7 @@ impl Scenario {
     }
 
     /// Returns the length of the longest lease that a run can have, in milliseconds.
-    fn longest_lease_ms(&self) -> u32 {
+    pub(crate) fn longest_lease_ms(&self) -> u32 {
         let of_steps = self.steps.iter().flat_map(|step| &step.act).filter_map(|act| match act.what {
             What::Timing { profile } => Some(profile),
             _ => None,
@@ -263,35 +333,18 @@ impl Scenario {
         of_steps.chain(of_faults).map(|profile| profile.timing().lease_ms).fold(self.timing().lease_ms, u32::max)
     }
 
-    /// Returns the nodes, each with its candidates.
-    pub(crate) fn nodes(&self) -> impl Iterator<Item = (NodeName, Vec<usize>)> {
-        (0..self.mesh.nodes).filter_map(|number| {
-            let candidates = match self.mesh.candidates.len() {
-                0 => (0..self.joined().min(3)).map(|k| (number + k) % self.joined()).collect(),
-                lists => self.mesh.candidates[number % lists].clone(),
-            };
-            Some((NodeName::new(&format!("n{number}")).ok()?, candidates))
-        })
+    /// Returns the requests of the steps.
+    pub(crate) fn requests(&self) -> impl Iterator<Item = &What> {
+        self.steps.iter().flat_map(|step| &step.act).map(|act| &act.what)
     }
 
-    /// Returns the requests that define the nodes: one for each or, if there are many, one for each list of candidates.
-    pub(crate) fn definitions(&self) -> Vec<Request> {
-        if self.mesh.nodes <= FEW_NODES {
-            return self.nodes().map(|(node, candidates)| self.definition(node.as_str(), &candidates)).collect();
-        }
-        let mut alike: BTreeMap<Vec<usize>, Vec<String>> = BTreeMap::new();
-        self.nodes().for_each(|(node, candidates)| alike.entry(candidates).or_default().push(node.to_string()));
-        alike.iter().map(|(candidates, nodes)| self.definition(&nodes.join(","), candidates)).collect()
-    }
-
-    fn definition(&self, nodes: &str, candidates: &[usize]) -> Request {
-        let mut request = define(nodes, &named(candidates));
-        if self.mesh.ordered
-            && let Request::DefineNodes { assignments, .. } = &mut request
-        {
-            assignments.push("collective.managerpolicy=ordered".to_owned());
-        }
-        request
+    /// Returns when the workload, the faults and the steps have ended, unless a step has to wait.
+    pub(crate) fn length_ms(&self) -> u64 {
+        // A permanent fault shows its effect once the leases have expired and the nodes have failed over.
+        let failover = 3 * u64::from(self.longest_lease_ms()) * MS;
+        let faults = self.faults.iter().map(|fault| fault.until.unwrap_or(fault.at + failover).div_ceil(MS));
+        let steps = self.steps.iter().map(|step| step.at_ms + step.stays_ms);
+        faults.chain(steps).fold(self.workload.window_ms, u64::max)
     }
 
     /// Returns whether administrators must re-invite members that lost their disk or were removed.
@@ -303,7 +356,7 @@ impl Scenario {
     /// ones.
     pub(crate) fn has_names(&self) -> bool {
         let asks = |what: &What| matches!(what, What::Renumber { told } if told.is_empty());
-        self.steps.iter().flat_map(|step| &step.act).any(|act| asks(&act.what))
+        self.requests().any(asks)
     }
 
     /// Returns whether the machines are joined by two networks.
@@ -339,18 +392,18 @@ pub(crate) struct Which {
     /// The name of a scenario, see `collective-sim list`, or a file
     #[arg(default_value = "random")]
     pub(crate) scenario: String,
-    /// How long load and faults last, such as 600s
+    /// How long the workload and random faults last, such as 600s
     #[arg(long, value_parser = units::read_duration)]
     pub(crate) window: Option<u64>,
 }
 
 impl Which {
-    /// Finds the scenario.
+    /// Finds the scenario, and checks that a level can run all of it.
     ///
     /// # Errors
-    /// As [`find`].
-    pub(crate) fn find(&self) -> anyhow::Result<Scenario> {
-        Ok(self.adjust(find(&self.scenario)?))
+    /// As [`find`] and [`Level::check`].
+    pub(crate) fn find(&self, level: Level) -> anyhow::Result<Scenario> {
+        admit(self.adjust(find(&self.scenario)?), level, &self.scenario)
     }
 
     /// Overrides what the command line asks for.
@@ -368,20 +421,25 @@ macro_rules! scenarios {
 }
 pub(crate) use scenarios;
 
+/// How many scenarios at the start of the library are meant for administrators. The others test details.
+pub(crate) const FOR_ADMINISTRATORS: usize = 12;
+
 /// The library, in the order in which it is listed.
 const LIBRARY: &[(&str, &str)] = &scenarios! { "scenarios":
-    "random" "healthy-three" "split-minority" "leader-killed" "follower-restarts" "bad-candidate" "delete-in-minority"
-    "joiner-dies" "joiners-race" "renumbered" "renumbered-unnamed" "manager-returns" "moved-again" "fail-back" "balance"
-    "elastic-voters" "crash-of-hundred" "crowd-mends" "crowded-host" "elastic-crowd" "bridge" "ring" "one-way" "link-cut" "link-heals"
-    "heard-in-turn" "way-back" "seat-among-new-voters" "secrets" "restore" "topology-flat" "topology-hierarchical"
-    "topology-redundant-hierarchy" "topology-segmented" "deaf-forever" "flapping" "jam" "votes-and-writes"
-    "two-networks" "rough-network" "narrow-lines" "mtu-black-hole" "burnt-site" "two-part" "backup-takes-tokens" "cold-start" "thousands-power-cut" "thousands-one-by-one"
-    "clean-stop" "rolling-upgrade" "pause" "slow-cpu" "wall-clock" "vm-freeze" "slow-disks" "torn-write" "disk-full"
-    "disk-full-manager" "reservations" "services" "timing-change"
-    "fsync-error" "disk-lost" "old-snapshot" "backup-restored" "cloned-identity" "key-rotation" "disk-full-key-rotation"
+    "topology-flat" "topology-hierarchical" "topology-redundant-hierarchy" "topology-segmented" "two-data-centers"
+    "site-partitioned" "split-minority" "leader-killed" "cold-start" "rolling-upgrade" "elastic-voters" "burnt-site"
+
+    "random" "healthy-three" "follower-restarts" "bad-candidate" "delete-in-minority" "joiner-dies" "joiners-race"
+    "renumbered" "renumbered-unnamed" "manager-returns" "moved-again" "fail-back" "balance" "crash-of-hundred"
+    "crowd-mends" "crowded-host" "elastic-crowd" "bridge" "ring" "one-way" "link-cut" "link-heals" "heard-in-turn"
+    "way-back" "seat-among-new-voters" "secrets" "restore" "deaf-forever" "flapping" "jam" "votes-and-writes"
+    "two-networks" "rough-network" "narrow-lines" "mtu-black-hole" "two-part" "backup-takes-tokens"
+    "thousands-power-cut" "thousands-one-by-one" "clean-stop" "pause" "slow-cpu" "wall-clock" "vm-freeze" "slow-disks"
+    "torn-write" "disk-full" "disk-full-manager" "reservations" "services" "timing-change" "fsync-error" "disk-lost"
+    "old-snapshot" "backup-restored" "cloned-identity" "key-rotation" "disk-full-key-rotation"
     "keys-changed-while-away" "join-crash" "actions-under-split" "lost-confirmation" "said-again" "decided-unheard"
-    "later-write-counts" "groups-at-once" "groups-of-thousands"
-    "relayed-response-lost" "site-partitioned" "site-pair" "site-gone" "site-proposer-dies" "site-changed" "site-fault-stays-there" "one-turn" "fifty-sites" "random-sites"
+    "later-write-counts" "groups-at-once" "groups-of-thousands" "relayed-response-lost" "site-pair" "site-gone"
+    "site-proposer-dies" "site-changed" "site-fault-stays-there" "one-turn" "fifty-sites" "random-sites"
 };
 
 /// The result of the run that the case records.
@@ -442,7 +500,7 @@ pub(crate) fn short() -> Vec<Scenario> {
 /// Fails if there is neither, or if the file contains a mistake; the error names its place.
 pub(crate) fn find(named: &str) -> anyhow::Result<Scenario> {
     if let Some((_, text)) = LIBRARY.iter().find(|(name, _)| *name == named) {
-        return Scenario::parse(text).map_err(|mistake| anyhow!("scenario {named}: {mistake}"));
+        return parse_file(named, text);
     }
     if !Path::new(named).exists() {
         let like = LIBRARY.iter().map(|(name, _)| *name).min_by_key(|name| strsim::levenshtein(name, named));
@@ -451,10 +509,42 @@ pub(crate) fn find(named: &str) -> anyhow::Result<Scenario> {
         bail!("there is no scenario and no file {named}; {hint}`collective-sim list` names the scenarios");
     }
     let text = std::fs::read_to_string(named).with_context(|| format!("cannot read {named}"))?;
-    let scenario = Scenario::parse(&text).map_err(|mistake| anyhow!("{named}:{mistake}"))?;
+    let mut scenario = parse_file(named, &text)?;
+    if !scenario.source.has("name")
+        && let Some(stem) = Path::new(named).file_stem()
+    {
+        scenario.name = stem.to_string_lossy().replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+    }
     if scenario.case.is_some() {
         bail!("{named} is a case, a scenario with its seed: collective-sim replay {named} --story");
     }
+    Ok(scenario)
+}
+
+/// Reads the scenario that `collective what-if` has made from the user's `file`.
+///
+/// # Errors
+/// As [`Which::find`].
+pub(crate) fn of_what_if(path: &str, file: &str) -> anyhow::Result<Scenario> {
+    let mut scenario = parse_file(file, &std::fs::read_to_string(path)?)?;
+    if !scenario.source.has("name") {
+        "what-if".clone_into(&mut scenario.name);
+    }
+    admit(scenario, Level::Core, file)
+}
+
+/// Checks a scenario against a level, and prints its warnings.
+fn admit(scenario: Scenario, level: Level, file: &str) -> anyhow::Result<Scenario> {
+    level.check(&scenario).map_err(|mistake| anyhow!("{file}:{mistake}"))?;
+    for warning in &scenario.source.warnings {
+        eprintln!("collective-sim: warning: {file}:{warning}");
+    }
+    Ok(scenario)
+}
+
+fn parse_file(file: &str, text: &str) -> anyhow::Result<Scenario> {
+    let mut scenario = Scenario::parse(text).map_err(|mistake| anyhow!("{file}:{mistake}"))?;
+    scenario.source.file = Some(file.to_owned());
     Ok(scenario)
 }
 

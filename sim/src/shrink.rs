@@ -109,7 +109,7 @@ impl Shrinker {
             |scenario| scenario.workload.commands_every_ms = 0,
             |scenario| scenario.steps.clear(),
             |scenario| scenario.clock.drift_ppm = vec![0; scenario.machines()],
-            |scenario| scenario.mesh.nodes = 1,
+            |scenario| scenario.mesh.nodes = scenario.mesh.nodes.min(1),
             |scenario| scenario.mesh.nodes = scenario.mesh.nodes.div_ceil(2),
             |scenario| scenario.expect.seen.clear(),
         ];
@@ -176,7 +176,7 @@ fn plainer(kind: &Kind) -> Vec<Kind> {
         Kind::Power { members, disk: Fate::Clean } => members.iter().map(|at| Kind::Crash(*at)).collect(),
         Kind::Power { members, .. } => vec![Kind::Power { members: members.clone(), disk: Fate::Clean }],
         Kind::Isolate(at) => vec![Kind::Deaf(*at), Kind::Mute(*at)],
-        Kind::Flap { member, .. } => vec![Kind::Isolate(*member)],
+        Kind::Flap { member: Some(member), .. } => vec![Kind::Isolate(*member)],
         _ => Vec::new(),
     }
 }

@@ -1,10 +1,13 @@
 //! The types for the steps of a scenario: timed requests to members, their expected responses, and the expected state.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use collective_api::{ErrorCode, Import, ImportFormat, Request, Response, Target, Wait};
 use collective_config::Profile;
+use collective_nodes::attributes::assigned_name;
 use collective_nodes::noderange;
+use collective_nodes::schema::{CANDIDATES, MANAGER};
 use collective_types::name::{GroupName, MemberName, NodeName};
 use collective_types::roster::Role;
 use serde::{Deserialize, Serialize};
@@ -12,7 +15,8 @@ use toml::Value;
 
 use crate::member::name;
 use crate::notation::form::As;
-use crate::notation::values::{Group, Member, Ms, Within, allowed, texts};
+use crate::notation::place::Place;
+use crate::notation::values::{Group, Member, Ms, NodeNames, Within, allowed, tag, texts};
 use crate::outcome::Outcome;
 
 /// The changing action that clients run.
@@ -34,6 +38,23 @@ pub(crate) struct Step {
     pub(crate) checks: Vec<Check>,
     /// The request to send after the checks.
     pub(crate) act: Option<Act>,
+    #[serde(skip)]
+    pub(crate) place: Place,
+}
+
+impl Step {
+    /// Returns the keys of the step, such as `locked, write via oslo`.
+    pub(crate) fn summary(&self) -> String {
+        let request = self.act.iter().map(|act| format!("{} via {}", tag(&act.what), name(act.via)));
+        self.checks.iter().map(tag).chain(request).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Returns the time limit of the request. A step without conditions passes its own limit on.
+    pub(crate) fn request_limit_ms(&self) -> Option<u64> {
+        let own = self.act.as_ref()?.within_ms;
+        let limit = if own == 0 && self.checks.is_empty() { self.within_ms } else { own };
+        (limit > 0).then_some(limit)
+    }
 }
 
 /// A condition that must hold.
@@ -44,7 +65,7 @@ pub(crate) enum Check {
     Quorate(#[serde(with = "As::<Group>")] Vec<usize>),
     /// None of the members has quorum.
     Locked(#[serde(with = "As::<Group>")] Vec<usize>),
-    /// Each member is seated.
+    /// Each member has quorum and has resynced.
     Seated(#[serde(with = "As::<Group>")] Vec<usize>),
     /// Each member can open all secrets, and there is at least one.
     Opens(#[serde(with = "As::<Group>")] Vec<usize>),
@@ -54,6 +75,10 @@ pub(crate) enum Check {
     Managing(#[serde(with = "As::<Group>")] Vec<usize>),
     /// Each node with a candidate among these members has exactly one acting manager, which is one of them.
     ManagedBy(#[serde(with = "As::<Group>")] Vec<usize>),
+    /// Each of these nodes has a manager.
+    Managed(#[serde(with = "As::<NodeNames>")] Vec<NodeName>),
+    /// None of these nodes has a manager.
+    Unmanaged(#[serde(with = "As::<NodeNames>")] Vec<NodeName>),
     /// Every running member sees exactly these members as down.
     Down(#[serde(with = "As::<Group>")] Vec<usize>),
     /// Each member sees that many voters on its roster.
@@ -83,6 +108,8 @@ pub(crate) enum Managers {
     Note,
     /// The managers are the same as when last recorded, or as a member foresaw.
     Same,
+    /// At least one node has another manager than that.
+    Changed,
 }
 
 /// The required number of an observation: a number, or a range such as `1..`, `..9` or `1..9`.
@@ -107,6 +134,16 @@ impl TryFrom<Value> for Bound {
         };
         let (least, most) = bound.ok_or("a number, or a range such as \"1..\", \"..9\" or \"1..9\"")?;
         Ok(Self { least, most })
+    }
+}
+
+impl fmt::Display for Bound {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self { least, most } if least == most => write!(f, "{least}"),
+            Self { least, most: u64::MAX } => write!(f, "at least {least}"),
+            Self { least, most } => write!(f, "{least} to {most}"),
+        }
     }
 }
 
@@ -305,13 +342,7 @@ texts! {
             "unknown" => Ok(Answer::Unknown),
             refused => allowed(Value::from(refused.replace('-', "_")).try_into().ok().map(Answer::Refused)),
         },
-        |answer| match answer {
-            Answer::Done => "done".to_owned(),
-            Answer::Unknown => "unknown".to_owned(),
-            Answer::Refused(code) => {
-                Value::try_from(code).ok().and_then(|code| Some(code.as_str()?.replace('_', "-"))).unwrap_or_default()
-            }
-        };
+        Answer::to_string;
 }
 
 impl What {
@@ -369,25 +400,68 @@ impl What {
         })
     }
 
-    /// Returns the node that the request defines, with its candidates among the first `members` members.
-    pub(crate) fn defined(&self, members: usize) -> Option<(NodeName, Vec<usize>)> {
-        let Self::Define { node, candidates } = self else { return None };
-        let number = |candidate: &str| (0..members).find(|at| name(*at) == candidate);
-        Some((NodeName::new(node).ok()?, candidates.split(',').filter_map(number).collect()))
+    /// Returns the noderange that the request is about.
+    pub(crate) fn nodes(&self) -> Option<&str> {
+        match self {
+            Self::Define { node, .. } | Self::Rename { node, .. } | Self::Move { node, .. } => Some(node),
+            Self::Set { nodes, .. }
+            | Self::Clear { nodes, .. }
+            | Self::Import { nodes, .. }
+            | Self::AddSite { nodes, .. }
+            | Self::ChangeSite { nodes, .. }
+            | Self::Run { nodes }
+            | Self::Reserve { nodes, .. }
+            | Self::Release { nodes }
+            | Self::Remove { nodes } => Some(nodes),
+            Self::Restore { nodes } => nodes.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the request may change which nodes exist, or which members may manage them.
+    pub(crate) fn changes_placement(&self) -> bool {
+        match self {
+            Self::Define { .. } | Self::Rename { .. } | Self::Remove { .. } | Self::Restore { .. } => true,
+            Self::Set { assignment, .. } => [CANDIDATES, MANAGER].contains(&assigned_name(assignment)),
+            Self::Clear { attribute, .. } => attribute.starts_with("collective"),
+            _ => false,
+        }
     }
 }
 
 impl Answer {
-    /// Returns an error if the outcome differs from the expected answer.
-    pub(crate) fn expect(self, via: usize, outcome: &Outcome) -> Result<(), String> {
-        let is_it = match (self, outcome) {
+    /// Returns whether the outcome of a request is this answer.
+    pub(crate) fn matches(self, what: &What, outcome: &Outcome) -> bool {
+        match (self, outcome) {
             // A write that is refused before it begins is unconfirmed too, and more is known about it.
-            (Self::Done, Outcome::Done)
-            | (Self::Unknown, Outcome::Unknown | Outcome::Refused(ErrorCode::TryAgain | ErrorCode::NoQuorum)) => true,
-            (Self::Refused(wanted), Outcome::Refused(code)) => wanted == *code,
-            _ => false,
-        };
-        if is_it { Ok(()) } else { Err(format!("{} should answer {self:?}, and answers {outcome:?}", name(via))) }
+            (Self::Unknown, Outcome::Refused(ErrorCode::TryAgain | ErrorCode::NoQuorum | ErrorCode::Unreachable)) => {
+                true
+            }
+            // An invitation takes two commands, and `failure` stands for a refusal of either.
+            (Self::Refused(ErrorCode::Failure), Outcome::Refused(_)) if matches!(what, What::Invite { .. }) => true,
+            _ => self == Self::from(outcome),
+        }
+    }
+}
+
+impl From<&Outcome> for Answer {
+    fn from(outcome: &Outcome) -> Self {
+        match outcome {
+            Outcome::Done => Self::Done,
+            Outcome::Refused(code) => Self::Refused(*code),
+            Outcome::Unknown => Self::Unknown,
+        }
+    }
+}
+
+/// Formats the answer as in a scenario file.
+impl fmt::Display for Answer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Done => f.write_str("done"),
+            Self::Unknown => f.write_str("unknown"),
+            Self::Refused(code) => f.write_str(&tag(code).replace('_', "-")),
+        }
     }
 }
 

@@ -12,6 +12,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::case::Case;
+use crate::notation::units::tell_duration;
 use crate::quic::run_apart;
 use crate::report;
 use crate::run::{Report, run};
@@ -38,6 +39,8 @@ pub(crate) struct Sweep {
     pub(crate) budget: Option<Duration>,
     /// The directory in which failures are saved.
     pub(crate) out: Option<PathBuf>,
+    /// The value of `--window`, which the command that repeats a failure needs too.
+    pub(crate) window: Option<u64>,
     /// Whether to shrink the first failure.
     pub(crate) shrinks: bool,
     /// Runs each seed at level `quic`, in its own process. Cases are only saved and shrunk at level `core`.
@@ -179,17 +182,19 @@ fn keep(scenario: &Scenario, report: &Report, sweep: &Sweep) -> anyhow::Result<(
 /// Shrinks the first failure. Returns a summary, and the command that reproduces it.
 fn again(scenario: &Scenario, first: &Report, sweep: &Sweep) -> anyhow::Result<String> {
     let seed = first.seed;
+    let window = sweep.window.map(|window| format!(" --window {}", tell_duration(window))).unwrap_or_default();
     if let Some(apart) = &sweep.apart {
-        return Ok(format!("again: collective-sim run {} --seed {seed} --level quic --story", apart.scenario));
+        return Ok(format!("again: collective-sim run {}{window} --seed {seed} --level quic --story", apart.scenario));
     }
-    let plain = format!("again: collective-sim run {} --seed {seed} --story", scenario.name);
+    let file = scenario.source.file.as_ref().unwrap_or(&scenario.name);
+    let plain = format!("again: collective-sim run {file}{window} --seed {seed} --story");
     if !sweep.shrinks {
         return Ok(plain);
     }
     let Some(rule) = first.first else { return Ok(plain) };
     let (case, summary) = shrink(scenario, seed, rule, SHRINK_FOR);
     let Some(out) = &sweep.out else {
-        return Ok(format!("{summary}\n{plain}\nor: collective-sim shrink {} --seed {seed} --out DIR", scenario.name));
+        return Ok(format!("{summary}\n{plain}\nor: collective-sim shrink {file} --seed {seed} --out DIR"));
     };
     let path = case.save(out, "-shrunk")?;
     Ok(format!("{summary}\nagain: collective-sim replay {}", path.display()))

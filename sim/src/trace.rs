@@ -333,7 +333,8 @@ mod tests {
     /// Compares the trace of each library scenario with the saved text; `UPDATE=1` saves it again. No scenario may
     /// violate a rule.
     #[test]
-    fn every_scenario_is_clean_and_tells_what_it_told_before() {
+    #[ignore = "second tier"]
+    fn heavy_every_scenario_is_clean_and_matches_its_golden_trace() {
         let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/golden");
         let mut differ = Vec::new();
         for scenario in short() {
@@ -350,7 +351,7 @@ mod tests {
                 differ.push(format!("{}, line {line}:\n  {was}\n  {is}", scenario.name));
             }
         }
-        let hint = "when they are right, write them anew: UPDATE=1 cargo test -p collective-sim told_before";
+        let hint = "to accept them: UPDATE=1 cargo test --workspace --lib golden_trace -- --ignored";
         assert!(differ.is_empty(), "traces differ; {hint}\n{}", differ.join("\n"));
     }
 

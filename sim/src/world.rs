@@ -167,7 +167,7 @@ impl World {
         }
         let cluster = ClusterId(mix.bytes(Purpose::Identity, 1_000));
         match scenario.mesh.restored {
-            Some(voters) => world.restore(cluster, scenario.timing(), voters),
+            Some(_) => world.restore(cluster, scenario.timing(), &scenario.mesh),
             None => world.found(cluster, scenario.timing()),
         }
         world

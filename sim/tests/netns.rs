@@ -111,7 +111,7 @@ impl Room {
     /// Starts a run that stores the data of its members in this directory.
     fn start(&self, scenario: &str, output: &str) -> Child {
         let mut command = Command::new(SIM);
-        command.args(["run", scenario, "--level", "netns", "-o", output]).env("TMPDIR", self.0.path());
+        command.args(["run", scenario, "--level", "netns", "--no-probe", "-o", output]).env("TMPDIR", self.0.path());
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the simulator")
     }
 

@@ -2,7 +2,7 @@
 
 use std::mem::discriminant;
 
-use super::{Kind, MS, Network, are_apart};
+use super::{Fault, Kind, MS, Network, are_apart};
 
 /// How long a link takes to change to another network, at a level that has no addresses.
 const CHANGE_TAKES: u64 = 100 * MS;
@@ -18,9 +18,34 @@ struct Holding {
     until: Option<u64>,
     kind: Kind,
     network: Option<Network>,
+    between: Vec<Vec<usize>>,
 }
 
+/// One direction of a link: the sender and the receiver.
+type Way = (usize, usize);
+
 impl Holding {
+    /// Returns the link that carries this traffic, if the fault applies to it. Two groups share one link, which is
+    /// identified by their first members.
+    fn link_of(&self, (from, to): Way) -> Option<Way> {
+        if self.between.is_empty() {
+            return Some((from, to));
+        }
+        let first_of = |member| self.between.iter().find(|group| group.contains(&member)).map(|group| group[0]);
+        let link = (first_of(from)?, first_of(to)?);
+        (link.0 != link.1).then_some(link)
+    }
+
+    fn cuts(&self, from: usize, to: usize, now: u64) -> bool {
+        self.kind.cuts(from, to, self.since, now) && self.link_of((from, to)).is_some()
+    }
+
+    /// Returns the strength of the fault, if it is of this kind and applies to this traffic.
+    fn amount(&self, kind: fn(u64) -> Kind, way: Way) -> Option<u64> {
+        let applies = discriminant(&self.kind) == discriminant(&kind(0)) && self.link_of(way).is_some();
+        if applies { self.kind.amount() } else { None }
+    }
+
     fn is_on(&self, network: Network) -> bool {
         self.network.is_none_or(|only| only == network)
     }
@@ -35,24 +60,20 @@ impl Active {
             until: None,
             kind: Kind::Link(*a, *b),
             network: None,
+            between: Vec::new(),
         };
         Self(links.iter().map(holding).collect())
     }
 
     pub(crate) fn begin(&mut self, number: usize, since: u64, until: Option<u64>, kind: Kind) {
-        self.begin_on(None, number, since, until, kind);
+        self.0.push(Holding { number, since, until, kind, network: None, between: Vec::new() });
     }
 
-    /// Begins a fault on one network, or on all.
-    pub(crate) fn begin_on(
-        &mut self,
-        network: Option<Network>,
-        number: usize,
-        since: u64,
-        until: Option<u64>,
-        kind: Kind,
-    ) {
-        self.0.push(Holding { number, since, until, kind, network });
+    /// Begins a fault of a scenario at the time `since`.
+    pub(crate) fn begin_fault(&mut self, number: usize, since: u64, fault: &Fault) {
+        let Fault { at, until, kind, network, between, .. } = fault.clone();
+        let until = until.map(|until| since + until - at);
+        self.0.push(Holding { number, since, until, kind, network, between });
     }
 
     pub(crate) fn end(&mut self, number: usize) {
@@ -63,7 +84,7 @@ impl Active {
     /// pause, as long as the other one works.
     pub(crate) fn passes(&self, from: usize, to: usize, now: u64) -> bool {
         let mut is_cut = [false; 2];
-        for holding in self.0.iter().filter(|holding| holding.kind.cuts(from, to, holding.since, now)) {
+        for holding in self.0.iter().filter(|holding| holding.cuts(from, to, now)) {
             match holding.network {
                 Some(network) if now >= holding.since + CHANGE_TAKES => is_cut[network as usize] = true,
                 _ => return false,
@@ -74,18 +95,28 @@ impl Active {
 
     /// Returns whether a packet from one member reaches another on one network.
     pub(crate) fn passes_on(&self, network: Network, from: usize, to: usize, now: u64) -> bool {
-        !self.0.iter().any(|holding| holding.is_on(network) && holding.kind.cuts(from, to, holding.since, now))
+        !self.0.iter().any(|holding| holding.is_on(network) && holding.cuts(from, to, now))
     }
 
     /// Returns how many of a thousand packets are lost on one network.
-    pub(crate) fn loss_on(&self, network: Network) -> u64 {
-        let loss = |holding: &Holding| if let Kind::Loss(share) = holding.kind { share } else { 0 };
-        self.0.iter().filter(|holding| holding.is_on(network)).map(loss).max().unwrap_or(0)
+    pub(crate) fn loss_on(&self, network: Network, way: Way) -> u64 {
+        let on_network = self.0.iter().filter(|holding| holding.is_on(network));
+        on_network.filter_map(|holding| holding.amount(Kind::Loss, way)).max().unwrap_or(0)
+    }
+
+    /// Returns how many of a thousand packets are lost on the best network that is not cut.
+    pub(crate) fn loss(&self, way: Way, now: u64) -> u64 {
+        let worst = self.most(Kind::Loss, way);
+        if worst == 0 {
+            return 0;
+        }
+        let usable = Network::BOTH.into_iter().filter(|network| self.passes_on(*network, way.0, way.1, now));
+        usable.map(|network| self.loss_on(network, way)).min().unwrap_or(worst)
     }
 
     /// Returns whether two members can reach each other now or later. Only permanent faults prevent that.
     pub(crate) fn may_meet(&self, a: usize, b: usize) -> bool {
-        let parts = |it: &Holding| it.until.is_none() && (it.kind.cuts(a, b, 0, 0) || it.kind.cuts(b, a, 0, 0));
+        let parts = |it: &Holding| it.until.is_none() && (it.cuts(a, b, it.since) || it.cuts(b, a, it.since));
         Network::BOTH.into_iter().any(|network| !self.0.iter().any(|it| it.is_on(network) && parts(it)))
     }
 
@@ -107,34 +138,24 @@ impl Active {
         self.0.iter().filter_map(until).max()
     }
 
-    fn amounts(&self, kind: fn(u64) -> Kind) -> impl Iterator<Item = u64> {
-        let is_it = move |holding: &&Holding| discriminant(&holding.kind) == discriminant(&kind(0));
-        self.0.iter().filter(is_it).filter(|holding| holding.network.is_none()).filter_map(|holding| {
-            match holding.kind {
-                Kind::Loss(amount) | Kind::Duplicate(amount) | Kind::Reorder(amount) | Kind::Corrupt(amount) => {
-                    Some(amount)
-                }
-                Kind::Delay(amount) | Kind::Jitter(amount) | Kind::Bandwidth(amount) | Kind::Mtu(amount) => {
-                    Some(amount)
-                }
-                _ => None,
-            }
-        })
+    /// Returns the amount of the strongest fault of a kind, such as `Kind::Delay`, or 0 if there is none.
+    pub(crate) fn most(&self, kind: fn(u64) -> Kind, way: Way) -> u64 {
+        self.0.iter().filter_map(|holding| holding.amount(kind, way)).max().unwrap_or(0)
     }
 
-    /// Returns the amount of the strongest fault of a kind on all networks, such as `Kind::Loss`, or 0 if there is none.
-    pub(crate) fn most(&self, kind: fn(u64) -> Kind) -> u64 {
-        self.amounts(kind).max().unwrap_or(0)
+    /// Returns the bandwidth in kbit/s if it is limited, and the link on which the traffic queues.
+    pub(crate) fn bandwidth(&self, way: Way) -> Option<(u64, Way)> {
+        self.0.iter().filter_map(|holding| Some((holding.amount(Kind::Bandwidth, way)?, holding.link_of(way)?))).min()
     }
 
-    /// Returns how many kilobits a second each direction carries, if the bandwidth is limited.
-    pub(crate) fn bandwidth_kbit(&self) -> Option<u64> {
-        self.amounts(Kind::Bandwidth).min()
+    /// Returns the link on which traffic queues.
+    pub(crate) fn queue(&self, way: Way) -> Way {
+        self.bandwidth(way).map_or(way, |(_, link)| link)
     }
 
     /// Returns whether a datagram of so many bytes exceeds the MTU.
-    pub(crate) fn is_too_large(&self, bytes: usize) -> bool {
-        self.amounts(Kind::Mtu).min().is_some_and(|most| bytes as u64 > most)
+    pub(crate) fn is_too_large(&self, way: Way, bytes: usize) -> bool {
+        self.0.iter().filter_map(|holding| holding.amount(Kind::Mtu, way)).any(|most| bytes as u64 > most)
     }
 
     /// Returns how long a save of a member takes, if its disk is slow.
@@ -194,7 +215,7 @@ mod tests {
         assert!(mute.passes(0, 1, 5) && !mute.passes(1, 0, 5));
         let bridge = active(Kind::Bridge { left: vec![0], via: 1, right: vec![2] });
         assert!(!bridge.passes(0, 2, 5) && bridge.passes(0, 1, 5) && bridge.passes(2, 1, 5));
-        let flap = active(Kind::Flap { member: 0, period_ms: 10 });
+        let flap = active(Kind::Flap { member: Some(0), period_ms: 10 });
         assert!(!flap.passes(0, 1, 5 * MS) && flap.passes(0, 1, 15 * MS) && !flap.passes(1, 0, 25 * MS));
     }
 
@@ -222,13 +243,28 @@ mod tests {
     #[test]
     fn a_fault_of_one_network_leaves_the_other_and_costs_a_pause() {
         let mut active = Active::default();
-        active.begin_on(Some(Network::A), 0, 0, None, Kind::Isolate(0));
-        active.begin_on(Some(Network::B), 1, 0, None, Kind::Loss(300));
+        active.begin_fault(0, 0, &Fault { network: Some(Network::A), ..Fault::forever(0, Kind::Isolate(0)) });
+        active.begin_fault(1, 0, &Fault { network: Some(Network::B), ..Fault::forever(0, Kind::Loss(300)) });
         assert!(!active.passes_on(Network::A, 0, 1, 0) && active.passes_on(Network::B, 0, 1, 0));
         assert!(!active.passes(0, 1, CHANGE_TAKES - 1) && active.passes(0, 1, CHANGE_TAKES) && active.may_meet(0, 1));
-        assert_eq!([active.loss_on(Network::A), active.loss_on(Network::B), active.most(Kind::Loss)], [0, 300, 0]);
-        active.begin_on(Some(Network::B), 2, 0, None, Kind::Link(0, 1));
+        assert_eq!(Network::BOTH.map(|network| active.loss_on(network, (0, 1))), [0, 300]);
+        assert_eq!([active.loss((0, 1), 0), active.loss((1, 2), 0)], [300, 0], "only m0 depends on network b");
+        active.begin_fault(2, 0, &Fault { network: Some(Network::B), ..Fault::forever(0, Kind::Link(0, 1)) });
         assert!(!active.passes(0, 1, CHANGE_TAKES) && active.passes(0, 2, CHANGE_TAKES) && !active.may_meet(0, 1));
+    }
+
+    #[test]
+    fn a_fault_between_groups_spares_the_links_within_them_and_of_other_members() {
+        let mut active = Active::default();
+        for kind in [Kind::Delay(40), Kind::Loss(5), Kind::Bandwidth(64), Kind::Flap { member: None, period_ms: 10 }] {
+            active.begin_fault(0, 0, &Fault { between: vec![vec![0, 1], vec![2, 3]], ..Fault::forever(0, kind) });
+        }
+        let ways = [(1, 3), (2, 0), (0, 1), (0, 4)];
+        assert_eq!(ways.map(|way| active.most(Kind::Delay, way)), [40, 40, 0, 0]);
+        assert_eq!(ways.map(|way| active.loss(way, 15 * MS)), [5, 5, 0, 0]);
+        assert_eq!(ways.map(|way| active.bandwidth(way)), [Some((64, (0, 2))), Some((64, (2, 0))), None, None]);
+        assert_eq!(ways.map(|(from, to)| active.passes(from, to, 5 * MS)), [false, false, true, true]);
+        assert!(active.passes(1, 3, 15 * MS));
     }
 
     #[test]

@@ -256,7 +256,7 @@ fn draw(mix: Mix, word: &str, members: usize, at_ms: u64) -> Kind {
         "mute" => Kind::Mute(member),
         "one-way" => Kind::OneWay { from: member, to: other },
         "link" => Kind::Link(member, other),
-        "flap" => Kind::Flap { member, period_ms: 100 + draw(2) % 4_000 },
+        "flap" => Kind::Flap { member: Some(member), period_ms: 100 + draw(2) % 4_000 },
         "jam" => Kind::Jam(member, other),
         "loss" => Kind::Loss(50 + draw(2) % 400),
         "delay" => Kind::Delay(5 + draw(2) % 300),

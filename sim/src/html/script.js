@@ -4,7 +4,7 @@ const run = JSON.parse(document.getElementById("data").textContent);
 const SVG = "http://www.w3.org/2000/svg";
 // None of them is near the colour of what a member may be.
 const COLOURS = ["#3f6fd8", "#a3479b", "#7d6b1c", "#2a7f9e", "#b83a68", "#5a6b86", "#8a5a3c", "#5b52c4", "#7c4f8f", "#3d6478"];
-const WORDS = [["seated", "seated: may manage and write"], ["rejoining", "rejoining: catching up"], ["isolated", "isolated: no quorum"],
+const WORDS = [["seated", "seated: has quorum"], ["rejoining", "rejoining: catching up"], ["isolated", "isolated: no quorum"],
   ["partitioned", "partitioned: manages the nodes of its site"],
   ["paused", "paused"], ["down", "down"], ["removed", "removed"]];
 const LANE = 24, GAP = 7, PAD = 12, HEADING = 24, FAULT = 19;
@@ -24,7 +24,7 @@ function make(kind, attributes, text) {
 }
 function name(top, text, kind) {
   const span = document.createElement("span");
-  span.textContent = text;
+  span.textContent = span.title = text;
   span.style.top = top + "px";
   if (kind) span.className = kind;
   names.append(span);
@@ -98,6 +98,10 @@ run.members.forEach((member, number) => {
   svg.append(make("rect", { class: "track", x: x(0), y, width: x(run.end) - x(0), height: LANE, rx: 4 }));
   for (const [from, to, word] of run.lanes[number])
     hint(bar("bar " + word, from, to, y, LANE, word, "on-" + word), `${member} ${word}, ${seconds(from)} to ${seconds(to)}`);
+  for (const [from, to] of run.cannot_write?.[member] ?? []) if (from < run.end) {
+    const strip = make("rect", { class: "no-writes", x: x(from), y: y + LANE, width: x(Math.min(to, run.end)) - x(from), height: 4 });
+    svg.append(hint(strip, `${member} cannot write, ${from} s to ${to} s`));
+  }
   for (const [from, to, what, cut] of run.faults) if (cut.includes(number)) {
     const shape = { x: x(from), y: y - 2, width: Math.max(x(to) - x(from), 2), height: LANE + 4, rx: 4 };
     svg.append(hint(make("rect", { class: "cut", ...shape }), `${what}, ${seconds(from)} to ${seconds(to)}`));
@@ -116,7 +120,7 @@ run.nodes.forEach(([node, bars], number) => {
     const beside = bars.findIndex(other => other[2] !== who && other[0] < to && from < other[1]);
     const isBelow = beside >= 0 && (bars[beside][0] < from || bars[beside][0] === from && bars[beside][2] < who);
     const height = beside < 0 ? LANE : LANE / 2;
-    hint(bar("acts", from, to, isBelow ? y + height : y, height, member, "on-acts", colour(who)), `${member} acts for ${node}, ${seconds(from)} to ${seconds(to)}`);
+    hint(bar("acts", from, to, isBelow ? y + height : y, height, member, "on-acts", colour(who)), `${member} manages ${node}, ${seconds(from)} to ${seconds(to)}`);
     if (lease > to) {
       const rest = make("rect", { class: "lease", x: x(to), y: y + 3, width: Math.max(x(lease) - x(to), 1), height: LANE - 6, stroke: colour(who) });
       svg.append(hint(rest, `${member}'s lease on ${node} ends at ${seconds(lease)}: until then nobody else acts`));
@@ -147,7 +151,8 @@ function explain(shapes, text) {
 }
 const used = new Set(run.lanes.flat().map(bar => bar[2]));
 for (const [word, text] of WORDS) if (used.has(word)) explain([make("rect", { class: "bar " + word, width: 18, height: 14 })], text);
-if (run.faults.some(fault => fault[3].length)) explain([make("rect", { class: "cut", width: 18, height: 14 })], "cut off");
+if (svg.querySelector(".no-writes")) explain([make("rect", { class: "no-writes", y: 5, width: 18, height: 4 })], "writes fail");
+if (run.faults.some(fault => fault[3].length)) explain([make("rect", { class: "cut", width: 18, height: 14 })], "partitioned from others");
 if (run.nodes.some(([, bars]) => bars.some(bar => bar[3] > bar[1])))
   explain([make("rect", { class: "lease", x: 1, y: 2, width: 14, height: 10, stroke: "currentColor" }), make("line", { class: "lease-end", x1: 16, x2: 16, y1: 0, y2: 14, stroke: "currentColor" })], "a lease that still runs, and its end");
 if (run.violations.length) explain([make("line", { class: "violation", x1: 9, x2: 9, y1: 0, y2: 14 })], "violation");
@@ -179,7 +184,7 @@ function show() {
     const bar = now(bars, time), held = bars.find(([, to, , lease]) => to <= time && time < lease);
     const acting = bars.filter(([from, to]) => from <= time && time < to).map(bar => run.members[bar[2]]);
     if (acting.length > 1) return [`${node}: ${acting.join(" and ")} act`, "var(--violation)"];
-    if (bar) return [`${node}: ${run.members[bar[2]]} acts`, colour(bar[2])];
+    if (bar) return [`${node}: managed by ${run.members[bar[2]]}`, colour(bar[2])];
     if (held) return [`${node}: nobody; ${run.members[held[2]]}'s lease ends at ${seconds(held[3])}`, "var(--down)"];
     return [`${node}: nobody`, "var(--down)"];
   });

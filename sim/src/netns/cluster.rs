@@ -46,7 +46,7 @@ pub(super) enum Fabric {
 impl Cluster {
     pub(super) fn new(scenario: &Scenario, how: &How, base: u64, machines: Vec<Machine>, fabric: Fabric) -> Arc<Self> {
         let state = State {
-            run: Run::new(scenario, how.seed, how.tells),
+            run: Run::new(scenario, how.seed, how.options.story),
             base,
             timing: scenario.timing(),
             wire: Cuts::default(),

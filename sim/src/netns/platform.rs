@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use collective_api::{ErrorCode, MemberStatus, Request, Response, Standing, Target};
+use collective_api::{ErrorCode, MemberStatus, Request, Response, Standing, Status, Target};
 use collective_client::{Client, ClientError};
 use collective_types::invite_token::InviteToken;
 use collective_types::name::NodeName;
@@ -20,9 +20,11 @@ use crate::client_request::ClientRequest;
 use crate::fault::Network;
 use crate::host::Death;
 use crate::member::name;
+use crate::notation::names::find;
+use crate::notation::values::node_names;
 use crate::outcome::Outcome;
 use crate::runner::{LOOK, Platform, Runner, View, WITHIN};
-use crate::trace::{Seen, story_line};
+use crate::trace::Seen;
 use crate::workload::Write;
 
 /// The machines of a run, with their daemons.
@@ -43,7 +45,8 @@ impl Namespaces {
             let mut state = self.lock();
             let members = state.members();
             let all = (0..members).flat_map(|from| (0..members).map(move |to| (from, to)));
-            let loss_on = Network::BOTH.map(|network| state.active.loss_on(network));
+            // A bridge is only used if all links have the same loss.
+            let loss_on = Network::BOTH.map(|network| state.active.loss_on(network, (0, 1)));
             let mut cuts = Cuts { loss: state.usual.loss, loss_on, ..Cuts::default() };
             for (from, to) in all.filter(|(from, to)| from != to) {
                 match Network::BOTH.map(|network| state.active.passes_on(network, from, to, time)) {
@@ -249,6 +252,15 @@ impl Platform for Namespaces {
     }
 }
 
+impl State {
+    /// Returns the status of the member with the newest roster.
+    fn newest_status(&self) -> Option<&Status> {
+        let statuses = self.hosts.iter().filter_map(|host| Some(&host.status.as_ref()?.said));
+        let epoch = |roster: &str| roster.split('.').filter_map(|part| part.parse::<u64>().ok()).collect::<Vec<_>>();
+        statuses.max_by_key(|status| epoch(&status.roster))
+    }
+}
+
 impl View for State {
     fn acts(&self, at: usize, node: &NodeName) -> bool {
         let answer = self.hosts[at].acting.as_ref().filter(|answer| self.holds(at, answer));
@@ -268,13 +280,24 @@ impl View for State {
         status.map_or(0, |answer| answer.said.members.iter().filter(|member| member.votes).count())
     }
 
+    fn voters(&self) -> Vec<usize> {
+        let members = self.newest_status().into_iter().flat_map(|status| &status.members);
+        members.filter(|member| member.votes).filter_map(|member| find(member.name.as_str()).ok()).collect()
+    }
+
+    fn site_members(&self, node: &NodeName) -> Option<Vec<usize>> {
+        let mut sites = self.newest_status()?.sites.iter();
+        let site = sites.find(|site| node_names(&site.nodes).is_ok_and(|nodes| nodes.contains(node)))?;
+        Some(site.members.iter().filter_map(|member| find(member.as_str()).ok()).collect())
+    }
+
     fn time(&self) -> u64 {
         self.time_of(collective_daemon::actions::now().as_nanos())
     }
 
     fn tell(&mut self, line: impl FnOnce() -> String) {
         if self.has_story {
-            eprintln!("{}", story_line(self.time(), &line()));
+            eprintln!("{}", self.story_line(&line()));
         }
     }
 
@@ -310,9 +333,7 @@ impl View for State {
     }
 
     fn is_on_roster(&self, at: usize) -> Option<bool> {
-        let statuses = self.hosts.iter().filter_map(|host| Some(&host.status.as_ref()?.said));
-        let epoch = |roster: &str| roster.split('.').filter_map(|part| part.parse::<u64>().ok()).collect::<Vec<_>>();
-        let newest = statuses.max_by_key(|status| epoch(&status.roster))?;
+        let newest = self.newest_status()?;
         Some(newest.members.iter().any(|member| Some(&member.id) == self.hosts[at].id.as_ref()))
     }
 

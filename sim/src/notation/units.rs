@@ -60,6 +60,11 @@ pub(crate) fn tell_duration(nanos: u64) -> String {
     }
 }
 
+/// Formats a time in milliseconds for a report: `13 s` or `4.04 s`.
+pub(crate) fn in_seconds(ms: u64) -> String {
+    format!("{} s", ms as f64 / 1e3)
+}
+
 /// Formats a share so that [`permille`] returns the same.
 pub(crate) fn tell_permille(permille: u64) -> String {
     match permille % 10 {

@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+use collective_api::text::fold_for_people;
+use collective_nodes::noderange;
+use collective_types::name::NodeName;
 use collective_types::planted::PlantedBug;
 use serde::de::{Error, SeqAccess, Unexpected, Visitor};
 use serde::{Deserializer, Serialize, Serializer};
@@ -113,6 +116,9 @@ texts! {
             member => Ok(member),
         },
         |member| names::name(*member);
+    /// A noderange that spells out its names, unlike a group or a query.
+    NodeNames is Vec<NodeName>: "node names such as \"n[1-40],gpu1\"",
+        node_names, |nodes| fold_for_people(nodes.iter().map(NodeName::as_str));
     /// A bug to plant.
     Planted is PlantedBug: "the name of a bug",
         |text| {
@@ -121,6 +127,13 @@ texts! {
             bug.ok_or_else(|| format!("unknown bug `{text}`, expected one of {}", names()))
         },
         |bug| bug.name().to_owned();
+}
+
+/// Returns the names that a noderange spells out.
+pub(crate) fn node_names(range: &str) -> Result<Vec<NodeName>, String> {
+    let names = noderange::parse(range).and_then(|parsed| noderange::expand_names(&parsed));
+    let names = names.map_err(|error| error.problem.to_string())?;
+    names.iter().map(|name| NodeName::new(name).map_err(|error| error.to_string())).collect()
 }
 
 /// An integer within a range.

@@ -18,8 +18,6 @@ pub(crate) struct Rewrites {
     /// The last backup.
     backup: Option<Arc<Backup>>,
     rewritten: Vec<Rewritten>,
-    /// The removed nodes, each with its candidates.
-    removed: Vec<(NodeName, Vec<usize>)>,
 }
 
 /// Nodes that a command removed or restored.
@@ -68,6 +66,8 @@ pub(crate) struct Command {
     what: What,
     /// The backup that the command restores or has saved.
     backup: Option<Arc<Backup>>,
+    /// The index of its entry in [`Rewrites`]. Several commands may run at once.
+    entry: usize,
     pub(crate) answers: Vec<Response>,
 }
 
@@ -87,12 +87,16 @@ impl Command {
             What::Restore { nodes } => Some(nodes.as_ref()),
             _ => return None,
         };
+        let entry = run.rewrites.rewritten.len();
         if let Some(nodes) = nodes {
             let names = |nodes: &String| noderange::expand_names(&noderange::parse(nodes).ok()?).ok();
-            run.rewrites.rewritten.push(Rewritten { nodes: nodes.and_then(names), until: None, backup: None });
+            // Any other name may be that of a group, which can contain any node.
+            let is_node = |name: &String| NodeName::new(name).is_ok_and(|node| run.known_nodes.contains(&node));
+            let nodes = nodes.and_then(names).filter(|names| names.iter().all(is_node));
+            run.rewrites.rewritten.push(Rewritten { nodes, until: None, backup: None });
         }
         let backup = if matches!(what, What::Restore { .. }) { run.rewrites.backup.clone() } else { None };
-        Some(Self { what: what.clone(), backup, answers: Vec::new() })
+        Some(Self { what: what.clone(), backup, entry, answers: Vec::new() })
     }
 
     /// Returns the command's next request, or its outcome, given the answers so far.
@@ -145,20 +149,16 @@ impl Command {
             }
             return;
         }
-        let Some(rewritten) = run.rewrites.rewritten.last_mut() else { return };
+        let rewritten = &mut run.rewrites.rewritten[self.entry];
         rewritten.until = Some(time);
         if !is_done {
             if matches!(outcome, Outcome::Refused(_)) {
-                run.rewrites.rewritten.pop();
+                rewritten.nodes = Some(Vec::new());
             }
             return;
         }
         rewritten.backup = self.backup;
-        let is_meant = |(node, _): &mut (NodeName, Vec<usize>)| rewritten.concerns(node);
-        if let What::Remove { .. } = self.what {
-            run.rewrites.removed.extend(run.nodes.extract_if(.., is_meant));
-        } else {
-            run.nodes.extend(run.rewrites.removed.extract_if(.., is_meant));
+        if let What::Restore { .. } = self.what {
             run.count("restored");
         }
     }

@@ -45,7 +45,10 @@ impl<P: Platform> Runner<P> {
         tokio::spawn(async move {
             for (time, what) in due {
                 let left = time.saturating_sub(runner.lock().time());
-                runner.sleep(Duration::from_nanos(left)).await;
+                // Faults of the same time take effect together, before any step sees them.
+                if left > 0 {
+                    runner.sleep(Duration::from_nanos(left)).await;
+                }
                 if runner.is_over() {
                     return;
                 }
@@ -63,11 +66,16 @@ impl<P: Platform> Runner<P> {
         let kind = {
             let mut state = self.lock();
             let what = state.faults[number].what();
-            let Fault { number: draw, kind, until, at, network } = state.faults[number].clone();
+            let fault = state.faults[number].clone();
+            let kind = fault.kind.clone();
+            state.faults_played += 1;
+            if fault.until.is_none() {
+                state.voters_before_loss = state.voters();
+            }
             state.count(kind.word());
-            state.note(None, Seen::Fault { number: draw, kind: kind.word().to_owned(), what });
+            state.note(None, Seen::Fault { number: fault.number, kind: kind.word().to_owned(), what });
             let since = if P::IS_REAL { time } else { state.time() };
-            state.active.begin_on(network, number, since, until.map(|until| since + until - at), kind.clone());
+            state.active.begin_fault(number, since, &fault);
             state.disturb_truth();
             kind
         };

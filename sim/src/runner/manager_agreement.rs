@@ -79,7 +79,12 @@ impl Run {
             let acting = self.ours().filter(|(at, watched, _)| watched.acts(node, now(*at)));
             acting.filter_map(|(_, watched, _)| watched.name()).collect()
         };
-        let untrue = untruths(&told, acting);
+        let mut untrue = untruths(&told, acting);
+        // R20: the member of a site keeps its nodes during a partition, in which the others cannot know that.
+        let keeps = |at: usize, node: &NodeName| self.is_lost(at) && self.watched[at].acts(node, now(at));
+        untrue.retain(|node, _| {
+            !self.ours().any(|(at, _, roster)| roster.sites().of_name(node).is_some() && keeps(at, node))
+        });
         self.count("managers compared");
         if untrue.is_empty() {
             self.quiet.true_at = Some(time);

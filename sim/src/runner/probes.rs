@@ -1,60 +1,249 @@
 //! Availability probes, once per second: on which members a write succeeds, and which member manages each node.
 
+use std::collections::BTreeMap;
+
 use collective_api::ErrorCode;
+use collective_types::name::NodeName;
+use collective_types::quorum::majority;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Platform, Runner, View, WITHIN};
-use crate::fault::{MS, SECOND};
+use crate::fault::{Kind, MS, SECOND};
 use crate::outcome::Outcome;
 use crate::step::set;
 
-/// How long after each full second the probe is made, so that it meets the faults of that second.
-const AFTER: u64 = 20 * MS;
-/// For how long after the load probes go on, while something is still missing.
+/// For how long after the scenario probes go on, while something is still missing.
 const LONGER: u64 = 30 * SECOND;
+/// In a larger collective, one write stands for all members without a vote that are in the same situation.
+const PROBED_SINGLY_MAX: usize = 16;
 
 /// One second of a run.
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Probe {
-    /// For each member, whether a write that was asked for then succeeded; null if the run ended before the answer.
-    writes: Vec<Option<bool>>,
+    /// For each member, whether a write that was asked for then succeeded; null if the run ended before the answer, or
+    /// if it was not a member then.
+    pub(crate) writes: Vec<Option<bool>>,
     /// For each node, the number of the member that managed it and was awake; null if there was none.
-    managers: Vec<Option<usize>>,
+    pub(crate) managers: Vec<Option<usize>>,
+    #[serde(skip)]
+    pub(crate) members: Vec<MemberSample>,
+    /// The manager of each node, or why it had none.
+    #[serde(skip)]
+    pub(crate) nodes: BTreeMap<NodeName, Result<usize, Cause>>,
+}
+
+/// The situation of one member.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct MemberSample {
+    /// Whether it belongs to the collective, unlike a spare host or a removed member.
+    pub(crate) is_member: bool,
+    pub(crate) is_awake: bool,
+    pub(crate) votes: bool,
+    pub(crate) has_quorum: bool,
+    /// Why a write fails, if it does.
+    pub(crate) obstacle: Cause,
+    /// A node of its site, and whether a write to that node succeeded.
+    pub(crate) site_node: Option<NodeName>,
+    pub(crate) writes_in_site: bool,
+}
+
+/// Why a member cannot write, or a node has no manager. A member with a later cause is closer to working.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+pub(crate) enum Cause {
+    #[default]
+    #[display("not running")]
+    Down,
+    #[display("suspended")]
+    Paused,
+    #[display("disk lost or outdated")]
+    DiskLost,
+    #[display("{reached} of {voters} votes, {} needed", majority(*voters))]
+    Votes { reached: usize, voters: usize },
+    #[display("disk full")]
+    DiskFull,
+    #[display("waiting for quorum")]
+    Recovering,
+    #[display("writes not confirmed in time")]
+    Unconfirmed,
+    #[display("no member may manage them")]
+    NoCandidate,
+    #[display("no candidate is running")]
+    CandidatesDown,
+    #[display("no candidate has quorum")]
+    CandidatesLocked,
+    #[display("their site has no quorum")]
+    SiteLocked,
+    #[display("failover")]
+    Failover,
+}
+
+impl Probe {
+    /// Returns the members whose write had this result.
+    pub(crate) fn members_with(&self, write: Option<bool>) -> Vec<usize> {
+        (0..self.members.len()).filter(|at| self.members[*at].is_member && self.writes[*at] == write).collect()
+    }
 }
 
 impl<P: Platform> Runner<P> {
-    /// Probes from `begin` until `end`, and then until all is well that can be. Its writes must end before documents are
-    /// compared.
-    pub(super) async fn probe(&self, members: usize, begin: u64, end: u64) {
+    /// How long after each full second the probe is made, so that it meets the faults of that second.
+    const PROBE_DELAY: u64 = if P::IS_REAL { 200 * MS } else { 20 * MS };
+
+    /// Probes from `begin` until the scenario has ended, and then until all is well that can be.
+    pub(super) async fn probe(&self, begin: u64) {
         for second in 0.. {
-            let time = begin + second as u64 * SECOND + AFTER;
+            let time = begin + second as u64 * SECOND + Self::PROBE_DELAY;
             self.sleep_until(time).await;
             let mut state = self.lock();
-            let is_well = |last: &Probe| {
-                last.managers.iter().all(Option::is_some)
-                    && state.healthy().iter().all(|at| last.writes.get(*at).is_none_or(|write| *write == Some(true)))
-            };
-            if state.is_over() || time > end + LONGER || (time > end && state.probes.last().is_none_or(is_well)) {
-                return;
+            let has_ended = |played| time > played + LONGER || (time > played + SECOND && is_well(&*state));
+            if state.is_over() || state.played.is_some_and(has_ended) {
+                break;
             }
-            let manager = |node| (0..state.members()).find(|at| state.is_awake(*at) && state.acts(*at, node));
-            let managers = state.nodes.iter().map(|(node, _)| manager(node)).collect();
-            state.probes.push(Probe { writes: vec![None; members], managers });
+            let probe = sample(&*state);
             // A write that the collective's quorum decides. A node that does not exist serves as well.
-            let sites = state.newest_roster().map(|roster| roster.sites().clone()).unwrap_or_default();
-            let outside = state.nodes.iter().map(|(node, _)| node).find(|node| sites.of_name(node).is_none());
-            let node = outside.map_or_else(|| "nobody".to_owned(), ToString::to_string);
-            for member in 0..members {
-                let runner = self.clone();
-                let write = set(&node, &format!("custom.probe{member}={second}"));
-                tokio::spawn(async move {
-                    let outcome = runner.request(member, write, WITHIN).await.as_ref().map(Outcome::of);
-                    // A step may have removed the node. Only a member that takes writes says so.
-                    let is_taken = matches!(outcome, Some(Outcome::Done | Outcome::Refused(ErrorCode::NotFound)));
-                    runner.lock().probes[second].writes[member] = Some(is_taken);
-                });
+            let outside = state.nodes.iter().map(|(node, _)| node).find(|node| state.site_members(node).is_none());
+            let node = outside.map_or("nobody", NodeName::as_str);
+            for members in probed_together(&*state, &probe) {
+                if let Some(own) = &probe.members[members[0]].site_node {
+                    self.probe_write(second, members.clone(), own.as_str(), |probe, member, is_done| {
+                        probe.members[member].writes_in_site = is_done;
+                    });
+                }
+                self.probe_write(second, members, node, |probe, member, is_done| probe.writes[member] = Some(is_done));
             }
+            state.probes.push(probe);
+        }
+        // The writes must end before documents are compared.
+        let are_answered = |state: &P::State| state.probes.last().is_none_or(|last| last.members_with(None).is_empty());
+        self.wait(WITHIN.as_secs() + 2, are_answered).await;
+    }
+
+    /// Writes through the first of these members, and records the result for each of them.
+    fn probe_write(&self, second: usize, members: Vec<usize>, node: &str, record: fn(&mut Probe, usize, bool)) {
+        let runner = self.clone();
+        let via = members[0];
+        let write = set(node, &format!("custom.probe{via}={second}"));
+        tokio::spawn(async move {
+            // A host that lost its disk may run a collective of its own.
+            let is_outsider = runner.lock().is_on_roster(via) == Some(false);
+            let response = if is_outsider { None } else { runner.request(via, write, WITHIN).await };
+            // A step may have removed the node. Only a member that takes writes says so.
+            let outcome = response.as_ref().map(Outcome::of);
+            let is_done = matches!(outcome, Some(Outcome::Done | Outcome::Refused(ErrorCode::NotFound)));
+            for member in members {
+                record(&mut runner.lock().probes[second], member, is_done);
+            }
+        });
+    }
+}
+
+/// Returns whether the last probe found every node managed, and every member without a permanent fault writable.
+fn is_well(state: &impl View) -> bool {
+    let Some(last) = state.probes.last() else { return true };
+    let can_write = |at: usize| !last.members[at].is_member || last.writes[at] == Some(true) || state.is_lost(at);
+    last.nodes.values().all(Result::is_ok) && (0..state.members()).all(can_write)
+}
+
+/// Returns the sets of members that share one write.
+fn probed_together(state: &impl View, probe: &Probe) -> Vec<Vec<usize>> {
+    let has_uneven_faults = state.faults.iter().any(|fault| {
+        !fault.between.is_empty() || matches!(fault.kind, Kind::SlowCpu { .. } | Kind::SlowDisk { .. } | Kind::Stall(_))
+    });
+    let may_share = state.members() > PROBED_SINGLY_MAX && !has_uneven_faults;
+    let mut sets: Vec<Vec<usize>> = Vec::new();
+    for (member, sample) in probe.members.iter().enumerate().filter(|(_, sample)| sample.is_member) {
+        match sets.iter_mut().find(|set| probe.members[set[0]] == *sample) {
+            Some(set) if may_share && !sample.votes => set.push(member),
+            _ => sets.push(vec![member]),
         }
     }
+    sets
+}
+
+/// Observes the members and the nodes.
+fn sample(state: &impl View) -> Probe {
+    let voters = state.voters();
+    let members = (0..state.members()).map(|member| sample_member(state, member, &voters)).collect();
+    let mut probe = Probe { writes: vec![None; state.members()], members, ..Probe::default() };
+    for (node, candidates) in &state.nodes {
+        let manager = state.manager_of(node);
+        probe.managers.push(manager);
+        probe.nodes.insert(node.clone(), manager.ok_or_else(|| why_unmanaged(state, node, candidates)));
+        for member in state.site_members(node).unwrap_or_default() {
+            probe.members[member].site_node.get_or_insert_with(|| node.clone());
+        }
+    }
+    probe
+}
+
+fn sample_member(state: &impl View, member: usize, voters: &[usize]) -> MemberSample {
+    let before = state.probes.last().map(|last| &last.members[member]);
+    let was_member = before.map_or(state.is_enrolled(member), |before| before.is_member);
+    let is_member = match state.is_on_roster(member) {
+        Some(true) => state.held[member].cloned_by.is_none(),
+        // A member that lost its disk is still missed.
+        Some(false) => was_member && state.faults.iter().any(|fault| fault.kind.forgets().contains(&member)),
+        None => was_member,
+    };
+    let reached = reachable(state, member, voters);
+    let obstacle = if has_lost_disk(state, member) {
+        Cause::DiskLost
+    } else if !state.is_up(member) || state.held[member].downs > 0 {
+        Cause::Down
+    } else if !state.is_awake(member) {
+        Cause::Paused
+    } else if reached < majority(voters.len()) {
+        Cause::Votes { reached, voters: voters.len() }
+    } else if state.active.has(&Kind::DiskFull(member)) {
+        Cause::DiskFull
+    } else if state.is_seated(member) && state.is_quorate(member) {
+        Cause::Unconfirmed
+    } else {
+        Cause::Recovering
+    };
+    MemberSample {
+        is_member,
+        is_awake: state.is_awake(member),
+        // While all members are down, no roster is in force.
+        votes: if voters.is_empty() { before.is_some_and(|before| before.votes) } else { voters.contains(&member) },
+        has_quorum: state.is_quorate(member),
+        obstacle,
+        ..MemberSample::default()
+    }
+}
+
+fn has_lost_disk(state: &impl View, member: usize) -> bool {
+    state.is_on_roster(member) == Some(false) || state.held[member].set_back.is_some()
+}
+
+/// Returns how many of the voters are running, and exchange packets with a member in both directions.
+fn reachable(state: &impl View, member: usize, voters: &[usize]) -> usize {
+    let now = state.time();
+    let passes =
+        |from, to| from == to || (state.active.passes(from, to, now) && state.active.loss((from, to), now) < 1_000);
+    let running = voters.iter().copied().filter(|voter| state.is_awake(*voter) && !has_lost_disk(state, *voter));
+    running.filter(|voter| passes(member, *voter) && passes(*voter, member)).count()
+}
+
+fn why_unmanaged(state: &impl View, node: &NodeName, candidates: &[usize]) -> Cause {
+    let mut candidates = state.candidates(node, candidates);
+    candidates.retain(|at| !state.is_awake(*at) || state.lets_manage(*at, *at));
+    if candidates.is_empty() {
+        return Cause::NoCandidate;
+    }
+    candidates.retain(|at| state.is_awake(*at));
+    if candidates.is_empty() {
+        return Cause::CandidatesDown;
+    }
+    candidates.retain(|at| !state.active.has(&Kind::DiskFull(*at)));
+    if candidates.is_empty() {
+        return Cause::DiskFull;
+    }
+    if let Some(site) = state.site_members(node) {
+        // R20: the collective breaks a tie.
+        let has_quorum =
+            |at: &usize| 2 * reachable(state, *at, &site) + usize::from(state.is_quorate(*at)) > site.len();
+        return if candidates.iter().any(has_quorum) { Cause::Failover } else { Cause::SiteLocked };
+    }
+    if candidates.iter().any(|at| state.is_quorate(*at)) { Cause::Failover } else { Cause::CandidatesLocked }
 }

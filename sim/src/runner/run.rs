@@ -6,6 +6,7 @@ use collective_api::Request;
 use collective_types::identity::{ClusterId, MemberId};
 use collective_types::name::NodeName;
 use collective_types::planted::Planted;
+use collective_types::roster::Role;
 use tokio::sync::mpsc;
 
 use super::actions::{Action, Reserved};
@@ -14,6 +15,7 @@ use super::joins::PendingCrash;
 use super::manager_agreement::Quiet;
 use super::probes::Probe;
 use super::rollouts::Fleet;
+use super::steps::StepResult;
 use super::watch::Watched;
 use crate::check::{Checker, Rule, Violation};
 use crate::fault::{Active, Fault, MS, SECOND};
@@ -22,6 +24,7 @@ use crate::history::Histories;
 use crate::member::name;
 use crate::mix::{Mix, Purpose};
 use crate::notation::names;
+use crate::notation::units::in_seconds;
 use crate::outcome::Outcome;
 use crate::runner::backup::Rewrites;
 use crate::runner::services::Served;
@@ -80,13 +83,26 @@ pub(crate) struct Run {
     /// The nodes, each with its candidates.
     pub(crate) nodes: Vec<(NodeName, Vec<usize>)>,
     /// The manager of each node when a step last recorded them.
-    pub(crate) noted: Vec<Option<usize>>,
+    pub(crate) noted: BTreeMap<NodeName, Option<usize>>,
+    /// The names that the scenario gives to nodes, at the start or in a step. `nodes` has those that exist.
+    pub(super) known_nodes: BTreeSet<NodeName>,
+    /// The role with which each member is invited.
+    pub(super) roles: Vec<Role>,
+    pub(crate) steps: Vec<StepResult>,
+    /// How many faults have begun.
+    pub(crate) faults_played: usize,
+    /// The voters when the latest permanent fault began.
+    pub(super) voters_before_loss: Vec<usize>,
+    /// When the workload, the faults and the steps had all ended.
+    pub(crate) played: Option<u64>,
+    /// Why the members were not required to converge at the end.
+    pub(crate) no_recovery: Option<&'static str>,
+    /// The violations that the scenario expects, and which therefore do not fail the run.
+    pub(crate) expected: Vec<Violation>,
     pub(crate) writes: Vec<Write>,
     /// What clients requested and were told, for the consistency checker.
     pub(crate) histories: Histories,
     pub(crate) rewrites: Rewrites,
-    /// The members that could open all secrets when last asked.
-    pub(crate) opens: BTreeSet<usize>,
     /// The number of writes that are not yet answered.
     pub(crate) unanswered: usize,
     pub(crate) checker: Checker,
@@ -96,8 +112,7 @@ pub(crate) struct Run {
     /// The hash of everything that happened, and the number of events.
     pub(crate) hash: Hash,
     pub(crate) events: u64,
-    /// Whether what users can do is tried each second, and the results so far.
-    pub(crate) is_probed: bool,
+    /// What users could do in each second, if that is probed.
     pub(crate) probes: Vec<Probe>,
     /// Whether a story is printed, and its lines so far.
     pub(crate) has_story: bool,
@@ -120,22 +135,6 @@ pub(crate) struct Held {
     pub(crate) id: Option<MemberId>,
 }
 
-/// When the members converged at the end of a run.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Convergence {
-    pub(crate) since: Option<u64>,
-}
-
-impl Convergence {
-    /// Records whether the members have converged now. Returns whether they have stayed so for a while, because they
-    /// may diverge again.
-    pub(crate) fn has_lasted(&mut self, is_so: bool, now: u64) -> bool {
-        let since = if is_so { self.since } else { None };
-        self.since = since.or(is_so.then_some(now));
-        since.is_some_and(|since| now >= since + 5 * SECOND)
-    }
-}
-
 impl Run {
     pub(crate) fn new(scenario: &Scenario, seed: u64, is_told: bool) -> Self {
         names::set(&scenario.mesh.members, scenario.mesh.spare);
@@ -152,45 +151,64 @@ impl Run {
             has_sites: scenario.workload.sites_every_ms > 0
                 || !scenario.mesh.sites.is_empty()
                 || requests.any(|what| matches!(what, What::AddSite { .. })),
+            roles: (0..scenario.machines()).map(|member| scenario.mesh.role(member)).collect(),
+            known_nodes: scenario.node_names(),
+            steps: scenario.steps.iter().map(StepResult::pending).collect(),
             shares_turns: seed % 4 == 3,
             has_story: is_told,
             ..Self::default()
         }
     }
 
-    /// Checks the expectations of a scenario at the end of a run: the required observations and, if the scenario breaks
-    /// an assumption on purpose, the violation that must result. If the run was cut short, it may lack them. Returns
-    /// the expected violation, which is not a failure.
-    pub(crate) fn judge(&mut self, scenario: &Scenario, time: u64, is_whole: bool) -> Vec<Violation> {
-        let first = self.checker.violations.first().map(|first| first.rule);
-        match scenario.expect.violates {
-            None if is_whole => {
-                if let (None, Err(what)) = (first, self.seen(&scenario.expect.seen)) {
-                    self.checker.violate(time, Rule::BoundedTime, what);
-                }
+    /// Checks the expectations of a scenario at the end of a run, and records each unmet one as a violation. A run that
+    /// the user cut short is not whole, and only fails for steps that have failed by then.
+    pub(crate) fn judge(&mut self, scenario: &Scenario, time: u64, is_whole: bool) {
+        let was_stopped = !self.checker.violations.is_empty();
+        for step in self.steps.clone() {
+            if let (Some(why), Some(ended_ms), Some(begun)) = (&step.failure, step.ended_ms, self.begun) {
+                self.fail_step(scenario, &step, begun + ended_ms * MS, why);
             }
-            Some(wanted) if first == Some(wanted) => {
-                self.count("violated as expected");
-                return std::mem::take(&mut self.checker.violations);
-            }
-            Some(wanted) if is_whole => {
-                let what = format!("{wanted} should have been violated, and was not");
-                self.checker.violate(time, Rule::BoundedTime, what);
-            }
-            _ => {}
         }
-        Vec::new()
+        self.checker.violations.sort_by_key(|violation| violation.at);
+        let first = self.checker.violations.first().map(|first| first.rule);
+        let is_expected = first.is_some() && first == scenario.expect.violates;
+        if is_expected {
+            self.count("violated as expected");
+            self.expected = std::mem::take(&mut self.checker.violations);
+        }
+        // What an unexpected violation has prevented is no further failure.
+        if !is_whole || (was_stopped && !is_expected) {
+            return;
+        }
+        for step in self.steps.clone().iter().filter(|step| step.passed.is_none()) {
+            self.fail_step(scenario, step, time, "the run ended before this step did");
+        }
+        if let Some(wanted) = scenario.expect.violates
+            && !is_expected
+        {
+            let place = scenario.source.cite_key("expect.violates");
+            self.checker.violate(time, Rule::BoundedTime, format!("{place}: {wanted} should have been violated"));
+        }
+        for (counter, bound) in &scenario.expect.seen {
+            if let Err(why) = self.check_counter(counter, *bound) {
+                let place = scenario.source.cite_key("expect.seen");
+                self.checker.violate(time, Rule::BoundedTime, format!("{place}: {why}"));
+            }
+        }
     }
 
-    /// Returns an error for an observation that was not made as often as required.
-    pub(crate) fn seen(&self, bounds: &BTreeMap<String, Bound>) -> Result<(), String> {
-        for (what, Bound { least, most }) in bounds {
-            let seen = self.coverage.get(what.as_str()).copied().unwrap_or(0);
-            if seen < *least || seen > *most {
-                return Err(format!("{what:?} was seen {seen} times"));
-            }
+    fn fail_step(&mut self, scenario: &Scenario, step: &StepResult, time: u64, why: &str) {
+        let what = format!("{}, the step at {}: {why}", scenario.source.cite(step.line), in_seconds(step.at_ms));
+        self.checker.violate(time, Rule::BoundedTime, what);
+    }
+
+    /// Returns an error if a counter is out of its bounds.
+    pub(super) fn check_counter(&self, counter: &str, bound: Bound) -> Result<(), String> {
+        let seen = self.coverage.get(counter).copied().unwrap_or(0);
+        if (bound.least..=bound.most).contains(&seen) {
+            return Ok(());
         }
-        Ok(())
+        Err(format!("the counter \"{counter}\" should be {bound}, but is {seen}"))
     }
 
     /// Returns how long an fsync of a member takes, in nanoseconds. `number` is that of the fsync.
@@ -250,10 +268,10 @@ impl Write {
         let Self { key, value, outcome, .. } = self;
         match outcome {
             Some(Outcome::Done) if found != Some(value) && self.counts_since(rewrites).is_some() => {
-                Some((Rule::NothingLost, format!("{key} was acknowledged, but {} has {found:?}", name(member))))
+                Some((Rule::NothingLost, format!("{key} was acknowledged, but {} does not have it", name(member))))
             }
-            Some(Outcome::Refused(code)) if found.is_some() => {
-                Some((Rule::RefusedStaysOut, format!("{key} was refused ({code:?}), but {} has it", name(member))))
+            Some(Outcome::Refused(_)) if found.is_some() => {
+                Some((Rule::RefusedStaysOut, format!("{key} was refused, but {} has it", name(member))))
             }
             _ => None,
         }

@@ -1,5 +1,6 @@
-//! The `View` trait, through which the runner inspects members at any level, and the evaluation of scenario checks.
+//! The `View` trait, through which the runner inspects members at any level.
 
+use std::collections::BTreeMap;
 use std::fmt::{Debug, Write};
 use std::ops::DerefMut;
 
@@ -9,21 +10,28 @@ use collective_types::name::NodeName;
 use collective_types::time::Instant;
 
 use super::run::{Held, Run};
-use crate::check::{Final, Rule, unconverged};
+use crate::check::{Final, Rule};
 use crate::clock::Clock;
 use crate::member::name;
+use crate::notation::names::find;
 use crate::outcome::Outcome;
-use crate::step::{Check, Managers};
 use crate::trace::{Line, Seen, story_line};
 
 /// The state of the members, and the observations of the run.
 pub(crate) trait View: DerefMut<Target = Run> {
     /// Returns the time in nanoseconds since the run began.
     fn time(&self) -> u64;
+    /// Formats a line of the story. Its clock starts again when the collective is ready, like that of the scenario.
+    fn story_line(&self, what: &str) -> String {
+        match self.begun {
+            Some(begun) => story_line(self.time().saturating_sub(begun), what),
+            None => story_line(self.time(), &format!("(setup) {what}")),
+        }
+    }
     /// Adds a line to the story, if there is one.
     fn tell(&mut self, line: impl FnOnce() -> String) {
         if self.has_story {
-            let line = story_line(self.time(), &line());
+            let line = self.story_line(&line());
             self.story.push(line);
         }
     }
@@ -100,17 +108,6 @@ pub(crate) trait View: DerefMut<Target = Run> {
         self.id(other).is_some_and(|other| self.watched[member].lets_manage(other))
     }
 
-    /// Returns why these members have not converged, or `None` if they have.
-    fn unconverged(&self, core: &[usize]) -> Option<String> {
-        let core = self.still_members(core);
-        let finals = match core.iter().map(|at| self.final_of(*at)).collect::<Result<Vec<_>, _>>() {
-            Ok(finals) => finals,
-            Err(why) => return Some(why),
-        };
-        let first = *core.first()?;
-        unconverged(&finals, &self.managers_of(|at| core.contains(at) && self.lets_manage(first, *at)))
-    }
-
     /// Returns the members that must agree at the end. A member that knows of its removal need not, if nobody may invite
     /// it again.
     fn still_members(&self, core: &[usize]) -> Vec<usize> {
@@ -179,87 +176,32 @@ pub(crate) trait View: DerefMut<Target = Run> {
         self.held.len()
     }
 
-    /// Returns the acting managers of each node that one of these members can manage.
-    fn managers_of(&self, can_manage: impl Fn(&usize) -> bool) -> Vec<(String, Vec<usize>)> {
-        let managed =
-            self.nodes.iter().filter(|(node, candidates)| self.candidates(node, candidates).iter().any(&can_manage));
+    /// Returns the voters of the newest roster.
+    fn voters(&self) -> Vec<usize> {
+        let members = self.newest_roster().into_iter().flat_map(|roster| roster.members());
+        members.filter(|member| member.is_voter()).filter_map(|member| find(member.name.as_str()).ok()).collect()
+    }
+
+    /// Returns the members of the site that owns a node, if a site does.
+    fn site_members(&self, node: &NodeName) -> Option<Vec<usize>> {
+        let site = self.newest_roster()?.sites().of_name(node)?;
+        Some((0..self.members()).filter(|at| self.id(*at).is_some_and(|id| site.members.contains(&id))).collect())
+    }
+
+    /// Returns the acting managers of each node that has a candidate for which `can_manage` holds.
+    fn managers_of(&self, can_manage: impl Fn(&NodeName, usize) -> bool) -> Vec<(String, Vec<usize>)> {
+        let managed = self.nodes.iter().filter(|(node, candidates)| {
+            self.candidates(node, candidates).into_iter().any(|candidate| can_manage(node, candidate))
+        });
         let acting = |node| (0..self.members()).filter(|at| self.acts(*at, node)).collect();
         managed.map(|(node, _)| (node.to_string(), acting(node))).collect()
     }
 
     /// R20: returns the members that may manage a node with these candidates.
     fn candidates(&self, node: &NodeName, candidates: &[usize]) -> Vec<usize> {
-        let Some(site) = self.newest_roster().and_then(|roster| roster.sites().of_name(node)) else {
-            return candidates.to_vec();
-        };
-        let is_in_site = |at: &usize| self.id(*at).is_some_and(|id| site.members.contains(&id));
-        let named: Vec<_> = candidates.iter().copied().filter(is_in_site).collect();
-        if named.is_empty() { (0..self.members()).filter(is_in_site).collect() } else { named }
-    }
-
-    /// Returns an error for the first check that does not hold.
-    fn all_hold(&mut self, checks: &[Check]) -> Result<(), String> {
-        checks.iter().try_for_each(|check| self.holds(check))
-    }
-
-    /// Returns an error if the check does not hold.
-    fn holds(&mut self, check: &Check) -> Result<(), String> {
-        let each =
-            |members: &[usize], is_so: &dyn Fn(usize) -> bool, what: &str| match members.iter().find(|at| !is_so(**at))
-            {
-                Some(at) => Err(format!("{} {what}", name(*at))),
-                None => Ok(()),
-            };
-        match check {
-            Check::Quorate(members) => each(members, &|at| self.is_quorate(at), "does not hold quorum"),
-            Check::Locked(members) => each(members, &|at| !self.is_quorate(at), "still holds quorum"),
-            Check::Seated(members) => each(members, &|at| self.is_seated(at), "has no seat"),
-            Check::Opens(members) => each(members, &|at| self.opens.contains(&at), "does not open all secrets"),
-            Check::Idle(members) => {
-                let idle = |at| !self.nodes.iter().any(|(node, _)| self.acts(at, node));
-                each(members, &idle, "still acts for a node")
-            }
-            Check::Managing(members) => {
-                let managing = |at| self.nodes.iter().any(|(node, _)| self.acts(at, node));
-                each(members, &managing, "acts for no node")
-            }
-            Check::Voters { of, count } => {
-                each(of, &|at| self.voters_at(at) == *count, "sees another number of voters")
-            }
-            Check::LongestLease { of, lease_ms } => {
-                let longest =
-                    |at: usize| self.watched[at].roster.as_ref().map(|roster| roster.longest_timing().lease_ms);
-                each(of, &|at| longest(at).map(u64::from) == Some(*lease_ms), "has another longest lease")
-            }
-            Check::ManagedBy(members) => self.managed_by(members),
-            Check::Down(members) => {
-                let others = (0..self.members()).filter(|at| !members.contains(at));
-                let views: Vec<_> = others.filter_map(|at| Some((at, self.believed_down(at)?))).collect();
-                let is_wrong =
-                    |down: &[usize]| down.len() != members.len() || down.iter().any(|at| !members.contains(at));
-                match views.iter().find(|(_, down)| is_wrong(down)) {
-                    Some((at, down)) => Err(format!("{} believes {down:?} to be down", name(*at))),
-                    None if views.is_empty() => Err("nobody tells whom it believes to be down".to_owned()),
-                    None => Ok(()),
-                }
-            }
-            Check::Managers(Managers::Note) => {
-                self.noted = self.managers_now();
-                Ok(())
-            }
-            Check::Managers(Managers::Same) if self.noted == self.managers_now() => Ok(()),
-            Check::Managers(Managers::Same) => Err("a node moved".to_owned()),
-            Check::Seen(bounds) => self.seen(bounds),
-        }
-    }
-
-    fn managed_by(&self, members: &[usize]) -> Result<(), String> {
-        let nodes = self.managers_of(|candidate| members.contains(candidate));
-        let is_theirs = |acting: &[usize]| acting.len() == 1 && members.contains(&acting[0]);
-        match nodes.iter().find(|(_, acting)| !is_theirs(acting)) {
-            Some((node, acting)) => Err(format!("one of members {members:?} should act for {node}; it is {acting:?}")),
-            None => Ok(()),
-        }
+        let Some(site) = self.site_members(node) else { return candidates.to_vec() };
+        let named: Vec<_> = candidates.iter().copied().filter(|at| site.contains(at)).collect();
+        if named.is_empty() { site } else { named }
     }
 
     /// Notes the managers that nodes have once what was forecast has happened.
@@ -271,11 +213,15 @@ pub(crate) trait View: DerefMut<Target = Run> {
             let moves = forecast.moves.iter().find(|moves| moves.nodes.contains(node));
             moves.map_or(now, |moves| (0..self.members()).find(|at| name(*at) == moves.to.as_str()))
         };
-        let nodes = self.nodes.iter().zip(self.managers_now());
-        self.noted = nodes.map(|((node, _), now)| then(node, now)).collect();
+        self.noted = self.managers_now().iter().map(|(node, now)| (node.clone(), then(node, *now))).collect();
     }
 
-    fn managers_now(&self) -> Vec<Option<usize>> {
-        self.nodes.iter().map(|(node, _)| (0..self.members()).find(|at| self.acts(*at, node))).collect()
+    /// Returns the member that manages a node and is able to run its actions.
+    fn manager_of(&self, node: &NodeName) -> Option<usize> {
+        (0..self.members()).find(|at| self.is_awake(*at) && self.acts(*at, node))
+    }
+
+    fn managers_now(&self) -> BTreeMap<NodeName, Option<usize>> {
+        self.nodes.iter().map(|(node, _)| (node.clone(), self.manager_of(node))).collect()
     }
 }

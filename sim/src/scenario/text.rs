@@ -9,6 +9,7 @@
 //! drain = { via = "m0", member = "m1" }           act = { via = "m0", what = { drain = { member = "m1" } } }
 //! ```
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use serde::Deserialize;
@@ -16,17 +17,18 @@ use serde::de::DeserializeOwned;
 use toml::de::{DeTable, DeValue, Deserializer, ValueDeserializer};
 use toml::{Spanned, Table, Value};
 
-use super::Scenario;
+use super::{Mistake, Scenario, validation};
 use crate::fault::{Kind, UNNUMBERED};
 use crate::notation::names::{self, Wrong};
+use crate::notation::place::Place;
 use crate::step::{Check, What};
 
 /// The keys that all faults, all steps and all requests have in common.
-const OF_FAULT: [&str; 7] = ["number", "at", "for", "forever", "disk", "age", "network"];
+const OF_FAULT: [&str; 8] = ["number", "at", "for", "forever", "disk", "age", "network", "between"];
 const OF_STEP: [&str; 3] = ["at", "within", "for"];
 const OF_ACT: [&str; 3] = ["via", "answer", "within"];
 /// The checks of a step. For an unknown key, serde only lists the requests.
-const CHECKS: [&str; 12] = [
+const CHECKS: [&str; 14] = [
     "quorate",
     "locked",
     "seated",
@@ -34,6 +36,8 @@ const CHECKS: [&str; 12] = [
     "idle",
     "managing",
     "managed-by",
+    "managed",
+    "unmanaged",
     "down",
     "voters",
     "longest-lease",
@@ -46,30 +50,30 @@ const ORDER: [&str; 14] = [
     "expect",
 ];
 
-/// A mistake in a text, with its position.
-#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
-#[display("{line}:{column}: {message}")]
-pub(crate) struct Mistake {
-    /// Counted from 1.
-    line: usize,
-    /// In characters, from 1.
-    column: usize,
-    pub(crate) message: String,
-}
+/// Words that people try as keys, and the keys that they mean.
+const SYNONYMS: [(&str, &str); 9] = [
+    ("partition", "split"),
+    ("cut", "split"),
+    ("disconnect", "isolate"),
+    ("kill", "crash"),
+    ("restart", "stop"),
+    ("reboot", "power"),
+    ("latency", "delay"),
+    ("duration", "for"),
+    ("quorum", "quorate"),
+];
 
-impl Mistake {
-    /// Creates a mistake that concerns the whole text.
-    pub(crate) fn of_all(message: &str) -> Self {
-        Self { line: 1, column: 1, message: message.to_owned() }
+/// Adds the position to an error, and the key that was probably meant.
+fn explain(text: &str, (span, message): Wrong) -> Mistake {
+    let place = Place::of(text, span.start);
+    let word = text.get(span).unwrap_or_default();
+    // A value is quoted, so only a key can match.
+    if let Some((_, meant)) = SYNONYMS.iter().find(|(tried, _)| *tried == word) {
+        return Mistake::at(place, format!("unknown key `{word}`; did you mean `{meant}`?"));
     }
-
-    fn new(text: &str, (span, message): Wrong) -> Self {
-        let before = text.get(..span.start).unwrap_or(text);
-        let last = before.rsplit('\n').next().unwrap_or_default();
-        let hint = nearest(text.get(span).unwrap_or_default().trim_matches(['"', '\'']), &message);
-        let hint = hint.map_or_else(String::new, |nearest| format!("; did you mean `{nearest}`?"));
-        let message = message + &hint;
-        Self { line: before.matches('\n').count() + 1, column: last.chars().count() + 1, message }
+    match nearest(word.trim_matches(['"', '\'']), &message) {
+        Some(nearest) => Mistake::at(place, format!("{message}; did you mean `{nearest}`?")),
+        None => Mistake::at(place, message),
     }
 }
 
@@ -87,13 +91,56 @@ fn nearest<'a>(unknown: &str, message: &'a str) -> Option<&'a str> {
 
 /// Parses a scenario.
 pub(super) fn read(text: &str) -> Result<Scenario, Mistake> {
-    parse(text).map_err(|wrong| Mistake::new(text, wrong))
+    let mut scenario = parse(text).map_err(|wrong| explain(text, wrong))?;
+    if !scenario.mesh.pools.is_empty() && !scenario.source.has("mesh.nodes") {
+        scenario.mesh.nodes = 0;
+    }
+    if !scenario.source.has("workload.for") {
+        scenario.workload.window_ms = scenario.length_ms();
+    }
+    validation::validate(&scenario)?;
+    scenario.source.warnings = validation::warnings(&scenario);
+    for act in scenario.steps.iter_mut().flat_map(|step| &mut step.act) {
+        validation::resolve_positions(&mut act.what);
+    }
+    scenario.faults.sort_by_key(|fault| fault.at);
+    for (position, fault) in scenario.faults.iter_mut().enumerate() {
+        if fault.number == UNNUMBERED {
+            fault.number = position as u64;
+        }
+    }
+    scenario.steps.sort_by_key(|step| step.at_ms);
+    Ok(scenario)
+}
+
+/// Records the positions of the keys of a table and its sections, and of the tables in their lists.
+fn record_places(text: &str, prefix: &str, table: &DeTable<'_>, places: &mut BTreeMap<String, Place>) {
+    for (key, value) in table {
+        let path = format!("{prefix}{}", key.get_ref());
+        match value.get_ref() {
+            DeValue::Table(section) => record_places(text, &format!("{path}."), section, places),
+            DeValue::Array(list) => {
+                for (number, entry) in list.iter().enumerate().filter(|(_, entry)| entry.get_ref().is_table()) {
+                    places.insert(format!("{path}.{number}"), Place::of(text, entry.span().start));
+                }
+            }
+            _ => {}
+        }
+        places.insert(path, Place::of(text, key.span().start));
+    }
 }
 
 fn parse(text: &str) -> Result<Scenario, Wrong> {
     let wrong = |error: toml::de::Error| (error.span().unwrap_or_default(), error.message().to_owned());
     let mut root = DeTable::parse(text).map_err(wrong)?;
     names::read(root.get_ref(), Scenario::new("", 5).mesh.members)?;
+    for key in ["fault", "step"] {
+        if let Some(single) = root.get_ref().get(key).filter(|value| value.get_ref().is_table()) {
+            return Err((single.span(), format!("write [[{key}]] with double brackets, because there can be several")));
+        }
+    }
+    let mut places = BTreeMap::new();
+    record_places(text, "", root.get_ref(), &mut places);
     for fault in tables(root.get_mut(), "fault") {
         let place = fault.0.clone();
         let kind = the_one::<Kind>(split_off(fault.1, |key| !OF_FAULT.contains(&key)), &place, "[[fault]]", "fault")?;
@@ -125,27 +172,14 @@ fn parse(text: &str) -> Result<Scenario, Wrong> {
         insert(&mut act, "what", what);
         insert(step.1, "act", Spanned::new(span, DeValue::Table(act)));
     }
-    let places = ["mesh", "clock", "random"].map(|key| root.get_ref().get(key).map_or(0..0, Spanned::span));
     let mut scenario = Scenario::deserialize(Deserializer::from(root)).map_err(wrong)?;
-    let (joined, machines) = (scenario.joined(), scenario.machines());
-    let wrong = [
-        (scenario.mesh.restored.is_some_and(|voters| voters > joined), "`restored` is more than there are members"),
-        (scenario.mesh.restored.is_some() && machines > joined, "who is restored needs no spare machines"),
-        (scenario.clock.drift_ppm.len() > machines, "`drift-ppm` has more clocks than there are machines"),
-        (scenario.random.is_some() && joined < 2, "random faults need two members or more"),
-    ];
-    let [mesh, clock, random] = places;
-    let places = [mesh.clone(), mesh, clock, random];
-    if let Some(((_, what), place)) = wrong.into_iter().zip(places).find(|((is_wrong, _), _)| *is_wrong) {
-        return Err((place, what.to_owned()));
+    scenario.source.places = places;
+    for (number, fault) in scenario.faults.iter_mut().enumerate() {
+        fault.place = scenario.source.place(&format!("fault.{number}"));
     }
-    scenario.faults.sort_by_key(|fault| fault.at);
-    for (place, fault) in scenario.faults.iter_mut().enumerate() {
-        if fault.number == UNNUMBERED {
-            fault.number = place as u64;
-        }
+    for (number, step) in scenario.steps.iter_mut().enumerate() {
+        step.place = scenario.source.place(&format!("step.{number}"));
     }
-    scenario.steps.sort_by_key(|step| step.at_ms);
     Ok(scenario)
 }
 
@@ -302,7 +336,7 @@ mod tests {
     #[test]
     fn a_misspelt_key_is_told_with_its_place_and_the_nearest_one() {
         let error = wrong("\n  nods = 3");
-        assert!(error.starts_with("6:3: unknown field `nods`, expected one of `members`, `spare`, `nodes`"), "{error}");
+        assert!(error.starts_with("6:3: unknown field `nods`, expected one of `members`, `spare`"), "{error}");
         assert!(error.ends_with("; did you mean `nodes`?"), "{error}");
         let step = wrong("[[step]]\nat = \"1s\"\ndrain = { via = \"m0\", membr = \"m1\" }");
         assert!(step.starts_with("7:23: ") && step.contains("did you mean `member`?"), "{step}");
@@ -315,7 +349,6 @@ mod tests {
         assert!(wrong("nodes = 0").starts_with("5:9: ") && wrong("nodes = 0").contains("from 1 to 100000"));
         assert!(wrong("nodes = \"3\"").contains("a whole number from 1 to 100000"));
         assert!(wrong("lease = \"2 weeks\"").contains("a duration from \"200ms\" to \"10m\""));
-        assert!(read("name = \"x\"").expect_err("a mistake").to_string().starts_with("1:1: missing field `about`"));
         assert!(read("[mesh\n").expect_err("a mistake").to_string().starts_with("1:6: "));
         let accent =
             wrong("[[step]]\nat = \"1s\"\ndefine = { via = \"m0\", node = \"é\", candidates = \"m0\", zzz = 1 }");

@@ -9,7 +9,7 @@ use collective_protocols::facts::Facts;
 use collective_types::identity::Fingerprint;
 
 use super::World;
-use crate::fault::{Kind, MS};
+use crate::fault::MS;
 use crate::host::Publication;
 use crate::mix::Purpose;
 use crate::runner::View as _;
@@ -70,7 +70,7 @@ impl World {
         let hops = self.hops(at, &asking);
         for to in asking.into_iter().filter(|to| hops[*to] > 0) {
             let packet = self.network.packet(at, to);
-            if !self.run.mix.chance(Purpose::Loss, packet, self.run.active.most(Kind::Loss)) {
+            if !self.run.mix.chance(Purpose::Loss, packet, self.run.active.loss((at, to), self.time)) {
                 let life = self.hosts[to].life;
                 let delay = self.delay(at, to) * hops[to];
                 let published = published.clone();

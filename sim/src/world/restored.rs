@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use collective_daemon::persist;
+use collective_db::internal_keys::{IDEAL_VOTERS, REPLACE_VOTER_AFTER, STANDBY_PREFIX};
 use collective_db::{Actor, Documents, Put};
 use collective_protocols::facts::PeerRecord;
 use collective_protocols::record::Record;
@@ -14,13 +15,14 @@ use super::World;
 use crate::check::Rule;
 use crate::mix::Purpose;
 use crate::runner::View as _;
+use crate::scenario::Mesh;
 
 impl World {
-    /// Prepares every disk as if all members had joined and the elastic voter set had been reduced to `voters` voters.
+    /// Prepares every disk as if all members had joined and the elastic voter set had been reduced to the first ones.
     /// Then starts all members, as after a power cut.
-    pub(crate) fn restore(&mut self, cluster: ClusterId, timing: Timing, voters: usize) {
-        let members: Vec<_> = (0..self.hosts.len()).map(|number| self.restored(number, voters)).collect();
-        let (Some(roster), Some(settings)) = (decided(cluster, timing, &members), settings(&members, voters)) else {
+    pub(crate) fn restore(&mut self, cluster: ClusterId, timing: Timing, mesh: &Mesh) {
+        let members: Vec<_> = (0..self.hosts.len()).map(|number| self.restored(number, mesh)).collect();
+        let (Some(roster), Some(settings)) = (decided(cluster, timing, &members), settings(&members, mesh)) else {
             return self.violate(Rule::Convergence, "the members do not fit a roster".into());
         };
         let address = |at: usize| vec![self.hosts[at].address.to_string()];
@@ -40,12 +42,12 @@ impl World {
         }
     }
 
-    fn restored(&self, number: usize, voters: usize) -> Member {
+    fn restored(&self, number: usize, mesh: &Mesh) -> Member {
         let host = &self.hosts[number];
         Member {
             id: MemberId(self.run.mix.bytes(Purpose::Identity, 100_000 + number as u64)),
             name: host.name.clone(),
-            role: if number < voters { Role::Voter } else { Role::Nonvoting },
+            role: if number < mesh.voters() { mesh.role(number) } else { Role::Nonvoting },
             learner: false,
             fingerprints: vec![host.fingerprint],
         }
@@ -67,14 +69,18 @@ fn decided(cluster: ClusterId, timing: Timing, members: &[Member]) -> Option<Ros
     Some(roster)
 }
 
-/// Returns the stored settings: the wanted number of voters, and all other members as standbys for a vote.
-fn settings(members: &[Member], voters: usize) -> Option<Vec<collective_store::StoredRecord>> {
-    let setting = |attribute: String, value: String| Put::setting(attribute, Some(value));
-    let benched = members.iter().filter(|member| !member.role.votes());
-    let puts: Vec<_> = benched
-        .map(|member| setting(format!("!voters/bench/{}", member.id), "1".to_owned()))
-        .chain((voters < members.len()).then(|| setting("!voters/ideal".to_owned(), voters.to_string())))
-        .collect();
+/// Returns the stored settings: the wanted number of voters, when one is replaced, and the standbys for a vote.
+fn settings(members: &[Member], mesh: &Mesh) -> Option<Vec<collective_store::StoredRecord>> {
+    let standbys = (mesh.voters()..members.len()).filter(|member| !mesh.nonvoting.contains(member));
+    let keys = standbys.map(|member| format!("{STANDBY_PREFIX}{}", members[member].id));
+    let mut puts: Vec<_> = keys.map(|key| Put::setting(key, Some("1".to_owned()))).collect();
+    // Without a limit, the standbys would get votes at once.
+    if mesh.ideal_voters.is_some() || !puts.is_empty() {
+        puts.push(Put::setting(IDEAL_VOTERS, Some(mesh.ideal_voters.unwrap_or(mesh.voters()).to_string())));
+    }
+    if let Some(after_ms) = mesh.replace_after_ms {
+        puts.push(Put::setting(REPLACE_VOTER_AFTER, Some(after_ms.div_ceil(1_000).to_string())));
+    }
     let author = Actor::new(members.first()?.id, *b"restored");
     let written = Documents::new().write(&puts, author, WallTime(0)).ok()?;
     let records = written.changes.into_iter().map(|change| Record::Change { id: change.id, bytes: change.bytes });

@@ -20,10 +20,10 @@ impl World {
         let packet = self.network.packet(from, to);
         let (least, most) = self.run.usual.delay;
         let usual = self.run.mix.range(Purpose::Delay, packet, least / 1_000, most / 1_000) * 1_000;
-        let jitter = self.run.active.most(Kind::Jitter);
+        let jitter = self.run.active.most(Kind::Jitter, (from, to));
         let late = if jitter > 0 { self.run.mix.range(Purpose::Resend, packet, 0, jitter) * MS } else { 0 };
         let jammed = self.run.active.jam(from, to).map_or(0, |until| until.saturating_sub(self.time));
-        usual + self.run.active.most(Kind::Delay) * MS + late + jammed
+        usual + self.run.active.most(Kind::Delay, (from, to)) * MS + late + jammed
     }
 
     pub(super) fn send(&mut self, from: usize, to: Fingerprint, message: &Message, delivery: Delivery) {
@@ -59,25 +59,28 @@ impl World {
                     self.count("datagram cut");
                     return;
                 }
-                if self.is_too_large(&bytes) {
+                if self.is_too_large((from, to), &bytes) {
                     self.count("datagram too large");
                     return;
                 }
-                if self.network.narrow.is_full((from, to), self.time) {
+                if self.network.narrow.is_full(self.run.active.queue((from, to)), self.time) {
                     self.count("datagram dropped");
                     return;
                 }
                 let packet = self.network.packet(from, to);
-                if self.run.mix.chance(Purpose::Loss, packet, self.run.active.most(Kind::Loss).max(self.run.usual.loss))
-                {
+                if self.run.mix.chance(
+                    Purpose::Loss,
+                    packet,
+                    self.run.active.loss((from, to), self.time).max(self.run.usual.loss),
+                ) {
                     self.count("datagram lost");
                     return;
                 }
-                if self.run.mix.chance(Purpose::Corrupt, packet, self.run.active.most(Kind::Corrupt)) {
+                if self.run.mix.chance(Purpose::Corrupt, packet, self.run.active.most(Kind::Corrupt, (from, to))) {
                     return self.damage(packet, channel, &bytes);
                 }
-                let delay = delay + self.held_back(packet);
-                if self.run.mix.chance(Purpose::Duplicate, packet, self.run.active.most(Kind::Duplicate)) {
+                let delay = delay + self.held_back(from, to, packet);
+                if self.run.mix.chance(Purpose::Duplicate, packet, self.run.active.most(Kind::Duplicate, (from, to))) {
                     self.count("datagram doubled");
                     let again = delay + self.delay(from, to);
                     self.after(again, Due::Frame { from, to, link, channel, frame: bytes.clone(), reliable: false });
@@ -89,14 +92,14 @@ impl World {
 
     /// Returns the extra delay of a frame due to limited bandwidth.
     fn squeezed(&mut self, from: usize, to: usize, bytes: usize) -> u64 {
-        let Some(kbit) = self.run.active.bandwidth_kbit() else { return 0 };
+        let Some((kbit, link)) = self.run.active.bandwidth((from, to)) else { return 0 };
         let packets = bytes.div_ceil(PACKET_BYTES_MAX).max(1);
-        self.network.narrow.carry((from, to), self.time, bytes + packets * (SEAL_BYTES + HEADER_BYTES), kbit)
+        self.network.narrow.carry(link, self.time, bytes + packets * (SEAL_BYTES + HEADER_BYTES), kbit)
     }
 
     /// Returns whether the path drops the datagrams of a frame. A long frame is split into datagrams of full size.
-    fn is_too_large(&self, frame: &[u8]) -> bool {
-        self.run.active.is_too_large((frame.len() + SEAL_BYTES).min(PACKET_BYTES_MAX))
+    fn is_too_large(&self, way: (usize, usize), frame: &[u8]) -> bool {
+        self.run.active.is_too_large(way, (frame.len() + SEAL_BYTES).min(PACKET_BYTES_MAX))
     }
 
     pub(super) fn is_live(&self, at: usize, peer: usize, link: u64) -> bool {
@@ -107,7 +110,7 @@ impl World {
         if !self.is_live(to, from, link) {
             return;
         }
-        if !self.run.active.passes(from, to, self.time) || self.is_too_large(&frame) {
+        if !self.run.active.passes(from, to, self.time) || self.is_too_large((from, to), &frame) {
             if reliable && self.is_live(from, to, link) {
                 let again = self.resend(from, to);
                 self.after(again, Due::Frame { from, to, link, channel, frame, reliable });
@@ -128,10 +131,10 @@ impl World {
             return;
         }
         let packet = self.network.packet(from, to);
-        let is_damaged = self.run.mix.chance(Purpose::Corrupt, packet, self.run.active.most(Kind::Corrupt));
-        let is_lost = self.run.mix.chance(Purpose::Loss, packet, self.run.active.most(Kind::Loss));
+        let is_damaged = self.run.mix.chance(Purpose::Corrupt, packet, self.run.active.most(Kind::Corrupt, (from, to)));
+        let is_lost = self.run.mix.chance(Purpose::Loss, packet, self.run.active.loss((from, to), self.time));
         let first = self.network.first(from, to, channel, link);
-        let is_too_large = first.as_ref().is_some_and(|frame| self.is_too_large(frame));
+        let is_too_large = first.as_ref().is_some_and(|frame| self.is_too_large((from, to), frame));
         if is_too_large {
             self.count("datagram too large");
         }
@@ -194,8 +197,8 @@ impl World {
     }
 
     /// Returns how long a datagram is held back, so that later ones overtake it.
-    fn held_back(&mut self, packet: u64) -> u64 {
-        if !self.run.mix.chance(Purpose::Reorder, packet, self.run.active.most(Kind::Reorder)) {
+    fn held_back(&mut self, from: usize, to: usize, packet: u64) -> u64 {
+        if !self.run.mix.chance(Purpose::Reorder, packet, self.run.active.most(Kind::Reorder, (from, to))) {
             return 0;
         }
         self.count("datagram held back");

@@ -77,7 +77,7 @@ fn heavy_concurrent_commands_are_serialisable_under_random_faults() {
 #[test]
 #[ignore = "second tier"]
 fn heavy_no_event_does_work_that_grows_with_a_request() {
-    let output = sim(&["run", &file("large-commands")]);
+    let output = sim(&["run", "--no-probe", &file("large-commands")]);
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
@@ -87,7 +87,7 @@ fn an_event_that_exceeds_its_budget_fails_the_run() {
     let text =
         "name = \"x\"\nabout = \"y\"\n[mesh]\nmembers = 1\n[workload]\nfor = \"1s\"\n[expect]\nevent-budget = 10\n";
     std::fs::write(&scenario, text).expect("our file");
-    let output = sim(&["run", &scenario.path().display().to_string()]);
+    let output = sim(&["run", "--no-probe", &scenario.path().display().to_string()]);
     assert_eq!(output.status.code(), Some(3));
     assert!(String::from_utf8_lossy(&output.stdout).contains("I15 bounded work"));
 }

@@ -5,6 +5,7 @@ use std::process::{Command, Output};
 mod consistency;
 mod determinism;
 mod files;
+mod keys;
 mod quic;
 mod schema;
 mod seldom;

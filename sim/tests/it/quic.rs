@@ -3,7 +3,7 @@
 use super::sim;
 
 fn report(scenario: &str, seed: &str) -> serde_json::Value {
-    let output = sim(&["run", scenario, "--level", "quic", "--seed", seed, "-o", "json"]);
+    let output = sim(&["run", scenario, "--level", "quic", "--seed", seed, "--no-probe", "-o", "json"]);
     let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
     assert_eq!(output.status.code(), Some(0), "{scenario} seed {seed}: {}", report["violations"]);
     report

@@ -1,0 +1,121 @@
+//! The first sentences of a report: who could not write and which nodes had no manager, for how long and why.
+
+use std::cmp::Reverse;
+
+use super::{Finding, Gap, Label, Samples, list_members};
+use crate::runner::probes::Cause;
+
+/// How many groups of members or nodes get a sentence of their own.
+const GROUPS_MAX: usize = 3;
+
+/// The gaps of one member or node, added up.
+#[derive(Clone, Copy)]
+struct Total {
+    seconds: usize,
+    /// Whether others in the same group had fewer seconds.
+    is_maximum: bool,
+    periods: usize,
+    /// The cause of the longest gap.
+    cause: Cause,
+    /// When a gap began that lasted until the end of the run.
+    endless_from: Option<usize>,
+}
+
+impl Total {
+    fn of(samples: &Samples<'_>, gaps: &[Gap]) -> Option<Self> {
+        let last = gaps.last()?;
+        Some(Self {
+            seconds: gaps.iter().map(Gap::seconds).sum(),
+            is_maximum: false,
+            periods: gaps.len(),
+            cause: gaps.iter().max_by_key(|gap| gap.seconds())?.cause,
+            endless_from: (last.to == samples.probes.len()).then_some(last.from),
+        })
+    }
+
+    fn is_like(&self, other: &Self) -> bool {
+        self.cause == other.cause
+            && self.endless_from == other.endless_from
+            && self.seconds.abs_diff(other.seconds) <= 2
+    }
+
+    /// Returns the duration and the cause, such as `for 22 s (not running)`.
+    fn words(&self) -> String {
+        let Self { seconds, periods, cause, .. } = self;
+        let about = if self.is_maximum { "up to " } else { "" };
+        match self.endless_from {
+            Some(from) if *periods == 1 => format!("from {from} s on ({cause})"),
+            Some(from) => format!("in {periods} periods, the last from {from} s on ({cause})"),
+            None if *periods == 1 => format!("for {about}{seconds} s ({cause})"),
+            None => format!("for {about}{seconds} s in {periods} periods ({cause})"),
+        }
+    }
+}
+
+pub(super) fn of_writes(samples: &Samples<'_>) -> Finding {
+    let stops = samples.total_gaps();
+    let mut totals = Vec::new();
+    let mut in_sites = Vec::new();
+    for member in samples.members() {
+        let gaps = samples.write_gaps(member);
+        if !gaps.iter().all(|gap| stops.iter().any(|stop| samples.is_part_of(gap, stop))) {
+            totals.extend(Total::of(samples, &gaps).map(|total| (member, total)));
+        }
+        if samples
+            .probes
+            .iter()
+            .any(|probe| probe.writes[member] == Some(false) && probe.members[member].writes_in_site)
+        {
+            in_sites.push(member);
+        }
+    }
+    let mut text = vec![match Total::of(samples, &stops) {
+        Some(total) => format!("Nobody could write {}.", total.words()),
+        None if totals.is_empty() => "Every running member could write throughout.".to_owned(),
+        None => "Some member could always write.".to_owned(),
+    }];
+    text.extend(sentences(totals, "could not write", list_members));
+    if !in_sites.is_empty() {
+        text.push(format!("{} could still write within the site.", list_members(&in_sites)));
+    }
+    Finding::new(if stops.is_empty() { Label::Ok } else { Label::Outage }, text.join(" "))
+}
+
+pub(super) fn of_nodes(samples: &Samples<'_>) -> Finding {
+    let mut label = Label::Ok;
+    let mut totals = Vec::new();
+    for node in samples.nodes() {
+        let gaps = samples.manager_gaps(node);
+        if gaps.iter().any(|gap| !gap.is_failover) {
+            label = Label::Outage;
+        }
+        totals.extend(Total::of(samples, &gaps).map(|total| (node, total)));
+    }
+    if totals.is_empty() {
+        return Finding::new(label, "No node was without a manager for a second or more.");
+    }
+    Finding::new(label, sentences(totals, "had no manager", |nodes| samples.list_nodes(nodes)).join(" "))
+}
+
+/// Groups the members or nodes that fared alike, and describes the groups, the worst first.
+fn sentences<T>(mut totals: Vec<(T, Total)>, predicate: &str, list: impl Fn(&[T]) -> String) -> Vec<String> {
+    totals.sort_by_key(|(_, total)| Reverse((total.endless_from.is_some(), total.seconds)));
+    let mut groups: Vec<(Vec<T>, Total)> = Vec::new();
+    for (subject, total) in totals {
+        match groups.iter_mut().find(|(_, worst)| worst.is_like(&total)) {
+            Some((subjects, worst)) => {
+                subjects.push(subject);
+                worst.is_maximum |= total.seconds < worst.seconds;
+            }
+            None => groups.push((vec![subject], total)),
+        }
+    }
+    let others = groups.split_off(groups.len().min(GROUPS_MAX));
+    let mut sentences: Vec<_> =
+        groups.iter().map(|(subjects, total)| format!("{} {predicate} {}.", list(subjects), total.words())).collect();
+    if let Some(seconds) = others.iter().map(|(_, total)| total.seconds).max() {
+        let subjects: Vec<_> = others.into_iter().flat_map(|(subjects, _)| subjects).collect();
+        sentences.push(format!("{} {predicate} for up to {seconds} s.", list(&subjects)));
+    }
+    sentences
+}

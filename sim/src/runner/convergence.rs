@@ -1,0 +1,183 @@
+//! The last phase of a run: the members converge (I4), and their data is compared with what clients were told.
+//!
+//! Liveness is demanded only of members that the remaining faults leave with a majority of the voters.
+
+use std::time::Duration;
+
+use collective_api::Request;
+use collective_types::name::NodeName;
+use collective_types::quorum::majority;
+
+use super::{GRACE, Platform, Runner, View, WITHIN};
+use crate::check::{Rule, unconverged};
+use crate::fault::{Fault, Kind, MS, SECOND, standstill};
+use crate::member::name;
+use crate::network::PACKET_BYTES_MAX;
+use crate::notation::units::in_seconds;
+use crate::scenario::Scenario;
+use crate::step::What;
+use crate::trace::Seen;
+
+/// How many seconds may pass before a quiet moment, when members were invited again until the end.
+const QUIET_WITHIN_S: u64 = 60;
+/// How long the members must stay converged, because they may diverge again.
+const STABLE_FOR: u64 = 5 * SECOND;
+/// The worst permanent conditions under which members must converge: lost packets per thousand, and kbit/s.
+const LOSS_MAX: u64 = 100;
+const BANDWIDTH_MIN: u64 = 1_000;
+
+const NO_MAJORITY: &str = "the faults leave no member with a majority of the voters";
+const UNRELIABLE: &str = "a link or a member stays unreliable";
+
+impl<P: Platform> Runner<P> {
+    /// Waits until the members hold equal data, have quorum and manage their nodes. Returns how long that took.
+    pub(super) async fn converge(&self, scenario: &Scenario) -> Option<u64> {
+        if self.has_survivors() {
+            self.check_jobs().await;
+            self.await_rollouts().await;
+        }
+        self.lock().note(None, Seen::Calm);
+        let healed = self.lock().time();
+        let healthy = self.lock().healthy();
+        let end = healed + scenario.expect.converge_ms * MS;
+        let mut since = None;
+        let (core, obstacle) = loop {
+            self.sleep(Duration::from_millis(250)).await;
+            self.look_after_processes();
+            let core = with_majority(&*self.lock(), &healthy);
+            // A step whose outcome was unknown may have taken effect by now.
+            if let Some(first) = core.first()
+                && since.is_none()
+                && scenario.requests().any(What::changes_placement)
+            {
+                self.refresh_nodes(*first).await;
+            }
+            let state = self.lock();
+            if state.is_over() {
+                return None;
+            }
+            let obstacle = obstacle(&*state, &core);
+            let now = state.time();
+            since = if obstacle.is_none() { since.or(Some(now)) } else { None };
+            if now >= end || since.is_some_and(|since| now >= since + STABLE_FOR) {
+                break (core, obstacle);
+            }
+        };
+        if core.is_empty() || (obstacle.is_some() && stays_unreliable(scenario)) {
+            self.lock().no_recovery = Some(if stays_unreliable(scenario) { UNRELIABLE } else { NO_MAJORITY });
+            return None;
+        }
+        if let Some(why) = obstacle {
+            self.post_mortem(&core).await;
+            let limit = in_seconds(scenario.expect.converge_ms);
+            self.fail(Rule::Convergence, format!("{limit} after the end of the scenario, {why}"));
+            return None;
+        }
+        self.lock().note(None, Seen::Converged);
+        self.check_writes(&core).await;
+        self.check_truth(healed).await;
+        self.check_histories(&core).await;
+        since.map(|since| since - healed)
+    }
+
+    fn has_survivors(&self) -> bool {
+        let state = self.lock();
+        !with_majority(&*state, &state.healthy()).is_empty()
+    }
+
+    /// Asks all members who manages each node and why, and for their status, if a story is printed.
+    async fn post_mortem(&self, core: &[usize]) {
+        if !self.lock().has_story {
+            return;
+        }
+        for member in core {
+            for request in [Request::Managers { nodes: None, why: true }, Request::Status] {
+                let response = self.request(*member, request, WITHIN).await;
+                self.lock().tell(|| format!("{} says {response:?}", name(*member)));
+            }
+        }
+    }
+
+    /// I7: waits for a quiet moment after `since`, at which all members tell who manages the nodes.
+    async fn check_truth(&self, since: u64) {
+        // In real time, cores are not observed.
+        if !P::IS_REAL && self.lock().active.is_quiet() {
+            self.wait(QUIET_WITHIN_S, |state| state.quiet.true_at > Some(since)).await;
+        }
+    }
+
+    /// The final check of writes: acknowledged ones must be present, refused ones must not.
+    async fn check_writes(&self, core: &[usize]) {
+        let late = {
+            let state = self.lock();
+            (0..state.members()).map(|member| standstill(&state.faults, member)).max().unwrap_or(0)
+        };
+        let most = WITHIN + GRACE + Duration::from_nanos(late);
+        self.wait(most.as_secs() + 1, |state| state.unanswered == 0).await;
+        // A removed member keeps its data, but receives no updates.
+        let members = core.iter().copied().filter(|at| !self.lock().is_removed(*at)).collect();
+        let written = P::written(self, members).await;
+        let mut state = self.lock();
+        for (at, values) in written {
+            for (write, found) in state.writes.clone().into_iter().zip(values) {
+                if let Some((rule, what)) = write.judge(&state.rewrites, at, found.as_deref()) {
+                    state.violate(rule, what);
+                }
+            }
+        }
+    }
+}
+
+/// Returns those of the healthy members that can reach a majority of the voters.
+fn with_majority(state: &impl View, healthy: &[usize]) -> Vec<usize> {
+    let is_transient = |fault: &Fault| fault.until.is_some() && fault.kind.forgets().is_empty();
+    if state.faults.iter().all(is_transient) {
+        return healthy.to_vec();
+    }
+    // R9: a vote is lost with its disk.
+    let mut intact = healthy.to_vec();
+    intact.retain(|at| state.is_on_roster(*at) == Some(true) && state.held[*at].set_back.is_none());
+    // The earlier voters count too, so that a collective is not excused for giving its votes to lost members.
+    let electorates = [state.voters(), state.voters_before_loss.clone()];
+    let mut core = healthy.to_vec();
+    core.retain(|at| electorates.iter().any(|voters| reached(state, *at, voters, &intact) >= majority(voters.len())));
+    core
+}
+
+/// Returns how many of the voters are usable and not permanently separated from a member.
+fn reached(state: &impl View, member: usize, voters: &[usize], usable: &[usize]) -> usize {
+    let is_reached = |voter: usize| voter == member || state.active.may_meet(member, voter);
+    voters.iter().filter(|voter| usable.contains(voter) && is_reached(**voter)).count()
+}
+
+/// Returns why these members have not converged, or `None` if they have.
+fn obstacle(state: &impl View, core: &[usize]) -> Option<String> {
+    let core = state.still_members(core);
+    let finals = match core.iter().map(|at| state.final_of(*at)).collect::<Result<Vec<_>, _>>() {
+        Ok(finals) => finals,
+        Err(why) => return Some(why),
+    };
+    let first = *core.first()?;
+    let can_manage = |node: &NodeName, at: usize| {
+        // R20: together with the collective, half of a site's members are its quorum.
+        let has_quorum = state.site_members(node).is_none_or(|site| 2 * reached(state, at, &site, &core) >= site.len());
+        core.contains(&at) && state.lets_manage(first, at) && has_quorum
+    };
+    unconverged(&finals, &state.managers_of(can_manage))
+}
+
+/// Returns whether a permanent condition may keep leases from being renewed, without separating members for good.
+fn stays_unreliable(scenario: &Scenario) -> bool {
+    // R4: a round trip must fit between two renewals.
+    let delay_max_ms = u64::from(scenario.timing().lease_ms) / 12;
+    let usual = [Kind::Loss(scenario.net.loss), Kind::Delay(scenario.net.delay.1 / MS)];
+    let permanent = scenario.faults.iter().filter(|fault| fault.until.is_none()).map(|fault| &fault.kind);
+    permanent.chain(&usual).any(|kind| match *kind {
+        Kind::Flap { .. } | Kind::SlowCpu { .. } | Kind::SlowDisk { .. } | Kind::Clone { .. } => true,
+        Kind::Loss(share) | Kind::Corrupt(share) | Kind::Reorder(share) => share > LOSS_MAX,
+        Kind::Delay(ms) | Kind::Jitter(ms) => ms > delay_max_ms,
+        Kind::Bandwidth(kbit) => kbit < BANDWIDTH_MIN,
+        Kind::Mtu(bytes) => bytes < PACKET_BYTES_MAX as u64,
+        _ => false,
+    })
+}
