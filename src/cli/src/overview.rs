@@ -23,6 +23,7 @@ Inventory
 Members
   member           List, invite, join, drain, rename and delete members
   site             Keep a branch site working during a network partition
+  what-if          Predict outages; collective-sim simulates any design
 
 Run collective help COMMAND for details. collective help all lists all commands,
 the global options, and topics such as noderange and exit-codes.

@@ -1,6 +1,5 @@
 //! `collective what-if`: predicts the effect of member failures on the live collective.
 
-mod losses;
 mod model;
 mod simulate;
 mod survey;
@@ -25,11 +24,10 @@ use crate::text::Text;
 Without an option, every single member failure and every partition of a site is tried, and the weak
 points are listed.
 
---cut and --simulate run the simulator on a model of your collective: the same votes, sites and
-timing, and up to 200 nodes (n0, n1, ...) with the same managers and candidates. Members that are
-down now stay down. Each outage is reported with its duration and its nodes; -v adds the simulator's
-full report. A scenario file uses your member names and has no [mesh] section. A [[step]] adds an
-expectation:
+--cut and --simulate run collective-sim with your members, roles, voter settings, sites, timing and
+nodes. Members that are down now stay down. Each outage is reported with its duration and its nodes;
+-v adds the simulator's full report. A scenario file uses your own names and has no [mesh] section.
+A [[step]] adds an expectation:
 
 [[fault]]
 at = \"10s\"
@@ -56,15 +54,15 @@ pub(crate) struct WhatIfArgs {
     /// Write the timeline of the simulation to this HTML file
     #[arg(long, value_name = "FILE", requires = "simulated")]
     html: Option<PathBuf>,
+    /// Print the scenario instead of simulating it, to edit it and run it with collective-sim
+    #[arg(long, conflicts_with_all = ["lose", "html"])]
+    print_scenario: bool,
 }
 
 /// Prints what happens if members are lost. The exit code is 0 if writing goes on and every node keeps a manager.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: &WhatIfArgs) -> Result<u8, Failure> {
-    if let Some(faults) = &args.simulate {
-        return simulate::simulate(cx, faults, args.html.as_deref());
-    }
-    if let Some(side) = &args.cut {
-        return simulate::cut(cx, side, args.html.as_deref());
+    if args.simulate.is_some() || args.cut.is_some() || args.print_scenario {
+        return simulate::run(cx, args);
     }
     let Some(lose) = args.lose.as_deref() else { return survey::run(cx) };
     let lost = members_of(cx, lose)?;

@@ -1,121 +1,193 @@
-//! Converts the members and nodes of the live collective into input for the simulator.
+//! Describes the live collective as the `[mesh]` section of a simulator scenario.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use collective_api::{MemberStatus, call};
-use collective_types::name::{MemberName, NodeName, SiteName};
-use collective_types::roster::Timing;
+use collective_api::{EntityAttributes, ManagerStatus, MemberStatus, Status, Target, call};
+use collective_types::name::{MemberName, NodeName};
+use collective_types::roster::{Role, Timing};
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
+use crate::format::fold_for_people;
+use crate::timeouts::MANY_TIMEOUT;
 
 /// How many nodes are simulated. More behave alike, and take longer.
-const NODES_MAX: usize = 200;
+const SAMPLE: usize = 200;
+/// A larger collective starts from prepared disks, because its joins would take long.
+const JOINED_MAX: usize = 9;
+const EVERYTHING: &str = "everything";
+const POLICY: &str = "collective.managerpolicy";
+const FAILBACK: &str = "collective.failback";
 
-/// What nodes have in common that fare alike in every fault.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Kind {
-    /// The members that can manage them now, the present manager first.
-    pub(super) candidates: Vec<MemberName>,
-    pub(super) site: Option<SiteName>,
+/// The placement that some nodes have in common.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Pool {
+    candidates: Vec<MemberName>,
+    manager: MemberName,
+    is_pinned: bool,
+    is_ordered: bool,
+    failback: Option<String>,
 }
 
 /// What is simulated.
-#[derive(Debug, Default)]
 pub(super) struct Model {
-    /// The members, those with a vote first.
-    pub(super) members: Vec<MemberName>,
-    pub(super) voters: usize,
-    /// The members that stay down.
-    pub(super) down: Vec<MemberName>,
-    pub(super) has_quorum: bool,
-    /// The names and members of the sites.
-    pub(super) sites: Vec<(SiteName, Vec<MemberName>)>,
-    /// Each kind of node, with the real nodes of that kind.
-    pub(super) kinds: Vec<(Kind, Vec<NodeName>)>,
-    /// The kind of each simulated node.
-    pub(super) nodes: Vec<usize>,
-    /// How many nodes no member can manage now.
-    pub(super) left_out: usize,
-    /// The name of the timing.
-    pub(super) profile: &'static str,
-    /// The length of a lease, in seconds.
-    pub(super) lease_s: usize,
+    /// The members in it are sorted, those with a vote first.
+    pub(super) status: Status,
+    /// The answer to `VoterSettings`; none from an older release.
+    pub(super) voter_settings: Option<EntityAttributes>,
+    pools: BTreeMap<Pool, Vec<NodeName>>,
+    /// The noderanges of the groups that the scenario mentions.
+    groups: BTreeMap<String, String>,
+    /// The nodes that no member can manage now.
+    pub(super) left_out: BTreeSet<NodeName>,
 }
 
 impl Model {
     /// Asks the member for the collective as it is now.
     pub(super) fn read(cx: &mut Context<'_, '_>) -> Result<Self, Failure> {
-        let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
-        let request = call::Managers { nodes: None, why: false };
-        let found = cx.call(request, ANSWER_TIMEOUT)?;
-        let names = |is_meant: &dyn Fn(&MemberStatus) -> bool| -> Vec<_> {
-            status.members.iter().filter(|member| is_meant(member)).map(|member| member.name.clone()).collect()
-        };
-        let down = names(&|member| member.state != "alive");
-        let able = names(&|member| member.state == "alive" && member.role.manages() && !member.draining);
-        let (voters, others) = (names(&|member| member.votes), names(&|member| !member.votes));
-        let mut kinds: BTreeMap<Kind, Vec<NodeName>> = BTreeMap::new();
-        let mut left_out = 0;
-        for node in found.nodes {
-            let mut candidates: Vec<_> =
-                able.iter().filter(|member| node.candidates.contains(member)).cloned().collect();
-            candidates.sort_by_key(|member| Some(member) != node.manager.as_ref());
-            if candidates.is_empty() {
-                left_out += 1;
+        let mut status = *cx.call(call::Status, ANSWER_TIMEOUT)?;
+        status.members.sort_by_key(|member| !member.votes);
+        let managers = cx.call(call::Managers { nodes: None, why: false }, MANY_TIMEOUT)?;
+        let target = Target::Nodes(EVERYTHING.to_owned());
+        let names = vec![POLICY.to_owned(), FAILBACK.to_owned()];
+        // A user who may not read attributes gets the default policies, which only changes where nodes fail over to.
+        let found = cx.call_optional(call::Attributes { target, names, blame: false, stale: true }, MANY_TIMEOUT);
+        let policies: BTreeMap<_, _> =
+            found.iter().flat_map(|found| &found.nodes).map(|entry| (entry.node.as_str(), entry)).collect();
+        let voter_settings = None;
+        let mut model =
+            Self { status, voter_settings, pools: BTreeMap::new(), groups: BTreeMap::new(), left_out: BTreeSet::new() };
+        let members = model.members(|_| true);
+        let able = model.members(|member| !is_down(member) && member.role.manages() && !member.draining);
+        for node in managers.nodes {
+            if let Some(pool) = Pool::of(&node, policies.get(node.node.as_str()).copied(), &members, &able) {
+                model.pools.entry(pool).or_default().push(node.node);
             } else {
-                kinds.entry(Kind { candidates, site: node.site }).or_default().push(node.node);
+                model.left_out.insert(node.node);
             }
         }
-        let all: usize = kinds.values().map(Vec::len).sum();
-        let mut nodes = Vec::new();
-        for (kind, real) in kinds.values().enumerate() {
-            nodes.extend(std::iter::repeat_n(kind, (real.len() * NODES_MAX / all).clamp(1, real.len())));
-        }
-        let timing = status.timing().unwrap_or(Timing::LAN);
-        Ok(Self {
-            voters: voters.len(),
-            members: [voters, others].concat(),
-            down,
-            has_quorum: status.quorum.quorate,
-            sites: status.sites.into_iter().map(|site| (site.name, site.members)).collect(),
-            kinds: kinds.into_iter().collect(),
-            nodes,
-            left_out,
-            profile: timing.name(),
-            lease_s: timing.lease_ms.div_ceil(1_000) as usize,
-        })
+        Ok(model)
     }
 
-    /// Returns the part of a scenario that describes it.
+    /// Adds the groups whose names occur in a scenario, so that its steps can use them.
+    pub(super) fn add_groups(&mut self, cx: &mut Context<'_, '_>, scenario: &str) -> Result<(), Failure> {
+        let words: BTreeSet<_> =
+            scenario.split(|letter: char| !letter.is_alphanumeric() && !"-_.".contains(letter)).collect();
+        let Some(found) = cx.call_optional(call::ListGroups { stale: true }, ANSWER_TIMEOUT) else { return Ok(()) };
+        for summary in found.groups {
+            let group = summary.group.as_str();
+            if summary.nodes == 0 || group == EVERYTHING || !words.contains(group) {
+                continue;
+            }
+            let found = cx.call(call::Managers { nodes: Some(group.to_owned()), why: false }, MANY_TIMEOUT)?;
+            let nodes = found.nodes.iter().map(|status| &status.node).filter(|node| !self.left_out.contains(*node));
+            let range = fold_for_people(nodes.map(NodeName::as_str));
+            if !range.is_empty() {
+                self.groups.insert(group.to_owned(), range);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn members(&self, is_meant: impl Fn(&MemberStatus) -> bool) -> Vec<MemberName> {
+        self.status.members.iter().filter(|member| is_meant(member)).map(|member| member.name.clone()).collect()
+    }
+
+    pub(super) fn timing(&self) -> Timing {
+        self.status.timing().unwrap_or(Timing::LAN)
+    }
+
+    /// Returns the part of a scenario that describes the collective.
     pub(super) fn mesh(&self) -> String {
-        // The simulator needs a node to write to.
-        let (members, nodes, profile) = (list(&self.members), self.nodes.len().max(1), self.profile);
-        let mut mesh = format!("\n[mesh]\nmembers = {members}\nnodes = {nodes}\nprofile = {profile:?}\n");
-        if self.voters < self.members.len() {
-            let _ = writeln!(mesh, "restored = {}", self.voters);
+        let mut mesh = format!("[mesh]\n{}profile = {:?}\n", self.membership(), self.timing().name());
+        match self.pools.values().map(Vec::len).sum::<usize>() {
+            // The simulator needs a node to write to.
+            0 => mesh += "nodes = 1\n",
+            1..=SAMPLE => {}
+            _ => mesh += &format!("sample = {SAMPLE}\n"),
         }
-        if !self.nodes.is_empty() {
-            let lists: Vec<_> = self.nodes.iter().map(|kind| list(&self.kinds[*kind].0.candidates)).collect();
-            let _ = writeln!(mesh, "ordered = true\ncandidates = [{}]", lists.join(", "));
+        for (group, nodes) in &self.groups {
+            let _ = writeln!(mesh, "groups.{group:?} = {nodes:?}");
         }
-        for (name, members) in &self.sites {
-            let (name, members, nodes) = (name.as_str(), list(members), self.nodes_of(name));
-            let _ = write!(mesh, "\n[[mesh.sites]]\nname = {name:?}\nmembers = {members}\nnodes = {nodes:?}\n");
+        for (pool, nodes) in &self.pools {
+            mesh += &pool.section(nodes);
         }
-        for member in &self.down {
-            let _ = write!(mesh, "\n[[fault]]\nat = \"0s\"\nforever = true\nstop = {:?}\n", member.as_str());
+        for site in &self.status.sites {
+            let _ = writeln!(mesh, "\n[[mesh.sites]]\nname = {:?}", site.name.as_str());
+            let _ = writeln!(mesh, "members = {}\nnodes = {:?}", list(&site.members), site.nodes);
+        }
+        for member in self.members(is_down) {
+            let _ = writeln!(mesh, "\n[[fault]]\nat = \"0s\"\nforever = true\nstop = {:?}", member.as_str());
         }
         mesh
     }
 
-    /// Returns the simulated nodes of a site, as a noderange.
-    fn nodes_of(&self, site: &SiteName) -> String {
-        let own = self.nodes.iter().enumerate().filter(|(_, kind)| self.kinds[**kind].0.site.as_ref() == Some(site));
-        let names: Vec<_> = own.map(|(number, _)| format!("n{number}")).collect();
-        // A site needs a name, which need not be defined.
-        if names.is_empty() { format!("none-at-{site}") } else { names.join(",") }
+    /// Returns the keys for the members, their roles and the voter settings.
+    fn membership(&self) -> String {
+        let setting = |name| value_of(self.voter_settings.as_ref(), name);
+        let standbys: Vec<_> = setting("standbys").into_iter().flat_map(|names| names.split(',')).collect();
+        let mut keys = String::new();
+        for (key, members) in [
+            ("members", self.members(|_| true)),
+            ("witnesses", self.members(|member| member.votes && member.role == Role::Witness)),
+            ("nonvoting", self.members(|member| !member.votes && !standbys.contains(&member.name.as_str()))),
+            ("drained", self.members(|member| member.draining)),
+        ] {
+            if !members.is_empty() {
+                let _ = writeln!(keys, "{key} = {}", list(&members));
+            }
+        }
+        let voters = self.members(|member| member.votes).len();
+        let ideal = setting("ideal").and_then(|ideal| ideal.parse::<usize>().ok());
+        // Joins could give the votes to other members than those that have them.
+        if !standbys.is_empty() || ideal.is_some_and(|ideal| ideal < voters) || self.status.members.len() > JOINED_MAX {
+            let _ = writeln!(keys, "restored = {voters}  # the first {voters} members vote");
+        }
+        if let Some(ideal) = ideal {
+            let _ = writeln!(keys, "ideal-voters = {ideal}");
+            keys.extend(setting("replace_after").map(|seconds| format!("replace-after = \"{seconds}s\"\n")));
+        }
+        keys
     }
+}
+
+impl Pool {
+    /// Returns the placement of a node, or `None` if none of the `able` members may manage it.
+    fn of(
+        node: &ManagerStatus,
+        policies: Option<&EntityAttributes>,
+        members: &[MemberName],
+        able: &[MemberName],
+    ) -> Option<Self> {
+        let mut candidates: Vec<_> = node.candidates.iter().filter(|name| members.contains(*name)).cloned().collect();
+        let mut choices = node.manager.iter().chain(&candidates);
+        let manager = choices.find(|name| able.contains(*name) && candidates.contains(*name))?.clone();
+        let is_ordered = value_of(policies, POLICY) == Some("ordered");
+        if !is_ordered {
+            candidates.sort();
+        }
+        let failback = value_of(policies, FAILBACK).filter(|value| ["prefer", "balance"].contains(value));
+        let is_pinned = node.preferred.as_ref() == Some(&manager);
+        Some(Self { candidates, manager, is_pinned, is_ordered, failback: failback.map(str::to_owned) })
+    }
+
+    fn section(&self, nodes: &[NodeName]) -> String {
+        let mut keys = format!("\n[[mesh.pools]]\nnodes = {:?}\n", fold_for_people(nodes.iter().map(NodeName::as_str)));
+        let _ = writeln!(keys, "candidates = {}\nmanager = {:?}", list(&self.candidates), self.manager.as_str());
+        keys.extend(self.is_pinned.then_some("pinned = true\n"));
+        keys.extend(self.is_ordered.then_some("ordered = true\n"));
+        keys.extend(self.failback.iter().map(|failback| format!("failback = {failback:?}\n")));
+        keys
+    }
+}
+
+/// Returns whether a member stays down throughout the simulation.
+pub(super) fn is_down(member: &MemberStatus) -> bool {
+    member.state != "alive"
+}
+
+fn value_of<'a>(entry: Option<&'a EntityAttributes>, attribute: &str) -> Option<&'a str> {
+    entry?.attributes.iter().find(|(name, _)| name.as_str() == attribute)?.1.value.as_deref()
 }
 
 /// Returns members as a TOML array.
