@@ -1,6 +1,7 @@
 //! Checks that every code block of the guides is run by a test. docs/internals/conventions.md has the rules.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::process::Command;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -8,7 +9,7 @@ use std::time::{Duration, Instant};
 use super::blocks::{Block, Example, matches, parse};
 use super::testbed::Testbed;
 use super::{is_updating, pages, read, root};
-use crate::test_member::{PATIENCE, collective};
+use crate::test_member::{COLLECTIVE, PATIENCE, collective};
 
 /// How many guides run at a time. They mostly wait for leases.
 const PARALLEL: usize = 6;
@@ -107,6 +108,10 @@ fn run_guide(page: &str) -> Result<(), String> {
     let mut blocks = parse(&text).0;
     blocks.retain(|block| block.tested_by().is_none());
     if blocks.is_empty() {
+        return Ok(());
+    }
+    if text.contains("$ collective-sim ") && !Path::new(COLLECTIVE).with_file_name("collective-sim").exists() {
+        test_support::skip("the simulator is not built; cargo test --workspace builds it");
         return Ok(());
     }
     let lines: Vec<_> = text.lines().collect();

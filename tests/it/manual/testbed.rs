@@ -26,6 +26,7 @@ impl Testbed {
         let directory = TempDir::with_prefix("collective-manual-").expect("a temporary directory");
         let bin = directory.path().join("bin");
         std::fs::create_dir(&bin).and_then(|()| symlink(COLLECTIVE, bin.join("collective"))).expect("it is fresh");
+        symlink(format!("{COLLECTIVE}-sim"), bin.join("collective-sim")).expect("it is fresh");
         let bmcs = Bmcs::start(&bin);
 
         let count = match (1..=4).rfind(|number| examples.contains(&format!("mgt{number}"))) {
