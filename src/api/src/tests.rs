@@ -150,7 +150,7 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"hand-over","nodes":["n1"],"to":"mgt2"}
 {"request":"expand","expression":"n1"}
 {"request":"events"}
-{"request":"run","nodes":"n1","action":"reboot"}
+{"request":"run","nodes":"n1","action":"power"}
 {"request":"submit-job","job":{"nodes":"rack1","run":{"action":"power","arguments":["cycle"]},"at_once":10}}
 {"request":"jobs"}
 {"request":"control-job","job":"7f3a09c2","order":"pause"}

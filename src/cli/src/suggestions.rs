@@ -22,6 +22,7 @@ const WORDS: &[(&str, &str, &str)] = &[
     ("", "list,ls,nodels", "to list nodes: collective node list; members: collective member list"),
     ("", "add,create,define,new,mkdef", "to add nodes: collective node define NAMES; a member: collective member invite NAME"),
     ("", "remove,rm,rmdef", "to remove nodes: collective node remove NODES; a member: collective member delete MEMBER"),
+    ("", "simulate,simulator,simulation,sim", "for your collective: collective what-if; for any design, use the program collective-sim"),
     ("", "search", "to find a node: collective node find TEXT"),
     ("", "apply,load", "to define nodes from a file: collective import FILE"),
     ("", "rollback,revert,redo", "to undo a change: collective undo --change ID; for an image: collective os rollback PROFILE"),
@@ -52,6 +53,9 @@ const WORDS: &[(&str, &str, &str)] = &[
     ("action", "run", "to run an action: collective run NODES ACTION"),
     ("node", "status", "for the last known states: collective node list -l; to query the BMCs: collective power NODES"),
     ("group", "show,get,info,set,edit", "for its attributes: collective attrib --group GROUP; for its nodes: collective node list GROUP"),
+    ("member", "stop,kill,shutdown,halt,pause,disable,abort,cancel", "to move its nodes away: collective member drain MEMBER; to stop it, run on that server: systemctl stop collectived"),
+    ("member", "start,restart", "run on that server: systemctl $WORD collectived"),
+    ("member", "replace,rejoin,reinvite", "invite the server under its old name: collective member invite NAME"),
     ("member", "promote,demote", "to change a member's role: collective member role MEMBER ROLE"),
     ("site", "delete,remove,rm", "to remove a site and keep its nodes: collective site end SITE"),
     ("discover", "assign", "to adopt a machine: collective discover adopt ADDRESS --as NODE"),
@@ -98,9 +102,11 @@ const OPTION_SYNONYMS: [&str; 11] = [
 ];
 
 /// Subcommands that mean about the same, the most fitting first.
-const VERB_SYNONYMS: [&str; 5] = [
+const VERB_SYNONYMS: [&str; 6] = [
     "add,create,define,invite,grant,new",
-    "remove,delete,revoke,cancel,rm,del,kill,stop,abort",
+    "remove,delete,revoke,cancel,rm,del",
+    // Stopping something must not lead to a command that deletes it.
+    "cancel,kill,stop,abort",
     "list,ls",
     "show,list,ls,get,info,describe,inspect,status,log,logs",
     "find,search",

@@ -81,6 +81,7 @@ impl CoreView<'_> {
         let spare = spares.min_by_key(|member| (!settings.volunteers(member.id), remoteness(member)));
         let more = match spare {
             Some(spare) => format!("Add a voter: collective role {} voter", spare.name),
+            None if votes == 2 => "Add a third member: collective invite NAME".to_owned(),
             None => "Add a witness at a third site: collective invite NAME --witness".to_owned(),
         };
         // A remote vote is lost with its WAN link, so it adds the least.
