@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use collective_protocols::key_mismatch::{Direction, KeyMismatch, RejectedKey};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quinn::{ClientConfig, ConnectError, Connection, ConnectionError};
@@ -11,7 +12,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::endpoint::{Agreed, Inner, canonical};
 use super::frames::FrameError;
 use super::limits::{ADDRESS_STAGGER, ADDRESSES_MAX, CONNECT_TIMEOUT, HELLO_TIMEOUT, LOOK_FIRST, LOOK_MAX};
-use super::link::{Ending, OTHER_KEY, send_hello};
+use super::link::{Ending, send_hello};
+use super::mismatches::rejected_key;
 use super::peer_state::Slot;
 use super::tls::{Protocol, SERVER_NAME, peer_of};
 use super::{CloseCode, DialError, NetEvent, RefusedPeer, look_up};
@@ -55,16 +57,26 @@ enum Failure {
     Refused(SocketAddr, Ending),
 }
 
+/// The addresses at which a dial failed because of a key.
+type Rejections = Vec<(SocketAddr, RejectedKey)>;
+
 async fn attempt(inner: &Arc<Inner>, slot: &Arc<Slot>) {
     slot.change(|state| {
         state.dialling = true;
         state.dial_at_once = false;
     });
-    let result = call(inner, slot).await;
+    let mut rejections = Rejections::new();
+    let result = call(inner, slot, &mut rejections).await;
     let now = Instant::now();
     let event = slot.change(|state| {
         state.dialling = false;
         let peer = state.peer.fingerprints.first().copied();
+        if let Some(key) = peer
+            && state.link.is_none()
+        {
+            let mismatch = |(address, rejected)| KeyMismatch { address, direction: Direction::Outgoing(key), rejected };
+            state.mismatches = rejections.into_iter().map(mismatch).collect();
+        }
         match result {
             Ok(()) => None,
             Err(Failure::Superseded) => {
@@ -90,9 +102,16 @@ async fn attempt(inner: &Arc<Inner>, slot: &Arc<Slot>) {
     }
 }
 
-async fn call(inner: &Arc<Inner>, slot: &Arc<Slot>) -> Result<(), Failure> {
-    let connection = reach(inner, slot).await?;
-    agree(inner, slot, connection).await
+async fn call(inner: &Arc<Inner>, slot: &Arc<Slot>, rejections: &mut Rejections) -> Result<(), Failure> {
+    let connection = reach(inner, slot, rejections).await?;
+    // The peer was found, so the servers at its other addresses do not matter.
+    rejections.clear();
+    let result = agree(inner, slot, connection.clone()).await;
+    // In TLS 1.3, the server checks the client's key after the client has finished its handshake.
+    if let Some(rejected) = connection.close_reason().as_ref().and_then(rejected_key) {
+        rejections.push((canonical(connection.remote_address()), rejected));
+    }
+    result
 }
 
 /// Offers a connection that this side dialled to the peer as their link.
@@ -143,7 +162,7 @@ fn turned_away(connection: &Connection, address: SocketAddr, error: FrameError) 
 }
 
 /// Dials all addresses of a peer, each a little after the previous one, until one answers with the right key.
-async fn reach(inner: &Arc<Inner>, slot: &Arc<Slot>) -> Result<Connection, Failure> {
+async fn reach(inner: &Arc<Inner>, slot: &Arc<Slot>, rejections: &mut Rejections) -> Result<Connection, Failure> {
     let failed = |address, reason: String| Failure::Unreachable(DialError { address, reason });
     let mut changed = slot.watch();
     let (peer, addresses) = {
@@ -179,7 +198,8 @@ async fn reach(inner: &Arc<Inner>, slot: &Arc<Slot>) -> Result<Connection, Failu
             },
             Some((address, result)) = calls.next(), if !calls.is_empty() => match result {
                 Ok(connection) => return Ok(connection),
-                Err(reason) => {
+                Err(CallError { reason, rejected }) => {
+                    rejections.extend(rejected.map(|rejected| (canonical(address), rejected)));
                     problems.push(format!("{address}: {reason}"));
                     last = Some(address);
                 }
@@ -224,8 +244,8 @@ pub(crate) async fn look_around(inner: Arc<Inner>, places: Vec<String>) {
             match result {
                 Ok(connection) => offer(&inner, connection).await,
                 // A member of another collective, or this member itself: most members have the same list.
-                Err(reason) if reason == OTHER_KEY => {}
-                Err(reason) => problems.push(format!("{address}: {reason}")),
+                Err(CallError { rejected: Some(RejectedKey::Theirs), .. }) => {}
+                Err(CallError { reason, .. }) => problems.push(format!("{address}: {reason}")),
             }
         }
         problems.sort_unstable();
@@ -268,13 +288,26 @@ pub(crate) async fn resolve(inner: &Inner, names: &[String]) -> (Vec<SocketAddr>
     (unique, problems)
 }
 
-/// Dials one address when its turn comes. The error is a text.
+/// Why there is no connection to an address.
+pub(crate) struct CallError {
+    pub(crate) reason: String,
+    /// Whose key was rejected, if that is the reason.
+    pub(crate) rejected: Option<RejectedKey>,
+}
+
+impl From<&str> for CallError {
+    fn from(reason: &str) -> Self {
+        Self { reason: reason.to_owned(), rejected: None }
+    }
+}
+
+/// Dials one address when its turn comes.
 pub(crate) async fn call_address(
     inner: &Inner,
     client: &ClientConfig,
     place: u32,
     address: SocketAddr,
-) -> (SocketAddr, Result<Connection, String>) {
+) -> (SocketAddr, Result<Connection, CallError>) {
     sleep(ADDRESS_STAGGER * place).await;
     let result = async {
         let connecting =
@@ -282,12 +315,12 @@ pub(crate) async fn call_address(
                 ConnectError::InvalidRemoteAddress(_) => {
                     "cannot connect to an IPv6 address: this member listens on IPv4 only".into()
                 }
-                error => error.to_string(),
+                error => CallError { reason: error.to_string(), rejected: None },
             })?;
         match timeout(CONNECT_TIMEOUT, connecting).await {
             Ok(Ok(connection)) => Ok(connection),
             Err(_) | Ok(Err(ConnectionError::TimedOut)) => Err("no response within 2 s".into()),
-            Ok(Err(error)) => Err(Ending::of(&error).reason),
+            Ok(Err(error)) => Err(CallError { reason: Ending::of(&error).reason, rejected: rejected_key(&error) }),
         }
     };
     (address, result.await)

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use bytes::Bytes;
+use collective_protocols::key_mismatch::{Direction, KeyMismatch, RejectedKey};
 use collective_types::identity::Fingerprint;
 use quinn::{Connection, ConnectionId, EndpointConfig, Incoming, NoneTokenStore, ServerConfig, TransportConfig};
 use rand_chacha::ChaCha20Rng;
@@ -23,6 +24,7 @@ use super::limits::{
     dialled_transport, trust,
 };
 use super::link::{Control, Ending, HUNG_UP, Hello, Link, answer, receive_hello, run};
+use super::mismatches::{RejectedCallers, rejected_key};
 use super::paths::Paths;
 use super::peer_state::{Slot, Verdict, judge};
 use super::tls::{Identity, Pins, Protocol, Standing, Tls, peer_of};
@@ -115,6 +117,7 @@ pub(crate) struct Inner {
     /// The addresses that members have or were reported to have.
     known: RwLock<BTreeSet<SocketAddr>>,
     refusals: Mutex<Refusals>,
+    rejected_callers: Mutex<RejectedCallers>,
     /// Whether this member is stopping.
     pub(crate) stopped: watch::Sender<bool>,
 }
@@ -172,6 +175,7 @@ impl Inner {
             slots_made: AtomicU64::new(0),
             known: RwLock::default(),
             refusals: Mutex::new(refusals),
+            rejected_callers: Mutex::default(),
             stopped: watch::Sender::new(false),
         });
         inner.spawn(accept(inner.clone()));
@@ -200,6 +204,10 @@ impl Inner {
         } else {
             refusals.suppressed += 1;
         }
+    }
+
+    pub(crate) fn rejected_callers(&self) -> MutexGuard<'_, RejectedCallers> {
+        self.rejected_callers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the hello for a connection to that peer.
@@ -354,6 +362,7 @@ impl Inner {
         if standing != Standing::Member {
             return self.close_unwelcome(&link, &standing);
         }
+        self.rejected_callers().forget(address);
         self.paths.link_up(slot.id, peer, address, self.own < peer);
         self.note_known();
         let (inner, slot) = (self.clone(), slot.clone());
@@ -461,7 +470,15 @@ async fn welcome(inner: Arc<Inner>, incoming: Incoming, permit: OwnedSemaphorePe
         Ok(Err(quinn::ConnectionError::ConnectionClosed(close))) if u64::from(close.error_code) == HUNG_UP => {
             return tracing::debug!(%address, "a peer closed its connection during the handshake");
         }
-        Ok(Err(error)) => return refused(visit.presented(), refusal_words(&error)),
+        Ok(Err(error)) => {
+            if let Some(rejected) = rejected_key(&error)
+                && visit.is_for_link()
+            {
+                let mismatch = KeyMismatch { address, direction: Direction::Incoming(visit.presented()), rejected };
+                inner.rejected_callers().record(mismatch, Instant::now());
+            }
+            return refused(visit.presented(), refusal_words(&error));
+        }
         Err(_) => return refused(visit.presented(), "its handshake timed out after 2 s".into()),
     };
     drop(permit);
@@ -481,11 +498,9 @@ async fn welcome(inner: Arc<Inner>, incoming: Incoming, permit: OwnedSemaphorePe
 }
 
 fn refusal_words(error: &quinn::ConnectionError) -> String {
-    match error {
-        quinn::ConnectionError::TransportError(error) if u64::from(error.code) == 0x131 => {
-            "its key is not on the member list".into()
-        }
-        error => Ending::of(error).reason,
+    match rejected_key(error) {
+        Some(RejectedKey::Theirs) => "its key is not on the member list".into(),
+        _ => Ending::of(error).reason,
     }
 }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use collective_protocols::key_mismatch::RejectedKey;
 use collective_types::identity::Fingerprint;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -16,11 +17,11 @@ use quinn::{Connection, ConnectionError, RecvStream, SendStream};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::dial::{call_address, resolve};
+use super::dial::{CallError, call_address, resolve};
 use super::endpoint::{Inner, canonical};
 use super::frames::{FrameError, read_frame, write_frame};
 use super::limits::{JOIN_ANSWER_BYTES_MAX, JOIN_DECISION_TIMEOUT, JOIN_FRAME_BYTES_MAX, JOIN_TIMEOUT};
-use super::link::{Ending, OTHER_KEY, TOO_BUSY};
+use super::link::{Ending, TOO_BUSY};
 use super::tls::{ALPN_JOIN, Identity, peer_of};
 use super::{CloseCode, NetEvent};
 
@@ -264,8 +265,8 @@ pub(crate) async fn join(
     while let Some((address, result)) = calls.next().await {
         match result {
             Ok(connection) => return open(connection).await,
-            Err(reason) => {
-                other_key |= reason == OTHER_KEY;
+            Err(CallError { reason, rejected }) => {
+                other_key |= rejected == Some(RejectedKey::Theirs);
                 too_busy |= reason == TOO_BUSY;
                 problems.push(format!("{address}: {reason}"));
             }

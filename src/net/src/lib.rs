@@ -10,6 +10,7 @@
 //! | `dial` | when and where a peer is dialled |
 //! | `slot` | which of several connections to a peer becomes the link |
 //! | `link` | the streams of a link, their priorities and queue limits |
+//! | `mismatches` | handshakes that failed because of a key |
 //! | `frames` | length-prefixed framing |
 //! | `route` | to which of a peer's addresses each packet goes |
 //! | `paths` | the layer between QUIC and the socket that applies the routes |
@@ -30,6 +31,7 @@ mod ids;
 pub mod join;
 pub mod limits;
 mod link;
+mod mismatches;
 mod paths;
 mod peer_state;
 mod route;
@@ -48,6 +50,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use collective_protocols::key_mismatch::KeyMismatch;
 pub use collective_protocols::message::{Channel, Delivery};
 use collective_protocols::routes::Routes;
 use collective_types::identity::Fingerprint;
@@ -414,6 +417,16 @@ impl Net {
             }
         }
         unlinked
+    }
+
+    /// Returns the handshakes that failed because of a key: in the last dial of each peer, and of recent callers.
+    #[doc(hidden)]
+    pub fn key_mismatches(&self) -> Vec<KeyMismatch> {
+        let mut mismatches = self.0.rejected_callers().recent(tokio::time::Instant::now());
+        for slot in self.0.slots() {
+            mismatches.extend(&slot.lock().mismatches);
+        }
+        mismatches
     }
 
     /// Returns the address on which this member listens.

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use collective_protocols::key_mismatch::KeyMismatch;
 use collective_types::identity::Fingerprint;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
@@ -111,6 +112,8 @@ pub(crate) struct SlotState {
     pub(crate) dial_at_once: bool,
     pub(crate) next_dial: Instant,
     pub(crate) error: Option<DialError>,
+    /// The addresses at which the last dial failed because of a key.
+    pub(crate) mismatches: Vec<KeyMismatch>,
     /// Since when there is no link; for a peer that never had one, since the first failed dial.
     failing_since: Option<Instant>,
     /// Whether that has lasted for longer than a restart of the peer takes.
@@ -141,6 +144,7 @@ impl Slot {
             dial_at_once: false,
             next_dial,
             error: None,
+            mismatches: Vec::new(),
             failing_since: None,
             trouble_lasts: false,
             learned: None,
@@ -208,6 +212,7 @@ impl SlotState {
         }
         self.dial_at_once = false;
         self.error = None;
+        self.mismatches.clear();
         self.failing_since = None;
         self.trouble_lasts = false;
         self.learned = Some(link.address);

@@ -182,6 +182,11 @@ pub(crate) struct HandshakeInfo {
 }
 
 impl HandshakeInfo {
+    /// Returns whether the caller asked for the protocol between members.
+    pub(crate) fn is_for_link(&self) -> bool {
+        self.door.get() == Some(&Protocol::Member)
+    }
+
     /// Returns the key that the caller presented, even if it was refused. The caller may not own it.
     pub(crate) fn presented(&self) -> Option<Fingerprint> {
         self.fingerprint.get().copied()

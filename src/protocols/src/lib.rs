@@ -16,6 +16,8 @@
 pub mod epoch;
 pub mod facts;
 pub mod invite;
+#[doc(hidden)]
+pub mod key_mismatch;
 pub mod lease;
 pub mod liveness;
 pub mod message;
