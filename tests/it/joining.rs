@@ -316,7 +316,7 @@ fn a_member_with_seeds_and_a_token_joins_by_itself_once_one_of_them_is_there() {
     // The first seed never answers, and the second only later.
     let two = Plan::new("mgt2").seeded(&format!("127.0.0.1:1,{address}"), &file).start();
     wait_until("it says why it is still alone", PATIENCE, || two.log().contains("could not join"));
-    two.shows("Quorum: True\nLeader: mgt2\n");
+    assert!(two.ok(&["show"]).starts_with("Quorum: False\n"));
     let mut one = one.moved_to(&address);
     one.start();
 

@@ -20,7 +20,7 @@ pub(crate) fn problems(status: &Status) -> Vec<(Verdict, String)> {
     let quorum = status.quorum;
     let mut findings = Vec::new();
     let reports = |code: &str| status.health.iter().any(|health| health.code == code);
-    if !quorum.quorate && !reports("no-quorum") && !reports("removed") {
+    if !quorum.quorate && !reports("no-quorum") && status.out_of_service().is_none() {
         findings.push((Verdict::Critical, "no quorum".to_owned()));
     } else if quorum.quorate && quorum.failure_tolerance == 0 && quorum.expected > 2 && !reports("quorum-at-risk") {
         findings.push((Verdict::Warning, "one more failure stops writes".to_owned()));

@@ -248,10 +248,10 @@ fn no_quorum(status: &Status) -> String {
 
 fn status(status: &Status, style: Style) -> String {
     let mut text = Text::default();
-    let removal = status.health.iter().find(|finding| is_removal(finding));
-    findings(&mut text, removal);
+    // This explains everything else, so it stands first.
+    findings(&mut text, status.out_of_service());
     match status.standing {
-        _ if removal.is_some() => {}
+        _ if status.out_of_service().is_some() => {}
         Standing::Isolated => text.line(no_quorum(status)),
         Standing::Rejoining => {
             text.line("! STALE: quorum is restored; writes wait until the data has resynced");
@@ -282,7 +282,7 @@ fn status(status: &Status, style: Style) -> String {
         text.line(format!("Timing    {timing}"));
     }
     let data = &status.data;
-    let converged = if data.converged { "converged" } else { "not converged" };
+    let converged = convergence(status);
     let (nodes, groups) = (count(data.nodes, "node"), count(data.groups, "group"));
     let history = if data.history_mb > 0 { format!(", {} MB of history", data.history_mb) } else { String::new() };
     text.line(format!("Data      {converged}, {nodes}, {groups}{history}"));
@@ -296,7 +296,10 @@ fn status(status: &Status, style: Style) -> String {
     text.lines(&members_table(&status.members, status.me.as_ref().map(|me| me.as_str()), has_quorum, style));
     // The lines about nodes that follow say the same.
     let of_nodes = status.machines.service_checks();
-    findings(&mut text, status.health.iter().filter(|finding| !is_removal(finding) && !of_nodes.contains(finding)));
+    findings(
+        &mut text,
+        status.health.iter().filter(|finding| !finding.is_out_of_service() && !of_nodes.contains(finding)),
+    );
     machines::in_trouble(&mut text, &status.machines);
     text.finish()
 }
@@ -315,10 +318,15 @@ fn managed(status: &Status, nodes: &str) -> String {
     }
 }
 
-/// Returns whether a finding says that the member is in no collective any more. It explains everything else, so it
-/// stands first.
-fn is_removal(finding: &Health) -> bool {
-    finding.code == "removed"
+/// Returns whether the member's data equals that of the others, as far as it can know.
+fn convergence(status: &Status) -> String {
+    if status.standing != Standing::Isolated {
+        return if status.data.converged { "converged" } else { "not converged" }.to_owned();
+    }
+    match status.no_quorum_for_ms {
+        Some(ms) => format!("possibly stale (no quorum for {})", age(ms)),
+        None => "possibly stale (no quorum)".to_owned(),
+    }
 }
 
 /// Adds the conditions that need attention, each with the next command to type.
@@ -338,13 +346,13 @@ fn clock(time: &str) -> String {
 
 fn members(members: &Members, style: Style) -> String {
     let mut text = Text::default();
-    let removal = members.health.iter().find(|finding| is_removal(finding));
+    let removal = members.health.iter().find(|finding| finding.is_out_of_service());
     findings(&mut text, removal);
     if !members.quorum && removal.is_none() {
         text.line("! NO QUORUM: showing this member's last known state");
     }
     text.lines(&members_table(&members.members, None, members.quorum, style));
-    findings(&mut text, members.health.iter().filter(|finding| !is_removal(finding)));
+    findings(&mut text, members.health.iter().filter(|finding| !finding.is_out_of_service()));
     text.finish()
 }
 

@@ -25,6 +25,7 @@ use collective_types::time::{Instant, Now, time_text};
 pub(crate) use self::scope::Scope;
 use crate::event::{Effect, RequestId, Ticket};
 use crate::event_log::EventLog;
+use crate::life_cycle::LifeCycle;
 
 /// How long a store may take no writes before others manage the nodes of its member. A disk is often full for a moment only.
 pub(crate) const REFUSES_FOR: Duration = Duration::from_secs(3);
@@ -63,6 +64,8 @@ pub(crate) struct Context {
     pub(crate) is_autonomous: bool,
     /// The notice of this member's removal from the roster; none while it is a member.
     pub(crate) removed: Option<String>,
+    /// The other facts from which its stage follows.
+    pub(crate) life: LifeCycle,
     /// The deadline of a clean stop; none while the daemon is not stopping.
     pub(crate) stopping: Option<Instant>,
     /// The links to other members.
@@ -205,6 +208,8 @@ pub(crate) enum AfterSave {
     NextRun(u64),
     /// Show this sequence number to others.
     Sequence(u64),
+    /// Reply to an administrator.
+    Reply(RequestId, Box<Response>),
     /// Share an invitation or its end, which is durable here, and reply to the administrator.
     Invited(RequestId, Box<Sharing>),
 }
@@ -393,6 +398,21 @@ impl Context {
     /// A plain write that such a command did not read must win, because it comes later in any serial order (R18).
     pub(crate) fn backdating(&self) -> Duration {
         self.roster.timing.lease() / 4
+    }
+
+    /// Returns whether this server belongs to a collective: it neither waits to join one, nor was it removed.
+    pub(crate) const fn is_member(&self) -> bool {
+        self.removed.is_none() && !self.life.is_waiting
+    }
+
+    /// Returns whether an address is that of this member, or of one to which it has a link.
+    pub(crate) fn has_member_at(&self, address: SocketAddr) -> bool {
+        self.addresses.contains(&address) || self.links.values().any(|link| link.address == address)
+    }
+
+    /// Returns whether this member has the only vote, so that it has quorum without any other.
+    pub(crate) fn is_sole_voter(&self) -> bool {
+        self.is_voter() && self.roster.voters().len() == 1
     }
 
     /// Returns whether this member has a vote.

@@ -38,6 +38,7 @@ mod receive;
 mod site_standing;
 #[cfg(test)]
 mod tests;
+mod transitions;
 mod update;
 mod wake;
 
@@ -70,8 +71,11 @@ use crate::event::{EVERY_HOOK, Effect, Event, InitialState, InvocationId, Machin
 use crate::jobs::record::JobName;
 use crate::leases::Leases;
 use crate::leases::clocks::Clocks;
+use crate::life_cycle::LifeCycle;
 use crate::membership::Membership;
 use crate::membership::joining::JoinConnection;
+#[doc(hidden)]
+pub use crate::membership::restore_proof::RestoreProbe;
 use crate::ownership::Ownership;
 use crate::ownership::actions::Actions;
 pub use crate::ownership::placement::RosterPlacement;
@@ -80,6 +84,8 @@ use crate::peers::Peers;
 pub use crate::queries::lookups::{Answer, AnswerStream, members_of};
 pub use crate::queries::read_only_actions::OwnCopy;
 pub use crate::queries::rights::read_filter::ReadFilter;
+#[doc(hidden)]
+pub use crate::queries::stage::JoinPermit;
 pub use crate::queries::status::duplicate_addresses::AddressScan;
 pub use crate::queries::stored_values::Stored;
 use crate::view::CoreView;
@@ -122,6 +128,12 @@ impl Core {
     ///
     /// Returns the member and its first effects: links to keep, facts to publish and the first wake-up.
     pub fn start(initial: InitialState, now: Now) -> (Self, Vec<Effect>) {
+        Self::start_with(initial, LifeCycle::default(), now)
+    }
+
+    /// Like [`Self::start`], for a member that may have to wait for its seeds and that makes restore proofs.
+    #[doc(hidden)]
+    pub fn start_with(initial: InitialState, life: LifeCycle, now: Now) -> (Self, Vec<Effect>) {
         let InitialState { me, session, stamp, roster, peers, .. } = initial;
         let mut rng = ChaCha8Rng::from_seed(initial.seed);
         let proposer = Proposer::new(me, rng.next_u64());
@@ -171,6 +183,7 @@ impl Core {
                 roster,
                 is_autonomous: false,
                 removed: initial.removed,
+                life,
                 stopping: None,
                 links: BTreeMap::new(),
                 relays: BTreeMap::new(),
@@ -185,6 +198,7 @@ impl Core {
         };
         core.cx.out.changed_jobs =
             JobName::all(core.data.documents.values()).map(|job| job.as_claim().clone()).collect();
+        core.cx.life.is_waiting = core.view().must_wait_to_join();
         core.leases.set_old_disk(initial.old_disk);
         if core.view().has_old_disk() {
             core.data.on_old_disk(&core.cx);
@@ -258,6 +272,9 @@ impl Core {
                     self.log.on_request(&self.cx, id, &request, &requester);
                     self.cx.requesters.insert(id, requester);
                 }
+                if self.found_on_request(id, &request) {
+                    return true;
+                }
                 return self.on_request(id, request, Duration::from_millis(within_ms), entropy);
             }
             Event::Planned { id, plan } => self.on_planned(id, *plan.0),
@@ -292,7 +309,9 @@ impl Core {
             Event::JoinProof { id, proof, peer, exporter, address } => {
                 self.membership.read_invites(&self.cx, &self.data);
                 let from = JoinConnection { peer, exporter, address };
-                self.membership.on_join_proof(&mut self.cx, &mut self.peers, &self.leases, id, proof, from);
+                if self.membership.on_join_proof(&mut self.cx, &self.peers, &self.leases, id, proof, from) {
+                    self.membership.add_joiner(&mut self.cx, &mut self.peers, &self.leases, &mut self.data, id);
+                }
             }
             Event::JobDone { id, result } => {
                 if let Some(result) = self.questions.on_invocation_done(&mut self.cx, id, result) {

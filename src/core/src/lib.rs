@@ -18,6 +18,8 @@ mod event_log;
 pub mod hooks;
 mod jobs;
 mod leases;
+#[doc(hidden)]
+pub mod life_cycle;
 mod membership;
 mod ownership;
 mod peers;

@@ -5,6 +5,8 @@
 pub(crate) mod changes;
 pub(crate) mod invitations;
 pub(crate) mod joining;
+mod replacement;
+pub(crate) mod restore_proof;
 mod rotation;
 pub(crate) mod sites;
 pub(crate) mod timing;
@@ -59,6 +61,8 @@ pub(crate) struct Membership {
     pub(crate) second_key_since: Option<Version>,
     /// The newest incarnation saved for the next run. It only matters while it is higher than that of this run.
     pub(crate) next_run: u64,
+    /// The roster for which the restore proof was last checked, and when to check again, as its write may fail.
+    proof_check: Option<(Version, Instant)>,
 
     // Admission.
     pub(crate) invites: Invites,
@@ -89,6 +93,7 @@ impl Membership {
             fingerprint,
             second_key_since: None,
             next_run: 0,
+            proof_check: None,
             saved_invites: invites.list().into_iter().map(|invite| (invite.id, invite.clone())).collect(),
             invites,
             joins: BTreeMap::new(),
@@ -120,6 +125,10 @@ impl Membership {
             return;
         }
         self.write_intent(cx, data);
+        if self.proof_check.is_none_or(|(version, again)| version != cx.roster.version || again <= cx.now.boot) {
+            self.proof_check = Some((cx.roster.version, cx.now.boot + cx.roster.timing.lease()));
+            restore_proof::publish(cx, data);
+        }
         if let Some(change) = sites::completion(cx, leases) {
             self.want_change(cx, change, Origin::Housekeeping);
             return self.update_changes(cx, peers, leases, data);

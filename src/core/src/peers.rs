@@ -14,7 +14,7 @@ use collective_protocols::lease::Stamp;
 use collective_protocols::liveness::Liveness;
 use collective_protocols::message::{Delivery, Message};
 use collective_protocols::record::Record;
-use collective_protocols::swim::{Swim, SwimOut};
+use collective_protocols::swim::{Cause, Swim, SwimOut};
 use collective_types::identity::{Fingerprint, MemberId};
 use collective_types::quorum::Standing;
 use collective_types::time::Instant;
@@ -33,6 +33,8 @@ pub(crate) struct Peers {
     pub(crate) facts: BTreeMap<MemberId, (Facts, Instant)>,
     /// The members whose stores take no writes, and when they said so first.
     refusing: BTreeMap<MemberId, Instant>,
+    /// The members that have no quorum, and when they first said so in their current run.
+    isolated: BTreeMap<MemberId, Instant>,
     /// The members that this one suspects of being down, with the suspected incarnation.
     pub(crate) suspicions: BTreeMap<MemberId, u64>,
     /// The stored record of each member: its addresses and highest counters.
@@ -50,6 +52,7 @@ impl Peers {
             swim,
             facts: BTreeMap::new(),
             refusing: BTreeMap::new(),
+            isolated: BTreeMap::new(),
             suspicions: BTreeMap::new(),
             known,
             unreached: BTreeSet::new(),
@@ -96,6 +99,13 @@ impl Peers {
         } else {
             self.refusing.remove(&id);
         }
+        let has_restarted = self.facts.get(&id).is_some_and(|(before, _)| before.session != facts.session);
+        if has_restarted || facts.standing != Standing::Isolated {
+            self.isolated.remove(&id);
+        }
+        if facts.standing == Standing::Isolated {
+            self.isolated.entry(id).or_insert(cx.now.boot);
+        }
         let has_moved = self.facts.get(&id).is_none_or(|(before, _)| before.addresses != facts.addresses);
         self.facts.insert(id, (facts, cx.now.boot));
         // The link to a member that never had more than one address has none to change to.
@@ -120,6 +130,10 @@ impl Peers {
                 }
                 SwimOut::RaiseIncarnation { to } => {
                     cx.save(vec![Record::Incarnation(to)], vec![AfterSave::Incarnation(to)]);
+                }
+                // This member has regained quorum and probes again, which is no news about the other one.
+                SwimOut::Changed { member, cause: Cause::Reconsidered, .. } => {
+                    cx.changed.members.insert(member);
                 }
                 SwimOut::Changed { member, to, cause, .. } => {
                     let name = cx.name_of(member);
@@ -163,6 +177,12 @@ impl Peers {
     /// Returns whether a member was seated in the collective when it last published its facts.
     pub(crate) fn is_seated(&self, id: MemberId) -> bool {
         self.facts.get(&id).is_some_and(|(facts, _)| facts.standing == Standing::Seated)
+    }
+
+    /// Returns for how long a member has been in its present state and, by its own word, without quorum.
+    pub(crate) fn isolated_for(&self, cx: &Context, id: MemberId) -> Option<Duration> {
+        let since = self.swim.view().get(id)?.since.max(*self.isolated.get(&id)?);
+        Some(cx.now.boot.since(since))
     }
 
     /// Returns since when the store of a member takes no writes, by its own word; none if it does.

@@ -16,6 +16,8 @@ pub(crate) mod read_only_actions;
 pub(crate) mod refusals;
 pub(crate) mod rights;
 mod shared_actions;
+pub(crate) mod stage;
 pub(crate) mod status;
 pub(crate) mod stored_values;
+mod user_data;
 mod voters;

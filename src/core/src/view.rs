@@ -67,7 +67,7 @@ impl<'a> CoreView<'a> {
 
     /// Returns until when this member has quorum if nothing changes. That time may have passed already.
     pub fn quorum_until(&self) -> Option<Instant> {
-        if self.cx.removed.is_none() { self.leases.holder.quorum_until(&self.cx.roster) } else { None }
+        if self.cx.is_member() { self.leases.holder.quorum_until(&self.cx.roster) } else { None }
     }
 
     /// Returns whether this member's start is complete, as far as others depend on it: its vote carries them again, so

@@ -1,124 +1,117 @@
-//! Automatic join: a new member that is configured with seed addresses and a token joins by itself, and retries until
-//! it succeeds.
+//! Automatic join: reads what the configured seeds and token ask of a server, and schedules its attempts to join.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use collective_api::{ErrorCode, Request, Response, TokenText};
+use collective_api::{ErrorCode, Refusal};
 use collective_config::Config;
-use collective_types::time::millis;
-use fs_err as fs;
-use tokio::sync::mpsc;
+use collective_core::life_cycle::SeedIntent;
+use collective_protocols::facts::{PORT, host_port};
+use collective_types::identity::InviteId;
+use collective_types::invite_token::InviteToken;
+use tokio::time::Instant;
 
-use super::handler::{PendingRequest, ask};
-use super::state::State;
+use crate::machine::Machine;
 
+/// How often the token file is read while a server may still join.
+pub(super) const READ_EVERY: Duration = Duration::from_secs(1);
 /// The first and the longest pause between two rounds over all seeds.
 const PAUSE_FIRST: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The pause after a refusal that only a person can resolve, here or on the other side.
 const PAUSE_LONG: Duration = Duration::from_secs(60);
-/// How long one attempt may take.
-const WITHIN: Duration = Duration::from_secs(30);
 
-/// Joins the collective of the configured seeds in the background if this member is alone. In a collective, the network
-/// module searches for the other members at the seeds.
-pub(super) fn start(config: &Config, state: &State, requests: mpsc::Sender<PendingRequest>, joining: Joining) {
-    if !config.seeds.is_empty() && state.is_alone() {
-        tokio::spawn(join(config.clone(), requests, joining));
+/// Reads the configured token.
+///
+/// # Errors
+/// Why there is none, for the log and the status.
+pub(super) fn read_token(config: &Config, machine: &dyn Machine) -> Result<InviteToken, String> {
+    let file = config.token_file.as_ref().ok_or("seeds are configured, but no token; pass one with --token @FILE")?;
+    let text = machine.read_token(file).map_err(|error| format!("cannot read the token (will retry): {error}"))?;
+    InviteToken::parse(text.trim()).map_err(|error| format!("cannot use {} (will retry): {error}", file.display()))
+}
+
+/// Returns what the configuration asks of a server with these addresses while it has no token.
+///
+/// Servers may share one configuration. The first seed is then the one that the others join, so it does not wait.
+pub(super) fn intent_without_token(config: &Config, addresses: &[SocketAddr]) -> SeedIntent {
+    match config.seeds.first() {
+        Some(seed) if config.token_file.is_some() && !is_this_server(seed, config, addresses) => SeedIntent::AwaitToken,
+        _ => SeedIntent::Stay,
     }
 }
 
-/// Why this member has not joined so far; nothing while there is no trouble.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Joining(Arc<Mutex<Option<String>>>);
+/// Returns whether a seed is an address or the name of this server. A start does not wait for DNS.
+fn is_this_server(seed: &str, config: &Config, addresses: &[SocketAddr]) -> bool {
+    let Some(place) = host_port(seed, PORT) else { return false };
+    if let Ok(address) = place.parse() {
+        return addresses.contains(&address);
+    }
+    let Ok(name) = config.member_name() else { return false };
+    let place = place.to_ascii_lowercase();
+    place.strip_prefix(&name.as_str().to_ascii_lowercase()).is_some_and(|rest| rest.starts_with(['.', ':']))
+}
 
-impl Joining {
-    /// Logs why this member has not joined, unless that was logged last.
-    fn tell(&self, now: String) {
-        let mut told = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if told.as_ref() != Some(&now) {
-            tracing::warn!("{now}");
-            *told = Some(now);
+/// The progress of the automatic join. Each round tries all seeds in turn.
+#[derive(Debug)]
+pub(super) struct AutoJoin {
+    seeds: Vec<String>,
+    /// When to read the token file next; none without seeds.
+    pub(super) due: Option<Instant>,
+    /// The invitation of the last attempt.
+    invite: Option<InviteId>,
+    /// The refusals of this round, in the order of the seeds.
+    refusals: Vec<Refusal>,
+    next_round: Instant,
+    pause: Duration,
+    /// Why this server has not joined so far.
+    pub(super) trouble: Option<String>,
+}
+
+impl AutoJoin {
+    pub(super) fn new(seeds: Vec<String>, now: Instant) -> Self {
+        let due = (!seeds.is_empty()).then_some(now);
+        Self { seeds, due, invite: None, refusals: Vec::new(), next_round: now, pause: PAUSE_FIRST, trouble: None }
+    }
+
+    /// Returns the seed to try now, if any. A new invitation is tried at once.
+    pub(super) fn next_seed(&mut self, invite: InviteId, now: Instant) -> Option<String> {
+        if self.invite != Some(invite) {
+            *self = Self { invite: Some(invite), due: self.due, ..Self::new(self.seeds.clone(), now) };
+        }
+        if now < self.next_round {
+            return None;
+        }
+        self.seeds.get(self.refusals.len()).cloned()
+    }
+
+    /// Records that the attempt at the current seed has failed.
+    pub(super) fn on_refused(&mut self, refusal: Refusal, now: Instant) {
+        self.refusals.push(refusal);
+        if self.refusals.len() < self.seeds.len() {
+            self.due = Some(now);
+            return;
+        }
+        let mut pause = self.pause;
+        let mut problems = Vec::new();
+        for (seed, Refusal { code, message, hint, .. }) in self.seeds.iter().zip(std::mem::take(&mut self.refusals)) {
+            if matches!(code, ErrorCode::Exists | ErrorCode::NeedsForce | ErrorCode::InviteSpent) {
+                pause = PAUSE_LONG;
+            }
+            problems.push(format!("through {seed}: {message}; {hint}"));
+        }
+        self.next_round = now + pause;
+        self.pause = (self.pause * 2).min(PAUSE_MAX);
+        self.report(format!("could not join {}", problems.join("; ")));
+    }
+
+    /// Logs why this server has not joined, unless that was logged last.
+    pub(super) fn report(&mut self, trouble: String) {
+        if self.trouble.as_ref() != Some(&trouble) {
+            tracing::warn!("{trouble}");
+            self.trouble = Some(trouble);
         }
     }
-
-    /// Returns the reason that was logged last.
-    pub(super) fn trouble(&self) -> Option<String> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-}
-
-/// The result of a round over all seeds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Round {
-    /// This member is in a collective, or its daemon ends.
-    Over,
-    /// No seed has admitted this member yet.
-    Again,
-    /// A person has to do something first.
-    Blocked,
-}
-
-/// Joins the collective of the configured seeds; returns once this member is in it.
-async fn join(config: Config, requests: mpsc::Sender<PendingRequest>, joining: Joining) {
-    let Some(file) = &config.token_file else {
-        joining.tell("seeds are configured, but no token; pass one with --token @FILE".to_owned());
-        return;
-    };
-    let mut pause = PAUSE_FIRST;
-    loop {
-        // Host names are resolved again in every round, and the token may have been added meanwhile.
-        let round = match fs::read_to_string(file) {
-            Ok(token) => try_all(&config.seeds, token.trim(), &requests, &joining).await,
-            Err(_) if is_in_a_collective(&requests).await => Round::Over,
-            Err(error) => {
-                joining.tell(format!("cannot read the token (will retry): {error}"));
-                Round::Again
-            }
-        };
-        let wait = match round {
-            Round::Over => return,
-            Round::Again => pause,
-            Round::Blocked => PAUSE_LONG,
-        };
-        tokio::time::sleep(wait).await;
-        pause = (pause * 2).min(PAUSE_MAX);
-    }
-}
-
-async fn try_all(seeds: &[String], token: &str, requests: &mpsc::Sender<PendingRequest>, joining: &Joining) -> Round {
-    let mut round = Round::Again;
-    let mut problems = Vec::new();
-    for seed in seeds {
-        let token = TokenText(token.to_owned());
-        let request = Request::Join { server: Some(seed.clone()), token, replace: false, wait_ms: millis(WITHIN) };
-        match ask(requests, request, WITHIN).await {
-            None => return Round::Over,
-            Some(Response::Error(refused)) => {
-                let error = refused.error;
-                // An administrator may have joined this member meanwhile.
-                if is_in_a_collective(requests).await {
-                    return Round::Over;
-                }
-                if matches!(error.code, ErrorCode::Exists | ErrorCode::NeedsForce | ErrorCode::InviteSpent) {
-                    round = Round::Blocked;
-                }
-                problems.push(format!("through {seed}: {}; {}", error.message, error.hint));
-            }
-            Some(_) => {
-                tracing::info!(seed, "joined through a seed");
-                return Round::Over;
-            }
-        }
-    }
-    joining.tell(format!("could not join {}", problems.join("; ")));
-    round
-}
-
-async fn is_in_a_collective(requests: &mpsc::Sender<PendingRequest>) -> bool {
-    let members = ask(requests, Request::Members { expression: None }, WITHIN).await;
-    matches!(members, Some(Response::Members(members)) if members.members.len() > 1)
 }
 
 #[cfg(test)]
@@ -127,24 +120,39 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
-    async fn a_member_that_cannot_read_its_token_says_so_until_it_has_joined() {
-        let dir = tempfile::tempdir().expect("writable");
-        let config = Config::from(Layer {
-            seeds: Some(vec!["mgt1".to_owned()]),
-            token_file: Some(dir.path().join("none")),
-            ..Layer::default()
-        });
-        let (requests, mut asked) = mpsc::channel::<PendingRequest>(1);
-        let state = Joining::default();
-        let joining = tokio::spawn(join(config, requests, state.clone()));
-        // It is alone, as it says itself.
-        let question = asked.recv().await.expect("it looks whether it is in a collective");
-        assert!(question.answer.send(Response::Members(Default::default()).into()).is_ok());
-        while state.trouble().is_none() {
-            tokio::task::yield_now().await;
+    #[test]
+    fn only_the_first_seed_does_not_wait_for_a_token() {
+        for (seeds, has_file, expected) in [
+            ("", true, SeedIntent::Stay),
+            ("mgt2", false, SeedIntent::Stay),
+            ("mgt1 mgt2", true, SeedIntent::Stay),
+            ("MGT1.example.org:99", true, SeedIntent::Stay),
+            ("127.0.0.1", true, SeedIntent::Stay),
+            ("127.0.0.1:99", true, SeedIntent::AwaitToken),
+            ("mgt2 mgt1", true, SeedIntent::AwaitToken),
+            ("mgt10", true, SeedIntent::AwaitToken),
+        ] {
+            let config = Config::from(Layer {
+                name: "mgt1".parse().ok(),
+                seeds: Some(seeds.split_whitespace().map(str::to_owned).collect()),
+                token_file: has_file.then(|| "token".into()),
+                ..Layer::default()
+            });
+            let addresses = [SocketAddr::from(([127, 0, 0, 1], PORT))];
+            assert_eq!(intent_without_token(&config, &addresses), expected, "{seeds}");
         }
-        joining.abort();
-        assert!(state.trouble().is_some_and(|trouble| trouble.starts_with("cannot read the token")));
+    }
+
+    #[test]
+    fn a_round_tries_each_seed_and_a_new_token_ends_the_pause() {
+        let now = Instant::now();
+        let mut join = AutoJoin::new(vec!["a".to_owned(), "b".to_owned()], now);
+        for seed in ["a", "b"] {
+            assert_eq!(join.next_seed(InviteId([1; 8]), now).as_deref(), Some(seed));
+            join.on_refused(Refusal::new(ErrorCode::InviteSpent, "expired", "invite"), now);
+        }
+        assert!(join.trouble.as_ref().is_some_and(|trouble| trouble.contains("through b: expired")));
+        assert_eq!(join.next_seed(InviteId([1; 8]), now + PAUSE_MAX), None);
+        assert_eq!(join.next_seed(InviteId([2; 8]), now + PAUSE_MAX).as_deref(), Some("a"));
     }
 }

@@ -13,6 +13,7 @@ mod joining;
 mod network;
 pub(crate) mod preflight;
 mod requests;
+mod restore_probes;
 mod rights;
 mod run_as_job;
 mod saves;
@@ -33,6 +34,7 @@ use collective_core::core::{Answer, Core};
 use collective_core::event::{
     Effect, Event, InitialState, Intent, Invocation, InvocationId, JoinId, MachineTrouble, RequestId, Ticket, Work,
 };
+use collective_core::life_cycle::{LifeCycle, Milestone, SeedIntent};
 use collective_db::{Actor, ReadHistory};
 use collective_net::gossip::{Admission, Gossip, GossipConfig, GossipEvent, PeerTransport};
 use collective_net::{CloseCode, Identity, Net, NetEvent};
@@ -52,8 +54,10 @@ use self::batching::Batching;
 use self::discovery::{Discovery, DiscoveryEvent};
 use self::history::HistoryWatch;
 use self::hooks::Undecided;
+use self::joining::QueuedJoin;
 use self::network::RouteWatch;
-use super::auto_join::Joining;
+use self::restore_probes::RestoreProbes;
+use super::auto_join::{self, AutoJoin};
 use super::handler::PendingRequest;
 use super::join_handshake::Enrolled;
 use super::machine::{Invoker, Machine, Storage, random};
@@ -89,8 +93,10 @@ pub(super) enum LoopEvent {
     Happened(Event),
     /// A task that serves a join stream waits for the answer on this channel.
     JoinOpen(JoinId, oneshot::Sender<JoinAnswer>),
-    /// Another collective admitted this member, or refused it.
-    Enrolled(Result<Box<Enrolled>, Refusal>, PendingJoin),
+    /// Another collective admitted this member, or refused it. Nobody waits for an automatic join.
+    Enrolled(Result<Box<Enrolled>, Refusal>, Option<PendingJoin>),
+    /// A server claims that this one was restored, on the connection with this TLS exporter value.
+    RestoreProof { frame: Vec<u8>, exporter: [u8; 32], from: SocketAddr },
     /// Gossip ended and must restart.
     GossipAgain,
     /// An action has ended.
@@ -149,8 +155,8 @@ pub(super) struct EventLoop {
     held_back: BTreeMap<Ticket, Vec<StoredRecord>>,
     unsaved: BTreeMap<Ticket, Vec<StoredRecord>>,
     pending_join: Option<PendingJoin>,
-    /// Whether this member is joining another collective right now.
-    enrolling: bool,
+    /// The request to join that waits for writes or for another attempt to end.
+    queued_join: Option<QueuedJoin>,
     /// Whether the join request is answered on admission, without waiting for the data and the vote.
     answers_on_admission: bool,
     /// The invitation and the key of this member's last attempt to join.
@@ -165,8 +171,10 @@ pub(super) struct EventLoop {
     config: Config,
     /// The timing that the network and gossip use.
     timing: Timing,
-    /// Why this member has not joined the collective of its seeds.
-    joining: Joining,
+    auto_join: AutoJoin,
+    /// The milestone that was last passed to the store.
+    saved_milestone: Milestone,
+    restore_probes: RestoreProbes,
     /// What the core knows about trouble with this machine.
     trouble: MachineTrouble,
     address_check: AddressCheck,
@@ -190,13 +198,8 @@ impl EventLoop {
     ///
     /// # Errors
     /// When the address cannot be bound or the disk fails.
-    pub(super) async fn begin(
-        config: &Config,
-        machine: Arc<dyn Machine>,
-        state: State,
-        joining: Joining,
-    ) -> anyhow::Result<Self> {
-        let State { home, store, kept, identity, pending_join } = state;
+    pub(super) async fn begin(config: &Config, machine: Arc<dyn Machine>, state: State) -> anyhow::Result<Self> {
+        let State { home, store, kept, identity, milestone, pending_join } = state;
         let roster = kept.roster.context("the database has no member list")?;
         let me = kept.me.context("the database has no ID for this member")?;
         let incarnation = kept.incarnation;
@@ -215,6 +218,7 @@ impl EventLoop {
         let cluster = roster.cluster;
         let timing = roster.timing;
         let interval = timing.gossip_interval();
+        let secret = kept.member_secret.context("the database has no encryption key for secrets")?;
         let initial = InitialState {
             me,
             session: SessionId(random(machine.as_ref())?),
@@ -234,12 +238,17 @@ impl EventLoop {
             software: env!("CARGO_PKG_VERSION").to_owned(),
             seed: random(machine.as_ref())?,
             decoy: state::decoy(&identity),
-            member_key: MemberKey::new(&kept.member_secret.context("the database has no encryption key for secrets")?),
+            member_key: MemberKey::new(&secret),
             actor: Actor::new(me, random(machine.as_ref())?),
             intent: Intent { ideal_voters: config.ideal_voters, volunteer: config.volunteer, timing: config.timing() },
         };
+        let seeds = match auto_join::read_token(config, machine.as_ref()) {
+            Ok(token) if config.seeds.is_empty() || token.inviter == fingerprint => SeedIntent::Stay,
+            Ok(_) => SeedIntent::Join,
+            Err(_) => auto_join::intent_without_token(config, &initial.addresses),
+        };
         let now = machine.now();
-        let (mut core, effects) = Core::start(initial, now);
+        let (mut core, effects) = Core::start_with(initial, LifeCycle::new(milestone, seeds, &secret), now);
         machine.session_started(&core);
         machine.after(&core, &effects, now);
 
@@ -305,7 +314,7 @@ impl EventLoop {
             held_back: BTreeMap::new(),
             unsaved: BTreeMap::new(),
             pending_join,
-            enrolling: false,
+            queued_join: None,
             answers_on_admission: false,
             join_key: None,
             own_name: config.member_name().ok(),
@@ -313,7 +322,9 @@ impl EventLoop {
             past_watch: HistoryWatch::new(),
             config: config.clone(),
             timing,
-            joining,
+            auto_join: AutoJoin::new(config.seeds.clone(), tokio::time::Instant::now()),
+            saved_milestone: milestone,
+            restore_probes: RestoreProbes::new(identity),
             trouble: MachineTrouble::default(),
             address_check: AddressCheck::default(),
             boot_polls: setup::BootPolls::default(),
@@ -383,6 +394,7 @@ impl EventLoop {
                     self.wake = tokio::time::Instant::now() + Duration::from_secs(3_600);
                     self.handle(Event::Wake);
                 }
+                () = sleep_until_some(self.auto_join.due), if !stopping => self.join_through_seeds(),
                 () = sleep_until_some(self.save_again) => self.try_saves_again(),
                 () = tokio::time::sleep_until(self.past_watch.due) => self.complete_past(),
                 () = tokio::time::sleep_until(self.route_watch.due) => self.note_routes(),
@@ -399,6 +411,7 @@ impl EventLoop {
             if stop_at.is_some() && !self.core.wind_down_jobs() {
                 stop_at = stop_at.min(Some(tokio::time::Instant::now() + LAST_RESULTS_WITHIN));
             }
+            self.begin_queued_join();
             self.answer_pending_join();
             self.follow_timing();
             self.start_gossip_again().await;
@@ -529,10 +542,8 @@ impl EventLoop {
             LoopEvent::Enrolled(Ok(enrolled), pending) => {
                 return self.enter(*enrolled, pending).await.map(|state| Some(Ended::Restart(Box::new(state))));
             }
-            LoopEvent::Enrolled(Err(refusal), pending) => {
-                self.enrolling = false;
-                let _ = pending.answer.send(refusal.into());
-            }
+            LoopEvent::Enrolled(Err(refusal), pending) => self.on_join_failed(refusal, pending),
+            LoopEvent::RestoreProof { frame, exporter, from } => self.on_restore_proof(&frame, &exporter, from),
         }
         Ok(None)
     }
@@ -560,7 +571,7 @@ impl EventLoop {
                 () = tokio::time::sleep(SAVE_AGAIN) => {}
             }
         };
-        let state = State::resume(home, store, kept)?;
+        let state = State::resume(home, store, kept, self.saved_milestone)?;
         Ok(Ended::Restart(Box::new(state)))
     }
 
@@ -573,6 +584,7 @@ impl EventLoop {
             address_watch.abort();
         }
         self.past_watch.stop();
+        self.restore_probes.tasks.shutdown().await;
         self.gossip.shutdown().await;
         self.net.shutdown(CloseCode::Shutdown, b"the daemon ended").await;
         let (home, saver) = self.storage.take().context("a session ends once")?;

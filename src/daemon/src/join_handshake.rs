@@ -6,13 +6,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use collective_api::{ErrorCode, Refusal};
-use collective_core::core::Core;
+use collective_core::core::{JoinPermit, RestoreProbe};
 use collective_core::event::{Event, JoinId};
 use collective_net::{CloseCode, Identity, JoinClient, JoinError, JoinStream, Net};
 use collective_protocols::facts::{PORT, PeerRecord, host_port};
 use collective_protocols::invite::{JoinAnswer, JoinHello, JoinProof, Transcript, prove};
 use collective_protocols::message::{WIRE_MAX, WIRE_MIN};
-use collective_types::identity::{Fingerprint, InviteId, MemberId};
+use collective_types::identity::{Fingerprint, MemberId};
 use collective_types::invite_token::InviteToken;
 use collective_types::name::MemberName;
 use collective_types::roster::Roster;
@@ -20,7 +20,6 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::event_loop::LoopEvent;
-use super::state;
 
 /// How long admission may take, without what follows. Servers that join at the same time are admitted in turn.
 pub(super) const ENROL_WITHIN: Duration = Duration::from_secs(25);
@@ -49,7 +48,12 @@ async fn converse(
     id: JoinId,
     to_loop: &mpsc::UnboundedSender<LoopEvent>,
 ) -> Result<Option<(MemberName, String)>, JoinError> {
-    let Ok(hello) = minicbor::decode::<JoinHello>(&stream.recv().await?) else { return Ok(None) };
+    let frame = stream.recv().await?;
+    if frame.starts_with(RestoreProbe::LABEL.as_bytes()) {
+        let _ = to_loop.send(LoopEvent::RestoreProof { frame, exporter: stream.exporter(), from: stream.address() });
+        return Ok(None);
+    }
+    let Ok(hello) = minicbor::decode::<JoinHello>(&frame) else { return Ok(None) };
     let name = hello.name.clone();
     let answer = ask(id, Event::JoinHello { id, hello }, to_loop).await;
     let Some(answer) = answer else { return Ok(None) };
@@ -103,73 +107,66 @@ pub(super) struct Enrolled {
     pub(super) peers: BTreeMap<MemberId, PeerRecord>,
 }
 
-/// Checks everything that can be checked without the network. Only the clock of the contacted member decides whether the
-/// invitation is still valid.
+/// Parses a token. Only the clock of the contacted member decides whether the invitation is still valid.
 ///
 /// # Errors
-/// A refusal that says what to do. Nothing was changed.
-pub(super) fn prepare(
-    core: &Core,
-    own: Option<MemberName>,
-    server: Option<String>,
-    token: &str,
-    replace: bool,
-    enrolling: bool,
-) -> Result<JoinPlan, Refusal> {
-    if enrolling {
-        let message = "this member is already joining a collective";
-        return Err(Refusal::new(ErrorCode::TryAgain, message, "for details: collective status"));
-    }
-    let token = InviteToken::parse(token).map_err(|error| {
-        Refusal::new(
-            ErrorCode::BadData,
-            error.to_string(),
-            "create a new token on an existing member: collective invite NAME",
-        )
-    })?;
-    // R9: a member with an old disk is invited again. All that it has that others lack is set aside with its database.
-    let is_replaced = core.view().removed().is_some() || core.view().has_old_disk();
-    // The member would admit itself and then give up its identity, which has the only vote.
-    if !is_replaced && core.view().has_invitation(token.id) {
-        let message = "this member created the invitation, so it cannot use it";
-        return Err(Refusal::new(ErrorCode::Exists, message, "run this command on the server that is to join"));
-    }
-    if core.view().roster().len() > 1 && !is_replaced {
-        let message = "this member already belongs to a collective";
-        let hint = "if it has joined already, nothing is left to do: collective status; only to join another \
-            collective, leave first: collective leave";
-        return Err(Refusal::new(ErrorCode::Exists, message, hint));
-    }
-    if !replace && !is_replaced && state::have_content(core.view().documents()) {
-        let message = "joining would replace the nodes and groups that this member already has";
-        let hint = "add --replace; the old database is kept in the state directory";
-        return Err(Refusal::new(ErrorCode::NeedsForce, message, hint));
-    }
-    let are_of_token = server.is_none();
-    let places = match server {
-        Some(server) => {
-            // Members mostly listen on the same port, under whatever name they are reached.
-            let port = token.addresses.first().map_or(PORT, SocketAddr::port);
-            let place = host_port(&server, port).ok_or_else(|| {
-                let message = format!("{server:?} is not a valid address or host name");
-                Refusal::new(ErrorCode::Usage, message, "usage: collective join HOST[:PORT] -i TOKEN")
-            })?;
-            vec![place]
-        }
-        None => token.addresses.iter().map(ToString::to_string).collect(),
-    };
-    if places.is_empty() {
-        let message = "the token contains no address of the inviting member";
-        return Err(Refusal::new(ErrorCode::Usage, message, "specify one: collective join MEMBER -i TOKEN"));
-    }
-    let own = own.unwrap_or_else(|| token.name.clone());
-    Ok(JoinPlan { token, own, places, are_of_token, addresses: core.view().addresses().to_vec() })
+/// When the text is not a whole token.
+pub(super) fn parse_token(text: &str) -> Result<InviteToken, Refusal> {
+    let hint = "create a new token on an existing member: collective invite NAME";
+    InviteToken::parse(text).map_err(|error| Refusal::new(ErrorCode::BadData, error.to_string(), hint))
 }
 
 impl JoinPlan {
-    /// Returns the ID of the invitation.
-    pub(super) const fn invite(&self) -> InviteId {
-        self.token.id
+    /// Plans a join through `server`, or through the addresses in the token. `own` and `addresses` describe this server.
+    ///
+    /// # Errors
+    /// When there is no valid address to contact.
+    pub(super) fn new(
+        token: InviteToken,
+        server: Option<String>,
+        own: Option<MemberName>,
+        addresses: Vec<SocketAddr>,
+    ) -> Result<Self, Refusal> {
+        let are_of_token = server.is_none();
+        let places = match server {
+            Some(server) => {
+                // Members mostly listen on the same port, under whatever name they are reached.
+                let port = token.addresses.first().map_or(PORT, SocketAddr::port);
+                let place = host_port(&server, port).ok_or_else(|| {
+                    let message = format!("{server:?} is not a valid address or host name");
+                    Refusal::new(ErrorCode::Usage, message, "usage: collective join HOST[:PORT] -i TOKEN")
+                })?;
+                vec![place]
+            }
+            None => token.addresses.iter().map(ToString::to_string).collect(),
+        };
+        if places.is_empty() {
+            let message = "the token contains no address of the inviting member";
+            return Err(Refusal::new(ErrorCode::Usage, message, "specify one: collective join MEMBER -i TOKEN"));
+        }
+        let own = own.unwrap_or_else(|| token.name.clone());
+        Ok(Self { token, own, places, are_of_token, addresses })
+    }
+
+    pub(super) const fn token(&self) -> &InviteToken {
+        &self.token
+    }
+
+    /// Returns the refusal for a failed connection. If a port was given that the token lacks, that is the likely cause.
+    fn explain(&self, error: &JoinError) -> Refusal {
+        let mut refusal = refuse(error, &self.places);
+        let has_port_of =
+            |address: &SocketAddr| self.places.iter().any(|place| place.ends_with(&format!(":{}", address.port())));
+        if let (JoinError::Unreachable(_), Some(inviter)) = (error, self.token.addresses.first())
+            && !self.token.addresses.iter().any(has_port_of)
+        {
+            refusal.hint = format!(
+                "check the port: the inviting member uses UDP port {}; to use the address in the token: \
+                 collective join -i TOKEN",
+                inviter.port()
+            );
+        }
+        refusal
     }
 
     /// Asks a member for admission with that key, and retries while it is busy.
@@ -177,17 +174,29 @@ impl JoinPlan {
     /// # Errors
     /// A refusal that says what to do. Nothing was changed here, and only an indeterminate refusal may mean a change on
     /// the other side.
-    pub(super) async fn carry_out(self, net: &Net, identity: Identity, until: Instant) -> Result<Enrolled, Refusal> {
+    pub(super) async fn carry_out(
+        self,
+        net: &Net,
+        identity: Identity,
+        permit: &JoinPermit,
+        until: Instant,
+    ) -> Result<Enrolled, Refusal> {
         let late = || Refusal::new(ErrorCode::TimedOut, "joining timed out", "try again with the same token");
-        tokio::time::timeout_at(until, self.insist(net, identity, until)).await.unwrap_or_else(|_| Err(late()))
+        tokio::time::timeout_at(until, self.insist(net, identity, permit, until)).await.unwrap_or_else(|_| Err(late()))
     }
 
-    async fn insist(self, net: &Net, identity: Identity, until: Instant) -> Result<Enrolled, Refusal> {
+    async fn insist(
+        self,
+        net: &Net,
+        identity: Identity,
+        permit: &JoinPermit,
+        until: Instant,
+    ) -> Result<Enrolled, Refusal> {
         let mut pause = AGAIN_FIRST;
         // The key determines the pause, so that waiting servers do not all retry at the same time.
         let share = f64::from(identity.fingerprint().0[0]) / f64::from(u8::MAX);
         loop {
-            let refusal = match self.ask_to_enter(net, &identity).await {
+            let refusal = match self.ask_to_enter(net, &identity, permit).await {
                 Ok(enrolled) => return Ok(enrolled),
                 Err(refusal) => refusal,
             };
@@ -215,8 +224,8 @@ impl JoinPlan {
         net.join(&self.places, None, identity).await
     }
 
-    async fn ask_to_enter(&self, net: &Net, identity: &Identity) -> Result<Enrolled, Refusal> {
-        let refused = |error: JoinError| refuse(&error, &self.places);
+    async fn ask_to_enter(&self, net: &Net, identity: &Identity, permit: &JoinPermit) -> Result<Enrolled, Refusal> {
+        let refused = |error: JoinError| self.explain(&error);
         let mut client = self.connect(net, identity).await.map_err(refused)?;
         let (name, invited) = (self.own.clone(), Some(self.token.name.clone()));
         let hello =
@@ -227,6 +236,7 @@ impl JoinPlan {
                 if !self.token.trusts(cluster, client.server(), voucher) {
                     return Err(not_trusted(&self.places));
                 }
+                permit.check(cluster)?;
                 (cluster, role)
             }
             JoinAnswer::Refused { code, message } => return Err(turned_away(code, message)),

@@ -62,7 +62,6 @@ use tokio::sync::{mpsc, oneshot};
 use crate::actions::Stops;
 use crate::admin::{AdminSockets, Counts, ServerCertificate, ServerThread};
 pub use announce::ANNOUNCE_FLAG;
-use auto_join::Joining;
 pub use demo::demo;
 use event_loop::{Ended, EventLoop};
 pub use handler::PendingRequest;
@@ -137,7 +136,6 @@ async fn serve(
             .with_https(address, certificate)
             .with_context(|| format!("cannot listen on https = \"{address}\" (--https)"))?;
     }
-    let joining = Joining::default();
     let (handler, inner, requests) = handler::channel();
     if let Some(service) = service {
         tokio::spawn(systemd::tell_status(service.clone(), inner.clone()));
@@ -154,8 +152,7 @@ async fn serve(
     bmc_passwords::start(inner.clone());
     host_certificates::start(inner.clone());
     audit_backfill::start(inner.clone(), config.state_dir.clone());
-    cleanup::start(inner.clone(), config.state_dir.clone());
-    auto_join::start(config, &state, inner, joining.clone());
+    cleanup::start(inner, config.state_dir.clone());
     let admin = ServerThread::start(sockets, handler)?;
     let stop = async {
         stop.await;
@@ -163,7 +160,7 @@ async fn serve(
             service.stopping();
         }
     };
-    let result = run_sessions(config, (machine, joining), state, requests, Box::pin(stop), ready).await;
+    let result = run_sessions(config, machine, state, requests, Box::pin(stop), ready).await;
     // Clients that wait on this thread are told what became of their writes.
     tokio::task::yield_now().await;
     drop(admin);
@@ -192,14 +189,14 @@ pub fn run_on<'a>(
 ) -> BoxFuture<'a, anyhow::Result<()>> {
     Box::pin(async move {
         let state = State::open(config, machine.as_ref())?;
-        run_sessions(config, (machine, Joining::default()), state, requests, stop, None).await
+        run_sessions(config, machine, state, requests, stop, None).await
     })
 }
 
 /// Runs one event loop after another.
 async fn run_sessions(
     config: &Config,
-    (machine, joining): (Arc<dyn Machine>, Joining),
+    machine: Arc<dyn Machine>,
     state: State,
     mut requests: mpsc::Receiver<PendingRequest>,
     stop: BoxFuture<'_, ()>,
@@ -212,7 +209,7 @@ async fn run_sessions(
             biased;
             // Starting may wait for something that never answers, such as a name server.
             () = stop.clone() => return Ok(()),
-            event_loop = EventLoop::begin(config, machine.clone(), next, joining.clone()) => event_loop.context("cannot start the daemon")?,
+            event_loop = EventLoop::begin(config, machine.clone(), next) => event_loop.context("cannot start the daemon")?,
         };
         if let Some(ready) = ready.take() {
             let _ = ready.send(event_loop.address());

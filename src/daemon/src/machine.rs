@@ -92,6 +92,15 @@ pub trait Machine: fmt::Debug + Send + Sync {
         None
     }
 
+    /// Reads the file with the invitation token.
+    ///
+    /// # Errors
+    /// When the file cannot be read.
+    #[doc(hidden)]
+    fn read_token(&self, file: &Path) -> io::Result<String> {
+        fs_err::read_to_string(file)
+    }
+
     /// Returns when the daemon first started from this copy of its state directory; none if it is the original.
     #[doc(hidden)]
     fn restored_at(&self, _config: &Config) -> Option<WallTime> {

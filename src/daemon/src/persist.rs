@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use anyhow::{Context, anyhow};
+use collective_core::life_cycle::Milestone;
 use collective_db::{
     Actor, ChangeId, Damage, DecodedSnapshot, Documents, Generation, LogicalTime, NewSnapshot, PastChange, ShardId,
     StoredSnapshot,
@@ -30,6 +31,8 @@ const OLD_DISK: &str = "old-disk";
 const SITE_CHANGES: &str = "site-changes";
 /// The setting that holds [`Record::LogicalTime`].
 const LOGICAL_TIME: &str = "logical-time";
+/// The setting that holds the [`Milestone`].
+const MILESTONE: &str = "life-cycle";
 
 /// The decoded content of a store.
 #[derive(Debug)]
@@ -247,6 +250,27 @@ pub(super) fn past_changes(blocks: &[Vec<u8>]) -> Vec<PastChange> {
 /// Encodes whether documents were lost that other members must supply again.
 pub(super) fn refilling(is_refilling: bool) -> StoredRecord {
     StoredRecord::Setting { key: REFILLING.into(), value: if is_refilling { vec![1] } else { Vec::new() } }
+}
+
+/// Encodes the last step of this member's life cycle.
+pub(super) fn milestone(milestone: Milestone) -> StoredRecord {
+    let word = match milestone {
+        Milestone::Created => "",
+        Milestone::Founded => "founded",
+        Milestone::Joined => "joined",
+        Milestone::Superseded => "superseded",
+    };
+    setting(MILESTONE, word)
+}
+
+/// Decodes the last step of this member's life cycle.
+pub(super) fn milestone_in(loaded: &collective_store::Loaded) -> Milestone {
+    match loaded.settings.get(MILESTONE).map(Vec::as_slice) {
+        Some(b"founded") => Milestone::Founded,
+        Some(b"joined") => Milestone::Joined,
+        Some(b"superseded") => Milestone::Superseded,
+        _ => Milestone::Created,
+    }
 }
 
 /// Encodes the seed of this member's own key for secrets.

@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 use anyhow::{Context, anyhow};
 use collective_config::Config;
 use collective_core::core::Answer;
+use collective_core::life_cycle::Milestone;
 use collective_db::{Actor, Documents, Entity, PRESENT, Put};
 use collective_net::Identity;
-use collective_nodes::attributes::{EVERYTHING, Source};
+use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::schema::CANDIDATES;
 use collective_protocols::facts::PeerRecord;
 use collective_protocols::record::Record;
@@ -34,6 +35,7 @@ pub(super) struct State {
     /// The decoded records; the incarnation is that of the coming session.
     pub(super) kept: persist::Restored,
     pub(super) identity: Identity,
+    pub(super) milestone: Milestone,
     /// The join request that is answered once the data has arrived.
     pub(super) pending_join: Option<PendingJoin>,
 }
@@ -74,6 +76,7 @@ impl State {
         let identity = home.load_identity(Key::Current)?;
         let mut store = loss::open_records(home.as_mut(), identity.is_some(), &config.state_dir)?;
         let loaded = store.load()?;
+        let milestone = persist::milestone_in(&loaded);
         let was_leaving = loss::is_leaving(&loaded);
         let mut kept = persist::decode(loaded)?;
         loss::check_documents(&kept, &config.state_dir)?;
@@ -107,16 +110,17 @@ impl State {
         }
         adopt_configured_timing(config, store.as_mut(), &mut kept)?;
         keep_secret(store.as_mut(), &mut kept, machine)?;
-        Ok(Self::new(home, store, kept, identity))
+        Ok(Self::new(home, store, kept, identity, milestone))
     }
 
-    /// Returns whether this member has never been in a collective with others.
-    pub(super) fn is_alone(&self) -> bool {
-        self.kept.roster.as_ref().is_some_and(|roster| roster.version.epoch == 1)
-    }
-
-    fn new(home: Box<dyn Storage>, store: Box<dyn Store>, kept: persist::Restored, identity: Identity) -> Self {
-        Self { home, store, kept, identity, pending_join: None }
+    fn new(
+        home: Box<dyn Storage>,
+        store: Box<dyn Store>,
+        kept: persist::Restored,
+        identity: Identity,
+        milestone: Milestone,
+    ) -> Self {
+        Self { home, store, kept, identity, milestone, pending_join: None }
     }
 
     /// Replaces everything in a home by a new enrolment. The old records are kept beside it.
@@ -135,10 +139,12 @@ impl State {
         home.set_store_aside()?;
         enrol_as(home.as_mut(), &identity)?;
         let mut store = home.open_store(OnDamage::Begin)?.store;
-        store.commit(&persist::encode_enrolment(me, roster, peers))?;
+        let mut records = persist::encode_enrolment(me, roster, peers);
+        records.push(persist::milestone(Milestone::Joined));
+        store.commit(&records)?;
         let mut kept = read_for_next_session(store.as_mut(), None)?;
         keep_secret(store.as_mut(), &mut kept, machine)?;
-        Ok(Self::new(home, store, kept, identity))
+        Ok(Self::new(home, store, kept, identity, Milestone::Joined))
     }
 
     /// Creates the state again from a home and the records that [`read_for_next_session`] read there.
@@ -149,9 +155,10 @@ impl State {
         home: Box<dyn Storage>,
         store: Box<dyn Store>,
         kept: persist::Restored,
+        milestone: Milestone,
     ) -> anyhow::Result<Self> {
         let identity = home.load_identity(Key::Current)?.context("the key is missing from the state directory")?;
-        Ok(Self::new(home, store, kept, identity))
+        Ok(Self::new(home, store, kept, identity, milestone))
     }
 }
 
@@ -290,14 +297,6 @@ fn let_all_manage(documents: &mut Documents, me: MemberId, machine: &dyn Machine
         .into_iter()
         .flat_map(|change| persist::encode(Record::Change { id: change.id, bytes: change.bytes }))
         .collect())
-}
-
-/// Returns whether documents have anything that their members wrote, other than what a new collective begins with.
-pub(super) fn have_content(documents: &Documents) -> bool {
-    let is_given = |(name, value): (&str, &str)| name == PRESENT || name == CANDIDATES && value == EVERYTHING;
-    let everything =
-        |group: &GroupName| group.as_str() == EVERYTHING && documents.group_attributes(group).all(is_given);
-    documents.nodes().next().is_some() || documents.groups().any(|group| !everything(group))
 }
 
 /// Creates the first roster of a new collective.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use collective_api::{Request, Response, Votes};
 use collective_core::core::Core;
+use collective_core::life_cycle::Stage;
 use collective_types::count::count;
 use collective_types::time::Instant;
 use sd_notify::NotifyState;
@@ -37,7 +38,7 @@ struct Reported {
     nodes: usize,
     /// The state of the documents in which the nodes were counted.
     root: Option<[u8; 8]>,
-    removed: bool,
+    stage: Option<Stage>,
     /// What this host does not have yet.
     missing: Option<String>,
 }
@@ -100,7 +101,7 @@ impl Service {
             told.root = Some(documents.root());
             told.nodes = documents.nodes().count();
         }
-        told.removed = view.removed().is_some();
+        told.stage = Some(view.stage());
     }
 
     /// Reports that the loop waits on purpose and does not hang.
@@ -135,7 +136,9 @@ impl Reported {
     /// Returns the line that `systemctl status` shows.
     fn words(&self) -> String {
         let votes = match self.votes {
-            _ if self.removed => "removed from its collective".to_owned(),
+            _ if self.stage == Some(Stage::Removed) => "removed from its collective".to_owned(),
+            _ if self.stage == Some(Stage::Superseded) => "restored from an old disk; must join again".to_owned(),
+            _ if self.stage == Some(Stage::Waiting) => "waiting to join its collective".to_owned(),
             None => "starting".to_owned(),
             Some(Votes { quorate: true, votes, expected, failure_tolerance, .. }) => {
                 format!("quorate {votes}/{expected}, can lose {failure_tolerance}")
@@ -194,7 +197,7 @@ mod tests {
         assert_eq!(told.words(), "waiting for the address 10.0.0.1; quorate 2/3, can lose 0; 205 nodes");
         told = Reported { votes: votes(1, false, 0), nodes: 1, ..Reported::default() };
         assert_eq!(told.words(), "no quorum 1/3, 2 needed; 1 node");
-        told.removed = true;
+        told.stage = Some(Stage::Removed);
         assert_eq!(told.words(), "removed from its collective; 1 node");
     }
 }

@@ -27,6 +27,8 @@
 //! | [`REQUESTER`] | beside the values of a change | see [`Requester`](super::Requester) |
 //! | [`ACTION_PREFIX`], [`HOOK_PREFIX`] | settings | the text of the file |
 //! | [`RIGHT_PREFIX`], [`INVITE_PREFIX`] | settings | a grant; an invitation |
+//! | `!replaces/INVITATION` | settings | the ID of the member that the invitation replaces |
+//! | `!restore-proof/MEMBER` | settings | CBOR in hexadecimal; see `restore_proof.rs` in the core |
 //! | [`TOKEN_PREFIX`] | settings | a line of JSON, then a line for each right |
 //! | [`SITE_MERGED_PREFIX`] | settings | when the site whose name follows last merged its changes |
 //! | [`REVOCATIONS`], [`SITE_REVOCATION_PREFIX`] | settings | recent revocations; the last one that a site has |
@@ -103,6 +105,12 @@ pub const TOKEN_PREFIX: &str = "!token/";
 pub const IMPORT_PREFIX: &str = "!import/";
 /// The prefix of invitations. The ID of the invitation follows.
 pub const INVITE_PREFIX: &str = "!invite/";
+/// The prefix of the member that an invitation replaces. The ID of the invitation follows.
+#[doc(hidden)]
+pub const REPLACES_PREFIX: &str = "!replaces/";
+/// The prefix of the proofs that stop a restored member. The ID of the member follows.
+#[doc(hidden)]
+pub const RESTORE_PROOF_PREFIX: &str = "!restore-proof/";
 /// The ID of the current data key. The settings of all data keys begin with this name.
 pub const DATA_KEY: &str = "!secrets";
 /// Exists while older secrets are being encrypted again with the current data key.

@@ -160,6 +160,9 @@ fn exchange(cx: &mut Context<'_, '_>) -> Result<Option<String>, Failure> {
 
 /// Returns the first condition that does not hold yet according to the status, if any.
 fn missing(args: &WaitArgs, status: &Status) -> Option<String> {
+    if let Some(check) = status.out_of_service() {
+        return Some(check.message.clone());
+    }
     if args.quorum && !status.quorum.quorate {
         return Some(no_quorum(status));
     }

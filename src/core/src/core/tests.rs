@@ -7,6 +7,7 @@ mod compaction;
 mod guards;
 mod hand_over;
 mod jobs;
+mod life_cycle;
 mod maintenance;
 mod releases;
 mod rosters;

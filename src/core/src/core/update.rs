@@ -191,6 +191,7 @@ impl Core {
         self.data.resynced.clear();
         let votes = match self.cx.removed {
             Some(_) => "removed members have no vote".to_owned(),
+            None if self.cx.life.is_waiting => "this server waits to join a collective".to_owned(),
             None => format!("{} of {} votes, {} needed", quorum.granted, quorum.voters, quorum.needed()),
         };
         let except =
@@ -274,6 +275,10 @@ impl Core {
             (OnConfirmed::CheckNames, outcome) => self.ownership.on_names_stored(outcome.is_ok()),
             (OnConfirmed::Act(nodes), Err(_)) => self.ownership.on_not_recorded(&nodes),
             (OnConfirmed::Announce(number), outcome) => self.states.on_written(&mut self.cx, number, outcome.is_ok()),
+            (OnConfirmed::Admit(id), outcome) => {
+                self.membership.on_inherited(&mut self.cx, id, outcome.is_ok());
+                self.membership.update_changes(&mut self.cx, &mut self.peers, &self.leases, &mut self.data);
+            }
             (OnConfirmed::Merged, outcome) => self.data.on_merged(&mut self.cx, outcome.is_ok()),
             (OnConfirmed::JobProgress(term), outcome) => self.jobs.on_stored(&self.cx, term, outcome.is_ok()),
             (OnConfirmed::Nothing, _) => {}

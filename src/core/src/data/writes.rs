@@ -34,7 +34,7 @@ use crate::context::{Context, Scope};
 use crate::data::Data;
 use crate::data::manager_records::{keep_newest_records, record_ahead};
 use crate::data::voter_catch_up::held;
-use crate::event::RequestId;
+use crate::event::{JoinId, RequestId};
 use crate::leases::Leases;
 use crate::leases::write_lock::HeldLocks;
 use crate::planning::TurnId;
@@ -221,6 +221,8 @@ pub(crate) enum OnConfirmed {
     Merged,
     /// Continue the job whose driver has this term (`core/jobs.rs`).
     JobProgress(u64),
+    /// Add this joiner: the write was what it inherits (`membership/replacement.rs`).
+    Admit(JoinId),
     /// Do nothing: members act on the value when they read it.
     Nothing,
 }

@@ -18,7 +18,7 @@ use crate::peers::Peers;
 impl Leases {
     /// Returns whether this member has quorum at this moment.
     pub(crate) fn is_quorate(&self, cx: &Context, now: Instant) -> bool {
-        cx.removed.is_none() && self.holder.quorum(&cx.roster, now).is_held()
+        cx.is_member() && self.holder.quorum(&cx.roster, now).is_held()
     }
 
     /// Returns whether a member is live, as far as this one knows. A lease that this member granted it is proof;
@@ -33,7 +33,7 @@ impl Leases {
     pub(crate) fn votes(&self, cx: &Context, peers: &Peers) -> Votes {
         let quorum = self.holder.quorum(&cx.roster, cx.now.boot);
         let carrying = Quorum { granted: self.carrying(cx, peers).len(), ..quorum };
-        Votes { failure_tolerance: carrying.failure_tolerance(), ..votes(quorum, cx.removed.is_none()) }
+        Votes { failure_tolerance: carrying.failure_tolerance(), ..votes(quorum, cx.is_member()) }
     }
 
     /// Returns the voters that keep granting leases to all members and storing writes, as far as this one knows.

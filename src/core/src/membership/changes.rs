@@ -23,7 +23,7 @@ use crate::leases::Leases;
 use crate::membership::joining::JoinOutcome;
 use crate::membership::sites::log_site_changes;
 use crate::membership::voters::VoteRequest;
-use crate::membership::{Membership, timing};
+use crate::membership::{Membership, replacement, timing};
 use crate::peers::Peers;
 
 /// How long a requested change may wait to be decided.
@@ -246,7 +246,7 @@ impl Membership {
             (Change::Remove { id }, Origin::ReplaceVoter) => id,
             _ => return None,
         };
-        let keeps_its_place = |member: &&Member| leases.keeps_its_place(cx, peers, member.id);
+        let keeps_its_place = |member: &&Member| !replacement::is_replaceable(cx, peers, leases, member.id);
         cx.roster.member(*lost).filter(keeps_its_place).map(|member| member.name.clone())
     }
 

@@ -25,7 +25,7 @@ use crate::data::Data;
 use crate::data::writes::OnConfirmed;
 use crate::event::RequestId;
 use crate::leases::Leases;
-use crate::membership::Membership;
+use crate::membership::{Membership, replacement};
 use crate::peers::Peers;
 
 /// A request of an administrator, and when they stop waiting.
@@ -43,12 +43,11 @@ impl Membership {
         cx: &mut Context,
         (peers, leases, data): (&Peers, &Leases, &Data),
         (request, until): Waiting,
-        terms: InviteTerms,
+        mut terms: InviteTerms,
         entropy: &[u8; 40],
     ) {
         let present = cx.roster.by_name(&terms.name).map(|member| member.id);
-        // A member with an old disk goes on until the next one takes its place.
-        if let Some(id) = present.filter(|id| *id == cx.me || leases.keeps_its_place(cx, peers, *id)) {
+        if let Some(id) = present.filter(|id| !replacement::is_replaceable(cx, peers, leases, *id)) {
             let name = cx.name_of(id);
             let message = format!("{name} is already a member and is running");
             let hint =
@@ -56,7 +55,12 @@ impl Membership {
             cx.reply(request, Refusal::new(ErrorCode::Exists, message, hint));
             return;
         }
-        let replaces = present.map(|_| terms.name.clone());
+        // The name of a reusable invitation is only a label.
+        let replaced = if terms.uses == 1 { cx.roster.by_name(&terms.name) } else { None };
+        if let Some(member) = replaced {
+            terms.role = replacement::role(data.documents.values(), member, terms.role);
+        }
+        let replaces = replaced.map(|member| member.name.clone());
         let addresses = for_token(cx, peers, &terms.name);
         self.read_invites(cx, data);
         match self.invites.create(terms, *entropy, (cx.me, self.fingerprint), &addresses, cx.now.wall) {
@@ -69,7 +73,8 @@ impl Membership {
                     replaced: created.replaced.is_some(),
                     replaces,
                 });
-                self.save_and_share(cx, data, (request, until), response);
+                let record = replaced.map(|member| replacement::record(created.invite.id, Some(member.id)));
+                self.save_and_share(cx, data, (request, until), response, Vec::from_iter(record));
             }
             Err(error) => {
                 cx.reply(
@@ -104,22 +109,35 @@ impl Membership {
         self.read_invites(cx, data);
         if self.invites.revoke(name, cx.now.wall).is_some() {
             let response = Response::done(format!("revoked the invitation for {name}"));
-            self.save_and_share(cx, data, (request, until), response);
+            self.save_and_share(cx, data, (request, until), response, Vec::new());
         } else {
             let message = format!("no pending invitation for {name}");
             cx.reply(request, Refusal::new(ErrorCode::NotFound, message, "list the invitations: collective invites"));
         }
     }
 
-    /// Saves the book, and then has the settings follow it.
-    fn save_and_share(&mut self, cx: &mut Context, data: &Data, (request, until): Waiting, response: Response) {
+    /// Saves the book, and then writes it to the settings together with `puts`.
+    fn save_and_share(
+        &mut self,
+        cx: &mut Context,
+        data: &Data,
+        (request, until): Waiting,
+        response: Response,
+        mut puts: Vec<Put>,
+    ) {
         let book = self.invites.list().into_iter().filter(|invite| invite.shared_by.is_some());
         let mut new: BTreeMap<_, _> = book.map(|invite| (invite.id, invite)).collect();
         let gone: Vec<_> = shared(data).into_keys().filter(|id| new.remove(id).is_none()).collect();
         let put = |id: InviteId, value| Put::setting(format!("{INVITE_PREFIX}{id}"), value);
         let text = |invite: &Invite| minicbor::to_vec(invite).ok().map(|bytes| HEXLOWER.encode(&bytes));
         let new = new.into_iter().map(|(id, invite)| put(id, text(invite)));
-        let puts = gone.into_iter().map(|id| put(id, None)).chain(new).collect();
+        for id in gone {
+            puts.push(put(id, None));
+            if replacement::recorded(data.documents.values(), id).is_some() {
+                puts.push(replacement::record(id, None));
+            }
+        }
+        puts.extend(new);
         self.save_invites(cx, vec![AfterSave::Invited(request, Box::new(Sharing { puts, response, until }))]);
     }
 

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use collective_api::Standing;
+use collective_api::{Standing, Wait};
 use collective_protocols::invite::{
     self, ADDRESSES_MAX, Invite, JoinAnswer, JoinHello, JoinProof, JoinRefusal, Transcript,
 };
@@ -17,16 +17,20 @@ use collective_types::roster::{Change, Role, Roster, RosterError};
 use collective_types::time::Instant;
 
 use crate::context::Context;
+use crate::data::Data;
+use crate::data::writes::OnConfirmed;
 use crate::event::{Effect, JoinId};
 use crate::leases::Leases;
-use crate::membership::Membership;
 use crate::membership::changes::Origin;
+use crate::membership::{Membership, replacement};
 use crate::peers::Peers;
 
 /// How long a joiner may take from its hello to its proof.
 const PROVE_WITHIN: Duration = Duration::from_secs(10);
 /// How long the epochs that add a proven joiner may take.
 const ENTER_WITHIN: Duration = Duration::from_secs(60);
+/// How long a majority may take to store what a joiner inherits.
+const INHERIT_WITHIN: Duration = Duration::from_secs(5);
 /// How long an admitted member that was not heard from yet counts as live: it may be about to start.
 const SETTLES_IN: Duration = Duration::from_secs(5);
 
@@ -41,6 +45,8 @@ pub(crate) struct Joining {
     role: Role,
     /// The proven invitation, once the proof was accepted.
     proven: Option<Proven>,
+    /// The roster changes that admit it, until they are queued.
+    changes: Vec<(Change, Origin)>,
     until: Instant,
 }
 
@@ -83,23 +89,32 @@ impl Membership {
             let until = cx.now.boot + PROVE_WITHIN;
             self.joins.insert(
                 id,
-                Joining { invite: hello.id, name: hello.name, invited: hello.invited, role, proven: None, until },
+                Joining {
+                    invite: hello.id,
+                    name: hello.name,
+                    invited: hello.invited,
+                    role,
+                    proven: None,
+                    changes: Vec::new(),
+                    until,
+                },
             );
         }
         cx.out.push(Effect::AnswerJoin { id, answer: Box::new(answer) });
     }
 
+    /// Checks a proof. Returns whether the joiner is to be added; otherwise it has been answered.
     pub(crate) fn on_join_proof(
         &mut self,
         cx: &mut Context,
-        peers: &mut Peers,
+        peers: &Peers,
         leases: &Leases,
         id: JoinId,
         proof: JoinProof,
         from: JoinConnection,
-    ) {
+    ) -> bool {
         let JoinConnection { peer, exporter, address } = from;
-        let Some(joining) = self.joins.get(&id).filter(|joining| joining.proven.is_none()) else { return };
+        let Some(joining) = self.joins.get(&id).filter(|joining| joining.proven.is_none()) else { return false };
         let transcript = Transcript {
             cluster: cx.roster.cluster,
             invite: joining.invite,
@@ -117,35 +132,43 @@ impl Membership {
         {
             let roster = cx.roster.clone();
             self.welcome_to(cx, peers, id, member, &roster);
-            return;
+            return false;
         }
         let invite = match checked {
             Ok(invite) => invite,
             Err(refusal) => {
                 self.refuse_join(cx, id, refusal);
-                return;
+                return false;
             }
         };
         if let Some(message) = release::incompatibility(transcript.name.as_str(), &proof.software) {
             self.turn_away_as(cx, id, JoinRefusal::Version, message);
-            return;
+            return false;
         }
-        if leases.standing != Standing::Seated {
+        // A member that is joining is about to give up its own place.
+        if leases.standing != Standing::Seated || cx.life.is_joining {
             self.refuse_join(cx, id, JoinRefusal::NoQuorum);
-            return;
+            return false;
         }
         if let Some(joining) = self.joins.get_mut(&id) {
             let addresses = std::iter::once(address).chain(proof.addresses).collect();
             joining.proven = Some(Proven { invite, key: peer, addresses });
             joining.until = cx.now.boot + ENTER_WITHIN;
         }
-        self.add_joiner(cx, peers, leases, id);
+        true
     }
 
     /// Queues the change that adds a joiner with a proven invitation, unless its name is taken.
-    fn add_joiner(&mut self, cx: &mut Context, peers: &mut Peers, leases: &Leases, id: JoinId) {
+    pub(crate) fn add_joiner(
+        &mut self,
+        cx: &mut Context,
+        peers: &mut Peers,
+        leases: &Leases,
+        data: &mut Data,
+        id: JoinId,
+    ) {
         let Some(joining) = self.joins.get(&id) else { return };
-        let Some(Proven { invite, key, addresses }) = joining.proven.clone() else { return };
+        let Some(Proven { mut invite, key, addresses }) = joining.proven.clone() else { return };
         let name = invite.name_for(&cx.roster, &joining.name, joining.invited.as_ref());
         if let Some(namesake) = cx.roster.namesake(&name) {
             self.turn_away_as(cx, id, JoinRefusal::Exists, self.is_taken(&namesake.name));
@@ -153,7 +176,7 @@ impl Membership {
         }
         let present = cx.roster.by_name(&name).map(|member| member.id);
         if let Some(present) = present {
-            if leases.keeps_its_place(cx, peers, present) || !invite.may_replace() {
+            if !replacement::is_replaceable(cx, peers, leases, present) || !invite.may_replace() {
                 self.turn_away_as(cx, id, JoinRefusal::Exists, self.is_taken(&name));
                 return;
             }
@@ -163,13 +186,41 @@ impl Membership {
                 return;
             }
         }
-        // R2: a lost voter is removed by an epoch of its own, before the joiner is added.
-        if let Some(lost) = present.filter(|lost| cx.roster.voters().contains(lost)) {
-            self.want_change(cx, Change::Remove { id: lost }, Origin::ReplaceVoter);
+        let values = data.documents.values();
+        // The role may have changed since the invitation, and one from release 0.6 never has it.
+        if let Some(replaced) = cx.roster.by_name(&name) {
+            invite.role = replacement::role(values, replaced, invite.role);
         }
         let change = invite.change(&cx.roster, name, key, present);
+        let inherited = match present.or_else(|| replacement::recorded(values, invite.id)) {
+            Some(replaced) => replacement::inherited_settings(values, replaced, change.subject()),
+            None => Vec::new(),
+        };
         peers.learn_addresses(cx, change.subject(), &addresses);
-        self.want_change(cx, change, Origin::Join(id));
+        let Some(joining) = self.joins.get_mut(&id) else { return };
+        // R2: a lost voter is removed by an epoch of its own, before the joiner is added.
+        if let Some(lost) = present.filter(|lost| cx.roster.voters().contains(lost)) {
+            joining.changes.push((Change::Remove { id: lost }, Origin::ReplaceVoter));
+        }
+        joining.changes.push((change, Origin::Join(id)));
+        // The settings are stored first, so that the replacement of a drained member never takes a node.
+        if inherited.is_empty() {
+            self.on_inherited(cx, id, true);
+        } else if data.write(cx, inherited, Wait::Majority, INHERIT_WITHIN, OnConfirmed::Admit(id)).is_err() {
+            self.on_inherited(cx, id, false);
+        }
+    }
+
+    /// Queues the changes that admit a joiner, if a majority has stored what it inherits. Otherwise it has to retry.
+    pub(crate) fn on_inherited(&mut self, cx: &mut Context, id: JoinId, is_stored: bool) {
+        let Some(joining) = self.joins.get_mut(&id) else { return };
+        if !is_stored {
+            let message = "cannot store the settings that the new member inherits".to_owned();
+            return self.turn_away_as(cx, id, JoinRefusal::Busy, message);
+        }
+        for (change, origin) in std::mem::take(&mut joining.changes) {
+            self.want_change(cx, change, origin);
+        }
     }
 
     /// Returns whether a member was admitted a moment ago. It may not have started yet.

@@ -32,7 +32,7 @@ pub struct OwnCopy {
 impl CoreView<'_> {
     /// Returns the local copy from which this member queries nodes; none if it has quorum, was removed, or stops.
     pub fn own_copy_without_quorum(&self) -> Option<OwnCopy> {
-        let is_running = self.cx.removed.is_none() && self.cx.stopping.is_none();
+        let is_running = self.cx.is_member() && self.cx.stopping.is_none();
         let is_cut_off = !self.is_quorate(self.cx.now.boot)
             && !self.is_autonomous(self.cx.now.boot)
             && self.leases.changing_over.is_none();

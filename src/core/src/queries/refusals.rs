@@ -17,6 +17,7 @@ impl CoreView<'_> {
     /// Implements the table "Without quorum": a request that needs a seated member is refused before anything is
     /// stored.
     pub(crate) fn check_allowed(&self, request: &Request) -> Result<(), Refusal> {
+        self.check_stage(request.needs())?;
         if request.works_at_site() && self.serves_site(self.cx.now.boot) {
             return Ok(());
         }
@@ -33,6 +34,7 @@ impl CoreView<'_> {
         if needs == Needs::Nothing {
             return Ok(());
         }
+        self.check_stage(needs)?;
         if self.is_autonomous(self.cx.now.boot) && self.cx.stores_nothing() {
             let message = "this member's disk is full, so it cannot serve its site";
             return Err(Refusal::new(

@@ -11,14 +11,15 @@ mod networks;
 pub(crate) mod reach;
 mod setup;
 mod sites;
+mod stages;
 mod tokens;
 mod tolerance;
 
 use std::collections::BTreeSet;
 
 use collective_api::{
-    DataSummary, Done, EventKind, Events, MemberStatus, Members, QuorumReport, Refusal, Response, Sees, Show, Silent,
-    SitePhase, SiteState, SiteStatus, Standing, Status, View, ViewRow, ViewSummary, VoterReport, Votes,
+    DataSummary, Done, EventKind, Events, MemberStatus, Members, Needs, QuorumReport, Refusal, Response, Sees, Show,
+    Silent, SitePhase, SiteState, SiteStatus, Standing, Status, View, ViewRow, ViewSummary, VoterReport, Votes,
 };
 use collective_protocols::facts;
 use collective_protocols::liveness::Liveness;
@@ -28,6 +29,7 @@ use collective_types::name::MemberName;
 use collective_types::roster::Member;
 use collective_types::time::{millis, time_text};
 
+use crate::life_cycle::Stage;
 use crate::ownership::candidates::is_draining;
 use crate::peers::publish::state_of_letter;
 use crate::queries::rights::tokens::lifetimes;
@@ -61,6 +63,11 @@ impl CoreView<'_> {
     /// Describes the present state: a running daemon already has an identity and a collective.
     pub(crate) fn initialised(&self, name: Option<&MemberName>) -> Response {
         let me = self.cx.name_of(self.cx.me);
+        if self.stage() == Stage::Waiting {
+            let message = format!("{me} is already initialized, and waits to join the collective of its seeds");
+            let notes = vec![self.way_out_of_waiting().to_owned()];
+            return Response::Done(Done { message, notes, ..Done::default() });
+        }
         let others = self.cx.roster.len() - 1;
         let message = match others {
             0 => format!("{me} is already initialized, as the only member of its collective"),
@@ -153,7 +160,8 @@ impl CoreView<'_> {
                 && self.data.comparisons.with.get(&id).is_none_or(|comparison| comparison.is_done)
         };
         let mut others = self.cx.roster.ids().filter(|id| *id != self.cx.me && self.is_live(*id));
-        self.cx.removed.is_none() && others.all(is_equal)
+        // Without quorum, the members that this one does not reach may have accepted writes.
+        self.leases.standing != Standing::Isolated && others.all(is_equal)
     }
 
     fn view_summary(&self) -> ViewSummary {
@@ -236,6 +244,9 @@ impl CoreView<'_> {
         if id == self.cx.me {
             return Some(0);
         }
+        if self.leases.standing == Standing::Isolated && !self.is_live(id) {
+            return None;
+        }
         let (facts, _) = self.peers.facts.get(&id)?;
         if facts.root == self.data.documents.root() {
             Some(0)
@@ -256,8 +267,8 @@ impl CoreView<'_> {
                 .filter(|member| is_wanted(member))
                 .map(|member| self.member_status(member))
                 .collect(),
-            health: self.with_missing_address(match self.removal() {
-                Some(removed) => vec![removed],
+            health: self.with_missing_address(match self.out_of_service() {
+                Some(finding) => vec![finding],
                 None => [self.unreachable_members(is_wanted), self.dead_networks(is_wanted)].concat(),
             }),
         }
@@ -331,6 +342,6 @@ impl CoreView<'_> {
 
     /// Returns the refusal for missing quorum. It states since when, and which members are missing.
     pub(crate) fn no_quorum(&self) -> Refusal {
-        self.leases.no_quorum(self.cx, self.peers)
+        self.check_stage(Needs::Quorum).err().unwrap_or_else(|| self.leases.no_quorum(self.cx, self.peers))
     }
 }

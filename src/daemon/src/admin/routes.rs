@@ -514,7 +514,7 @@ fn stores(status: &Status) -> bool {
 async fn readyz(State(api): State<Api>, caller: Caller, uri: Uri) -> HttpResponse {
     let parts = match api.ask(Request::Status, &caller).await.whole() {
         Response::Status(status) => vec![
-            ("daemon", Ok("ok".to_owned())),
+            ("daemon", status.out_of_service().map_or_else(|| Ok("ok".to_owned()), |check| Err(check.code.clone()))),
             (
                 "quorum",
                 if status.quorum.quorate {

@@ -40,8 +40,9 @@ impl RouteWatch {
 }
 
 impl EventLoop {
-    /// Notifies the core of where the members with several addresses are reachable.
+    /// Notifies the core of where the members with several addresses are reachable, and of failed handshakes.
     pub(super) fn note_routes(&mut self) {
+        self.probe_for_restored_members();
         let routes = self.net.routes();
         let is_news = self.route_watch.had_routes || !routes.links.is_empty();
         self.route_watch = RouteWatch { had_routes: !routes.links.is_empty(), ..RouteWatch::new() };
@@ -100,6 +101,9 @@ impl EventLoop {
             NetEvent::Refused(refusal) => {
                 let peer = refusal.peer.map(tracing::field::display);
                 tracing::info!(peer, address = %refusal.address, dialled = refusal.dialled, "connection refused: {}", refusal.reason);
+                if refusal.dialled {
+                    self.probe_for_restored_members();
+                }
             }
             NetEvent::Unreachable { peer, error, lasts } => {
                 if let Some(member) = self.core.view().roster().by_fingerprint(peer) {
@@ -113,6 +117,7 @@ impl EventLoop {
                     }
                 }
                 self.handle(Event::Unreachable { peer, reason: error.reason });
+                self.probe_for_restored_members();
             }
             NetEvent::Join(stream) => {
                 self.last_join = self.last_join.next();
@@ -190,7 +195,6 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::auto_join::Joining;
     use crate::event_loop::Ended;
     use crate::machine::{Host, Machine};
     use crate::state::State;
@@ -207,7 +211,7 @@ mod tests {
         });
         let machine: Arc<dyn Machine> = Arc::new(Host::default());
         let state = State::open(&config, machine.as_ref()).expect("a new member");
-        let mut event_loop = EventLoop::begin(&config, machine, state, Joining::default()).await.expect("a new life");
+        let mut event_loop = EventLoop::begin(&config, machine, state).await.expect("a new life");
         let before = event_loop.gossip_kit.config.generation;
 
         event_loop.gossip.shutdown().await;

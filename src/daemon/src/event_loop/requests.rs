@@ -66,6 +66,11 @@ impl EventLoop {
             self.note_machine_trouble();
             self.note_routes();
         }
+        // Whether these found a collective depends on the token file as it is now.
+        if matches!(asked.request, Request::Init { .. } | Request::Invite { .. }) && self.follows_seeds() {
+            self.read_seed_token();
+            self.note_machine_trouble();
+        }
         if matches!(asked.request, Request::BootVersion) {
             self.boot_polls.note(self.machine.now().boot);
         }
@@ -86,7 +91,7 @@ impl EventLoop {
             Request::Join { server, token, replace, wait_ms } => {
                 let pending =
                     PendingJoin { answer, until: tokio::time::Instant::now() + Duration::from_millis(wait_ms) };
-                self.begin_enrolment(server, &token.0, replace, pending);
+                self.on_join_request(server, &token.0, replace, pending);
             }
             Request::Gencert { .. } => self.rotate(answer),
             Request::Import(import) => {
@@ -371,7 +376,7 @@ impl EventLoop {
 
     /// Tells the core about trouble with this machine, if it is another than before.
     fn note_machine_trouble(&mut self) {
-        let (missing_address, not_joined) = (self.machine.missing_address(), self.joining.trouble());
+        let (missing_address, not_joined) = (self.machine.missing_address(), self.auto_join.trouble.clone());
         let Found { files, set_aside, history_mb, lost_history } = self.machine.found();
         self.note_losses(lost_history);
         let setup = self.local_setup();

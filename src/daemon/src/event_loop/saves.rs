@@ -9,7 +9,11 @@ use crate::persist;
 
 impl EventLoop {
     pub(super) fn save(&mut self, ticket: Ticket, records: Vec<collective_protocols::record::Record>) {
-        let records: Vec<_> = records.into_iter().flat_map(persist::encode).collect();
+        let mut records: Vec<_> = records.into_iter().flat_map(persist::encode).collect();
+        let milestone = self.core.view().milestone();
+        if std::mem::replace(&mut self.saved_milestone, milestone) != milestone {
+            records.push(persist::milestone(milestone));
+        }
         if self.held_back.is_empty() {
             self.submit(ticket, records);
         } else {
@@ -85,7 +89,6 @@ mod tests {
     use collective_store::{Saver, Store, StoreError};
 
     use super::*;
-    use crate::auto_join::Joining;
     use crate::machine::{Host, Machine};
     use crate::state::State;
 
@@ -115,7 +118,7 @@ mod tests {
         });
         let machine: Arc<dyn Machine> = Arc::new(Host::default());
         let state = State::open(&config, machine.as_ref()).expect("a new member");
-        let mut event_loop = EventLoop::begin(&config, machine, state, Joining::default()).await.expect("a new life");
+        let mut event_loop = EventLoop::begin(&config, machine, state).await.expect("a new life");
         let asked = PendingRequest::default();
         let (home, _) = event_loop.storage.take().expect("a session has its storage");
         event_loop.storage = Some((home, Box::new(asked.clone())));

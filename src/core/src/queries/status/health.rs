@@ -33,8 +33,8 @@ pub(super) fn finding(code: &str, severity: &str, message: impl Into<String>, hi
 impl CoreView<'_> {
     /// Returns all findings, the worst first. `of_nodes` are those about nodes without a manager, and about sites.
     pub(crate) fn health(&self, members: &[MemberStatus], of_nodes: Vec<Health>) -> Vec<Health> {
-        if let Some(removed) = self.removal() {
-            return vec![removed];
+        if let Some(finding) = self.out_of_service() {
+            return vec![finding];
         }
         let votes = self.votes();
         let mut health = of_nodes;
@@ -63,6 +63,7 @@ impl CoreView<'_> {
             ));
         }
         health.extend(self.old_disks());
+        health.extend(self.unknown_callers());
         for advice in self.cx.incompatible.values() {
             let hint = "Install the same release on all members; their data is kept";
             health.push(finding("version-skew", WARNING, advice, hint));
@@ -113,17 +114,6 @@ impl CoreView<'_> {
         health
     }
 
-    /// Returns the finding for a member that is in no collective any more.
-    pub(crate) fn removal(&self) -> Option<Health> {
-        let notice = self.cx.removed.as_ref()?;
-        let name = self.cx.name.as_ref().map_or("NAME", MemberName::as_str);
-        let hint =
-            format!("To rejoin, run on another member: collective invite {name}; then here: collective join -i TOKEN");
-        // The notice ends with the same advice, for refusals.
-        let message = notice.split("; to rejoin").next().unwrap_or(notice);
-        Some(finding("removed", CRITICAL, message, hint))
-    }
-
     /// Returns upgrade advice if so many voters are refused because of their release that the others are no majority.
     pub fn incompatible_majority(&self) -> Option<&str> {
         let voters = self.cx.roster.voters();
@@ -142,6 +132,9 @@ impl CoreView<'_> {
         if let Some(advice) = self.incompatible_majority() {
             return advice.to_owned();
         }
+        if let Some(advice) = self.way_past_key_mismatch() {
+            return advice;
+        }
         if self.cx.is_autonomous {
             return "check the link to the rest of the collective".to_owned();
         }
@@ -157,17 +150,6 @@ impl CoreView<'_> {
             "{first}start collectived on the missing members; if an address has changed: collective address \
              MEMBER ADDR; if most voters are permanently lost: collective recover --help"
         )
-    }
-
-    /// Returns the finding for a member that is configured to join but has not succeeded yet. One that has joined in any
-    /// way has none.
-    pub(super) fn not_joined(&self) -> Option<Health> {
-        if self.cx.roster.len() != 1 {
-            return None;
-        }
-        let reason = self.machine.not_joined.as_ref()?;
-        let message = format!("this member has not joined yet: {reason}");
-        Some(finding("not-joined", WARNING, message, "To join manually: collective join MEMBER -i TOKEN"))
     }
 
     /// Puts the finding that this machine does not have the address to listen on before all others. Those about members
@@ -205,9 +187,19 @@ impl CoreView<'_> {
                     format!("one more failure stops writes: {} is still starting and cannot vote yet", member.name);
                 return finding("quorum-at-risk", WARNING, message, "Wait for quorum: collective wait --quorum");
             }
-            let hint =
-                if votes.expected == 2 { "Add a third member: collective invite NAME" } else { "collective members" };
-            finding("quorum-at-risk", WARNING, "one more failure stops writes", hint)
+            if votes.expected == 2 {
+                let hint = "Add a third member: collective invite NAME";
+                return finding("quorum-at-risk", WARNING, "one more failure stops writes", hint);
+            }
+            let missing = self.cx.roster.members().filter(|member| member.is_voter() && !self.is_live(member.id));
+            let missing: Vec<_> = missing.map(|member| member.name.as_str()).collect();
+            let cause = match missing[..] {
+                [] => String::new(),
+                [name] => format!("{name} is unreachable, so "),
+                _ => format!("{} are unreachable, so ", missing.join(", ")),
+            };
+            let message = format!("{cause}one more failure stops writes");
+            finding("quorum-at-risk", WARNING, message, "For the state of each vote: collective quorum")
         })
     }
 
@@ -432,11 +424,18 @@ impl CoreView<'_> {
         if self.cx.roster.by_name(name).is_some_and(|member| self.cx.incompatible.contains_key(&member.id)) {
             return None;
         }
+        if matches!(&*member.state, "down" | "left")
+            && let Some(mismatch) = self.key_mismatch(self.cx.roster.by_name(name)?)
+        {
+            return Some(mismatch);
+        }
         let (code, message) = match &*member.state {
             "down" => {
                 let why =
                     member.trouble.clone().unwrap_or_else(|| "no response, directly or through other members".into());
-                ("member-down", format!("{name} is down: {why}"))
+                // Without quorum, this member cannot tell whether the fault is its own.
+                let state = if votes.quorate { "down" } else { "unreachable from this member" };
+                ("member-down", format!("{name} is {state}: {why}"))
             }
             "left" => ("member-stopped", format!("{name} was stopped")),
             _ => return None,
@@ -460,7 +459,7 @@ impl CoreView<'_> {
     }
 }
 
-fn capitalized(text: &str) -> String {
+pub(super) fn capitalized(text: &str) -> String {
     let mut letters = text.chars();
     letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect()
 }

@@ -12,7 +12,7 @@ const ALERTS_MAX: usize = 12;
 /// The codes of the health checks that result from the loss of members.
 const EFFECTS: [&str; 4] = ["no-quorum", "quorum-at-risk", "unmanaged-nodes", "store-majority"];
 /// The rank of a partition among the root causes: that of `member-down`.
-const PARTITION_RANK: usize = 5;
+const PARTITION_RANK: usize = 7;
 /// How the commands in hints begin.
 const COMMANDS: [&str; 6] = ["collective ", "df ", "ip ", "systemctl ", "journalctl ", "advertise = "];
 
@@ -83,6 +83,10 @@ pub(super) fn of(status: &Status, deployments: &[Group]) -> Vec<Alert> {
     let services = status.machines.service_checks();
     let checks = status.health.iter().chain(&services).filter(|check| !sites::explains(status, check));
     let mut alerts: Vec<_> = checks.map(Alert::of_check).collect();
+    if !status.quorum.quorate {
+        // The others may be healthy, and this member the one that is partitioned.
+        alerts.iter_mut().filter(|alert| alert.code == "member-down").for_each(|alert| alert.cause = None);
+    }
     alerts
         .extend(status.machines.troubles().into_iter().filter(|found| !found.has_health_check()).map(Alert::of_nodes));
     alerts.extend(deployments.iter().filter_map(Alert::of_deployments));

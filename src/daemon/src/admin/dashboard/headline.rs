@@ -45,6 +45,10 @@ pub(super) fn of(status: &Status, alerts: &[Alert], has_nodes: bool) -> Headline
     let worst_other = problems.iter().find(|alert| alert.cause.is_none());
     let is_partition = root.is_some_and(|alert| sites::PARTITIONS.contains(&alert.code.as_str()));
     match worst_other {
+        // Its message repeats which members are offline.
+        Some(alert) if alert.code == "quorum-at-risk" && !sentences.is_empty() => {
+            sentences.push("One more failure stops writes.".to_owned());
+        }
         Some(alert) if alert.code == "no-quorum" => {
             sentences.push("This member rejects writes and power control.".to_owned());
         }
@@ -57,6 +61,7 @@ pub(super) fn of(status: &Status, alerts: &[Alert], has_nodes: bool) -> Headline
     }
     let title = match tone {
         _ if status.partitioned_site().is_some() => "Site partitioned",
+        _ if status.out_of_service().is_some() => "Out of service",
         _ if !status.quorum.quorate => "No quorum",
         Tone::Critical => "Critical",
         _ if is_partition => "Site unreachable",
@@ -119,7 +124,8 @@ fn first_clause(alert: &Alert) -> String {
 /// Returns a sentence for each state in which members are offline.
 fn offline_members(status: &Status) -> Vec<String> {
     let mut sentences = Vec::new();
-    for (state, word) in [("down", "down"), ("suspect", "not responding"), ("left", "stopped")] {
+    let down = if status.quorum.quorate { "down" } else { "unreachable from this member" };
+    for (state, word) in [("down", down), ("suspect", "not responding"), ("left", "stopped")] {
         let members: Vec<_> = status.members.iter().filter(|it| it.state == state).map(|it| it.name.as_str()).collect();
         let names = text::names(members.iter().copied());
         match members.len() {

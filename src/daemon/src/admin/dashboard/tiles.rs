@@ -81,11 +81,13 @@ fn members(status: &Status) -> Tile {
     let offline: Vec<_> = status.members.iter().filter(|it| it.state != "alive").map(|it| it.name.as_str()).collect();
     let online = all - offline.len();
     let unreachable = status.members.iter().filter(|member| sites::is_behind_partition(status, member)).count();
-    let (tone, detail) = if offline.is_empty() {
+    let (tone, detail) = if offline.is_empty() && !status.quorum.quorate {
+        (Tone::Unknown, "Data may be out of date".to_owned())
+    } else if offline.is_empty() {
         (Tone::Good, if status.data.converged { "Data is in sync" } else { "Data is syncing" }.to_owned())
     } else {
         let has_quorum = status.quorum.quorate || status.partitioned_site().is_some();
-        let word = if unreachable > 0 { "Unreachable" } else { "Offline" };
+        let word = if unreachable > 0 || !has_quorum { "Unreachable" } else { "Offline" };
         (if has_quorum { Tone::Warning } else { Tone::Critical }, format!("{word}: {}", text::names(offline)))
     };
     let parts = vec![("good", online), ("unknown", unreachable), ("critical", all - online - unreachable)];

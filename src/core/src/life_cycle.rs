@@ -1,0 +1,114 @@
+//! The life cycle of a member: its stages, what each one accepts, and the facts from which the stage follows.
+//!
+//! ```text
+//!   first start ──> Waiting ── init or invite ──> Standalone <── first start without seeds
+//!                      │                            │    │
+//!                      │ admitted       Joining <───┘    │ admits another server
+//!                      v                   │             v
+//!                  Isolated <──────────────┘   Active or OldDisk ──> Removed
+//!                      └──────> Syncing ─────────────────^
+//! ```
+//!
+//! A sole voter that learns that it was restored becomes `Superseded`. docs/reference/membership.md has the table for
+//! users, and `tests/it/life_cycle.rs` checks it.
+
+use collective_protocols::key_mismatch::KeyMismatch;
+use ring::hmac;
+
+/// Where a member is in its life.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// An empty server that is configured to join the collective of its seeds.
+    Waiting,
+    /// The only member of its collective.
+    Standalone,
+    /// A join is in progress, which will replace the database.
+    Joining,
+    /// A member without quorum.
+    Isolated,
+    /// A member that has quorum, but not yet the latest data.
+    Syncing,
+    /// A member with quorum and the latest data.
+    Active,
+    /// A member that runs from an old copy of its disk, so that its vote does not count (R9).
+    OldDisk,
+    /// A restored sole voter whose collective has continued without it (R21).
+    Superseded,
+    /// A member that has left or was deleted (R8).
+    Removed,
+}
+
+/// What `join` requires in a stage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum JoinRule {
+    /// `--replace` if users have stored anything, because nobody else may have it.
+    ProtectData,
+    /// Nothing to return to the same collective, which has the data. For another one, as `ProtectData`.
+    MayReturn,
+    /// `--replace`, because the member may only be partitioned.
+    NeedsReplace,
+    /// The member has to leave first, which it can because it has quorum.
+    LeaveFirst,
+    /// The join in progress has to end first.
+    Busy,
+}
+
+impl Stage {
+    pub(crate) const fn join_rule(self) -> JoinRule {
+        match self {
+            Self::Waiting | Self::Standalone | Self::Superseded => JoinRule::ProtectData,
+            Self::OldDisk | Self::Removed => JoinRule::MayReturn,
+            Self::Isolated => JoinRule::NeedsReplace,
+            Self::Syncing | Self::Active => JoinRule::LeaveFirst,
+            Self::Joining => JoinRule::Busy,
+        }
+    }
+}
+
+/// The last step of the life cycle that a member has stored. Its removal and an old disk have records of their own.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Milestone {
+    /// None: the database is new, or from a release before 0.7.
+    #[default]
+    Created,
+    /// An administrator has made this server the first of a collective, so it does not wait for a token.
+    Founded,
+    /// Another member has admitted this one.
+    Joined,
+    /// Its collective has proved that this server was restored.
+    Superseded,
+}
+
+/// What the configured seeds and the token file ask of a server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SeedIntent {
+    /// Nothing: it is not configured to join, or it is the one that the others join.
+    #[default]
+    Stay,
+    /// It is configured to join, but has no token yet.
+    AwaitToken,
+    /// It has a token from another server.
+    Join,
+}
+
+/// The facts about a member's life that are not in its roster.
+#[derive(Debug, Default)]
+pub struct LifeCycle {
+    pub(crate) milestone: Milestone,
+    pub(crate) seeds: SeedIntent,
+    /// Whether the stage is [`Stage::Waiting`]. This depends on the data, so it is computed when `seeds` is set.
+    pub(crate) is_waiting: bool,
+    pub(crate) is_joining: bool,
+    /// The key of this member's restore proofs; none if it makes none.
+    pub(crate) proof_key: Option<hmac::Key>,
+    /// The servers with which handshakes fail because of a key.
+    pub(crate) mismatches: Vec<KeyMismatch>,
+}
+
+impl LifeCycle {
+    /// Creates the state at a start. `secret` is known only to this member, and outlasts rotations of its key.
+    pub fn new(milestone: Milestone, seeds: SeedIntent, secret: &[u8; 32]) -> Self {
+        let proof_key = Some(hmac::Key::new(hmac::HMAC_SHA256, secret));
+        Self { milestone, seeds, proof_key, ..Self::default() }
+    }
+}

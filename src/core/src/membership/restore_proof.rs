@@ -1,0 +1,214 @@
+//! R21: the proof with which a collective stops a member that was restored to a time when it was the sole voter.
+//!
+//! Such a member has quorum by itself and knows none of the later members, so it can only trust its own word. It
+//! therefore leaves a statement in the settings, "I have stored this roster", with an HMAC under its own secret. If it
+//! is ever shown such a statement about a roster that it does not know, its disk has gone back in time.
+//!
+//! The HMAC itself is never sent. It is the key of a second one over the TLS exporter value, so a stranger at the
+//! member's address learns nothing that it could pass on.
+
+use std::net::SocketAddr;
+
+use collective_db::internal_keys::RESTORE_PROOF_PREFIX;
+use collective_db::{Entity, Put, Values};
+use collective_protocols::key_mismatch::Direction;
+use collective_types::identity::MemberId;
+use collective_types::roster::{REMOVED_MAX, Roster, Version};
+use data_encoding::HEXLOWER;
+use minicbor::{Decode, Encode};
+use ring::hmac;
+
+use crate::context::Context;
+use crate::data::Data;
+use crate::life_cycle::Milestone;
+use crate::peers::Peers;
+
+/// How many removed members are looked for, the latest first.
+const REMOVED_PROBED_MAX: usize = 3;
+
+/// What a member states about a roster that it has stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+struct Statement {
+    #[n(0)]
+    version: Version,
+    /// Another member of that roster. A restored server may reach the same version by itself, but not this member.
+    #[n(1)]
+    peer: MemberId,
+    /// Whether the author was the sole voter, so that it has to make another statement about the next roster.
+    #[n(2)]
+    is_sole_voter: bool,
+}
+
+impl Statement {
+    fn sign(&self, key: &hmac::Key) -> [u8; 32] {
+        // The first field keeps this use of the member's secret apart from others.
+        mac(key, &encode(&(RestoreProbe::LABEL, self)))
+    }
+
+    fn is_unknown_to(&self, roster: &Roster) -> bool {
+        // A roster forgets its oldest removed members at the limit.
+        let may_know_peer = roster.member(self.peer).is_some()
+            || roster.removed(self.peer).is_some()
+            || roster.removed_ids().count() >= REMOVED_MAX;
+        self.version > roster.version || !may_know_peer
+    }
+}
+
+/// A statement with its HMAC in the settings, or with the HMAC for one connection on the wire.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+#[cbor(map)]
+struct Proof {
+    #[n(0)]
+    statement: Statement,
+    #[cbor(n(1), with = "minicbor::bytes")]
+    mac: [u8; 32],
+}
+
+impl Proof {
+    fn stored(values: &Values, author: MemberId) -> Option<Self> {
+        let text = values.get(&Entity::Settings, &format!("{RESTORE_PROOF_PREFIX}{author}"))?;
+        minicbor::decode(&HEXLOWER.decode(text.as_bytes()).ok()?).ok()
+    }
+}
+
+/// The proofs to present at an address where a restored member may be running.
+#[derive(Clone, Debug)]
+pub struct RestoreProbe {
+    /// Where to present them.
+    pub address: SocketAddr,
+    proofs: Vec<Proof>,
+}
+
+impl RestoreProbe {
+    /// The beginning of the frame, which distinguishes it from the hello of a joining server.
+    pub const LABEL: &str = "collective-restored/1";
+
+    /// Returns the frame for the connection with this TLS exporter value.
+    pub fn frame(&self, exporter: &[u8; 32]) -> Vec<u8> {
+        let bind = |proof: &Proof| Proof { mac: mac(&connection_key(&proof.mac), exporter), ..*proof };
+        let proofs: Vec<_> = self.proofs.iter().map(bind).collect();
+        [Self::LABEL.as_bytes(), &encode(&proofs)].concat()
+    }
+}
+
+/// Stores a proof about the roster in force, if an earlier state of this member could act alone and is not covered yet.
+pub(super) fn publish(cx: &mut Context, data: &mut Data) {
+    let Some(key) = &cx.life.proof_key else { return };
+    let Some(peer) = cx.roster.ids().chain(cx.roster.removed_ids()).find(|id| *id != cx.me) else { return };
+    let statement = Statement { version: cx.roster.version, peer, is_sole_voter: cx.is_sole_voter() };
+    let is_needed = match Proof::stored(data.documents.values(), cx.me) {
+        Some(Proof { statement: last, .. }) => {
+            last.version < statement.version && (last.is_sole_voter || statement.is_sole_voter)
+        }
+        // A database of an earlier release does not say whether this member was the first.
+        None => statement.is_sole_voter || cx.life.milestone != Milestone::Joined,
+    };
+    if is_needed {
+        let text = HEXLOWER.encode(&encode(&Proof { statement, mac: statement.sign(key) }));
+        let put = Put::setting(format!("{RESTORE_PROOF_PREFIX}{}", cx.me), Some(text));
+        data.write_in_background(cx, vec![put]);
+    }
+}
+
+/// Returns whether a frame proves that the member with this key and roster has stored a later roster.
+pub(crate) fn verify(key: &hmac::Key, roster: &Roster, frame: &[u8], exporter: &[u8; 32]) -> bool {
+    let Some(body) = frame.strip_prefix(RestoreProbe::LABEL.as_bytes()) else { return false };
+    let proofs: Vec<Proof> = minicbor::decode(body).unwrap_or_default();
+    proofs.iter().any(|Proof { statement, mac }| {
+        hmac::verify(&connection_key(&statement.sign(key)), exporter, mac).is_ok() && statement.is_unknown_to(roster)
+    })
+}
+
+/// Returns the probes for members that answer but share no key with this one, and for the last removed members.
+pub(crate) fn probes(cx: &Context, peers: &Peers, values: &Values) -> Vec<RestoreProbe> {
+    if cx.removed.is_some() {
+        return Vec::new();
+    }
+    let mut removed: Vec<_> = cx.roster.removed_ids().filter_map(|id| Some((id, Proof::stored(values, id)?))).collect();
+    removed.sort_by_key(|(id, _)| std::cmp::Reverse(cx.roster.removed(*id).map(|entry| entry.epoch)));
+    removed.truncate(REMOVED_PROBED_MAX);
+    // The disk of a removed member may also be restored on the server of its replacement.
+    let of_removed: Vec<_> = removed.iter().map(|(_, proof)| *proof).collect();
+
+    let mut probes = Vec::new();
+    for mismatch in &cx.life.mismatches {
+        let Direction::Outgoing(key) = mismatch.direction else { continue };
+        let mut proofs = of_removed.clone();
+        proofs.extend(cx.roster.by_fingerprint(key).and_then(|member| Proof::stored(values, member.id)));
+        probes.push(RestoreProbe { address: mismatch.address, proofs });
+    }
+    // Nobody dials a removed member, so no handshake would show that it is back.
+    if cx.is_voter() {
+        for (id, _) in &removed {
+            let last_address = peers.known.get(id).and_then(|record| record.socket_addresses().first().copied());
+            probes.extend(last_address.map(|address| RestoreProbe { address, proofs: of_removed.clone() }));
+        }
+    }
+    probes.retain(|probe| !probe.proofs.is_empty() && !cx.has_member_at(probe.address));
+    probes
+}
+
+fn connection_key(mac: &[u8; 32]) -> hmac::Key {
+    hmac::Key::new(hmac::HMAC_SHA256, mac)
+}
+
+fn mac(key: &hmac::Key, message: &[u8]) -> [u8; 32] {
+    hmac::sign(key, message).as_ref().try_into().expect("SHA-256 has 32 bytes")
+}
+
+fn encode(value: &impl Encode<()>) -> Vec<u8> {
+    minicbor::to_vec(value).unwrap_or_default() // Encoding into a Vec cannot fail.
+}
+
+#[cfg(test)]
+mod tests {
+    use collective_types::roster::Change;
+    use collective_types::roster::testing::voters;
+    use collective_types::time::WallTime;
+
+    use super::*;
+
+    const EXPORTER: [u8; 32] = [7; 32];
+    const SECOND: MemberId = MemberId([2; 16]);
+
+    fn key(secret: u8) -> hmac::Key {
+        connection_key(&[secret; 32])
+    }
+
+    fn proof_about(roster: &Roster) -> Proof {
+        let statement = Statement { version: roster.version, peer: SECOND, is_sole_voter: false };
+        Proof { statement, mac: statement.sign(&key(1)) }
+    }
+
+    fn frame_of(proof: Proof) -> Vec<u8> {
+        RestoreProbe { address: SocketAddr::from(([127, 0, 0, 1], 1)), proofs: vec![proof] }.frame(&EXPORTER)
+    }
+
+    #[test]
+    fn a_proof_counts_only_for_its_author_and_on_its_connection() {
+        let frame = frame_of(proof_about(&voters(2)));
+        assert!(verify(&key(1), &voters(1), &frame, &EXPORTER));
+        assert!(!verify(&key(2), &voters(1), &frame, &EXPORTER), "another server");
+        assert!(!verify(&key(1), &voters(1), &frame, &[8; 32]), "another connection");
+        assert!((0..frame.len()).all(|length| !verify(&key(1), &voters(1), &frame[..length], &EXPORTER)));
+    }
+
+    #[test]
+    fn a_deleted_member_has_no_proof_against_a_server_that_was_not_restored() {
+        let mut proof = proof_about(&voters(2));
+        let shrunk = voters(2).next(&Change::Remove { id: SECOND }, WallTime(0)).expect("one voter remains");
+        assert!(!verify(&key(1), &voters(2), &frame_of(proof), &EXPORTER));
+        assert!(!verify(&key(1), &shrunk, &frame_of(proof), &EXPORTER));
+        proof.statement.version.epoch += 100;
+        assert!(!verify(&key(1), &shrunk, &frame_of(proof), &EXPORTER), "an altered statement");
+    }
+
+    #[test]
+    fn either_a_later_version_or_an_unknown_member_shows_the_restore() {
+        assert!(verify(&key(1), &voters(2), &frame_of(proof_about(&voters(3))), &EXPORTER));
+        let mut diverged = voters(1);
+        diverged.version.epoch += 100;
+        assert!(verify(&key(1), &diverged, &frame_of(proof_about(&voters(2))), &EXPORTER));
+    }
+}
