@@ -121,7 +121,10 @@ impl TrackedJob {
         for node in &report.nodes {
             let tracked = self.nodes.get(&node.node);
             let is_true = match node.state {
-                JobNodeState::Waiting => tracked.is_none(),
+                // A job that stops takes back a node which has had only `before`, and must say so.
+                JobNodeState::Waiting => {
+                    tracked.is_none_or(|it| node.message.is_some() && it.started.iter().eq([BEFORE]))
+                }
                 JobNodeState::Done => tracked.is_some_and(|it| it.succeeded.len() == [BEFORE, OPERATION, CHECK].len()),
                 JobNodeState::Failed | JobNodeState::Unknown => true,
                 JobNodeState::Running => false,

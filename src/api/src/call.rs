@@ -107,6 +107,7 @@ calls! {
         Attributes { target: Target, names: Vec<String>, blame: bool, stale: bool },
         AttributesAt { target: Target, names: Vec<String>, at_ms: u64, stale: bool },
         GroupAttributes { stale: bool },
+        Revisions { nodes: Option<String> },
         FindNodes { text: String, names: Vec<String>, partial: bool, stale: bool },
         Reveal { target: Target, names: Vec<String>, blame: bool, stale: bool },
     ];
@@ -208,6 +209,9 @@ calls! {
         StartBoot { node: NodeName, client: crate::BootClient, ticket: TokenText, version: Option<String> },
         ExpireDeployment { node: NodeName },
         TrustHostKeys { nodes: String },
+        RollBackProfile { profile: String, version: Option<String> },
+        RecordSync { node: NodeName, revision: String, omitted: String },
+        AllowPrivateFiles { profile: String, nodes: String },
         ReportInstallation { node: NodeName, ticket: TokenText, report: crate::InstallerReport },
         LeaseAddress { hwaddr: [u8; 6], address: std::net::Ipv4Addr, declined: bool },
         RegisterBootNetworks { networks: Vec<String>, pools: Vec<[std::net::Ipv4Addr; 2]> },

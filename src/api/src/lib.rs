@@ -37,6 +37,8 @@ mod request;
 mod resources;
 mod response;
 mod responses;
+#[doc(hidden)]
+pub mod revision;
 mod rights;
 mod sites;
 mod sources;

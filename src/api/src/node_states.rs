@@ -15,6 +15,7 @@ use super::deployments::{BOOT_MONITOR, STATE_UNTRUSTED};
 use super::jobs::JOB_STATE;
 use super::refusal::{ErrorCode, Refusal};
 use super::responses::{Health, MachinesSchema};
+use crate::revision::STATE_INCOMPLETE;
 
 /// The state of a machine that does not answer, or whose monitor fails.
 pub const STATE_UNKNOWN: &str = "unknown";
@@ -187,7 +188,7 @@ impl crate::Status {
 pub fn severity_of_state(state: &str) -> Option<&'static str> {
     match state {
         "critical" | "failed" => Some("critical"),
-        "warning" | STATE_NO_PING | STATE_UNKNOWN | STATE_UNTRUSTED => Some("warning"),
+        "warning" | STATE_NO_PING | STATE_UNKNOWN | STATE_UNTRUSTED | STATE_INCOMPLETE => Some("warning"),
         _ => None,
     }
 }
@@ -253,6 +254,7 @@ impl NodesInState {
                 format!("the firmware of {machines} differs from its baseline")
             }
             (BOOT_MONITOR, STATE_UNTRUSTED) => format!("{machines} got no secrets after an unattended boot"),
+            (BOOT_MONITOR, STATE_INCOMPLETE) => format!("the attributes of {machines} break a template of other nodes"),
             (_, STATE_NO_PING) => format!("{machines} {does} not respond to ping"),
             (_, STATE_UNKNOWN) => match self.paused.map(NonZeroUsize::get) {
                 None => format!("{monitor} polling failed for {machines}"),

@@ -761,7 +761,7 @@ pub enum Request {
         /// The profile, with `name`, `kind`, `files` and `templates`.
         profile: OsProfile,
     },
-    /// Like `add-profile`, but nodes keep booting what they last ran until the profile is deployed to them. Needs quorum.
+    /// Like `add-profile`, but nodes keep their revision until a deployment or a rollout of `os-sync` reaches them. Needs quorum.
     AddProfileForDeployment {
         /// The profile.
         profile: OsProfile,
@@ -959,6 +959,50 @@ pub enum Request {
     /// Lists in `changes` the checks that this member makes itself, and that a client must make for a member of an
     /// older release. Answered without quorum.
     Capabilities,
+    /// Lists the revisions of nodes as the attributes `assigned`, `running`, `good` and `reason`. Answered without quorum.
+    Revisions {
+        /// The nodes; all if omitted.
+        #[serde(default)]
+        nodes: Option<String>,
+    },
+    /// Returns an OS profile or a named overlay to an earlier version. Needs quorum.
+    RollBackProfile {
+        /// Its name.
+        profile: String,
+        /// The version; the last one that worked if omitted.
+        #[serde(default)]
+        version: Option<String>,
+    },
+    /// Records that a running node has received overlays. The action `os-sync` sends it. Needs quorum.
+    RecordSync {
+        /// The node.
+        node: NodeName,
+        /// The revision whose overlays it has received.
+        revision: String,
+        /// The nodes that its templates had to leave out, separated by commas.
+        #[serde(default)]
+        omitted: String,
+    },
+    /// Lets nodes get the private files of an image or overlay that a user without `secrets` has given them. Needs quorum.
+    AllowPrivateFiles {
+        /// The name of the image or overlay.
+        profile: String,
+        /// The nodes.
+        nodes: String,
+    },
+    /// Arms the nodes whose turn has come in a job, or takes that back. Needs quorum. Clients cannot send it.
+    #[doc(hidden)]
+    #[serde(skip)]
+    ArmForJob {
+        /// The nodes.
+        nodes: String,
+        /// The ID of the job.
+        job: String,
+        /// The profile that it deploys, for the audit log.
+        profile: Option<String>,
+        /// Whether to disarm the nodes.
+        disarm: bool,
+    },
 }
 
 impl Request {

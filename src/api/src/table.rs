@@ -307,6 +307,11 @@ table! {
     RemoveProfile { .. }               => "remove-profile",       Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
     Deploy { .. }                      => "deploy",               Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Flag,    Brief;
     CancelDeployment { .. }            => "cancel-deployment",    Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
+    ArmForJob { .. }                   => "deploy",               Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Never,   Brief;
+    Revisions { .. }                   => "revisions",            Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
+    RollBackProfile { .. }             => "roll-back-profile",    Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    RecordSync { .. }                  => "record-sync",          Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
+    AllowPrivateFiles { .. }           => "allow-private-files",  Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
     TrustHostKeys { .. }               => "trust-host-keys",      Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
     Deployments { .. }                 => "deployments",          Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
     BootVersion                        => "boot-version",         Nothing,      View,      Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
@@ -419,13 +424,17 @@ macro_rules! fields {
             RemoveNodes { nodes, dry_run, .. } | Move { nodes, dry_run, .. } | Deploy { nodes, dry_run, .. } => {
                 Fields { dry_run: Some(dry_run), named: Named::Range(nodes.as_str()), ..none }
             }
-            Reserve { nodes, .. } | Release { nodes, .. } | CancelDeployment { nodes } | TrustHostKeys { nodes } => {
-                Fields { named: Named::Range(nodes.as_str()), ..none }
-            }
+            Reserve { nodes, .. }
+            | Release { nodes, .. }
+            | CancelDeployment { nodes }
+            | TrustHostKeys { nodes }
+            | ArmForJob { nodes, .. }
+            | AllowPrivateFiles { nodes, .. } => Fields { named: Named::Range(nodes.as_str()), ..none },
             RenameNode { node, to } => Fields { named: Named::Rename(node, to), ..none },
             StartInstallation { node, .. }
             | StartBoot { node, .. }
             | ExpireDeployment { node }
+            | RecordSync { node, .. }
             | ReportInstallation { node, .. } => Fields { named: Named::Node(node), ..none },
             Adopt { machines, dry_run, .. } => {
                 Fields { dry_run: Some(dry_run), named: Named::Machines(machines.as_slice()), ..none }
@@ -489,6 +498,8 @@ macro_rules! fields {
             | AbortJob { .. }
             | RetryJobNodes { .. }
             | AddProfileForDeployment { .. }
+            | Revisions { .. }
+            | RollBackProfile { .. }
             | JobOutput { .. }
             | ShareHook { .. }
             | Monitor { .. }

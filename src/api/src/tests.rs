@@ -95,6 +95,10 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"stage-profile","profile":{"name":"debian12","kind":"install"}}
 {"request":"profile-settings","nodes":"n1"}
 {"request":"trust-host-keys","nodes":"n1"}
+{"request":"revisions","nodes":"n1"}
+{"request":"roll-back-profile","profile":"debian12"}
+{"request":"record-sync","node":"n1","revision":"compute@3f2a9c01d4.77b0e51a2c"}
+{"request":"allow-private-files","profile":"debian12","nodes":"n1"}
 {"request":"start-boot","node":"n1","client":{"address":"10.0.0.101"},"ticket":"x"}
 {"request":"expire-deployment","node":"n1"}
 {"request":"remove-profile","profile":"debian12"}

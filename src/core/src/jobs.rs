@@ -7,6 +7,7 @@
 //! | `outcome` | what the result of an action means |
 //! | `versions` | the profile and the actions that a job rolls out |
 //! | `holds` | which nodes a job has to itself |
+//! | `withdrawals` | which nodes newer orders have taken from a job |
 //! | `rollout` | all decisions of a driver, as a pure state machine |
 //! | `lease` | which member drives a job |
 //! | `output` | the results that an attached client has yet to fetch |
@@ -21,3 +22,4 @@ pub(crate) mod record;
 pub(crate) mod rollout;
 pub(crate) mod steps;
 pub(crate) mod versions;
+pub(crate) mod withdrawals;

@@ -20,6 +20,8 @@
 //! | [`SERVICES_STOPPED`] | node | a term of the fencing token |
 //! | [`DEPLOYMENT`], [`DEPLOYMENT_PROGRESS`], [`LAST_BOOT`] | node | JSON |
 //! | [`BOOT_STARTED`], [`TRUSTED_HOST_KEY`] | node | milliseconds since 1970; a public SSH key |
+//! | `!revision-assigned`, `!revision-good`, `!erase-consent`, `!private-files` | node | JSON |
+//! | `!profile-changes/NAME` | settings | JSON |
 //! | `!job`, `!job/...` | a name that begins with [`JOB_PREFIX`](super::JOB_PREFIX) | JSON; see `jobs/record.rs` in the core |
 //! | [`PROFILE_VERSION_PREFIX`], [`LEASE_PREFIX`] | settings | JSON |
 //! | `!profile-before-staging/NAME` | settings | a version of the profile |
@@ -77,6 +79,18 @@ pub const LAST_BOOT: &str = "!last-boot";
 pub const BOOT_STARTED: &str = "!boot-started";
 /// The last SSH host key that a trusted boot has reported.
 pub const TRUSTED_HOST_KEY: &str = "!trusted-host-key";
+/// The last order about the revision of a node.
+#[doc(hidden)]
+pub const ASSIGNED_REVISION: &str = "!revision-assigned";
+/// The last revision that was good on a node before its present boot.
+#[doc(hidden)]
+pub const GOOD_REVISION: &str = "!revision-good";
+/// The machine and the disks that a job may erase.
+#[doc(hidden)]
+pub const ERASE_CONSENT: &str = "!erase-consent";
+/// The images and overlays whose private files a node is denied, or may get again.
+#[doc(hidden)]
+pub const PRIVATE_FILES: &str = "!private-files";
 /// Who requested a change.
 pub const REQUESTER: &str = "!requester";
 
@@ -92,6 +106,9 @@ pub const PROFILE_VERSION_PREFIX: &str = "!profile-version/";
 /// The prefix of the version that nodes boot until a staged one is deployed to them. The name of the profile follows.
 #[doc(hidden)]
 pub const PROFILE_BEFORE_STAGING_PREFIX: &str = "!profile-before-staging/";
+/// The prefix of the numbers of the changes of a profile. Its name follows.
+#[doc(hidden)]
+pub const PROFILE_CHANGES_PREFIX: &str = "!profile-changes/";
 /// The prefix of the reservations of temporary addresses. The address follows.
 pub const LEASE_PREFIX: &str = "!lease/";
 /// The prefix of the addresses of boot services. The ID of the member follows, and `/networks` for its networks and

@@ -86,14 +86,17 @@ pub struct Facts {
 pub enum Capability {
     /// It drives jobs that wait for boots, and knows staged versions, named overlays and wipes.
     Rollouts,
+    /// It serves each node its assigned revision, and so knows staged overlays.
+    Revisions,
 }
 
 impl Capability {
-    const ALL: [Self; 1] = [Self::Rollouts];
+    const ALL: [Self; 2] = [Self::Rollouts, Self::Revisions];
 
     const fn key(self) -> &'static str {
         match self {
             Self::Rollouts => "can-rollouts",
+            Self::Revisions => "can-revisions",
         }
     }
 }

@@ -234,6 +234,14 @@ bugs! {
     JobChangesVersion = "job-changes-version",
     /// A substitute keeps a node whose assigned member has not managed it since the assignment.
     AssignmentForgotten = "assignment-forgotten",
+    /// A node without an assignment boots a staged version.
+    StagedIsDefault = "staged-is-default",
+    /// The consent to erase a node's disks passes to the machine that replaces it.
+    ConsentIsInherited = "consent-is-inherited",
+    /// A job powers a node on although a later order has powered it off.
+    OlderJobPowersOn = "older-job-powers-on",
+    /// A rollback returns to the previous version, whether or not that has worked.
+    RollbackToPrevious = "rollback-to-previous",
 }
 
 impl Planted {

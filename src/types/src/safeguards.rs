@@ -128,6 +128,14 @@ safeguards! {
     QUEUED_NODES_STOP = QueuedNodesGoOn,
     /// I24: a job pauses when its profile or one of its actions is replaced.
     JOB_KEEPS_VERSION = JobChangesVersion,
+    /// I25: a staged version reaches only the nodes to which it is assigned.
+    STAGED_NEEDS_ASSIGNMENT = StagedIsDefault,
+    /// I26: the consent to erase disks ends when the machine is replaced.
+    CONSENT_NAMES_MACHINE = ConsentIsInherited,
+    /// I27: a power-off withdraws its nodes from older jobs.
+    POWER_OFF_WINS = OlderJobPowersOn,
+    /// I28: a rollback returns to a version that has worked.
+    ROLLBACK_TO_GOOD = RollbackToPrevious,
     /// I3: a write is acknowledged when a majority has it on disk.
     ACK_BY_MAJORITY = AckedOnOneDisk,
     /// I3: a majority is counted among all voters, linked or not.

@@ -31,6 +31,7 @@ use crate::jobs::lease::JobLease;
 use crate::jobs::output::OutputQueue;
 use crate::jobs::record::{Definition, JobName, Status, StoredJob, Target};
 use crate::jobs::rollout::{Changes, Rollout};
+use crate::jobs::withdrawals::{Withdrawal, Withdrawn};
 use crate::ownership::actions::Actions;
 use crate::view::CoreView;
 
@@ -74,6 +75,8 @@ struct Driver {
     pending: BTreeMap<RequestId, Pending>,
     /// The results of the operation on the nodes that have further steps.
     results: BTreeMap<usize, ActionResult>,
+    /// The results with which nodes have begun to leave the job.
+    exit_causes: BTreeMap<usize, ActionResult>,
     /// After a write has failed, none is tried until then.
     retry_at: Instant,
     /// After nodes were not cleared, no further ones are selected until then.
@@ -171,8 +174,24 @@ impl Core {
         }
     }
 
+    /// Withdraws the nodes that this member is about to power off from the jobs that would power them on again.
+    fn withdraw_powered_off(&mut self) {
+        for (batch, nodes) in self.actions.take_power_offs(&self.cx, &self.data) {
+            let generation = self.cx.roster.version.generation;
+            let Withdrawn { puts, jobs } = Withdrawal::PowerOff.apply(self.data.documents.values(), generation, &nodes);
+            self.actions.on_withdrawal_begun(batch, nodes, jobs);
+            let within = self.cx.roster.timing.lease() * 2;
+            if puts.is_empty()
+                || self.data.write(&mut self.cx, puts, Wait::Majority, within, OnConfirmed::PowerOff(batch)).is_err()
+            {
+                self.actions.on_withdrawal_ended(batch);
+            }
+        }
+    }
+
     /// Advances all jobs as far as they can go now.
     pub(super) fn update_jobs(&mut self) {
+        self.withdraw_powered_off();
         for name in std::mem::take(&mut self.cx.out.changed_jobs) {
             self.jobs.are_holds_current = false;
             self.on_job_changed(&name);
@@ -279,7 +298,7 @@ impl Core {
     fn load_job(&mut self, name: &JobName) -> Option<Driver> {
         let values = self.data.documents.values();
         let job = StoredJob::read(values, name.clone(), self.cx.roster.version.generation)?;
-        let (targets, progress) = (job.targets(values)?, job.progress(values));
+        let (targets, progress) = (job.targets(values)?, job.states(values));
         let loss = self.view().why_progress_may_be_lost(&job, self.jobs.restored_at);
         let StoredJob { definition, status, order, .. } = job;
         let now = self.cx.now;
@@ -304,6 +323,7 @@ impl Core {
             rollout,
             pending,
             results,
+            exit_causes: BTreeMap::new(),
             retry_at: now.boot,
             admit_at: now.boot,
             logged,

@@ -281,6 +281,7 @@ impl Core {
             }
             (OnConfirmed::Merged, outcome) => self.data.on_merged(&mut self.cx, outcome.is_ok()),
             (OnConfirmed::JobProgress(term), outcome) => self.jobs.on_stored(&self.cx, term, outcome.is_ok()),
+            (OnConfirmed::PowerOff(batch), _) => self.actions.on_withdrawal_ended(batch),
             (OnConfirmed::Nothing, _) => {}
         }
     }

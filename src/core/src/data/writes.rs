@@ -223,6 +223,8 @@ pub(crate) enum OnConfirmed {
     JobProgress(u64),
     /// Add this joiner: the write was what it inherits (`membership/replacement.rs`).
     Admit(JoinId),
+    /// Start the power-off of this batch of actions.
+    PowerOff(u64),
     /// Do nothing: members act on the value when they read it.
     Nothing,
 }

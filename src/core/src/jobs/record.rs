@@ -14,6 +14,7 @@
 //! An unconfirmed write of a former holder may arrive late. The last three therefore carry a term, and the highest counts.
 //!
 //! A job with steps that release 0.5 does not know has its definition under `!job/2`, so that no such member drives it.
+//! `!job/3` does the same for release 0.6.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,12 +30,13 @@ use super::steps::{Layout, Step, steps_of};
 
 const DEFINITION: &str = "!job";
 const DEFINITION_2: &str = "!job/2";
+const DEFINITION_3: &str = "!job/3";
 const NODES: &str = "!job/nodes/";
 const ORDER: &str = "!job/order";
 const PROGRESS: &str = "!job/progress/";
 const STATUS: &str = "!job/status";
 
-/// On a node: the IDs of the jobs that `deploy --cancel` has withdrawn it from, separated by spaces.
+/// On a node: the jobs that newer orders have withdrawn it from; see `withdrawals.rs`.
 pub(crate) const CANCELLED_JOBS: &str = "!deployment-cancelled";
 
 /// How many nodes share one value of progress. With [`MESSAGE_BYTES_MAX`], it stays below the size limit of a value.
@@ -108,6 +110,9 @@ pub(crate) struct Versions {
     pub(crate) profile: Option<String>,
     /// The hash of the shared definition of each of its actions that has one.
     pub(crate) actions: BTreeMap<String, String>,
+    /// The exact version of each profile and named overlay that it assigns; empty for a job of release 0.6.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) parts: BTreeMap<String, String>,
 }
 
 fn write_member<S: Serializer>(member: &MemberId, serializer: S) -> Result<S::Ok, S::Error> {
@@ -133,6 +138,9 @@ pub(crate) struct Order {
     /// For a cancellation: whether the nodes in progress end, too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_abort: bool,
+    /// For a retry: whether the revision has changed, so that a node which has failed its check starts over.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) starts_over: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) selected: Option<Selected>,
     /// The versions with which the job goes on, if the order accepts changed ones.
@@ -151,7 +159,7 @@ pub(crate) struct Selected {
 
 impl Order {
     pub(crate) const fn new(term: u64, order: JobOrder, user: String) -> Self {
-        Self { term, order, user, is_abort: false, selected: None, versions: None }
+        Self { term, order, user, is_abort: false, starts_over: false, selected: None, versions: None }
     }
 
     /// Returns the order as the API shows it.
@@ -187,6 +195,12 @@ pub(crate) struct Status {
     /// The number of nodes that have ended after `before`, and without `after`.
     #[serde(default)]
     pub(crate) left_behind: usize,
+    /// Whether the last order was a retry, and not one to go on without the failed nodes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_retrying: bool,
+    /// The units that have newly failed on its nodes. A retry must not take them for old failures.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) broken_units: BTreeSet<String>,
     /// The versions that an order has accepted in place of those of the definition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) versions: Option<Versions>,
@@ -216,6 +230,11 @@ impl Status {
         self.counts.failed + self.counts.unknown > 0 && !self.is_closed
     }
 
+    /// Returns whether it may still change nodes, by itself or after an order.
+    pub(crate) fn may_go_on(&self) -> bool {
+        self.is_unfinished() || (self.has_open_failures() && !self.is_cancelled)
+    }
+
     /// Returns whether the job has work, or may be resumed.
     pub(crate) fn is_unfinished(&self) -> bool {
         self.has_work() || self.state() == JobState::Paused
@@ -228,7 +247,7 @@ impl Status {
 pub(crate) enum Progress {
     #[default]
     Waiting,
-    /// It waits to be tried again from this step on, because its operation has succeeded.
+    /// It waits to be tried again from this step on, because the earlier ones have succeeded.
     Retrying(usize),
     Running(RunningStep),
     Done,
@@ -268,9 +287,55 @@ pub(crate) struct RunningStep {
     /// What identified the node's boot before the job rebooted it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) old_boot: Option<BootMark>,
-    /// Whether the outcome of that reboot is unknown, so that only a new boot can show it.
+    /// Whether the outcome of all earlier attempts is unknown. For a wait: whether that of the reboot is.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_doubtful: bool,
+    /// Set if the step only undoes what the job has prepared on the node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) exit: Option<Exit>,
+}
+
+/// What remains to be done for a node that leaves its job early.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Exit {
+    /// Its state afterwards.
+    pub(crate) progress: Box<Progress>,
+    pub(crate) is_armed: bool,
+    /// Whether it is to get `after`.
+    pub(crate) is_drained: bool,
+}
+
+/// What a job knows about a node beside its progress. It outlasts steps and retries.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct NodeFacts {
+    /// Whether its OS has identified a boot. From then on, only the OS can show that the node is back.
+    #[serde(rename = "os", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) shows_boots: bool,
+    /// Whether it is a canary in place of one that could give no evidence.
+    #[serde(rename = "canary", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_canary: bool,
+    #[serde(rename = "retried", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_retried: bool,
+    /// Whether it is done without the operation, and so is no canary.
+    #[serde(rename = "skipped", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_skipped: bool,
+    /// Whether it needs no `after` although it has failed: it has had that, or has not had `before`.
+    #[serde(rename = "serving", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_in_service: bool,
+}
+
+/// The progress of nodes, and the facts about each of them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NodeStates {
+    pub(crate) progress: Vec<Progress>,
+    pub(crate) facts: Vec<NodeFacts>,
+}
+
+impl NodeStates {
+    pub(crate) fn waiting(nodes: usize) -> Self {
+        Self { progress: vec![Progress::Waiting; nodes], facts: vec![NodeFacts::default(); nodes] }
+    }
 }
 
 /// The number of an attempt that is stored only to hand the node over to the next driver.
@@ -308,7 +373,12 @@ impl Failure {
 
 /// Returns the beginning of a text, without control characters.
 pub(crate) fn one_line(text: &str) -> String {
-    let fitting = text.char_indices().take_while(|(at, _)| *at < MESSAGE_BYTES_MAX);
+    // JSON needs two bytes for a quote or a backslash.
+    let mut escapes = 0;
+    let fitting = text.char_indices().take_while(|(at, letter)| {
+        escapes += usize::from(matches!(letter, '"' | '\\'));
+        at + escapes < MESSAGE_BYTES_MAX
+    });
     fitting.map(|(_, letter)| if letter.is_control() { ' ' } else { letter }).collect()
 }
 
@@ -316,11 +386,26 @@ pub(crate) fn one_line(text: &str) -> String {
 struct Page {
     term: u64,
     nodes: Vec<Progress>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    facts: Vec<NodeFacts>,
+    /// The nodes that are leaving the job, by their places. A driver of release 0.6 would take their `after` for the end of a
+    /// successful operation, so `nodes` has them as failed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    exits: BTreeMap<usize, Progress>,
 }
 
 /// The reserved name of a job: the prefix, its ID, and the name of its site if it has one.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "NodeName")]
 pub(crate) struct JobName(NodeName);
+
+impl TryFrom<NodeName> for JobName {
+    type Error = &'static str;
+
+    fn try_from(name: NodeName) -> Result<Self, Self::Error> {
+        Self::of(&name).ok_or("not the name of a job")
+    }
+}
 
 impl JobName {
     pub(crate) fn new(id: &str, site: Option<&SiteName>) -> Self {
@@ -378,7 +463,14 @@ impl JobName {
         let is_for_all = definition.steps() == steps_of(&definition.spec, Layout::default())
             && !definition.spec.is_reboot()
             && !definition.spec.is_firmware_update();
-        puts.push(self.put(if is_for_all { DEFINITION } else { DEFINITION_2 }, Some(to_json(definition))));
+        let key = if definition.layout.assigns_overlays {
+            DEFINITION_3
+        } else if is_for_all {
+            DEFINITION
+        } else {
+            DEFINITION_2
+        };
+        puts.push(self.put(key, Some(to_json(definition))));
         puts
     }
 
@@ -390,8 +482,19 @@ impl JobName {
         self.put(STATUS, Some(to_json(status)))
     }
 
-    pub(crate) fn put_page(&self, number: usize, term: u64, nodes: Vec<Progress>) -> Put {
-        self.put(&format!("{PROGRESS}{number}"), Some(to_json(&Page { term, nodes })))
+    pub(crate) fn put_page(&self, number: usize, term: u64, states: NodeStates) -> Put {
+        let NodeStates { progress: mut nodes, mut facts } = states;
+        if facts.iter().all(|facts| *facts == NodeFacts::default()) {
+            facts.clear();
+        }
+        let mut exits = BTreeMap::new();
+        for (place, progress) in nodes.iter_mut().enumerate() {
+            if matches!(progress, Progress::Running(RunningStep { exit: Some(_), .. })) {
+                let stopped = Failure { step: 0, status: Some(1), code: None, message: "stopped".to_owned() };
+                exits.insert(place, std::mem::replace(progress, Progress::Failed(stopped)));
+            }
+        }
+        self.put(&format!("{PROGRESS}{number}"), Some(to_json(&Page { term, nodes, facts, exits })))
     }
 
     /// Returns the writes that delete all values of the job.
@@ -408,11 +511,16 @@ impl JobName {
     pub(crate) fn written_ms(&self, values: &Values) -> u64 {
         let entity = self.entity();
         let written = |key| values.author(&entity, key).map(|(_, time)| time.0);
-        [DEFINITION, DEFINITION_2, ORDER, STATUS].into_iter().filter_map(written).max().unwrap_or_default()
+        [DEFINITION, DEFINITION_2, DEFINITION_3, ORDER, STATUS]
+            .into_iter()
+            .filter_map(written)
+            .max()
+            .unwrap_or_default()
     }
 
     pub(crate) fn definition(&self, values: &Values) -> Option<Definition> {
-        serde_json::from_str(&self.text(values, DEFINITION_2).or_else(|| self.text(values, DEFINITION))?).ok()
+        let text = [DEFINITION_3, DEFINITION_2, DEFINITION].into_iter().find_map(|key| self.text(values, key))?;
+        serde_json::from_str(&text).ok()
     }
 
     /// Returns the order that the driver has not applied yet, if there is one.
@@ -508,12 +616,14 @@ impl StoredJob {
         self.status.has_open_failures() && self.definition.spec.is_rollout()
     }
 
-    /// Returns whether it has the node with this ID. That is much faster than reading all of [`Self::targets`].
-    pub(crate) fn has_target(&self, values: &Values, id: &NodeName) -> bool {
-        let quoted = format!("[\"{id}\",");
-        // The arguments of a node may look like a target, too.
-        self.node_list(values)
-            .is_some_and(|list| list.contains(&format!("{quoted}null]")) || list.contains(&format!("{quoted}[")))
+    /// Returns whether it is cancelled, or is about to be.
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.status.is_cancelled || self.order.as_ref().is_some_and(|order| order.kind() == JobOrder::Cancel)
+    }
+
+    /// Returns whether the nodes that it has not reached keep their revision even if a newer one becomes the default.
+    pub(crate) fn holds_revisions(&self) -> bool {
+        !self.status.is_cancelled && (self.status.is_unfinished() || self.is_failed_rollout())
     }
 
     fn node_list(&self, values: &Values) -> Option<String> {
@@ -523,7 +633,7 @@ impl StoredJob {
     /// Returns the ID of each node with its progress.
     pub(crate) fn nodes(&self, values: &Values) -> impl Iterator<Item = (NodeName, Progress)> + use<> {
         let ids = self.targets(values).unwrap_or_default().into_iter().map(|Target(id, _)| id);
-        ids.zip(self.progress(values))
+        ids.zip(self.states(values).progress)
     }
 
     /// Returns its nodes; none unless the whole list has arrived.
@@ -532,17 +642,23 @@ impl StoredJob {
         (targets.len() == self.definition.nodes).then_some(targets)
     }
 
-    /// Returns the progress of each node.
-    pub(crate) fn progress(&self, values: &Values) -> Vec<Progress> {
-        let mut nodes = vec![Progress::Waiting; self.definition.nodes];
-        for (number, part) in nodes.chunks_mut(PAGE_NODES).enumerate() {
-            if let Some(page) = self.name.latest(values, &format!("{PROGRESS}{number}"), |page: &Page| page.term) {
-                for (node, stored) in part.iter_mut().zip(page.nodes) {
-                    *node = stored;
-                }
+    /// Returns the progress of each node, and the facts about it.
+    pub(crate) fn states(&self, values: &Values) -> NodeStates {
+        let mut states = NodeStates::waiting(self.definition.nodes);
+        let parts = states.progress.chunks_mut(PAGE_NODES).zip(states.facts.chunks_mut(PAGE_NODES));
+        for (number, (progress, facts)) in parts.enumerate() {
+            let Some(mut page) = self.name.latest(values, &format!("{PROGRESS}{number}"), |page: &Page| page.term)
+            else {
+                continue;
+            };
+            for (place, (node, stored)) in progress.iter_mut().zip(page.nodes).enumerate() {
+                *node = page.exits.remove(&place).unwrap_or(stored);
+            }
+            for (node, stored) in facts.iter_mut().zip(page.facts) {
+                *node = stored;
             }
         }
-        nodes
+        states
     }
 }
 
@@ -569,8 +685,12 @@ mod tests {
             token: Some(format!("{0}.{0}.{0}", u64::MAX)),
             old_boot: Some(BootMark::Report("f".repeat(32))),
             is_doubtful: true,
+            exit: None,
         };
-        let put = JobName::new("7f3a", None).put_page(0, u64::MAX, vec![Progress::Running(step); PAGE_NODES]);
+        let facts =
+            NodeFacts { shows_boots: true, is_canary: true, is_retried: true, is_skipped: true, is_in_service: true };
+        let states = NodeStates { progress: vec![Progress::Running(step); PAGE_NODES], facts: vec![facts; PAGE_NODES] };
+        let put = JobName::new("7f3a", None).put_page(0, u64::MAX, states);
         assert!(put.value.expect("a page").len() <= VALUE_BYTES_MAX);
     }
 

@@ -7,9 +7,11 @@
 //!      └─ stopped ───┴──────────── not started, or safe to repeat ───────────┴─ lost ─> ask the manager ─> unknown
 //! ```
 //! A new driver treats every recorded step as lost. So no step that is unsafe to repeat runs twice, and a node counts as
-//! in progress for as long as its action may run. A node has *begun* only once an action has started on it; until then, a job
-//! that stops takes it back.
+//! in progress for as long as its action may run. A node has *begun* only once its operation has started; until then, a job
+//! that stops takes it back (`exits.rs`).
 
+mod canaries;
+mod exits;
 mod orders;
 mod outcomes;
 #[cfg(test)]
@@ -23,9 +25,12 @@ use collective_types::count::count;
 use collective_types::safeguards::{BEGUN_NODES_FINISH, JOB_PACE, JOB_STOPS, QUEUED_NODES_STOP, STEP_RUNS_ONCE};
 use collective_types::time::{Instant, Now};
 
+use self::canaries::Successes;
 pub(crate) use self::outcomes::{BootState, RESET_WITHIN};
-use super::record::{Definition, Failure, NO_ATTEMPT, PAGE_NODES, Progress, RunningStep, Status};
-use super::steps::{Role, Step};
+use super::record::{
+    BootMark, Definition, Failure, NO_ATTEMPT, NodeFacts, NodeStates, PAGE_NODES, Progress, RunningStep, Status,
+};
+use super::steps::{BootSource, Role, Step};
 
 /// How many nodes may be at a step other than a wait for their boot, and how many tasks are returned at a time. It bounds the
 /// work per event, and the number of nodes that a failure can leave unknown.
@@ -46,12 +51,16 @@ pub(crate) struct Rollout {
     repeatable: BTreeSet<String>,
     at_once: usize,
     canary: usize,
+    successes: Successes,
+    /// Whether the user has given a check.
+    has_check: bool,
     every: Option<Duration>,
     max_failures: Option<usize>,
     lease: Duration,
     status: Status,
     /// The nodes are known by their index here.
     nodes: Vec<Progress>,
+    facts: Vec<NodeFacts>,
     waiting: BTreeSet<usize>,
     running: BTreeMap<usize, Attempt>,
     /// How many of the running nodes wait for their boot.
@@ -125,18 +134,13 @@ pub(crate) enum TaskKind {
 #[derive(Debug)]
 pub(crate) struct Changes {
     pub(crate) status: Status,
-    pub(crate) pages: Vec<(usize, Vec<Progress>)>,
+    pub(crate) pages: Vec<(usize, NodeStates)>,
 }
 
 impl Rollout {
     /// Continues a job from what is stored. `status` has the term and the name of the new driver.
-    pub(crate) fn new(
-        definition: &Definition,
-        status: Status,
-        nodes: Vec<Progress>,
-        lease: Duration,
-        now: Now,
-    ) -> Self {
+    pub(crate) fn new(definition: &Definition, status: Status, states: NodeStates, lease: Duration, now: Now) -> Self {
+        let NodeStates { progress: nodes, facts } = states;
         let spec = &definition.spec;
         let is_new = status.updated_ms == 0;
         let age_ms = now.wall.0.saturating_sub(definition.submitted_ms);
@@ -161,12 +165,15 @@ impl Rollout {
             client_seen_at: now.boot,
             has_seen_client: is_new && age_ms < JOB_CLIENT_GRACE_MS,
             nodes,
+            facts,
+            has_check: spec.check.is_some(),
             ..Self::default()
         };
         for node in 0..rollout.nodes.len() {
             rollout.count_in(node);
             if let Progress::Running(running) = &rollout.nodes[node] {
-                let is_action = rollout.steps.get(running.step).is_some_and(Step::is_action);
+                let is_disarming = running.exit.as_ref().is_some_and(|exit| exit.is_armed);
+                let is_action = !is_disarming && rollout.steps.get(running.step).is_some_and(Step::is_action);
                 let is_lost = STEP_RUNS_ONCE.forbids(is_action && running.attempt != NO_ATTEMPT);
                 rollout.running.insert(node, Attempt { is_lost, ..Attempt::default() });
                 if BEGUN_NODES_FINISH.prefers(true, || false) {
@@ -207,11 +214,14 @@ impl Rollout {
         !self.due.is_empty()
     }
 
-    /// Returns whether an action has, or may have, run on a node in progress.
-    pub(crate) fn has_begun(&self, node: usize) -> bool {
-        self.running_step(node).is_some_and(|running| {
-            running.was_tried || running.interrupted.is_some() || self.steps[..running.step].iter().any(Step::is_action)
-        })
+    pub(crate) fn facts(&self, node: usize) -> &NodeFacts {
+        &self.facts[node]
+    }
+
+    /// Returns the facts about a node for a change, which is stored with the next write.
+    fn facts_mut(&mut self, node: usize) -> &mut NodeFacts {
+        self.changed_pages.insert(node / PAGE_NODES);
+        &mut self.facts[node]
     }
 
     pub(crate) const fn on_client_seen(&mut self, now: Instant) {
@@ -236,21 +246,20 @@ impl Rollout {
         }
         let in_progress =
             JOB_PACE.prefers(self.running.len(), || self.running.values().filter(|it| !it.is_lost).count());
-        // A bad change must reach only the canaries, so the others wait until enough nodes have succeeded.
-        let at_once = match self.missing_canaries() {
-            0 => self.at_once,
-            missing => missing.min(self.at_once),
-        };
-        let room = at_once.saturating_sub(in_progress).min(BUSY_MAX.saturating_sub(self.busy()));
-        self.waiting.iter().take(room).copied().collect()
+        let room = self.nodes_at_once().saturating_sub(in_progress).min(BUSY_MAX.saturating_sub(self.busy()));
+        if !self.awaits_retried_canaries() {
+            return self.waiting.iter().take(room).copied().collect();
+        }
+        let retried: Vec<_> =
+            self.waiting.iter().filter(|node| self.facts[**node].is_retried).take(room).copied().collect();
+        if retried.is_empty() && self.running.is_empty() {
+            self.pause("a canary did not succeed");
+        }
+        retried
     }
 
     fn has_unbegun_nodes(&self) -> bool {
         !self.waiting.is_empty() || (self.running.len() > 1 && self.running.keys().any(|node| !self.has_begun(*node)))
-    }
-
-    const fn missing_canaries(&self) -> usize {
-        self.canary.saturating_sub(self.status.counts.done)
     }
 
     fn busy(&self) -> usize {
@@ -262,6 +271,8 @@ impl Rollout {
         for node in self.select(now.boot) {
             if selected.binary_search(&node).is_ok() {
                 let step = if let Progress::Retrying(step) = self.nodes[node] { step } else { 0 };
+                self.facts[node].is_canary = false;
+                self.facts[node].is_in_service = false;
                 self.enter(node, step, now);
             }
         }
@@ -297,11 +308,14 @@ impl Rollout {
         }
         self.status.updated_ms = now.wall.0.max(1);
         let numbers = std::mem::take(&mut self.changed_pages);
-        let page =
-            |number: &usize| (*number, self.nodes.iter().skip(number * PAGE_NODES).take(PAGE_NODES).cloned().collect());
-        let pages = numbers.iter().map(page).collect();
+        let pages = numbers.iter().map(|number| (*number, self.page(*number))).collect();
         self.writing = Some((self.status.clone(), numbers));
         Some(Changes { status: self.status.clone(), pages })
+    }
+
+    fn page(&self, number: usize) -> NodeStates {
+        let range = number * PAGE_NODES..self.nodes.len().min((number + 1) * PAGE_NODES);
+        NodeStates { progress: self.nodes[range.clone()].to_vec(), facts: self.facts[range].to_vec() }
     }
 
     /// Handles the end of the write in progress.
@@ -344,7 +358,6 @@ impl Rollout {
     /// Decides what to do for a node that is due; none if that needs no task.
     fn next_task(&mut self, node: usize, now: Now) -> Option<TaskKind> {
         let running = self.running_step(node)?.clone();
-        let step = &self.steps[running.step];
         if self.running[&node].is_lost {
             return (!self.is_leaving).then_some(TaskKind::Inquire);
         }
@@ -355,17 +368,19 @@ impl Rollout {
             }
             return None;
         }
-        let must_finish =
-            running.interrupted.is_some() || step.completes_reboot() || (step.is_first_half() && running.was_tried);
-        let is_unwanted =
-            if self.has_begun(node) { self.status.is_aborted && !must_finish } else { self.withdraws_nodes() };
-        if is_unwanted && self.may_be_armed(running.step) {
+        if running.exit.as_ref().is_some_and(|exit| exit.is_armed) {
             return Some(TaskKind::Disarm);
         }
-        if is_unwanted {
-            self.stop_node(node, now);
+        let must_finish = self.must_finish(node);
+        if !must_finish && self.is_to_withdraw(node) {
+            self.stop_node(node, running, now);
             return None;
         }
+        if !must_finish && self.awaits_verified_canary(node, running.step) {
+            self.postpone(node, now);
+            return None;
+        }
+        let step = &self.steps[running.step];
         if step.needs_clearance() && !must_finish && !self.running[&node].is_cleared {
             return Some(TaskKind::Clear);
         }
@@ -378,31 +393,19 @@ impl Rollout {
         QUEUED_NODES_STOP.forbids(JOB_STOPS.forbids(self.status.stopped.is_some()))
     }
 
-    /// Returns whether the job has armed a node that it has not rebooted yet.
-    pub(crate) fn is_armed(&self, node: usize) -> bool {
-        self.running_step(node).is_some_and(|running| running.step > 0 && self.may_be_armed(running.step - 1))
+    /// Returns whether the job may have taken a node's power away, and has yet to restore it.
+    fn must_finish(&self, node: usize) -> bool {
+        self.running_step(node).is_some_and(|running| {
+            let step = &self.steps[running.step];
+            let is_half_done =
+                step.is_first_half() && running.was_tried && (self.has_begun(node) || !self.withdraws_nodes());
+            running.interrupted.is_some() || step.completes_reboot() || is_half_done
+        })
     }
 
-    /// Returns whether a node at this step may be armed, and has not been rebooted.
-    fn may_be_armed(&self, step: usize) -> bool {
-        let is_past_reboot = self.steps[step].is_wait() || self.steps[step].follows_operation();
-        !is_past_reboot && self.steps[..=step].iter().any(|step| matches!(step, Step::Arm(_)))
-    }
-
-    /// Ends a node before its step. One that has not begun is untouched, and waits again.
-    fn stop_node(&mut self, node: usize, now: Now) {
-        let Some(running) = self.running_step(node) else { return };
-        if self.has_begun(node) {
-            let failure = Failure::new(running.step, ErrorCode::Failure, "the job was cancelled at this step");
-            self.end(node, Progress::Failed(failure), now);
-        } else {
-            self.take_back(node);
-        }
-    }
-
-    /// Lets a node that has not begun wait again.
+    /// Lets an untouched node wait again.
     pub(crate) fn take_back(&mut self, node: usize) {
-        debug_assert!(!self.has_begun(node), "a node that has begun is not untouched");
+        debug_assert!(!self.is_touched(node), "nothing would undo what has run on the node");
         self.set(node, Progress::Waiting);
         self.running.remove(&node);
     }
@@ -424,7 +427,11 @@ impl Rollout {
             return self.end(node, Progress::Done, now);
         }
         self.attempt(node).repeats = 0;
-        let old_boot = self.running_step(node).and_then(|running| running.old_boot.clone());
+        let mut old_boot = self.running_step(node).and_then(|running| running.old_boot.clone());
+        // A retry must not settle for less evidence. The OS does not answer now, so any boot ID will be a new one.
+        if self.facts[node].shows_boots && self.steps[..step].last() == Some(&Step::NoteBoot(BootSource::Os)) {
+            old_boot.get_or_insert_with(|| BootMark::Id(String::new()));
+        }
         // IPMI asks for a second without power.
         let delay = if self.steps[step].completes_reboot() { Duration::from_secs(1) } else { Duration::ZERO };
         self.record(node, RunningStep { step, since_ms: now.wall.0, old_boot, ..RunningStep::default() }, delay);
@@ -438,30 +445,36 @@ impl Rollout {
         self.unstored.push(node);
     }
 
-    /// Ends a node, and pauses the job if that reaches a limit.
-    pub(crate) fn end(&mut self, node: usize, progress: Progress, now: Now) {
+    /// Counts a node that is going to end without success, and pauses the job if that reaches a limit.
+    fn count_failure(&mut self, node: usize, progress: &Progress) {
         // An unknown outcome says nothing about the change that is rolled out, but it may leave the node drained or down.
-        let is_out_of_service = |step: &Step| step.is_wait() || step.follows_operation() || is_before(step);
+        let is_out_of_service = |step: &Step| step.is_wait() || step.follows_operation() || step.is_before();
         let is_failure = match progress {
             Progress::Unknown(_) => self.steps.iter().any(is_out_of_service),
             _ => matches!(progress, Progress::Failed(_)),
         };
         self.status.failures += usize::from(is_failure);
-        if self.missing_canaries() > 0 && progress != Progress::Done {
+        if self.is_canary(node) {
             self.pause_after_failure("a canary did not succeed");
         } else if is_failure && self.max_failures.is_some_and(|limit| self.status.failures >= limit) {
             self.pause_after_failure(&format!("{} failed, which is the limit", count(self.status.failures, "node")));
         }
+    }
+
+    /// Takes a node out of those in progress.
+    fn end(&mut self, node: usize, progress: Progress, now: Now) {
         self.set(node, progress);
         self.running.remove(&node);
-        self.status.last_end_ms = Some(now.wall.0);
-        self.next_batch_at = now.boot + self.every.unwrap_or_default();
+        if !self.waiting.contains(&node) {
+            self.status.last_end_ms = Some(now.wall.0);
+            self.next_batch_at = now.boot + self.every.unwrap_or_default();
+        }
     }
 
     fn set(&mut self, node: usize, progress: Progress) {
         *self.status.counts.of_mut(self.nodes[node].state()) -= 1;
         self.booting -= usize::from(self.is_booting(node));
-        self.status.left_behind -= usize::from(is_left_behind(&self.steps, &self.nodes[node]));
+        self.status.left_behind -= usize::from(is_left_behind(&self.steps, &self.nodes[node], &self.facts[node]));
         self.waiting.remove(&node);
         self.nodes[node] = progress;
         self.count_in(node);
@@ -469,9 +482,10 @@ impl Rollout {
     }
 
     fn count_in(&mut self, node: usize) {
+        self.count_success(node);
         *self.status.counts.of_mut(self.nodes[node].state()) += 1;
         self.booting += usize::from(self.is_booting(node));
-        self.status.left_behind += usize::from(is_left_behind(&self.steps, &self.nodes[node]));
+        self.status.left_behind += usize::from(is_left_behind(&self.steps, &self.nodes[node], &self.facts[node]));
         if matches!(self.nodes[node], Progress::Waiting | Progress::Retrying(_)) {
             self.waiting.insert(node);
         }
@@ -482,18 +496,14 @@ impl Rollout {
     }
 }
 
-const fn is_before(step: &Step) -> bool {
-    matches!(step, Step::Run(Role::Before, _))
-}
-
 /// Returns whether a node has ended in a job with `before` and `after`, without completing the latter. A `before` that has
 /// failed may have done half of its work.
-pub(crate) fn is_left_behind(steps: &[Step], progress: &Progress) -> bool {
-    let has_pair = steps.first().is_some_and(is_before) && matches!(steps.last(), Some(Step::Run(Role::After, _)));
+pub(crate) fn is_left_behind(steps: &[Step], progress: &Progress, facts: &NodeFacts) -> bool {
+    let has_pair = steps.iter().any(Step::is_before) && matches!(steps.last(), Some(Step::Run(Role::After, _)));
     match progress {
         // Without an exit status or a timeout, the action was refused before it ran.
         Progress::Failed(Failure { step: 0, status: None, code, .. }) if *code != Some(ErrorCode::TimedOut) => false,
-        Progress::Failed(_) | Progress::Unknown(_) => has_pair,
+        Progress::Failed(_) | Progress::Unknown(_) => has_pair && !facts.is_in_service,
         Progress::Waiting | Progress::Retrying(_) | Progress::Running(_) | Progress::Done => false,
     }
 }

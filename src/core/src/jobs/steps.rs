@@ -25,6 +25,8 @@ pub(crate) enum Step {
     Attach(String),
     /// Arm the deployment of this profile.
     Arm(String),
+    /// Assign the newest overlays, which the next step syncs.
+    Assign,
     /// Wait so long for the installer's report.
     Install(Duration),
     /// Note what identifies the node's present boot, unless a better source has done so.
@@ -86,6 +88,9 @@ pub(crate) struct Layout {
     pub(crate) splits_cycle: bool,
     /// Whether `power` is the built-in action, which waits until the BMC shows the requested state.
     pub(crate) has_built_in_power: bool,
+    /// Whether a sync rolls out staged overlays.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) assigns_overlays: bool,
 }
 
 /// Returns the steps of a job, in their order.
@@ -93,6 +98,7 @@ pub(crate) fn steps_of(spec: &JobSpec, layout: Layout) -> Vec<Step> {
     let prepare = |action, argument| Step::run(Role::Preparation, JobAction::new(action, &[argument]));
     let mut steps = Vec::new();
     steps.extend(spec.before.clone().map(|action| Step::run(Role::Before, action)));
+    steps.extend(layout.assigns_overlays.then_some(Step::Assign));
     steps.extend(spec.run.iter().flat_map(|action| operation_steps(spec, action, layout)));
     if let Some(deployment) = &spec.deploy {
         let arm = Step::Arm(deployment.profile.clone());
@@ -162,7 +168,7 @@ pub(crate) fn requests_of(spec: &JobSpec, nodes: &str) -> Vec<Request> {
         Step::Run(_, Call { action, .. }) => Some(Request::run(nodes, action.action, action.arguments)),
         Step::Arm(profile) => Some(Request::Deploy { nodes: nodes.to_owned(), profile, anyway: false, dry_run: false }),
         // The right to deploy or to reboot covers these.
-        Step::Attach(_) | Step::Install(_) | Step::NoteBoot(_) | Step::AwaitBoot { .. } => None,
+        Step::Assign | Step::Attach(_) | Step::Install(_) | Step::NoteBoot(_) | Step::AwaitBoot { .. } => None,
     };
     steps_of(spec, Layout::default()).into_iter().filter_map(request).collect()
 }
@@ -201,13 +207,37 @@ impl Step {
             }
             (Self::Run(_, call), _) => Some(call.action.clone()),
             (Self::Attach(url), _) => Some(JobAction::new(MEDIA, &["attach", &format!("{url}/{node}.iso")])),
-            (Self::Arm(_) | Self::Install(_) | Self::NoteBoot(_) | Self::AwaitBoot { .. }, _) => None,
+            (Self::Arm(_) | Self::Assign | Self::Install(_) | Self::NoteBoot(_) | Self::AwaitBoot { .. }, _) => None,
         }
     }
 
     /// Returns whether it is an action that counts as touching the node.
     pub(crate) fn is_action(&self) -> bool {
         matches!(self, Self::Run(role, _) if *role != Role::PowerQuery) || matches!(self, Self::Attach(_))
+    }
+
+    pub(crate) const fn is_before(&self) -> bool {
+        matches!(self, Self::Run(Role::Before, _))
+    }
+
+    /// Returns whether it is an action with which the operation begins, unless an earlier one has begun it.
+    pub(crate) fn is_change(&self) -> bool {
+        self.is_action() && !self.is_before()
+    }
+
+    /// Returns whether the node may be unfit for service afterwards. Setting its boot device does not have that effect.
+    pub(crate) fn is_disruptive(&self) -> bool {
+        self.is_change() && !matches!(self, Self::Attach(_) | Self::Run(Role::Preparation | Role::Optional, _))
+    }
+
+    /// Returns whether it stores what the node is to get, which must be taken back if the job does not go on.
+    pub(crate) const fn is_arming(&self) -> bool {
+        matches!(self, Self::Arm(_) | Self::Assign)
+    }
+
+    /// Returns whether it would start a node that is off.
+    pub(crate) fn may_power_on(&self) -> bool {
+        self.operation().is_some_and(|it| it.is_restart() || it == Operation::Power(PowerCommand::On))
     }
 
     /// Returns whether it updates firmware. The BMC goes on with that even if the action ends.
@@ -222,7 +252,7 @@ impl Step {
 
     /// Returns whether the owner's rights are checked first. Queries need no check, and a power cycle is always completed.
     pub(crate) fn needs_clearance(&self) -> bool {
-        matches!(self, Self::Arm(_)) || (self.is_action() && !self.completes_reboot())
+        self.is_arming() || (self.is_action() && !self.completes_reboot())
     }
 
     pub(crate) const fn completes_reboot(&self) -> bool {
@@ -233,7 +263,7 @@ impl Step {
     /// custom actions that say so of themselves.
     pub(crate) fn is_repeatable(&self, declared: &BTreeSet<String>) -> bool {
         match self {
-            Self::Arm(_) | Self::Install(_) | Self::NoteBoot(_) | Self::AwaitBoot { .. } => true,
+            Self::Arm(_) | Self::Assign | Self::Install(_) | Self::NoteBoot(_) | Self::AwaitBoot { .. } => true,
             Self::Run(Role::Check(_) | Role::Preparation | Role::Optional, _) => true,
             Self::Attach(_) => false,
             Self::Run(_, Call { operation, action }) => operation.is_repeatable(declared.contains(&action.action)),
@@ -266,6 +296,7 @@ impl Step {
             }
             Self::Run(_, call) => one_line(&call.action.words()),
             Self::Attach(_) => format!("{MEDIA} attach"),
+            Self::Assign => "assign".to_owned(),
             Self::Arm(_) => "arm".to_owned(),
             Self::Install(_) => "install".to_owned(),
             Self::NoteBoot(_) => "identify the present boot".to_owned(),

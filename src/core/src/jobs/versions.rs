@@ -30,12 +30,15 @@ impl Versions {
         versions
     }
 
-    /// Returns what differs in the present versions, the operation first. A new overlay is no difference: it needs no reboot.
+    /// Returns what differs in the present versions, the operation first.
     pub(crate) fn replacement(&self, present: &Self, spec: &JobSpec) -> Option<Replacement> {
         if let (Some(deployment), Some(own)) = (&spec.deploy, &self.profile)
             && !present.profile.as_ref().is_some_and(|version| is_same_system(version, own))
         {
             return Some(Replacement { what: format!("the profile {}", deployment.profile), is_operation: true });
+        }
+        if let Some((name, _)) = self.parts.iter().find(|(name, own)| present.parts.get(*name) != Some(own)) {
+            return Some(Replacement { what: format!("the overlay {name}"), is_operation: true });
         }
         let mut calls = [&spec.run, &spec.before, &spec.check, &spec.after].into_iter().flatten();
         let call = calls.find(|call| self.actions.get(&call.action) != present.actions.get(&call.action))?;

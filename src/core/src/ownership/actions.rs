@@ -10,6 +10,7 @@ pub(crate) mod attempts;
 mod audit;
 mod hand_over;
 mod partial_results;
+mod power_off;
 mod power_on;
 mod reserved;
 mod routing;
@@ -80,6 +81,8 @@ pub(crate) struct Actions {
     ends_due: Option<Instant>,
     /// Whether more actions could have started than one event allows.
     has_more: bool,
+    /// Whether a power-off waits for the core to withdraw its nodes from jobs.
+    has_withdrawal_requests: bool,
 }
 
 /// The parts on which the start of an action depends.
@@ -120,6 +123,7 @@ struct Batch {
     number: Option<u64>,
     /// Whether the driver of a job wants no further node to start.
     is_recalled: bool,
+    withdrawals: power_off::JobWithdrawals,
 }
 
 impl Batch {
@@ -294,6 +298,7 @@ impl Actions {
             early,
             number: None,
             is_recalled: false,
+            withdrawals: Default::default(),
         };
         self.batches.insert(key, batch);
         key
@@ -336,7 +341,11 @@ impl Actions {
         {
             states.note(cx, node.clone(), action.clone(), Some(found));
         }
-        self.on_result(cx, batch, ActionResult { node, ..result });
+        result.node = node;
+        if let Some(batch) = self.batches.get(&batch) {
+            batch.note_withdrawals(&mut result);
+        }
+        self.on_result(cx, batch, result);
     }
 
     /// Records the result of a node.

@@ -4,15 +4,18 @@
 //! runs. So a late write about a start or a note can never arm a deployment again. A [`BootRecord`] follows the OS itself, and
 //! arms nothing.
 
-mod held_back;
+pub(crate) mod consent;
+pub(crate) mod evidence;
 mod interfaces;
 pub(crate) mod networks;
 pub(crate) mod profiles;
+pub(crate) mod releases;
+pub(crate) mod revisions;
 mod status;
 
 use std::collections::BTreeSet;
 
-use collective_api::{DeploymentState, Phase, ProfileKind};
+use collective_api::{DeploymentState, Phase, ProfileKind, WARNING_PREFIX};
 use collective_db::internal_keys::{
     BOOT_SERVER_PREFIX, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, LEASE_PREFIX, TRUSTED_HOST_KEY,
 };
@@ -25,10 +28,13 @@ use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
+use self::consent::Consent;
+use self::evidence::Observed;
 pub(crate) use self::interfaces::{interfaces_of, model_from, model_of};
 use crate::election::Expressions;
+use crate::jobs::record::JobName;
 use crate::ownership::candidates::ElectionSnapshot;
-use crate::queries::lookups::owner_of;
+use crate::queries::lookups::{owner_of, some_of};
 
 pub(crate) const PENDING_PROFILE: &str = "deployment.pendingprofile";
 pub(crate) const PROFILE: &str = "deployment.profile";
@@ -67,6 +73,15 @@ pub(crate) struct DeploymentRecord {
     /// The end of the log of a failed installer.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) log: String,
+    /// Whether the node's assignment was stored with it, which release 0.6 did not do.
+    #[serde(default)]
+    pub(crate) has_assignment: bool,
+    /// The job that has armed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) job: Option<JobName>,
+    /// What its installer may erase; none from release 0.6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) consent: Option<Consent>,
 }
 
 impl DeploymentRecord {
@@ -125,6 +140,9 @@ pub(crate) struct BootRecord {
     pub(crate) host_key: Option<String>,
     /// Whether that key is denied the secrets of an image.
     pub(crate) is_untrusted: bool,
+    /// None if a member of release 0.6 has written the record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) observed: Option<Observed>,
 }
 
 /// The stored profiles and deployments at one moment.
@@ -151,6 +169,13 @@ impl BootData<'_> {
             Some(progress) if progress.id == record.id => progress,
             _ => ProgressRecord { id: record.id.clone(), ..ProgressRecord::default() },
         }
+    }
+
+    /// Returns when an installer last started on a node, for whichever deployment.
+    pub(crate) fn last_installer_ms(self, node: &NodeName) -> Option<u64> {
+        let progress: ProgressRecord =
+            serde_json::from_str(self.values.node_attribute(node, DEPLOYMENT_PROGRESS)?).ok()?;
+        Some(progress.since_ms)
     }
 
     /// Returns the time that a boot of the node records in [`BootRecord::follows_ms`].
@@ -225,10 +250,14 @@ fn why_withdrawn(source: &impl Source, node: &NodeName, record: &DeploymentRecor
     None
 }
 
-/// Adds the removal of each armed deployment that these puts withdraw, by locking its node or changing its pending
-/// profile. Otherwise an undo, import or restore that brought the old attributes back would arm it again.
-pub(crate) fn disarm_withdrawn(data: BootData<'_>, puts: &mut Vec<Put>) {
-    let is_relevant = |put: &&Put| [PENDING_PROFILE, LOCK, GROUPS, NODERANGE].contains(&&*put.attribute);
+/// Adds the removal of each armed deployment that these puts withdraw: they lock its node, or change its pending profile, its
+/// machine or its disks. Otherwise an undo, import or restore that brought the old attributes back would arm it again.
+///
+/// Returns a warning about the nodes whose machine or disks change.
+pub(crate) fn disarm_withdrawn(data: BootData<'_>, puts: &mut Vec<Put>) -> Option<String> {
+    let is_relevant = |put: &&Put| {
+        [PENDING_PROFILE, LOCK, GROUPS, NODERANGE].contains(&&*put.attribute) || Consent::depends_on(&put.attribute)
+    };
     let mut nodes = Vec::new();
     for put in puts.iter().filter(is_relevant) {
         match &put.entity {
@@ -239,21 +268,33 @@ pub(crate) fn disarm_withdrawn(data: BootData<'_>, puts: &mut Vec<Put>) {
             }
         }
     }
+    nodes.dedup();
     let records = nodes.into_iter().filter_map(|node| Some((node, data.record(node)?)));
     let armed: Vec<_> = records.filter(|(_, record)| record.state.is_armed()).collect();
     if armed.is_empty() {
-        return;
+        return None;
     }
     let changes = puts.iter().filter_map(|put| Some((owner_of(&put.entity)?, &*put.attribute, put.value.as_deref())));
     let after = Changed::new(data.values, changes);
     let mut removals = Vec::new();
+    let mut changed = Vec::new();
     for (node, record) in armed {
-        if why_withdrawn(data.values, node, &record).or_else(|| why_withdrawn(&after, node, &record)).is_some() {
-            removals.push(put(node, DEPLOYMENT, None));
-            removals.push(put(node, STATE, Some(DeploymentState::Cancelled.word())));
+        if why_withdrawn(data.values, node, &record).or_else(|| why_withdrawn(&after, node, &record)).is_none() {
+            let consent = record.consent.unwrap_or_else(|| Consent::new(data.values, node, &record.profile));
+            if consent.why_void(&after, node, &record.profile).is_none() {
+                continue;
+            }
+            changed.push(node.clone());
+            removals.push(put(node, PENDING_PROFILE, None));
         }
+        removals.push(put(node, DEPLOYMENT, None));
+        removals.push(put(node, STATE, Some(DeploymentState::Cancelled.word())));
     }
     puts.extend(removals);
+    (!changed.is_empty()).then(|| {
+        let nodes = some_of(&changed);
+        format!("{WARNING_PREFIX}this cancels the armed deployment of {nodes}, which was for another machine or disk")
+    })
 }
 
 /// Removes the puts of an undo or restore that would contradict the deployment of a node, which neither brings back. Returns

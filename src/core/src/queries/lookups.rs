@@ -12,6 +12,7 @@ mod node_states;
 mod overview;
 mod renames;
 mod resources;
+mod revisions;
 mod sites;
 mod snapshot;
 mod streaming;
@@ -124,6 +125,7 @@ impl CoreView<'_> {
             | Request::Conflicts { .. }
             | Request::BootNodes { .. }
             | Request::Deployments { .. }
+            | Request::Revisions { .. }
             | Request::Jobs { .. }
             | Request::Profiles
             | Request::ProfileSettings { .. }

@@ -220,6 +220,10 @@ impl Planner {
             | Request::StageProfile { .. }
             | Request::RemoveProfile { .. }
             | Request::TrustHostKeys { .. }
+            | Request::ArmForJob { .. }
+            | Request::RollBackProfile { .. }
+            | Request::RecordSync { .. }
+            | Request::AllowPrivateFiles { .. }
             | Request::StartBoot { .. }
             | Request::ExpireDeployment { .. }
             | Request::Deploy { .. }
@@ -372,7 +376,7 @@ impl Planner {
         self.show_everything(&mut puts);
         self.mark_groups(&mut puts);
         self.empty_new_groups(&mut puts);
-        boot::disarm_withdrawn(self.boot_data(), &mut puts);
+        notes.extend(boot::disarm_withdrawn(self.boot_data(), &mut puts));
         Ok((puts, notes))
     }
 

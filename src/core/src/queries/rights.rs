@@ -14,7 +14,7 @@ mod kernel_arguments;
 mod lost_leases;
 mod names;
 pub(crate) mod needs;
-mod private_files;
+pub(crate) mod private_files;
 pub(crate) mod read_filter;
 pub(crate) mod review;
 mod secret_routes;

@@ -72,6 +72,11 @@ pub(super) fn of(request: &Request, me: &MemberName, command: &str) -> (String, 
         Request::StartInstallation { node, client, .. } | Request::StartBoot { node, client, .. } => {
             (node.to_string(), vec![format!("from {}", client.address)])
         }
+        Request::ArmForJob { nodes, disarm: true, .. } => (nodes.clone(), flag(true, "--cancel")),
+        Request::ArmForJob { nodes, profile, .. } => (nodes.clone(), Vec::from_iter(profile.clone())),
+        Request::RollBackProfile { profile, version } => (profile.clone(), Vec::from_iter(version.clone())),
+        Request::RecordSync { node, revision, .. } => (node.to_string(), vec![revision.clone()]),
+        Request::AllowPrivateFiles { profile, nodes } => (nodes.clone(), vec![profile.clone()]),
         Request::ExpireDeployment { node } => (node.to_string(), Vec::new()),
         Request::TrustHostKeys { nodes } => (nodes.clone(), flag(true, "--trust")),
         // The notes of a wipe have the serial numbers of the disks.
@@ -159,6 +164,7 @@ pub(super) fn of(request: &Request, me: &MemberName, command: &str) -> (String, 
         | Request::Profiles
         | Request::ProfileSettings { .. }
         | Request::Deployments { .. }
+        | Request::Revisions { .. }
         | Request::BootVersion
         | Request::BootNodes { .. }
         | Request::BootSettings { .. }

@@ -10,6 +10,7 @@ use crate::jobs::outcome::Outcome;
 use crate::jobs::record::BootMark;
 use crate::jobs::rollout::{BootState, Task};
 use crate::jobs::steps::{BootSource, Step};
+use crate::queries::boot::evidence::IGNORED_UNITS;
 use crate::queries::boot::{BootRecord, short_hash};
 use crate::view::CoreView;
 
@@ -40,6 +41,8 @@ impl Core {
             (Step::AwaitBoot { .. }, Some(old_boot)) => self.view().report_of_reboot(name, &old_boot),
             (_, old_boot) => self.view().report_of_deployment(driver, name, old_boot.as_ref()),
         };
+        let is_back = matches!(report, Report::Up) && driver.rollout.steps[task.step].is_wait();
+        let report = if is_back { self.view().report_of_units(driver, task, name) } else { report };
         self.on_report(driver, task, name.clone(), report);
         None
     }
@@ -94,6 +97,38 @@ impl CoreView<'_> {
         }
     }
 
+    /// Compares the overlays that a node has booted with those of its job.
+    fn report_of_overlays(&self, driver: &Driver, name: &NodeName) -> Report {
+        let booted = self.boot_data().last_boot(name).map(|boot| boot.booted_revision());
+        let Some((booted, own)) = booted.zip(driver.versions()) else { return Report::Up };
+        let differs = booted.parts().any(|(part, version)| own.parts.get(part).is_some_and(|own| own != version));
+        if JOB_KEEPS_VERSION.forbids(differs) {
+            return Report::Failed(format!("the node runs {booted}, with another overlay than that of the job"));
+        }
+        Report::Up
+    }
+
+    /// Judges a node that has come up in a rollout. It must be no worse than before.
+    fn report_of_units(&self, driver: &mut Driver, task: Task, name: &NodeName) -> Report {
+        if !driver.definition.spec.is_rollout() {
+            return Report::Up;
+        }
+        let data = self.boot_data();
+        let Some(boot) = data.last_boot(name) else { return Report::Up };
+        let mut known = boot.observed().known_units;
+        // The boot before this one may be that of the first attempt.
+        if driver.rollout.facts(task.node).is_retried {
+            known = &known - &driver.rollout.status().broken_units;
+        }
+        let new = Vec::from_iter(&data.failed_units(name, &boot) - &known);
+        if new.is_empty() {
+            return Report::Up;
+        }
+        let message = format!("newly failed units: {} (see deploy --log; {IGNORED_UNITS} accepts them)", new.join(" "));
+        driver.rollout.note_broken_units(new);
+        Report::Failed(message)
+    }
+
     fn report_of_reboot(&self, name: &NodeName, old_boot: &BootMark) -> Report {
         let data = self.boot_data();
         let Some(boot) = data.last_boot(name).filter(|boot| mark_of(boot) != *old_boot) else {
@@ -131,7 +166,7 @@ impl CoreView<'_> {
             {
                 Report::Failed(format!("the node runs version {version} instead of {own}"))
             }
-            (DeploymentState::Done, _) => Report::Up,
+            (DeploymentState::Done, _) => self.report_of_overlays(driver, name),
             _ => Report::Pending(BootState::Begun),
         }
     }

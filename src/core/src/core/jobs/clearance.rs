@@ -67,6 +67,7 @@ impl Core {
         let replacement = driver.pause_if_replaced(self.view()).filter(|replacement| replacement.is_operation);
         for task in tasks {
             let has_begun = driver.rollout.has_begun(task.node);
+            let is_touched = driver.rollout.is_touched(task.node);
             let id = driver.targets[task.node].0.clone();
             let is_operation = matches!(driver.rollout.steps[task.step], Step::Arm(_) | Step::Run(Role::Operation, _));
             let objection = match &replacement {
@@ -79,7 +80,7 @@ impl Core {
             match objection {
                 Some(denied) if denied.code == ErrorCode::Permission => {
                     driver.rollout.pause(&denied.message);
-                    if has_begun {
+                    if is_touched {
                         self.on_refused(driver, task, name, denied);
                     } else {
                         driver.rollout.postpone(task.node, now);
@@ -88,8 +89,16 @@ impl Core {
                 Some(refusal) if refusal.code == ErrorCode::ConditionFailed => {
                     self.on_refused(driver, task, name, refusal);
                 }
+                // The consent to erase its disks has ended.
+                Some(refusal)
+                    if refusal.code == ErrorCode::Withdrawn && !driver.rollout.steps[task.step].follows_operation() =>
+                {
+                    self.on_skipped(driver, task, name, Refusal { code: ErrorCode::ConditionFailed, ..refusal }, true);
+                }
                 // The node is this job's already. The other job gives way when it clears its own first step.
-                Some(_) if has_begun || driver.rollout.is_armed(task.node) => driver.rollout.on_cleared(task.node, now),
+                Some(_) if is_touched || driver.rollout.is_armed(task.node) => {
+                    driver.rollout.on_cleared(task.node, now)
+                }
                 Some(held) if held.code == ErrorCode::NodeBusy => {
                     driver.rollout.take_back(task.node);
                     driver.back_off(&self.cx);
@@ -128,7 +137,8 @@ impl Driver {
     fn pause_if_replaced(&mut self, view: CoreView<'_>) -> Option<Replacement> {
         self.compare_at = view.cx.now.boot + check_interval(view.cx);
         let spec = &self.definition.spec;
-        let replacement = self.versions()?.replacement(&view.boot_data().versions_for(spec), spec)?;
+        let own = self.versions()?;
+        let replacement = own.replacement(&view.boot_data().versions_for(spec, own.parts.keys()), spec)?;
         if !JOB_KEEPS_VERSION.forbids(true) {
             return None;
         }

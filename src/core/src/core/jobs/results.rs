@@ -10,12 +10,41 @@ use crate::jobs::outcome::Outcome;
 use crate::jobs::record::{Failure, Progress};
 use crate::jobs::rollout::Task;
 use crate::jobs::steps::{Role, Step};
+use crate::queries::lookups::jobs::REMOVED;
 
 impl Core {
     pub(super) fn on_refused(&mut self, driver: &mut Driver, task: Task, name: NodeName, refusal: Refusal) {
         let failure = Failure::new(task.step, refusal.code, &refusal.message);
-        driver.rollout.end(task.node, Progress::Failed(failure), self.cx.now);
+        driver.rollout.refuse(task.node, failure, self.cx.now);
         self.note_result(driver, task.node, ActionResult::not_run(name, None, refusal));
+    }
+
+    /// Leaves a node out, for a reason that says nothing about the job's change.
+    pub(super) fn on_skipped(
+        &mut self,
+        driver: &mut Driver,
+        task: Task,
+        name: NodeName,
+        refusal: Refusal,
+        may_return: bool,
+    ) {
+        driver.rollout.skip(
+            task.node,
+            Failure::new(task.step, refusal.code, &refusal.message),
+            may_return,
+            self.cx.now,
+        );
+        self.note_result(driver, task.node, ActionResult::not_run(name, None, refusal));
+    }
+
+    /// Ends a node that no longer exists.
+    pub(super) fn on_target_removed(&mut self, driver: &mut Driver, node: usize) {
+        let blank = ActionResult::new(driver.targets[node].0.clone(), None);
+        let skipped =
+            ActionResult { status: Some(0), output: vec![REMOVED.to_owned()], stderr: vec![0], ..blank.clone() };
+        driver.results.insert(node, skipped);
+        driver.rollout.on_removed(node, self.cx.now);
+        self.note_result(driver, node, blank);
     }
 
     pub(super) fn on_outcome(&mut self, driver: &mut Driver, task: Task, outcome: Outcome, result: ActionResult) {
@@ -31,6 +60,12 @@ impl Core {
 
     /// Queues the result of a node for the attached client, if the node has ended. `last` is that of its last task.
     pub(super) fn note_result(&mut self, driver: &mut Driver, node: usize, last: ActionResult) {
+        // The client wants the result of the step that has failed, and not those of the steps that clean up after it.
+        if driver.rollout.is_exiting(node) {
+            driver.exit_causes.entry(node).or_insert(last);
+            return;
+        }
+        let last = driver.exit_causes.remove(&node).unwrap_or(last);
         let result = match driver.rollout.progress(node) {
             // If a former driver has run the operation, the client falls back on the stored state.
             Progress::Done => driver.results.remove(&node),
@@ -100,6 +135,10 @@ fn failed_result(step: &Step, failure: &Failure, last: ActionResult) -> ActionRe
         },
         Some(code) if last.error.as_ref().is_none_or(|error| error.code != code) => {
             ActionResult::not_run(last.node, last.manager, refusal(code, failure.message.clone()))
+        }
+        // A former driver has seen the step fail.
+        None if last.status != failure.status => {
+            ActionResult { status: failure.status, output: vec![failure.message.clone()], stderr: vec![0], ..last }
         }
         _ => last,
     }

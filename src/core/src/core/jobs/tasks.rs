@@ -18,6 +18,7 @@ use crate::jobs::outcome::Outcome;
 use crate::jobs::record::{CANCELLED_JOBS, Failure, Versions};
 use crate::jobs::rollout::{Task, TaskKind};
 use crate::jobs::steps::{Step, power_on};
+use crate::jobs::withdrawals::{Marks, Withdrawal};
 use crate::queries::lookups::fold;
 
 /// How long a driver waits for an action before it asks the manager about it.
@@ -80,12 +81,16 @@ impl Driver {
         self.rollout.status().versions.as_ref().or(self.definition.versions.as_ref())
     }
 
-    /// Returns whether a task leads up to the reboot of a node whose deployment was cancelled.
-    fn is_cancelled(&self, values: &Values, name: &NodeName, task: Task) -> bool {
+    /// Returns the newer order that forbids a task, if there is one.
+    fn withdrawal(&self, values: &Values, name: &NodeName, task: Task) -> Option<Withdrawal> {
         let step = &self.rollout.steps[task.step];
-        let is_past_reboot = step.follows_operation() || step.is_wait();
-        let jobs = values.get(&Entity::Node(name.clone()), CANCELLED_JOBS).unwrap_or_default();
-        task.kind == TaskKind::Perform && !is_past_reboot && jobs.split(' ').any(|id| id == self.name.id())
+        let leads_to_reboot = task.kind == TaskKind::Perform && !step.follows_operation() && !step.is_wait();
+        Marks::of(values, name).for_job(&self.name).find(|withdrawal| match withdrawal {
+            Withdrawal::PowerOff => matches!(task.kind, TaskKind::Perform | TaskKind::PowerOn),
+            // A later deployment waits for a node on which the operation has begun.
+            Withdrawal::Deployment => leads_to_reboot && !self.rollout.has_begun(task.node),
+            Withdrawal::Cancellation => leads_to_reboot,
+        })
     }
 
     /// Returns the user in whose name the steps run.
@@ -109,10 +114,7 @@ impl Core {
             match (name, task.kind) {
                 // The outcome of the attempt ends such a node.
                 (None, TaskKind::Withdraw) => {}
-                (None, _) => {
-                    let refusal = Refusal::new(ErrorCode::ConditionFailed, "the node was removed during the job", "");
-                    self.on_refused(driver, task, driver.targets[task.node].0.clone(), refusal);
-                }
+                (None, _) => self.on_target_removed(driver, task.node),
                 (Some(_), TaskKind::Clear) => uncleared.push(task),
                 (Some(name), _) => {
                     if let Some(work) = self.work_for(driver, task, &name) {
@@ -130,9 +132,9 @@ impl Core {
 
     /// Returns what to request for a task; none if the driver has carried it out itself.
     fn work_for(&mut self, driver: &mut Driver, task: Task, name: &NodeName) -> Option<Work> {
-        if driver.is_cancelled(self.data.documents.values(), name, task) {
-            let refusal = Refusal::new(ErrorCode::Failure, "the deployment was cancelled", "");
-            self.on_refused(driver, task, name.clone(), refusal);
+        if let Some(withdrawal) = driver.withdrawal(self.data.documents.values(), name, task) {
+            let refusal = Refusal::new(ErrorCode::Failure, withdrawal.reason(), "");
+            self.on_skipped(driver, task, name.clone(), refusal, withdrawal != Withdrawal::PowerOff);
             return None;
         }
         let (step, attempt) = (&driver.rollout.steps[task.step], task.attempt);
@@ -143,7 +145,7 @@ impl Core {
             (TaskKind::Withdraw, _) => Some(Work::Withdraw { attempt }),
             (TaskKind::Disarm, _) => Some(Work::Disarm),
             (TaskKind::PowerOn, _) => Some(run(power_on())),
-            (_, Step::Arm(_)) => Some(Work::Arm),
+            (_, Step::Arm(_) | Step::Assign) => Some(Work::Arm),
             (_, Step::Run(..) | Step::Attach(_)) => step.action_for(name, &driver.targets[task.node]).map(run),
             (_, Step::NoteBoot(_) | Step::AwaitBoot { .. } | Step::Install(_)) => {
                 self.observe_boot(driver, task, name).map(|query| Work::Query { action: query.action })
@@ -197,13 +199,10 @@ impl Core {
     fn change_deployment(&mut self, driver: &mut Driver, tasks: Tasks) {
         let id = RequestId::of_job(self.cx.next_number());
         let names: Vec<_> = tasks.keys().cloned().collect();
-        let spec = &driver.definition.spec;
-        let request = if tasks.values().all(|task| task.kind == TaskKind::Disarm) {
-            Request::CancelDeployment { nodes: fold(&names) }
-        } else {
-            let profile = spec.deploy.as_ref().map(|deployment| deployment.profile.clone()).unwrap_or_default();
-            Request::Deploy { nodes: fold(&names), profile, anyway: spec.anyway, dry_run: false }
-        };
+        let profile = driver.definition.spec.deploy.as_ref().map(|deployment| deployment.profile.clone());
+        let command = if profile.is_some() { "deploy" } else { "os sync" };
+        let disarm = tasks.values().all(|task| task.kind == TaskKind::Disarm);
+        let request = Request::ArmForJob { nodes: fold(&names), job: driver.name.id().to_owned(), profile, disarm };
         // R19: the request has names, which may pass to other nodes while it waits for the write lock.
         // Their deployments may be cancelled in that time, too.
         let keys = vec![PRESENT.to_owned(), CANCELLED_JOBS.to_owned()];
@@ -211,7 +210,7 @@ impl Core {
         let requester = Requester {
             request: Some(id.0),
             precondition: Some(Arc::new(Precondition::new(self.data.documents.values(), scope))),
-            ..Requester::new(driver.user(&self.cx), "deploy")
+            ..Requester::new(driver.user(&self.cx), command)
         };
         self.log.on_request(&self.cx, id, &request, &requester);
         self.cx.requesters.insert(id, requester);
@@ -249,6 +248,10 @@ impl Core {
     }
 
     fn on_action_result(&mut self, driver: &mut Driver, task: Task, result: &ActionResult) {
+        // The removal has ended the action.
+        if task.kind != TaskKind::Withdraw && driver.name_of(self.data.documents.values(), task.node).is_none() {
+            return self.on_target_removed(driver, task.node);
+        }
         if matches!(driver.rollout.steps[task.step], Step::NoteBoot(_) | Step::AwaitBoot { .. }) {
             return self.on_boot_queried(driver, task, result);
         }

@@ -44,30 +44,33 @@ impl Rollout {
         self.status.is_attached &= self.status.stopped.is_none() && self.status.has_work();
         self.status.stopped = None;
         self.status.failures = 0;
+        self.status.is_retrying = order.kind() != JobOrder::Resume;
         if order.versions.is_some() {
             self.status.versions.clone_from(&order.versions);
         }
         match (&order.selected, order.order) {
-            (Some(selected), _) => selected.nodes.iter().for_each(|node| self.retry(*node, selected.skips_step, now)),
+            (Some(selected), _) => selected.nodes.iter().for_each(|node| self.retry(*node, order, now)),
             (None, JobOrder::Resume) => {}
             (None, kind) => {
                 for node in 0..self.nodes.len() {
                     if kind == JobOrder::RetryUnknown || matches!(self.nodes[node], Progress::Failed(_)) {
-                        self.retry(node, false, now);
+                        self.retry(node, order, now);
                     }
                 }
             }
         }
     }
 
-    /// Takes up a node that has not succeeded. With `skips_step`, a person vouches for the step at which it ended.
-    fn retry(&mut self, node: usize, skips_step: bool, now: Now) {
+    /// Takes up a node that has not succeeded. With `jobs continue`, a person vouches for the step at which it ended.
+    fn retry(&mut self, node: usize, order: &Order, now: Now) {
         let Some(Progress::Failed(failure) | Progress::Unknown(failure)) = self.nodes.get(node) else { return };
+        let skips_step = order.selected.as_ref().is_some_and(|selected| selected.skips_step);
+        self.facts[node].is_retried = true;
         let check = self.steps.iter().position(Step::follows_operation).unwrap_or(self.steps.len());
         let step = match self.steps[failure.step] {
             Step::Run(Role::Before | Role::After, _) if skips_step => failure.step + 1,
             // A failed check must not cause a second installation.
-            _ if skips_step || failure.step >= check => check,
+            _ if skips_step || (failure.step >= check && !order.starts_over) => check,
             _ => return self.set(node, Progress::Waiting),
         };
         if step < self.steps.len() {
@@ -96,7 +99,8 @@ impl Rollout {
     /// Pauses a job whose stored progress may be an old copy. Only a cancellation counts of the order that was pending then.
     pub(crate) fn on_progress_lost(&mut self, reason: &str, pending: Option<&Order>, now: Now) {
         for node in std::mem::take(&mut self.running).into_keys() {
-            let step = self.running_step(node).map_or(0, |running| running.step);
+            let step =
+                self.running_step(node).filter(|running| running.exit.is_none()).map_or(0, |running| running.step);
             self.set(node, Progress::Unknown(Failure::new(step, ErrorCode::Indeterminate, reason)));
         }
         self.unstored.clear();
@@ -119,7 +123,10 @@ impl Rollout {
     }
 
     /// Returns whether a node's step must not start any more.
-    fn is_to_withdraw(&self, node: usize) -> bool {
+    pub(super) fn is_to_withdraw(&self, node: usize) -> bool {
+        if self.is_exiting(node) {
+            return false;
+        }
         if self.has_begun(node) { self.status.is_aborted } else { self.withdraws_nodes() }
     }
 
@@ -155,7 +162,10 @@ impl Rollout {
         if self.status.order == self.applied {
             return;
         }
-        let is_settled = |node: &usize| self.has_begun(*node) || self.running[node].had_started == Some(true);
+        let is_settled = |node: &usize| match self.running_step(*node).and_then(|running| running.exit.as_ref()) {
+            Some(exit) => !exit.is_armed,
+            None => self.has_begun(*node) || self.running[node].had_started == Some(true),
+        };
         if !self.withdraws_nodes() || now >= self.acknowledge_by || self.running.keys().all(is_settled) {
             self.status.order = self.applied;
         }

@@ -8,13 +8,15 @@ use collective_types::time::Now;
 
 use super::{RETRY_PAUSE, Rollout};
 use crate::jobs::outcome::Outcome;
-use crate::jobs::record::{BootMark, Failure, Progress, RunningStep, one_line};
+use crate::jobs::record::{BootMark, Exit, Failure, Progress, RunningStep, one_line};
 use crate::jobs::steps::{Role, Step};
 
 /// How often a driver repeats a step with an unknown outcome, or a `power on` that completes a reboot.
 const REPEATS_MAX: u32 = 5;
 /// For how many leases a step is tried that does not reach the node's manager: the first action, and later ones.
 const PATIENCE_LEASES: (u32, u32) = (2, 60);
+/// How many newly failed units a job remembers.
+const BROKEN_UNITS_MAX: usize = 128;
 /// How long a step waits for another action on its node. No action may run longer.
 const BUSY_WITHIN: Duration = Duration::from_secs(3_600);
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -55,24 +57,16 @@ impl Rollout {
 
     /// Notes what identifies a node's boot before it is rebooted. It is stored with the next step.
     pub(crate) fn note_boot(&mut self, node: usize, mark: BootMark) {
+        self.facts[node].shows_boots |= !matches!(mark, BootMark::Bmc(_));
         if let Progress::Running(running) = &mut self.nodes[node] {
             running.old_boot = Some(mark);
         }
     }
 
-    /// Handles the outcome of cancelling the deployment of a node whose job has stopped.
-    pub(crate) fn on_disarmed(&mut self, node: usize, outcome: Outcome, now: Now) {
-        match outcome {
-            Outcome::Succeeded => self.stop_node(node, now),
-            Outcome::Failed(failure) => {
-                let message =
-                    one_line(&format!("the job has stopped, but the node is still armed: {}", failure.message));
-                self.end(node, Progress::Failed(Failure { message, ..failure }), now);
-            }
-            // The node may be disarmed now, so it has to be armed again if the job goes on.
-            Outcome::Unknown(_) if !self.has_begun(node) => self.enter(node, 0, now),
-            _ => self.postpone(node, now),
-        }
+    /// Remembers units that have newly failed on a node.
+    pub(crate) fn note_broken_units(&mut self, units: impl IntoIterator<Item = String>) {
+        let room = BROKEN_UNITS_MAX.saturating_sub(self.status.broken_units.len());
+        self.status.broken_units.extend(units.into_iter().take(room));
     }
 
     /// Handles a poll that has found the node not up yet.
@@ -100,8 +94,8 @@ impl Rollout {
             BootState::Unseen => has_expired(&running, DOUBT_ENDS_AFTER, now) || has_timed_out || is_blind_wait_over,
         };
         if running.is_doubtful && is_unexplained {
-            let message = "the node's manager failed during the reboot, and no new boot has been seen";
-            self.end(node, Progress::Unknown(Failure::new(running.step, ErrorCode::Indeterminate, message)), now);
+            let message = "the outcome of the reboot is unknown, and no new boot has been seen";
+            self.abandon(node, Progress::Unknown(Failure::new(running.step, ErrorCode::Indeterminate, message)), now);
         } else if is_blind_wait_over {
             self.enter(node, running.step + 1, now);
         } else if has_timed_out {
@@ -110,7 +104,7 @@ impl Rollout {
                 (_, Some(BootMark::Id(_))) => "the node did not answer over SSH in time",
                 _ => "the node did not report in time",
             };
-            self.end(node, Progress::Failed(Failure::new(running.step, ErrorCode::TimedOut, message)), now);
+            self.abandon(node, Progress::Failed(Failure::new(running.step, ErrorCode::TimedOut, message)), now);
         } else {
             // A poll that runs an action costs far more than one that reads a report.
             let interval = match running.old_boot {
@@ -129,7 +123,19 @@ impl Rollout {
         let sent_at = self.attempt(node).sent_at.take();
         match outcome {
             Outcome::Succeeded if running.interrupted.is_some() => self.on_powered_on(node, running, now),
-            Outcome::Succeeded => self.enter(node, self.step_after(running.step), now),
+            Outcome::Succeeded => match running.exit {
+                Some(exit) => {
+                    self.facts[node].is_in_service = true;
+                    self.continue_exit(node, running.step, Exit { is_drained: false, ..exit }, now);
+                }
+                None => self.enter(node, self.step_after(running.step), now),
+            },
+            // The node is reserved or locked.
+            Outcome::Failed(failure)
+                if failure.code == Some(ErrorCode::NeedsForce) && !running.was_tried && !self.has_begun(node) =>
+            {
+                self.skip(node, failure, true, now)
+            }
             Outcome::Blocked(failure) => self.on_blocked(node, running, failure, now),
             Outcome::Busy(failure) => {
                 self.retry_within(node, BUSY_WITHIN, now).unwrap_or_else(|| self.give_up(node, running, failure, now));
@@ -164,7 +170,10 @@ impl Rollout {
     fn on_unknown(&mut self, node: usize, mut running: RunningStep, failure: Failure, now: Now) {
         let step = &self.steps[running.step];
         // A boot device that may have been set is no reason to reboot a node after its job has stopped.
-        running.was_tried |= step.is_action() && !matches!(step, Step::Run(Role::Preparation, _));
+        if step.is_action() && !matches!(step, Step::Run(Role::Preparation, _)) && !running.was_tried {
+            running.was_tried = true;
+            running.is_doubtful = true;
+        }
         let may_repeat = running.interrupted.is_some() || step.is_repeatable(&self.repeatable);
         if !(may_repeat && self.repeat(node, &running, RETRY_PAUSE)) {
             self.on_failure(node, running, failure, now);
@@ -185,7 +194,7 @@ impl Rollout {
             Role::Check(within) if !has_expired(&running, within, now) => self.record(node, running, CHECK_INTERVAL),
             Role::Optional => self.enter(node, running.step + 1, now),
             Role::Shutdown(within) if has_run && was_slow && !has_expired(&running, within, now) => {
-                self.record(node, RunningStep { was_tried: true, ..running }, Duration::ZERO);
+                self.record(node, RunningStep { was_tried: true, is_doubtful: false, ..running }, Duration::ZERO);
             }
             Role::Shutdown(_) if has_run && is_forced => self.enter(node, running.step + 1, now),
             _ => self.on_failure(node, running, failure, now),
@@ -203,7 +212,7 @@ impl Rollout {
     }
 
     /// Has an attempt that did not start sent again; none if that has been tried for so long.
-    fn retry_within(&mut self, node: usize, patience: Duration, now: Now) -> Option<()> {
+    pub(super) fn retry_within(&mut self, node: usize, patience: Duration, now: Now) -> Option<()> {
         let attempt = self.attempt(node);
         attempt.is_cleared = false;
         let waited = now.boot.since(*attempt.blocked_since.get_or_insert(now.boot));
@@ -212,7 +221,7 @@ impl Rollout {
 
     fn on_blocked(&mut self, node: usize, running: RunningStep, failure: Failure, now: Now) {
         let is_lost = self.running[&node].is_lost;
-        let leases = if self.has_begun(node) || is_lost { PATIENCE_LEASES.1 } else { PATIENCE_LEASES.0 };
+        let leases = if self.is_touched(node) || is_lost { PATIENCE_LEASES.1 } else { PATIENCE_LEASES.0 };
         if self.retry_within(node, self.lease * leases, now).is_some() {
             return;
         }
@@ -224,7 +233,7 @@ impl Rollout {
     }
 
     /// Handles a step that has failed for good, or has an unknown outcome.
-    fn on_failure(&mut self, node: usize, running: RunningStep, failure: Failure, now: Now) {
+    pub(super) fn on_failure(&mut self, node: usize, running: RunningStep, failure: Failure, now: Now) {
         let step = &self.steps[running.step];
         // A whole power cycle that ends by itself has done what it could to power the node on.
         let may_be_off = if step.is_first_half() {
@@ -232,7 +241,7 @@ impl Rollout {
         } else {
             step.may_leave_off() && was_interrupted(&failure)
         };
-        if may_be_off && running.interrupted.is_none() {
+        if may_be_off && running.exit.is_none() && running.interrupted.is_none() {
             self.attempt(node).repeats = 0;
             self.record(node, RunningStep { interrupted: Some(failure), ..running }, Duration::ZERO);
         } else {
@@ -253,7 +262,7 @@ impl Rollout {
             }
             None => failure,
         };
-        self.end(node, unsuccessful(failure), now);
+        self.abandon(node, unsuccessful(failure), now);
     }
 
     fn on_powered_on(&mut self, node: usize, running: RunningStep, now: Now) {
@@ -269,7 +278,7 @@ impl Rollout {
             return self.record(node, wait, Duration::ZERO);
         }
         let message = one_line(&format!("{}; the node is powered on", cause.message));
-        self.end(node, unsuccessful(Failure { message, ..cause }), now);
+        self.abandon(node, unsuccessful(Failure { message, ..cause }), now);
     }
 }
 

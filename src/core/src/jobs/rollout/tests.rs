@@ -1,5 +1,8 @@
 //! Tests of a driver's decisions, with a database that confirms every write at once.
 
+mod evidence;
+mod stops;
+
 use std::num::NonZeroUsize;
 
 use collective_api::{JobAction, JobDeployment, JobNodeState, JobOrder, JobSpec, JobState};
@@ -20,6 +23,7 @@ struct Harness {
     /// What a quorum has stored.
     status: Status,
     progress: Vec<Progress>,
+    facts: Vec<NodeFacts>,
     /// The last number that a write or an order got.
     number: u64,
 }
@@ -31,13 +35,17 @@ impl Harness {
 
     /// Creates a job that waits for new boots, with the built-in `power`.
     fn rollout(nodes: usize, spec: JobSpec) -> Self {
-        Self::with_layout(nodes, spec, Layout { awaits_boot: true, splits_cycle: true, has_built_in_power: true })
+        Self::with_layout(
+            nodes,
+            spec,
+            Layout { awaits_boot: true, splits_cycle: true, has_built_in_power: true, ..Layout::default() },
+        )
     }
 
     fn with_layout(nodes: usize, spec: JobSpec, layout: Layout) -> Self {
         let now = Now { boot: Instant::ZERO, wall: WallTime(1_000) };
         let status = Status { is_attached: spec.attached, ..Status::default() };
-        let progress = vec![Progress::Waiting; nodes];
+        let states = NodeStates::waiting(nodes);
         let definition = Definition {
             spec,
             digest: String::new(),
@@ -55,13 +63,14 @@ impl Harness {
             token_creator: None,
             has_key: false,
         };
-        let rollout = Rollout::new(&definition, status.clone(), progress.clone(), LEASE, now);
-        Self { definition, rollout, now, status, progress, number: 0 }
+        let rollout = Rollout::new(&definition, status.clone(), states.clone(), LEASE, now);
+        Self { definition, rollout, now, status, progress: states.progress, facts: states.facts, number: 0 }
     }
 
     /// Replaces the driver by one that knows only what is stored.
     fn fail_over(&mut self) {
-        self.rollout = Rollout::new(&self.definition, self.status.clone(), self.progress.clone(), LEASE, self.now);
+        let states = NodeStates { progress: self.progress.clone(), facts: self.facts.clone() };
+        self.rollout = Rollout::new(&self.definition, self.status.clone(), states, LEASE, self.now);
     }
 
     fn store(&mut self) {
@@ -72,7 +81,8 @@ impl Harness {
         };
         self.status = status;
         for (number, nodes) in pages {
-            self.progress[number * PAGE_NODES..][..nodes.len()].clone_from_slice(&nodes);
+            self.progress[number * PAGE_NODES..][..nodes.progress.len()].clone_from_slice(&nodes.progress);
+            self.facts[number * PAGE_NODES..][..nodes.facts.len()].clone_from_slice(&nodes.facts);
         }
         self.rollout.on_stored(true, self.now.boot);
     }
@@ -85,6 +95,9 @@ impl Harness {
         self.rollout.begin(&selected, self.now);
         self.store();
         let mut tasks = self.rollout.take_tasks(self.now);
+        // The exit of a node is stored before it is carried out.
+        self.store();
+        tasks.extend(self.rollout.take_tasks(self.now));
         while let Some(index) = tasks.iter().position(|task| task.kind == TaskKind::Clear) {
             self.rollout.on_cleared(tasks.remove(index).node, self.now);
             tasks.extend(self.rollout.take_tasks(self.now));
@@ -135,6 +148,15 @@ impl Harness {
     fn give(&mut self, order: Order) -> Vec<String> {
         self.number += 1;
         self.rollout.apply(&Order { term: self.number, ..order }, self.now);
+        self.tasks()
+    }
+
+    fn abort(&mut self) -> Vec<String> {
+        self.give(Order { is_abort: true, ..Order::new(0, JobOrder::Cancel, "ann".to_owned()) })
+    }
+
+    fn disarmed(&mut self, node: usize) -> Vec<String> {
+        self.rollout.on_disarmed(node, Outcome::Succeeded, self.now);
         self.tasks()
     }
 
@@ -214,7 +236,8 @@ fn an_installer_that_never_reports_fails_its_node() {
     job.rollout.on_still_booting(0, BootState::Begun, job.now);
     assert_eq!(job.after(Duration::from_secs(60)), ["0 install"]);
     job.rollout.on_still_booting(0, BootState::Begun, job.now);
-    assert_eq!(job.tasks(), NONE);
+    assert_eq!(job.tasks(), ["0 disarm"]);
+    assert_eq!(job.disarmed(0), NONE);
     assert_eq!(job.status.state(), JobState::Failed);
 }
 
@@ -452,8 +475,9 @@ fn a_cycle_in_two_steps_is_never_unknown_and_ends_with_the_node_on() {
     assert_eq!(job.succeed(0), ["0 power off"]);
     assert_eq!(job.lose(0), ["0 power off"]);
     job.fail_over();
-    job.give(Order { is_abort: true, ..Order::new(0, JobOrder::Cancel, "ann".to_owned()) });
-    assert_eq!(job.report(0, Outcome::Withdrawn), ["0 power off"], "the node may be off already");
+    job.tasks();
+    assert_eq!(job.report(0, Outcome::Withdrawn), ["0 power off"]);
+    job.abort();
     assert_eq!(job.succeed(0), ["0 power on"]);
     let busy = Failure { step: 2, status: Some(1), code: None, message: "busy".to_owned() };
     job.report(0, Outcome::Failed(busy));

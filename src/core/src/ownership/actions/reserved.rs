@@ -45,7 +45,7 @@ impl Hold {
 
 impl Batch {
     /// Returns the operation of a batch that runs an action.
-    fn operation(&self) -> Option<Operation> {
+    pub(super) fn operation(&self) -> Option<Operation> {
         let Task::Run { action, arguments } = &self.task else { return None };
         Some(Operation::from_call(action, arguments))
     }

@@ -145,6 +145,7 @@ impl Actions {
                     self.on_result(cx, key, ActionResult::not_run(node, cx.name.clone(), refusal));
                     continue;
                 }
+                Readiness::Ready(_) if self.awaits_withdrawal(key, &node) => room = 0,
                 Readiness::Ready(until) if started < STARTS_PER_EVENT => {
                     started += 1;
                     room -= 1;

@@ -1,5 +1,7 @@
 //! Reads the stored OS profiles and their versions.
 
+use std::collections::BTreeMap;
+
 use collective_api::operation::{Artifact, DeployMode};
 pub(crate) use collective_api::stored_name;
 use collective_api::{ErrorCode, OsProfile, ProfileKind, Refusal, VersionRole};
@@ -16,11 +18,37 @@ pub(crate) const STAGED: &str = "staged";
 const STAGED_FOR_MS: u64 = 86_400_000;
 
 /// A version of a profile other than the current one.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StoredVersion {
     /// The time at which a staged version was announced. For others, a number that is higher for later ones.
     pub(crate) order: u64,
     pub(crate) profile: OsProfile,
+    #[serde(default)]
+    pub(crate) verdict: Verdict,
+    /// The versions of the named overlays with which it has worked.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) overlays: BTreeMap<String, String>,
+}
+
+impl StoredVersion {
+    pub(crate) const fn new(order: u64, profile: OsProfile) -> Self {
+        Self { order, profile, verdict: Verdict::Untested, overlays: BTreeMap::new() }
+    }
+}
+
+/// Whether a rollback may return to a former version without the user naming it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Verdict {
+    /// Only if no version is known to be good.
+    #[default]
+    Untested,
+    /// Nodes have come up with it.
+    Good,
+    /// It was replaced while it was staged, and no node has shown it to be good.
+    Abandoned,
+    /// A rollback has taken it away.
+    Rejected,
 }
 
 /// Returns the key of a version, or with an empty version the prefix of all keys of the profile.
@@ -93,7 +121,7 @@ impl<'a> BootData<'a> {
         let mut found: Vec<_> = self.profiles().into_iter().map(|profile| (VersionRole::Current, profile)).collect();
         let mut others = self.stored_versions(PROFILE_VERSION_PREFIX);
         others.sort_by_key(|(_, version)| std::cmp::Reverse(version.order));
-        for (key, StoredVersion { order, profile }) in others {
+        for (key, StoredVersion { order, profile, .. }) in others {
             let has_previous = found.iter().any(|(role, it)| *role == VersionRole::Previous && it.name == profile.name);
             if !key.ends_with(STAGED) {
                 found.push((if has_previous { VersionRole::Older } else { VersionRole::Previous }, profile));

@@ -5,6 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::Ipv4Addr;
 
 use collective_api::operation::Artifact;
+use collective_api::revision::{BOOT_REVISION, Revision};
 use collective_api::{
     BootBucket, BootNode, BootNodes, BootSettings, BootVersion, DEPLOYMENT_ID_CHARS, Deployments, ErrorCode,
     NODE_SECRETS, NodeSettings, OsProfile, ProfileKind, ProfileSettings, ProfileVersion, Profiles, Refusal,
@@ -50,13 +51,13 @@ impl CoreView<'_> {
     pub(crate) fn boot_settings(&self, node: &NodeName, ticket: Option<&TokenText>) -> Result<BootSettings, Refusal> {
         let data = self.boot_data();
         let candidates = self.candidates_with_me(node)?;
-        let profile = match ticket {
-            Some(ticket) => profile_of_ticket(data, node, &ticket.0)?,
-            None => data.boots(node, |name| data.is_diskless(name)).and_then(|name| data.profile_for(node, &name)),
+        let served = match ticket {
+            Some(ticket) => served_for_ticket(data, node, &ticket.0)?,
+            None => data.boots(node, |name| data.is_diskless(name)).and_then(|name| served_as(data, node, &name)),
         };
         let stale = self.leases.standing_for(self.cx, data.values.node_id(node)) != Standing::Seated;
         let nothing = BootSettings { stale, candidates, ..BootSettings::default() };
-        let Some(mut profile) = profile else { return Ok(nothing) };
+        let Some((mut profile, revision)) = served else { return Ok(nothing) };
         let is_installer = profile.kind == ProfileKind::Install;
         if is_installer && ticket.is_none() {
             profile.templates.clear();
@@ -64,18 +65,34 @@ impl CoreView<'_> {
         }
         // An image gets its password hashes over SSH, and the ticket of a diskless boot proves nothing.
         let with_hashes = is_installer && !profile.is_image();
-        let values = template_values(data.values, node, &self.data.keyring(self.cx.me), with_hashes);
+        let mut values = template_values(data.values, node, &self.data.keyring(self.cx.me), with_hashes);
+        if !revision.overlays.is_empty() {
+            values.attributes.insert(BOOT_REVISION.to_owned(), revision.to_string());
+        }
         Ok(BootSettings { stale, candidates: nothing.candidates, profile: Some(profile), ..values })
     }
 }
 
-/// Returns the version of the profile that a ticket was issued for, or else the current one.
-fn profile_of_ticket(data: BootData<'_>, node: &NodeName, ticket: &str) -> Result<Option<OsProfile>, Refusal> {
+/// A version of a profile, and the revision that it is part of.
+type Served = (OsProfile, Revision);
+
+/// Returns what a node gets when it boots a profile now.
+fn served_as(data: BootData<'_>, node: &NodeName, name: &str) -> Option<Served> {
+    let revision = data.revisions().assigned_for(node, name)?;
+    // No profile can be replaced while an installation of it is armed.
+    let installer = data.profile(name).filter(|profile| profile.kind == ProfileKind::Install);
+    Some((installer.or_else(|| data.profile_version(name, &revision.version))?, revision))
+}
+
+/// Returns what a ticket was issued for, or what the node would get now if that is deleted.
+fn served_for_ticket(data: BootData<'_>, node: &NodeName, ticket: &str) -> Result<Option<Served>, Refusal> {
     if let Some(boot) = data.boot_of_ticket(node, ticket) {
-        return Ok(data.profile_version(&boot.profile, &boot.version).or_else(|| data.profile(&boot.profile)));
+        let booted =
+            data.profile_version(&boot.profile, &boot.version).map(|profile| (profile, boot.booted_revision()));
+        return Ok(booted.or_else(|| served_as(data, node, &boot.profile)));
     }
     let record = data.installation_of_ticket(node, ticket).ok_or_else(|| invalid_ticket(node))?;
-    Ok(data.profile(&record.profile))
+    Ok(served_as(data, node, &record.profile))
 }
 
 /// Returns the attributes, groups and SSH authority of a node, as templates see them.

@@ -17,6 +17,8 @@ use crate::jobs::rollout::is_left_behind;
 use crate::jobs::steps::Step;
 use crate::queries::boot::BootData;
 
+/// The message of a node that a job has left out because it no longer exists.
+pub(crate) const REMOVED: &str = "skipped: the node was removed";
 /// How long a job that is at rest is kept: a week.
 const KEPT_MS: u64 = 7 * 86_400_000;
 
@@ -93,8 +95,8 @@ impl ReadSnapshot {
         let labels: Vec<_> = steps.iter().map(Step::label).collect();
         let is_abandoned = job.definition.generation != self.election.roster.version.generation;
         let mut nodes = Vec::with_capacity(job.definition.nodes);
-        for (id, progress) in job.nodes(&self.values) {
-            let is_left_behind = is_left_behind(&steps, &progress);
+        for ((id, progress), facts) in job.nodes(&self.values).zip(job.states(&self.values).facts) {
+            let is_left_behind = is_left_behind(&steps, &progress, &facts);
             let Entity::Node(node) = self.values.name(&Entity::Node(id)) else { continue };
             let mut found =
                 JobNode { node, state: progress.state(), step: None, status: None, code: None, message: None };
@@ -113,6 +115,10 @@ impl ReadSnapshot {
                     if is_left_behind && failure.step + 1 < steps.len() {
                         found.step = found.step.map(|step| format!("{step} (--after is outstanding)"));
                     }
+                }
+                Progress::Done if facts.is_skipped => found.message = Some(REMOVED.to_owned()),
+                Progress::Retrying(step) if steps[..step].last().is_some_and(Step::is_before) => {
+                    found.message = Some("--before has run".to_owned())
                 }
                 Progress::Waiting | Progress::Retrying(_) | Progress::Done => {}
             }

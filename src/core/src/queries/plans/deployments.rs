@@ -8,17 +8,19 @@
 //! A node receives an installer only after its start is confirmed. The start is planned after the read barrier, so
 //! it sees every `done`, lock and cancellation that was acknowledged before.
 
+mod assignments;
 mod boots;
 mod profiles;
 mod reports;
+mod versions;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use collective_api::operation::{Artifact, DeployMode};
 use collective_api::{
-    BOOT_MONITOR, BootClient, DEPLOYMENT_ID_CHARS, DeploymentState, ErrorCode, InstallerReport, OVERLAYS, OsProfile,
-    Phase, Refusal, Request, StateChange, overlay_names,
+    BOOT_MONITOR, BOOT_SCRIPT, BootClient, DEPLOYMENT_ID_CHARS, DeploymentState, ErrorCode, InstallerReport, OVERLAYS,
+    OsProfile, Person, Phase, Refusal, Request, StateChange, is_same_system, overlay_names,
 };
 use collective_db::internal_keys::{
     BOOT_SERVER_PREFIX, BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, TRUSTED_HOST_KEY,
@@ -32,15 +34,21 @@ use collective_types::safeguards::RESERVATION_STOPS_INSTALLER;
 
 use self::reports::{FailureReport, host_key, one_line};
 use crate::election::Expressions;
+use crate::jobs::record::StoredJob;
+use crate::jobs::withdrawals::Withdrawal;
 use crate::ownership::candidates::ElectionSnapshot;
+use crate::queries::boot::consent::{Consent, WIPE_DISKS};
 use crate::queries::boot::networks::put_networks;
+use crate::queries::boot::revisions::Cause;
 use crate::queries::boot::{
     BootData, DeploymentRecord, LOCK, PENDING_PROFILE, PROFILE, STATE, candidates_of, has_lock, interfaces_of, put,
     put_json, short_hash, value_of,
 };
+use crate::queries::lookups::jobs::find_job;
 use crate::queries::lookups::{some_of, unserved};
 use crate::queries::planner::Planner;
 use crate::queries::plans::PlannedWrite;
+use crate::queries::rights::private_files;
 use crate::view::CoreView;
 
 /// How often a node receives the installer of one deployment. The next start ends the deployment as failed.
@@ -79,7 +87,7 @@ impl Planner {
         }
         match request {
             Request::AddProfile { profile } => deployer.add_profile(profile, false),
-            Request::AddProfileForDeployment { profile } if self.others.has_older_release => {
+            Request::AddProfileForDeployment { profile } if !self.can_all_members_stage(profile) => {
                 let message = format!(
                     "profile {} cannot be staged: a member of an older release would serve it at once",
                     profile.name
@@ -91,20 +99,37 @@ impl Planner {
             Request::RemoveProfile { profile } => deployer.remove_profile(profile),
             Request::Deploy { nodes, profile, anyway, dry_run } => {
                 let nodes = self.some_machines(nodes)?;
-                // A job has cleared its own nodes, and a dry run may be that of a job which waits for them.
-                if !(*anyway || *dry_run || self.id.is_of_job()) {
+                // A dry run may be that of a job which waits for the nodes.
+                if !(*anyway || *dry_run) {
                     self.refuse_held(&nodes)?;
                 }
-                deployer.arm(&nodes, profile, *anyway, *dry_run)
+                let mut plan = deployer.arm(&nodes, profile, *anyway, *dry_run)?;
+                // The preview of that job names the older jobs itself.
+                if !*dry_run {
+                    self.withdraw_from_jobs(Withdrawal::Deployment, &nodes, &mut plan);
+                }
+                Ok(plan)
             }
             Request::CancelDeployment { nodes } => {
                 let nodes = self.some_nodes(nodes)?;
                 let mut plan = deployer.cancel(&nodes);
-                // A job that disarms its nodes arms them again when it is resumed.
-                if !self.id.is_of_job() {
-                    self.withdraw_from_jobs(&nodes, &mut plan);
-                }
+                self.withdraw_from_jobs(Withdrawal::Cancellation, &nodes, &mut plan);
                 Ok(plan)
+            }
+            Request::ArmForJob { nodes, job, disarm, .. } => {
+                let nodes = self.some_nodes(nodes)?;
+                let job = find_job(&self.values, job, self.roster.version.generation, self.now)?;
+                let deployer = Deployer { job: Some(&job), person: job.definition.limited_by.as_ref(), ..deployer };
+                if *disarm { Ok(deployer.disarm_for_job(&job, &nodes)) } else { deployer.arm_for_job(&job, &nodes) }
+            }
+            Request::RollBackProfile { profile, version } => deployer.roll_back(profile, version.as_deref()),
+            Request::RecordSync { node, revision, omitted } => deployer.record_sync(node, revision, omitted),
+            Request::AllowPrivateFiles { profile, nodes } => {
+                deployer.data.profile_named(profile)?;
+                let puts = private_files::allow(&self.values, &self.some_nodes(nodes)?, profile);
+                let message =
+                    format!("the private files of {profile} are now allowed on {}", count(puts.len(), "more node"));
+                Ok(plan(puts, message))
             }
             Request::TrustHostKeys { nodes } => deployer.trust_host_keys(&self.some_nodes(nodes)?),
             Request::StartInstallation { node, client, ticket } => {
@@ -135,9 +160,30 @@ impl Planner {
         self.deployer()?.arm(nodes, profile, anyway, true).map(|plan| plan.notes)
     }
 
+    /// Returns whether all members would keep a version from the nodes. Release 0.6 does so only for a new system.
+    fn can_all_members_stage(&self, profile: &OsProfile) -> bool {
+        let is_only_overlay = self.boot_data().profile(&profile.name).is_some_and(|old| {
+            old != *profile && (old.is_overlay() || is_same_system(&old.version(), &profile.version()))
+        });
+        !(self.others.has_older_release || (is_only_overlay && self.others.lacks_revisions))
+    }
+
+    /// Returns the puts that take back what a job has armed on these nodes.
+    pub(super) fn disarm_nodes(&self, job: &StoredJob, nodes: &[NodeName]) -> Result<Vec<Put>, Refusal> {
+        Ok(self.deployer()?.disarm_for_job(job, nodes).puts)
+    }
+
     fn deployer(&self) -> Result<Deployer<'_>, Refusal> {
         let (_, entropy) = self.extras.as_ref().ok_or_else(unserved)?;
-        Ok(Deployer { data: self.boot_data(), me: &self.name, by: self.signature(), entropy: &entropy[..] })
+        Ok(Deployer {
+            data: self.boot_data(),
+            me: &self.name,
+            by: self.signature(),
+            entropy: &entropy[..],
+            person: self.person(),
+            job: None,
+            is_partitioned_site: self.sites.alone_at.is_some(),
+        })
     }
 
     pub(crate) const fn boot_data(&self) -> BootData<'_> {
@@ -169,20 +215,28 @@ struct Deployer<'a> {
     me: &'a MemberName,
     by: String,
     entropy: &'a [u8],
+    /// The user, unless that is an administrator.
+    person: Option<&'a Person>,
+    /// The job whose step is planned.
+    job: Option<&'a StoredJob>,
+    is_partitioned_site: bool,
 }
 
 impl Deployer<'_> {
     fn arm(&self, nodes: &[NodeName], name: &str, anyway: bool, dry_run: bool) -> Result<PlannedWrite, Refusal> {
         let profile = self.data.profile_named(name)?;
         self.check_overlays(nodes, &profile)?;
+        self.check_wipe(nodes, &profile)?;
         self.refuse_undeployable(nodes, anyway)?;
         let (digest, version) = (self.data.digest_of(name), profile.version());
-        let mut puts = Vec::new();
+        let revisions = self.data.revisions();
+        let mut puts = private_files::record_deployment(self.data.values, self.person, nodes, name);
         for node in nodes {
             let mut record = DeploymentRecord {
                 profile: name.to_owned(),
                 digest: digest.clone(),
                 version: Some(version.clone()),
+                job: self.job.map(|job| job.name.clone()),
                 ..self.blank_record(node)
             };
             if profile.artifact() == Artifact::Diskless {
@@ -192,24 +246,42 @@ impl Deployer<'_> {
             } else {
                 let known = ReservationRecord::all_of(self.data.values, node);
                 record.state = DeploymentState::Waiting;
+                record.consent = Some(Consent::new(self.data.values, node, name));
                 record.reservations = Some(known.iter().map(|reservation| reservation.since_ms).collect());
                 puts.push(put(node, PENDING_PROFILE, Some(name)));
             }
             // A boot record would take a deployment with the same time for its own.
             record.since_ms += u64::from(self.data.deployed_ms(node) == Some(record.since_ms));
             puts.push(put_json(node, DEPLOYMENT, &record));
+            // A wipe only borrows the first stage of an image.
+            if profile.mode() != DeployMode::Wipe
+                && let Some(revision) = revisions.newest(node, name)
+            {
+                puts.push(self.assign(&revisions, node, &revision, Cause::Deployment));
+            }
             puts.extend(self.clear(node, BOOT_STARTED));
             puts.extend(self.state_attributes(node, Phase::Waiting, ""));
         }
         let verb = if profile.artifact() == Artifact::Diskless { "run" } else { "install" };
         let will = if dry_run { "would" } else { "will" };
-        let what = if profile.mode() == DeployMode::Wipe {
-            "erase all local disks".to_owned()
-        } else {
-            format!("{verb} {name}")
-        };
+        let what = if profile.mode() == DeployMode::Wipe { "erase disks".to_owned() } else { format!("{verb} {name}") };
         let message = format!("{} {will} {what} at the next network boot", count(nodes.len(), "node"));
         Ok(PlannedWrite { notes: profiles::note_on_reports(&profile).into_iter().collect(), ..plan(puts, message) })
+    }
+
+    /// Refuses a wipe of named disks with an image that would erase all of them.
+    fn check_wipe(&self, nodes: &[NodeName], profile: &OsProfile) -> Result<(), Refusal> {
+        let can_select = profile.templates.get(BOOT_SCRIPT).is_some_and(|script| script.contains("wipedisks"));
+        if profile.mode() != DeployMode::Wipe || can_select {
+            return Ok(());
+        }
+        let selective = select(nodes, |node| !value_of(self.data.values, node, WIPE_DISKS).is_empty());
+        if selective.is_empty() {
+            return Ok(());
+        }
+        let nodes = some_of(&selective);
+        let message = format!("nothing was deployed: this image of release 0.6 would ignore {WIPE_DISKS} of {nodes}");
+        Err(Refusal::new(ErrorCode::BadData, message, "import it again: collective os import"))
     }
 
     /// Refuses to deploy an overlay in place of a profile, or an image to a node whose named overlays do not exist.
@@ -289,9 +361,11 @@ impl Deployer<'_> {
             let old = self.data.record(node);
             if let Some(record) = old.clone().filter(|record| record.state.is_armed()) {
                 cancelled += 1;
+                puts.extend(self.unassign_deployment(node, &record));
                 puts.extend(self.end(node, record, Phase::Cancelled, &detail));
             } else if let Some(record) = self.unbooted_diskless(node) {
                 cancelled += 1;
+                puts.extend(self.unassign_deployment(node, &record));
                 puts.push(put(node, PROFILE, record.former_profile.as_deref().filter(|name| !name.is_empty())));
                 puts.extend(self.end(node, record, Phase::Cancelled, &detail));
             } else {
@@ -325,6 +399,13 @@ impl Deployer<'_> {
         let mut progress = self.data.progress(node, &record);
         if self.data.digest_of(&record.profile) != record.digest {
             return Ok(self.fail(node, record, "the profile was changed"));
+        }
+        // A change of the machine or its disks disarms the node, but it may have been concurrent with the deployment.
+        if let Some(why) = record.consent.as_ref().and_then(|it| it.why_void(self.data.values, node, &record.profile)) {
+            return Ok(self.fail(node, record, why));
+        }
+        if self.data.has_job_given_up(node, &record) {
+            return Ok(self.fail(node, record, "its job was cancelled"));
         }
         // This is probably the reboot after the installation, and a second one would erase it.
         if progress.has_fetched && self.data.is_silent_installer(node) {
@@ -420,7 +501,9 @@ impl Deployer<'_> {
 
     /// Ends a wipe. The node keeps only a profile that needs no disk.
     fn finish_wipe(&self, node: &NodeName, record: DeploymentRecord) -> PlannedWrite {
-        let mut puts = self.end(node, record, Phase::Done, "");
+        // The last note says which disks were erased, and which were left.
+        let summary = self.data.progress(node, &record).note;
+        let mut puts = self.end(node, record, Phase::Done, &summary);
         puts.extend(self.clear(node, TRUSTED_HOST_KEY));
         if !self.data.is_diskless(&value_of(self.data.values, node, PROFILE)) {
             puts.extend(self.clear(node, PROFILE));
@@ -512,6 +595,9 @@ impl Deployer<'_> {
             former_profile: None,
             presumed: None,
             log: String::new(),
+            has_assignment: true,
+            job: None,
+            consent: None,
         }
     }
 }

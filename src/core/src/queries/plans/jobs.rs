@@ -5,25 +5,28 @@ mod orders;
 mod quotas;
 mod validation;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use collective_api::operation::POWER_ACTION;
-use collective_api::{ActionDescription, Done, ErrorCode, JobSpec, Refusal, Request, Response, StoredJobs, Wait};
-use collective_db::{Entity, Put, WriteOptions};
+use collective_api::operation::{Operation, POWER_ACTION};
+use collective_api::{
+    ActionDescription, Done, ErrorCode, JobSpec, Refusal, Request, Response, StoredJobs, WARNING_PREFIX, Wait,
+};
+use collective_db::{Put, WriteOptions};
 use collective_protocols::facts::Capability;
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
 use self::validation::validate;
 use crate::data::writes::refuse_write;
-use crate::jobs::record::{CANCELLED_JOBS, Definition, JobName, Progress, StoredJob, Target, one_line};
+use crate::jobs::record::{Definition, JobName, Progress, StoredJob, Target, one_line};
 use crate::jobs::steps::{Layout, Step, steps_of};
+use crate::jobs::withdrawals::Withdrawal;
 use crate::planning::{Audited, Owners, Plan, PreparedWrite, Subject};
 use crate::queries::boot::short_hash;
 use crate::queries::capacity::check_capacity;
 use crate::queries::independence::Claims;
 use crate::queries::lookups::jobs::{find_job, report};
-use crate::queries::lookups::{fold, unserved};
+use crate::queries::lookups::{fold, some_of, unserved};
 use crate::queries::planner::Planner;
 use crate::queries::plans::PlannedWrite;
 use crate::queries::rights::tokens::creator_of;
@@ -36,6 +39,8 @@ const ID_CHARS: usize = 8;
 pub(crate) struct OtherMembers {
     /// Whether one runs a release that does not know all steps of this one.
     pub(crate) has_older_release: bool,
+    /// Whether one runs a release that does not know the assigned revisions of nodes.
+    pub(crate) lacks_revisions: bool,
     /// Whether one may have other files of actions.
     has_other_files: bool,
 }
@@ -47,6 +52,8 @@ impl CoreView<'_> {
             let facts = self.peers.facts.get(&id).map(|(facts, _)| facts);
             others.has_older_release |=
                 facts.map_or(self.cx.links.contains_key(&id), |it| !it.has(Capability::Rollouts));
+            others.lacks_revisions |=
+                facts.map_or(self.cx.links.contains_key(&id), |it| !it.has(Capability::Revisions));
             others.has_other_files |= facts.is_none_or(|facts| facts.files != self.cx.files);
         }
         others
@@ -163,8 +170,15 @@ impl Planner {
             notes = self.check_arming(&nodes, &deployment.profile, spec.anyway)?;
         }
         let layout = self.layout_of(spec, actions);
+        // Nothing can be stored on the nodes of a partitioned site. They fail at their turn.
+        let reachable: Vec<_> = nodes.iter().filter(|node| !self.is_unreachable(node)).cloned().collect();
+        let mut withdrawals = PlannedWrite::default();
+        if let Some(withdrawal) = Withdrawal::caused_by(Operation::from_job(spec)) {
+            self.withdraw_from_jobs(withdrawal, &reachable, &mut withdrawals);
+        }
         if request.is_dry_run() {
             let message = format!("a job would start: {}", count(nodes.len(), "node"));
+            notes.extend(withdrawals.notes);
             notes.extend(self.notes_on_job(&stored_spec, layout, &nodes));
             let steps: Vec<_> = steps_of(&stored_spec, layout).iter().map(Step::label).collect();
             return Ok(Plan::Reply(Response::Done(Done {
@@ -178,6 +192,8 @@ impl Planner {
         }
         let target = |node| Target(self.values.node_id(node).clone(), spec.node_arguments.get(node).cloned());
         let targets: Vec<_> = nodes.iter().map(target).collect();
+        let assigns = spec.deploy.is_some() || layout.assigns_overlays;
+        let parts = if assigns { self.boot_data().parts_of_job(spec, &nodes) } else { BTreeSet::new() };
         let mut definition = Definition {
             spec: stored_spec,
             digest,
@@ -193,15 +209,18 @@ impl Planner {
             pieces: 0,
             layout,
             repeatable: actions.iter().filter(|it| it.is_repeatable).map(|it| it.call.action.clone()).collect(),
-            versions: Some(self.boot_data().versions_for(spec)),
+            versions: Some(self.boot_data().versions_for(spec, parts.iter())),
         };
         let name = JobName::new(id, site);
         let new = name.put_new(&mut definition, &targets);
         let mut puts = self.make_room(&definition, &new, site)?;
+        let job = StoredJob::new(name, definition);
+        puts.extend(withdrawals.puts);
+        puts.extend(self.boot_data().puts_of_submission(&job, &reachable));
         puts.extend(new);
         check_capacity(&self.values, &puts)?;
         let message = format!("job {id} started: {}", count(nodes.len(), "node"));
-        self.write_job(puts, nodes, message, &StoredJob::new(name, definition))
+        self.write_job(puts, nodes, message, &job)
     }
 
     fn layout_of(&self, spec: &JobSpec, actions: &[ActionDescription]) -> Layout {
@@ -209,7 +228,9 @@ impl Planner {
         let awaits_boot = spec.is_rollout() || spec.is_reboot();
         // A plain cycle stays a job that older members can take over.
         let splits_cycle = has_built_in_power && (awaits_boot || (spec.is_paced() && !self.others.has_older_release));
-        Layout { awaits_boot, splits_cycle, has_built_in_power }
+        let assigns_overlays =
+            Operation::from_job(spec) == Operation::Sync && spec.is_rollout() && !self.others.lacks_revisions;
+        Layout { awaits_boot, splits_cycle, has_built_in_power, assigns_overlays }
     }
 
     fn write_job(
@@ -235,31 +256,16 @@ impl Planner {
         }))
     }
 
-    /// Extends the cancellation of deployments, so that no job arms or reboots these nodes later, even on a retry.
-    pub(super) fn withdraw_from_jobs(&self, nodes: &[NodeName], plan: &mut PlannedWrite) {
-        let by_id: BTreeMap<_, _> = nodes.iter().map(|node| (self.values.node_id(node), node)).collect();
-        let mut jobs_of: BTreeMap<&NodeName, Vec<String>> = BTreeMap::new();
-        for name in JobName::all(&self.values) {
-            let Some(job) = StoredJob::read(&self.values, name, self.roster.version.generation) else { continue };
-            let may_be_retried = job.status.has_open_failures() && !job.status.is_cancelled;
-            if job.definition.spec.deploy.is_none()
-                || !(job.needs_driver() || job.status.is_unfinished() || may_be_retried)
-            {
-                continue;
-            }
-            let unfinished = job.nodes(&self.values).filter(|(_, progress)| *progress != Progress::Done);
-            let selected: Vec<_> = unfinished.filter_map(|(id, _)| by_id.get(&id).copied()).collect();
-            for node in &selected {
-                jobs_of.entry(node).or_default().push(job.name.id().to_owned());
-            }
-            if !selected.is_empty() {
-                plan.is_precaution = false;
-                plan.notes.push(format!("job {} no longer deploys {}", job.name.id(), count(selected.len(), "node")));
-            }
-        }
-        for (node, ids) in jobs_of {
-            let entity = Entity::Node(node.clone());
-            plan.puts.push(Put { entity, attribute: CANCELLED_JOBS.into(), value: Some(ids.join(" ")) });
+    /// Extends a plan, so that no older job undoes it on these nodes, even on a retry.
+    pub(super) fn withdraw_from_jobs(&self, withdrawal: Withdrawal, nodes: &[NodeName], plan: &mut PlannedWrite) {
+        let withdrawn = withdrawal.apply(&self.values, self.roster.version.generation, nodes);
+        plan.puts.extend(withdrawn.puts);
+        for (job, lost) in withdrawn.jobs {
+            plan.is_precaution = false;
+            plan.notes.push(match withdrawal {
+                Withdrawal::Cancellation => format!("job {job} no longer deploys {}", count(lost.len(), "node")),
+                _ => format!("{WARNING_PREFIX}this withdraws {} from the older job {job}", some_of(&lost)),
+            });
         }
     }
 

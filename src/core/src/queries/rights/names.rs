@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use collective_api::{Refusal, Right};
 use collective_db::PRESENT;
 use collective_nodes::attributes::derived::Resolver;
-use collective_nodes::attributes::{GROUPS, NODERANGE, Origin, Owner, Source, effective};
+use collective_nodes::attributes::{GROUPS, NODERANGE, Nodes, Origin, Owner, Source, effective};
 use collective_nodes::interfaces::interfaces;
 use collective_nodes::interfaces::names::{self, DOMAIN};
+use collective_nodes::noderange;
 use collective_types::name::NodeName;
 use collective_types::roster::Roster;
 
@@ -109,6 +110,7 @@ fn check_foreign_ranges(held: &Held<'_>, effect: &Effect<'_>) -> Result<(), Refu
     let others = before.nodes().filter(|node| !editable.contains(*node));
     let mut trusted: BTreeSet<_> = others.filter_map(|node| before.node_attribute(node, TRUSTED_NODES)).collect();
     trusted.extend(before.groups().filter_map(|group| before.group_attribute(group, TRUSTED_NODES)));
+    check_trusted_names(held, effect, &editable)?;
     for range in ranges.difference(&own) {
         let old = covered(before, range).unwrap_or_default();
         if (old.is_empty() && !trusted.contains(range)) || !old.is_disjoint(&editable) {
@@ -120,6 +122,31 @@ fn check_foreign_ranges(held: &Held<'_>, effect: &Effect<'_>) -> Result<(), Refu
         }
     }
     Ok(())
+}
+
+/// Checks that the trust lists of others stay valid. One that names a node which no longer exists trusts nobody.
+fn check_trusted_names(held: &Held<'_>, effect: &Effect<'_>, editable: &BTreeSet<NodeName>) -> Result<(), Refusal> {
+    if !effect.nodes.iter().any(|node| node.old.is_some() && node.changes_name()) {
+        return Ok(());
+    }
+    let others = effect.before.nodes().filter(|node| !editable.contains(*node));
+    let ranges: BTreeSet<_> =
+        others.filter_map(|node| Some(effective(effect.before, node, TRUSTED_NODES)?.value)).collect();
+    for range in ranges {
+        if is_valid_range(effect.before, range) && !is_valid_range(&effect.after, range) {
+            held.check_everywhere(
+                &Right::Edit,
+                &format!("rename or remove a node that {TRUSTED_NODES} of others names"),
+            )?;
+        }
+    }
+    Ok(())
+}
+
+fn is_valid_range(source: &impl Source, range: &str) -> bool {
+    noderange::parse(range)
+        .and_then(|parsed| noderange::expand_lenient(&parsed, &Nodes::new(source)))
+        .is_ok_and(|found| found.unknown.is_empty())
 }
 
 /// Returns the host names that nodes have only after a write, each with its node.

@@ -1,6 +1,8 @@
 //! Authorizes requests: maps each request to the right that it requires. `review.rs` also checks the resulting changes.
 
-use collective_api::{BOOT_USER, CONSOLE_ACTION, LIST_ACTIONS, Person, Refusal, Request, Right, SYNC_ACTION, Target};
+use collective_api::{
+    BOOT_USER, CONSOLE_ACTION, JobOrder, LIST_ACTIONS, Person, Refusal, Request, Right, SYNC_ACTION, Target,
+};
 use collective_db::Values;
 use collective_inventory::{Inventory, Replace};
 use collective_nodes::attributes::{Owner, Source};
@@ -8,9 +10,9 @@ use collective_nodes::{attributes, schema};
 use collective_types::name::NodeName;
 
 use super::Held;
-use crate::jobs::record::JobName;
+use crate::jobs::record::{JobName, StoredJob};
 use crate::jobs::steps::requests_of;
-use crate::queries::lookups::nodes_of;
+use crate::queries::lookups::{fold, nodes_of};
 use crate::queries::stored_values::Stored;
 use crate::view::CoreView;
 
@@ -123,6 +125,7 @@ impl Held<'_> {
                 requests_of(job, &job.nodes).iter().try_for_each(|step| self.check_request(values, step))
             }
             Request::Jobs { .. } => somewhere(Look, "list jobs"),
+            Request::ControlJob { job, order: JobOrder::Pause } if self.could_submit(values, job) => Ok(()),
             Request::ControlJob { job, .. }
             | Request::AbortJob { job }
             | Request::RetryJobNodes { job, .. }
@@ -149,12 +152,14 @@ impl Held<'_> {
             Request::AddProfile { .. }
             | Request::AddProfileForDeployment { .. }
             | Request::StageProfile { .. }
+            | Request::RollBackProfile { .. }
             | Request::RemoveProfile { .. } => everywhere(Programs, "change OS profiles"),
             Request::ProfileSettings { profile: None, nodes: None, .. } => somewhere(Look, "read the SSH authority"),
             Request::ProfileSettings { .. } if self.has_everywhere(&Programs) => Ok(()),
             Request::ProfileSettings { profile: None, nodes: Some(nodes), .. } => on(Look, "show", nodes),
             Request::ProfileSettings { nodes: Some(nodes), .. } => on(Right::Deploy, "read the OS settings of", nodes),
             Request::ProfileSettings { nodes: None, .. } => somewhere(Right::Deploy, "read OS profiles"),
+            Request::AllowPrivateFiles { .. } => everywhere(Secrets, "give private files to nodes"),
             Request::TrustHostKeys { .. } => everywhere(Secrets, "trust host keys"),
             // Discovery. A reported address decides where a BMC password is sent.
             Request::Discover | Request::Sightings => somewhere(Look, "list discovered machines"),
@@ -231,6 +236,19 @@ impl Held<'_> {
             Request::Grant { .. } | Request::Revoke { .. } => everywhere(All, "change rights"),
             _ => everywhere(All, &format!("send `{}`", request.kind())),
         }
+    }
+
+    /// Returns whether the user has the rights for all steps of a stored job, on all of its nodes.
+    pub(super) fn could_submit(&self, values: &Values, id: &str) -> bool {
+        let Some(name) = JobName::find(values, id) else { return false };
+        let Some(definition) = name.definition(values) else { return false };
+        let job = StoredJob::new(name, definition);
+        let targets = job.targets(values).unwrap_or_default();
+        let nodes: Vec<_> = targets.iter().filter_map(|target| values.node_name(&target.0)).cloned().collect();
+        !nodes.is_empty()
+            && requests_of(&job.definition.spec, &fold(&nodes))
+                .iter()
+                .all(|step| self.check_request(values, step).is_ok())
     }
 
     /// Checks `look` for the history or the audit log of a noderange. If that selects no node now, the records can only

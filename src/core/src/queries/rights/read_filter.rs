@@ -121,6 +121,8 @@ impl ReadFilter {
             (_, Response::Jobs(found)) => found.jobs.retain(|job| {
                 let definition = JobName::find(&self.values, &job.id).and_then(|name| name.definition(&self.values));
                 job.owner == self.person.user || definition.is_some_and(|it| it.belongs_to(&self.person.user))
+// Whoever may pause a job must see it stop.
+|| (matches!(self.request, Request::Jobs { job: Some(_), .. }) && held.could_submit(&self.values, &job.id))
             }),
             (_, Response::Discovered(found)) => {
                 let known =

@@ -6,7 +6,8 @@ use std::net::SocketAddr;
 
 use collective_api::{DiscoveredMachine, ErrorCode, Person, Refusal, Right, SSH_AUTHORITY, WARNING_PREFIX};
 use collective_db::internal_keys::{
-    ACTION_PREFIX, HOOK_PREFIX, PROFILE_PREFIX, PROFILE_VERSION_PREFIX, RIGHT_PREFIX, TOKEN_PREFIX,
+    ACTION_PREFIX, HOOK_PREFIX, PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX, PROFILE_PREFIX,
+    PROFILE_VERSION_PREFIX, RIGHT_PREFIX, TOKEN_PREFIX,
 };
 use collective_db::{Entity, PRESENT, Put, ReservationRecord, Values};
 use collective_nodes::addresses::{self, Address};
@@ -48,6 +49,10 @@ pub(crate) struct ReviewContext<'a> {
     pub(crate) addresses: &'a AddressCache,
     pub(crate) member_addresses: &'a BTreeMap<MemberId, Vec<SocketAddr>>,
 }
+
+/// The beginnings of the settings that belong to an OS profile.
+const PROFILE_KEYS: [&str; 4] =
+    [PROFILE_PREFIX, PROFILE_VERSION_PREFIX, PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX];
 
 /// What a review has compared with the nodes that the write leaves alone.
 #[derive(Clone, Debug)]
@@ -92,13 +97,14 @@ pub(crate) fn review(before: &Values, puts: &[Put], context: ReviewContext<'_>) 
         private_files::check_write(held, &effect)?;
         kernel_arguments::check(held, &effect)?;
     }
+    let mut records = private_files::record_write(held.as_ref(), &effect);
     let resolver = Resolver::new(before);
     let attributes = effect.attributes();
     let mut nodes = Vec::from_iter(&effect.nodes);
     nodes.retain(|node| node.old.as_ref().is_none_or(|old| needs_full_review(&resolver, old, &attributes)));
     let check_names = || held.as_ref().map_or(Ok(()), |held| names::check(held, &effect, context.roster));
     if nodes.is_empty() && effect.groups().next().is_none() {
-        return check_names().map(|()| Review::default());
+        return check_names().map(|()| Review { puts: records, ..Review::default() });
     }
     let placement = RosterPlacement::new(context.roster);
     let mut compares_identities = false;
@@ -122,7 +128,8 @@ pub(crate) fn review(before: &Values, puts: &[Put], context: ReviewContext<'_>) 
     if let Some(keyring) = context.replay_keys {
         review.warnings.extend(replaced_credentials(&effect, keyring));
     }
-    Ok(Review { puts: secret_routes::removal_records(before, &nodes), ..review })
+    records.extend(secret_routes::removal_records(before, &nodes));
+    Ok(Review { puts: records, ..review })
 }
 
 /// Returns warnings about the nodes that get another BMC password or SSH certificate authority, own or inherited.
@@ -222,7 +229,7 @@ impl Held<'_> {
                 name if name.starts_with(TOKEN_PREFIX) => continue,
                 name if name.starts_with(RIGHT_PREFIX) => Right::All,
                 name if name.starts_with(HOOK_PREFIX) || name.starts_with(ACTION_PREFIX) => Right::Programs,
-                name if name.starts_with(PROFILE_PREFIX) || name.starts_with(PROFILE_VERSION_PREFIX) => Right::Programs,
+                name if PROFILE_KEYS.iter().any(|prefix| name.starts_with(prefix)) => Right::Programs,
                 _ => Right::Members,
             };
             self.check_everywhere(&right, "change the settings of the collective")?;

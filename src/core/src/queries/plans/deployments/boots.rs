@@ -7,15 +7,17 @@
 //! Anybody who knows a node's addresses can start a boot. Its host key is therefore trusted only if the collective has
 //! just started a boot of that node, and only one key for each such start.
 
+use collective_api::revision::OMITTED_NODES;
 use collective_api::{BootClient, DeploymentState, ErrorCode, InstallerReport, Phase, Refusal, STATE_UNTRUSTED};
 use collective_db::Put;
-use collective_db::internal_keys::{BOOT_STARTED, LAST_BOOT, TRUSTED_HOST_KEY};
+use collective_db::internal_keys::{BOOT_STARTED, GOOD_REVISION, LAST_BOOT, TRUSTED_HOST_KEY};
 use collective_nodes::attributes::Source;
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
 use super::reports::{FailureReport, host_key, one_line};
 use super::{Deployer, HOST_KEY, plan};
+use crate::queries::boot::evidence::{Observed, parse_failed_units};
 use crate::queries::boot::{BootRecord, DeploymentRecord, put, put_json, short_hash, trusts_every_boot};
 use crate::queries::plans::PlannedWrite;
 
@@ -35,8 +37,9 @@ impl Deployer<'_> {
         let refuse =
             |why: &str| Refusal::new(ErrorCode::NotFound, format!("cannot record a boot of {node}: {why}"), "");
         let name = self.data.boots(node, |_| true).filter(|name| self.data.is_diskless(name));
-        let profile = name
-            .and_then(|name| self.data.profile_for(node, &name))
+        let assigned = name.and_then(|name| self.data.revisions().assigned_for(node, &name));
+        let profile = assigned
+            .and_then(|it| self.data.profile_version(&it.profile, &it.version))
             .ok_or_else(|| refuse("it has no diskless profile"))?;
         self.check_client(node, client).map_err(refuse)?;
         let mut puts = Vec::new();
@@ -69,8 +72,9 @@ impl Deployer<'_> {
             detail,
             log,
             attempts,
-            ..self.new_boot(profile.name, version, ticket)
+            ..self.new_boot(node, profile.name, version, ticket)
         };
+        puts.extend(self.keep_good_revision(node));
         puts.push(put_json(node, LAST_BOOT, &boot));
         puts.extend(self.state_attributes(node, phase, &boot.detail));
         let message = format!("{node} boots version {} of {} from {}", boot.version, boot.profile, client.address);
@@ -78,19 +82,36 @@ impl Deployer<'_> {
     }
 
     /// Returns the puts that await the first boot of an image whose installation ends now.
-    pub(super) fn boot_from_disk(&self, node: &NodeName, record: &DeploymentRecord, ticket: &str) -> [Put; 2] {
+    pub(super) fn boot_from_disk(&self, node: &NodeName, record: &DeploymentRecord, ticket: &str) -> Vec<Put> {
         let boot = BootRecord {
             follows_ms: Some(self.data.now.0),
             is_diskless: false,
             member: None,
             detail: "the image is on the disk".to_owned(),
-            ..self.new_boot(record.profile.clone(), record.version.clone().unwrap_or_default(), ticket)
+            ..self.new_boot(node, record.profile.clone(), record.version.clone().unwrap_or_default(), ticket)
         };
-        [put_json(node, LAST_BOOT, &boot), self.data.expect_boot(node)]
+        let mut puts = vec![put_json(node, LAST_BOOT, &boot), self.data.expect_boot(node)];
+        puts.extend(self.keep_good_revision(node));
+        puts
     }
 
-    fn new_boot(&self, profile: String, version: String, ticket: &str) -> BootRecord {
+    /// Returns the put that remembers the revision of a good boot whose record is about to be replaced.
+    fn keep_good_revision(&self, node: &NodeName) -> Option<Put> {
+        let good = self.data.good_revision(node)?;
+        (self.data.stored_good_revision(node).as_ref() != Some(&good)).then(|| put_json(node, GOOD_REVISION, &good))
+    }
+
+    fn new_boot(&self, node: &NodeName, profile: String, version: String, ticket: &str) -> BootRecord {
+        let assigned = self.data.revisions().assigned_for(node, &profile).unwrap_or_default();
+        let was_good = self.data.good_revision(node).is_some_and(|good| good.revision == assigned);
+        let observed = Observed {
+            is_trial: !was_good && self.data.assignment(node).is_some_and(|assignment| assignment.is_trial),
+            known_units: self.data.stored_boot(node).map(|last| last.units_known_afterwards()).unwrap_or_default(),
+            overlays: assigned.overlays,
+            ..Observed::default()
+        };
         BootRecord {
+            observed: Some(observed),
             follows_ms: None,
             profile,
             version,
@@ -110,7 +131,7 @@ impl Deployer<'_> {
     pub(super) fn report_boot(
         &self,
         node: &NodeName,
-        mut boot: BootRecord,
+        boot: BootRecord,
         report: &InstallerReport,
     ) -> Result<PlannedWrite, Refusal> {
         Ok(match report {
@@ -133,23 +154,38 @@ impl Deployer<'_> {
                 }
                 self.move_boot(node, BootRecord { log, ..boot }, Phase::Failed, &reason)
             }
+            InstallerReport::Progress(note) => self.report_progress(node, boot, note),
+            InstallerReport::Fetched(_) => plan(Vec::new(), format!("{node} is {}", boot.phase.word())),
+        })
+    }
+
+    /// Stores a note. The last one of an image names its failed units, with their causes in further lines.
+    fn report_progress(&self, node: &NodeName, mut boot: BootRecord, text: &str) -> PlannedWrite {
+        let mut observed = boot.observed();
+        if let Some(omitted) = text.strip_prefix(OMITTED_NODES) {
+            boot.observed = Some(Observed { omitted: one_line(omitted), ..observed });
+            return plan(vec![put_json(node, LAST_BOOT, &boot)], format!("{node}: {}", one_line(text)));
+        }
+        let mut note = one_line(text);
+        let is_image = self.is_image(&boot);
+        observed.failed_units = if is_image { parse_failed_units(text) } else { Default::default() };
+        if !observed.failed_units.is_empty() {
+            FailureReport { reason: note, log: boot.log } = FailureReport::parse(text);
+        }
+        let has_other_units = observed != boot.observed();
+        boot.observed = Some(observed);
+        match boot.phase {
             // The profile reports after all.
-            InstallerReport::Progress(note) if boot.phase == Phase::Started => {
-                self.move_boot(node, boot, Phase::Booting, &one_line(note))
-            }
-            InstallerReport::Progress(note) if boot.phase == Phase::Booting => {
-                boot.detail = one_line(note);
+            Phase::Started => self.move_boot(node, boot, Phase::Booting, &note),
+            Phase::Booting => {
+                boot.detail = note;
                 plan(vec![put_json(node, LAST_BOOT, &boot)], format!("{node}: {}", boot.detail))
             }
-            InstallerReport::Progress(note)
-                if boot.phase == Phase::Running && self.is_image(&boot) && boot.detail != one_line(note) =>
-            {
-                self.move_boot(node, boot, Phase::Running, &one_line(note))
-            }
-            InstallerReport::Progress(_) | InstallerReport::Fetched(_) => {
-                plan(Vec::new(), format!("{node} is {}", boot.phase.word()))
-            }
-        })
+            Phase::Running if is_image && boot.detail != note => self.move_boot(node, boot, Phase::Running, &note),
+            // A boot that has failed may come up late, and nobody must see it running without its failed units.
+            _ if has_other_units => plan(vec![put_json(node, LAST_BOOT, &boot)], format!("{node}: {note}")),
+            phase => plan(Vec::new(), format!("{node} is {}", phase.word())),
+        }
     }
 
     fn is_image(&self, boot: &BootRecord) -> bool {
@@ -160,7 +196,7 @@ impl Deployer<'_> {
         if boot.phase != phase {
             boot.since_ms = self.data.now.0;
         }
-        if phase != Phase::Failed {
+        if phase != Phase::Failed && boot.observed().failed_units.is_empty() {
             boot.log.clear();
         }
         boot.phase = phase;
@@ -169,7 +205,11 @@ impl Deployer<'_> {
         puts.extend(self.state_attributes(node, phase, detail));
         let separator = if detail.is_empty() { "" } else { ": " };
         let message = format!("{node}: {}{separator}{detail}", phase.word());
-        self.announce(plan(puts, message), node, phase.word(), detail)
+        let mut plan = plan(puts, message);
+        if self.data.is_good(node, &boot) {
+            self.promote(node, &boot.running_revision(), &mut plan);
+        }
+        self.announce(plan, node, phase.word(), detail)
     }
 
     fn accept_host_key(&self, node: &NodeName, mut boot: BootRecord, key: &str) -> Result<PlannedWrite, Refusal> {

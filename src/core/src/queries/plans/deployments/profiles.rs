@@ -1,23 +1,22 @@
 //! Plans the changes of OS profiles.
 //!
-//! A new version is staged until the boot services have its files, and then added. The version that it replaces stays for a
-//! rollback, and older ones stay if nodes still run them.
-
-use std::collections::BTreeSet;
+//! A new version is announced until the boot services have its files, and then added; see `versions.rs`.
 
 use collective_api::{
-    BOOT_SCRIPT, ErrorCode, OVERLAYS, OsProfile, ProfileKind, Refusal, WARNING_PREFIX, is_same_system, is_sha256,
-    overlay_names,
+    BOOT_SCRIPT, ErrorCode, OVERLAYS, OsProfile, ProfileKind, Refusal, WARNING_PREFIX, is_sha256, overlay_names,
 };
+use collective_db::Entity;
 use collective_db::Put;
-use collective_db::internal_keys::{PROFILE_BEFORE_STAGING_PREFIX, PROFILE_PREFIX};
+use collective_db::internal_keys::{PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX, PROFILE_PREFIX};
 use collective_types::name::NodeName;
 
+use super::versions::Change;
 use super::{Deployer, plan, select};
 use crate::queries::boot::profiles::{STAGED, StoredVersion, stored_name, version_key};
 use crate::queries::boot::{PROFILE, value_of};
 use crate::queries::lookups::some_of;
 use crate::queries::plans::PlannedWrite;
+use crate::queries::rights::private_files;
 
 /// The maximum size of a stored profile, with its templates.
 const PROFILE_BYTES_MAX: usize = 60 << 10;
@@ -31,59 +30,38 @@ impl Deployer<'_> {
         Ok(plan(vec![staged], format!("version {} of profile {} is staged", profile.version(), profile.name)))
     }
 
-    /// Makes a version the current one. With `only_for_deployments`, nodes get it only when it is deployed to them.
-    pub(super) fn add_profile(&self, profile: &OsProfile, only_for_deployments: bool) -> Result<PlannedWrite, Refusal> {
+    /// Makes a version the newest one. With `stages`, nodes get it only when it is assigned to them.
+    pub(super) fn add_profile(&self, profile: &OsProfile, stages: bool) -> Result<PlannedWrite, Refusal> {
         let text = self.check_replacement(profile)?;
         let name = &profile.name;
-        let mut puts = vec![Put::setting(format!("{PROFILE_PREFIX}{name}"), Some(text))];
-        let (staged, former): (Vec<_>, Vec<_>) =
-            self.data.stored_versions(&version_key(name, "")).into_iter().partition(|(key, _)| key.ends_with(STAGED));
-        puts.extend(staged.iter().filter(|(_, it)| it.profile == *profile).map(|(key, _)| Put::setting(*key, None)));
-        let before_staging = self.version_before_staging(profile, only_for_deployments);
-        if before_staging.as_deref() != self.data.version_before_staging(name) {
-            puts.push(Put::setting(format!("{PROFILE_BEFORE_STAGING_PREFIX}{name}"), before_staging.clone()));
-        }
         let kind = if profile.is_overlay() { "overlay" } else { "profile" };
-        let message = match self.data.profile(name) {
-            None => format!("{kind} {name} added"),
-            Some(old) if old == *profile => format!("{kind} {name} is unchanged"),
-            Some(old) => {
-                let mut kept = self.versions_in_use(name);
-                kept.extend(before_staging.clone());
-                // A new overlay must not push out the system that a rollback returns to.
-                if is_same_system(&old.version(), &profile.version()) {
-                    let others = former.iter().filter(|(_, it)| !is_same_system(&it.profile.version(), &old.version()));
-                    kept.extend(others.max_by_key(|(_, it)| it.order).map(|(_, it)| it.profile.version()));
-                }
-                kept.remove(&profile.version());
-                // Its key is written below.
-                kept.insert(old.version());
-                let unused = former.iter().filter(|(_, version)| !kept.contains(&version.profile.version()));
-                puts.extend(unused.map(|(key, _)| Put::setting(*key, None)));
-                let order = former.iter().map(|(_, version)| version.order + 1).max().unwrap_or_default();
-                puts.push(put_version(&old.version(), order, old));
-                format!("{kind} {name} replaced")
+        let mut plan = plan(Vec::new(), format!("{kind} {name} replaced"));
+        plan.notes.extend(note_on_reports(profile));
+        plan.notes.extend(private_files::notes_on_version(self.data, profile));
+        for (key, announced) in self.data.stored_versions(&version_key(name, STAGED)) {
+            if announced.profile == *profile {
+                plan.puts.push(Put::setting(key, None));
             }
-        };
-        let mut notes = Vec::from_iter(note_on_reports(profile));
-        if before_staging.is_some() {
-            notes.push(format!(
-                "version {} is staged: nodes boot what they last ran until: collective deploy NODES {name}",
-                profile.version()
-            ));
         }
-        Ok(PlannedWrite { notes, ..plan(puts, message) })
-    }
-
-    /// Returns the version for nodes that have never booted a profile, if it is staged after it has become `new`.
-    fn version_before_staging(&self, new: &OsProfile, only_for_deployments: bool) -> Option<String> {
-        let old = self.data.profile(&new.name)?;
-        let known = self.data.version_before_staging(&new.name).map(str::to_owned);
-        if is_same_system(&old.version(), &new.version()) {
-            // A new overlay releases no staged version.
-            return known;
+        let revisions = self.data.revisions();
+        match revisions.releases(name) {
+            Some(old) if old.profile != *profile => {
+                let mut change = Change::new(&revisions, name).expect("the profile exists");
+                change.add(profile, stages);
+                change.finish(&revisions, &mut plan);
+            }
+            old => {
+                plan.message = format!("{kind} {name} {}", if old.is_some() { "is unchanged" } else { "added" });
+                plan.puts.push(Put::setting(format!("{PROFILE_PREFIX}{name}"), Some(text)));
+                if let Some(old) = old.filter(|old| old.is_staged()) {
+                    let version = &old.newest;
+                    plan.notes.push(format!(
+                        "it is still staged; to make it the default: collective os rollback {name} {version}"
+                    ));
+                }
+            }
         }
-        only_for_deployments.then(|| known.unwrap_or_else(|| old.version()))
+        Ok(plan)
     }
 
     pub(super) fn remove_profile(&self, name: &str) -> Result<PlannedWrite, Refusal> {
@@ -99,14 +77,16 @@ impl Deployer<'_> {
         }
         let mut puts = vec![Put::setting(format!("{PROFILE_PREFIX}{name}"), None)];
         puts.extend(versions.iter().map(|(key, _)| Put::setting(*key, None)));
-        if self.data.version_before_staging(name).is_some() {
-            puts.push(Put::setting(format!("{PROFILE_BEFORE_STAGING_PREFIX}{name}"), None));
+        for key in [PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX].map(|prefix| format!("{prefix}{name}")) {
+            if self.data.values.get(&Entity::Settings, &key).is_some() {
+                puts.push(Put::setting(key, None));
+            }
         }
         Ok(plan(puts, format!("profile {name} removed")))
     }
 
     /// Checks that a profile is valid and may replace the one of its name. Returns its stored form.
-    fn check_replacement(&self, profile: &OsProfile) -> Result<String, Refusal> {
+    pub(super) fn check_replacement(&self, profile: &OsProfile) -> Result<String, Refusal> {
         let text = stored_form(profile).map_err(|why| {
             Refusal::new(
                 ErrorCode::BadData,
@@ -119,12 +99,6 @@ impl Deployer<'_> {
             self.refuse_in_use(&profile.name, is_of_another_kind)?;
         }
         Ok(text)
-    }
-
-    /// Returns the versions of a profile that nodes have booted from the network.
-    fn versions_in_use(&self, name: &str) -> BTreeSet<String> {
-        let boots = self.data.values.nodes().filter_map(|node| self.data.stored_boot(node));
-        boots.filter(|boot| boot.profile == name).map(|boot| boot.version).collect()
     }
 
     /// Refuses to change a profile that is being installed, or with `even_deployed` one that a node has at all.
@@ -168,7 +142,7 @@ pub(super) fn note_on_reports(profile: &OsProfile) -> Option<String> {
 
 fn put_version(version: &str, order: u64, profile: OsProfile) -> Put {
     let key = version_key(&profile.name, version);
-    Put::setting(key, serde_json::to_string(&StoredVersion { order, profile }).ok())
+    Put::setting(key, serde_json::to_string(&StoredVersion::new(order, profile)).ok())
 }
 
 /// Validates a profile and returns its JSON.

@@ -25,6 +25,12 @@ impl Planner {
                 objection = self.check_job_rights(definition, std::slice::from_ref(&id)).err();
                 objection.iter_mut().for_each(|refusal| refusal.code = ErrorCode::Permission);
             }
+            if objection.is_none()
+                && let Some(node) = self.values.node_name(&id)
+            {
+                let why = self.boot_data().why_consent_ended(name, &definition.spec, node);
+                objection = why.map(|why| Refusal::new(ErrorCode::Withdrawn, why, "deploy it again"));
+            }
             if objection.is_none() {
                 let hold = held.get(&id).filter(|hold| !definition.spec.anyway || hold.is_firmware_update);
                 objection = hold.map(|hold| Refusal { code, ..hold.refusal() });

@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use collective_api::{ErrorCode, JobOrder, JobState, Refusal, Request};
+use collective_db::Put;
 
 use super::response;
 use crate::jobs::record::{Order, Progress, Selected, StoredJob};
+use crate::jobs::withdrawals::{Marks, Withdrawal};
 use crate::planning::{Plan, Subject};
 use crate::queries::lookups::jobs::find_job;
 use crate::queries::planner::Planner;
@@ -50,7 +52,8 @@ impl Planner {
             return Ok(Plan::Reply(response(&job)));
         }
         if !matches!(order.kind(), JobOrder::Pause | JobOrder::Cancel) {
-            let present = self.boot_data().versions_for(&job.definition.spec);
+            let parts = job.versions().into_iter().flat_map(|own| own.parts.keys());
+            let present = self.boot_data().versions_for(&job.definition.spec, parts);
             let replacement = job.versions().and_then(|own| own.replacement(&present, &job.definition.spec));
             if let Some(replacement) = replacement {
                 // The other nodes would get a version that no canary has tested.
@@ -64,12 +67,43 @@ impl Planner {
                     let hint = "add it again: collective action add FILE".to_owned();
                     return Err(Refusal { hint, ..refuse(&format!("the action {removed} was removed")) });
                 }
+                // The check would pass for a version that the node does not have. A second installation needs a new job.
+                let is_diskless = job.definition.spec.deploy.as_ref().is_some_and(|it| it.persistent);
+                order.starts_over = replacement.is_operation && (is_diskless || job.definition.layout.assigns_overlays);
                 order.versions = Some(present);
             }
         }
-        let puts = vec![job.name.put_order(&order)];
+        let mut puts = self.puts_on_nodes(&job, &order, request)?;
+        puts.push(job.name.put_order(&order));
         job.order = Some(order);
         self.write_job(puts, Vec::new(), format!("job {id} was told to {word}"), &job)
+    }
+
+    /// Returns what an order changes on the nodes that have not succeeded.
+    fn puts_on_nodes(&self, job: &StoredJob, order: &Order, request: &Request) -> Result<Vec<Put>, Refusal> {
+        let names_nodes = matches!(request, Request::RetryJobNodes { nodes: Some(_), .. });
+        let mut puts = Vec::new();
+        let mut armed = Vec::new();
+        for (number, (id, progress)) in job.nodes(&self.values).enumerate() {
+            let Some(node) = self.values.node_name(&id) else { continue };
+            if !matches!(progress, Progress::Failed(_) | Progress::Unknown(_)) || self.is_unreachable(node) {
+                continue;
+            }
+            if order.kind() == JobOrder::Cancel
+                && self.boot_data().deployment(node).is_some_and(|it| it.state.is_armed())
+            {
+                // The consent ends with its job.
+                armed.push(node.clone());
+            } else if names_nodes && order.selected.as_ref().is_some_and(|it| it.nodes.binary_search(&number).is_ok()) {
+                // An order that names the node is newer than its power-off.
+                let marks = Marks::of(&self.values, node);
+                if marks.for_job(&job.name).any(|withdrawal| withdrawal == Withdrawal::PowerOff) {
+                    puts.push(marks.put_reinstated(&job.name, node));
+                }
+            }
+        }
+        puts.extend(self.disarm_nodes(job, &armed)?);
+        Ok(puts)
     }
 
     /// Returns the numbers of the nodes in a noderange that have not succeeded, or without one those with an unknown outcome.

@@ -12,6 +12,7 @@ use crate::data::manager_records::record_of;
 use crate::jobs::record::{JobName, Progress, StoredJob, one_line};
 use crate::jobs::rollout::RESET_WITHIN;
 use crate::jobs::steps::{Layout, Role, Step, steps_of};
+use crate::jobs::withdrawals::Withdrawal;
 use crate::queries::boot::value_of;
 use crate::queries::lookups::some_of;
 use crate::queries::planner::Planner;
@@ -87,15 +88,16 @@ impl Planner {
             ));
         }
         let has_check = steps.iter().any(|step| matches!(step, Step::Run(Role::Check(_), _)));
-        if awaits_boot && !has_check && (spec.canary.is_some() || spec.is_paced()) {
+        let is_timed = steps.iter().any(|step| matches!(step, Step::AwaitBoot { was_off: false, .. }));
+        let when = if is_timed {
+            format!("after {} s", RESET_WITHIN.as_secs())
+        } else {
+            "once they are powered on".to_owned()
+        };
+        if awaits_boot && !has_check && (spec.canary.is_some() || spec.is_paced() || is_timed) {
             notes.push(format!(
-                "{WARNING_PREFIX}without --check, a node that is off or does not answer over SSH now succeeds even if it does not boot"
-            ));
-        }
-        if steps.iter().any(|step| matches!(step, Step::AwaitBoot { was_off: false, .. })) {
-            notes.push(format!(
-                "a node that shows its new boot neither by a report, over SSH nor through its BMC counts as rebooted after {} s",
-                RESET_WITHIN.as_secs()
+                "{WARNING_PREFIX}Collective may be unable to tell whether these nodes have booted, and then continues \
+                 {when}. To wait for each one, add: --check alive --check-timeout 10m"
             ));
         }
         notes
@@ -108,6 +110,10 @@ impl Planner {
         let jobs = JobName::all(&self.values).filter_map(|name| StoredJob::read(&self.values, name, generation));
         let mut notes = Vec::new();
         for job in jobs.filter(|job| job.status.is_unfinished()) {
+            // The note on the withdrawal names such a job.
+            if Withdrawal::caused_by(Operation::from_job(spec)).is_some_and(|it| it.overrules(&job.definition)) {
+                continue;
+            }
             let is_ahead = |progress: &Progress| {
                 matches!(progress, Progress::Waiting | Progress::Retrying(_) | Progress::Running(_))
             };
