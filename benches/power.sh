@@ -2,7 +2,7 @@
 # Asks many machines whether they are on, a tenth of them silent, beside ipmitool and ipmipower in the same run.
 #
 # usage: BIN=target/release benches/power.sh [NODES]
-# Needs root, nftables, and Debian's packages openipmi, ipmitool and freeipmi-tools. Twenty simulated controllers answer for
+# Needs root, nftables, and Debian's packages jq, openipmi, ipmitool and freeipmi-tools. Twenty simulated controllers answer for
 # all machines, each of which has an address of its own. The exit code is 0 when every machine that answers was on, and no
 # member lost its lease meanwhile.
 set -euo pipefail
@@ -53,7 +53,10 @@ export PATH=$bin:$PATH
 share "$lab/nodes.csv"
 
 answering=$(grep -c '^127\.2\.' "$lab/addresses")
-lost=$(count 'lost quorum')
+quorum_losses() {
+    for name in mgt1 mgt2 mgt3; do on "$name" -o jsonl events --kind quorum-lost; done | jq --slurp length
+}
+lost=$(quorum_losses)
 timed() { # NAME COMMAND...
     local began found
     began=$(date +%s%N)
@@ -77,4 +80,4 @@ timed ipmipower ipmipowers
 seen
 sleep 5
 timed collective on mgt1 --timeout 60s power "n[1-$nodes]" status
-[ "$last" -eq "$answering" ] && [ "$(count 'lost quorum')" -eq "$lost" ]
+[ "$last" -eq "$answering" ] && [ "$(quorum_losses)" -eq "$lost" ]

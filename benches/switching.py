@@ -10,9 +10,9 @@ usage: BIN=target/release benches/switching.py power|monitor|changes|address [TI
 
 Needs root, iproute2, and Debian's package openipmi.
 """
+import json
 import os
 import random
-import re
 import subprocess
 import sys
 import threading
@@ -62,11 +62,10 @@ def power(times=20):
             for n in range(1, 401):
                 site.write(f"power{n}", "0\n")
             began = time.monotonic()
-            done = site.on(1 + run % 5, "power", "everything", "on", "--fold")
+            done = site.on(1 + run % 5, "-o", "json", "power", "everything", "on")
             took.append(time.monotonic() - began)
             off = {f"n{n}" for n in range(1, 401) if open(f"{site.lab}/power{n}").read().strip() != "1"}
-            ranges = re.findall(r"(?:again|twice): .* power '?([^' ]+)", done.stderr)
-            told = set(site.ok(1, "range", "expand", *ranges).split()) if ranges else set()
+            told = {result["node"] for result in json.loads(done.stdout)["results"] if result.get("status") != 0}
             untold, listed = untold + len(off - told), listed + len(told)
         losses = site.quorum_losses() - losses
         print(f"{times} runs of {min(took):.1f} to {max(took):.1f} s: {listed} machines listed as not switched, "
