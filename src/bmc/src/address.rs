@@ -1,6 +1,6 @@
 //! Parses a BMC address: a host with an optional port (`10.0.1.1:623`), or a URL (`redfish://bmc1/redfish/v1/Systems/1`).
 
-use super::{BmcError, Method};
+use super::{CommandError, Method};
 
 /// What an address says.
 #[derive(Debug, PartialEq, Eq)]
@@ -14,12 +14,12 @@ pub(super) struct Address<'a> {
 
 impl<'a> Address<'a> {
     /// Reads a host, perhaps with a port, or a URL.
-    pub(super) fn parse(text: &'a str) -> Result<Self, BmcError> {
+    pub(super) fn parse(text: &'a str) -> Result<Self, CommandError> {
         let Some((scheme, rest)) = text.split_once("://") else {
             let (host, port) = with_port(text);
             return Ok(Self { host, port, method: None, system: None });
         };
-        let wrong = |what: &str| Err(BmcError::Usage(format!("the BMC URL {what}")));
+        let wrong = |what: &str| Err(CommandError::Usage(format!("the BMC URL {what}")));
         let rest = rest.split(['?', '#']).next().unwrap_or_default();
         let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
         if rest.contains('@') {
@@ -75,7 +75,7 @@ mod tests {
         }
     }
 
-    fn reached(variables: &str) -> Result<String, BmcError> {
+    fn reached(variables: &str) -> Result<String, CommandError> {
         let variables = format!("HOST={variables}");
         let value = |name: &str| variables.split(' ').find_map(|pair| pair.strip_prefix(&name[4..])?.strip_prefix('='));
         let Access { method, host, port, system, .. } = Access::read(|name| value(name).map(str::to_owned))?;

@@ -9,7 +9,7 @@ use crate::model::Line;
 use crate::redfish::Machine;
 use crate::redfish::bios::{Bios, Registry, is_same, text_of};
 use crate::task::listed;
-use crate::{Access, Answer, BmcError, lines, usage};
+use crate::{Access, Answer, CommandError, lines, usage};
 
 /// Parts of the names of settings that identify a machine.
 const IDENTITY: [&str; 16] = [
@@ -36,9 +36,9 @@ const SWITCHES: [&str; 10] =
     ["enabled", "disabled", "enable", "disable", "locked", "unlocked", "on", "off", "yes", "no"];
 
 /// Logs in to the BMC.
-type Open<'o, 'a> = &'o dyn Fn() -> Result<Machine<'a>, BmcError>;
+type Open<'o, 'a> = &'o dyn Fn() -> Result<Machine<'a>, CommandError>;
 
-pub(crate) fn run(words: &[&str], access: &Access, open: Open<'_, '_>) -> Result<Answer, BmcError> {
+pub(crate) fn run(words: &[&str], access: &Access, open: Open<'_, '_>) -> Result<Answer, CommandError> {
     match words {
         [] | ["show"] => show("", access, &mut open()?),
         ["show", selection] => show(selection, access, &mut open()?),
@@ -49,7 +49,7 @@ pub(crate) fn run(words: &[&str], access: &Access, open: Open<'_, '_>) -> Result
 }
 
 /// Reports the settings whose current value is not the desired one.
-pub(crate) fn drift(access: &Access, open: Open<'_, '_>) -> Result<Answer, BmcError> {
+pub(crate) fn drift(access: &Access, open: Open<'_, '_>) -> Result<Answer, CommandError> {
     let desired = Desired::of(access)?;
     if desired.0.is_empty() {
         return Ok(verdict(Vec::new()));
@@ -76,13 +76,13 @@ fn setting<'b>(bios: &'b Bios, typed: &str) -> Option<(&'b str, &'b Value)> {
     Some((name, &bios.current[name])).filter(|(name, value)| !is_secret(name, value))
 }
 
-fn show(selection: &str, access: &Access, machine: &mut Machine<'_>) -> Result<Answer, BmcError> {
+fn show(selection: &str, access: &Access, machine: &mut Machine<'_>) -> Result<Answer, CommandError> {
     let bios = Bios::read(machine)?;
     let (mut names, unmatched) = select(&bios, selection);
     names.retain(|name| !is_secret(name, &bios.current[*name]));
     if access.prints_assignments {
         if let Some(word) = unmatched.first() {
-            return Err(BmcError::Refused(format!("no BIOS setting matches {word}")));
+            return Err(CommandError::Refused(format!("no BIOS setting matches {word}")));
         }
         return Ok((assignments(&bios, &names, Registry::read(machine, &bios)?.as_ref()), 0));
     }
@@ -151,13 +151,13 @@ fn assignments(bios: &Bios, names: &[&str], registry: Option<&Registry>) -> Stri
 }
 
 /// Stages the values that would differ after the next boot. Nothing is sent unless all of them are valid.
-fn apply(desired: &Desired, open: Open<'_, '_>) -> Result<Answer, BmcError> {
+fn apply(desired: &Desired, open: Open<'_, '_>) -> Result<Answer, CommandError> {
     if desired.0.is_empty() {
         return Ok(("no bios.* attribute is set\n".to_owned(), 0));
     }
     let mut machine = open()?;
     let bios = Bios::read(&mut machine)?;
-    let refused = |why: String| BmcError::Refused(format!("nothing was changed: {why}"));
+    let refused = |why: String| CommandError::Refused(format!("nothing was changed: {why}"));
     let (mut changes, mut report) = (Vec::new(), Vec::new());
     for (typed, wanted) in &desired.0 {
         let (name, current) =

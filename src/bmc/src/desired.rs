@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Access, Answer, BmcError, lines};
+use crate::{Access, Answer, CommandError, lines};
 
 /// Desired values, by the names of their attributes without `bios.` or `firmware.`.
 #[derive(Debug, Default)]
 pub(crate) struct Desired(pub(crate) BTreeMap<String, String>);
 
 impl Desired {
-    pub(crate) fn of(access: &Access) -> Result<Self, BmcError> {
+    pub(crate) fn of(access: &Access) -> Result<Self, CommandError> {
         access.desired.as_deref().map_or_else(|| Ok(Self::default()), Self::parse)
     }
 
-    pub(crate) fn parse(json: &str) -> Result<Self, BmcError> {
-        let invalid = |_| BmcError::Usage("the desired values must be a JSON object of texts".to_owned());
+    pub(crate) fn parse(json: &str) -> Result<Self, CommandError> {
+        let invalid = |_| CommandError::Usage("the desired values must be a JSON object of texts".to_owned());
         serde_json::from_str(json).map(Self).map_err(invalid)
     }
 }

@@ -1,6 +1,6 @@
 //! The `Controller` trait, which the Redfish and IPMI clients implement, and the types of its arguments.
 
-use super::BmcError;
+use super::CommandError;
 use super::model::{FirmwareReport, Inventory, Log, SensorReport};
 
 /// What to do with the power.
@@ -96,52 +96,52 @@ pub(super) struct Drive {
 
 /// A BMC, whichever protocol it uses.
 pub(super) trait Controller {
-    fn power_state(&mut self) -> Result<PowerState, BmcError>;
+    fn power_state(&mut self) -> Result<PowerState, CommandError>;
     /// Returns whether the power state shows transitions. If not, a machine that is about to come on shows as off.
     fn reports_transitions(&self) -> bool;
     /// Sends a command for the power. The machine may follow later.
-    fn switch(&mut self, power: Power) -> Result<(), BmcError>;
+    fn switch(&mut self, power: Power) -> Result<(), CommandError>;
     /// Returns whether it can reset a machine without switching it off first.
-    fn can_reset(&mut self) -> Result<bool, BmcError> {
+    fn can_reset(&mut self) -> Result<bool, CommandError> {
         Ok(true)
     }
     /// Returns what the machine starts from next; none for a device that has no word here.
-    fn device(&mut self) -> Result<Option<Device>, BmcError>;
-    fn set_device(&mut self, boot: Boot) -> Result<(), BmcError>;
+    fn device(&mut self) -> Result<Option<Device>, CommandError>;
+    fn set_device(&mut self, boot: Boot) -> Result<(), CommandError>;
     /// Returns whether it shows in which mode the machine starts. If not, it may take a device and ignore the mode.
-    fn has_modes(&mut self) -> Result<bool, BmcError> {
+    fn has_modes(&mut self) -> Result<bool, CommandError> {
         Ok(true)
     }
-    fn identify(&mut self, light: Light) -> Result<(), BmcError>;
+    fn identify(&mut self, light: Light) -> Result<(), CommandError>;
     /// Returns the sensors, fans and power supplies.
-    fn sensors(&mut self) -> Result<SensorReport, BmcError>;
+    fn sensors(&mut self) -> Result<SensorReport, CommandError>;
     /// Returns everything that has a state.
-    fn health(&mut self) -> Result<SensorReport, BmcError> {
+    fn health(&mut self) -> Result<SensorReport, CommandError> {
         self.sensors()
     }
-    fn events(&mut self) -> Result<Log, BmcError>;
+    fn events(&mut self) -> Result<Log, CommandError>;
     /// Clears the event log, and returns notes on what else was cleared, or was not.
-    fn clear_events(&mut self) -> Result<Vec<String>, BmcError>;
-    fn restart(&mut self) -> Result<(), BmcError>;
-    fn inventory(&mut self) -> Result<Inventory, BmcError>;
+    fn clear_events(&mut self) -> Result<Vec<String>, CommandError>;
+    fn restart(&mut self) -> Result<(), CommandError>;
+    fn inventory(&mut self) -> Result<Inventory, CommandError>;
     /// Returns the firmware versions; by default those that the inventory has.
-    fn firmware(&mut self) -> Result<FirmwareReport, BmcError> {
+    fn firmware(&mut self) -> Result<FirmwareReport, CommandError> {
         let Inventory { bmc, bios, .. } = self.inventory()?;
         Ok(FirmwareReport { images: FirmwareReport::basic(bmc, bios), unread: Vec::new() })
     }
-    fn drives(&mut self) -> Result<Vec<Drive>, BmcError> {
+    fn drives(&mut self) -> Result<Vec<Drive>, CommandError> {
         Err(no_media())
     }
     /// Attaches an image to a free virtual drive, and returns the drive's name.
-    fn attach(&mut self, _url: &str) -> Result<String, BmcError> {
+    fn attach(&mut self, _url: &str) -> Result<String, CommandError> {
         Err(no_media())
     }
     /// Detaches all images, and returns the names of their drives.
-    fn detach(&mut self) -> Result<Vec<String>, BmcError> {
+    fn detach(&mut self) -> Result<Vec<String>, CommandError> {
         Err(no_media())
     }
 }
 
-fn no_media() -> BmcError {
-    BmcError::Refused("IPMI has no virtual media; use Redfish: hardwaremanagement.method=redfish".to_owned())
+fn no_media() -> CommandError {
+    CommandError::Refused("IPMI has no virtual media; use Redfish: hardwaremanagement.method=redfish".to_owned())
 }

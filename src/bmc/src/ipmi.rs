@@ -33,7 +33,7 @@ mod text;
 pub(crate) mod users;
 
 use self::message::{APP, CHASSIS, Request, Source};
-use super::BmcError;
+use super::CommandError;
 use super::interface::{Boot, Controller, Device, Light, Mode, Power, PowerState};
 use super::model::{Inventory, Log, SensorReport};
 
@@ -64,9 +64,9 @@ const DEVICES: [(u8, Device); 7] = [
 ];
 
 impl Controller for Session {
-    fn power_state(&mut self) -> Result<PowerState, BmcError> {
+    fn power_state(&mut self) -> Result<PowerState, CommandError> {
         let [status] = self.read([Request::new(CHASSIS, 0x01, &[])])?;
-        let flags = *status.accepted()?.first().ok_or_else(BmcError::cut_short)?;
+        let flags = *status.accepted()?.first().ok_or_else(CommandError::cut_short)?;
         Ok(if flags & 1 == 1 { PowerState::On } else { PowerState::Off })
     }
 
@@ -74,20 +74,20 @@ impl Controller for Session {
         false
     }
 
-    fn switch(&mut self, power: Power) -> Result<(), BmcError> {
+    fn switch(&mut self, power: Power) -> Result<(), CommandError> {
         self.call_once(CHASSIS, 0x02, &[number_of(power)]).map(drop)
     }
 
-    fn device(&mut self) -> Result<Option<Device>, BmcError> {
+    fn device(&mut self) -> Result<Option<Device>, CommandError> {
         let answer = self.call(CHASSIS, 0x09, &[5, 0, 0])?;
-        let (flags, device) = answer.get(2).zip(answer.get(3)).ok_or_else(BmcError::cut_short)?;
+        let (flags, device) = answer.get(2).zip(answer.get(3)).ok_or_else(CommandError::cut_short)?;
         let number = if flags & 0x80 == 0 { 0 } else { device >> 2 & 15 };
         Ok(DEVICES.iter().find(|(known, _)| *known == number).map(|(_, device)| *device))
     }
 
-    fn set_device(&mut self, boot: Boot) -> Result<(), BmcError> {
+    fn set_device(&mut self, boot: Boot) -> Result<(), CommandError> {
         if boot.device == Device::Http {
-            return Err(BmcError::Refused("IPMI does not support HTTP boot".to_owned()));
+            return Err(CommandError::Refused("IPMI does not support HTTP boot".to_owned()));
         }
         // Otherwise the BMC forgets the device if the machine starts more than a minute later. Some do not know this
         // setting.
@@ -99,29 +99,29 @@ impl Controller for Session {
         self.call(CHASSIS, 0x08, &[5, flags, number << 2, 0, 0, 0]).map(drop)
     }
 
-    fn identify(&mut self, light: Light) -> Result<(), BmcError> {
+    fn identify(&mut self, light: Light) -> Result<(), CommandError> {
         let lit = light != Light::Off;
         let forever: &[u8] = if lit { &[0, 1] } else { &[0] };
         self.call(CHASSIS, 0x04, forever).map(drop)
     }
 
-    fn sensors(&mut self) -> Result<SensorReport, BmcError> {
+    fn sensors(&mut self) -> Result<SensorReport, CommandError> {
         self.in_time(sensors::read_all)
     }
 
-    fn events(&mut self) -> Result<Log, BmcError> {
+    fn events(&mut self) -> Result<Log, CommandError> {
         self.in_time(sel::read_all)
     }
 
-    fn clear_events(&mut self) -> Result<Vec<String>, BmcError> {
+    fn clear_events(&mut self) -> Result<Vec<String>, CommandError> {
         sel::clear(self).map(|()| Vec::new())
     }
 
-    fn restart(&mut self) -> Result<(), BmcError> {
+    fn restart(&mut self) -> Result<(), CommandError> {
         self.call_once(APP, 0x02, &[]).map(drop)
     }
 
-    fn inventory(&mut self) -> Result<Inventory, BmcError> {
+    fn inventory(&mut self) -> Result<Inventory, CommandError> {
         fru::read(self)
     }
 }

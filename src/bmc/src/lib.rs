@@ -29,6 +29,7 @@ mod address;
 mod bios;
 mod console;
 mod desired;
+mod error;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod interface;
@@ -49,6 +50,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use address::Address;
+pub use error::BmcError;
+use error::CommandError;
 use interface::Controller;
 use interrupt::Interrupt;
 use task::Task;
@@ -69,70 +72,6 @@ usage: bmc power [status|on|off|shutdown|reset|cycle|boot|diag]
        bmc console
        bmc scan [NETWORK] [--ssdp LOCAL_ADDRESS]...
 The BMC is selected by BMC_HOST, BMC_PORT, BMC_USER, BMC_PASSWORD, BMC_KG, BMC_METHOD, BMC_PIN and BMC_SYSTEM.";
-
-/// Why a BMC did not do what it was asked for.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BmcError {
-    /// It refused, or cannot do this.
-    #[error("{0}")]
-    Refused(String),
-    /// It did not answer.
-    #[error("{0}")]
-    Silent(String),
-    /// User or password are wrong.
-    #[error("wrong user or password")]
-    Login,
-    /// The password is right, and the key K_G of IPMI is wrong or missing.
-    #[error(
-        "the password is correct, but the IPMI key K_G is wrong or missing; set it with: collective \
-        attrib NODE -p secret.ipmikg"
-    )]
-    Key,
-    /// No user is set, and the BMC wants one.
-    #[error(
-        "no user is set for the BMC; run collective attrib NODE bmcuser=NAME, then collective attrib NODE -p bmcpass"
-    )]
-    NoUser,
-    /// The command line or the environment is wrong.
-    #[error("{0}")]
-    Usage(String),
-}
-
-impl BmcError {
-    fn cut_short() -> Self {
-        Self::Refused("the BMC's response is truncated".to_owned())
-    }
-
-    fn silent() -> Self {
-        Self::Silent("the BMC does not answer".to_owned())
-    }
-
-    /// The answer to a command that must not be repeated did not come.
-    fn unknown_outcome() -> Self {
-        Self::Silent("the BMC did not respond to the command, but may have executed it".to_owned())
-    }
-
-    /// Returns the error with its consequence before the message.
-    fn within(self, consequence: &str) -> Self {
-        let message = format!("{consequence}: {self}");
-        if matches!(self, Self::Silent(_)) { Self::Silent(message) } else { Self::Refused(message) }
-    }
-
-    /// Returns the error if nobody has said who logs in. Some BMCs accept that.
-    fn without_user(self) -> Self {
-        if self == Self::Login { Self::NoUser } else { self }
-    }
-
-    /// Returns the exit code of the program.
-    pub const fn exit_code(&self) -> u8 {
-        match self {
-            Self::Refused(_) => 1,
-            Self::Usage(_) => 64,
-            Self::Silent(_) => 69,
-            Self::Login | Self::Key | Self::NoUser => 104,
-        }
-    }
-}
 
 const IPMI_PORT: u16 = 623;
 /// How long `ping` waits for an answer. It does not log in.
@@ -210,7 +149,7 @@ struct Access {
 }
 
 impl Access {
-    fn read(variable: impl Fn(&str) -> Option<String>) -> Result<Self, BmcError> {
+    fn read(variable: impl Fn(&str) -> Option<String>) -> Result<Self, CommandError> {
         let text = |name: &str| variable(name).filter(|value| !value.is_empty());
         let method = match text("BMC_METHOD").map(|method| method.to_ascii_lowercase()).as_deref() {
             None => None,
@@ -218,7 +157,7 @@ impl Access {
             Some("redfish") => Some(Method::Redfish),
             Some(other) => {
                 let cause = format!("unknown BMC_METHOD={other}; set hardwaremanagement.method to ipmi or redfish");
-                return Err(BmcError::Usage(cause));
+                return Err(CommandError::Usage(cause));
             }
         };
         let host = text("BMC_HOST").ok_or_else(|| usage("BMC_HOST is not set"))?;
@@ -279,12 +218,12 @@ impl Access {
     }
 }
 
-fn usage(what: &str) -> BmcError {
-    BmcError::Usage(format!("{what}\n{USAGE}"))
+fn usage(what: &str) -> CommandError {
+    CommandError::Usage(format!("{what}\n{USAGE}"))
 }
 
 /// What the program prints, and its exit code: 0, or for `health` 1 for a warning, 2 for something critical and 3 if nothing
-/// is known. The drift of BIOS settings and firmware uses 1 and 3 likewise. 109 is an update with an unknown outcome.
+/// is known. The drift of BIOS settings and firmware uses 1 and 3 likewise. 109 is an unknown outcome.
 pub type Answer = (String, u8);
 
 /// Does what the arguments say.
@@ -292,28 +231,35 @@ pub type Answer = (String, u8);
 /// # Errors
 /// [`BmcError`] when the BMC does not do it.
 pub fn run(arguments: &[String], variable: impl Fn(&str) -> Option<String>) -> Result<Answer, BmcError> {
-    run_with(arguments, variable, Arc::default())
+    Ok(run_with(arguments, variable, Arc::default())?)
 }
 
 /// Like [`run`], for the main thread of a process: it reads the environment, and closes the BMC session on SIGINT, SIGTERM
 /// and SIGHUP before the signal terminates the process.
 ///
 /// # Errors
-/// [`BmcError`] when the BMC does not carry out the command.
+/// [`BmcError`] when the BMC does not carry out the command. An error whose exit code that type cannot express is
+/// printed on standard error instead, and the answer has the code.
 pub fn run_as_program(arguments: &[String]) -> Result<Answer, BmcError> {
     if let Ok(password) = std::env::var(ssh::ASKPASS_VARIABLE) {
         return Ok((password + "\n", 0));
     }
     let interrupt = Arc::<Interrupt>::default();
     Arc::clone(&interrupt).watch();
-    run_with(arguments, |name| std::env::var(name).ok(), interrupt)
+    match run_with(arguments, |name| std::env::var(name).ok(), interrupt) {
+        Err(error @ (CommandError::Unanswered(_) | CommandError::Updating(_))) => {
+            eprintln!("{error}");
+            Ok((String::new(), error.exit_code()))
+        }
+        result => Ok(result?),
+    }
 }
 
 fn run_with(
     arguments: &[String],
     variable: impl Fn(&str) -> Option<String>,
     interrupt: Arc<Interrupt>,
-) -> Result<Answer, BmcError> {
+) -> Result<Answer, CommandError> {
     // An action passes an empty word for an argument that nobody gave.
     let words: Vec<_> = arguments.iter().map(String::as_str).filter(|word| !word.is_empty()).collect();
     match words[..] {
@@ -326,17 +272,17 @@ fn run_with(
     perform(&words, &access).map_err(|error| if access.user.is_empty() { error.without_user() } else { error })
 }
 
-fn perform(words: &[&str], access: &Access) -> Result<Answer, BmcError> {
+fn perform(words: &[&str], access: &Access) -> Result<Answer, CommandError> {
     if words == ["certificate"] {
         return match access.method {
             Method::Redfish => redfish::certificate(access),
-            Method::Ipmi => Err(BmcError::Refused("IPMI has no certificates".to_owned())),
+            Method::Ipmi => Err(CommandError::Refused("IPMI has no certificates".to_owned())),
         };
     }
     if words == ["record"] {
         return match access.method {
             Method::Redfish => redfish::record::record(access),
-            Method::Ipmi => Err(BmcError::Refused("only Redfish can be recorded".to_owned())),
+            Method::Ipmi => Err(CommandError::Refused("only Redfish can be recorded".to_owned())),
         };
     }
     if words == ["ping"] {
@@ -356,7 +302,7 @@ fn perform(words: &[&str], access: &Access) -> Result<Answer, BmcError> {
     if words == ["bootprogress"] {
         return match access.method {
             Method::Redfish => log_in(access, next.as_ref(), redfish::boot_progress),
-            Method::Ipmi => Err(BmcError::Refused("IPMI does not report the boot progress".to_owned())),
+            Method::Ipmi => Err(CommandError::Refused("IPMI does not report the boot progress".to_owned())),
         };
     }
     match words {
@@ -379,19 +325,19 @@ fn perform(words: &[&str], access: &Access) -> Result<Answer, BmcError> {
 }
 
 /// Turns a refusal into the verdict `unknown`, because its exit code would mean a warning. Those of other errors are no verdicts.
-fn as_verdict(result: Result<Answer, BmcError>) -> Result<Answer, BmcError> {
+fn as_verdict(result: Result<Answer, CommandError>) -> Result<Answer, CommandError> {
     match result {
-        Err(BmcError::Refused(why)) => Ok(model::unknown(&why)),
+        Err(CommandError::Refused(why)) => Ok(model::unknown(&why)),
         result => result,
     }
 }
 
 /// Logs in for a task that IPMI has no commands for.
-fn open_redfish<'a>(access: &'a Access, next: Option<&'a Access>) -> Result<redfish::Machine<'a>, BmcError> {
+fn open_redfish<'a>(access: &'a Access, next: Option<&'a Access>) -> Result<redfish::Machine<'a>, CommandError> {
     if access.method == Method::Ipmi {
         let cause = "BIOS settings and firmware updates need Redfish, but this BMC is set to IPMI; if it has Redfish: \
                      collective attrib NODE hardwaremanagement.method=redfish";
-        return Err(BmcError::Refused(cause.to_owned()));
+        return Err(CommandError::Refused(cause.to_owned()));
     }
     let machine = log_in(access, next, redfish::Machine::open)?;
     access.report_login();
@@ -402,15 +348,15 @@ fn open_redfish<'a>(access: &'a Access, next: Option<&'a Access>) -> Result<redf
 fn log_in<'a, T>(
     access: &'a Access,
     next: Option<&'a Access>,
-    open: impl Fn(&'a Access) -> Result<T, BmcError>,
-) -> Result<T, BmcError> {
+    open: impl Fn(&'a Access) -> Result<T, CommandError>,
+) -> Result<T, CommandError> {
     match (open(access), next) {
-        (Err(BmcError::Login), Some(next)) => open(next),
+        (Err(CommandError::Login), Some(next)) => open(next),
         (result, _) => result,
     }
 }
 
-fn open(access: &Access) -> Result<Box<dyn Controller + '_>, BmcError> {
+fn open(access: &Access) -> Result<Box<dyn Controller + '_>, CommandError> {
     Ok(match access.method {
         Method::Redfish => Box::new(redfish::Machine::open(access)?),
         Method::Ipmi => Box::new(ipmi::Session::open(access, access.port)?),

@@ -15,7 +15,7 @@ use std::io::Write as _;
 
 use serde_json::{Value, json};
 
-use crate::{Access, Answer, BmcError, Method, ipmi, redfish, usage};
+use crate::{Access, Answer, CommandError, Method, ipmi, redfish, usage};
 
 /// The length of a new password, unless the BMC's limits exclude it. Every IPMI implementation can store it.
 const LENGTH: usize = 16;
@@ -46,7 +46,7 @@ pub(crate) enum Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    pub(crate) fn parse(words: &[&'a str]) -> Result<Self, BmcError> {
+    pub(crate) fn parse(words: &[&'a str]) -> Result<Self, CommandError> {
         match words {
             [] => Ok(Self::Random),
             ["finish"] => Ok(Self::Finish),
@@ -57,27 +57,27 @@ impl<'a> Change<'a> {
 }
 
 /// Sends a step to the caller, and returns its response.
-pub(crate) type Storage<'a> = &'a mut dyn FnMut(Value) -> Result<Value, BmcError>;
+pub(crate) type Storage<'a> = &'a mut dyn FnMut(Value) -> Result<Value, CommandError>;
 
 /// The [`Storage`] on standard input and output.
-pub(crate) fn ask_caller(step: Value) -> Result<Value, BmcError> {
+pub(crate) fn ask_caller(step: Value) -> Result<Value, CommandError> {
     let mut line = String::new();
     let _ = writeln!(std::io::stdout(), "{step}").and_then(|()| std::io::stdin().read_line(&mut line));
     let response: Value = serde_json::from_str(&line).map_err(|_| {
-        BmcError::Usage(
+        CommandError::Usage(
             "bmc password cannot be run directly, because it does not store the new password; use \
             collective bmcpassword"
                 .to_owned(),
         )
     })?;
     match response["error"].as_str() {
-        Some(error) => Err(BmcError::Refused(error.to_owned())),
+        Some(error) => Err(CommandError::Refused(error.to_owned())),
         None => Ok(response),
     }
 }
 
 /// Changes the password.
-pub(crate) fn change(access: &Access, change: Change<'_>, storage: Storage<'_>) -> Result<Answer, BmcError> {
+pub(crate) fn change(access: &Access, change: Change<'_>, storage: Storage<'_>) -> Result<Answer, CommandError> {
     let stored = storage(json!({ "step": "load" }))?;
     let field = |name: &str| stored[name].as_str().map(str::to_owned);
     let old = Access { password: field("password").unwrap_or_default(), next_password: None, ..access.clone() };
@@ -90,12 +90,13 @@ pub(crate) fn change(access: &Access, change: Change<'_>, storage: Storage<'_>) 
         }
         (Change::Random | Change::Finish, Some(pending)) => resume(&old, &pending, storage)?,
         (Change::Requested(_), Some(_)) => {
-            return Err(BmcError::Refused(
+            return Err(CommandError::Refused(
                 "an earlier change is pending; complete it with: collective bmcpassword NODE".to_owned(),
             ));
         }
         (Change::Requested(user), None) => {
-            let new = field("requested").ok_or_else(|| BmcError::Usage("no new password was specified".to_owned()))?;
+            let new =
+                field("requested").ok_or_else(|| CommandError::Usage("no new password was specified".to_owned()))?;
             log_in(&old)?;
             old.report_login();
             if user == old.user { replace(&old, &new, false, storage)? } else { set(&old, user, &new)? }
@@ -105,7 +106,7 @@ pub(crate) fn change(access: &Access, change: Change<'_>, storage: Storage<'_>) 
 }
 
 /// Completes a change that was interrupted before or after the BMC got the password.
-fn resume(old: &Access, pending: &str, storage: Storage<'_>) -> Result<(), BmcError> {
+fn resume(old: &Access, pending: &str, storage: Storage<'_>) -> Result<(), CommandError> {
     if let Some(actual) = accepted_form(old, pending)? {
         return commit(pending, actual, storage);
     }
@@ -114,17 +115,17 @@ fn resume(old: &Access, pending: &str, storage: Storage<'_>) -> Result<(), BmcEr
     replace(old, pending, true, storage)
 }
 
-fn replace(old: &Access, new: &str, is_resumed: bool, storage: Storage<'_>) -> Result<(), BmcError> {
+fn replace(old: &Access, new: &str, is_resumed: bool, storage: Storage<'_>) -> Result<(), CommandError> {
     storage(json!({ "step": "store", "password": new }))?;
     // Only a login shows which password the BMC has: its response may be lost, or an error although the change was made.
-    if let Err(BmcError::Refused(reason)) = set(old, &old.user, new) {
+    if let Err(CommandError::Refused(reason)) = set(old, &old.user, new) {
         if is_resumed {
             // The BMC may be refusing because it is still applying the interrupted attempt.
             std::thread::sleep(old.timeouts.recovery);
         }
         if accepts(old, &old.password).map_err(still_pending)? {
             storage(json!({ "step": "discard" }))?;
-            return Err(BmcError::Refused(format!("{reason}; the password is unchanged")));
+            return Err(CommandError::Refused(format!("{reason}; the password is unchanged")));
         }
     }
     for attempt in 1..=VERIFY_TRIES {
@@ -138,23 +139,23 @@ fn replace(old: &Access, new: &str, is_resumed: bool, storage: Storage<'_>) -> R
         }
         std::thread::sleep(old.timeouts.recovery / 2);
     }
-    Err(still_pending(BmcError::Refused("the BMC does not accept the new password yet".to_owned())))
+    Err(still_pending(CommandError::Refused("the BMC does not accept the new password yet".to_owned())))
 }
 
 /// Makes `actual`, which the BMC has made of `wanted`, the current password.
-fn commit(wanted: &str, actual: &str, storage: Storage<'_>) -> Result<(), BmcError> {
+fn commit(wanted: &str, actual: &str, storage: Storage<'_>) -> Result<(), CommandError> {
     storage(json!({ "step": "commit", "password": actual }))?;
     if actual == wanted {
         return Ok(());
     }
-    Err(BmcError::Refused(format!(
+    Err(CommandError::Refused(format!(
         "the BMC kept only the first {} bytes of the password; these are stored",
         actual.len()
     )))
 }
 
 /// Returns the form of a new password that the BMC accepts, if any. Some cut an IPMI password to 16 bytes without an error.
-fn accepted_form<'p>(access: &Access, password: &'p str) -> Result<Option<&'p str>, BmcError> {
+fn accepted_form<'p>(access: &Access, password: &'p str) -> Result<Option<&'p str>, CommandError> {
     if accepts(access, password)? {
         return Ok(Some(password));
     }
@@ -164,26 +165,26 @@ fn accepted_form<'p>(access: &Access, password: &'p str) -> Result<Option<&'p st
     }
 }
 
-fn still_pending(error: BmcError) -> BmcError {
-    BmcError::Refused(format!("{error}; both passwords are kept, and the change will be completed automatically"))
+fn still_pending(error: CommandError) -> CommandError {
+    CommandError::Refused(format!("{error}; both passwords are kept, and the change will be completed automatically"))
 }
 
 /// Logs in, and returns the BMC's limits.
-fn log_in(access: &Access) -> Result<LengthLimits, BmcError> {
+fn log_in(access: &Access) -> Result<LengthLimits, CommandError> {
     match access.method {
         Method::Redfish => redfish::accounts::log_in(access),
         Method::Ipmi => ipmi::Session::open(access, access.port).map(|_| LengthLimits::default()),
     }
 }
 
-fn accepts(access: &Access, password: &str) -> Result<bool, BmcError> {
+fn accepts(access: &Access, password: &str) -> Result<bool, CommandError> {
     match log_in(&Access { password: password.to_owned(), ..access.clone() }) {
-        Err(BmcError::Login) => Ok(false),
+        Err(CommandError::Login) => Ok(false),
         result => result.map(|_| true),
     }
 }
 
-fn set(access: &Access, user: &str, password: &str) -> Result<(), BmcError> {
+fn set(access: &Access, user: &str, password: &str) -> Result<(), CommandError> {
     match access.method {
         Method::Redfish => {
             // As the next password, it is masked in the BMC's error messages.
@@ -195,13 +196,13 @@ fn set(access: &Access, user: &str, password: &str) -> Result<(), BmcError> {
 }
 
 /// Returns a random password that the usual policies accept.
-fn generate(limits: LengthLimits) -> Result<String, BmcError> {
+fn generate(limits: LengthLimits) -> Result<String, CommandError> {
     // Some BMCs report 0 for no limit.
     let max = limits.max.filter(|max| *max > 0).unwrap_or(usize::MAX);
     let length = LENGTH.max(limits.min.unwrap_or(0)).min(max);
     if !(LENGTH_MIN..=LENGTH_MAX).contains(&length) {
         let range = format!("{LENGTH_MIN} to {LENGTH_MAX}");
-        return Err(BmcError::Refused(format!("the BMC requires a password of {length} characters, not {range}")));
+        return Err(CommandError::Refused(format!("the BMC requires a password of {length} characters, not {range}")));
     }
     let alphabet = CLASSES.concat().into_bytes();
     loop {

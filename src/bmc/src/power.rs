@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::Instant;
 
 use super::interface::{Controller, Power, PowerState};
-use super::{BmcError, Timeouts};
+use super::{CommandError, Timeouts};
 
 /// How many further polls must show a node as off if its BMC does not report transitions. They outlast the second without
 /// power that IPMI requires in a cycle.
@@ -15,7 +15,7 @@ const LEFT_OFF: &str = "the node is off, and cannot be powered on";
 const PERHAPS_LEFT_OFF: &str = "the node may be off, and cannot be powered on";
 
 /// Logs in to the same BMC once more.
-pub(super) type Reopen<'a> = &'a dyn Fn() -> Result<Box<dyn Controller + 'a>, BmcError>;
+pub(super) type Reopen<'a> = &'a dyn Fn() -> Result<Box<dyn Controller + 'a>, CommandError>;
 
 /// One power operation on a node.
 pub(super) struct PowerControl<'a> {
@@ -28,6 +28,8 @@ pub(super) struct PowerControl<'a> {
     was_on: bool,
     /// Whether a poll has shown the node as off.
     was_seen_off: bool,
+    /// Whether the BMC has accepted a command.
+    has_sent: bool,
 }
 
 impl<'a> PowerControl<'a> {
@@ -39,6 +41,7 @@ impl<'a> PowerControl<'a> {
             on_wait,
             was_on: false,
             was_seen_off: false,
+            has_sent: false,
         }
     }
 
@@ -48,21 +51,21 @@ impl<'a> PowerControl<'a> {
     }
 
     /// Returns `off` or `on`. A node in transition may have power, so it counts as on.
-    pub(super) fn status(&mut self) -> Result<&'static str, BmcError> {
+    pub(super) fn status(&mut self) -> Result<&'static str, CommandError> {
         Ok(if self.controller.power_state()? == PowerState::Off { "off" } else { "on" })
     }
 
     /// Carries out a command, and returns the word for its result.
-    pub(super) fn switch(&mut self, power: Power, reopen: Reopen<'_>) -> Result<&'static str, BmcError> {
+    pub(super) fn switch(&mut self, power: Power, reopen: Reopen<'_>) -> Result<&'static str, CommandError> {
         let state = self.poll()?;
         self.was_on = state == PowerState::On;
         match (power, state) {
             (Power::Off, PowerState::Off) if !self.controller.reports_transitions() => self.keep_off().map(|()| "off"),
             (Power::Off, _) => self.reach_despite(is_busy, power, state).map(|()| "off"),
-            (Power::ShutDown, _) => self.reach(power, state).map(|()| "off"),
+            (Power::ShutDown, _) => self.reach_despite(|_| false, power, state).map(|()| "off"),
             (Power::On, _) => self.power_on(state),
             (Power::Reset | Power::Diagnose, PowerState::Off) => {
-                Err(BmcError::Refused("the node is powered off; power it on instead".to_owned()))
+                Err(CommandError::Refused("the node is powered off; power it on instead".to_owned()))
             }
             (Power::Reset, _) => self.reset(state, reopen),
             (Power::Diagnose, _) => self.controller.switch(power).map(|()| "on->diag"),
@@ -70,7 +73,7 @@ impl<'a> PowerControl<'a> {
     }
 
     /// Resets a node, or powers it on if it is off.
-    pub(super) fn boot(&mut self, reopen: Reopen<'_>) -> Result<&'static str, BmcError> {
+    pub(super) fn boot(&mut self, reopen: Reopen<'_>) -> Result<&'static str, CommandError> {
         match self.poll()? {
             PowerState::Off => self.power_on(PowerState::Off),
             state => self.reset(state, reopen),
@@ -78,20 +81,20 @@ impl<'a> PowerControl<'a> {
     }
 
     /// Powers a node off unless it is, and then on.
-    pub(super) fn cycle(&mut self, reopen: Reopen<'_>) -> Result<&'static str, BmcError> {
+    pub(super) fn cycle(&mut self, reopen: Reopen<'_>) -> Result<&'static str, CommandError> {
         match self.poll()? {
             PowerState::Off => self.power_on(PowerState::Off),
             state => self.off_and_on(state, reopen).map(|()| "on->cycle"),
         }
     }
 
-    fn poll(&mut self) -> Result<PowerState, BmcError> {
+    fn poll(&mut self) -> Result<PowerState, CommandError> {
         let state = self.controller.power_state()?;
         self.was_seen_off |= state == PowerState::Off;
         Ok(state)
     }
 
-    fn power_on(&mut self, state: PowerState) -> Result<&'static str, BmcError> {
+    fn power_on(&mut self, state: PowerState) -> Result<&'static str, CommandError> {
         match self.reach_despite(is_busy, Power::On, state) {
             Ok(()) => Ok("on"),
             Err(error) if self.is_left_off(&error) => Err(error.within(LEFT_OFF)),
@@ -100,11 +103,11 @@ impl<'a> PowerControl<'a> {
     }
 
     /// Returns whether the node is known to be off after a power-on has failed with this error.
-    fn is_left_off(&self, error: &BmcError) -> bool {
-        self.was_seen_off && *error != BmcError::unknown_outcome()
+    fn is_left_off(&self, error: &CommandError) -> bool {
+        self.was_seen_off && !matches!(error, CommandError::Unanswered(_))
     }
 
-    fn reset(&mut self, state: PowerState, reopen: Reopen<'_>) -> Result<&'static str, BmcError> {
+    fn reset(&mut self, state: PowerState, reopen: Reopen<'_>) -> Result<&'static str, CommandError> {
         // After a reset during a transition, the node might end up off.
         if state == PowerState::On && self.controller.can_reset()? {
             self.controller.switch(Power::Reset)?;
@@ -114,7 +117,7 @@ impl<'a> PowerControl<'a> {
         Ok("on->reset")
     }
 
-    fn off_and_on(&mut self, state: PowerState, reopen: Reopen<'_>) -> Result<(), BmcError> {
+    fn off_and_on(&mut self, state: PowerState, reopen: Reopen<'_>) -> Result<(), CommandError> {
         // A BMC may power off and still report an error, so the power-on follows in any case.
         let powered_off = self.reach_despite(is_silent, Power::Off, state);
         // IPMI asks for a second without power.
@@ -124,15 +127,14 @@ impl<'a> PowerControl<'a> {
         match self.restore_power(reopen) {
             Ok(()) if self.was_seen_off => Ok(()),
             Ok(()) => powered_off,
-            Err(error) => {
-                let outcome = if self.is_left_off(&error) { LEFT_OFF } else { PERHAPS_LEFT_OFF };
-                Err(error.within(outcome))
-            }
+            // The node has changed, or may have, so neither error may pass for a command that was not sent.
+            Err(error) if self.is_left_off(&error) => Err(CommandError::Refused(format!("{LEFT_OFF}: {error}"))),
+            Err(error) => Err(CommandError::Unanswered(format!("{PERHAPS_LEFT_OFF}: {error}"))),
         }
     }
 
     /// Powers on within a cycle, and tries again after any error until the time is up.
-    fn restore_power(&mut self, reopen: Reopen<'_>) -> Result<(), BmcError> {
+    fn restore_power(&mut self, reopen: Reopen<'_>) -> Result<(), CommandError> {
         let mut may_log_in = true;
         loop {
             let Err(error) = self.poll_and_reach(Power::On) else { return Ok(()) };
@@ -141,7 +143,7 @@ impl<'a> PowerControl<'a> {
                 match reopen().map(|mut controller| self.power_on_through(&mut *controller)) {
                     Ok(Ok(())) => return Ok(()),
                     // Each rejected login counts towards a lockout.
-                    Err(BmcError::Login) => may_log_in = false,
+                    Err(CommandError::Login) => may_log_in = false,
                     Ok(Err(_)) | Err(_) => {}
                 }
             }
@@ -153,7 +155,7 @@ impl<'a> PowerControl<'a> {
     }
 
     /// Powers on through another session.
-    fn power_on_through(&mut self, controller: &mut dyn Controller) -> Result<(), BmcError> {
+    fn power_on_through(&mut self, controller: &mut dyn Controller) -> Result<(), CommandError> {
         let mut other =
             PowerControl { until: self.until, ..PowerControl::new(controller, self.timeouts, self.on_wait) };
         let result = other.poll_and_reach(Power::On);
@@ -164,38 +166,45 @@ impl<'a> PowerControl<'a> {
     /// Like [`Self::reach`], but starts over after a transient error. Only for commands that may arrive twice.
     fn reach_despite(
         &mut self,
-        is_transient: fn(&BmcError) -> bool,
+        is_transient: fn(&CommandError) -> bool,
         power: Power,
         state: PowerState,
-    ) -> Result<(), BmcError> {
+    ) -> Result<(), CommandError> {
         let mut result = self.reach(power, state);
         while result.as_ref().is_err_and(is_transient) && Instant::now() < self.until {
             sleep(self.timeouts.pause);
             result = self.poll_and_reach(power);
         }
-        result
+        match result {
+            Err(error @ (CommandError::Unreachable(_) | CommandError::Login)) if self.has_sent => Err(
+                CommandError::Unanswered(format!("the BMC accepted the command, but has not confirmed it: {error}")),
+            ),
+            result => result,
+        }
     }
 
-    fn poll_and_reach(&mut self, power: Power) -> Result<(), BmcError> {
+    fn poll_and_reach(&mut self, power: Power) -> Result<(), CommandError> {
         let state = self.poll()?;
         self.reach(power, state)
     }
 
     /// Brings a node from `state` to the state in which `power` ends.
-    fn reach(&mut self, power: Power, mut state: PowerState) -> Result<(), BmcError> {
+    fn reach(&mut self, power: Power, mut state: PowerState) -> Result<(), CommandError> {
         let wanted = power.wanted().expect("only commands that end in a state are awaited");
         if power == Power::Off && state.is_transition() {
             // A forced power off must not wait for a shutdown that hangs. If the BMC rejects or ignores it now, it is
             // repeated after the transition.
             self.send_optional(power)?;
+            self.has_sent = true;
         }
         let mut is_sent = false;
         while state != wanted {
             if !is_sent && !state.is_transition() {
                 self.controller.switch(power)?;
                 is_sent = true;
+                self.has_sent = true;
             } else if Instant::now() > self.until {
-                return Err(BmcError::Refused(format!("still {} after a minute", state.words())));
+                return Err(CommandError::Refused(format!("still {} after a minute", state.words())));
             } else {
                 (self.on_wait)();
                 sleep(self.timeouts.pause);
@@ -206,34 +215,34 @@ impl<'a> PowerControl<'a> {
     }
 
     /// Makes sure that a node which shows as off is not about to come on, as in a power cycle that another tool has begun.
-    fn keep_off(&mut self) -> Result<(), BmcError> {
+    fn keep_off(&mut self) -> Result<(), CommandError> {
         self.send_optional(Power::Off)?;
         for _ in 0..CONFIRMATIONS {
             sleep(self.timeouts.pause);
             let state = self.controller.power_state()?;
             if state != PowerState::Off {
-                return self.reach(Power::Off, state);
+                return self.reach_despite(is_busy, Power::Off, state);
             }
         }
         Ok(())
     }
 
     /// Sends a command that the BMC may reject in the node's present state.
-    fn send_optional(&mut self, power: Power) -> Result<(), BmcError> {
+    fn send_optional(&mut self, power: Power) -> Result<(), CommandError> {
         match self.controller.switch(power) {
-            Err(BmcError::Refused(_)) => Ok(()),
+            Err(CommandError::Refused(_)) => Ok(()),
             result => result,
         }
     }
 }
 
-const fn is_silent(error: &BmcError) -> bool {
-    matches!(error, BmcError::Silent(_))
+const fn is_silent(error: &CommandError) -> bool {
+    matches!(error, CommandError::Unreachable(_) | CommandError::Unanswered(_))
 }
 
 /// Like [`is_silent`], except for a command without an answer. Outside a cycle, that is reported as an unknown outcome.
-fn is_busy(error: &BmcError) -> bool {
-    is_silent(error) && *error != BmcError::unknown_outcome()
+const fn is_busy(error: &CommandError) -> bool {
+    matches!(error, CommandError::Unreachable(_))
 }
 
 #[cfg(test)]
@@ -260,10 +269,10 @@ mod tests {
             Self { script: script.into_iter().collect(), state: Off, reports_transitions: true, commands: Vec::new() }
         }
 
-        fn run(&mut self, operation: &str) -> Result<&'static str, BmcError> {
+        fn run(&mut self, operation: &str) -> Result<&'static str, CommandError> {
             let timeouts = Timeouts { pause: Duration::ZERO, machine: Duration::from_secs(2), ..crate::TIMEOUTS };
             let mut control = PowerControl::new(self, timeouts, &|| {});
-            let reopen: Reopen<'_> = &|| Err(BmcError::silent());
+            let reopen: Reopen<'_> = &|| Err(CommandError::silent());
             match operation {
                 "status" => control.status(),
                 "boot" => control.boot(reopen),
@@ -277,43 +286,43 @@ mod tests {
     }
 
     impl Controller for Node {
-        fn power_state(&mut self) -> Result<PowerState, BmcError> {
+        fn power_state(&mut self) -> Result<PowerState, CommandError> {
             if let Some(answer) = self.script.pop_front() {
-                self.state = answer.ok_or_else(BmcError::silent)?;
+                self.state = answer.ok_or_else(CommandError::silent)?;
             }
             Ok(self.state)
         }
         fn reports_transitions(&self) -> bool {
             self.reports_transitions
         }
-        fn switch(&mut self, power: Power) -> Result<(), BmcError> {
+        fn switch(&mut self, power: Power) -> Result<(), CommandError> {
             self.commands.push(power);
             self.state = power.wanted().unwrap_or(self.state);
             Ok(())
         }
-        fn device(&mut self) -> Result<Option<Device>, BmcError> {
-            Err(BmcError::silent())
+        fn device(&mut self) -> Result<Option<Device>, CommandError> {
+            Err(CommandError::silent())
         }
-        fn set_device(&mut self, _: Boot) -> Result<(), BmcError> {
-            Err(BmcError::silent())
+        fn set_device(&mut self, _: Boot) -> Result<(), CommandError> {
+            Err(CommandError::silent())
         }
-        fn identify(&mut self, _: Light) -> Result<(), BmcError> {
-            Err(BmcError::silent())
+        fn identify(&mut self, _: Light) -> Result<(), CommandError> {
+            Err(CommandError::silent())
         }
-        fn sensors(&mut self) -> Result<SensorReport, BmcError> {
-            Err(BmcError::silent())
+        fn sensors(&mut self) -> Result<SensorReport, CommandError> {
+            Err(CommandError::silent())
         }
-        fn events(&mut self) -> Result<Log, BmcError> {
-            Err(BmcError::silent())
+        fn events(&mut self) -> Result<Log, CommandError> {
+            Err(CommandError::silent())
         }
-        fn clear_events(&mut self) -> Result<Vec<String>, BmcError> {
-            Err(BmcError::silent())
+        fn clear_events(&mut self) -> Result<Vec<String>, CommandError> {
+            Err(CommandError::silent())
         }
-        fn restart(&mut self) -> Result<(), BmcError> {
-            Err(BmcError::silent())
+        fn restart(&mut self) -> Result<(), CommandError> {
+            Err(CommandError::silent())
         }
-        fn inventory(&mut self) -> Result<Inventory, BmcError> {
-            Err(BmcError::silent())
+        fn inventory(&mut self) -> Result<Inventory, CommandError> {
+            Err(CommandError::silent())
         }
     }
 
@@ -342,9 +351,15 @@ mod tests {
     }
 
     #[test]
+    fn silence_is_an_unknown_outcome_only_after_the_command_was_sent() {
+        assert!(matches!(Node::new([None]).run("shutdown"), Err(CommandError::Unreachable(_))));
+        assert!(matches!(Node::new([Some(On), None]).run("shutdown"), Err(CommandError::Unanswered(_))));
+    }
+
+    #[test]
     fn a_transition_that_never_ends_is_an_error() {
         let stuck = Node::new([Some(PoweringOn)]).run("on");
-        assert_eq!(stuck, Err(BmcError::Refused("still powering on after a minute".to_owned())));
+        assert_eq!(stuck, Err(CommandError::Refused("still powering on after a minute".to_owned())));
     }
 
     #[test]

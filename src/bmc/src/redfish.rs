@@ -43,7 +43,7 @@ use serde_json::{Value, json};
 
 use super::interface::{Boot, Controller, Device, Drive, Light, Power, PowerState};
 use super::model::{FirmwareReport, Inventory, Log, Part, SensorReport, Severity, State, Unread, not_read};
-use super::{Access, Answer, BmcError, lines, printable};
+use super::{Access, Answer, CommandError, lines, printable};
 use document::{Document, Fields as _, id_of};
 use family::System;
 pub(super) use probe::probe;
@@ -54,19 +54,19 @@ const SYSTEMS: &str = "/redfish/v1/Systems";
 const CLEAR_LOG: &str = "LogService.ClearLog";
 
 /// Returns the fingerprint of the BMC's certificate, as `collective node import` reads it behind a node's name.
-pub(super) fn certificate(access: &Access) -> Result<Answer, BmcError> {
+pub(super) fn certificate(access: &Access) -> Result<Answer, CommandError> {
     Ok((format!("pubkeys.tls_hardwaremanager: {}\n", connection::fingerprint_at(access)?), 0))
 }
 
 /// Returns one line with the power state, the boot progress and the time of the last reset.
-pub(super) fn boot_progress(access: &Access) -> Result<Answer, BmcError> {
+pub(super) fn boot_progress(access: &Access) -> Result<Answer, CommandError> {
     let mut machine = Machine::open(access)?;
     access.report_login();
     Ok((lines([power::boot_progress(&mut machine)?]), 0))
 }
 
 /// Checks that the BMC with the expected certificate answers.
-pub(super) fn ping(access: &Access, within: Duration) -> Result<(), BmcError> {
+pub(super) fn ping(access: &Access, within: Duration) -> Result<(), CommandError> {
     connection::Connection::open(access, &mut connection::Offer::Usual, within).map(drop)
 }
 
@@ -84,7 +84,7 @@ pub(super) struct Machine<'a> {
 
 impl<'a> Machine<'a> {
     /// Connects, logs in and finds the machine.
-    pub(super) fn open(access: &'a Access) -> Result<Self, BmcError> {
+    pub(super) fn open(access: &'a Access) -> Result<Self, CommandError> {
         let (mut service, mut tree) = (Service::connect(access)?, Tree::default());
         let list = match service.find(SYSTEMS)? {
             Some(list) => Some(list),
@@ -114,17 +114,17 @@ impl<'a> Machine<'a> {
     }
 
     /// Reads the system anew.
-    fn system_now(&mut self) -> Result<Resource, BmcError> {
+    fn system_now(&mut self) -> Result<Resource, CommandError> {
         self.system = None;
         self.system()
     }
 
-    fn system(&mut self) -> Result<Resource, BmcError> {
+    fn system(&mut self) -> Result<Resource, CommandError> {
         let none = "the BMC has no system: it manages an enclosure or a switch, not a node";
-        self.system_if_any()?.ok_or_else(|| BmcError::Refused(none.to_owned()))
+        self.system_if_any()?.ok_or_else(|| CommandError::Refused(none.to_owned()))
     }
 
-    fn system_if_any(&mut self) -> Result<Option<Resource>, BmcError> {
+    fn system_if_any(&mut self) -> Result<Option<Resource>, CommandError> {
         if let (None, Some(path)) = (&self.system, &self.path) {
             self.system = Some(self.service.get(path)?);
         }
@@ -132,15 +132,13 @@ impl<'a> Machine<'a> {
     }
 
     /// Returns what a reader makes of the machine's documents, and what could not be read.
-    fn gather<T>(&mut self, reader: impl for<'t> Fn(&'t Tree, System<'t>) -> T) -> Result<(T, Vec<Gap>), BmcError> {
+    fn gather<T>(&mut self, reader: impl for<'t> Fn(&'t Tree, System<'t>) -> T) -> Result<(T, Vec<Gap>), CommandError> {
         if let (None, Some(path)) = (&self.system, &self.path) {
             // The root is needed next, and comes in the same time.
             let (_, gaps) =
                 self.tree.gather(&mut self.service, |tree| tree.find(Some(path)).is_some() & tree.root().is_some());
             // Asking again would only lock the account, or wait as long once more.
-            if let Err(error) = first_error(&gaps)
-                && [BmcError::Login, BmcError::silent()].contains(&error)
-            {
+            if let Err(error @ (CommandError::Login | CommandError::Unreachable(_))) = first_error(&gaps) {
                 return Err(error);
             }
             self.system = self.tree.resource(path).cloned();
@@ -167,10 +165,10 @@ impl<'a> Machine<'a> {
         &mut self,
         none: &str,
         reader: impl for<'t> Fn(&'t Tree, System<'t>) -> Option<T>,
-    ) -> Result<T, BmcError> {
+    ) -> Result<T, CommandError> {
         let (found, gaps) = self.gather(reader)?;
         first_error(&gaps)?;
-        found.ok_or_else(|| BmcError::Refused(none.to_owned()))
+        found.ok_or_else(|| CommandError::Refused(none.to_owned()))
     }
 }
 
@@ -187,7 +185,7 @@ fn only_host(tree: &Tree, paths: &[String]) -> Option<String> {
 }
 
 /// Returns the system that is meant.
-fn choose<'p>(wanted: Option<&str>, paths: &'p [String]) -> Result<&'p str, BmcError> {
+fn choose<'p>(wanted: Option<&str>, paths: &'p [String]) -> Result<&'p str, CommandError> {
     let choices = || printable(&paths.iter().map(|path| id_of(path)).collect::<Vec<_>>().join(", "));
     let what = match (wanted, paths) {
         (Some(wanted), _) => match paths.iter().find(|path| id_of(path) == wanted) {
@@ -201,16 +199,16 @@ fn choose<'p>(wanted: Option<&str>, paths: &'p [String]) -> Result<&'p str, BmcE
             format!("{what} hardwaremanagement.deviceid=ID, where ID is one of {}", choices())
         }
     };
-    Err(BmcError::Refused(what))
+    Err(CommandError::Refused(what))
 }
 
-fn first_error(gaps: &[Gap]) -> Result<(), BmcError> {
+fn first_error(gaps: &[Gap]) -> Result<(), CommandError> {
     gaps.iter().find_map(|gap| gap.error.clone()).map_or(Ok(()), Err)
 }
 
-fn no_log(unread: &[Unread]) -> BmcError {
+fn no_log(unread: &[Unread]) -> CommandError {
     let none = "the BMC has no event log".to_owned();
-    BmcError::Refused(printable(&not_read(unread).map_or(none, |gaps| format!("no event log was found; {gaps}"))))
+    CommandError::Refused(printable(&not_read(unread).map_or(none, |gaps| format!("no event log was found; {gaps}"))))
 }
 
 /// Returns each gap once.
@@ -220,7 +218,7 @@ fn unread(gaps: &[Gap]) -> Vec<Unread> {
 }
 
 impl Controller for Machine<'_> {
-    fn power_state(&mut self) -> Result<PowerState, BmcError> {
+    fn power_state(&mut self) -> Result<PowerState, CommandError> {
         power::state(self)
     }
 
@@ -228,31 +226,31 @@ impl Controller for Machine<'_> {
         true
     }
 
-    fn switch(&mut self, power: Power) -> Result<(), BmcError> {
+    fn switch(&mut self, power: Power) -> Result<(), CommandError> {
         power::switch(self, power)
     }
 
-    fn can_reset(&mut self) -> Result<bool, BmcError> {
+    fn can_reset(&mut self) -> Result<bool, CommandError> {
         power::can_reset(self)
     }
 
-    fn device(&mut self) -> Result<Option<Device>, BmcError> {
+    fn device(&mut self) -> Result<Option<Device>, CommandError> {
         boot::device(self)
     }
 
-    fn set_device(&mut self, boot: Boot) -> Result<(), BmcError> {
+    fn set_device(&mut self, boot: Boot) -> Result<(), CommandError> {
         boot::set(self, boot)
     }
 
-    fn has_modes(&mut self) -> Result<bool, BmcError> {
+    fn has_modes(&mut self) -> Result<bool, CommandError> {
         boot::has_modes(self)
     }
 
-    fn identify(&mut self, light: Light) -> Result<(), BmcError> {
+    fn identify(&mut self, light: Light) -> Result<(), CommandError> {
         light::set(self, light)
     }
 
-    fn sensors(&mut self) -> Result<SensorReport, BmcError> {
+    fn sensors(&mut self) -> Result<SensorReport, CommandError> {
         let (parts, gaps) = self.gather(|tree, system| {
             family::report_unassigned(tree, system);
             sensors::read(tree, system, &family::chassis(tree, system))
@@ -267,7 +265,7 @@ impl Controller for Machine<'_> {
         Ok(SensorReport { parts, unread, is_bad_while_off: false })
     }
 
-    fn health(&mut self) -> Result<SensorReport, BmcError> {
+    fn health(&mut self) -> Result<SensorReport, CommandError> {
         let ((parts, is_off, rollup), mut gaps) =
             self.gather(|tree, system| (health::read(tree, system), system.is_off(), part::rollup(&system.document)))?;
         // The BMC's summaries stand in for them.
@@ -280,7 +278,7 @@ impl Controller for Machine<'_> {
         Ok(SensorReport { parts, unread, is_bad_while_off: is_off && rollup > Some(Severity::Good) })
     }
 
-    fn events(&mut self) -> Result<Log, BmcError> {
+    fn events(&mut self) -> Result<Log, CommandError> {
         let (events, gaps) = self.gather(logs::events)?;
         if events.as_ref().is_none_or(Vec::is_empty) {
             first_error(&gaps)?;
@@ -290,7 +288,7 @@ impl Controller for Machine<'_> {
         Ok(Log { events, unread })
     }
 
-    fn clear_events(&mut self) -> Result<Vec<String>, BmcError> {
+    fn clear_events(&mut self) -> Result<Vec<String>, CommandError> {
         let (log, gaps) = self.gather(|tree, system| {
             let log = logs::best(tree, system)?;
             Some((log.target(CLEAR_LOG), logs::shared_with(log, system)))
@@ -315,7 +313,7 @@ impl Controller for Machine<'_> {
         Ok(notes)
     }
 
-    fn restart(&mut self) -> Result<(), BmcError> {
+    fn restart(&mut self) -> Result<(), CommandError> {
         let (path, json) = self.look_for("the BMC lists no Redfish Manager resource for itself", |tree, system| {
             family::managers(tree, system).first().map(|manager| (manager.path.to_owned(), manager.json.clone()))
         })?;
@@ -325,24 +323,24 @@ impl Controller for Machine<'_> {
         self.service.post(&manager.target("Manager.Reset"), &json!({ "ResetType": kind }))?.accepted()
     }
 
-    fn firmware(&mut self) -> Result<FirmwareReport, BmcError> {
+    fn firmware(&mut self) -> Result<FirmwareReport, CommandError> {
         let (images, gaps) = self.gather(firmware::read)?;
         Ok(FirmwareReport { images: images.into_iter().map(|image| image.firmware).collect(), unread: unread(&gaps) })
     }
 
-    fn drives(&mut self) -> Result<Vec<Drive>, BmcError> {
+    fn drives(&mut self) -> Result<Vec<Drive>, CommandError> {
         media::list(self)
     }
 
-    fn attach(&mut self, url: &str) -> Result<String, BmcError> {
+    fn attach(&mut self, url: &str) -> Result<String, CommandError> {
         media::attach(self, url)
     }
 
-    fn detach(&mut self) -> Result<Vec<String>, BmcError> {
+    fn detach(&mut self) -> Result<Vec<String>, CommandError> {
         media::detach(self)
     }
 
-    fn inventory(&mut self) -> Result<Inventory, BmcError> {
+    fn inventory(&mut self) -> Result<Inventory, CommandError> {
         // Nobody waits for an inventory as for the health.
         self.tree.budget = self.tree.budget.map(|budget| Budget { usual: budget.usual * 2, ..budget });
         let (inventory, gaps) = self.gather(inventory::read)?;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use collective_types::subnet::Subnet;
 use serde_json::{Value, json};
 
-use crate::{Answer, BmcError, IPMI_PORT, ipmi, redfish, usage};
+use crate::{Answer, CommandError, IPMI_PORT, ipmi, redfish, usage};
 
 /// How many addresses are probed at a time. More would overflow the kernel's neighbour table with unanswered entries.
 const PARALLEL: usize = 64;
@@ -38,7 +38,7 @@ struct Results {
 }
 
 /// Scans, and returns `{"machines": [...], "malformed": N}`.
-pub(crate) fn run(mut words: &[&str]) -> Result<Answer, BmcError> {
+pub(crate) fn run(mut words: &[&str]) -> Result<Answer, CommandError> {
     let mut network = None;
     let mut local = Vec::new();
     while let [word, rest @ ..] = words {

@@ -1,6 +1,6 @@
 //! Filters sensors and inventory fields by the names given on the command line.
 
-use super::BmcError;
+use super::CommandError;
 use super::model::{Inventory, Line, Part, Quantity, SensorReport, not_read};
 
 const KINDS: [(&[&str], Quantity); 6] = [
@@ -41,12 +41,12 @@ impl Selection {
     }
 
     /// Reads words for facts in the same way.
-    pub(super) fn of_facts(words: &[&str]) -> Result<Self, BmcError> {
+    pub(super) fn of_facts(words: &[&str]) -> Result<Self, CommandError> {
         let mut names = Vec::new();
         for word in Self::of_sensors(words).0 {
             let Some((_, lines)) = FACTS.iter().find(|(words, _)| words.contains(&word.as_str())) else {
                 let known = FACTS.map(|(words, _)| words[0]).join(", ");
-                return Err(BmcError::Usage(format!("unknown inventory category {word:?}; use one of: {known}")));
+                return Err(CommandError::Usage(format!("unknown inventory category {word:?}; use one of: {known}")));
             };
             names.extend(lines.iter().map(|&name| name.to_owned()));
         }

@@ -11,7 +11,7 @@ use data_encoding::{BASE64, BASE64_NOPAD};
 use ring::digest::{SHA256, digest};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::{Access, BmcError, printable};
+use crate::{Access, CommandError, printable};
 
 /// The variable that holds the password when this program runs as the helper.
 pub(crate) const ASKPASS_VARIABLE: &str = "BMC_ASKPASS_RESPONSE";
@@ -42,7 +42,7 @@ pub(crate) struct Endpoint {
 }
 
 /// Connects standard input and output to the console, until the input ends.
-pub(crate) fn relay(access: &Access, endpoint: &Endpoint) -> Result<(), BmcError> {
+pub(crate) fn relay(access: &Access, endpoint: &Endpoint) -> Result<(), CommandError> {
     let key = pinned_key(access, endpoint.port)?;
     let directory = tempfile::tempdir().map_err(cannot_run)?;
     write_settings(directory.path(), access, &key).map_err(cannot_run)?;
@@ -54,20 +54,20 @@ pub(crate) fn relay(access: &Access, endpoint: &Endpoint) -> Result<(), BmcError
     let Some(errors) = errors else { return Ok(()) };
     match offered_methods(&errors) {
         Some(methods) if methods.contains("password") || methods.contains("keyboard-interactive") => {
-            Err(BmcError::Login)
+            Err(CommandError::Login)
         }
-        Some(_) => Err(BmcError::Refused(
+        Some(_) => Err(CommandError::Refused(
             "the BMC does not allow SSH logins with a password; enable password authentication on the BMC".to_owned(),
         )),
         None => {
             let reason = errors.lines().last().map(|line| format!(": {}", printable(line))).unwrap_or_default();
-            Err(BmcError::Refused(format!("the SSH connection to the BMC ended{reason}")))
+            Err(CommandError::Refused(format!("the SSH connection to the BMC ended{reason}")))
         }
     }
 }
 
 /// Returns the BMC's host key that has the pinned fingerprint, as its type and its Base64 text.
-fn pinned_key(access: &Access, port: u16) -> Result<String, BmcError> {
+fn pinned_key(access: &Access, port: u16) -> Result<String, CommandError> {
     let mut scan = Command::new("ssh-keyscan");
     scan.args(["-T", "10", "-t", "ed25519,ecdsa,rsa", "-p", &port.to_string(), "--", &access.host]);
     let output = scan.stdin(Stdio::null()).output().map_err(cannot_run)?;
@@ -80,7 +80,7 @@ fn pinned_key(access: &Access, port: u16) -> Result<String, BmcError> {
         return Ok(key.clone());
     }
     let Some((_, found)) = keys.first() else {
-        return Err(BmcError::Silent(format!(
+        return Err(CommandError::Unreachable(format!(
             "the BMC does not answer SSH on port {port}, or supports only obsolete algorithms"
         )));
     };
@@ -88,7 +88,7 @@ fn pinned_key(access: &Access, port: u16) -> Result<String, BmcError> {
         Some(_) => "the BMC's SSH host key is not the expected one. If it was replaced, trust the new one with",
         None => "the BMC's SSH host key is not known yet. Verify its fingerprint, then trust it with",
     };
-    Err(BmcError::Refused(format!("{what}: collective attrib NODE pubkeys.ssh_hardwaremanager=SHA256:{found}")))
+    Err(CommandError::Refused(format!("{what}: collective attrib NODE pubkeys.ssh_hardwaremanager=SHA256:{found}")))
 }
 
 /// Returns the key in a line of `ssh-keyscan`, and its fingerprint.
@@ -177,6 +177,6 @@ fn offered_methods(errors: &str) -> Option<&str> {
     errors.rsplit_once("Permission denied (")?.1.split(')').next()
 }
 
-fn cannot_run(error: io::Error) -> BmcError {
-    BmcError::Refused(format!("a console over SSH needs the OpenSSH client, which cannot be run: {error}"))
+fn cannot_run(error: io::Error) -> CommandError {
+    CommandError::Refused(format!("a console over SSH needs the OpenSSH client, which cannot be run: {error}"))
 }

@@ -7,7 +7,7 @@ use super::interface::{Boot, Controller, Device, Drive, Light, Mode, Power};
 use super::model::Line;
 use super::power::{PowerControl, Reopen};
 use super::selection::Selection;
-use super::{Access, Answer, BmcError, lines, usage};
+use super::{Access, Answer, CommandError, lines, usage};
 
 /// The words for devices. The first one of each is printed; the others are those of Confluent and ipmitool.
 const DEVICES: [(&str, Device); 14] = [
@@ -53,7 +53,7 @@ pub(super) enum Task {
 }
 
 impl Task {
-    pub(super) fn parse(words: &[&str]) -> Result<Self, BmcError> {
+    pub(super) fn parse(words: &[&str]) -> Result<Self, CommandError> {
         let unknown = || usage(&format!("unknown command: bmc {}", words.join(" ")));
         Ok(match words {
             // Confluent's command has the short words, too.
@@ -91,7 +91,7 @@ impl Task {
         controller: &mut dyn Controller,
         access: &Access,
         reopen: Reopen<'_>,
-    ) -> Result<Answer, BmcError> {
+    ) -> Result<Answer, CommandError> {
         let done = |text: &str| Ok((format!("{text}\n"), 0));
         let on_wait = || access.report_waiting();
         let mut control = PowerControl::new(&mut *controller, access.timeouts, &on_wait);
@@ -125,8 +125,8 @@ impl Task {
             }
             Self::Restart => match controller.restart() {
                 // Many restart before they answer.
-                Err(error) if error != BmcError::unknown_outcome() => Err(error),
-                _ => done("restarting"),
+                Ok(()) | Err(CommandError::Unanswered(_)) => done("restarting"),
+                Err(error) => Err(error),
             },
             Self::Firmware => Ok(listed(&controller.firmware()?.lines(), true, access)),
             Self::FirmwareDrift => controller.firmware()?.drift(&Desired::of(access)?),
@@ -154,10 +154,10 @@ pub(super) fn listed(found: &[Line], is_complete: bool, access: &Access) -> Answ
     (output, u8::from(is_nothing || !is_complete))
 }
 
-fn image_url(url: &str) -> Result<String, BmcError> {
+fn image_url(url: &str) -> Result<String, CommandError> {
     match collective_types::media::check_url(url) {
         Ok(()) => Ok(url.to_owned()),
-        Err(problem) => Err(BmcError::Usage(problem)),
+        Err(problem) => Err(CommandError::Usage(problem)),
     }
 }
 
@@ -192,7 +192,7 @@ fn name_of(device: Device) -> &'static str {
 mod tests {
     use super::*;
 
-    fn parsed(line: &str) -> Result<Task, BmcError> {
+    fn parsed(line: &str) -> Result<Task, CommandError> {
         Task::parse(&line.split(' ').collect::<Vec<_>>())
     }
 
@@ -214,7 +214,7 @@ mod tests {
     #[test]
     fn no_word_after_a_device_is_ignored() {
         for line in ["bootdev hd persistant", "bootdev hd cd", "bootdev hd bios uefi", "bootdev persistent"] {
-            assert!(matches!(parsed(line), Err(BmcError::Usage(_))), "{line}");
+            assert!(matches!(parsed(line), Err(CommandError::Usage(_))), "{line}");
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Executes the invocations that the core requests, using the `actions` module: looks up the command, passes it the fencing
 //! token and deadline, and reports the result. It also reads and writes audit records for the core.
 
+mod bmc_results;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -246,6 +248,7 @@ impl Invoker for Commands {
         let is_recorded = !matches!(attribute("console.logging").as_deref(), Some("none" | "memory"));
         // A password change may have stored a password before its login.
         let may_be_repeated = !has_terminal && !bmc_passwords::is_change(&command);
+        let is_bmc = command.argv.first().is_some_and(|program| program.ends_with("/bmc"));
         counts.action_begins();
         tokio::spawn(async move {
             let mut captured = actions::Captured::default();
@@ -300,6 +303,9 @@ impl Invoker for Commands {
             let (manager, token) = (Some(member), Some(invocation.token));
             let (output, stderr) = captured.into_lines();
             let mut result = ActionResult { node: invocation.node, manager, token, status, output, stderr, error };
+            if is_bmc && changes {
+                bmc_results::mark_unanswered(&mut result);
+            }
             let node = &result.node;
             if !is_monitor {
                 let trouble = result.error.as_ref().map(|error| error.message.as_str());

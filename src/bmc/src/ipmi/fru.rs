@@ -9,7 +9,7 @@ use super::message::{
     APP, DEVICE_ID, NOT_PRESENT, Reply, Request, STORAGE, SYSTEM_GUID, Source, UNKNOWN_COMMAND, reason,
 };
 use super::text;
-use crate::BmcError;
+use crate::CommandError;
 use crate::model::{Fact, Inventory, Unread, Uuid};
 
 const RECORD_SIZE: u8 = 0x10;
@@ -26,7 +26,7 @@ const BOARD: (usize, usize) = (3, 6);
 const PRODUCT: (usize, usize) = (4, 3);
 
 /// Reads what the BMC knows.
-pub(super) fn read(source: &mut impl Source) -> Result<Inventory, BmcError> {
+pub(super) fn read(source: &mut impl Source) -> Result<Inventory, CommandError> {
     let [size, guid, device] = source.read([
         Request::new(STORAGE, RECORD_SIZE, &[0]),
         Request::new(APP, SYSTEM_GUID, &[]),
@@ -73,7 +73,7 @@ impl<'a, S: Source> Record<'a, S> {
     }
 
     /// Returns these bytes, as far as the BMC gives them.
-    fn read(&mut self, range: Range<usize>) -> Result<Vec<u8>, BmcError> {
+    fn read(&mut self, range: Range<usize>) -> Result<Vec<u8>, CommandError> {
         let (mut bytes, mut piece_bytes, end) = (Vec::new(), PIECE_BYTES, range.end.min(self.bytes));
         while range.start + bytes.len() < end {
             let (before, word) = (bytes.len(), self.word_bytes);
@@ -99,7 +99,7 @@ impl<'a, S: Source> Record<'a, S> {
     }
 
     /// Returns the texts of an area; none if the record does not have it.
-    fn texts(&mut self, header: &[u8], (area, head): (usize, usize)) -> Result<Vec<String>, BmcError> {
+    fn texts(&mut self, header: &[u8], (area, head): (usize, usize)) -> Result<Vec<String>, CommandError> {
         // Memory that was never written has all bits set.
         let Some(begin) = header.get(area).filter(|begin| ![0, 0xff].contains(*begin)) else { return Ok(Vec::new()) };
         let begin = usize::from(*begin) * BLOCK_BYTES;

@@ -3,7 +3,7 @@
 use super::message::{NOT_PRESENT, Owner, Reply, Request, SENSOR, Source, tag_of};
 use super::packet::{Keys, SUITES, decode, encode};
 use super::{fru, sdr, sel, sensors};
-use crate::BmcError;
+use crate::CommandError;
 
 /// Takes the bytes for a packet: as they are, with a valid authentication code, and as its payload.
 pub fn ipmi_packet(bytes: &[u8]) {
@@ -52,9 +52,9 @@ struct Script<'a> {
 }
 
 impl Source for Script<'_> {
-    fn read_all(&mut self, requests: &[Request]) -> Result<Vec<Reply>, BmcError> {
+    fn read_all(&mut self, requests: &[Request]) -> Result<Vec<Reply>, CommandError> {
         let mut next = || match *self.rest.split_off_first().unwrap_or(&NOT_PRESENT) {
-            0x80 => Err(BmcError::silent()),
+            0x80 => Err(CommandError::silent()),
             status @ 0x81.. => Ok(Reply::refusal(status)),
             length => {
                 Ok(Reply { status: 0, data: self.rest.split_off(..usize::from(length)).unwrap_or_default().to_vec() })

@@ -11,7 +11,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 use super::message::{APP, Request};
 use super::packet::{Keys, MESSAGE, decode, encode};
-use crate::BmcError;
+use crate::CommandError;
 use crate::interrupt::Interrupt;
 
 const CLOSE_SESSION: u8 = 0x3c;
@@ -72,8 +72,8 @@ impl Link {
     }
 
     /// Sends a packet of the session. It may be lost.
-    pub(super) fn send(&mut self, kind: u8, payload: &[u8]) -> Result<(), BmcError> {
-        let Some((id, keys)) = &self.session else { return Err(BmcError::Login) };
+    pub(super) fn send(&mut self, kind: u8, payload: &[u8]) -> Result<(), CommandError> {
+        let Some((id, keys)) = &self.session else { return Err(CommandError::Login) };
         self.interrupt.halt_if_received();
         self.sequence = self.sequence.wrapping_add(1).max(1);
         self.highest.fetch_max(self.sequence, Ordering::SeqCst);
@@ -148,8 +148,8 @@ fn close_session(id: u32) -> Vec<u8> {
 }
 
 /// Returns random bytes.
-pub(crate) fn random<const N: usize>() -> Result<[u8; N], BmcError> {
+pub(crate) fn random<const N: usize>() -> Result<[u8; N], CommandError> {
     let mut bytes = [0; N];
     let filled = SystemRandom::new().fill(&mut bytes);
-    filled.map(|()| bytes).map_err(|_| BmcError::Refused("the system's random number generator failed".to_owned()))
+    filled.map(|()| bytes).map_err(|_| CommandError::Refused("the system's random number generator failed".to_owned()))
 }

@@ -12,7 +12,7 @@ use super::message::{
     APP, DEVICE_ID, NOT_PRESENT, RESERVATION_LOST, Reply, Request, SENSOR, STORAGE, SYSTEM_GUID, Source, TIMED_OUT,
     TOO_LATE, reason,
 };
-use crate::BmcError;
+use crate::CommandError;
 use crate::model::Unread;
 
 /// The numbers that ask for the first record, and that follow the last.
@@ -79,7 +79,7 @@ pub(super) struct Records {
 
 impl List {
     /// Reads the list, or as much of it as can be had until then.
-    pub(super) fn read(&self, source: &mut impl Source, until: Option<Instant>) -> Result<Records, BmcError> {
+    pub(super) fn read(&self, source: &mut impl Source, until: Option<Instant>) -> Result<Records, CommandError> {
         let cache = if self.is_kept { source.cache().cloned() } else { None };
         let mut reader =
             Reader { list: self, source, until, reservation: None, first_size: 0, records: Records::default() };
@@ -101,7 +101,7 @@ impl List {
     }
 
     /// Makes a reservation. Controllers that have none take zero for it.
-    pub(super) fn reserve(&self, source: &mut impl Source) -> Result<[u8; 2], BmcError> {
+    pub(super) fn reserve(&self, source: &mut impl Source) -> Result<[u8; 2], CommandError> {
         let [reply] = source.read([Request::new(self.function, self.reserve, &[])])?;
         Ok(reply.good().and_then(<[u8]>::first_chunk).copied().unwrap_or_default())
     }
@@ -183,7 +183,7 @@ impl<S: Source> Reader<'_, S> {
         count: Option<usize>,
         mut asked: BTreeMap<u16, Reply>,
         begun: &mut Vec<Begun>,
-    ) -> Result<(), BmcError> {
+    ) -> Result<(), CommandError> {
         let (mut seen, mut steps) = (BTreeSet::new(), Steps::default());
         // Guesses that miss cost the BMC time, so their number follows that of the hits.
         let (mut id, mut hits) = (FIRST, self.source.width());
@@ -200,7 +200,7 @@ impl<S: Source> Reader<'_, S> {
                 asked.extend(self.ask(&std::iter::once(id).chain(guesses).collect::<Vec<_>>())?);
                 hits = 1;
             }
-            let reply = asked.remove(&id).ok_or_else(BmcError::cut_short)?;
+            let reply = asked.remove(&id).ok_or_else(CommandError::cut_short)?;
             let is_empty =
                 id == FIRST && content(&reply).is_none() && (reply.status == NOT_PRESENT || count == Some(0));
             if is_empty {
@@ -239,14 +239,14 @@ impl<S: Source> Reader<'_, S> {
     }
 
     /// Asks for the first record, and at the same time for what the BMC says about the list and itself.
-    fn begin(&mut self, wants_stamp: bool) -> Result<Beginning, BmcError> {
+    fn begin(&mut self, wants_stamp: bool) -> Result<Beginning, CommandError> {
         let mut requests = vec![self.request(FIRST, 0, FIRST_BYTES[0]), self.request(FIRST, 0, FIRST_BYTES[1])];
         requests.extend(self.list.count.map(|count| Request::new(self.list.function, count, &[])));
         if wants_stamp {
             requests.extend([DEVICE_ID, SYSTEM_GUID].map(|command| Request::new(APP, command, &[])));
         }
         let replies = self.source.read_all(&requests)?;
-        let [whole, piece, others @ ..] = &replies[..] else { return Err(BmcError::cut_short()) };
+        let [whole, piece, others @ ..] = &replies[..] else { return Err(CommandError::cut_short()) };
         self.first_size = usize::from(content(whole).is_none() && content(piece).is_some());
         let about = others.first().and_then(Reply::good).unwrap_or_default();
         let count = about.get(1..).and_then(<[u8]>::first_chunk).map(|count| usize::from(u16::from_le_bytes(*count)));
@@ -257,7 +257,7 @@ impl<S: Source> Reader<'_, S> {
     }
 
     /// Asks in other ways for a record that was refused: for less of it, and with a reservation.
-    fn insist(&mut self, id: u16, mut reply: Reply) -> Result<Reply, BmcError> {
+    fn insist(&mut self, id: u16, mut reply: Reply) -> Result<Reply, CommandError> {
         let before = (self.first_size, self.reservation);
         for _ in 0..RESERVATIONS_MAX {
             if content(&reply).is_some() {
@@ -281,13 +281,13 @@ impl<S: Source> Reader<'_, S> {
         Ok(reply)
     }
 
-    fn reserve(&mut self) -> Result<(), BmcError> {
+    fn reserve(&mut self) -> Result<(), CommandError> {
         self.reservation = Some(self.list.reserve(self.source)?);
         Ok(())
     }
 
     /// Reads the rest of the records of which only the beginning is there.
-    fn complete(&mut self, begun: &mut Vec<Begun>) -> Result<(), BmcError> {
+    fn complete(&mut self, begun: &mut Vec<Begun>) -> Result<(), CommandError> {
         let mut refusals = BTreeMap::new();
         let (mut size, mut setbacks) = (0, 0);
         while setbacks < RESERVATIONS_MAX
@@ -367,7 +367,7 @@ impl<S: Source> Reader<'_, S> {
         });
     }
 
-    fn ask(&mut self, ids: &[u16]) -> Result<Vec<(u16, Reply)>, BmcError> {
+    fn ask(&mut self, ids: &[u16]) -> Result<Vec<(u16, Reply)>, CommandError> {
         let requests: Vec<_> = ids.iter().map(|id| self.request(*id, 0, FIRST_BYTES[self.first_size])).collect();
         let replies = ids.iter().copied().zip(self.source.read_all(&requests)?);
         // A guess that was refused is asked for again if the list leads to it: the reservation may be another by then.
@@ -456,7 +456,7 @@ mod tests {
     }
 
     impl Source for Shelf {
-        fn read_all(&mut self, requests: &[Request]) -> Result<Vec<Reply>, BmcError> {
+        fn read_all(&mut self, requests: &[Request]) -> Result<Vec<Reply>, CommandError> {
             self.rounds += 1;
             let answers = requests.iter().map(|request| self.answer(request));
             Ok(answers.map(|answer| answer.map_or_else(Reply::refusal, |data| Reply { status: 0, data })).collect())

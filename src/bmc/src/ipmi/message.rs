@@ -1,7 +1,7 @@
 //! IPMI messages: encodes requests, also bridged ones for satellite controllers, and decodes responses and completion codes.
 
 use super::sdr_cache::Cache;
-use crate::BmcError;
+use crate::CommandError;
 
 // The groups of commands (network functions).
 pub(super) const CHASSIS: u8 = 0x00;
@@ -151,8 +151,8 @@ impl Reply {
     }
 
     /// Returns its data, or the refusal as an error.
-    pub(super) fn accepted(self) -> Result<Vec<u8>, BmcError> {
-        if self.status == 0 { Ok(self.data) } else { Err(BmcError::Refused(reason(self.status))) }
+    pub(super) fn accepted(self) -> Result<Vec<u8>, CommandError> {
+        if self.status == 0 { Ok(self.data) } else { Err(CommandError::Refused(reason(self.status))) }
     }
 }
 
@@ -162,7 +162,7 @@ pub(super) fn reason(status: u8) -> String {
         return "the BMC is too slow".to_owned();
     }
     let known = match status {
-        0 => return BmcError::cut_short().to_string(),
+        0 => return CommandError::cut_short().to_string(),
         UNKNOWN_COMMAND => "the BMC does not support this command",
         TIMED_OUT => "the BMC timed out waiting for the component",
         RESERVATION_LOST => "another IPMI client keeps canceling the reservation",
@@ -181,7 +181,7 @@ pub(super) fn reason(status: u8) -> String {
 /// Whoever answers requests that only read.
 pub(super) trait Source {
     /// Returns an answer for each request, in their order. Requests may arrive twice, and in any order.
-    fn read_all(&mut self, requests: &[Request]) -> Result<Vec<Reply>, BmcError>;
+    fn read_all(&mut self, requests: &[Request]) -> Result<Vec<Reply>, CommandError>;
 
     /// Returns how many requests take no longer than one.
     fn width(&self) -> usize;
@@ -197,8 +197,8 @@ pub(super) trait Source {
     }
 
     /// Returns the answers to some requests.
-    fn read<const N: usize>(&mut self, requests: [Request; N]) -> Result<[Reply; N], BmcError> {
-        self.read_all(&requests)?.try_into().map_err(|_| BmcError::cut_short())
+    fn read<const N: usize>(&mut self, requests: [Request; N]) -> Result<[Reply; N], CommandError> {
+        self.read_all(&requests)?.try_into().map_err(|_| CommandError::cut_short())
     }
 }
 

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::message::{APP, Heard, Request};
 use crate::scan::Probe;
-use crate::{Access, BmcError};
+use crate::{Access, CommandError};
 
 const AUTHENTICATION_CAPABILITIES: u8 = 0x38;
 /// This channel with the data of IPMI 2.0, and the privilege level of an administrator.
@@ -45,12 +45,12 @@ impl Ping {
 }
 
 /// Checks that a BMC answers at one of its addresses.
-pub(crate) fn ping(access: &Access, within: Duration) -> Result<(), BmcError> {
+pub(crate) fn ping(access: &Access, within: Duration) -> Result<(), CommandError> {
     let addresses = (access.host.as_str(), access.port).to_socket_addrs().into_iter().flatten();
     let pings: Vec<_> = addresses.filter_map(Ping::send).collect();
     let until = Instant::now() + within;
     let has_answered = pings.into_iter().any(|ping| matches!(ping.receive(until), Probe::Found(_)));
-    if has_answered { Ok(()) } else { Err(BmcError::silent()) }
+    if has_answered { Ok(()) } else { Err(CommandError::silent()) }
 }
 
 fn request() -> Request {

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use super::link::{Link, random};
 use super::packet::{Keys, SUITES, Suite};
-use crate::{Access, BmcError};
+use crate::{Access, CommandError};
 
 // Kinds of payloads. Each is answered with the next one.
 const OPEN: u8 = 0x10;
@@ -62,24 +62,24 @@ enum LoginFailure {
     /// The user has fewer rights.
     OtherLevel,
     #[from]
-    Failed(BmcError),
+    Failed(CommandError),
 }
 
 /// Logs in, at the first address of the host that answers.
-pub(super) fn log_in(access: &Access, port: u16) -> Result<Login, BmcError> {
+pub(super) fn log_in(access: &Access, port: u16) -> Result<Login, CommandError> {
     if access.password.len() > PASSWORD_BYTES_MAX || access.user.len() > USER_BYTES_MAX {
         let what = format!(
             "the user name or password is too long: IPMI allows {USER_BYTES_MAX} bytes for a user \
                 name and {PASSWORD_BYTES_MAX} for a password"
         );
-        return Err(BmcError::Refused(what));
+        return Err(CommandError::Refused(what));
     }
     let key = access.key.as_deref().map(read_key).transpose()?.flatten();
     let found = (access.host.as_str(), port).to_socket_addrs().map_err(|error| unreachable(access, &error))?;
-    let mut outcome = Err(BmcError::silent());
+    let mut outcome = Err(CommandError::silent());
     for address in one_of_each_family(found) {
         outcome = log_in_at(address, access, key.as_deref());
-        if !matches!(outcome, Err(BmcError::Silent(_))) {
+        if !matches!(outcome, Err(CommandError::Unreachable(_))) {
             break;
         }
     }
@@ -94,18 +94,18 @@ fn one_of_each_family(addresses: impl Iterator<Item = SocketAddr>) -> Vec<Socket
     addresses
 }
 
-fn unreachable(access: &Access, error: &std::io::Error) -> BmcError {
-    BmcError::Silent(format!("{}: {error}", access.host))
+fn unreachable(access: &Access, error: &std::io::Error) -> CommandError {
+    CommandError::Unreachable(format!("{}: {error}", access.host))
 }
 
 /// Reads the key K_G, as text or in hexadecimal digits after `0x`. A key of zeros is none.
-fn read_key(text: &str) -> Result<Option<Vec<u8>>, BmcError> {
+fn read_key(text: &str) -> Result<Option<Vec<u8>>, CommandError> {
     let key = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
         Some(digits) => data_encoding::HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok(),
         None => Some(text.as_bytes().to_vec()),
     };
     let key = key.filter(|key| key.len() <= PASSWORD_BYTES_MAX).ok_or_else(|| {
-        BmcError::Refused(format!(
+        CommandError::Refused(format!(
             "the IPMI key K_G must be at most {PASSWORD_BYTES_MAX} bytes, written as text or as 0x \
                 followed by two hexadecimal digits per byte"
         ))
@@ -113,7 +113,7 @@ fn read_key(text: &str) -> Result<Option<Vec<u8>>, BmcError> {
     Ok(key.iter().any(|byte| *byte != 0).then_some(key))
 }
 
-fn log_in_at(address: SocketAddr, access: &Access, key: Option<&[u8]>) -> Result<Login, BmcError> {
+fn log_in_at(address: SocketAddr, access: &Access, key: Option<&[u8]>) -> Result<Login, CommandError> {
     let mut refused = "the BMC supports neither cipher suite 17 nor 3";
     let (began, mut late, mut tag) = (Instant::now(), 0, 0);
     for suite in &SUITES {
@@ -125,10 +125,10 @@ fn log_in_at(address: SocketAddr, access: &Access, key: Option<&[u8]>) -> Result
             match (Attempt { link, level, wait, delay: wait, tag: &mut tag }).run(suite, access, key) {
                 Ok(login) => return Ok(login),
                 Err(LoginFailure::Late) if late < LATE_MAX => late += 1,
-                Err(LoginFailure::Late) => return Err(BmcError::silent()),
+                Err(LoginFailure::Late) => return Err(CommandError::silent()),
                 Err(LoginFailure::Full) if began.elapsed() < FULL_MAX => std::thread::sleep(access.timeouts.pause),
                 Err(LoginFailure::Full) => {
-                    return Err(BmcError::Refused("the BMC has reached its session limit".to_owned()));
+                    return Err(CommandError::Refused("the BMC has reached its session limit".to_owned()));
                 }
                 Err(LoginFailure::OtherSuite) => break,
                 Err(LoginFailure::OtherLevel) if level > OPERATOR => level = OPERATOR,
@@ -141,7 +141,7 @@ fn log_in_at(address: SocketAddr, access: &Access, key: Option<&[u8]>) -> Result
             }
         }
     }
-    Err(BmcError::Refused(refused.to_owned()))
+    Err(CommandError::Refused(refused.to_owned()))
 }
 
 /// One pass through the three steps.
@@ -170,7 +170,7 @@ impl Attempt<'_> {
             0 => {}
             // Many say this of a user who has fewer rights, too.
             NAME_REFUSED if self.level > OPERATOR => return Err(LoginFailure::OtherLevel),
-            _ => return Err(BmcError::Login.into()),
+            _ => return Err(CommandError::Login.into()),
         }
         let (their_random, guid) = (part::<16>(&answer, 8)?, part::<16>(&answer, 24)?);
         let proof = suite.code(password, &[&ours, &theirs, &our_random, &their_random, &guid, &role, user]);
@@ -178,7 +178,7 @@ impl Attempt<'_> {
         if their_proof != proof {
             // Otherwise the BMC keeps the session until its time is up.
             self.send(RAKP_3, &[&[WRONG_PROOF, 0, 0], &theirs[..]].concat());
-            return Err(BmcError::Login.into());
+            return Err(CommandError::Login.into());
         }
 
         // A key may be set for a group in which not all BMCs have one.
@@ -189,11 +189,11 @@ impl Attempt<'_> {
         let proof = suite.code(password, &[&their_random, &ours, &role, user]);
         let answer = self.exchange(RAKP_3, &[&[0, 0, 0], &theirs[..], &proof].concat())?;
         if status(&answer)? != 0 {
-            return Err(BmcError::Login.into());
+            return Err(CommandError::Login.into());
         }
-        let their_proof = answer.get(8..8 + suite.code_bytes).ok_or_else(BmcError::cut_short)?;
+        let their_proof = answer.get(8..8 + suite.code_bytes).ok_or_else(CommandError::cut_short)?;
         let proven = keys.iter().find(|key| suite.code(key, &[&our_random, &theirs, &guid]).starts_with(their_proof));
-        self.link.seal(u32::from_le_bytes(theirs), Keys::new(suite, proven.ok_or(BmcError::Key)?));
+        self.link.seal(u32::from_le_bytes(theirs), Keys::new(suite, proven.ok_or(CommandError::Key)?));
         Ok(Login { link: self.link, level: self.level, delay: self.delay })
     }
 
@@ -206,7 +206,7 @@ impl Attempt<'_> {
         let answer = loop {
             match self.exchange(OPEN, &request) {
                 Err(LoginFailure::Late) if Instant::now() < until => {}
-                Err(LoginFailure::Late) => return Err(BmcError::silent().into()),
+                Err(LoginFailure::Late) => return Err(CommandError::silent().into()),
                 answer => break answer?,
             }
         };
@@ -250,13 +250,13 @@ fn status(answer: &[u8]) -> Result<u8, LoginFailure> {
         Some(status) if NO_SUCH_SESSION.contains(status) => Err(LoginFailure::Late),
         Some(status) if LEVEL_REFUSED.contains(status) => Err(LoginFailure::OtherLevel),
         Some(status) => Ok(*status),
-        None => Err(BmcError::cut_short().into()),
+        None => Err(CommandError::cut_short().into()),
     }
 }
 
 /// Returns a part of an answer that has a fixed length.
-fn part<const N: usize>(answer: &[u8], at: usize) -> Result<[u8; N], BmcError> {
-    answer.get(at..at + N).and_then(|part| part.try_into().ok()).ok_or_else(BmcError::cut_short)
+fn part<const N: usize>(answer: &[u8], at: usize) -> Result<[u8; N], CommandError> {
+    answer.get(at..at + N).and_then(|part| part.try_into().ok()).ok_or_else(CommandError::cut_short)
 }
 
 #[cfg(test)]

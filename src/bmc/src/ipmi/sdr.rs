@@ -7,7 +7,7 @@ use super::message::{Owner, Source, UNKNOWN_COMMAND, reason};
 use super::scale::Scale;
 use super::states::{Class, THRESHOLD};
 use super::text;
-use crate::BmcError;
+use crate::CommandError;
 use crate::model::{Limits, Unread};
 
 // The kinds of records about sensors. The others describe boards and controllers.
@@ -54,14 +54,14 @@ pub(super) struct Sensor {
 pub(super) fn read_all(
     source: &mut impl Source,
     until: Option<Instant>,
-) -> Result<(Vec<Sensor>, Vec<Unread>), BmcError> {
+) -> Result<(Vec<Sensor>, Vec<Unread>), CommandError> {
     let mut records = SENSORS.read(source, until)?;
     if records.refusal == Some(UNKNOWN_COMMAND) {
         records = OWN_SENSORS.read(source, until)?;
     }
     let Records { whole, mut unread, refusal } = records;
     if let Some(status) = refusal {
-        return Err(BmcError::Refused(reason(status)));
+        return Err(CommandError::Refused(reason(status)));
     }
     let mut sensors = Vec::new();
     for record in whole {

@@ -9,7 +9,7 @@ use super::sensor_types::{FIRMWARE_ERRORS, FIRMWARE_STEPS};
 use super::session::Session;
 use super::states::{Class, FIRMWARE, MEMORY, SPECIFIC, THRESHOLD};
 use super::text;
-use crate::BmcError;
+use crate::CommandError;
 use crate::model::{Event, Log, Severity, State, When};
 
 const CLEAR: u8 = 0x47;
@@ -32,10 +32,10 @@ const NAMES_WITHIN: Duration = Duration::from_secs(20);
 type Entry = [u8; 16];
 
 /// Reads the event log.
-pub(super) fn read_all(source: &mut impl Source) -> Result<Log, BmcError> {
+pub(super) fn read_all(source: &mut impl Source) -> Result<Log, CommandError> {
     let records = EVENTS.read(source, None)?;
     if let Some(status) = records.refusal {
-        return Err(BmcError::Refused(reason(status)));
+        return Err(CommandError::Refused(reason(status)));
     }
     let entries: Vec<Entry> = records.whole.iter().filter_map(|record| record.first_chunk().copied()).collect();
     if entries.is_empty() {
@@ -55,7 +55,7 @@ pub(super) fn read_all(source: &mut impl Source) -> Result<Log, BmcError> {
 }
 
 /// Clears the event log.
-pub(super) fn clear(session: &mut Session) -> Result<(), BmcError> {
+pub(super) fn clear(session: &mut Session) -> Result<(), CommandError> {
     let mut tries = 0;
     loop {
         let [low, high] = EVENTS.reserve(session)?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::message::{FORBIDDEN, NOT_PRESENT, Owner, Reply, Request, SENSOR, Source, TIMED_OUT, TOO_LATE, reason};
 use super::sdr::{self, Sensor};
 use super::states::THRESHOLD;
-use crate::BmcError;
+use crate::CommandError;
 use crate::model::{Part, SensorReport, Severity, State, Unread};
 
 const FACTORS: u8 = 0x23;
@@ -23,7 +23,7 @@ const NOBODY_THERE: [u8; 4] = [TIMED_OUT, 0x81, 0x82, 0x83];
 const FOR_READINGS: Duration = Duration::from_secs(15);
 
 /// Reads all sensors that can be asked.
-pub(super) fn read_all(source: &mut impl Source) -> Result<SensorReport, BmcError> {
+pub(super) fn read_all(source: &mut impl Source) -> Result<SensorReport, CommandError> {
     let until = source.end().and_then(|end| end.checked_sub(FOR_READINGS));
     let (mut sensors, unread) = sdr::read_all(source, until)?;
     sensors.retain(|sensor| sensor.is_readable);
@@ -62,7 +62,7 @@ fn request(sensor: &Sensor, command: u8, more: &[u8]) -> Request {
 }
 
 /// Returns an answer for each request. Where there is no request, or nobody to ask, it says that there is no such sensor.
-fn ask(source: &mut impl Source, requests: impl Iterator<Item = Option<Request>>) -> Result<Vec<Reply>, BmcError> {
+fn ask(source: &mut impl Source, requests: impl Iterator<Item = Option<Request>>) -> Result<Vec<Reply>, CommandError> {
     let mut replies = Vec::new();
     let mut by_controller = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
     for (index, request) in requests.enumerate() {

@@ -8,7 +8,7 @@ use super::message::{APP, FORBIDDEN, Heard, Reply, Request, Source, TIMED_OUT, T
 use super::packet::MESSAGE;
 use super::rakp::{Login, OPERATOR, log_in};
 use super::sdr_cache::Cache;
-use crate::{Access, BmcError};
+use crate::{Access, CommandError};
 
 const SET_LEVEL: u8 = 0x3b;
 
@@ -79,7 +79,7 @@ struct Batch {
 
 impl Session {
     /// Logs in.
-    pub(crate) fn open(access: &Access, port: u16) -> Result<Self, BmcError> {
+    pub(crate) fn open(access: &Access, port: u16) -> Result<Self, CommandError> {
         let reading_ends = Instant::now() + access.timeouts.reading;
         let Login { link, level, delay } = log_in(access, port)?;
         Ok(Self {
@@ -105,24 +105,24 @@ impl Session {
     }
 
     /// Sends a command that may arrive twice without harm, and returns the data of its answer.
-    pub(super) fn call(&mut self, function: u8, command: u8, data: &[u8]) -> Result<Vec<u8>, BmcError> {
+    pub(super) fn call(&mut self, function: u8, command: u8, data: &[u8]) -> Result<Vec<u8>, CommandError> {
         self.ask(function, command, data)?.accepted()
     }
 
     /// Sends a command that may arrive twice without harm, and returns its answer.
-    pub(super) fn ask(&mut self, function: u8, command: u8, data: &[u8]) -> Result<Reply, BmcError> {
+    pub(super) fn ask(&mut self, function: u8, command: u8, data: &[u8]) -> Result<Reply, CommandError> {
         self.take_level()?;
         self.exchange_one(Request::new(function, command, data), true)
     }
 
     /// Sends a command that must not arrive twice. If no answer comes, nobody knows whether it was carried out.
-    pub(super) fn call_once(&mut self, function: u8, command: u8, data: &[u8]) -> Result<Vec<u8>, BmcError> {
+    pub(super) fn call_once(&mut self, function: u8, command: u8, data: &[u8]) -> Result<Vec<u8>, CommandError> {
         self.take_level()?;
         self.exchange_one(Request::new(function, command, data), false)?.accepted()
     }
 
     /// Sends a packet without waiting for an answer.
-    pub(super) fn post(&mut self, kind: u8, payload: &[u8]) -> Result<(), BmcError> {
+    pub(super) fn post(&mut self, kind: u8, payload: &[u8]) -> Result<(), CommandError> {
         self.link.send(kind, payload)?;
         // Nothing will tell, and its number must not be used again.
         self.arrived = self.link.sequence;
@@ -130,13 +130,13 @@ impl Session {
     }
 
     /// Sends a command without waiting for its answer.
-    pub(super) fn post_command(&mut self, function: u8, command: u8) -> Result<(), BmcError> {
+    pub(super) fn post_command(&mut self, function: u8, command: u8) -> Result<(), CommandError> {
         let tag = self.take_tag();
         self.post(MESSAGE, &Request::new(function, command, &[]).encode(tag))
     }
 
     /// Takes the highest privilege level that the user has, unless that was done.
-    fn take_level(&mut self) -> Result<(), BmcError> {
+    fn take_level(&mut self) -> Result<(), CommandError> {
         let Some(highest) = self.level.take() else { return Ok(()) };
         for level in (OPERATOR..=highest).rev() {
             if self.exchange_one(Request::new(APP, SET_LEVEL, &[level]), true)?.status == 0 {
@@ -147,12 +147,12 @@ impl Session {
         Ok(())
     }
 
-    fn exchange_one(&mut self, request: Request, repeats: bool) -> Result<Reply, BmcError> {
-        self.exchange(&[request], repeats)?.pop().ok_or_else(BmcError::cut_short)
+    fn exchange_one(&mut self, request: Request, repeats: bool) -> Result<Reply, CommandError> {
+        self.exchange(&[request], repeats)?.pop().ok_or_else(CommandError::cut_short)
     }
 
     /// Sends requests and returns their answers. `repeats` sends them again if none comes.
-    fn exchange(&mut self, requests: &[Request], repeats: bool) -> Result<Vec<Reply>, BmcError> {
+    fn exchange(&mut self, requests: &[Request], repeats: bool) -> Result<Vec<Reply>, CommandError> {
         let mut batch = Batch { unsent: (0..requests.len()).collect(), ..Batch::default() };
         let mut answered = Instant::now();
         while batch.replies.len() < requests.len() {
@@ -184,14 +184,14 @@ impl Session {
                     answered = Instant::now();
                 }
                 None if repeats => self.recover(requests, &mut batch)?,
-                None => return Err(BmcError::unknown_outcome()),
+                None => return Err(CommandError::unanswered()),
             }
         }
         Ok(batch.replies.into_values().collect())
     }
 
     /// Sends as many requests as may be under way: one, while the BMC is silent.
-    fn send_more(&mut self, requests: &[Request], batch: &mut Batch) -> Result<(), BmcError> {
+    fn send_more(&mut self, requests: &[Request], batch: &mut Batch) -> Result<(), CommandError> {
         while let Some((&index, request)) = batch.unsent.front().and_then(|index| Some((index, requests.get(*index)?)))
         {
             let width = if request.owner.is_behind() { self.width.min(WIDTH_BEHIND) } else { self.width };
@@ -245,7 +245,7 @@ impl Session {
     }
 
     /// Prepares to send again what is under way, after a pause without an answer.
-    fn recover(&mut self, requests: &[Request], batch: &mut Batch) -> Result<(), BmcError> {
+    fn recover(&mut self, requests: &[Request], batch: &mut Batch) -> Result<(), CommandError> {
         batch.silences += 1;
         let lost = std::mem::take(&mut batch.under_way);
         let answers = batch.replies.len() - std::mem::replace(&mut batch.replies_before, batch.replies.len());
@@ -274,13 +274,13 @@ impl Session {
         if batch.silences < if steps > 1 { SILENCES_MAX.1 } else { SILENCES_MAX.0 } {
             Ok(())
         } else {
-            Err(BmcError::silent())
+            Err(CommandError::silent())
         }
     }
 }
 
 impl Source for Session {
-    fn read_all(&mut self, requests: &[Request]) -> Result<Vec<Reply>, BmcError> {
+    fn read_all(&mut self, requests: &[Request]) -> Result<Vec<Reply>, CommandError> {
         if requests.iter().any(|request| request.owner.is_behind()) {
             self.take_level()?;
         }

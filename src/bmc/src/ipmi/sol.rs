@@ -11,7 +11,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use super::Session;
 use super::message::{APP, DEVICE_ID};
 use super::packet::MESSAGE;
-use crate::BmcError;
+use crate::CommandError;
 
 /// The kind of payload that carries a console.
 pub(super) const CONSOLE: u8 = 1;
@@ -56,8 +56,8 @@ struct Typed {
 /// Connects a console with an input and an output, until the input ends.
 ///
 /// # Errors
-/// [`BmcError`] when the BMC ends the console, or does not answer any more.
-pub(crate) fn relay(session: &mut Session, input: BorrowedFd<'_>, output: &mut dyn Write) -> Result<(), BmcError> {
+/// [`CommandError`] when the BMC ends the console, or does not answer any more.
+pub(crate) fn relay(session: &mut Session, input: BorrowedFd<'_>, output: &mut dyn Write) -> Result<(), CommandError> {
     let room = activate(session)?;
     let ended = exchange(session, room, input, output);
     // If it was taken by somebody else, it is theirs.
@@ -69,7 +69,7 @@ pub(crate) fn relay(session: &mut Session, input: BorrowedFd<'_>, output: &mut d
 
 /// Opens the console, and returns how much text a packet takes. The manager before this one may not have closed it, and if an
 /// answer is lost, this session itself has it.
-fn activate(session: &mut Session) -> Result<usize, BmcError> {
+fn activate(session: &mut Session) -> Result<usize, CommandError> {
     let mut answer = session.ask(APP, ACTIVATE, &WANTED)?;
     for _ in 0..ACTIVATIONS_MAX {
         if answer.status != IN_USE {
@@ -90,10 +90,15 @@ fn activate(session: &mut Session) -> Result<usize, BmcError> {
         0xd4 => "the BMC user has insufficient privileges for the console",
         _ => "the BMC refused to open the console",
     };
-    Err(BmcError::Refused(why.to_owned()))
+    Err(CommandError::Refused(why.to_owned()))
 }
 
-fn exchange(session: &mut Session, room: usize, input: BorrowedFd<'_>, output: &mut dyn Write) -> Result<(), BmcError> {
+fn exchange(
+    session: &mut Session,
+    room: usize,
+    input: BorrowedFd<'_>,
+    output: &mut dyn Write,
+) -> Result<(), CommandError> {
     let (mut typed, mut has_told) = (Typed::default(), false);
     let (mut printed, mut heard, mut sent, mut asked) = ((0, 0), Instant::now(), Instant::now(), Instant::now());
     loop {
@@ -113,7 +118,7 @@ fn exchange(session: &mut Session, room: usize, input: BorrowedFd<'_>, output: &
             heard = Instant::now();
             let (CONSOLE, [number, confirmed, accepted, state, text @ ..]) = (kind, &packet[..]) else { continue };
             if state & ENDED != 0 {
-                return Err(BmcError::Refused(
+                return Err(CommandError::Refused(
                     "the BMC closed the console, or another session took it over".to_owned(),
                 ));
             }
@@ -146,13 +151,13 @@ fn exchange(session: &mut Session, room: usize, input: BorrowedFd<'_>, output: &
         if !typed.text.is_empty() && sent.elapsed() >= AGAIN_AFTER {
             typed.tries += 1;
             if typed.tries > TRIES_MAX {
-                return Err(BmcError::silent());
+                return Err(CommandError::silent());
             }
             session.post(CONSOLE, &packet_of(&typed))?;
             sent = Instant::now();
         }
         if heard.elapsed() >= SILENT_AFTER {
-            return Err(BmcError::silent());
+            return Err(CommandError::silent());
         }
         if asked.elapsed() >= ASK_EVERY {
             session.post_command(APP, DEVICE_ID)?;
@@ -173,13 +178,13 @@ fn why_dropped(typed: &Typed, state: u8) -> Option<&'static str> {
 }
 
 /// Waits until a packet has arrived or something was typed, and returns whether it was typed.
-fn wait(session: &Session, input: Option<BorrowedFd<'_>>, longest: Duration) -> Result<bool, BmcError> {
+fn wait(session: &Session, input: Option<BorrowedFd<'_>>, longest: Duration) -> Result<bool, CommandError> {
     let mut sources = vec![PollFd::new(&session.link, PollFlags::IN)];
     sources.extend(input.map(|input| PollFd::from_borrowed_fd(input, PollFlags::IN)));
-    let longest = Timespec::try_from(longest).map_err(|_| BmcError::silent())?;
+    let longest = Timespec::try_from(longest).map_err(|_| CommandError::silent())?;
     match poll(&mut sources, Some(&longest)) {
         Ok(_) | Err(rustix::io::Errno::INTR) => Ok(sources.get(1).is_some_and(|input| !input.revents().is_empty())),
-        Err(error) => Err(BmcError::Refused(error.to_string())),
+        Err(error) => Err(CommandError::Refused(error.to_string())),
     }
 }
 
@@ -189,7 +194,7 @@ fn packet_of(typed: &Typed) -> Vec<u8> {
 
 /// Prints the text of a packet. One that arrives again may have more text than before; `printed` has its number and how much
 /// of it was printed.
-fn print(output: &mut dyn Write, printed: &mut (u8, usize), number: u8, text: &[u8]) -> Result<(), BmcError> {
+fn print(output: &mut dyn Write, printed: &mut (u8, usize), number: u8, text: &[u8]) -> Result<(), CommandError> {
     if printed.0 != number {
         *printed = (number, 0);
     }
@@ -198,6 +203,6 @@ fn print(output: &mut dyn Write, printed: &mut (u8, usize), number: u8, text: &[
     write(output, new)
 }
 
-fn write(output: &mut dyn Write, text: &[u8]) -> Result<(), BmcError> {
-    output.write_all(text).and_then(|()| output.flush()).map_err(|error| BmcError::Refused(error.to_string()))
+fn write(output: &mut dyn Write, text: &[u8]) -> Result<(), CommandError> {
+    output.write_all(text).and_then(|()| output.flush()).map_err(|error| CommandError::Refused(error.to_string()))
 }

@@ -10,7 +10,7 @@ use super::message::{Request, SENSOR, Source};
 use super::packet::{Keys, SUITES, Suite, decode, encode};
 use super::sol::CONSOLE;
 use super::{Session, relay};
-use crate::{Access, Answer, BmcError, run};
+use crate::{Access, Answer, CommandError, run};
 
 const USER: &str = "admin";
 const PASSWORD: &str = "pass $word# '\"";
@@ -226,12 +226,12 @@ fn environment(port: u16, password: &str) -> impl Fn(&str) -> Option<String> {
     move |name| values.get(name).cloned()
 }
 
-fn ask_as(port: u16, password: &str, line: &str) -> Result<Answer, BmcError> {
+fn ask_as(port: u16, password: &str, line: &str) -> Result<Answer, CommandError> {
     let words: Vec<_> = line.split(' ').map(str::to_owned).collect();
     run(&words, environment(port, password))
 }
 
-fn ask(port: u16, line: &str) -> Result<Answer, BmcError> {
+fn ask(port: u16, line: &str) -> Result<Answer, CommandError> {
     ask_as(port, PASSWORD, line)
 }
 
@@ -240,7 +240,7 @@ fn open(port: u16) -> Session {
     Session::open(&access, port).expect("it answers")
 }
 
-fn said(text: &str) -> Result<Answer, BmcError> {
+fn said(text: &str) -> Result<Answer, CommandError> {
     Ok((format!("{text}\n"), 0))
 }
 
@@ -262,7 +262,7 @@ fn power_is_switched_with_either_cipher_suite_and_any_password() {
         ask(port, "power shutdown").expect("it is on");
         assert_eq!(
             ask(port, "power reset"),
-            Err(BmcError::Refused("the node is powered off; power it on instead".to_owned()))
+            Err(CommandError::Refused("the node is powered off; power it on instead".to_owned()))
         );
         assert!(fake.lock().expect("whole").got.contains(&(0x06, 0x3c)), "sessions are closed");
     }
@@ -282,7 +282,7 @@ fn the_next_boot_device_is_set_and_shown() {
         assert_eq!(ask(port, &format!("bootdev {device}")), said(device));
         assert_eq!(ask(port, "bootdev"), said(device));
     }
-    assert!(matches!(ask(port, "bootdev tape"), Err(BmcError::Usage(_))));
+    assert!(matches!(ask(port, "bootdev tape"), Err(CommandError::Usage(_))));
 }
 
 #[test]
@@ -291,7 +291,7 @@ fn a_controller_may_lose_packets_be_busy_and_refuse_the_highest_level() {
     assert_eq!(ask(port, "power"), said("off"));
     // The answer to a command that must not be repeated may be the one that is lost.
     let switched = ask(port, "power on");
-    assert!(switched == said("on") || matches!(switched, Err(BmcError::Silent(_))), "{switched:?}");
+    assert!(switched == said("on") || matches!(switched, Err(CommandError::Unreachable(_))), "{switched:?}");
     let sent = fake.lock().expect("whole").got.iter().filter(|command| **command == (0, 2)).count();
     assert_eq!(sent, 1);
 }
@@ -299,7 +299,7 @@ fn a_controller_may_lose_packets_be_busy_and_refuse_the_highest_level() {
 #[test]
 fn a_wrong_password_and_a_silent_controller_are_told_apart() {
     let (port, _fake) = Fake::default().start();
-    assert_eq!(ask_as(port, "other", "power"), Err(BmcError::Login));
+    assert_eq!(ask_as(port, "other", "power"), Err(CommandError::Login));
     let refused = ask_as(port, "more than twenty characters", "power").expect_err("IPMI cannot take it");
     assert!(refused.to_string().contains("20 for a password"), "{refused}");
     let silent = UdpSocket::bind("127.0.0.1:0").expect("a free port");
@@ -377,7 +377,7 @@ fn a_wrong_key_is_not_called_a_wrong_password() {
     };
     let (port, _fake) = Fake { key: Some("abc"), ..Fake::default() }.start();
     assert_eq!([with(port, "abc"), with(port, "0x616263")], [said("off"), said("off")]);
-    assert_eq!([with(port, "abd"), with(port, "")], [Err(BmcError::Key), Err(BmcError::Key)]);
+    assert_eq!([with(port, "abd"), with(port, "")], [Err(CommandError::Key), Err(CommandError::Key)]);
     let (port, _fake) = Fake::default().start();
     assert_eq!(with(port, "abc"), said("off"), "this BMC has none");
 }

@@ -2,7 +2,7 @@
 
 use super::Session;
 use super::message::{APP, reason};
-use crate::{Access, BmcError, printable};
+use crate::{Access, CommandError, printable};
 
 const GET_USER_ACCESS: u8 = 0x44;
 const GET_USER_NAME: u8 = 0x46;
@@ -13,9 +13,9 @@ const THIS_CHANNEL: u8 = 0x0e;
 const SET: u8 = 0x02;
 const LONG_FORM: u8 = 0x80;
 
-pub(crate) fn set_password(access: &Access, user: &str, password: &str) -> Result<(), BmcError> {
+pub(crate) fn set_password(access: &Access, user: &str, password: &str) -> Result<(), CommandError> {
     if password.len() > 20 {
-        return Err(BmcError::Refused("an IPMI password has at most 20 bytes".to_owned()));
+        return Err(CommandError::Refused("an IPMI password has at most 20 bytes".to_owned()));
     }
     // The 16-byte form also works with IPMI 1.5 clients, but some BMCs keep the last bytes of a longer password behind it.
     let is_short = password.len() <= 16 && user == access.user && access.password.len() <= 16;
@@ -26,14 +26,14 @@ pub(crate) fn set_password(access: &Access, user: &str, password: &str) -> Resul
     data.resize(2 + size, 0);
     match session.ask(APP, SET_USER_PASSWORD, &data)?.status {
         0 => Ok(()),
-        status => Err(BmcError::Refused(format!("the new password was rejected: {}", reason(status)))),
+        status => Err(CommandError::Refused(format!("the new password was rejected: {}", reason(status)))),
     }
 }
 
 /// Returns the ID of a user.
-fn find(session: &mut Session, user: &str) -> Result<u8, BmcError> {
+fn find(session: &mut Session, user: &str) -> Result<u8, CommandError> {
     let access = session.call(APP, GET_USER_ACCESS, &[THIS_CHANNEL, 1])?;
-    let count = access.first().ok_or_else(BmcError::cut_short)? & 0x3f;
+    let count = access.first().ok_or_else(CommandError::cut_short)? & 0x3f;
     for id in 1..=count {
         // Many BMCs answer with an error for an unused ID.
         let reply = session.ask(APP, GET_USER_NAME, &[id])?;
@@ -41,5 +41,5 @@ fn find(session: &mut Session, user: &str) -> Result<u8, BmcError> {
             return Ok(id);
         }
     }
-    Err(BmcError::Refused(format!("the BMC has no local user {}", printable(user))))
+    Err(CommandError::Refused(format!("the BMC has no local user {}", printable(user))))
 }

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::{Fact, Line, Unread, not_read, one_line};
 use crate::desired::{Desired, plain, verdict};
-use crate::{Answer, BmcError, printable};
+use crate::{Answer, CommandError, printable};
 
 /// One firmware image.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,13 +60,13 @@ impl FirmwareReport {
     }
 
     /// Compares the versions with a baseline.
-    pub(crate) fn drift(&self, baseline: &Desired) -> Result<Answer, BmcError> {
+    pub(crate) fn drift(&self, baseline: &Desired) -> Result<Answer, CommandError> {
         let mut differences = Vec::new();
         for (component, wanted) in &baseline.0 {
             let images = named(&self.images, component);
             if images.is_empty() {
                 if let Some(unread) = not_read(&self.unread) {
-                    return Err(BmcError::Refused(unread));
+                    return Err(CommandError::Refused(unread));
                 }
                 differences.push(format!("the BMC lists no component {component}"));
             }

@@ -8,12 +8,12 @@ use super::service::{ROOT, Reply, Resource, Service};
 use super::tree::Tree;
 use super::wire::DELL_ATTRIBUTES;
 use crate::password::LengthLimits;
-use crate::{Access, BmcError, printable};
+use crate::{Access, CommandError, printable};
 
 const ACCOUNT_SERVICE: &str = "/redfish/v1/AccountService";
 
 /// Logs in, and returns the limits. A factory password that must be changed first counts as a login.
-pub(crate) fn log_in(access: &Access) -> Result<LengthLimits, BmcError> {
+pub(crate) fn log_in(access: &Access) -> Result<LengthLimits, CommandError> {
     let mut service = Service::connect(access)?;
     let accounts = match account_service(&mut service) {
         Err(_) if service.expired_account.is_some() => return Ok(LengthLimits::default()),
@@ -23,7 +23,7 @@ pub(crate) fn log_in(access: &Access) -> Result<LengthLimits, BmcError> {
     Ok(LengthLimits { min: length("/MinPasswordLength"), max: length("/MaxPasswordLength") })
 }
 
-pub(crate) fn set_password(access: &Access, user: &str, password: &str) -> Result<(), BmcError> {
+pub(crate) fn set_password(access: &Access, user: &str, password: &str) -> Result<(), CommandError> {
     let mut service = Service::connect(access)?;
     let account = match (find_account(&mut service, user), service.expired_account.clone()) {
         // Until its password is changed, only the error message names the account, and it may be unreadable.
@@ -44,18 +44,18 @@ pub(crate) fn set_password(access: &Access, user: &str, password: &str) -> Resul
     reply.done()
 }
 
-fn account_service(service: &mut Service<'_>) -> Result<Resource, BmcError> {
+fn account_service(service: &mut Service<'_>) -> Result<Resource, CommandError> {
     if let Some(found) = service.find(ACCOUNT_SERVICE)? {
         return Ok(found);
     }
     let root = service.find(ROOT)?;
     match root.as_ref().and_then(|root| root.link("/AccountService")) {
         Some(link) => service.get(link),
-        None => Err(BmcError::Refused("the BMC has no Redfish AccountService".to_owned())),
+        None => Err(CommandError::Refused("the BMC has no Redfish AccountService".to_owned())),
     }
 }
 
-fn find_account(service: &mut Service<'_>, user: &str) -> Result<Resource, BmcError> {
+fn find_account(service: &mut Service<'_>, user: &str) -> Result<Resource, CommandError> {
     let accounts = account_service(service)?;
     let (path, gaps) = Tree::default().gather(service, |tree| {
         let is_user = |account: &Value| account.text("/UserName") == Some(user);
@@ -63,7 +63,7 @@ fn find_account(service: &mut Service<'_>, user: &str) -> Result<Resource, BmcEr
     });
     let Some(path) = path else {
         first_error(&gaps)?;
-        return Err(BmcError::Refused(format!("the BMC has no local user {}", printable(user))));
+        return Err(CommandError::Refused(format!("the BMC has no local user {}", printable(user))));
     };
     // An expanded collection lacks the account's ETag.
     service.get(&path)

@@ -11,7 +11,7 @@ pub(crate) use self::registry::Registry;
 use super::Machine;
 use super::document::{Fields as _, bare};
 use super::service::{Reply, Resource};
-use crate::BmcError;
+use crate::CommandError;
 
 /// Where services that have no link to the pending resource keep it.
 const PENDING_NAMES: [&str; 3] = ["Settings", "Pending", "SD"];
@@ -28,8 +28,8 @@ pub(crate) struct Bios {
 }
 
 impl Bios {
-    pub(crate) fn read(machine: &mut Machine<'_>) -> Result<Self, BmcError> {
-        let none = || BmcError::Refused("the BMC lists no BIOS settings".to_owned());
+    pub(crate) fn read(machine: &mut Machine<'_>) -> Result<Self, CommandError> {
+        let none = || CommandError::Refused("the BMC lists no BIOS settings".to_owned());
         let system = machine.system()?;
         let resource = machine.service.find(system.link("/Bios").ok_or_else(none)?)?.ok_or_else(none)?;
         let current = values_of(&resource);
@@ -78,7 +78,7 @@ impl Bios {
     }
 
     /// Has the values take effect at the next boot.
-    pub(crate) fn stage(&self, machine: &mut Machine<'_>, values: &Map<String, Value>) -> Result<(), BmcError> {
+    pub(crate) fn stage(&self, machine: &mut Machine<'_>, values: &Map<String, Value>) -> Result<(), CommandError> {
         let plain = json!({ "Attributes": values });
         let has_apply_time =
             self.resource.texts("/@Redfish.Settings/SupportedApplyTimes").contains(&"OnReset".to_owned());
@@ -99,7 +99,7 @@ impl Bios {
         self.confirm(machine, values)
     }
 
-    fn send(&self, machine: &mut Machine<'_>, body: &Value) -> Result<Reply, BmcError> {
+    fn send(&self, machine: &mut Machine<'_>, body: &Value) -> Result<Reply, CommandError> {
         let reply = machine.service.patch(&self.target, body)?;
         // HPE's links are in lower case, but not every service that sends them accepts changes there.
         let system = machine.system()?;
@@ -115,7 +115,7 @@ impl Bios {
     }
 
     /// Checks that the BMC shows the values. Some answer with success and drop those that they do not like.
-    fn confirm(&self, machine: &mut Machine<'_>, values: &Map<String, Value>) -> Result<(), BmcError> {
+    fn confirm(&self, machine: &mut Machine<'_>, values: &Map<String, Value>) -> Result<(), CommandError> {
         let began = Instant::now();
         loop {
             let now = Self::read(machine)?;
@@ -127,13 +127,13 @@ impl Bios {
                 now.target.at("/Attributes").is_some() && now.target.document().path != now.resource.document().path;
             let Some((name, _)) = values.iter().find(is_dropped).filter(|_| is_visible) else { return Ok(()) };
             if !machine.service.pause(began) {
-                return Err(BmcError::Refused(format!("the BMC accepted the request, but has not staged {name}")));
+                return Err(CommandError::Refused(format!("the BMC accepted the request, but has not staged {name}")));
             }
         }
     }
 }
 
-fn find_pending(machine: &mut Machine<'_>, bios: &Resource) -> Result<Option<Resource>, BmcError> {
+fn find_pending(machine: &mut Machine<'_>, bios: &Resource) -> Result<Option<Resource>, CommandError> {
     if let Some(link) = bios.link("/@Redfish.Settings/SettingsObject") {
         // Some have this resource only while something is pending.
         return Ok(Some(machine.service.find(link)?.unwrap_or_else(|| Resource::unread(link))));

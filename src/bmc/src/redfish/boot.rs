@@ -6,7 +6,7 @@ use super::Machine;
 use super::document::Fields as _;
 use super::service::{Reply, Resource};
 use crate::interface::{Boot, Device, Mode};
-use crate::{BmcError, printable};
+use crate::{CommandError, printable};
 
 /// The names of each device: that of the standard first, then those of older firmware.
 const DEVICES: [(Device, &[&str]); 8] = [
@@ -21,14 +21,14 @@ const DEVICES: [(Device, &[&str]); 8] = [
 ];
 
 /// Returns the document that has the boot device. Some BMCs have one for changes that wait for the next start.
-fn document(machine: &mut Machine<'_>) -> Result<Resource, BmcError> {
+fn document(machine: &mut Machine<'_>) -> Result<Resource, CommandError> {
     let system = machine.system()?;
     let waiting = system.link("/@Redfish.Settings/SettingsObject").map(|path| machine.service.find(path));
     let waiting = waiting.transpose()?.flatten();
     Ok(waiting.filter(|settings| settings.at("/Boot/BootSourceOverrideTarget").is_some()).unwrap_or(system))
 }
 
-pub(super) fn device(machine: &mut Machine<'_>) -> Result<Option<Device>, BmcError> {
+pub(super) fn device(machine: &mut Machine<'_>) -> Result<Option<Device>, CommandError> {
     let document = document(machine)?;
     if matches!(document.text("/Boot/BootSourceOverrideEnabled"), None | Some("Disabled")) {
         return Ok(Some(Device::Default));
@@ -37,16 +37,16 @@ pub(super) fn device(machine: &mut Machine<'_>) -> Result<Option<Device>, BmcErr
     Ok(DEVICES.iter().find(|(_, names)| names.contains(&target)).map(|(device, _)| *device))
 }
 
-pub(super) fn has_modes(machine: &mut Machine<'_>) -> Result<bool, BmcError> {
+pub(super) fn has_modes(machine: &mut Machine<'_>) -> Result<bool, CommandError> {
     let places = [document(machine)?, machine.system()?];
     Ok(places.iter().any(|place| place.at("/Boot/BootSourceOverrideMode").is_some()))
 }
 
-pub(super) fn set(machine: &mut Machine<'_>, boot: Boot) -> Result<(), BmcError> {
+pub(super) fn set(machine: &mut Machine<'_>, boot: Boot) -> Result<(), CommandError> {
     let (document, system) = (document(machine)?, machine.system()?);
     let fields = [&document, &system].into_iter().filter_map(|owner| owner.at("/Boot")?.as_object()).flatten();
     if !fields.into_iter().any(|(name, _)| name.starts_with("BootSourceOverride")) {
-        return Err(BmcError::Refused("the BMC does not support setting the boot device of this node".to_owned()));
+        return Err(CommandError::Refused("the BMC does not support setting the boot device of this node".to_owned()));
     }
     let enabled = match boot {
         Boot { device: Device::Default, .. } => "Disabled",
@@ -75,7 +75,7 @@ pub(super) fn set(machine: &mut Machine<'_>, boot: Boot) -> Result<(), BmcError>
 }
 
 /// Returns the name that the machine has for a device.
-fn target(boot: Boot, document: &Value, system: &Value) -> Result<&'static str, BmcError> {
+fn target(boot: Boot, document: &Value, system: &Value) -> Result<&'static str, CommandError> {
     let names = DEVICES.iter().filter(|(device, _)| *device == boot.device).flat_map(|(_, names)| *names);
     let mut names: Vec<_> = names.copied().collect();
     let usual = names.first().copied().unwrap_or("None");
@@ -93,7 +93,7 @@ fn target(boot: Boot, document: &Value, system: &Value) -> Result<&'static str, 
     // Firmware without a field for the mode has it in the name.
     names.sort_by_key(|name| boot.mode == Mode::Uefi && !name.starts_with("Uefi"));
     names.into_iter().find(|name| knows(name)).ok_or_else(|| {
-        BmcError::Refused(format!(
+        CommandError::Refused(format!(
             "the node cannot boot from {usual}; supported boot devices: {}",
             printable(&known.join(", "))
         ))

@@ -17,7 +17,7 @@ use rustls::{AlertDescription, ClientConfig, ClientConnection, Error as TlsError
 
 use super::http::Answer;
 use super::key::{FOR_SHORT_KEYS, OwnerOnly};
-use crate::{Access, BmcError};
+use crate::{Access, CommandError};
 
 /// How long each address may take to accept a connection.
 const CONNECTS_WITHIN: Duration = Duration::from_secs(4);
@@ -41,7 +41,7 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Connects to a BMC that has the expected certificate. Changes the offer if it needs another one.
-    pub(super) fn open(access: &Access, offer: &mut Offer, timeout: Duration) -> Result<Self, BmcError> {
+    pub(super) fn open(access: &Access, offer: &mut Offer, timeout: Duration) -> Result<Self, CommandError> {
         let (stream, certificate) = shake_hands(access, offer, timeout)?;
         let is_expected = access.pin.as_ref().is_some_and(|pin| is_pin_of(pin, &certificate));
         if !is_expected {
@@ -51,7 +51,7 @@ impl Connection {
                 None => "the BMC's certificate is not known yet; to trust it",
             };
             let command = "collective run NODES certificate | collective node import -";
-            return Err(BmcError::Refused(format!(
+            return Err(CommandError::Refused(format!(
                 "{what}: `{command}`, or: collective attrib NODE pubkeys.tls_hardwaremanager={found}"
             )));
         }
@@ -59,7 +59,7 @@ impl Connection {
     }
 
     /// Connects to whoever answers, for requests without credentials. Also returns the fingerprint of its certificate.
-    pub(super) fn open_unverified(access: &Access, timeout: Duration) -> Result<(Self, String), BmcError> {
+    pub(super) fn open_unverified(access: &Access, timeout: Duration) -> Result<(Self, String), CommandError> {
         let (stream, certificate) = shake_hands(access, &mut Offer::Usual, timeout)?;
         Ok((Self { stream: BufReader::new(stream) }, fingerprint(&certificate)))
     }
@@ -108,7 +108,7 @@ impl Connection {
 }
 
 /// Returns the fingerprint of a BMC's certificate, without logging in.
-pub(super) fn fingerprint_at(access: &Access) -> Result<String, BmcError> {
+pub(super) fn fingerprint_at(access: &Access) -> Result<String, CommandError> {
     shake_hands(access, &mut Offer::Usual, access.timeouts.answer).map(|(_, certificate)| fingerprint(&certificate))
 }
 
@@ -128,7 +128,7 @@ fn is_pin_of(pin: &str, certificate: &[u8]) -> bool {
 }
 
 /// Connects and agrees on keys. Returns the certificate that the other side has proved to own.
-fn shake_hands(access: &Access, offer: &mut Offer, timeout: Duration) -> Result<(Stream, Vec<u8>), BmcError> {
+fn shake_hands(access: &Access, offer: &mut Offer, timeout: Duration) -> Result<(Stream, Vec<u8>), CommandError> {
     let mut outcome = agree(access, *offer, timeout)?;
     // A short key shows only when its signature cannot be checked, or when it cannot make the one that was asked for.
     let may_be_short = matches!(
@@ -143,19 +143,19 @@ fn shake_hands(access: &Access, offer: &mut Offer, timeout: Duration) -> Result<
     }
     let stream = outcome.map_err(refused)?;
     let certificate = stream.conn.peer_certificates().and_then(|chain| chain.first()).map(|first| first.to_vec());
-    Ok((stream, certificate.ok_or_else(|| BmcError::Refused("the BMC has no certificate".to_owned()))?))
+    Ok((stream, certificate.ok_or_else(|| CommandError::Refused("the BMC has no certificate".to_owned()))?))
 }
 
 /// Makes one handshake. The inner error is one of TLS.
-fn agree(access: &Access, offer: Offer, timeout: Duration) -> Result<Result<Stream, TlsError>, BmcError> {
-    let unreachable = |error: io::Error| BmcError::Silent(format!("{}: {error}", access.host));
-    let mut failed = BmcError::silent();
+fn agree(access: &Access, offer: Offer, timeout: Duration) -> Result<Result<Stream, TlsError>, CommandError> {
+    let unreachable = |error: io::Error| CommandError::Unreachable(format!("{}: {error}", access.host));
+    let mut failed = CommandError::silent();
     for address in (access.host.as_str(), access.port).to_socket_addrs().map_err(unreachable)? {
         let socket = match TcpStream::connect_timeout(&address, CONNECTS_WITHIN.min(timeout)) {
             Ok(socket) => socket,
             Err(error) if error.kind() == ErrorKind::TimedOut => continue,
             Err(error) => {
-                failed = BmcError::Silent(format!("the BMC does not answer: {error}"));
+                failed = CommandError::Unreachable(format!("the BMC does not answer: {error}"));
                 continue;
             }
         };
@@ -168,7 +168,7 @@ fn agree(access: &Access, offer: Offer, timeout: Duration) -> Result<Result<Stre
         while stream.conn.is_handshaking() {
             if let Err(error) = stream.conn.complete_io(&mut stream.sock) {
                 let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<TlsError>());
-                return inner.cloned().map(Err).ok_or_else(BmcError::silent);
+                return inner.cloned().map(Err).ok_or_else(CommandError::silent);
             }
         }
         return Ok(Ok(stream));
@@ -191,9 +191,11 @@ fn config(offer: Offer) -> Result<ClientConfig, TlsError> {
 }
 
 /// Explains why no keys were agreed on, and what helps.
-fn refused(error: TlsError) -> BmcError {
+fn refused(error: TlsError) -> CommandError {
     let what = match error {
-        TlsError::InvalidMessage(_) => return BmcError::Refused("the BMC does not use TLS on this port".to_owned()),
+        TlsError::InvalidMessage(_) => {
+            return CommandError::Refused("the BMC does not use TLS on this port".to_owned());
+        }
         TlsError::PeerIncompatible(PeerIncompatible::ServerDoesNotSupportTls12Or13)
         | TlsError::AlertReceived(AlertDescription::ProtocolVersion) => {
             "the BMC supports only obsolete protocol versions, such as TLS 1.1; update its firmware"
@@ -209,7 +211,7 @@ fn refused(error: TlsError) -> BmcError {
         }
         error => &format!("the TLS handshake with the BMC failed ({error}); update its firmware"),
     };
-    BmcError::Refused(format!("{what}, or use IPMI: collective attrib NODE hardwaremanagement.method=ipmi"))
+    CommandError::Refused(format!("{what}, or use IPMI: collective attrib NODE hardwaremanagement.method=ipmi"))
 }
 
 /// A socket whose reads and writes end in time, even if the other side sends a byte now and then.

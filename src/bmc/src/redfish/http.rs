@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, ErrorKind, Read as _};
 
-use crate::BmcError;
+use crate::CommandError;
 
 /// The longest head of an answer, and the longest body. Event logs are the longest.
 const HEAD_BYTES_MAX: u64 = 64 * 1024;
@@ -88,9 +88,9 @@ impl Answer {
 }
 
 /// Returns the error for a body that exceeds a limit.
-pub(super) fn too_large() -> BmcError {
+pub(super) fn too_large() -> CommandError {
     let limits = format!("{} MiB and {VALUES_MAX} JSON values", BODY_BYTES_MAX >> 20);
-    BmcError::Refused(format!("the BMC's response is too large: the limit is {limits}"))
+    CommandError::Refused(format!("the BMC's response is too large: the limit is {limits}"))
 }
 
 /// Counts the values of a JSON text without parsing it: each but the first follows a comma or an opening bracket.

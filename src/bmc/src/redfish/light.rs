@@ -5,10 +5,10 @@ use serde_json::{Value, json};
 use super::document::Fields as _;
 use super::service::Reply;
 use super::{Machine, family};
-use crate::BmcError;
+use crate::CommandError;
 use crate::interface::Light;
 
-pub(super) fn set(machine: &mut Machine<'_>, light: Light) -> Result<(), BmcError> {
+pub(super) fn set(machine: &mut Machine<'_>, light: Light) -> Result<(), CommandError> {
     // The light may belong to the system or to its chassis.
     let place = if let Some(system) = machine.system_if_any()?.filter(|system| has_light(system)) {
         system

@@ -8,18 +8,18 @@ use super::document::Fields as _;
 use super::service::{Reply, Resource};
 use super::{Machine, family, first_error};
 use crate::interface::Drive;
-use crate::{BmcError, printable};
+use crate::{CommandError, printable};
 
 const INSERT: &str = "VirtualMedia.InsertMedia";
 const EJECT: &str = "VirtualMedia.EjectMedia";
 
-pub(super) fn list(machine: &mut Machine<'_>) -> Result<Vec<Drive>, BmcError> {
+pub(super) fn list(machine: &mut Machine<'_>) -> Result<Vec<Drive>, CommandError> {
     let describe = |drive: &Resource| Drive { name: name(drive), image: image(drive).map(without_credentials) };
     Ok(drives(machine)?.iter().map(describe).collect())
 }
 
 /// Attaches an image to a free drive, and returns the drive's name.
-pub(super) fn attach(machine: &mut Machine<'_>, url: &str) -> Result<String, BmcError> {
+pub(super) fn attach(machine: &mut Machine<'_>, url: &str) -> Result<String, CommandError> {
     let drives = drives(machine)?;
     if let Some(drive) = drives.iter().find(|drive| image(drive) == Some(url)) {
         return Ok(name(drive));
@@ -30,7 +30,7 @@ pub(super) fn attach(machine: &mut Machine<'_>, url: &str) -> Result<String, Bmc
         let reply = if has_action(drive, INSERT) { Some(insert(machine, drive, url)?) } else { None };
         match or_patch(machine, reply, drive, &json!({ "Image": url, "Inserted": true })) {
             Ok(()) => return wait_until(machine, drive, true).map(|()| name(drive)),
-            Err(refusal @ BmcError::Refused(_)) => first_refusal = first_refusal.or(Some(refusal)),
+            Err(refusal @ CommandError::Refused(_)) => first_refusal = first_refusal.or(Some(refusal)),
             Err(error) => return Err(error),
         }
     }
@@ -38,7 +38,7 @@ pub(super) fn attach(machine: &mut Machine<'_>, url: &str) -> Result<String, Bmc
 }
 
 /// Detaches all images, and returns the names of their drives.
-pub(super) fn detach(machine: &mut Machine<'_>) -> Result<Vec<String>, BmcError> {
+pub(super) fn detach(machine: &mut Machine<'_>) -> Result<Vec<String>, CommandError> {
     let mut names = Vec::new();
     for drive in drives(machine)?.iter().filter(|drive| image(drive).is_some()) {
         let mut reply = None;
@@ -53,7 +53,7 @@ pub(super) fn detach(machine: &mut Machine<'_>) -> Result<Vec<String>, BmcError>
 }
 
 /// Returns the drives of the system, or else those of its manager. BMCs that have both list the same drives twice.
-fn drives(machine: &mut Machine<'_>) -> Result<Vec<Resource>, BmcError> {
+fn drives(machine: &mut Machine<'_>) -> Result<Vec<Resource>, CommandError> {
     let (drives, gaps) = machine.gather(|tree, system| {
         // Each drive is read by itself, for its ETag.
         let of = |link| tree.find_all(tree.listed(link));
@@ -66,11 +66,11 @@ fn drives(machine: &mut Machine<'_>) -> Result<Vec<Resource>, BmcError> {
     first_error(&gaps)?;
     drives
         .filter(|drives| !drives.is_empty())
-        .ok_or_else(|| BmcError::Refused("the BMC has no virtual media".to_owned()))
+        .ok_or_else(|| CommandError::Refused("the BMC has no virtual media".to_owned()))
 }
 
 /// Returns the empty drives for an image, at least one. Those with an action for inserting it come first.
-fn free_drives<'d>(drives: &'d [Resource], url: &str) -> Result<Vec<&'d Resource>, BmcError> {
+fn free_drives<'d>(drives: &'d [Resource], url: &str) -> Result<Vec<&'d Resource>, CommandError> {
     let is_disk_image = url.split('?').next().is_some_and(|path| path.to_ascii_lowercase().ends_with(".img"));
     let kinds: &[&str] = if is_disk_image { &["USBStick", "Floppy"] } else { &["CD", "DVD"] };
     let fits = |drive: &&Resource| {
@@ -80,12 +80,12 @@ fn free_drives<'d>(drives: &'d [Resource], url: &str) -> Result<Vec<&'d Resource
     };
     let suitable: Vec<_> = drives.iter().filter(fits).collect();
     let Some(first) = suitable.first() else {
-        return Err(BmcError::Refused(format!("the BMC has no virtual {} drive", kinds[0])));
+        return Err(CommandError::Refused(format!("the BMC has no virtual {} drive", kinds[0])));
     };
     let mut free: Vec<_> = suitable.iter().copied().filter(|drive| image(drive).is_none()).collect();
     if free.is_empty() {
         let image = without_credentials(image(first).unwrap_or_default());
-        return Err(BmcError::Refused(printable(&format!(
+        return Err(CommandError::Refused(printable(&format!(
             "{} already has {image} attached; detach it first: collective media NODE detach",
             name(first)
         ))));
@@ -95,7 +95,7 @@ fn free_drives<'d>(drives: &'d [Resource], url: &str) -> Result<Vec<&'d Resource
 }
 
 /// Sends the URL alone, because some BMCs reject any further parameter, and adds those that an error asks for.
-fn insert(machine: &mut Machine<'_>, drive: &Resource, url: &str) -> Result<Reply, BmcError> {
+fn insert(machine: &mut Machine<'_>, drive: &Resource, url: &str) -> Result<Reply, CommandError> {
     let protocol = match url.split(':').next().unwrap_or_default().to_ascii_uppercase() {
         scheme if scheme == "SMB" => "CIFS".to_owned(),
         scheme => scheme,
@@ -124,7 +124,12 @@ fn insert(machine: &mut Machine<'_>, drive: &Resource, url: &str) -> Result<Repl
 }
 
 /// Patches the drive if the BMC has no action for the change, or names one that it does not serve.
-fn or_patch(machine: &mut Machine<'_>, reply: Option<Reply>, drive: &Resource, body: &Value) -> Result<(), BmcError> {
+fn or_patch(
+    machine: &mut Machine<'_>,
+    reply: Option<Reply>,
+    drive: &Resource,
+    body: &Value,
+) -> Result<(), CommandError> {
     match reply {
         None | Some(Reply::Refused { status: 404 | 405 | 501, .. }) => machine.service.patch(drive, body)?.accepted(),
         Some(reply) => reply.accepted(),
@@ -132,14 +137,14 @@ fn or_patch(machine: &mut Machine<'_>, reply: Option<Reply>, drive: &Resource, b
 }
 
 /// Waits until the drive shows the change. Some BMCs accept a URL and fail to mount it later.
-fn wait_until(machine: &mut Machine<'_>, drive: &Resource, has_image: bool) -> Result<(), BmcError> {
+fn wait_until(machine: &mut Machine<'_>, drive: &Resource, has_image: bool) -> Result<(), CommandError> {
     let timeouts = machine.service.access.timeouts;
     let until = Instant::now() + timeouts.machine / 2;
     while image(&machine.service.get(drive.document().path)?).is_some() != has_image {
         if Instant::now() > until {
             let state =
                 if has_image { "is still empty; can the BMC reach the URL?" } else { "still has an image attached" };
-            return Err(BmcError::Refused(format!("the BMC accepted the request, but {} {state}", name(drive))));
+            return Err(CommandError::Refused(format!("the BMC accepted the request, but {} {state}", name(drive))));
         }
         std::thread::sleep(timeouts.pause);
     }

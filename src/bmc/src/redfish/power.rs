@@ -8,7 +8,7 @@ use super::Machine;
 use super::document::{Document, Fields as _};
 use super::service::{Reply, Service};
 use crate::interface::{Power, PowerState};
-use crate::{BmcError, printable};
+use crate::{CommandError, printable};
 
 /// What resets a machine that is on.
 const RESETS: [&str; 2] = ["ForceRestart", "PowerCycle"];
@@ -26,7 +26,7 @@ const fn kinds_for(power: Power) -> &'static [&'static str] {
 }
 
 /// Returns the state of the system. The chassis is often on although the system is off.
-pub(super) fn state(machine: &mut Machine<'_>) -> Result<PowerState, BmcError> {
+pub(super) fn state(machine: &mut Machine<'_>) -> Result<PowerState, CommandError> {
     let began = Instant::now();
     let timeouts = machine.service.access.timeouts;
     loop {
@@ -37,33 +37,33 @@ pub(super) fn state(machine: &mut Machine<'_>) -> Result<PowerState, BmcError> {
             Some("PoweringOff") => return Ok(PowerState::PoweringOff),
             // A BMC that starts does not know yet.
             _ if began.elapsed() < timeouts.recovery => std::thread::sleep(timeouts.pause),
-            _ => return Err(BmcError::Refused("the BMC does not report the node's power state".to_owned())),
+            _ => return Err(CommandError::Refused("the BMC does not report the node's power state".to_owned())),
         }
     }
 }
 
 /// Returns a line that changes with every boot of the system.
-pub(super) fn boot_progress(machine: &mut Machine<'_>) -> Result<String, BmcError> {
+pub(super) fn boot_progress(machine: &mut Machine<'_>) -> Result<String, CommandError> {
     let system = machine.system()?;
     let power = system.text("/PowerState");
     let state = system.text("/BootProgress/LastState");
     let since = system.text("/BootProgress/LastStateTime");
     let reset = system.text("/LastResetTime");
     if state.or(since).or(reset).is_none() {
-        return Err(BmcError::Refused("the BMC reports neither BootProgress nor LastResetTime".to_owned()));
+        return Err(CommandError::Refused("the BMC reports neither BootProgress nor LastResetTime".to_owned()));
     }
     let fields = [("power", power), ("state", state), ("since", since), ("reset", reset)];
     Ok(fields.map(|(name, value)| format!("{name}={}", value.unwrap_or("-"))).join(" "))
 }
 
-pub(super) fn can_reset(machine: &mut Machine<'_>) -> Result<bool, BmcError> {
+pub(super) fn can_reset(machine: &mut Machine<'_>) -> Result<bool, CommandError> {
     let system = machine.system()?;
     let kinds = kinds(&mut machine.service, system.document(), "ComputerSystem.Reset")?;
     Ok(kinds.is_none_or(|kinds| RESETS.iter().any(|reset| kinds.iter().any(|kind| kind == reset))))
 }
 
 /// Sends a command for the power.
-pub(super) fn switch(machine: &mut Machine<'_>, power: Power) -> Result<(), BmcError> {
+pub(super) fn switch(machine: &mut Machine<'_>, power: Power) -> Result<(), CommandError> {
     let system = machine.system()?;
     let known = kinds(&mut machine.service, system.document(), "ComputerSystem.Reset")?;
     let knows = |kind: &str| known.iter().flatten().any(|known| known == kind);
@@ -82,7 +82,11 @@ pub(super) fn switch(machine: &mut Machine<'_>, power: Power) -> Result<(), BmcE
         if let Reply::Refused { status: 408 | 429 | 500 | 502..=504, reason } = &reply
             && matches!(power, Power::On | Power::Off)
         {
-            return Err(BmcError::Silent(reason.clone()));
+            return Err(CommandError::Unreachable(reason.clone()));
+        }
+        // A proxy in the BMC has lost the response of the service behind it.
+        if matches!(reply, Reply::Refused { status: 502 | 504, .. }) {
+            return Err(CommandError::unanswered());
         }
         // It was not carried out: the machine is in that state already, or the last change is too fresh.
         if !matches!(reply, Reply::Refused { status: 400 | 409, .. }) {
@@ -103,7 +107,7 @@ pub(super) fn kinds(
     service: &mut Service<'_>,
     resource: Document<'_>,
     action: &str,
-) -> Result<Option<Vec<String>>, BmcError> {
+) -> Result<Option<Vec<String>>, CommandError> {
     let listed = resource.texts(&format!("/Actions/#{action}/ResetType@Redfish.AllowableValues"));
     if !listed.is_empty() {
         return Ok(Some(listed));
@@ -115,11 +119,11 @@ pub(super) fn kinds(
 }
 
 /// Returns the first kind of reset that is allowed.
-pub(super) fn choose(wanted: &[&'static str], known: Option<&[String]>) -> Result<&'static str, BmcError> {
+pub(super) fn choose(wanted: &[&'static str], known: Option<&[String]>) -> Result<&'static str, CommandError> {
     let Some(known) = known else { return Ok(wanted.first().copied().unwrap_or_default()) };
     wanted.iter().copied().find(|kind| known.iter().any(|known| known == kind)).ok_or_else(|| {
         let known = printable(&known.join(", "));
-        BmcError::Refused(format!(
+        CommandError::Refused(format!(
             "the BMC does not support the reset type {}; supported types: {known}",
             wanted.join(" or ")
         ))

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::document::{bare, plain};
 use super::service::{ROOT, Service};
-use crate::{Access, Answer, BmcError};
+use crate::{Access, Answer, CommandError};
 
 const DOCUMENTS_MAX: usize = 5_000;
 const WITHIN: Duration = Duration::from_secs(900);
@@ -72,7 +72,7 @@ const OMITTED: &str = "OMITTED";
 /// A shorter value is replaced only as a whole, because it may be part of a word by chance.
 const EMBEDDED_CHARS_MIN: usize = 5;
 
-pub(crate) fn record(access: &Access) -> Result<Answer, BmcError> {
+pub(crate) fn record(access: &Access) -> Result<Answer, CommandError> {
     let mut service = Service::connect(access)?;
     // This also shows a wrong password, which the root does not need.
     service.get(super::SYSTEMS)?;

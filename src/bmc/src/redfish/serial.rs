@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::document::Fields as _;
 use super::{Machine, family};
 use crate::ssh::Endpoint;
-use crate::{Access, BmcError};
+use crate::{Access, CommandError};
 
 /// How to reach the console on BMCs that advertise SSH without saying more: the vendor, the port if it is not that of the
 /// BMC's own shell, and the command.
@@ -25,7 +25,7 @@ pub(crate) struct Offer {
     pub(crate) ssh: Result<Endpoint, &'static str>,
 }
 
-pub(crate) fn offer(access: &Access) -> Result<Offer, BmcError> {
+pub(crate) fn offer(access: &Access) -> Result<Offer, CommandError> {
     let (offer, _) = Machine::open(access)?.gather(|tree, system| {
         let manager = family::managers(tree, system).first().copied();
         let protocols = tree.find(manager.and_then(|manager| manager.json.link("/NetworkProtocol")));

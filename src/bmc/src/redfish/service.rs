@@ -17,7 +17,7 @@ use super::http::{Answer, TOO_LARGE, too_large};
 use super::pace::Pace;
 use super::wire::{Call, SESSIONS, account_in, demands_new_password, local, mentions, own_words, reason};
 use crate::interrupt::Logout;
-use crate::{Access, BmcError, printable};
+use crate::{Access, CommandError, printable};
 
 pub(super) const ROOT: &str = "/redfish/v1/";
 /// How often a request is sent to another place of the same service.
@@ -82,7 +82,7 @@ impl Deref for Resource {
 }
 
 /// A document, none if the service does not have it, or why it could not be read.
-pub(super) type Found = Result<Option<Resource>, BmcError>;
+pub(super) type Found = Result<Option<Resource>, CommandError>;
 
 /// How a service took a change.
 #[derive(Debug, PartialEq, Eq)]
@@ -97,18 +97,18 @@ pub(super) enum Reply {
 }
 
 impl Reply {
-    pub(super) fn done(self) -> Result<(), BmcError> {
+    pub(super) fn done(self) -> Result<(), CommandError> {
         match self {
             Self::Done => Ok(()),
             Self::Begun => {
-                Err(BmcError::Silent("the BMC accepted the request, but has not completed it yet".to_owned()))
+                Err(CommandError::Unanswered("the BMC accepted the request, but has not completed it yet".to_owned()))
             }
-            Self::Refused { reason, .. } => Err(BmcError::Refused(reason)),
+            Self::Refused { reason, .. } => Err(CommandError::Refused(reason)),
         }
     }
 
     /// The same for a command that may take long.
-    pub(super) fn accepted(self) -> Result<(), BmcError> {
+    pub(super) fn accepted(self) -> Result<(), CommandError> {
         if self == Self::Begun { Ok(()) } else { self.done() }
     }
 }
@@ -119,7 +119,7 @@ enum Trouble {
     /// Nothing that can be understood came back, though the request may have arrived.
     NoAnswer,
     #[from]
-    Failed(BmcError),
+    Failed(CommandError),
 }
 
 /// Proof of a session, and the place to end it.
@@ -152,13 +152,13 @@ pub(super) struct Service<'a> {
 }
 
 /// Returns why a document was not asked for.
-pub(super) fn too_late() -> BmcError {
-    BmcError::Silent("the BMC is too slow".to_owned())
+pub(super) fn too_late() -> CommandError {
+    CommandError::Unreachable("the BMC is too slow".to_owned())
 }
 
 impl<'a> Service<'a> {
     /// Connects, but does not log in yet.
-    pub(super) fn connect(access: &'a Access) -> Result<Self, BmcError> {
+    pub(super) fn connect(access: &'a Access) -> Result<Self, CommandError> {
         let (began, mut offer) = (Instant::now(), Offer::Usual);
         let idle = vec![Connection::open(access, &mut offer, access.timeouts.answer)?];
         Ok(Self {
@@ -178,7 +178,7 @@ impl<'a> Service<'a> {
     }
 
     /// Reads a document that every service has. One that starts does not know it for a while.
-    pub(super) fn get(&mut self, path: &str) -> Result<Resource, BmcError> {
+    pub(super) fn get(&mut self, path: &str) -> Result<Resource, CommandError> {
         let began = Instant::now();
         loop {
             if let Some(resource) = self.find(path)? {
@@ -207,7 +207,7 @@ impl<'a> Service<'a> {
                 Err(Trouble::Failed(error)) => return Err(error),
             };
             if !self.pause(began) {
-                let busy = |words| BmcError::Silent(format!("the BMC is starting or busy: {words}"));
+                let busy = |words| CommandError::Unreachable(format!("the BMC is starting or busy: {words}"));
                 return Err(words.map_or_else(|| starting(path), busy));
             }
         }
@@ -232,7 +232,7 @@ impl<'a> Service<'a> {
     /// Reads the first few of some documents side by side: at least one.
     pub(super) fn read_some<'p>(&mut self, paths: &[&'p str]) -> Vec<(&'p str, Found)> {
         if self.is_rejected {
-            return paths.iter().map(|path| (*path, Err(BmcError::Login))).collect();
+            return paths.iter().map(|path| (*path, Err(CommandError::Login))).collect();
         }
         self.access.interrupt.halt_if_received();
         let timeout = self.time_left();
@@ -258,7 +258,7 @@ impl<'a> Service<'a> {
                     Some(found) => read.push((*path, Ok(found))),
                     None => again.push((*path, matches!(answer.status, 401 | 408 | 429 | 502..=504))),
                 },
-                Some(Err(ErrorKind::TimedOut)) if is_expanded(path) => read.push((*path, Err(BmcError::silent()))),
+                Some(Err(ErrorKind::TimedOut)) if is_expanded(path) => read.push((*path, Err(CommandError::silent()))),
                 Some(Err(TOO_LARGE)) => read.push((*path, Err(too_large()))),
                 Some(Err(_)) => again.push((*path, true)),
                 None => {}
@@ -332,11 +332,11 @@ impl<'a> Service<'a> {
                 Ok(answer) => match found(path, &answer) {
                     Some(found) => return Ok(found),
                     None if answer.status == 200 => {
-                        (false, BmcError::Refused("the BMC's response is not valid Redfish".to_owned()))
+                        (false, CommandError::Refused("the BMC's response is not valid Redfish".to_owned()))
                     }
-                    None => (matches!(answer.status, 429 | 503), BmcError::Refused(reason(self.access, &answer))),
+                    None => (matches!(answer.status, 429 | 503), CommandError::Refused(reason(self.access, &answer))),
                 },
-                Err(Trouble::NoAnswer) => (false, BmcError::silent()),
+                Err(Trouble::NoAnswer) => (false, CommandError::silent()),
                 Err(_) if self.time_left().is_zero() => return Err(too_late()),
                 Err(Trouble::Failed(error)) => return Err(error),
             };
@@ -351,12 +351,12 @@ impl<'a> Service<'a> {
     }
 
     /// Sends a command. It is not repeated without an answer, because it may have been carried out.
-    pub(super) fn post(&mut self, path: &str, body: &Value) -> Result<Reply, BmcError> {
+    pub(super) fn post(&mut self, path: &str, body: &Value) -> Result<Reply, CommandError> {
         self.change(path, Call { method: "POST", body: Some(body), ..Call::GET })
     }
 
     /// Changes a document that was just read.
-    pub(super) fn patch(&mut self, resource: &Resource, body: &Value) -> Result<Reply, BmcError> {
+    pub(super) fn patch(&mut self, resource: &Resource, body: &Value) -> Result<Reply, CommandError> {
         // Some services refuse their own version, some want it without the mark of a weak one, some take only `*`.
         let version = resource.version.as_deref();
         let strong = version.and_then(|version| version.strip_prefix("W/"));
@@ -371,7 +371,7 @@ impl<'a> Service<'a> {
         Ok(reply)
     }
 
-    fn change(&mut self, path: &str, call: Call<'_>) -> Result<Reply, BmcError> {
+    fn change(&mut self, path: &str, call: Call<'_>) -> Result<Reply, CommandError> {
         let began = Instant::now();
         let mut sent = self.send(path, call);
         while sent.as_ref().is_ok_and(is_refused_during_post) && self.pause(began) {
@@ -381,13 +381,13 @@ impl<'a> Service<'a> {
             Ok(answer) if answer.status == 202 => self.follow(answer),
             Ok(answer) if answer.status / 100 == 2 => Ok(Reply::Done),
             Ok(answer) => Ok(Reply::Refused { status: answer.status, reason: reason(self.access, &answer) }),
-            Err(Trouble::NoAnswer) => Err(BmcError::unknown_outcome()),
+            Err(Trouble::NoAnswer) => Err(CommandError::unanswered()),
             Err(Trouble::Failed(error)) => Err(error),
         }
     }
 
     /// Watches the task that a change has begun. Its failure is an error and no refusal: part of the change may be done.
-    fn follow(&mut self, mut answer: Answer) -> Result<Reply, BmcError> {
+    fn follow(&mut self, mut answer: Answer) -> Result<Reply, CommandError> {
         let json = |answer: &Answer| serde_json::from_slice::<Value>(&answer.body).unwrap_or_default();
         let task = json(&answer);
         let own = task.at("/TaskState").and_then(|_| task.text("/@odata.id"));
@@ -407,7 +407,7 @@ impl<'a> Service<'a> {
             let place = match (has_failed, &place) {
                 (Some(true), _) => {
                     let words = own_words(self.access, &answer).unwrap_or_else(|| "no reason given".to_owned());
-                    return Err(BmcError::Refused(format!(
+                    return Err(CommandError::Refused(format!(
                         "the BMC accepted the request, but its task failed: {words}"
                     )));
                 }
@@ -440,7 +440,7 @@ impl<'a> Service<'a> {
             }
             path = local(self.access, answer.header("Location").unwrap_or_default())?;
         }
-        Err(BmcError::Refused("the BMC sent too many redirects".to_owned()).into())
+        Err(CommandError::Refused("the BMC sent too many redirects".to_owned()).into())
     }
 
     /// Sends a request with credentials. A wrong password costs one failed login, except on a service that advertises neither
@@ -505,24 +505,24 @@ impl<'a> Service<'a> {
     }
 
     /// Returns why the user is not served. The password is called wrong only if the service names no other reason.
-    fn turned_away(&mut self, answer: &Answer, at_login: bool) -> BmcError {
+    fn turned_away(&mut self, answer: &Answer, at_login: bool) -> CommandError {
         if mentions(answer, "SessionLimit") {
             no_session()
         } else if demands_new_password(answer) {
             self.expired_account = account_in(answer);
-            BmcError::Refused("the BMC requires a password change first: collective bmcpassword NODE".to_owned())
+            CommandError::Refused("the BMC requires a password change first: collective bmcpassword NODE".to_owned())
         } else if at_login {
             self.is_rejected = true;
-            BmcError::Login
+            CommandError::Login
         } else {
-            BmcError::Refused(reason(self.access, answer))
+            CommandError::Refused(reason(self.access, answer))
         }
     }
 
     /// Sends one request, unless the login was rejected or the process is terminating.
     fn request(&mut self, path: &str, call: Call<'_>, timeout: Duration) -> Result<Answer, Trouble> {
         if self.is_rejected {
-            return Err(BmcError::Login.into());
+            return Err(CommandError::Login.into());
         }
         let connection = self.connection(timeout)?;
         self.access.interrupt.halt_if_received();
@@ -530,7 +530,7 @@ impl<'a> Service<'a> {
     }
 
     /// Returns an idle connection, or opens a new one.
-    fn connection(&mut self, timeout: Duration) -> Result<Connection, BmcError> {
+    fn connection(&mut self, timeout: Duration) -> Result<Connection, CommandError> {
         match self.idle.pop() {
             Some(connection) => Ok(connection),
             None => Connection::open(self.access, &mut self.offer, timeout),
@@ -554,7 +554,9 @@ impl<'a> Service<'a> {
                 self.idle.extend(answer.keeps_open.then_some(connection));
                 Ok(answer)
             }
-            Err(error) if error.kind() == ErrorKind::TimedOut && call.method == "GET" => Err(BmcError::silent().into()),
+            Err(error) if error.kind() == ErrorKind::TimedOut && call.method == "GET" => {
+                Err(CommandError::silent().into())
+            }
             Err(error) if error.kind() == TOO_LARGE && call.method == "GET" => Err(too_large().into()),
             Err(_) => {
                 self.idle.clear();
@@ -634,11 +636,11 @@ fn is_expanded(path: &str) -> bool {
     path.contains("?$expand=")
 }
 
-fn starting(path: &str) -> BmcError {
+fn starting(path: &str) -> CommandError {
     let what = "the BMC is starting, or does not support Redfish: no valid resource at";
-    BmcError::Silent(format!("{what} {}", printable(path)))
+    CommandError::Unreachable(format!("{what} {}", printable(path)))
 }
 
-fn no_session() -> BmcError {
-    BmcError::Refused("the BMC has reached its session limit".to_owned())
+fn no_session() -> CommandError {
+    CommandError::Refused("the BMC has reached its session limit".to_owned())
 }

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::{Access, Answer, BmcError, Timeouts, perform};
+use crate::{Access, Answer, CommandError, Timeouts, perform};
 use fake::{Fake, PASSWORD, RESET, Reply, Request, SYSTEM, USER, status};
 
 /// Long enough for loopback, and short enough to wait for.
@@ -47,19 +47,19 @@ fn access(fake: &Fake) -> Access {
     Access { timeouts: TIMEOUTS, ..Access::read(variable).expect("a good environment") }
 }
 
-fn ask_as(access: &Access, line: &str) -> Result<Answer, BmcError> {
+fn ask_as(access: &Access, line: &str) -> Result<Answer, CommandError> {
     perform(&line.split(' ').collect::<Vec<_>>(), access)
 }
 
-fn ask(fake: &Fake, line: &str) -> Result<Answer, BmcError> {
+fn ask(fake: &Fake, line: &str) -> Result<Answer, CommandError> {
     ask_as(&access(fake), line)
 }
 
-fn said(text: &str) -> Result<Answer, BmcError> {
+fn said(text: &str) -> Result<Answer, CommandError> {
     Ok((format!("{text}\n"), 0))
 }
 
-fn trouble(answer: Result<Answer, BmcError>) -> String {
+fn trouble(answer: Result<Answer, CommandError>) -> String {
     answer.expect_err("it cannot be done").to_string()
 }
 
@@ -90,7 +90,7 @@ fn the_words_and_answers_are_those_of_ipmi() {
     }
     assert_eq!(
         ask(&fake, "power reset"),
-        Err(BmcError::Refused("the node is powered off; power it on instead".to_owned()))
+        Err(CommandError::Refused("the node is powered off; power it on instead".to_owned()))
     );
     assert_eq!(
         resets(&fake),
@@ -203,7 +203,7 @@ fn a_session_is_opened_only_if_nothing_else_helps_and_is_closed() {
 fn a_wrong_password_is_tried_once() {
     let fake = Fake::good();
     let access = Access { password: "other".to_owned(), ..access(&fake) };
-    assert_eq!(ask_as(&access, "power"), Err(BmcError::Login));
+    assert_eq!(ask_as(&access, "power"), Err(CommandError::Login));
     assert_eq!(fake.state().got, Vec::<String>::new());
 }
 
@@ -359,14 +359,14 @@ fn a_controller_that_starts_is_asked_again_but_gets_no_command_twice() {
 fn what_was_not_sent_dies_with_its_connection() {
     let fake = Fake::start(|request, _| if request.is("POST", RESET) { status(0) } else { None });
     let access = Access { timeouts: Timeouts { answer: Duration::from_secs(1), ..TIMEOUTS }, ..access(&fake) };
-    assert_eq!(ask_as(&access, "power on"), Err(BmcError::unknown_outcome()));
+    assert_eq!(ask_as(&access, "power on"), Err(CommandError::unanswered()));
     // The system drops what waits in a connection exactly if it resets it.
     assert_eq!(fake.state().ended, Some(ErrorKind::ConnectionReset));
 }
 
 #[test]
 fn a_controller_that_restarts_need_not_answer() {
-    for (method, answer) in [("POST", said("restarting")), ("GET", Err(BmcError::silent()))] {
+    for (method, answer) in [("POST", said("restarting")), ("GET", Err(CommandError::silent()))] {
         let fake = Fake::start(move |request, _| {
             let is_it = request.method == method && request.path.starts_with("/redfish/v1/Managers");
             if is_it { status(0) } else { None }

@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::document::{Document, Fields as _, bare, link_of};
 use super::http::VALUES_MAX;
 use super::service::{Found, ROOT, Resource, Service};
-use crate::BmcError;
+use crate::CommandError;
 use crate::model::Unread;
 
 /// How many members of a list are read. A faulty service may list them without end.
@@ -30,7 +30,7 @@ const LONG_STEP: usize = 64;
 pub(super) struct Gap {
     what: String,
     /// None if the service does not have it.
-    pub(super) error: Option<BmcError>,
+    pub(super) error: Option<CommandError>,
     /// Whether it was not asked for, to save time.
     pub(super) is_skipped: bool,
 }
@@ -128,12 +128,12 @@ impl Tree {
         }
     }
 
-    fn check_size(&self) -> Result<(), BmcError> {
+    fn check_size(&self) -> Result<(), CommandError> {
         if self.size.0 <= TOTAL_BYTES_MAX && self.size.1 <= TOTAL_VALUES_MAX {
             return Ok(());
         }
         let limits = format!("{} MiB and {TOTAL_VALUES_MAX} JSON values", TOTAL_BYTES_MAX >> 20);
-        Err(BmcError::Refused(format!("the BMC's responses are too large: the limit for one command is {limits}")))
+        Err(CommandError::Refused(format!("the BMC's responses are too large: the limit for one command is {limits}")))
     }
 
     /// Takes a step that a reader can do without, as far as there is time. Links that lead nowhere are no loss in it.

@@ -10,7 +10,7 @@ use self::survey::Survey;
 use self::task::{Activity, UpdateTask};
 use super::Machine;
 use super::service::Service;
-use crate::{Access, Answer, BmcError, lines, usage};
+use crate::{Access, Answer, CommandError, lines, usage};
 
 /// The exit code of an update that may still be running.
 const UNKNOWN: u8 = 109;
@@ -29,7 +29,7 @@ pub(crate) struct Order {
 }
 
 impl Order {
-    pub(crate) fn parse(words: &[&str]) -> Result<Self, BmcError> {
+    pub(crate) fn parse(words: &[&str]) -> Result<Self, CommandError> {
         let mut order = Self::default();
         for word in words {
             match word.strip_prefix("component=") {
@@ -69,11 +69,11 @@ enum Outcome {
     Unknown(String),
 }
 
-pub(crate) fn run(mut machine: Machine<'_>, order: &Order) -> Result<Answer, BmcError> {
+pub(crate) fn run(mut machine: Machine<'_>, order: &Order) -> Result<Answer, CommandError> {
     let access = machine.service.access;
     let began = Instant::now();
     let before = Survey::read(&mut machine)?;
-    let refused = |why: &str| Err(BmcError::Refused(format!("nothing was sent: {why}")));
+    let refused = |why: &str| Err(CommandError::Refused(format!("nothing was sent: {why}")));
     if let Some(what) = before.activity().or_else(|| before.claim()) {
         return refused(&format!("the BMC is busy with another update: {what}"));
     }
@@ -99,7 +99,7 @@ pub(crate) fn run(mut machine: Machine<'_>, order: &Order) -> Result<Answer, Bmc
     };
     match watch.follow() {
         Outcome::Succeeded(report) => Ok((lines(report), 0)),
-        Outcome::Failed(why) => Err(BmcError::Refused(why)),
+        Outcome::Failed(why) => Err(CommandError::Refused(why)),
         Outcome::Unknown(why) => {
             eprintln!("the outcome of the update is unknown: {why}");
             Ok((String::new(), UNKNOWN))
@@ -140,7 +140,7 @@ impl Watch<'_> {
             };
             let had_session = self.service.take().is_some_and(|service| service.has_session());
             self.idle_since = None;
-            if error == BmcError::Login && !had_session {
+            if error == CommandError::Login && !had_session {
                 rejected_logins += 1;
                 std::thread::sleep(self.access.timeouts.machine / 2);
             }
@@ -152,7 +152,7 @@ impl Watch<'_> {
     }
 
     /// Looks at the BMC once. Errors are to be expected while it restarts.
-    fn poll(&mut self) -> Result<Option<Outcome>, BmcError> {
+    fn poll(&mut self) -> Result<Option<Outcome>, CommandError> {
         if let (Activity::Working | Activity::Queued, Some(task)) = (&self.activity, &mut self.task) {
             let service = match &mut self.service {
                 Some(service) => service,

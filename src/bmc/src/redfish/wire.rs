@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::document::Fields as _;
 use super::http::Answer;
-use crate::{Access, BmcError, printable};
+use crate::{Access, CommandError, printable};
 
 pub(super) const SESSIONS: &str = "/redfish/v1/SessionService/Sessions";
 /// How much of a service's own words is shown.
@@ -62,7 +62,7 @@ fn host(access: &Access) -> String {
 }
 
 /// Returns the path of a link on this BMC. A link to another machine would take the password there.
-pub(super) fn local(access: &Access, link: &str) -> Result<String, BmcError> {
+pub(super) fn local(access: &Access, link: &str) -> Result<String, CommandError> {
     let host = host(access);
     let own = [format!("https://{host}"), format!("https://{host}:{}", access.port)];
     let path = own.iter().find_map(|own| {
@@ -74,7 +74,7 @@ pub(super) fn local(access: &Access, link: &str) -> Result<String, BmcError> {
     if path.starts_with('/') && !path.starts_with("//") && path.bytes().all(|byte| byte.is_ascii_graphic()) {
         Ok(path)
     } else {
-        Err(BmcError::Refused("the BMC returned a link that is not a valid path on this BMC".to_owned()))
+        Err(CommandError::Refused("the BMC returned a link that is not a valid path on this BMC".to_owned()))
     }
 }
 

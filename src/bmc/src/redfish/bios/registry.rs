@@ -7,7 +7,7 @@ use flate2::read::GzDecoder;
 use serde_json::Value;
 
 use super::{Bios, text_of};
-use crate::BmcError;
+use crate::CommandError;
 use crate::redfish::Machine;
 use crate::redfish::document::{Fields as _, bare, id_of};
 use crate::redfish::http::BODY_BYTES_MAX;
@@ -22,7 +22,7 @@ pub(crate) struct Registry {
 
 impl Registry {
     /// Returns none if the BMC does not serve it.
-    pub(crate) fn read(machine: &mut Machine<'_>, bios: &Bios) -> Result<Option<Self>, BmcError> {
+    pub(crate) fn read(machine: &mut Machine<'_>, bios: &Bios) -> Result<Option<Self>, CommandError> {
         let of_dell = format!("{}/BiosRegistry", bare(bios.resource.document().path));
         for path in location(machine, bios)?.into_iter().chain([of_dell]) {
             let body = machine.service.ask(&path)?.body;
@@ -89,7 +89,7 @@ impl Registry {
 }
 
 /// Returns where the service keeps the English registry that the BIOS names.
-fn location(machine: &mut Machine<'_>, bios: &Bios) -> Result<Option<String>, BmcError> {
+fn location(machine: &mut Machine<'_>, bios: &Bios) -> Result<Option<String>, CommandError> {
     let Some(wanted) = bios.resource.text("/AttributeRegistry") else { return Ok(None) };
     let Some(list) = machine.service.find(REGISTRIES)? else { return Ok(None) };
     let links = list.links("/Members");

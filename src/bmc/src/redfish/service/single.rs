@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::{Service, Trouble};
-use crate::BmcError;
+use crate::CommandError;
 use crate::redfish::http::Answer;
 use crate::redfish::wire::{Call, local};
 
@@ -25,13 +25,13 @@ impl Service<'_> {
     }
 
     /// Reads a path, whatever the status of the answer.
-    pub(in crate::redfish) fn ask(&mut self, path: &str) -> Result<Answer, BmcError> {
+    pub(in crate::redfish) fn ask(&mut self, path: &str) -> Result<Answer, CommandError> {
         // The service may have closed an idle connection.
         let sent = match self.send(path, Call::GET) {
             Err(Trouble::NoAnswer) => self.send(path, Call::GET),
             sent => sent,
         };
-        answer_of(sent)?.ok_or_else(BmcError::silent)
+        answer_of(sent)?.ok_or_else(CommandError::silent)
     }
 
     /// Sends a command. Without an answer, it may have been carried out.
@@ -40,7 +40,7 @@ impl Service<'_> {
         path: &str,
         body: &Value,
         timeout: Duration,
-    ) -> Result<Option<Answer>, BmcError> {
+    ) -> Result<Option<Answer>, CommandError> {
         self.idle.clear();
         answer_of(self.send_within(path, Call { method: "POST", body: Some(body), ..Call::GET }, timeout))
     }
@@ -51,7 +51,7 @@ impl Service<'_> {
         path: &str,
         upload: Upload<impl Read>,
         timeout: Duration,
-    ) -> Result<Option<Answer>, BmcError> {
+    ) -> Result<Option<Answer>, CommandError> {
         assert!(self.is_negotiated, "the update service was read with these credentials");
         let access = self.access;
         let token = self.session.as_ref().map(|session| &*session.token);
@@ -70,13 +70,13 @@ impl Service<'_> {
             Ok(()) => Ok(connection.exchange(upload.end.as_bytes(), timeout).ok()),
             Err(error) => match connection.early_answer(access.timeouts.answer) {
                 Ok(answer) if answer.status >= 400 => Ok(Some(answer)),
-                _ => Err(BmcError::Silent(format!("the upload broke off, so nothing was installed: {error}"))),
+                _ => Err(CommandError::Unreachable(format!("the upload broke off, so nothing was installed: {error}"))),
             },
         }
     }
 }
 
-fn answer_of(sent: Result<Answer, Trouble>) -> Result<Option<Answer>, BmcError> {
+fn answer_of(sent: Result<Answer, Trouble>) -> Result<Option<Answer>, CommandError> {
     match sent {
         Ok(answer) => Ok(Some(answer)),
         Err(Trouble::NoAnswer) => Ok(None),

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::access;
 use super::fake::{Fake, PASSWORD, Reply, USER};
 use crate::password::{Change, change};
-use crate::{Access, BmcError};
+use crate::{Access, CommandError};
 
 const ACCOUNT: &str = "/redfish/v1/AccountService/Accounts/2";
 
@@ -70,9 +70,9 @@ impl Stored {
     }
 
     /// Runs a change that is interrupted at this point: even numbers are before a step, odd ones after it.
-    fn run(&mut self, access: &Access, interrupted_at: usize) -> Result<(), BmcError> {
+    fn run(&mut self, access: &Access, interrupted_at: usize) -> Result<(), CommandError> {
         let mut points = 0..;
-        let mut pass = || if points.next() == Some(interrupted_at) { Err(BmcError::silent()) } else { Ok(()) };
+        let mut pass = || if points.next() == Some(interrupted_at) { Err(CommandError::silent()) } else { Ok(()) };
         let mut storage = |step: Value| {
             pass()?;
             match step["step"].as_str() {

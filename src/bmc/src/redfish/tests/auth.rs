@@ -9,7 +9,7 @@ use serde_json::json;
 use super::fake::{Fake, PASSWORD, Reply, USER, status};
 use super::{access, ask_as, said};
 use crate::redfish::wire::SESSIONS;
-use crate::{Access, BmcError};
+use crate::{Access, CommandError};
 
 /// Starts a service, and returns it with its count of failed logins.
 fn service(takes_basic: bool) -> (Fake, Arc<AtomicUsize>) {
@@ -46,7 +46,7 @@ fn a_wrong_password_costs_one_failed_login_before_and_after_the_scheme_is_known(
         let right = Access { cache: Some(cache.path().to_owned()), ..access(&fake) };
         let wrong = Access { password: "other".to_owned(), ..right.clone() };
         for round in 1..=3 {
-            assert_eq!(ask_as(&wrong, "power"), Err(BmcError::Login));
+            assert_eq!(ask_as(&wrong, "power"), Err(CommandError::Login));
             assert_eq!(ask_as(&right, "power"), said("off"));
             assert_eq!(failures.load(Ordering::Relaxed), round);
         }

@@ -39,7 +39,7 @@ fn with_bios(fake: Fake) -> Fake {
     fake
 }
 
-fn wanting(fake: &Fake, desired: &Value, line: &str) -> Result<Answer, BmcError> {
+fn wanting(fake: &Fake, desired: &Value, line: &str) -> Result<Answer, CommandError> {
     ask_as(&Access { desired: Some(desired.to_string()), ..access(fake) }, line)
 }
 

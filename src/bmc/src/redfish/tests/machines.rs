@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::fake::{Fake, SYSTEM};
 use super::{access, ask, ask_as, said};
-use crate::{Access, Answer, BmcError};
+use crate::{Access, Answer, CommandError};
 
 pub(super) const OWN: &str = "Systems/437XR1138R2";
 
@@ -48,7 +48,7 @@ pub(super) fn well() -> Fake {
     fake
 }
 
-pub(super) fn verdict(text: &str, code: u8) -> Result<Answer, BmcError> {
+pub(super) fn verdict(text: &str, code: u8) -> Result<Answer, CommandError> {
     Ok((format!("{text}\n"), code))
 }
 

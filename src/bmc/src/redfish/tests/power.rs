@@ -17,7 +17,7 @@ fn failing(kind: &'static str, code: u16, mut times: usize) -> Fake {
 }
 
 /// Runs a command that is expected to succeed, however slow the host is.
-fn ask_patiently(fake: &Fake, line: &str) -> Result<Answer, BmcError> {
+fn ask_patiently(fake: &Fake, line: &str) -> Result<Answer, CommandError> {
     let timeouts = Timeouts { machine: Duration::from_secs(60), ..TIMEOUTS };
     ask_as(&Access { timeouts, ..access(fake) }, line)
 }
@@ -48,7 +48,7 @@ fn a_cycle_powers_on_after_a_power_off_that_reported_an_error() {
 #[test]
 fn a_cycle_fails_if_the_node_was_never_off() {
     let fake = failing("ForceOff", 404, usize::MAX);
-    assert!(matches!(ask(&fake, "power cycle"), Err(BmcError::Refused(_))));
+    assert!(matches!(ask(&fake, "power cycle"), Err(CommandError::Refused(_))));
     assert_eq!(resets(&fake), ["ForceOff"]);
 }
 
@@ -105,4 +105,14 @@ fn the_boot_progress_needs_one_of_its_properties() {
     // Nothing answers IPMI there, so a login would end with 69.
     let ipmi = Access { method: Method::Ipmi, ..access(&fake) };
     assert_eq!(ask_as(&ipmi, "bootprogress").map_err(|error| error.exit_code()), Err(1));
+}
+
+#[test]
+fn a_reset_is_sent_once_and_is_either_refused_or_unanswered() {
+    for (code, exit_code) in [(405, 1), (502, 109), (504, 109)] {
+        let fake = Fake::start(move |request, _| if request.method == "POST" { status(code) } else { None });
+        fake.state().edit(SYSTEM, "/PowerState", "On".into());
+        assert_eq!(ask(&fake, "power reset").map_err(|error| error.exit_code()), Err(exit_code));
+        assert_eq!(resets(&fake), ["ForceRestart"]);
+    }
 }

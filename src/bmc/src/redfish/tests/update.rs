@@ -84,7 +84,7 @@ impl Updater {
         )
     }
 
-    fn update(&self, words: &str) -> Result<Answer, BmcError> {
+    fn update(&self, words: &str) -> Result<Answer, CommandError> {
         let timeouts = Timeouts { pause: Duration::from_millis(2), ..TIMEOUTS };
         let image = Some(self.file.path().to_owned());
         let access = Access { image, image_name: Some("a b.bin".to_owned()), timeouts, ..access(&self.fake) };
@@ -272,7 +272,10 @@ fn nothing_is_sent_to_a_bmc_that_is_busy_or_cannot_take_it() {
         let what = trouble(updater.update(words));
         assert!(what.starts_with("nothing was sent") && what.contains(cause) && updater.sent().is_empty(), "{what}");
     }
-    assert!(matches!(ask(&Fake::good(), "update /etc/hostname"), Err(BmcError::Usage(_))), "arguments name no files");
+    assert!(
+        matches!(ask(&Fake::good(), "update /etc/hostname"), Err(CommandError::Usage(_))),
+        "arguments name no files"
+    );
 }
 
 #[test]

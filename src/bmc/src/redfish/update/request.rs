@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::Order;
 use super::survey::Survey;
 use super::task::UpdateTask;
-use crate::BmcError;
+use crate::CommandError;
 use crate::desired::plain;
 use crate::model::named;
 use crate::redfish::Machine;
@@ -23,12 +23,16 @@ use crate::redfish::wire::reason;
 
 const SIMPLE_UPDATE: &str = "UpdateService.SimpleUpdate";
 
-fn refused(why: impl std::fmt::Display) -> BmcError {
-    BmcError::Refused(format!("nothing was sent: {why}"))
+fn refused(why: impl std::fmt::Display) -> CommandError {
+    CommandError::Refused(format!("nothing was sent: {why}"))
 }
 
 /// Sends the update, and returns its task if the BMC names one. After an error, the BMC installs nothing.
-pub(super) fn send(machine: &mut Machine<'_>, survey: &Survey, order: &Order) -> Result<Option<UpdateTask>, BmcError> {
+pub(super) fn send(
+    machine: &mut Machine<'_>,
+    survey: &Survey,
+    order: &Order,
+) -> Result<Option<UpdateTask>, CommandError> {
     let access = machine.service.access;
     if survey.service.is_null() || survey.service["ServiceEnabled"] == false {
         return Err(refused("the BMC has no update service, or it is disabled"));
@@ -52,11 +56,11 @@ pub(super) fn send(machine: &mut Machine<'_>, survey: &Survey, order: &Order) ->
         // A proxy in the BMC has given up waiting, so the update may run.
         None | Some(Answer { status: 502 | 504, .. }) => Ok(None),
         Some(answer) if answer.status / 100 == 2 => Ok(UpdateTask::named_in(&answer)),
-        Some(answer) => Err(BmcError::Refused(reason(access, &answer))),
+        Some(answer) => Err(CommandError::Refused(reason(access, &answer))),
     }
 }
 
-fn find_target<'s>(survey: &'s Survey, typed: &str) -> Result<&'s Image, BmcError> {
+fn find_target<'s>(survey: &'s Survey, typed: &str) -> Result<&'s Image, CommandError> {
     let found = named(survey.versions(), typed);
     let image = survey.images.iter().find(|image| found == [&image.firmware]);
     image.ok_or_else(|| {
@@ -68,7 +72,7 @@ fn find_target<'s>(survey: &'s Survey, typed: &str) -> Result<&'s Image, BmcErro
 }
 
 /// Opens the firmware file, and returns it with its size.
-fn open(path: &Path, survey: &Survey) -> Result<(File, u64), BmcError> {
+fn open(path: &Path, survey: &Survey) -> Result<(File, u64), CommandError> {
     let file = File::open(path).map_err(refused)?;
     let bytes = file.metadata().map_err(refused)?.len();
     match survey.service["MaxImageSizeBytes"].as_u64() {
@@ -86,7 +90,7 @@ fn targets(machine: &Machine<'_>, target: Option<&Image>) -> Vec<String> {
 }
 
 /// Returns the `UpdateParameters` of a push. They never let the BMC reboot the host.
-fn push_parameters(machine: &mut Machine<'_>, survey: &Survey, target: Option<&Image>) -> Result<Value, BmcError> {
+fn push_parameters(machine: &mut Machine<'_>, survey: &Survey, target: Option<&Image>) -> Result<Value, CommandError> {
     let system = machine.system_if_any()?;
     let is_made_by = |maker| survey.manager.is_made_by(maker) || system.as_ref().is_some_and(|it| it.is_made_by(maker));
     let name = target.map(|image| plain(&image.firmware.name)).unwrap_or_default();
@@ -138,7 +142,7 @@ fn push_parameters(machine: &mut Machine<'_>, survey: &Survey, target: Option<&I
     })
 }
 
-fn form(parameters: &Value, name: &str, (file, bytes): (File, u64)) -> Result<Upload<impl Read + use<>>, BmcError> {
+fn form(parameters: &Value, name: &str, (file, bytes): (File, u64)) -> Result<Upload<impl Read + use<>>, CommandError> {
     let random = generate::<[u8; 16]>(&SystemRandom::new()).map_err(|_| refused("no random numbers are available"))?;
     let boundary = HEXLOWER.encode(&random.expose());
     let name = name.replace(|letter: char| !letter.is_ascii_alphanumeric() && !"._-".contains(letter), "_");
@@ -167,7 +171,7 @@ fn simple_update(
     url: &str,
     target: Option<&Image>,
     timeout: std::time::Duration,
-) -> Result<Option<Answer>, BmcError> {
+) -> Result<Option<Answer>, CommandError> {
     let action = &survey.service["Actions"][format!("#{SIMPLE_UPDATE}")];
     let mut body = json!({ "ImageURI": url });
     let protocols = action.texts("/TransferProtocol@Redfish.AllowableValues");

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::task::Activity;
-use crate::BmcError;
+use crate::CommandError;
 use crate::desired::plain;
 use crate::model::{Firmware, named};
 use crate::redfish::document::{Document, Fields as _};
@@ -40,7 +40,7 @@ pub(super) struct Changes {
 
 impl Survey {
     /// Fails if a version cannot be read, because a comparison might then find a change where there is none.
-    pub(super) fn read(machine: &mut Machine<'_>) -> Result<Self, BmcError> {
+    pub(super) fn read(machine: &mut Machine<'_>) -> Result<Self, CommandError> {
         machine.tree.budget = None;
         let (survey, gaps) = machine.gather(Self::of)?;
         first_error(&gaps)?;

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::BmcError;
+use crate::CommandError;
 use crate::redfish::document::{Fields as _, id_of};
 use crate::redfish::http::Answer;
 use crate::redfish::service::Service;
@@ -71,7 +71,7 @@ impl UpdateTask {
         Some(Self { path: own.or(of_supermicro).or(monitor)?, start_time: body.text("/StartTime").map(str::to_owned) })
     }
 
-    pub(super) fn poll(&mut self, service: &mut Service<'_>) -> Result<Activity, BmcError> {
+    pub(super) fn poll(&mut self, service: &mut Service<'_>) -> Result<Activity, CommandError> {
         let answer = service.ask(&self.path)?;
         let task: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         let Some(activity) = Activity::of(&task) else { return self.interpret_status(service, &answer) };
@@ -93,7 +93,7 @@ impl UpdateTask {
     }
 
     /// Interprets an answer that is no task, as a task monitor gives.
-    fn interpret_status(&mut self, service: &Service<'_>, answer: &Answer) -> Result<Activity, BmcError> {
+    fn interpret_status(&mut self, service: &Service<'_>, answer: &Answer) -> Result<Activity, CommandError> {
         let id = id_of(&self.path);
         match answer.status {
             202 => Ok(Activity::Working),
@@ -103,7 +103,7 @@ impl UpdateTask {
             }
             404 | 405 | 410 => Ok(Activity::Forgotten),
             400 | 409 | 415 | 422 => Ok(Activity::Failed(reason(service.access, answer))),
-            _ => Err(BmcError::Silent(reason(service.access, answer))),
+            _ => Err(CommandError::Unreachable(reason(service.access, answer))),
         }
     }
 

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use collective_api::{ActionResult, ErrorCode, NOT_BEGUN_IN_TIME, Ran};
 use collective_nodes::noderange::with_dashes;
+use collective_types::bmc::ExitStatus;
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
@@ -68,6 +69,12 @@ pub(super) fn is_in_doubt(result: &ActionResult) -> bool {
     })
 }
 
+/// Returns whether a power action has failed before a command reached the node. One that was refused may have done
+/// half of a power cycle.
+fn was_not_sent(result: &ActionResult) -> bool {
+    result.status.is_none_or(|code| ExitStatus::from_code(code).is_some_and(ExitStatus::is_not_sent))
+}
+
 /// Returns the last words about an action that changes machines: which ones are left, and how to go on with exactly those.
 /// `typed` is the command line, with `range` as its noderange.
 pub(super) fn what_is_left(ran: &Ran, action: &str, typed: &[String], range: &str) -> Vec<String> {
@@ -79,7 +86,8 @@ pub(super) fn what_is_left(ran: &Ran, action: &str, typed: &[String], range: &st
     let mut lines = Vec::new();
     if !failed.is_empty() && ran.results.len() > 1 {
         let were = if failed.len() == 1 { "was" } else { "were" };
-        let what = if action == "power" { format!("{were} not changed") } else { "failed".to_owned() };
+        let is_unchanged = action == "power" && failed.iter().all(|result| was_not_sent(result));
+        let what = if is_unchanged { format!("{were} not changed") } else { "failed".to_owned() };
         lines.push(format!("{} {what}; to retry: {}", of_all(&failed), again(&failed)));
     }
     if !doubtful.is_empty() {
@@ -126,6 +134,22 @@ mod tests {
         nodes.iter().zip(said).for_each(|(node, sentence)| causes.add(node, sentence.to_owned()));
         let lines: Vec<_> = causes.into_lines().map(|(nodes, cause)| format!("{}: {cause}", named(&nodes))).collect();
         assert_eq!(lines, ["alpha,n[1-2]: ...: no answer in 5 s", "n4: HTTP 401 for n4", "n5: HTTP 500 for n5"]);
+    }
+
+    #[test]
+    fn a_node_is_called_unchanged_only_if_nothing_was_sent() {
+        let unanswered = collective_api::Refusal::new(ErrorCode::Indeterminate, "no response", "");
+        for (status, error, summary) in [
+            (69, None, "1 of 2 nodes was not changed"),
+            (1, None, "1 of 2 nodes failed"),
+            (109, Some(unanswered), "the result is unknown for 1 of 2 nodes"),
+        ] {
+            let good =
+                ActionResult { status: Some(0), ..ActionResult::new(NodeName::new("n1").expect("a name"), None) };
+            let results = vec![ActionResult { status: Some(status), error, ..good.clone() }, good];
+            let lines = what_is_left(&Ran { results, ..Ran::default() }, "power", &[], "");
+            assert_eq!(lines[0].split(';').next(), Some(summary));
+        }
     }
 
     #[test]

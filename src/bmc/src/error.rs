@@ -1,0 +1,120 @@
+//! The errors of BMC commands. Their type says whether the command was not sent, refused or unanswered.
+
+use collective_types::bmc::ExitStatus;
+
+/// Why a BMC did not do what it was asked for.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BmcError {
+    /// It refused, or cannot do this.
+    #[error("{0}")]
+    Refused(String),
+    /// It did not answer.
+    #[error("{0}")]
+    Silent(String),
+    /// User or password are wrong.
+    #[error("wrong user or password")]
+    Login,
+    /// The password is right, and the key K_G of IPMI is wrong or missing.
+    #[error(
+        "the password is correct, but the IPMI key K_G is wrong or missing; set it with: collective \
+        attrib NODE -p secret.ipmikg"
+    )]
+    Key,
+    /// No user is set, and the BMC wants one.
+    #[error(
+        "no user is set for the BMC; run collective attrib NODE bmcuser=NAME, then collective attrib NODE -p bmcpass"
+    )]
+    NoUser,
+    /// The command line or the environment is wrong.
+    #[error("{0}")]
+    Usage(String),
+}
+
+impl BmcError {
+    /// Returns the exit code of the program.
+    pub const fn exit_code(&self) -> u8 {
+        let status = match self {
+            Self::Refused(_) => ExitStatus::Refused,
+            Self::Usage(_) => ExitStatus::Usage,
+            Self::Silent(_) => ExitStatus::Unreachable,
+            Self::Login | Self::Key | Self::NoUser => ExitStatus::Login,
+        };
+        status as u8
+    }
+}
+
+/// Why a command did not succeed. It has more cases than [`BmcError`], which is released and cannot grow.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum CommandError {
+    /// The BMC refused the command, or cannot do this.
+    #[error("{0}")]
+    Refused(String),
+    /// The BMC could not be reached or read, or stayed busy. It is safe to try again.
+    #[error("{0}")]
+    Unreachable(String),
+    /// The command was sent, and the BMC has not confirmed it. It may have been executed.
+    #[error("{0}")]
+    Unanswered(String),
+    /// The command was not sent, because it would interrupt this firmware update.
+    #[error("nothing was sent: the BMC is updating firmware ({0}); only `power NODE off --anyway` interrupts that")]
+    Updating(String),
+    #[error("{}", BmcError::Login)]
+    Login,
+    #[error("{}", BmcError::Key)]
+    Key,
+    #[error("{}", BmcError::NoUser)]
+    NoUser,
+    /// The command line or the environment is wrong.
+    #[error("{0}")]
+    Usage(String),
+}
+
+impl CommandError {
+    pub(crate) fn cut_short() -> Self {
+        Self::Refused("the BMC's response is truncated".to_owned())
+    }
+
+    pub(crate) fn silent() -> Self {
+        Self::Unreachable("the BMC does not answer".to_owned())
+    }
+
+    pub(crate) fn unanswered() -> Self {
+        Self::Unanswered("the BMC did not respond to the command, but may have executed it".to_owned())
+    }
+
+    /// Returns the error with its consequence before the message.
+    pub(crate) fn within(self, consequence: &str) -> Self {
+        let message = format!("{consequence}: {self}");
+        match self {
+            Self::Unreachable(_) => Self::Unreachable(message),
+            Self::Unanswered(_) => Self::Unanswered(message),
+            _ => Self::Refused(message),
+        }
+    }
+
+    /// Returns the error for a login without a user name. Some BMCs accept such a login.
+    pub(crate) fn without_user(self) -> Self {
+        if self == Self::Login { Self::NoUser } else { self }
+    }
+
+    pub(crate) fn exit_code(&self) -> u8 {
+        match self {
+            Self::Unanswered(_) => ExitStatus::Unanswered as u8,
+            Self::Updating(_) => ExitStatus::Updating as u8,
+            _ => BmcError::from(self.clone()).exit_code(),
+        }
+    }
+}
+
+impl From<CommandError> for BmcError {
+    fn from(error: CommandError) -> Self {
+        match error {
+            CommandError::Refused(_) | CommandError::Updating(_) => Self::Refused(error.to_string()),
+            CommandError::Unreachable(why) | CommandError::Unanswered(why) => Self::Silent(why),
+            CommandError::Login => Self::Login,
+            CommandError::Key => Self::Key,
+            CommandError::NoUser => Self::NoUser,
+            CommandError::Usage(why) => Self::Usage(why),
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! Interprets the results of actions that call a BMC.
+
+use collective_api::{ActionResult, ErrorCode, Refusal};
+use collective_types::bmc::ExitStatus;
+
+/// Turns a command that the BMC has not answered into an unknown outcome, for jobs, clients and the audit log alike.
+pub(super) fn mark_unanswered(result: &mut ActionResult) {
+    if result.error.is_some() || result.status != Some(ExitStatus::Unanswered as i32) {
+        return;
+    }
+    let cause = match result.stderr.pop() {
+        Some(last) => result.output.remove(last),
+        None => "the BMC may have executed the command".to_owned(),
+    };
+    result.error = Some(Refusal::new(ErrorCode::Indeterminate, cause, ""));
+}
+
+#[cfg(test)]
+mod tests {
+    use collective_types::name::NodeName;
+
+    use super::*;
+
+    #[test]
+    fn only_an_unanswered_command_has_an_unknown_outcome() {
+        for (status, error) in [(1, None), (69, None), (109, Some(Refusal::new(ErrorCode::Indeterminate, "why", "")))] {
+            let mut result = ActionResult {
+                status: Some(status),
+                output: vec!["why".to_owned()],
+                stderr: vec![0],
+                ..ActionResult::new(NodeName::new("n1").expect("a name"), None)
+            };
+            mark_unanswered(&mut result);
+            assert_eq!(result.output.is_empty(), error.is_some(), "the cause is printed once");
+            assert_eq!(result.error, error);
+        }
+    }
+}
