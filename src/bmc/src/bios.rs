@@ -1,13 +1,17 @@
 //! `bmc bios`: compares a node's BIOS settings with the desired ones, and prints or stages them.
 
+mod changes;
+
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::desired::{Desired, attribute_key, find_name, plain, verdict};
+pub(crate) use self::changes::drift;
+use self::changes::{Review, apply, compare, verify};
+use crate::desired::{Desired, attribute_key, find_name, plain};
 use crate::model::Line;
-use crate::redfish::Machine;
 use crate::redfish::bios::{Bios, Registry, is_same, text_of};
+use crate::redfish::{Machine, Open};
 use crate::task::listed;
 use crate::{Access, Answer, CommandError, lines, usage};
 
@@ -35,39 +39,16 @@ const SECRETS: [&str; 4] = ["password", "passwd", "passphrase", "secret"];
 const SWITCHES: [&str; 10] =
     ["enabled", "disabled", "enable", "disable", "locked", "unlocked", "on", "off", "yes", "no"];
 
-/// Logs in to the BMC.
-type Open<'o, 'a> = &'o dyn Fn() -> Result<Machine<'a>, CommandError>;
-
 pub(crate) fn run(words: &[&str], access: &Access, open: Open<'_, '_>) -> Result<Answer, CommandError> {
     match words {
         [] | ["show"] => show("", access, &mut open()?),
         ["show", selection] => show(selection, access, &mut open()?),
+        ["compare"] => compare(access, open),
+        ["verify"] => verify(access, open),
         ["apply"] => apply(&Desired::of(access)?, open),
         ["apply", assignments] => apply(&Desired::parse(assignments)?, open),
         _ => Err(usage(&format!("unknown command: bmc bios {}", words.join(" ")))),
     }
-}
-
-/// Reports the settings whose current value is not the desired one.
-pub(crate) fn drift(access: &Access, open: Open<'_, '_>) -> Result<Answer, CommandError> {
-    let desired = Desired::of(access)?;
-    if desired.0.is_empty() {
-        return Ok(verdict(Vec::new()));
-    }
-    let bios = Bios::read(&mut open()?)?;
-    let mut differences = Vec::new();
-    for (typed, wanted) in &desired.0 {
-        let Some((name, current)) = setting(&bios, typed) else {
-            differences.push(format!("the BIOS has no setting {typed}"));
-            continue;
-        };
-        if !is_same(current, wanted) {
-            let is_staged = bios.pending_of(name).is_some_and(|pending| is_same(pending, wanted));
-            let note = if is_staged { " (pending until a reboot)" } else { "" };
-            differences.push(format!("{name} is {}, not {wanted}{note}", text_of(current)));
-        }
-    }
-    Ok(verdict(differences))
 }
 
 /// Returns the vendor's name and the current value of a setting that is no secret.
@@ -87,16 +68,17 @@ fn show(selection: &str, access: &Access, machine: &mut Machine<'_>) -> Result<A
         return Ok((assignments(&bios, &names, Registry::read(machine, &bios)?.as_ref()), 0));
     }
     let desired = Desired::of(access)?;
-    let (mut wanted, mut found) = (BTreeMap::new(), Vec::new());
+    let names: Vec<_> = names.into_iter().map(str::to_owned).collect();
+    let Review { bios, wanted, .. } = Review::new(machine, bios, &desired);
+    let wanted: BTreeMap<_, _> = wanted.iter().map(|it| (&it.name, it.value.as_str())).collect();
+    let mut found = Vec::new();
     for (typed, value) in &desired.0 {
-        if let Some((name, _)) = setting(&bios, typed) {
-            wanted.insert(name, value.as_str());
-        } else if selection.is_empty() {
+        if selection.is_empty() && setting(&bios, typed).is_none() {
             let text = format!("{typed}: no such setting (desired: {value})");
             found.push(Line::Item { text, value: json!({ "setting": typed, "desired": value, "drifts": true }) });
         }
     }
-    found.extend(names.into_iter().map(|name| line(&bios, name, wanted.get(name).copied())));
+    found.extend(names.iter().map(|name| line(&bios, name, wanted.get(name).copied())));
     found.extend(unmatched.iter().map(|word| Line::Unread(format!("not read: no BIOS setting matches {word}"))));
     Ok(listed(&found, unmatched.is_empty(), access))
 }
@@ -148,38 +130,6 @@ fn assignments(bios: &Bios, names: &[&str], registry: Option<&Registry>) -> Stri
     };
     let values = names.iter().filter(is_shared).map(|name| (attribute_key(name), text_of(&bios.current[*name])));
     lines(values.filter(|(_, value)| !value.is_empty()).map(|(name, value)| format!("{name}={value}")))
-}
-
-/// Stages the values that would differ after the next boot. Nothing is sent unless all of them are valid.
-fn apply(desired: &Desired, open: Open<'_, '_>) -> Result<Answer, CommandError> {
-    if desired.0.is_empty() {
-        return Ok(("no bios.* attribute is set\n".to_owned(), 0));
-    }
-    let mut machine = open()?;
-    let bios = Bios::read(&mut machine)?;
-    let refused = |why: String| CommandError::Refused(format!("nothing was changed: {why}"));
-    let (mut changes, mut report) = (Vec::new(), Vec::new());
-    for (typed, wanted) in &desired.0 {
-        let (name, current) =
-            setting(&bios, typed).ok_or_else(|| refused(format!("the BIOS has no setting {typed}")))?;
-        if !is_same(bios.pending_of(name).unwrap_or(current), wanted) {
-            changes.push((name, wanted));
-        }
-        if !is_same(current, wanted) {
-            report.push(format!("{name}: {} -> {wanted} at the next boot", text_of(current)));
-        }
-    }
-    if !changes.is_empty() {
-        let registry = Registry::read(&mut machine, &bios)?;
-        let mut values = serde_json::Map::new();
-        for (name, wanted) in changes {
-            let value = bios.typed_value(name, wanted, registry.as_ref());
-            values.insert(name.to_owned(), value.map_err(|why| refused(format!("{name} {why}")))?);
-        }
-        bios.stage(&mut machine, &values)?;
-        report.extend(registry.is_none().then(|| "the BMC has no registry to validate the values with".to_owned()));
-    }
-    Ok((if report.is_empty() { "nothing to change\n".to_owned() } else { lines(report) }, 0))
 }
 
 /// Returns whether a setting holds a password. Most BMCs report null for one.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use collective_types::bmc::{Comparison, RECORD_SEPARATOR};
+
 use crate::{Access, Answer, CommandError, lines};
 
 /// Desired values, by the names of their attributes without `bios.` or `firmware.`.
@@ -47,4 +49,13 @@ pub(crate) fn verdict(differences: Vec<String>) -> Answer {
         return ("ok\n".to_owned(), 0);
     }
     (lines(differences.into_iter().map(|difference| format!("warning: {difference}"))), 1)
+}
+
+/// Returns the output of `compare`. For a job, its last line is the typed result.
+pub(crate) fn comparison(report: Vec<String>, found: &Comparison, access: &Access) -> Answer {
+    let mut output = lines(report);
+    if access.prints_values {
+        output += &format!("{RECORD_SEPARATOR}{}\n", serde_json::json!(found));
+    }
+    (output, 0)
 }

@@ -1,7 +1,7 @@
 //! The `Controller` trait, which the Redfish and IPMI clients implement, and the types of its arguments.
 
 use super::CommandError;
-use super::model::{FirmwareReport, Inventory, Log, SensorReport};
+use super::model::{Firmware, FirmwareReport, Inventory, Log, SensorReport};
 
 /// What to do with the power.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,6 +101,14 @@ pub(super) trait Controller {
     fn reports_transitions(&self) -> bool;
     /// Sends a command for the power. The machine may follow later.
     fn switch(&mut self, power: Power) -> Result<(), CommandError>;
+    /// Returns what shows that firmware is being updated; none also if the BMC cannot tell.
+    fn running_update(&mut self) -> Option<String> {
+        None
+    }
+    /// Returns the updates that wait for the next boot.
+    fn scheduled_updates(&mut self) -> Vec<Firmware> {
+        Vec::new()
+    }
     /// Returns whether it can reset a machine without switching it off first.
     fn can_reset(&mut self) -> Result<bool, CommandError> {
         Ok(true)

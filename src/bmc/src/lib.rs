@@ -19,6 +19,7 @@
 //! | `BMC_OUTPUT` | `typed` adds a JSON value after each sensor, inventory item, firmware image and BIOS setting; `assignments` prints the BIOS settings that other machines may share as `NAME=VALUE` |
 //! | `BMC_DESIRED` | the desired BIOS settings or firmware versions, as a JSON object of texts |
 //! | `BMC_IMAGE`, `BMC_IMAGE_NAME` | the path and the name of the file that `update` uploads |
+//! | `BMC_DURING_UPDATE` | `refuse` or `proceed`; by default, only `power off` interrupts a firmware update |
 //! | `BMC_LOGIN_NOTICE` | a line to print on standard error after a successful login |
 //! | `BMC_WAIT_NOTICE` | a line to print on standard error while waiting for the node to change its power state |
 //!
@@ -54,7 +55,8 @@ pub use error::BmcError;
 use error::CommandError;
 use interface::Controller;
 use interrupt::Interrupt;
-use task::Task;
+use redfish::update::{self, Order};
+use task::{DuringUpdate, Task};
 
 const USAGE: &str = "\
 usage: bmc power [status|on|off|shutdown|reset|cycle|boot|diag]
@@ -64,9 +66,10 @@ usage: bmc power [status|on|off|shutdown|reset|cycle|boot|diag]
        bmc sensors [temperature|fans|power|energy|voltage|current|NAME]...
        bmc inventory [model|serial|uuid|mac|firmware]...
        bmc health | firmware | restart | certificate | ping | record
-       bmc bios show [NAME,...] | bios drift | bios apply [JSON]
-       bmc firmware drift
-       bmc update [URL] [component=NAME] [allow-staged]
+       bmc bios show [NAME,...] | bios drift|compare|verify | bios apply [JSON]
+       bmc firmware drift | firmware compare [component=NAME] [since=CHECKPOINT]
+       bmc update [URL] [component=NAME] [allow-staged] [reboot]
+       bmc update watch since=CHECKPOINT [component=NAME] [allow-staged] [reboot|verify=TIME]
        bmc events [clear]
        bmc media [list|attach URL|detach]
        bmc console
@@ -144,6 +147,7 @@ struct Access {
     /// The firmware file. It is no argument, because those come from users who must not name the manager's files.
     image: Option<PathBuf>,
     image_name: Option<String>,
+    during_update: DuringUpdate,
     timeouts: Timeouts,
     interrupt: Arc<Interrupt>,
 }
@@ -191,6 +195,7 @@ impl Access {
             desired: text("BMC_DESIRED"),
             image: text("BMC_IMAGE").map(PathBuf::from),
             image_name: text("BMC_IMAGE_NAME"),
+            during_update: DuringUpdate::parse(text(collective_types::bmc::DURING_UPDATE).as_deref())?,
             timeouts: TIMEOUTS,
             interrupt: Arc::default(),
         })
@@ -305,13 +310,13 @@ fn perform(words: &[&str], access: &Access) -> Result<Answer, CommandError> {
             Method::Ipmi => Err(CommandError::Refused("IPMI does not report the boot progress".to_owned())),
         };
     }
+    let redfish = || open_redfish(access, next.as_ref());
     match words {
-        ["bios", "drift"] => return as_verdict(bios::drift(access, &|| open_redfish(access, next.as_ref()))),
-        ["bios", words @ ..] => return bios::run(words, access, &|| open_redfish(access, next.as_ref())),
-        ["update", words @ ..] => {
-            let order = redfish::update::Order::parse(words)?;
-            return redfish::update::run(open_redfish(access, next.as_ref())?, &order);
-        }
+        ["bios", "drift"] => return as_verdict(bios::drift(access, &redfish)),
+        ["bios", words @ ..] => return bios::run(words, access, &redfish),
+        ["firmware", "compare", words @ ..] => return update::compare(&Order::parse(words, access)?, access, &redfish),
+        ["update", "watch", words @ ..] => return update::watch(&Order::parse(words, access)?, access, &redfish),
+        ["update", words @ ..] => return update::install(&Order::parse(words, access)?, access, &redfish),
         _ => {}
     }
     let task = Task::parse(words)?;

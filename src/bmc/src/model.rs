@@ -11,7 +11,7 @@ mod tests;
 use std::fmt;
 
 pub(super) use events::{Event, Log, When};
-pub(super) use firmware::{Firmware, FirmwareReport, named};
+pub(super) use firmware::{DOWNLOADED, Firmware, FirmwareReport, Role, named};
 pub(super) use inventory::{Fact, Inventory, Mac, Uuid};
 pub(super) use line::Line;
 pub(super) use parts::{Kind, Limits, Part, Quantity, SensorReport, State, unknown};

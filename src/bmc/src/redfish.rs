@@ -31,6 +31,7 @@ mod sensors;
 mod sentence;
 pub(crate) mod serial;
 mod service;
+mod tasks;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -42,7 +43,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::interface::{Boot, Controller, Device, Drive, Light, Power, PowerState};
-use super::model::{FirmwareReport, Inventory, Log, Part, SensorReport, Severity, State, Unread, not_read};
+use super::model::{Firmware, FirmwareReport, Inventory, Log, Part, SensorReport, Severity, State, Unread, not_read};
 use super::{Access, Answer, CommandError, lines, printable};
 use document::{Document, Fields as _, id_of};
 use family::System;
@@ -69,6 +70,9 @@ pub(super) fn boot_progress(access: &Access) -> Result<Answer, CommandError> {
 pub(super) fn ping(access: &Access, within: Duration) -> Result<(), CommandError> {
     connection::Connection::open(access, &mut connection::Offer::Usual, within).map(drop)
 }
+
+/// Logs in to the BMC.
+pub(crate) type Open<'o, 'a> = &'o dyn Fn() -> Result<Machine<'a>, CommandError>;
 
 /// One machine behind a BMC.
 pub(super) struct Machine<'a> {
@@ -160,6 +164,13 @@ impl<'a> Machine<'a> {
         }))
     }
 
+    /// Returns what a reader makes of the documents that the BMC serves promptly. Nothing is retried, and no error
+    /// affects later requests.
+    fn gather_briefly<T>(&mut self, reader: impl Fn(&Tree) -> T) -> T {
+        let mut time = self.service.brief_time();
+        Tree::default().gather_from(|paths| self.service.read_briefly(paths, &mut time), reader).0
+    }
+
     /// Returns what a reader finds. If something could not be read, it might have found something else, so that is an error.
     fn look_for<T>(
         &mut self,
@@ -228,6 +239,14 @@ impl Controller for Machine<'_> {
 
     fn switch(&mut self, power: Power) -> Result<(), CommandError> {
         power::switch(self, power)
+    }
+
+    fn running_update(&mut self) -> Option<String> {
+        tasks::running_update(self)
+    }
+
+    fn scheduled_updates(&mut self) -> Vec<Firmware> {
+        self.gather_briefly(firmware::scheduled)
     }
 
     fn can_reset(&mut self) -> Result<bool, CommandError> {

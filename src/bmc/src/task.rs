@@ -1,9 +1,10 @@
 //! Parses the command line into a task, and runs it against a BMC. The output is the same for Redfish and IPMI.
 
+use collective_types::bmc::{DURING_UPDATE, PROCEED, REFUSE};
 use collective_types::power::POWER_QUERIES;
 
 use super::desired::Desired;
-use super::interface::{Boot, Controller, Device, Drive, Light, Mode, Power};
+use super::interface::{Boot, Controller, Device, Drive, Light, Mode, Power, PowerState};
 use super::model::Line;
 use super::power::{PowerControl, Reopen};
 use super::selection::Selection;
@@ -26,6 +27,26 @@ const DEVICES: [(&str, Device); 14] = [
     ("bios", Device::Setup),
     ("none", Device::Default),
 ];
+
+/// Which commands may interrupt a firmware update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DuringUpdate {
+    Refuse,
+    /// Only `power off`, because it may be fencing.
+    Fence,
+    Proceed,
+}
+
+impl DuringUpdate {
+    pub(super) fn parse(word: Option<&str>) -> Result<Self, CommandError> {
+        match word {
+            None => Ok(Self::Fence),
+            Some(REFUSE) => Ok(Self::Refuse),
+            Some(PROCEED) => Ok(Self::Proceed),
+            Some(other) => Err(usage(&format!("{DURING_UPDATE} must be {REFUSE} or {PROCEED}, not {other}"))),
+        }
+    }
+}
 
 /// One thing to ask of a BMC.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,12 +107,30 @@ impl Task {
         })
     }
 
+    /// Fails if the task would interrupt a firmware update, whoever has started that.
+    fn protect_update(&self, controller: &mut dyn Controller, access: &Access) -> Result<(), CommandError> {
+        let is_guarded = match self {
+            Self::Switch(Power::On) => false,
+            Self::Switch(Power::Off) => access.during_update == DuringUpdate::Refuse,
+            Self::Switch(_) | Self::Boot | Self::Cycle | Self::Restart => access.during_update != DuringUpdate::Proceed,
+            _ => false,
+        };
+        if is_guarded
+            && let Some(update) = controller.running_update()
+            && (*self == Self::Restart || controller.power_state()? != PowerState::Off)
+        {
+            return Err(CommandError::Updating(update));
+        }
+        Ok(())
+    }
+
     pub(super) fn perform(
         self,
         controller: &mut dyn Controller,
         access: &Access,
         reopen: Reopen<'_>,
     ) -> Result<Answer, CommandError> {
+        self.protect_update(controller, access)?;
         let done = |text: &str| Ok((format!("{text}\n"), 0));
         let on_wait = || access.report_waiting();
         let mut control = PowerControl::new(&mut *controller, access.timeouts, &on_wait);
@@ -128,7 +167,11 @@ impl Task {
                 Ok(()) | Err(CommandError::Unanswered(_)) => done("restarting"),
                 Err(error) => Err(error),
             },
-            Self::Firmware => Ok(listed(&controller.firmware()?.lines(), true, access)),
+            Self::Firmware => {
+                let mut report = controller.firmware()?;
+                report.images.extend(controller.scheduled_updates());
+                Ok(listed(&report.lines(), true, access))
+            }
             Self::FirmwareDrift => controller.firmware()?.drift(&Desired::of(access)?),
             Self::Inventory(choice) => Ok(listed(&choice.facts(&controller.inventory()?), true, access)),
             Self::ListMedia => {

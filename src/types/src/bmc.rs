@@ -1,4 +1,4 @@
-//! The contract between the `bmc` program and its callers: exit statuses, and the report that steers a firmware job.
+//! The contract between the `bmc` program and its callers: exit statuses, and the report that steers a job.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,6 +8,9 @@ pub const DURING_UPDATE: &str = "BMC_DURING_UPDATE";
 pub const REFUSE: &str = "refuse";
 /// Every command may interrupt an update.
 pub const PROCEED: &str = "proceed";
+
+/// The exit status of `bmc bios verify` if the BIOS has rejected a value, so that waiting is pointless.
+pub const SETTING_REJECTED: u8 = 2;
 
 /// Begins a line of output that holds a JSON value (RFC 7464).
 pub const RECORD_SEPARATOR: char = '\u{1e}';
@@ -67,7 +70,7 @@ pub enum Activation {
     BmcRestart,
 }
 
-/// The typed output of `bmc firmware compare`.
+/// The typed output of `bmc firmware compare` and `bmc bios compare`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Comparison {
     /// How the node compares with its baseline.

@@ -10,7 +10,7 @@ use super::message::{Request, SENSOR, Source};
 use super::packet::{Keys, SUITES, Suite, decode, encode};
 use super::sol::CONSOLE;
 use super::{Session, relay};
-use crate::{Access, Answer, CommandError, run};
+use crate::{Access, Answer, CommandError};
 
 const USER: &str = "admin";
 const PASSWORD: &str = "pass $word# '\"";
@@ -242,6 +242,10 @@ fn open(port: u16) -> Session {
 
 fn said(text: &str) -> Result<Answer, CommandError> {
     Ok((format!("{text}\n"), 0))
+}
+
+fn run(arguments: &[String], variable: impl Fn(&str) -> Option<String>) -> Result<Answer, CommandError> {
+    crate::run_with(arguments, variable, Arc::default())
 }
 
 #[test]

@@ -8,10 +8,11 @@ use std::time::Instant;
 use serde_json::{Map, Value, json};
 
 pub(crate) use self::registry::Registry;
-use super::Machine;
-use super::document::{Fields as _, bare};
+use super::document::{Fields as _, bare, id_of};
 use super::service::{Reply, Resource};
-use crate::CommandError;
+use super::wire::words_in;
+use super::{Machine, tasks};
+use crate::{Access, CommandError};
 
 /// Where services that have no link to the pending resource keep it.
 const PENDING_NAMES: [&str; 3] = ["Settings", "Pending", "SD"];
@@ -51,6 +52,41 @@ impl Bios {
         self.pending.get(name).filter(is_change)
     }
 
+    /// Returns whether the BMC shows pending values.
+    pub(crate) fn shows_pending(&self) -> bool {
+        self.target.at("/Attributes").is_some() && self.target.document().path != self.resource.document().path
+    }
+
+    /// Returns why the last boot has not applied a setting, if the BMC says so.
+    pub(crate) fn rejection(&self, name: &str, access: &Access) -> Option<String> {
+        let mut general = None;
+        for message in self.resource.list("/@Redfish.Settings/Messages") {
+            let severity = message.text("/MessageSeverity").or(message.text("/Severity"));
+            if severity == Some("OK") || message.text("/MessageId").is_some_and(|id| id.ends_with("Success")) {
+                continue;
+            }
+            let related = message.texts("/RelatedProperties");
+            let words = words_in(access, &json!({ "Messages": [message] }));
+            if related.iter().chain(&message.texts("/MessageArgs")).any(|property| id_of(property) == name) {
+                return words;
+            }
+            if related.is_empty() {
+                general = general.or(words);
+            }
+        }
+        general
+    }
+
+    /// Returns whether no boot would apply the pending values: an iDRAC does that only in a configuration job.
+    pub(crate) fn lacks_job(machine: &mut Machine<'_>) -> Result<bool, CommandError> {
+        if !machine.system()?.is_made_by("dell") {
+            return Ok(false);
+        }
+        let (Some(tasks), _) = machine.gather(|tree, _| tasks::read(tree))? else { return Ok(false) };
+        let mut open = tasks.iter().filter(|task| !task.activity.has_ended() && !task.is_update());
+        Ok(!open.any(|task| task.name().to_ascii_lowercase().contains("bios")))
+    }
+
     /// Returns a value in the type and spelling that the BMC takes. The error ends a sentence that begins with the name.
     pub(crate) fn typed_value(&self, name: &str, text: &str, registry: Option<&Registry>) -> Result<Value, String> {
         let attributes = &self.resource["Attributes"];
@@ -59,11 +95,12 @@ impl Bios {
         let mut choices: Vec<_> = inline.and_then(Value::as_array).into_iter().flatten().map(text_of).collect();
         if let Some(registry) = registry {
             registry.check(name, text)?;
-            choices.extend(registry.choices(name));
+            choices.extend(registry.choices(name, &self.current[name]));
         }
         let text = match choices.iter().find(|choice| choice.eq_ignore_ascii_case(text.trim())) {
             Some(choice) => choice,
-            None if choices.is_empty() => text.trim(),
+            // Some registries lack the value that the BIOS itself has chosen.
+            None if choices.is_empty() || is_same(&self.current[name], text) => text.trim(),
             None => return Err(format!("cannot be {text}; valid values: {}", choices.join(", "))),
         };
         match self.current[name] {
@@ -123,9 +160,10 @@ impl Bios {
                 now.pending.get(*name).or(now.current.get(*name)).is_none_or(|shown| !is_same(shown, &text_of(value)))
             };
             // Without a readable pending resource, only the next boot tells.
-            let is_visible =
-                now.target.at("/Attributes").is_some() && now.target.document().path != now.resource.document().path;
-            let Some((name, _)) = values.iter().find(is_dropped).filter(|_| is_visible) else { return Ok(()) };
+            if !now.shows_pending() {
+                return Ok(());
+            }
+            let Some((name, _)) = values.iter().find(is_dropped) else { return Ok(()) };
             if !machine.service.pause(began) {
                 return Err(CommandError::Refused(format!("the BMC accepted the request, but has not staged {name}")));
             }

@@ -3,15 +3,19 @@
 //! The names and their order do not depend on the versions or on the slot of the node, so that identical nodes print identical
 //! lines.
 
+mod roles;
+
 use std::collections::BTreeSet;
 
+use self::roles::Owner;
 use super::document::{Document, Fields as _, bare, plain};
 use super::family::{self, System};
-use super::inventory;
 use super::tree::Tree;
-use crate::model::{Fact, Firmware, FirmwareReport};
+use super::{inventory, tasks};
+use crate::model::{DOWNLOADED, Fact, Firmware, Role};
 
 /// A firmware image, with its resource in the firmware inventory if it has one.
+#[derive(PartialEq, Eq)]
 pub(super) struct Image {
     pub(super) firmware: Firmware,
     pub(super) path: Option<String>,
@@ -20,35 +24,76 @@ pub(super) struct Image {
 
 /// Reads the firmware of the node and of the components that it shares.
 pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Image> {
-    let Some(images) = tree.settled(|| read_inventory(tree, system)) else { return Vec::new() };
-    if !images.is_empty() {
-        return images;
+    let inventory = tree.settled(|| read_inventory(tree, system));
+    let (owners, gaps) = tree.apart(|| owners(tree, system));
+    let Some((mut images, documents)) = inventory else { return Vec::new() };
+    // With an inventory, the owners add no version that could be missing.
+    if images.is_empty() {
+        tree.report(gaps);
     }
-    let bmc = family::managers(tree, system).first().and_then(|manager| inventory::firmware(tree, *manager));
-    let basic = FirmwareReport::basic(bmc, system.document.text("/BiosVersion").and_then(Fact::new));
-    basic.into_iter().map(|firmware| Image { firmware, path: None, health: None }).collect()
+    for owner in owners {
+        owner.assign(&mut images, &documents);
+    }
+    images
 }
 
-fn read_inventory<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Image> {
-    let service = tree.find(tree.root().and_then(|root| root.link("/UpdateService")));
-    let all = tree.members(service.and_then(|service| service.json.link("/FirmwareInventory")));
-    let images: Vec<_> =
-        all.iter().copied().filter(|image| is_installed(*image, &all) && !is_of_neighbour(*image, system)).collect();
+/// Returns an entry for each update that waits for the next boot. Its task does not name the version.
+pub(super) fn scheduled(tree: &Tree) -> Vec<Firmware> {
     let mut found = Vec::new();
-    for image in &images {
+    for task in tasks::read(tree).unwrap_or_default() {
+        if task.activity.is_scheduled()
+            && task.is_update()
+            && let Some(version) = Fact::new("scheduled")
+        {
+            found.push(Firmware { note: Some("pending"), ..Firmware::new(task.name().replace(':', ""), version) });
+        }
+    }
+    found
+}
+
+fn owners<'a>(tree: &'a Tree, system: System<'a>) -> [Owner<'a>; 2] {
+    const ACTIVE: &str = "/Links/ActiveSoftwareImage";
+    let manager = family::managers(tree, system).first().copied();
+    let bios_path = system.document.json.link("/Bios");
+    let (bios, _) = tree.apart(|| tree.find(bios_path));
+    [
+        Owner {
+            role: Role::Bmc,
+            path: manager.map(|manager| manager.path),
+            active_image: manager.and_then(|manager| manager.json.link(ACTIVE)),
+            version: manager.and_then(|manager| inventory::firmware(tree, manager)),
+        },
+        Owner {
+            role: Role::Bios,
+            path: bios_path,
+            active_image: bios.and_then(|bios| bios.json.link(ACTIVE)),
+            version: system.document.text("/BiosVersion").and_then(Fact::new),
+        },
+    ]
+}
+
+/// Returns the images in the inventory, and the resource of each.
+fn read_inventory<'a>(tree: &'a Tree, system: System<'a>) -> (Vec<Image>, Vec<Document<'a>>) {
+    let service = tree.find(tree.root().and_then(|root| root.link("/UpdateService")));
+    let mut all = tree.members(service.and_then(|service| service.json.link("/FirmwareInventory")));
+    all.retain(|image| !is_of_neighbour(*image, system));
+    let installed: Vec<_> = all.iter().copied().filter(|image| is_installed(*image, &all)).collect();
+    let mut found = Vec::new();
+    for &image in &all {
         let Some(version) = image.text("/Version").and_then(Fact::new) else { continue };
+        let is_listed = is_installed(image, &all);
         let note = match image.text("/Status/State") {
+            _ if image.id().starts_with("Available-") => Some(DOWNLOADED),
+            _ if !is_listed => continue,
             Some("StandbySpare") => Some("backup"),
             Some("StandbyOffline") => Some("pending"),
             _ => None,
         };
-        found.push(Image {
-            firmware: Firmware { name: unique_name(*image, &images, system), version, note },
-            path: Some(image.path.to_owned()),
-            health: image.text("/Status/Health").map(str::to_owned),
-        });
+        let firmware = Firmware { note, is_listed, ..Firmware::new(unique_name(image, &installed, system), version) };
+        let health = image.text("/Status/Health").map(str::to_owned);
+        found.push((Image { firmware, path: Some(image.path.to_owned()), health }, image));
     }
-    found
+    found.into_iter().unzip()
 }
 
 /// Returns false for the images that Dell lists for a rollback or an update, or a second time.

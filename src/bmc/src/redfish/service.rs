@@ -1,5 +1,6 @@
 //! Sends requests to a Redfish service: authentication and sessions, redirects, ETags, tasks, retries and parallel reads.
 
+mod brief;
 mod single;
 
 use std::io::ErrorKind;

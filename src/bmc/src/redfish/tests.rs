@@ -18,6 +18,7 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpListener;
 use std::time::Duration;
 
+use collective_types::bmc::{Activation, Comparison, Conformance, RECORD_SEPARATOR};
 use serde_json::{Value, json};
 
 use crate::{Access, Answer, CommandError, Timeouts, perform};
@@ -61,6 +62,11 @@ fn said(text: &str) -> Result<Answer, CommandError> {
 
 fn trouble(answer: Result<Answer, CommandError>) -> String {
     answer.expect_err("it cannot be done").to_string()
+}
+
+fn comparison_in(answer: Result<Answer, CommandError>) -> Comparison {
+    let (output, _) = answer.expect("compared");
+    serde_json::from_str(output.split_once(RECORD_SEPARATOR).expect("a typed line").1).expect("a comparison")
 }
 
 fn resets(fake: &Fake) -> Vec<String> {

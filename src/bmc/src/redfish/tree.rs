@@ -40,6 +40,15 @@ impl Gap {
         self.error.as_ref().map_or_else(|| Unread::missing(&self.what), |error| Unread::failed(&self.what, error))
     }
 
+    /// Fails with the name of the resource, unless the service simply does not have it.
+    pub(super) fn require(self) -> Result<(), CommandError> {
+        match self.error {
+            None => Ok(()),
+            Some(CommandError::Login) => Err(CommandError::Login),
+            Some(error) => Err(error.within(&crate::printable(&format!("cannot read {}", self.what)))),
+        }
+    }
+
     /// Returns it as something that says nothing about the machine's health.
     pub(super) fn harmless(self) -> Self {
         Self { error: None, ..self }

@@ -1,221 +1,141 @@
-//! `bmc update`: sends firmware to a BMC once, and watches until a version has changed.
+//! Firmware updates: compares a BMC with its baseline, sends a file at most once, and watches the installation.
+//!
+//! Only `bmc update` sends anything. `bmc firmware compare` takes a [`Checkpoint`], with which `bmc update watch` can
+//! follow and verify the update from any other process.
 
+mod baseline;
+mod checkpoint;
+mod parameters;
 mod request;
 mod survey;
 mod task;
+mod verdict;
+mod watch;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use collective_types::bmc::{Activation, Comparison, Conformance};
+
+use self::baseline::Scope;
+use self::checkpoint::Checkpoint;
 use self::survey::Survey;
-use self::task::{Activity, UpdateTask};
-use super::Machine;
-use super::service::Service;
-use crate::{Access, Answer, CommandError, lines, usage};
+pub(super) use self::task::Activity;
+use self::watch::Watch;
+use super::Open;
+use crate::desired::{Desired, comparison};
+use crate::{Access, Answer, CommandError, lines, printable, usage};
 
-/// The exit code of an update that may still be running.
-const UNKNOWN: u8 = 109;
-/// A BMC that restarts may reject a correct login, but each attempt may count towards a lockout.
-const REJECTED_LOGINS_MAX: u32 = 3;
-const REBOOT_NEEDED: &str = "a reboot is still needed; for the BMC's own firmware, a restart of the BMC";
-
-/// The arguments of `update`.
+/// The arguments of the update commands.
 #[derive(Debug, Default)]
 pub(crate) struct Order {
     /// Where the BMC can download the file.
     url: Option<String>,
     component: Option<String>,
-    /// Whether it is enough that the BMC has completed or scheduled the update.
+    baseline: Desired,
+    /// Without a baseline: whether it is enough that the BMC has completed or scheduled the update.
     allows_staged: bool,
+    /// Whether the caller reboots the node afterwards, and verifies the version then.
+    will_reboot: bool,
+    /// After that reboot: how long the BMC may take to show the running version.
+    verify_within: Option<Duration>,
+    checkpoint: Option<Checkpoint>,
 }
 
 impl Order {
-    pub(crate) fn parse(words: &[&str]) -> Result<Self, CommandError> {
-        let mut order = Self::default();
+    pub(crate) fn parse(words: &[&str], access: &Access) -> Result<Self, CommandError> {
+        let mut order = Self { baseline: Desired::of(access)?, ..Self::default() };
         for word in words {
-            match word.strip_prefix("component=") {
-                Some(name) => order.component = Some(name.to_owned()).filter(|name| !name.is_empty()),
+            let invalid = || usage(&format!("{word} is neither a URL nor a valid option"));
+            match word.split_once('=') {
+                Some(("component" | "since", "")) => {}
+                Some(("component", name)) => order.component = Some(name.to_owned()),
+                Some(("since", text)) => order.checkpoint = Some(Checkpoint::parse(text).ok_or_else(invalid)?),
+                Some(("verify", time)) => {
+                    order.verify_within = Some(humantime::parse_duration(time).map_err(|_| invalid())?);
+                }
                 None if *word == "allow-staged" => order.allows_staged = true,
-                None if word.contains("://") => order.url = Some((*word).to_owned()),
-                None => return Err(usage(&format!("{word} is not a URL"))),
+                None if *word == "reboot" => order.will_reboot = true,
+                _ if word.contains("://") => order.url = Some((*word).to_owned()),
+                _ => return Err(invalid()),
             }
         }
         Ok(order)
     }
 }
 
-/// How long to wait, as multiples of the time that a machine gets to switch its power: a minute.
-struct Limits {
-    /// For the whole update. The action has an hour.
-    update: Duration,
-    /// For a BMC that restarts.
-    silence: Duration,
-    /// For a sign of an update that has no task, and for a task to start.
-    start: Duration,
-    /// For the new version, once the BMC is idle. It may be about to restart.
-    version: Duration,
+fn not_sent(why: impl std::fmt::Display) -> CommandError {
+    CommandError::Refused(printable(&format!("nothing was sent: {why}")))
 }
 
-impl Limits {
-    fn of(access: &Access) -> Self {
-        let minute = access.timeouts.machine;
-        Self { update: minute * 55, silence: minute * 15, start: minute * 5, version: minute * 3 / 2 }
-    }
+/// Compares the BMC with its baseline. Before an update, it fails if the BMC needs one and cannot take it.
+pub(crate) fn compare(order: &Order, access: &Access, open: Open<'_, '_>) -> Result<Answer, CommandError> {
+    let survey = Survey::read(&mut open()?, order)?;
+    let scope = Scope::new(&survey, order);
+    let activation = match &order.checkpoint {
+        Some(before) => before.activation(&scope),
+        None => {
+            check_ready(&scope)?;
+            Activation::Unneeded
+        }
+    };
+    let checkpoint = Checkpoint::take(&scope).to_string();
+    Ok(comparison(scope.report(), &Comparison { conformance: scope.conformance(), activation, checkpoint }, access))
 }
 
-/// How an update has ended.
-enum Outcome {
-    Succeeded(Vec<String>),
-    Failed(String),
-    Unknown(String),
-}
-
-pub(crate) fn run(mut machine: Machine<'_>, order: &Order) -> Result<Answer, CommandError> {
-    let access = machine.service.access;
-    let began = Instant::now();
-    let before = Survey::read(&mut machine)?;
-    let refused = |why: &str| Err(CommandError::Refused(format!("nothing was sent: {why}")));
-    if let Some(what) = before.activity().or_else(|| before.claim()) {
-        return refused(&format!("the BMC is busy with another update: {what}"));
+/// Sends the update unless the BMC has its baseline, and watches it.
+pub(crate) fn install(order: &Order, access: &Access, open: Open<'_, '_>) -> Result<Answer, CommandError> {
+    let mut machine = open()?;
+    let before = Survey::read(&mut machine, order)?;
+    let scope = Scope::new(&before, order);
+    check_ready(&scope)?;
+    if scope.conformance() != Conformance::Differs {
+        return Ok((lines(scope.report()), 0));
     }
-    if before.images.is_empty() && !order.allows_staged {
-        return refused("the BMC lists no firmware versions, so the update cannot be verified; see --allow-staged");
+    if before.images.is_empty() && (order.will_reboot || !order.allows_staged) {
+        return Err(not_sent(
+            "the BMC lists no firmware versions, so the update cannot be verified; use --allow-staged without --reboot",
+        ));
     }
-    let task = request::send(&mut machine, &before, order)?;
+    let watch = Watch::new(access, order, Checkpoint::take(&scope));
+    let sent = request::send(&mut machine, &scope)?;
+    let logged_in = machine.service.access;
     // Its session would not survive a restart of the BMC.
     drop(machine);
-    let activity = if task.is_some() { Activity::Working } else { Activity::Untracked };
-    let limits = Limits::of(access);
-    let watch = Watch {
-        access,
-        order,
-        limits,
-        began,
-        before,
-        task,
-        activity,
-        service: None,
-        idle_since: None,
-        was_busy: false,
-    };
-    match watch.follow() {
-        Outcome::Succeeded(report) => Ok((lines(report), 0)),
-        Outcome::Failed(why) => Err(CommandError::Refused(why)),
-        Outcome::Unknown(why) => {
-            eprintln!("the outcome of the update is unknown: {why}");
-            Ok((String::new(), UNKNOWN))
-        }
-    }
+    watch.after_sending(&before, sent, logged_in).follow(&|| super::Machine::open(logged_in))
 }
 
-/// An update that the BMC has, or may have, accepted.
-struct Watch<'a> {
-    access: &'a Access,
-    order: &'a Order,
-    limits: Limits,
-    began: Instant,
-    before: Survey,
-    task: Option<UpdateTask>,
-    activity: Activity,
-    /// The connection on which the task is polled.
-    service: Option<Service<'a>>,
-    /// Since when the BMC has answered without a break, and has shown no work.
-    idle_since: Option<Instant>,
-    was_busy: bool,
+/// Watches an update that another process has, or may have, sent.
+pub(crate) fn watch(order: &Order, access: &Access, open: Open<'_, '_>) -> Result<Answer, CommandError> {
+    let checkpoint = order.checkpoint.ok_or_else(|| usage("bmc update watch needs since=CHECKPOINT"))?;
+    Watch::new(access, order, checkpoint).follow(open)
 }
 
-impl Watch<'_> {
-    fn follow(mut self) -> Outcome {
-        let pause = self.access.timeouts.pause;
-        let (mut interval, mut answered_at, mut rejected_logins) = (pause, Instant::now(), 0);
-        while self.began.elapsed() < self.limits.update {
-            std::thread::sleep(interval);
-            interval = (interval + pause).min(pause * 10);
-            let error = match self.poll() {
-                Ok(Some(outcome)) => return outcome,
-                Ok(None) => {
-                    (answered_at, rejected_logins) = (Instant::now(), 0);
-                    continue;
-                }
-                Err(error) => error,
-            };
-            let had_session = self.service.take().is_some_and(|service| service.has_session());
-            self.idle_since = None;
-            if error == CommandError::Login && !had_session {
-                rejected_logins += 1;
-                std::thread::sleep(self.access.timeouts.machine / 2);
-            }
-            if rejected_logins == REJECTED_LOGINS_MAX || answered_at.elapsed() > self.limits.silence {
-                return Outcome::Unknown(error.to_string());
-            }
-        }
-        Outcome::Unknown("the BMC has not finished it in time".to_owned())
+/// Fails if the BMC needs the update, but must not get it now.
+fn check_ready(scope: &Scope<'_>) -> Result<(), CommandError> {
+    let survey = scope.survey;
+    if let Some(component) = &scope.order.component
+        && scope.targets.is_empty()
+    {
+        let names: Vec<_> = survey.versions().filter(|it| !it.is_staged()).map(|it| it.name.as_str()).collect();
+        return Err(not_sent(format_args!("{component} names no component; choose from: {}", names.join(", "))));
     }
-
-    /// Looks at the BMC once. Errors are to be expected while it restarts.
-    fn poll(&mut self) -> Result<Option<Outcome>, CommandError> {
-        if let (Activity::Working | Activity::Queued, Some(task)) = (&self.activity, &mut self.task) {
-            let service = match &mut self.service {
-                Some(service) => service,
-                none => none.insert(Service::connect(self.access)?),
-            };
-            self.activity = task.poll(service)?;
-        }
-        match &self.activity {
-            // The task for a BIOS or a NIC may not start before the host reboots.
-            Activity::Queued if self.began.elapsed() > self.limits.start => self.activity = Activity::AwaitsReset,
-            Activity::Working | Activity::Queued => return Ok(None),
-            Activity::Failed(why) => return Ok(Some(Outcome::Failed(format!("the update failed: {why}")))),
-            _ => {}
-        }
-        self.service = None;
-        let now = Survey::read(&mut Machine::open(self.access)?)?;
-        Ok(self.judge(&now))
+    if scope.conformance() != Conformance::Differs {
+        return Ok(());
     }
-
-    /// Decides by the versions, once the task has nothing more to tell.
-    fn judge(&mut self, now: &Survey) -> Option<Outcome> {
-        let awaits_reset = self.activity == Activity::AwaitsReset;
-        if !awaits_reset && now.activity().is_some() {
-            (self.was_busy, self.idle_since) = (true, None);
-            return None;
-        }
-        let changes = now.changes_since(&self.before, self.order.component.as_deref());
-        if !changes.lines.is_empty() {
-            let note = (awaits_reset || changes.needs_reboot).then(|| REBOOT_NEEDED.to_owned());
-            return Some(Outcome::Succeeded(changes.lines.into_iter().chain(note).collect()));
-        }
-        // An error that an earlier update has left counts only once the BMC has worked on this one.
-        if let Some(error) =
-            now.errors().into_iter().find(|error| self.was_busy || !self.before.errors().contains(error))
-        {
-            return Some(Outcome::Failed(format!("the update failed: {error}")));
-        }
-        let idle = self.idle_since.get_or_insert_with(Instant::now).elapsed();
-        let has_waited = idle > self.limits.version || self.before.images.is_empty();
-        let (unchanged, is_done) = match self.activity {
-            Activity::AwaitsReset => ("the update is staged, but no version has changed yet", true),
-            Activity::Completed => ("the BMC has completed the update, but no version has changed", has_waited),
-            Activity::Untracked if self.was_busy => {
-                ("the BMC has ended the update, but no version has changed", has_waited)
-            }
-            Activity::Forgotten if has_waited => {
-                return Some(Outcome::Unknown("the BMC has lost its task, and no version has changed".to_owned()));
-            }
-            Activity::Untracked if idle > self.limits.start => {
-                return Some(Outcome::Unknown("the BMC shows no task, and no version has changed".to_owned()));
-            }
-            _ => return None,
-        };
-        is_done.then(|| self.without_new_version(unchanged))
+    if let Some(what) = survey.activity().or_else(|| survey.claim()) {
+        return Err(not_sent(format_args!("the BMC is busy with another update: {what}")));
     }
-
-    fn without_new_version(&self, what: &str) -> Outcome {
-        let awaits_reset = self.activity == Activity::AwaitsReset;
-        let cause = if awaits_reset { REBOOT_NEEDED } else { "it may have had this version, or need a reboot" };
-        if self.order.allows_staged {
-            Outcome::Succeeded(vec![what.to_owned(), cause.to_owned()])
-        } else {
-            Outcome::Failed(format!("{what}: {cause}; to accept that, use --allow-staged"))
-        }
+    if let Some(task) = scope.scheduled_task() {
+        return Err(not_sent(format_args!(
+            "an update is scheduled already ({}); reboot the node, or delete that task on the BMC",
+            task.name()
+        )));
     }
+    if survey.service.is_null() || survey.service["ServiceEnabled"] == false {
+        return Err(not_sent("the BMC has no update service, or it is disabled"));
+    }
+    if survey.is_made_by("supermicro") && scope.order.component.is_none() {
+        return Err(not_sent("a Supermicro BMC needs the component: add --component BMC or --component BIOS"));
+    }
+    Ok(())
 }

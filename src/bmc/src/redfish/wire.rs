@@ -90,13 +90,17 @@ pub(super) fn reason(access: &Access, answer: &Answer) -> String {
 
 /// Returns what an error or a failed task says. Some services give only the name of a message.
 pub(super) fn own_words(access: &Access, answer: &Answer) -> Option<String> {
-    let json: Value = serde_json::from_slice(&answer.body).ok()?;
+    words_in(access, &serde_json::from_slice(&answer.body).ok()?)
+}
+
+/// Like [`own_words`], for a document.
+pub(super) fn words_in(access: &Access, json: &Value) -> Option<String> {
     let lists = ["/error/@Message.ExtendedInfo", "/@Message.ExtendedInfo"].map(|place| json.list(place));
     // The last message of a task tells how it ended.
     let mut messages: Vec<_> = lists.into_iter().flatten().chain(json.list("/Messages").iter().rev()).collect();
     messages.sort_by_key(|message| message.text("/Severity").or(message.text("/MessageSeverity")) == Some("OK"));
     let field = |place: &str| messages.iter().find_map(|message| message.text(place));
-    let general = json.text("/error/message");
+    let general = json.text("/error/message").or(json.text("/Message")).or(json.text("/Oem/Dell/Message"));
     let telling = general.filter(|text| !text.contains("ExtendedInfo"));
     let mut text = field("/Message").or(telling).or_else(|| field("/MessageId")).or(general)?.to_owned();
     // Some repeat what they were sent.

@@ -6,18 +6,23 @@ use std::io::Read as _;
 use flate2::read::GzDecoder;
 use serde_json::Value;
 
-use super::{Bios, text_of};
+use super::{Bios, is_same, text_of};
 use crate::CommandError;
 use crate::redfish::Machine;
 use crate::redfish::document::{Fields as _, bare, id_of};
 use crate::redfish::http::BODY_BYTES_MAX;
 
 const REGISTRIES: &str = "/redfish/v1/Registries";
+/// The two spellings of a value. The standard uses the first, and Supermicro the second.
+const NAME: &str = "/ValueName";
+const DISPLAY_NAME: &str = "/ValueDisplayName";
 
 pub(crate) struct Registry {
     entries: BTreeMap<String, Value>,
     /// The settings that others make writable or read-only.
     dependent: BTreeSet<String>,
+    /// Whether the BMC shows most settings by their display names.
+    prefers_display_names: bool,
 }
 
 impl Registry {
@@ -30,7 +35,10 @@ impl Registry {
             let mut unpacked = Vec::new();
             let is_packed = GzDecoder::new(&body[..]).take(BODY_BYTES_MAX).read_to_end(&mut unpacked).is_ok();
             let json: Value = serde_json::from_slice(if is_packed { &unpacked } else { &body }).unwrap_or_default();
-            if let Some(registry) = Self::of(&json) {
+            if let Some(mut registry) = Self::of(&json) {
+                let evident = bios.current.iter().filter_map(|(name, value)| registry.evident_spelling(name, value));
+                let (names, display_names): (Vec<_>, Vec<_>) = evident.partition(|spelling| *spelling == NAME);
+                registry.prefers_display_names = display_names.len() > names.len();
                 return Ok(Some(registry));
             }
         }
@@ -43,7 +51,7 @@ impl Registry {
         let rules = json.list("/RegistryEntries/Dependencies").iter();
         let locks = rules.filter(|rule| rule.text("/Dependency/MapToProperty") == Some("ReadOnly"));
         let dependent = locks.filter_map(|rule| rule.text("/Dependency/MapToAttribute")).map(str::to_owned).collect();
-        (!entries.is_empty()).then_some(Self { entries, dependent })
+        (!entries.is_empty()).then_some(Self { entries, dependent, prefers_display_names: false })
     }
 
     fn has(&self, name: &str, flag: &str) -> bool {
@@ -60,10 +68,44 @@ impl Registry {
             && ["ReadOnly", "Immutable", "IsSystemUniqueProperty"].iter().all(|flag| !self.has(name, flag))
     }
 
-    /// Returns the values of an enumeration.
-    pub(super) fn choices(&self, name: &str) -> Vec<String> {
-        let values = self.entries.get(name).map_or(&[][..], |entry| entry.list("/Value"));
-        values.iter().filter_map(|value| value.at("/ValueName")).map(text_of).collect()
+    fn values(&self, name: &str) -> &[Value] {
+        self.entries.get(name).map_or(&[], |entry| entry.list("/Value"))
+    }
+
+    /// Returns the value of an enumeration that has this text in one of its two spellings.
+    fn find(&self, name: &str, spelling: &str, text: &str) -> Option<&Value> {
+        self.values(name).iter().find(|value| value.at(spelling).is_some_and(|own| is_same(own, text)))
+    }
+
+    /// Returns the spelling of a setting's current value; none if it fits both or neither.
+    fn evident_spelling(&self, name: &str, current: &Value) -> Option<&'static str> {
+        match [NAME, DISPLAY_NAME].map(|spelling| self.find(name, spelling, &text_of(current))) {
+            [Some(_), None] => Some(NAME),
+            [None, Some(_)] => Some(DISPLAY_NAME),
+            _ => None,
+        }
+    }
+
+    /// Returns the spelling in which the BMC shows and takes a setting.
+    fn spelling(&self, name: &str, current: &Value) -> &'static str {
+        let usual = if self.prefers_display_names && current.is_string() { DISPLAY_NAME } else { NAME };
+        self.evident_spelling(name, current).unwrap_or(usual)
+    }
+
+    /// Returns the values of an enumeration, as the BMC spells them.
+    pub(super) fn choices(&self, name: &str, current: &Value) -> Vec<String> {
+        let spelling = self.spelling(name, current);
+        self.values(name).iter().filter_map(|value| value.at(spelling).or(value.at(NAME))).map(text_of).collect()
+    }
+
+    /// Translates a value into the BMC's spelling; none if it has that already, or is not in the registry.
+    pub(crate) fn respell(&self, name: &str, current: &Value, text: &str) -> Option<String> {
+        let spelling = self.spelling(name, current);
+        if self.find(name, spelling, text).is_some() {
+            return None;
+        }
+        let other = if spelling == NAME { DISPLAY_NAME } else { NAME };
+        self.find(name, other, text)?.at(spelling).map(text_of)
     }
 
     /// Checks all but the type and the choices. The error ends a sentence that begins with the name.

@@ -156,3 +156,94 @@ fn a_value_that_the_bmc_drops_is_a_failure() {
     let fake = with_bios(Fake::start(|request, _| status(200).filter(|_| request.method == "PATCH")));
     assert!(trouble(wanting(&fake, &json!({ "Delay": "1" }), "bios apply")).ends_with("has not staged Delay"));
 }
+
+/// Returns the conformance and the activation that `bios compare` reports to a job.
+fn compared(fake: &Fake, desired: &Value) -> (Conformance, Activation) {
+    let access = Access { desired: Some(desired.to_string()), prints_values: true, ..access(fake) };
+    let found = comparison_in(ask_as(&access, "bios compare"));
+    (found.conformance, found.activation)
+}
+
+#[test]
+fn a_reboot_is_needed_only_for_a_current_value_that_differs() {
+    let fake = with_bios(Fake::good());
+    let [five, nine] = ["5", "9"].map(|delay| json!({ "Delay": delay }));
+    assert_eq!(compared(&fake, &five), (Conformance::Conforms, Activation::Unneeded));
+    assert_eq!(compared(&fake, &nine), (Conformance::Differs, Activation::Reboot));
+    fake.state().edit(PENDING, "/Attributes/Delay", 9.into());
+    assert_eq!(compared(&fake, &nine), (Conformance::Pending, Activation::Reboot));
+    assert_eq!(compared(&fake, &five), (Conformance::Differs, Activation::Unneeded));
+    assert_eq!(wanting(&fake, &five, "bios drift"), Ok(("warning: Delay is 5, but 9 after a reboot\n".to_owned(), 1)));
+    assert!(wanting(&fake, &json!({ "Delay": "61" }), "bios compare").is_err(), "this is known before a drain");
+    assert!(fake.state().got.is_empty());
+}
+
+#[test]
+fn both_spellings_are_accepted_and_the_shown_one_is_sent() {
+    let values = |words: [&str; 2]| json!([{ "ValueName": "0", "ValueDisplayName": words[0] }, { "ValueName": "1", "ValueDisplayName": words[1] }]);
+    let entries = json!([
+        { "AttributeName": "Cache", "Value": values(["Off", "On"]) },
+        { "AttributeName": "Ways", "Value": values(["1", "2"]) },
+    ]);
+    for (shown, name, typed, sent) in [
+        ("Off", "Cache", "on", Some("On")),
+        ("Off", "Cache", "1", Some("On")),
+        ("0", "Cache", "On", Some("1")),
+        ("Off", "Cache", "0", None),
+        // The current value 1 fits both spellings, so the other settings decide.
+        ("Off", "Ways", "2", Some("2")),
+        ("0", "Ways", "2", None),
+    ] {
+        let fake = with_bios(Fake::good());
+        fake.state().edit("/en", "/RegistryEntries/Attributes", entries.clone());
+        fake.state().edit(BIOS, "/Attributes", json!({ "Cache": shown, "Ways": "1" }));
+        let desired = json!({ name: typed });
+        assert_eq!(wanting(&fake, &desired, "bios drift") == said("ok"), sent.is_none(), "{shown} {desired}");
+        wanting(&fake, &desired, "bios apply").expect("valid");
+        assert_eq!(fake.state().documents[PENDING]["Attributes"][name].as_str(), sent, "{shown} {desired}");
+    }
+}
+
+#[test]
+fn two_desired_values_for_one_setting_are_refused() {
+    let fake = with_bios(Fake::good());
+    assert!(trouble(wanting(&fake, &json!({ "Delay": "1", "delay": "2" }), "bios apply")).contains("two attributes"));
+    assert!(fake.state().got.is_empty());
+    assert!(wanting(&fake, &json!({ "Delay": "1", "delay": "1" }), "bios apply").is_ok());
+}
+
+#[test]
+fn a_failed_verification_has_the_reason_and_is_final_once_nothing_is_pending() {
+    let fake = with_bios(Fake::good());
+    let verify = || wanting(&fake, &json!({ "Delay": "9" }), "bios verify").expect("a verdict");
+    let mut messages =
+        json!([{ "MessageId": "Base.1.0.Success" }, { "Message": "Too long.", "RelatedProperties": [] }]);
+    for (property, reason, code) in [("Owner", "", 1), ("Delay", "; the BMC reports: Too long.", 2)] {
+        messages[1]["RelatedProperties"] = json!([format!("#/Attributes/{property}")]);
+        fake.state().edit(BIOS, "/@Redfish.Settings/Messages", messages.clone());
+        assert_eq!(verify(), (format!("Delay is 5, not 9{reason}\n"), code));
+    }
+    fake.state().edit(PENDING, "/Attributes/Delay", 9.into());
+    assert_eq!(verify().1, 1);
+    fake.state().edit(BIOS, "/Attributes/Delay", 9.into());
+    assert_eq!(verify().1, 0);
+}
+
+#[test]
+fn an_idrac_gets_a_job_for_pending_values_unless_it_has_one() {
+    for (job_state, gets_job) in [("Scheduled", false), ("Completed", true)] {
+        let fake = with_bios(Fake::good());
+        fake.state().edit(SYSTEM, "/Manufacturer", "Dell Inc.".into());
+        fake.state().edit(PENDING, "/Attributes/Delay", 9.into());
+        for (path, document) in [
+            ("/redfish/v1/", json!({ "Tasks": "/service" })),
+            ("/service", json!({ "Tasks": "/tasks" })),
+            ("/tasks", json!({ "Members": ["/tasks/1"] })),
+            ("/tasks/1", json!({ "Name": "Configure: BIOS.Setup.1-1", "JobState": job_state })),
+        ] {
+            fake.state().documents.insert(path.to_owned(), document);
+        }
+        wanting(&fake, &json!({ "Delay": "9" }), "bios apply").expect("staged");
+        assert_eq!(fake.state().got.concat().contains("TargetSettingsURI"), gets_job);
+    }
+}

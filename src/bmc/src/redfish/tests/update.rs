@@ -1,5 +1,9 @@
 //! Tests of `update` and of the firmware baseline.
 
+mod baseline;
+mod protection;
+mod vendors;
+
 use std::sync::{Arc, Mutex};
 
 use super::fake::State;
@@ -28,6 +32,24 @@ fn task(state: &str) -> Value {
 
 fn install(state: &mut State) {
     state.edit(BIOS, "/Version", "2.0".into());
+    state.edit(SYSTEM, "/BiosVersion", "2.0".into());
+}
+
+/// Adds a resource to a collection, or replaces it.
+fn add_member(state: &mut State, collection: &str, id: &str, member: Value) {
+    let path = format!("{collection}/{id}");
+    if state.documents.insert(path.clone(), member).is_none() {
+        let members = state.documents.get_mut(collection).and_then(|it| it["Members"].as_array_mut());
+        members.expect("a collection").push(json!({ "@odata.id": path }));
+    }
+}
+
+fn add_task(state: &mut State, id: usize, name: &str, job_state: &str) {
+    add_member(state, "/tasks", &id.to_string(), json!({ "Name": name, "JobState": job_state, "Message": "why" }));
+}
+
+fn add_image(state: &mut State, id: &str, name: &str, version: &str) {
+    add_member(state, "/firmware", id, json!({ "Name": name, "Version": version }));
 }
 
 impl Updater {
@@ -64,6 +86,7 @@ impl Updater {
             ("/tasks", json!({ "Members": [] })),
         ];
         fake.state().documents.extend(documents.map(|(path, document)| (path.to_owned(), document)));
+        fake.state().edit(SYSTEM, "/BiosVersion", "1.0".into());
         let mut file = tempfile::NamedTempFile::new().expect("writable");
         file.write_all(b"new firmware").expect("writable");
         Self { fake, sent, file }
@@ -84,11 +107,25 @@ impl Updater {
         )
     }
 
+    /// Starts a BMC whose update has this effect, and a completed task.
+    fn doing(effect: impl Fn(&mut State) + Send + 'static) -> Self {
+        let accept = move |_: &Request, state: &mut State| {
+            add_task(state, 1, "Firmware Update", "Completed");
+            effect(state);
+            document(202, &task("Running"))
+        };
+        Self::start(accept, |_, _, _| None)
+    }
+
     fn update(&self, words: &str) -> Result<Answer, CommandError> {
+        self.ask(&json!({}), format!("update {words}").trim())
+    }
+
+    fn ask(&self, baseline: &Value, line: &str) -> Result<Answer, CommandError> {
         let timeouts = Timeouts { pause: Duration::from_millis(2), ..TIMEOUTS };
         let image = Some(self.file.path().to_owned());
         let access = Access { image, image_name: Some("a b.bin".to_owned()), timeouts, ..access(&self.fake) };
-        ask_as(&access, format!("update {words}").trim())
+        ask_as(&Access { desired: Some(baseline.to_string()), prints_values: true, ..access }, line)
     }
 
     fn sent(&self) -> Vec<String> {
@@ -126,7 +163,7 @@ fn a_staged_update_says_that_it_needs_a_reboot() {
     for end in [
         json!({ "TaskState": "Starting", "Oem": { "Dell": { "JobState": "Scheduled" } } }),
         json!({ "TaskState": "Stopping", "Messages": [{ "MessageId": "TaskEvent.1.0.TaskPaused" }] }),
-        json!({ "TaskState": "Starting" }),
+        json!({ "TaskState": "Completed", "Oem": { "Dell": { "JobState": "RebootPending" } } }),
     ] {
         let updater = Updater::with_task(end, false);
         assert!(trouble(updater.update("")).contains("a reboot is still needed"));
@@ -135,8 +172,8 @@ fn a_staged_update_says_that_it_needs_a_reboot() {
         );
     }
     // The inventory shows the flash chip, and the system what has booted.
-    let updater = Updater::with_task(task("Completed"), true);
-    updater.fake.state().edit(SYSTEM, "/BiosVersion", "1.0".into());
+    let updater = Updater::doing(|state| state.edit(BIOS, "/Version", "2.0".into()));
+    updater.fake.state().edit(SYSTEM, "/BiosVersion", "XYZ110A".into());
     assert!(updater.update("").is_ok_and(|(text, _)| text.contains("2.0\na reboot is still needed")));
 }
 
@@ -146,7 +183,7 @@ fn an_update_is_followed_through_a_restart_that_reuses_the_id_of_its_task() {
         |_, _| document(202, &task("Running")),
         |request, state, since| match since {
             ..=3 => status(503),
-            4 => Some(Reply(401, vec![("WWW-Authenticate", "Basic".to_owned())], String::new())),
+            4..=7 => Some(Reply(401, vec![("WWW-Authenticate", "Basic".to_owned())], String::new())),
             _ => {
                 install(state);
                 document(200, &json!({ "TaskState": "Exception", "StartTime": "10:05" }))

@@ -3,159 +3,95 @@
 use std::fs::File;
 use std::io::{Cursor, Read};
 use std::path::Path;
+use std::time::Duration;
 
 use data_encoding::HEXLOWER;
 use ring::rand::{SystemRandom, generate};
 use serde_json::{Value, json};
 
-use super::Order;
-use super::survey::Survey;
+use super::baseline::Scope;
+use super::not_sent;
+use super::parameters::{self, APPLY_TIME, ON_RESET, Transport, is_named};
 use super::task::UpdateTask;
-use crate::CommandError;
-use crate::desired::plain;
-use crate::model::named;
+use crate::model::Role;
 use crate::redfish::Machine;
 use crate::redfish::document::{Document, Fields as _, bare};
-use crate::redfish::firmware::Image;
 use crate::redfish::http::Answer;
-use crate::redfish::service::Upload;
-use crate::redfish::wire::reason;
+use crate::redfish::service::{Service, Upload};
+use crate::redfish::wire::{mentions, reason};
+use crate::{Access, CommandError};
 
 const SIMPLE_UPDATE: &str = "UpdateService.SimpleUpdate";
+const OEM_PART: &str = "OemParameters";
 
-fn refused(why: impl std::fmt::Display) -> CommandError {
-    CommandError::Refused(format!("nothing was sent: {why}"))
+/// An update that the BMC has, or may have, accepted.
+pub(super) struct Sent {
+    /// None if the BMC has named no task.
+    pub(super) task: Option<UpdateTask>,
+    /// Whether the request told the BMC to wait for the next boot.
+    pub(super) applies_on_reset: bool,
 }
 
-/// Sends the update, and returns its task if the BMC names one. After an error, the BMC installs nothing.
-pub(super) fn send(
-    machine: &mut Machine<'_>,
-    survey: &Survey,
-    order: &Order,
-) -> Result<Option<UpdateTask>, CommandError> {
-    let access = machine.service.access;
-    if survey.service.is_null() || survey.service["ServiceEnabled"] == false {
-        return Err(refused("the BMC has no update service, or it is disabled"));
+/// Sends the update. After an error, the BMC installs nothing.
+pub(super) fn send(machine: &mut Machine<'_>, scope: &Scope<'_>) -> Result<Sent, CommandError> {
+    let service = &mut machine.service;
+    let offered = &scope.survey.service;
+    let file = service.access.image.as_deref();
+    if let Some(file) = file {
+        check_size(file, offered)?;
     }
-    let target = order.component.as_deref().map(|name| find_target(survey, name)).transpose()?;
-    let file = access.image.as_deref().map(|path| open(path, survey)).transpose()?;
-    // A BMC may check the whole file before it answers.
-    let timeout = access.timeouts.answer.max(access.timeouts.machine * 3);
-    let has_simple_update = survey.service["Actions"].get(format!("#{SIMPLE_UPDATE}")).is_some();
-    let answer = match (file, survey.service.text("/MultipartHttpPushUri"), &order.url) {
-        (Some(file), Some(path), _) => {
-            let name = access.image_name.as_deref().unwrap_or("firmware.bin");
-            let form = form(&push_parameters(machine, survey, target)?, name, file)?;
-            machine.service.upload(path, form, timeout)?
-        }
-        (_, _, Some(url)) if has_simple_update => simple_update(machine, survey, url, target, timeout)?,
-        (_, Some(_), _) => return Err(refused("the BMC cannot download firmware; give a file instead of a URL")),
-        _ => return Err(refused("the BMC offers neither a multipart push nor SimpleUpdate")),
-    };
-    match answer {
-        // A proxy in the BMC has given up waiting, so the update may run.
-        None | Some(Answer { status: 502 | 504, .. }) => Ok(None),
-        Some(answer) if answer.status / 100 == 2 => Ok(UpdateTask::named_in(&answer)),
-        Some(answer) => Err(CommandError::Refused(reason(access, &answer))),
+    let push_path = offered.text("/MultipartHttpPushUri");
+    match (file.zip(push_path), scope.order.url.as_deref().zip(offered["Actions"].get(format!("#{SIMPLE_UPDATE}")))) {
+        (Some((file, path)), _) => push(service, scope, file, path),
+        (None, Some((url, action))) => simple_update(service, scope, url, action),
+        _ if push_path.is_some() => Err(not_sent("the BMC cannot download firmware; give a file instead of a URL")),
+        _ => Err(not_sent("the BMC offers neither a multipart push nor SimpleUpdate")),
     }
 }
 
-fn find_target<'s>(survey: &'s Survey, typed: &str) -> Result<&'s Image, CommandError> {
-    let found = named(survey.versions(), typed);
-    let image = survey.images.iter().find(|image| found == [&image.firmware]);
-    image.ok_or_else(|| {
-        let (what, choices) =
-            if found.is_empty() { ("no", survey.versions().collect()) } else { ("more than one", found) };
-        let names: Vec<_> = choices.iter().map(|choice| choice.name.as_str()).collect();
-        refused(crate::printable(&format!("{typed} names {what} component; choose from: {}", names.join(", "))))
-    })
-}
-
-/// Opens the firmware file, and returns it with its size.
-fn open(path: &Path, survey: &Survey) -> Result<(File, u64), CommandError> {
-    let file = File::open(path).map_err(refused)?;
-    let bytes = file.metadata().map_err(refused)?.len();
-    match survey.service["MaxImageSizeBytes"].as_u64() {
+fn check_size(file: &Path, update_service: &Value) -> Result<(), CommandError> {
+    let bytes = file.metadata().map_err(not_sent)?.len();
+    match update_service["MaxImageSizeBytes"].as_u64() {
         Some(most) if most > 0 && bytes > most => {
-            Err(refused(format_args!("the file has {bytes} bytes, but the BMC accepts at most {most}")))
+            Err(not_sent(format_args!("the file has {bytes} bytes, but the BMC accepts at most {most}")))
         }
-        _ => Ok((file, bytes)),
+        _ => Ok(()),
     }
 }
 
-/// Returns the `Targets` that the standard defines. A BMC with several systems must not update them all.
-fn targets(machine: &Machine<'_>, target: Option<&Image>) -> Vec<String> {
-    let system = machine.path.clone().filter(|_| !machine.others.is_empty());
-    Vec::from_iter(target.and_then(|image| image.path.clone()).or(system))
+/// A BMC may check the whole file before it answers.
+fn timeout(access: &Access) -> Duration {
+    access.timeouts.answer.max(access.timeouts.machine * 3)
 }
 
-/// Returns the `UpdateParameters` of a push. They never let the BMC reboot the host.
-fn push_parameters(machine: &mut Machine<'_>, survey: &Survey, target: Option<&Image>) -> Result<Value, CommandError> {
-    let system = machine.system_if_any()?;
-    let is_made_by = |maker| survey.manager.is_made_by(maker) || system.as_ref().is_some_and(|it| it.is_made_by(maker));
-    let name = target.map(|image| plain(&image.firmware.name)).unwrap_or_default();
-    let path = target.and_then(|image| image.path.as_deref());
-    let is_bmc = name == "bmc" || path.is_some_and(|path| survey.manager.leads_to("/Links/ActiveSoftwareImage", path));
-    let with_time =
-        |targets: Vec<String>, time: &str| json!({ "Targets": targets, "@Redfish.OperationApplyTime": time });
-    if is_made_by("openbmc") {
-        // Its parser rejects any other property.
-        return Ok(if is_bmc {
-            with_time(vec![survey.manager_path.clone()], "Immediate")
-        } else {
-            with_time(targets(machine, target), "OnReset")
-        });
+fn push(service: &mut Service<'_>, scope: &Scope<'_>, file: &Path, path: &str) -> Result<Sent, CommandError> {
+    let access = service.access;
+    let parameters = parameters::build(scope, Transport::Push)?;
+    let mut parts = vec![("UpdateParameters", parameters.clone())];
+    let mut answer = service.upload(path, form(&parts, file, access)?, timeout(access))?;
+    // Some AMI BMCs need this part, and say so only when they reject a push without it.
+    if answer.as_ref().is_some_and(|answer| answer.status == 400 && mentions(answer, OEM_PART))
+        && let Some(role) = [Role::Bios, Role::Bmc].into_iter().find(|role| is_named(scope, *role))
+    {
+        parts.push((OEM_PART, json!({ "ImageType": role.name() })));
+        answer = service.upload(path, form(&parts, file, access)?, timeout(access))?;
     }
-    if is_made_by("dell") {
-        return Ok(json!({ "Targets": [], "@Redfish.OperationApplyTime": "OnReset", "Oem": {} }));
-    }
-    if is_made_by("lenovo") {
-        // It finds the component in the file, and only stages host firmware.
-        let spare = target.filter(|image| !image.firmware.is_running());
-        return Ok(with_time(Vec::from_iter(spare.and_then(|image| image.path.clone())), "Immediate"));
-    }
-    if is_made_by("supermicro") {
-        let bios = system.as_ref().and_then(|system| system.link("/Bios")).filter(|_| name == "bios");
-        // Without these, the update resets the settings, including the BMC's address and certificate.
-        let (mut parameters, kept) = match bios {
-            Some(bios) => (
-                with_time(vec![bios.to_owned()], "OnReset"),
-                json!({ "BIOS": { "PreserveME": true, "PreserveNVRAM": true, "PreserveSMBIOS": true, "BackupBIOS": false } }),
-            ),
-            None if is_bmc => (
-                with_time(vec![survey.manager_path.clone()], "Immediate"),
-                json!({ "BMC": { "PreserveCfg": true, "PreserveSdr": true, "PreserveSsl": true } }),
-            ),
-            None if target.is_some() => return Ok(with_time(targets(machine, target), "OnReset")),
-            None => {
-                return Err(refused("a Supermicro BMC needs the component: add --component BMC or --component BIOS"));
-            }
-        };
-        parameters["Oem"] = json!({ "Supermicro": kept });
-        return Ok(parameters);
-    }
-    let times = survey.service.texts("/MultipartHttpPushUri@Redfish.OperationApplyTimeSupport/SupportedValues");
-    Ok(if !is_bmc && times.iter().any(|time| time == "OnReset") {
-        with_time(targets(machine, target), "OnReset")
-    } else {
-        json!({ "Targets": targets(machine, target) })
-    })
+    interpret(answer, &parameters, access)
 }
 
-fn form(parameters: &Value, name: &str, (file, bytes): (File, u64)) -> Result<Upload<impl Read + use<>>, CommandError> {
-    let random = generate::<[u8; 16]>(&SystemRandom::new()).map_err(|_| refused("no random numbers are available"))?;
+fn form(parts: &[(&str, Value)], file: &Path, access: &Access) -> Result<Upload<impl Read + use<>>, CommandError> {
+    let file = File::open(file).map_err(not_sent)?;
+    let bytes = file.metadata().map_err(not_sent)?.len();
+    let random = generate::<[u8; 16]>(&SystemRandom::new()).map_err(|_| not_sent("no random numbers are available"))?;
     let boundary = HEXLOWER.encode(&random.expose());
+    let name = access.image_name.as_deref().unwrap_or("firmware.bin");
     let name = name.replace(|letter: char| !letter.is_ascii_alphanumeric() && !"._-".contains(letter), "_");
-    let part = |disposition: &str, kind: &str| {
-        format!(
-            "--{boundary}\r\nContent-Disposition: form-data; {disposition}\r\nContent-Type: application/{kind}\r\n\r\n"
-        )
-    };
-    let head = format!(
-        "{}{parameters}\r\n{}",
-        part("name=\"UpdateParameters\"", "json"),
-        part(&format!("name=\"UpdateFile\"; filename=\"{name}\""), "octet-stream")
-    );
+    let start = format!("--{boundary}\r\nContent-Disposition: form-data; name=");
+    let mut head = String::new();
+    for (part, value) in parts {
+        head += &format!("{start}\"{part}\"\r\nContent-Type: application/json\r\n\r\n{value}\r\n");
+    }
+    head += &format!("{start}\"UpdateFile\"; filename=\"{name}\"\r\nContent-Type: application/octet-stream\r\n\r\n");
     let end = format!("\r\n--{boundary}--\r\n");
     Ok(Upload {
         content_type: format!("multipart/form-data; boundary={boundary}"),
@@ -166,36 +102,33 @@ fn form(parameters: &Value, name: &str, (file, bytes): (File, u64)) -> Result<Up
 }
 
 fn simple_update(
-    machine: &mut Machine<'_>,
-    survey: &Survey,
+    service: &mut Service<'_>,
+    scope: &Scope<'_>,
     url: &str,
-    target: Option<&Image>,
-    timeout: std::time::Duration,
-) -> Result<Option<Answer>, CommandError> {
-    let action = &survey.service["Actions"][format!("#{SIMPLE_UPDATE}")];
-    let mut body = json!({ "ImageURI": url });
-    let protocols = action.texts("/TransferProtocol@Redfish.AllowableValues");
-    let scheme = url.split(':').next().unwrap_or_default();
-    match protocols.iter().find(|protocol| protocol.eq_ignore_ascii_case(scheme)) {
-        Some(protocol) => body["TransferProtocol"] = protocol.as_str().into(),
-        None if protocols.is_empty() => {}
-        None => {
-            let offered = crate::printable(&protocols.join(", "));
-            return Err(refused(format_args!(
-                "the BMC downloads only over {offered}; give such a URL instead of a file"
-            )));
-        }
+    action: &Value,
+) -> Result<Sent, CommandError> {
+    let access = service.access;
+    let info = match action.link("/@Redfish.ActionInfo") {
+        Some(link) => service.find(link)?,
+        None => None,
+    };
+    let described = info.as_ref().map(|info| info.list("/Parameters")).unwrap_or_default();
+    let body = parameters::build(scope, Transport::SimpleUpdate { url, action, described })?;
+    let resource = Document { path: &scope.survey.service_path, json: &scope.survey.service };
+    let mut answer = service.begin(&resource.target(SIMPLE_UPDATE), &body, timeout(access))?;
+    // Some services advertise the standard path, but listen beside it.
+    if matches!(answer, Some(Answer { status: 404 | 405, .. })) {
+        answer = service.begin(&format!("{}/SimpleUpdate", bare(resource.path)), &body, timeout(access))?;
     }
-    let targets = targets(machine, target);
-    if !targets.is_empty() {
-        body["Targets"] = targets.into();
-    }
-    let path = Document { path: &survey.service_path, json: &survey.service }.target(SIMPLE_UPDATE);
-    match machine.service.begin(&path, &body, timeout)? {
-        // Some services advertise the standard path, but listen beside it.
-        Some(Answer { status: 404 | 405, .. }) => {
-            machine.service.begin(&format!("{}/SimpleUpdate", bare(&survey.service_path)), &body, timeout)
-        }
-        answer => Ok(answer),
-    }
+    interpret(answer, &body, access)
+}
+
+fn interpret(answer: Option<Answer>, parameters: &Value, access: &Access) -> Result<Sent, CommandError> {
+    let task = match answer {
+        // A proxy in the BMC has given up waiting, so the update may run.
+        None | Some(Answer { status: 502 | 504, .. }) => None,
+        Some(answer) if answer.status / 100 == 2 => UpdateTask::named_in(&answer),
+        Some(answer) => return Err(CommandError::Refused(reason(access, &answer))),
+    };
+    Ok(Sent { task, applies_on_reset: parameters[APPLY_TIME] == ON_RESET })
 }

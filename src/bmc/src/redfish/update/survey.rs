@@ -2,52 +2,64 @@
 
 use serde_json::Value;
 
-use super::task::Activity;
+use super::{Activity, Order};
 use crate::CommandError;
 use crate::desired::plain;
-use crate::model::{Firmware, named};
+use crate::model::{Firmware, Role, named};
+use crate::redfish::Machine;
 use crate::redfish::document::{Document, Fields as _};
 use crate::redfish::family::{self, System};
 use crate::redfish::firmware::{self, Image};
+use crate::redfish::tasks::{self, ListedTask};
 use crate::redfish::tree::Tree;
-use crate::redfish::{Machine, first_error};
 
-/// How many of the latest tasks are read. An iDRAC keeps hundreds.
-const TASKS_MAX: usize = 16;
-/// The states of an iLO during an update.
-const HPE_BUSY: [&str; 6] = ["uploading", "progressing", "updating", "verifying", "writing", "backingup"];
-
+#[derive(Default)]
 pub(super) struct Survey {
     /// The `UpdateService`; null if there is none.
     pub(super) service: Value,
     pub(super) service_path: String,
     pub(super) images: Vec<Image>,
     /// The BMC's own `Manager`; null if there is none.
-    pub(super) manager: Value,
+    manager: Value,
     pub(super) manager_path: String,
-    /// The version of the BIOS that the host has booted.
-    running_bios: Option<String>,
-    /// The name of an update task that has not ended.
-    open_task: Option<String>,
+    pub(super) system: Value,
+    /// The path of the system, if the BMC also manages other nodes.
+    pub(super) shared_system_path: Option<String>,
+    /// None if the BMC does not list its tasks.
+    tasks: Option<Vec<ListedTask>>,
 }
 
 /// How the versions differ from earlier ones.
 #[derive(Default)]
 pub(super) struct Changes {
-    pub(super) lines: Vec<String>,
+    /// A line for each image that has another version.
+    pub(super) installed: Vec<String>,
+    /// A line for each version that has become pending.
+    pub(super) pending: Vec<String>,
+    /// Whether the BIOS has changed, and the host has not booted it.
     pub(super) needs_reboot: bool,
 }
 
 impl Survey {
-    /// Fails if a version cannot be read, because a comparison might then find a change where there is none.
-    pub(super) fn read(machine: &mut Machine<'_>) -> Result<Self, CommandError> {
+    /// Fails if a resource that the order may concern cannot be read, because a comparison might then go wrong.
+    pub(super) fn read(machine: &mut Machine<'_>, order: &Order) -> Result<Self, CommandError> {
         machine.tree.budget = None;
-        let (survey, gaps) = machine.gather(Self::of)?;
-        first_error(&gaps)?;
+        let (survey, gaps) = machine.gather(Self::from_tree)?;
+        let is_found = |name: &String| survey.named(name).iter().any(|image| image.path.is_some());
+        let has_targets = match &order.component {
+            Some(name) => is_found(name),
+            None => !order.baseline.0.is_empty() && order.baseline.0.keys().all(is_found),
+        };
+        for gap in gaps {
+            // The manager selects the vendor's parameters.
+            if gap.error == Some(CommandError::Login) || !has_targets || survey.manager.is_null() {
+                gap.require()?;
+            }
+        }
         Ok(survey)
     }
 
-    fn of<'a>(tree: &'a Tree, system: System<'a>) -> Self {
+    fn from_tree<'a>(tree: &'a Tree, system: System<'a>) -> Self {
         let none = Document { path: "", json: &Value::Null };
         let service = tree.find(tree.root().and_then(|root| root.link("/UpdateService"))).unwrap_or(none);
         let manager = family::managers(tree, system).first().copied().unwrap_or(none);
@@ -57,17 +69,40 @@ impl Survey {
             images: firmware::read(tree, system),
             manager: manager.json.clone(),
             manager_path: manager.path.to_owned(),
-            running_bios: system.document.text("/BiosVersion").map(str::to_owned),
-            open_task: tree.apart(|| open_task(tree)).0,
+            system: system.document.json.clone(),
+            shared_system_path: system.has_neighbours().then(|| system.document.path.to_owned()),
+            tasks: tree.apart(|| tasks::read(tree)).0,
         }
+    }
+
+    pub(super) fn is_made_by(&self, maker: &str) -> bool {
+        self.manager.is_made_by(maker) || self.system.is_made_by(maker)
     }
 
     pub(super) fn versions(&self) -> impl Iterator<Item = &Firmware> + Clone {
         self.images.iter().map(|image| &image.firmware)
     }
 
-    fn hpe_state(&self) -> String {
-        plain(self.service.text("/Oem/Hpe/State").unwrap_or_default())
+    pub(super) fn named(&self, component: &str) -> Vec<&Image> {
+        let found = named(self.versions(), component);
+        self.images.iter().filter(|image| found.contains(&&image.firmware)).collect()
+    }
+
+    pub(super) const fn lists_tasks(&self) -> bool {
+        self.tasks.is_some()
+    }
+
+    /// Returns the tasks that may be updates, the newest first.
+    pub(super) fn tasks(&self) -> impl Iterator<Item = &ListedTask> {
+        self.tasks.iter().flatten().filter(|task| task.may_be_update())
+    }
+
+    pub(super) fn task_that_is(&self, activity: &Activity) -> Option<&ListedTask> {
+        self.tasks().find(|task| task.activity == *activity)
+    }
+
+    pub(super) fn last_ended_task(&self) -> Option<&ListedTask> {
+        self.tasks().find(|task| task.activity.has_ended())
     }
 
     fn with_health(&self, words: &'static [&str]) -> impl Iterator<Item = &Image> {
@@ -76,14 +111,17 @@ impl Survey {
 
     /// Returns what shows that an update is in progress.
     pub(super) fn activity(&self) -> Option<String> {
-        let of_hpe = Some(self.hpe_state()).filter(|state| HPE_BUSY.contains(&state.as_str()));
+        let of_task = self.task_that_is(&Activity::Working).map(ListedTask::name);
         let of_image = self.with_health(&["updating"]).next().map(|image| image.firmware.name.clone());
-        self.open_task.clone().or(of_hpe).or(of_image)
+        of_task.or_else(|| tasks::hpe_activity(&self.service)).or(of_image)
     }
 
-    /// Returns what shows that another client has reserved the update service.
+    /// Returns what shows that another update is about to start.
     pub(super) fn claim(&self) -> Option<String> {
-        (self.service["HttpPushUriTargetsBusy"] == true).then(|| "HttpPushUriTargetsBusy is set".to_owned())
+        if self.service["HttpPushUriTargetsBusy"] == true {
+            return Some("HttpPushUriTargetsBusy is set".to_owned());
+        }
+        self.task_that_is(&Activity::Queued).map(ListedTask::name)
     }
 
     /// Returns the signs of a failed update that has no task.
@@ -91,7 +129,9 @@ impl Survey {
         let images = self.with_health(&["error", "critical"]);
         let mut errors: Vec<_> =
             images.map(|it| format!("the BMC reports an error for {}", it.firmware.name)).collect();
-        errors.extend((self.hpe_state() == "error").then(|| "the BMC's update service reports an error".to_owned()));
+        if self.service.text("/Oem/Hpe/State").is_some_and(|state| plain(state) == "error") {
+            errors.push("the BMC's update service reports an error".to_owned());
+        }
         errors
     }
 
@@ -100,38 +140,49 @@ impl Survey {
         let targets = component.map(|name| named(before.versions(), name));
         let mut changes = Changes::default();
         for new in self.versions() {
-            let old = before.versions().find(|old| old.name == new.name && old.note == new.note);
+            let old = before.versions().find(|old| new.replaces(old));
             if old.is_some_and(|old| old.version == new.version) {
                 continue;
             }
             if new.is_pending() {
-                changes.lines.push(format!("{}: {} is pending", new.name, new.version));
-                changes.needs_reboot = true;
+                changes.pending.push(format!("{}: {} is pending", new.name, new.version));
             } else if let Some(old) = old
                 && targets.as_ref().map_or(new.is_running(), |targets| targets.contains(&old))
             {
-                changes.lines.push(format!("{}: {} -> {}", new.name, old.version, new.version));
-                changes.needs_reboot |= self.running_bios == Some(old.version.to_string());
+                changes.installed.push(format!("{}: {} -> {}", new.name, old.version, new.version));
+                let booted = self.system.text("/BiosVersion");
+                changes.needs_reboot |=
+                    new.is_running_as(Role::Bios) && booted.is_some() && booted == before.system.text("/BiosVersion");
             }
         }
         changes
     }
 }
 
-fn open_task(tree: &Tree) -> Option<String> {
-    let service = tree.find(tree.root()?.link("/TaskService").or(tree.root()?.link("/Tasks")))?;
-    let mut links = tree.listed(service.json.link("/Tasks"));
-    links.drain(..links.len().saturating_sub(TASKS_MAX));
-    let is_open = |task: &Document<'_>| Activity::of(task) == Some(Activity::Working) && is_update(task);
-    let task = tree.find_all(links).into_iter().find(is_open)?;
-    Some(task.text("/Name").map_or_else(|| format!("task {}", task.id()), str::to_owned))
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::Fact;
 
-/// Returns whether a task may be an update. Redfish has no property for that.
-fn is_update(task: &Value) -> bool {
-    match (task.text("/Payload/TargetUri"), task.text("/Name")) {
-        (Some(target), _) if target.contains("/UpdateService") => true,
-        (_, Some(name)) => ["update", "verify", "firmware"].iter().any(|word| plain(name).contains(word)),
-        (target, None) => target.is_none(),
+    fn survey(running: &str, backup: &str) -> Survey {
+        let images = [("BMC", running), ("BMC Backup", backup)].map(|(name, version)| Image {
+            firmware: Firmware::new(name.to_owned(), Fact::new(version).expect("a version")),
+            path: None,
+            health: None,
+        });
+        Survey { images: images.into(), ..Survey::default() }
+    }
+
+    #[test]
+    fn a_changed_backup_verifies_an_update_only_if_it_is_the_named_component() {
+        let before = survey("2.0", "1.0");
+        for component in [None, Some("BMC")] {
+            assert!(survey("2.0", "2.0").changes_since(&before, component).installed.is_empty());
+            assert_eq!(survey("3.0", "2.0").changes_since(&before, component).installed, ["BMC: 2.0 -> 3.0"]);
+        }
+        assert_eq!(
+            survey("2.0", "2.0").changes_since(&before, Some("BMC Backup")).installed,
+            ["BMC Backup: 1.0 -> 2.0"]
+        );
     }
 }

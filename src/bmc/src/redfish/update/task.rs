@@ -16,10 +16,15 @@ const RESET_MESSAGES: [&str; 5] =
 
 /// What is known of an update.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Activity {
-    /// Its task has not started.
+pub(in crate::redfish) enum Activity {
+    /// Its task is about to start.
     Queued,
+    /// Its task waits for something that it does not name, usually the next boot.
+    Pending,
+    /// Its task waits for the next boot.
+    Scheduled,
     Working,
+    /// Its task has ended, and says that the firmware needs a reset.
     AwaitsReset,
     Completed,
     Failed(String),
@@ -31,8 +36,21 @@ pub(super) enum Activity {
 
 impl Activity {
     /// Interprets a task or a job; none if the document is neither. The reason of a failure is left empty.
-    pub(super) fn of(task: &Value) -> Option<Self> {
-        let state = task.text("/Oem/Dell/JobState").or(task.text("/JobState")).or(task.text("/TaskState"))?;
+    pub(in crate::redfish) fn from_task(task: &Value) -> Option<Self> {
+        let states = ["/Oem/Dell/JobState", "/JobState", "/TaskState"].map(|place| task.text(place));
+        if states.iter().all(Option::is_none) {
+            return None;
+        }
+        // A vendor's state is more precise, but one that is not known here yields to the standard's.
+        let known = states.into_iter().flatten().find_map(|state| Self::from_state(state, task));
+        let activity = known.unwrap_or(Self::Working);
+        let last_message = task.list("/Messages").last().map(message_name);
+        let is_paused = !activity.has_ended() && last_message.is_some_and(|name| RESET_MESSAGES.contains(&name));
+        // Dell's running job may still carry the message with which it was scheduled.
+        Some(if is_paused && states[0] != Some("Running") { Self::Scheduled } else { activity })
+    }
+
+    fn from_state(state: &str, task: &Value) -> Option<Self> {
         let is_critical = task.text("/TaskStatus").or(task.text("/JobStatus")) == Some("Critical");
         let mut messages = task.list("/Messages").iter().map(message_name);
         Some(match state {
@@ -40,11 +58,21 @@ impl Activity {
             "Completed" if is_critical => Self::Failed(String::new()),
             "Completed" if messages.any(|name| RESET_MESSAGES[1..].contains(&name)) => Self::AwaitsReset,
             "Completed" => Self::Completed,
-            "Scheduled" | "UserIntervention" => Self::AwaitsReset,
-            _ if messages.next_back().is_some_and(|name| RESET_MESSAGES.contains(&name)) => Self::AwaitsReset,
-            "Starting" | "Pending" => Self::Queued,
-            _ => Self::Working,
+            "RebootPending" if task["TaskState"] == "Completed" => Self::AwaitsReset,
+            "Scheduled" | "UserIntervention" | "RebootPending" => Self::Scheduled,
+            "Pending" => Self::Pending,
+            "New" | "Starting" => Self::Queued,
+            "Running" | "Downloading" | "Scheduling" => Self::Working,
+            _ => return None,
         })
+    }
+
+    pub(in crate::redfish) const fn has_ended(&self) -> bool {
+        matches!(self, Self::AwaitsReset | Self::Completed | Self::Failed(_))
+    }
+
+    pub(in crate::redfish) const fn is_scheduled(&self) -> bool {
+        matches!(self, Self::Scheduled | Self::Pending)
     }
 }
 
@@ -64,7 +92,7 @@ impl UpdateTask {
     /// Finds the task in the answer that has accepted an update. A task monitor comes last, because reading one may delete it.
     pub(super) fn named_in(answer: &Answer) -> Option<Self> {
         let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-        let own = Activity::of(&body).and_then(|_| body.text("/@odata.id")).map(str::to_owned);
+        let own = Activity::from_task(&body).and_then(|_| body.text("/@odata.id")).map(str::to_owned);
         let messages = body.list("/Accepted/@Message.ExtendedInfo").iter();
         let of_supermicro = messages.flat_map(|it| it.texts("/MessageArgs")).find(|it| it.starts_with("/redfish/"));
         let monitor = answer.header("Location").or(body.text("/TaskMonitor")).map(str::to_owned);
@@ -74,7 +102,7 @@ impl UpdateTask {
     pub(super) fn poll(&mut self, service: &mut Service<'_>) -> Result<Activity, CommandError> {
         let answer = service.ask(&self.path)?;
         let task: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-        let Some(activity) = Activity::of(&task) else { return self.interpret_status(service, &answer) };
+        let Some(activity) = Activity::from_task(&task) else { return self.interpret_status(service, &answer) };
         if let Some(start_time) = task.text("/StartTime").filter(|_| id_of(&self.path).parse::<u64>().is_ok())
             && self.start_time.get_or_insert_with(|| start_time.to_owned()) != start_time
         {

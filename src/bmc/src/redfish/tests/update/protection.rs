@@ -1,0 +1,54 @@
+//! Tests of the guard that keeps power commands from interrupting an update.
+
+use super::*;
+use crate::task::DuringUpdate;
+
+/// Returns a running node whose newest task is listed first, before many old ones.
+fn node_with_task(name: &str, job_state: &str, fake: Fake) -> Fake {
+    let mut state = fake.state();
+    state.documents.clone_from(&Updater::doing(install).fake.state().documents);
+    state.edit(SYSTEM, "/PowerState", "On".into());
+    add_task(&mut state, 100, name, job_state);
+    (1..60).for_each(|id| add_task(&mut state, id, "Firmware Update", "Completed"));
+    drop(state);
+    fake
+}
+
+#[test]
+fn only_fencing_interrupts_a_running_update() {
+    let fake = node_with_task("Firmware Update: BIOS", "Running", Fake::good());
+    let ask_with = |during_update, line| ask_as(&Access { during_update, ..access(&fake) }, line);
+    for line in ["power reset", "power cycle", "power boot", "power shutdown", "power diag", "restart"] {
+        assert!(matches!(ask(&fake, line), Err(CommandError::Updating(_))), "{line}");
+    }
+    assert_eq!(ask_with(DuringUpdate::Refuse, "power off").map_err(|error| error.exit_code()), Err(75));
+    assert_eq!(ask_with(DuringUpdate::Refuse, "power on"), said("on"));
+    assert!(fake.state().got.is_empty());
+    assert_eq!(ask_with(DuringUpdate::Proceed, "restart"), said("restarting"));
+    assert_eq!(ask(&fake, "power off"), said("off"));
+    assert_eq!(ask(&fake, "power boot"), said("on"));
+}
+
+#[test]
+fn an_ilo_is_protected_without_a_task() {
+    let fake = node_with_task("Firmware Update", "Completed", Fake::good());
+    fake.state().edit(SERVICE, "/Oem", json!({ "Hpe": { "State": "Writing" } }));
+    assert!(matches!(ask(&fake, "power reset"), Err(CommandError::Updating(_))));
+}
+
+#[test]
+fn other_tasks_block_no_reset() {
+    for (name, state) in [("Firmware Update: BIOS", "Scheduled"), ("Export logs", "Running"), ("", "Running")] {
+        assert_eq!(ask(&node_with_task(name, state, Fake::good()), "power reset"), said("on->reset"), "{name}");
+    }
+}
+
+#[test]
+fn a_bmc_that_cannot_list_its_tasks_is_asked_once_and_then_reset() {
+    for code in [0, 401, 403, 500, 503] {
+        let fake = Fake::start(move |request, _| if request.path == "/tasks" { status(code) } else { None });
+        let fake = node_with_task("Firmware Update", "Running", fake);
+        assert_eq!(ask(&fake, "power reset"), said("on->reset"), "{code}");
+        assert_eq!(fake.state().read.iter().filter(|path| *path == "/tasks").count(), 1, "{code}");
+    }
+}
