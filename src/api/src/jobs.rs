@@ -35,6 +35,15 @@ pub const FIRMWARE_DRIFT_ACTION: &str = "firmware-drift";
 /// The built-in action that updates firmware.
 #[doc(hidden)]
 pub const FIRMWARE_INSTALL_ACTION: &str = "firmware-install";
+/// The built-in action that tells a job whether a node needs its BIOS settings, and that verifies them.
+#[doc(hidden)]
+pub const BIOS_COMPARE_ACTION: &str = "bios-compare";
+/// The built-in action that tells a job whether a node needs its firmware.
+#[doc(hidden)]
+pub const FIRMWARE_COMPARE_ACTION: &str = "firmware-compare";
+/// The built-in action that follows a firmware update after a failover, and verifies it after a reboot.
+#[doc(hidden)]
+pub const FIRMWARE_WATCH_ACTION: &str = "firmware-watch";
 /// The beginning of the name under which a job's failures appear among the states of a node. The job's ID follows.
 #[doc(hidden)]
 pub const JOB_STATE: &str = "job.";

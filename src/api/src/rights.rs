@@ -202,7 +202,9 @@ impl Right {
                 | "inventory"
                 | "sensors"
                 | CONSOLE_ACTION
+                | crate::BIOS_COMPARE_ACTION
                 | crate::BIOS_DRIFT_ACTION
+                | crate::FIRMWARE_COMPARE_ACTION
                 | crate::FIRMWARE_DRIFT_ACTION
                 | crate::BOOT_ID_ACTION
                 | crate::BOOT_PROGRESS_ACTION

@@ -507,6 +507,20 @@ pub struct Invocation {
 }
 
 impl Invocation {
+    /// This type is released and cannot gain a field, so the flag has a key that no attribute of a node can have.
+    const MAY_FENCE: &str = "!may-fence";
+
+    /// Lets its `power off` interrupt a firmware update.
+    pub(crate) fn allow_fencing(&mut self) {
+        self.attributes.insert(Self::MAY_FENCE.to_owned(), String::new());
+    }
+
+    /// Returns whether its `power off` may interrupt a firmware update.
+    #[doc(hidden)]
+    pub fn may_fence(&self) -> bool {
+        self.attributes.contains_key(Self::MAY_FENCE)
+    }
+
     /// Creates an invocation that concerns a member itself.
     pub fn of_member(member: &MemberName, work: Work) -> Self {
         Self { node: member.as_node(), work, token: String::new(), attributes: BTreeMap::new() }

@@ -18,6 +18,7 @@ use collective_config::Config;
 use collective_core::event::{Invocation, InvocationId, Service, Work};
 use collective_core::hooks::Source;
 use collective_nodes::schema;
+use collective_types::bmc::{DURING_UPDATE, REFUSE};
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Roster;
 use collective_types::time::{Instant, millis};
@@ -233,6 +234,9 @@ impl Invoker for Commands {
             return done(result_of(invocation, member));
         }
         command.is_urgent &= !is_monitor;
+        if command.device.is_some() && !invocation.may_fence() {
+            command.env.entry(DURING_UPDATE.to_owned()).or_insert_with(|| REFUSE.to_owned());
+        }
         command.env.insert("COLLECTIVE_SOCKET".to_owned(), self.socket.to_string_lossy().into_owned());
         let (unwanted, withdrawn) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
         let running =
@@ -319,6 +323,9 @@ impl Invoker for Commands {
                 monitors.on_looked(&action, node);
             } else if changes {
                 monitors.look_again(&action, node);
+            }
+            if let Some(monitor) = bmc_results::drift_monitor_of(&action) {
+                monitors.look_again(monitor, node);
             }
             if may_be_repeated && result.error.is_none() && login.as_ref().is_some_and(Login::is_unanswered) {
                 result.error = Some(Refusal::new(ErrorCode::BmcUnreached, Work::BMC_UNREACHED, ""));

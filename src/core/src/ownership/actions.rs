@@ -16,6 +16,7 @@ mod reserved;
 mod routing;
 mod running;
 mod second_opinion;
+mod spellings;
 mod starting;
 
 use std::collections::{BTreeMap, BTreeSet};

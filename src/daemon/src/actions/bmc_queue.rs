@@ -28,9 +28,9 @@ impl Queue {
     pub(super) fn of<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Self {
         let words: Vec<_> = arguments.into_iter().filter(|word| !word.is_empty()).collect();
         match words[..] {
-            ["inventory" | "sensors" | "health" | "firmware", ..] | ["events"] | ["bios", "show" | "drift", ..] => {
-                Self::Surveys
-            }
+            ["inventory" | "sensors" | "health" | "firmware", ..]
+            | ["events"]
+            | ["bios", "show" | "drift" | "compare" | "verify", ..] => Self::Surveys,
             ["power" | "bootdev" | "bootprogress" | "certificate" | "media"] | ["media", "list"] => Self::Questions,
             ["power", word] if POWER_QUERIES.contains(&word) => Self::Questions,
             ["power", "shutdown" | "soft" | "softoff"] => Self::Shutdowns,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use collective_api::{CONSOLE_ACTION, only_read};
+use collective_api::{CONSOLE_ACTION, REBOOT, only_read};
 use collective_nodes::schema;
 use collective_types::count::count;
 use collective_types::name::{AttributeName, NodeName};
@@ -349,7 +349,15 @@ impl Action {
             && !self.choices.is_empty()
             && !self.choices.contains(first)
         {
-            let words: Vec<_> = self.choices.iter().map(String::as_str).filter(|word| !word.is_empty()).collect();
+            let mut words: Vec<_> = self.choices.iter().map(String::as_str).filter(|word| !word.is_empty()).collect();
+            // A job performs `power reboot` as `shutdown` and `on`, so no definition lists it.
+            if self.name == POWER_ACTION
+                && first != REBOOT
+                && !words.contains(&REBOOT)
+                && let Some(shutdown) = words.iter().position(|word| *word == "shutdown")
+            {
+                words.insert(shutdown + 1, REBOOT);
+            }
             let (action, choices) = (self.name.clone(), words.join(", "));
             return Err(ActionError::Choice { action, given: first.clone(), choices });
         }

@@ -5,9 +5,10 @@ use std::sync::LazyLock;
 use super::definition::{Action, parse};
 
 /// The definitions, by name. A file of the same name in the directory of actions replaces one.
-const SHIPPED: [(&str, &str); 24] = [
+const SHIPPED: [(&str, &str); 27] = [
     ("alive", include_str!("shipped/alive.toml")),
     ("bios-apply", include_str!("shipped/bios-apply.toml")),
+    ("bios-compare", include_str!("shipped/bios-compare.toml")),
     ("bios-drift", include_str!("shipped/bios-drift.toml")),
     ("bios-settings", include_str!("shipped/bios-settings.toml")),
     ("bmcpassword", include_str!("shipped/bmcpassword.toml")),
@@ -17,9 +18,11 @@ const SHIPPED: [(&str, &str); 24] = [
     ("certificate", include_str!("shipped/certificate.toml")),
     ("console", include_str!("shipped/console.toml")),
     ("eventlog", include_str!("shipped/eventlog.toml")),
+    ("firmware-compare", include_str!("shipped/firmware-compare.toml")),
     ("firmware-drift", include_str!("shipped/firmware-drift.toml")),
     ("firmware-install", include_str!("shipped/firmware-install.toml")),
     ("firmware-versions", include_str!("shipped/firmware-versions.toml")),
+    ("firmware-watch", include_str!("shipped/firmware-watch.toml")),
     ("health", include_str!("shipped/health.toml")),
     ("identify", include_str!("shipped/identify.toml")),
     ("inventory", include_str!("shipped/inventory.toml")),
@@ -54,7 +57,8 @@ mod tests {
         use collective_api::Right;
 
         for action in all().filter(|action| {
-            !["shell", "bios-apply", "bmcpassword", "firmware-install", "os-diff", "os-sync"].contains(&&*action.name)
+            !["shell", "bios-apply", "bmcpassword", "firmware-install", "firmware-watch", "os-diff", "os-sync"]
+                .contains(&&*action.name)
                 && !action.terminal
         }) {
             let lists = action.reads.iter().map(|word| vec![word.clone()]);
@@ -74,6 +78,13 @@ mod tests {
     fn an_empty_argument_hides_no_order() {
         let setboot = all().find(|action| action.name == "setboot").expect("shipped");
         assert!(!setboot.changes_with(&[]) && setboot.changes_with(&[String::new(), "network".to_owned()]));
+    }
+
+    #[test]
+    fn the_valid_values_of_power_include_reboot() {
+        let power = all().find(|action| action.name == "power").expect("shipped");
+        let error = power.complete(&["restart".to_owned()]).expect_err("no such argument");
+        assert!(error.to_string().contains("shutdown, reboot, reset"), "{error}");
     }
 
     #[test]

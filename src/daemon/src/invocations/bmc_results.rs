@@ -1,6 +1,9 @@
 //! Interprets the results of actions that call a BMC.
 
-use collective_api::{ActionResult, ErrorCode, Refusal};
+use collective_api::{
+    ActionResult, BIOS_APPLY_ACTION, BIOS_COMPARE_ACTION, BIOS_DRIFT_ACTION, ErrorCode, FIRMWARE_COMPARE_ACTION,
+    FIRMWARE_DRIFT_ACTION, FIRMWARE_INSTALL_ACTION, FIRMWARE_WATCH_ACTION, Refusal,
+};
 use collective_types::bmc::ExitStatus;
 
 /// Turns a command that the BMC has not answered into an unknown outcome, for jobs, clients and the audit log alike.
@@ -13,6 +16,15 @@ pub(super) fn mark_unanswered(result: &mut ActionResult) {
         None => "the BMC may have executed the command".to_owned(),
     };
     result.error = Some(Refusal::new(ErrorCode::Indeterminate, cause, ""));
+}
+
+/// Returns the monitor whose state may be out of date after an action.
+pub(super) fn drift_monitor_of(action: &str) -> Option<&'static str> {
+    match action {
+        BIOS_APPLY_ACTION | BIOS_COMPARE_ACTION => Some(BIOS_DRIFT_ACTION),
+        FIRMWARE_COMPARE_ACTION | FIRMWARE_INSTALL_ACTION | FIRMWARE_WATCH_ACTION => Some(FIRMWARE_DRIFT_ACTION),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -227,7 +227,11 @@ impl Actions {
             attributes_for_invocation(inputs.data.documents.values(), &node, || inputs.data.keyring(cx.me));
         let token = inputs.ownership.token(&node).map(|token| token.to_string()).unwrap_or_default();
         let starts_node = starts_node(&work);
-        let invocation = Invocation { token, attributes, node: node.clone(), work };
+        let mut invocation = Invocation { token, attributes, node: node.clone(), work };
+        // The power-off within a job's reboot is no fencing, even with `--anyway`.
+        if by.anyway && by.attempt.is_none() {
+            invocation.allow_fencing();
+        }
         let attempt = by.attempt.map(|attempt| (attempt, inputs.data.documents.values().node_id(&node).clone()));
         if let Some(attempt) = &attempt {
             self.attempts.on_start(attempt.clone());
@@ -295,7 +299,9 @@ pub(crate) fn attributes_for_invocation(
     keyring: impl Fn() -> Keyring,
 ) -> BTreeMap<String, String> {
     let mut ring = None;
-    let attributes = attributes::all_of(values, node).into_iter().filter_map(|(name, shown)| {
+    let mut all = attributes::all_of(values, node);
+    super::spellings::remove_overridden(values, node, &mut all);
+    let attributes = all.into_iter().filter_map(|(name, shown)| {
         let value = shown.value.ok().filter(|value| !schema::is_unsafe_address(name, value))?;
         if !schema::is_sealed(name) || value.is_empty() {
             return Some((name.to_owned(), value.into_owned()));
