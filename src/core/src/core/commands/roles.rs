@@ -11,6 +11,7 @@ use crate::data::writes::OnConfirmed;
 use crate::event::RequestId;
 use crate::membership::changes::{Origin, refuse_change};
 use crate::membership::voters::VoteRequest;
+use crate::view::CoreView;
 
 impl Core {
     pub(super) fn ask_role(
@@ -65,7 +66,7 @@ impl Core {
     /// Answers the requests whose member has its vote, or is not about to get it.
     pub(crate) fn answer_vote_requests(&mut self) {
         for request in std::mem::take(&mut self.membership.voter_set.requests) {
-            match self.outcome_of(&request) {
+            match self.view().vote_outcome(&request) {
                 Some(message) => {
                     let done = Done { message, changed: Some(request.changed), ..Done::default() };
                     self.cx.reply(request.id, Response::Done(done));
@@ -74,8 +75,11 @@ impl Core {
             }
         }
     }
+}
 
-    fn outcome_of(&self, request: &VoteRequest) -> Option<String> {
+impl CoreView<'_> {
+    /// Returns the answer to a request for a vote; none while it is worth waiting.
+    fn vote_outcome(&self, request: &VoteRequest) -> Option<String> {
         let name = self.cx.name_of(request.member);
         let is_late = request.until <= self.cx.now.boot;
         if self.cx.roster.version < request.roster {
@@ -87,10 +91,10 @@ impl Core {
         if member.is_voter() {
             return Some(format!("{name} is {} now", called(member.role)));
         }
-        if !is_late && self.view().is_about_to_vote(member) {
+        if !is_late && self.is_about_to_vote(member) {
             return None;
         }
-        Some(format!("{name} is eligible for a vote, but has none because {}", self.view().why_no_vote(member)))
+        Some(format!("{name} is eligible for a vote, but has none because {}", self.why_no_vote(member)))
     }
 }
 
