@@ -241,6 +241,10 @@ fn forecasts_count_the_votes_that_each_candidate_reaches() {
     let without = members[0].run(&["quorum", "--without", "mgt5"]);
     assert!(without.code == 1 && without.stdout.contains("6 nodes would have no manager"), "{without:?}");
     assert_eq!(report(&members[0], &["what-if", "--lose", "mgt1"])["quorum"]["quorate"], false);
+    let drained = members[0].run(&["drain", "mgt5"]);
+    assert!(drained.code == 0 && !drained.stderr.contains("no manager"), "it keeps its vote: {drained:?}");
+    members[0].ok(&["undrain", "mgt5"]);
+    members[3].ok(&["wait", "--managed", "p1n[1-6]"]);
     assert!(fail_as_predicted(&mut members, 4, 0));
 
     lab.heal();

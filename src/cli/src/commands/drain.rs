@@ -72,7 +72,7 @@ fn can_take_over(member: &MemberStatus) -> bool {
 /// Makes a member hand over its nodes, and waits until it has none. Unless they are cancelled `now`, running actions
 /// there end first.
 fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure> {
-    note_stranded(cx, &member(name)?)?;
+    note_stranded(cx, &member(name)?, true)?;
     note_last_of_site(cx, &member(name)?)?;
     let (start, limit) = (Instant::now(), cx.timeout.unwrap_or(DRAIN_TIMEOUT));
     let drained = cx.request(&Request::Drain { member: member(name)?, drain: true, now }, EPOCH_TIMEOUT)?;
