@@ -195,7 +195,21 @@ fn suspect_members_are_named_as_the_cause_of_a_lost_quorum() {
     let page = render(status, Vec::new());
     let names = "<span class=\"whole\">mgt[2-3]</span>";
     assert!(page.contains(&format!("<h1>No quorum</h1><p>{names} are not responding. This member rejects")), "{page}");
-    assert!(page.contains(&format!("Offline: {names}")), "{page}");
+    assert!(page.contains(&format!("Unreachable: {names}")), "{page}");
+}
+
+#[test]
+fn a_member_without_quorum_does_not_blame_the_others() {
+    let status = Status {
+        members: vec![member("mgt1", "alive"), member("mgt2", "down")],
+        health: vec![
+            check("no-quorum", "critical", "no quorum: 1 of 2 votes, 2 needed"),
+            check("member-down", "warning", "mgt2 is unreachable from this member: no response"),
+        ],
+        ..Status::default()
+    };
+    let shown = ["<p>mgt2 is unreachable from this member. This member rejects"];
+    assert_shows(&render(status, Vec::new()), &shown, &["Root cause", "mgt2 is down"]);
 }
 
 #[test]
