@@ -114,6 +114,8 @@ impl State {
 pub(super) struct Host {
     pub(super) clock: Clock,
     pub(super) disk: Disk,
+    /// The contents of its token file. A host that has one starts with all hosts as its seeds.
+    pub(super) token: Option<String>,
     pub(super) running: Option<Running>,
     pub(super) writer: Option<Writer>,
     /// How many times its process was started.

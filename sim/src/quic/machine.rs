@@ -130,6 +130,10 @@ impl Machine for SimMachine {
         Ok(Box::new(SimStorage { cluster, member: self.member, process, disk }))
     }
 
+    fn read_token(&self, _: &std::path::Path) -> std::io::Result<String> {
+        self.cluster.lock().hosts[self.member].token.clone().ok_or_else(|| std::io::ErrorKind::NotFound.into())
+    }
+
     fn jobs(&self, _: &Config) -> Box<dyn Invoker> {
         Box::new(SimInvoker::new(self.cluster.clone(), self.member, self.process.clone()))
     }

@@ -39,7 +39,11 @@ pub(super) struct Simulated {
 impl Simulated {
     fn config(&self, member: usize) -> Config {
         let state = self.cluster.lock();
+        let has_token = state.hosts[member].token.is_some();
+        let seeds = (0..state.hosts.len()).map(|host| wire::address(host, state.moves).to_string());
         Config::from(Layer {
+            seeds: has_token.then(|| seeds.collect()),
+            token_file: has_token.then(|| "token".into()),
             name: MemberName::new(&name(member)).ok(),
             listen: Some(state.listen(member)),
             advertise: state.has_names.then(|| name(member)),
