@@ -164,3 +164,38 @@ fn the_forecasts_of_crashes_come_true() {
         numbers.iter().for_each(|number| members[number - 1].start());
     }
 }
+
+#[test]
+fn the_printed_scenario_has_the_real_names_and_settings_and_runs() {
+    if !simulator_is_built() {
+        return;
+    }
+    let members = crate::test_member::three();
+    for line in [
+        "group define front collective.managercandidates=mgt2,mgt1 collective.managerpolicy=ordered",
+        "node define web[1-3] groups=front",
+        "member voters --ideal 3 --replace-after 10s",
+        "member drain mgt3",
+        "wait --managed",
+    ] {
+        members[0].ok(&words(line));
+    }
+    let file = members[0].home().join("design.toml");
+    let step = "[[step]]\nat = '1s'\nrun = { via = 'mgt1', nodes = 'front', answer = 'done' }\n";
+    std::fs::write(&file, step).expect("our directory");
+    let scenario = members[0].ok(&["what-if", "--print-scenario", "--simulate", &file.to_string_lossy()]);
+    for line in [
+        r#"drained = ["mgt3"]"#,
+        "ideal-voters = 3",
+        r#"replace-after = "10s""#,
+        r#"groups."front" = "web[1-3]""#,
+        r#"candidates = ["mgt2", "mgt1"]"#,
+        "ordered = true",
+    ] {
+        assert!(scenario.lines().any(|found| found == line), "{line} is not in {scenario}");
+    }
+    std::fs::write(&file, scenario).expect("our directory");
+    let simulator = Path::new(COLLECTIVE).with_file_name("collective-sim");
+    let ran = run(std::process::Command::new(simulator).arg("run").arg(&file));
+    assert!(ran.code == 0 && ran.stdout.contains("1 of 1 step passed"), "{ran:?}");
+}

@@ -107,6 +107,7 @@ calls! {
         Attributes { target: Target, names: Vec<String>, blame: bool, stale: bool },
         AttributesAt { target: Target, names: Vec<String>, at_ms: u64, stale: bool },
         GroupAttributes { stale: bool },
+        VoterSettings,
         Revisions { nodes: Option<String> },
         FindNodes { text: String, names: Vec<String>, partial: bool, stale: bool },
         Reveal { target: Target, names: Vec<String>, blame: bool, stale: bool },

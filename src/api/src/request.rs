@@ -959,6 +959,9 @@ pub enum Request {
     /// Lists in `changes` the checks that this member makes itself, and that a client must make for a member of an
     /// older release. Answered without quorum.
     Capabilities,
+    /// Returns the voter settings as the attributes of one entry: `ideal`, `replace_after` in seconds, and `standbys`, the
+    /// members that may be given a vote. A setting without a value is absent. Answered without quorum.
+    VoterSettings,
     /// Lists the revisions of nodes as the attributes `assigned`, `running`, `good` and `reason`. Answered without quorum.
     Revisions {
         /// The nodes; all if omitted.

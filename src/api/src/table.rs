@@ -283,6 +283,7 @@ table! {
     Release { .. }                     => "release",              Seat,         SETTINGS,  Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
     Running { .. }                     => "running",              Nothing,      SKIP,      Admin,  Whole,  Any,    Reads,   Open,     Never,   Brief;
     Log { .. }                         => "log",                  Nothing,      SKIP,      Admin,  Whole,  Any,    Reads,   Filtered, Never,   Brief;
+    VoterSettings                      => "voter-settings",       Nothing,      View,      Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
     WhatIf { .. }                      => "what-if",              Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
     Console(ask) if ask.typed.is_empty()
                                        => "console",              Nothing,      Daemon,    Admin,  Whole,  Asked,  Notes,   Open,     Never,   Poll;
@@ -506,6 +507,7 @@ macro_rules! fields {
             | Changing { .. }
             | Running { .. }
             | Log { .. }
+            | VoterSettings
             | WhatIf { .. }
             | Console(_)
             | ConsoleLog { .. }

@@ -87,6 +87,7 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"drain","member":"mgt2","drain":true}
 {"request":"running","member":"mgt2"}
 {"request":"log"}
+{"request":"voter-settings"}
 {"request":"what-if","lose":["mgt2"]}
 {"request":"profiles"}
 {"request":"renames"}

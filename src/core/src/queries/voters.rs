@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{Done, Response};
+use collective_api::{AttributeValue, Attributes, Done, EntityAttributes, Response};
 use collective_db::Put;
 use collective_db::internal_keys::{IDEAL_VOTERS, REPLACE_VOTER_AFTER};
 use collective_types::count::count;
 use collective_types::identity::MemberId;
+use collective_types::name::AttributeName;
 use collective_types::name::MemberName;
 use collective_types::roster::{Member, Role, Roster};
 
@@ -105,6 +106,25 @@ impl CoreView<'_> {
                 format!("{SEGMENTS}: collective role {learner} nonvoting"),
             ),
         }
+    }
+
+    /// Returns the voter settings in a form that programs can read.
+    pub(crate) fn voter_settings(&self) -> Attributes {
+        let settings = VoterSettings(self.data.documents.values());
+        let policy = settings.policy();
+        let is_standby =
+            |member: &&Member| !member.is_voter() && settings.is_standby(member.id) && settings.volunteers(member.id);
+        let standbys: Vec<_> = self.cx.roster.members().filter(is_standby).map(|member| member.name.as_str()).collect();
+        let values = [
+            ("ideal", (policy.ideal > 0).then(|| policy.ideal.to_string())),
+            ("replace_after", policy.replace_after.map(|after| after.as_secs().to_string())),
+            ("standbys", (!standbys.is_empty()).then(|| standbys.join(","))),
+        ];
+        let attributes = values.into_iter().filter_map(|(name, value)| {
+            Some((AttributeName::new(name).ok()?, AttributeValue { value: Some(value?), ..AttributeValue::default() }))
+        });
+        let entry = EntityAttributes { node: "voters".to_owned(), attributes: attributes.collect() };
+        Attributes { nodes: vec![entry], ..Attributes::default() }
     }
 
     /// Reports how many voters are wanted, and whether each member votes.

@@ -54,7 +54,8 @@ impl Model {
         let found = cx.call_optional(call::Attributes { target, names, blame: false, stale: true }, MANY_TIMEOUT);
         let policies: BTreeMap<_, _> =
             found.iter().flat_map(|found| &found.nodes).map(|entry| (entry.node.as_str(), entry)).collect();
-        let voter_settings = None;
+        let voter_settings =
+            cx.call_optional(call::VoterSettings, ANSWER_TIMEOUT).and_then(|mut found| found.nodes.pop());
         let mut model =
             Self { status, voter_settings, pools: BTreeMap::new(), groups: BTreeMap::new(), left_out: BTreeSet::new() };
         let members = model.members(|_| true);

@@ -236,7 +236,7 @@ fn words(model: &Model, report: &Report) -> String {
     }
     for finding in &report.verdict {
         match finding.label {
-            Label::Failed => text.line(format!("! an expectation in the file failed: {}", finding.text)),
+            Label::Failed => text.line(format!("! the scenario failed: {}", finding.text)),
             Label::Broken => text.line(format!("! a guarantee was violated; details with -v. {}", finding.text)),
             Label::Other => {}
         }

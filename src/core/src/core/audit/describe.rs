@@ -155,6 +155,7 @@ pub(super) fn of(request: &Request, me: &MemberName, command: &str) -> (String, 
         | Request::Changing { .. }
         | Request::Running { .. }
         | Request::Log { .. }
+        | Request::VoterSettings
         | Request::WhatIf { .. }
         | Request::Console(_)
         | Request::ConsoleLog { .. }
