@@ -11,10 +11,10 @@ use crate::step::{Check, Managers};
 /// Returns why a condition does not hold now. `can_decrypt` lists the members that have just revealed all secrets.
 pub(super) fn evaluate(state: &mut impl View, check: &Check, can_decrypt: &[usize]) -> Result<(), String> {
     match check {
-        Check::Quorate(members) => each(members, |at| state.is_quorate(at), "should have quorum"),
-        Check::Locked(members) => each(members, |at| !state.is_quorate(at), "should have lost quorum"),
+        Check::Quorate(members) => each(members, |at| has_quorum(state, at), "should have quorum"),
+        Check::Locked(members) => each(members, |at| !has_quorum(state, at), "should have lost quorum"),
         Check::Seated(members) => {
-            each(members, |at| state.is_seated(at) && state.is_quorate(at), "should have quorum and be resynced")
+            each(members, |at| state.is_seated(at) && has_quorum(state, at), "should have quorum and be resynced")
         }
         Check::Opens(members) => {
             each(members, |at| can_decrypt.contains(&at), "should have secrets and be able to decrypt them")
@@ -53,12 +53,17 @@ fn each(members: &[usize], holds: impl Fn(usize) -> bool, expectation: &str) -> 
     if failing.is_empty() { Ok(()) } else { Err(format!("{} {expectation}", names(&failing))) }
 }
 
+fn has_quorum(state: &impl View, member: usize) -> bool {
+    state.is_running(member) && state.is_quorate(member)
+}
+
 fn manages_any(state: &impl View, member: usize) -> bool {
-    state.nodes.iter().any(|(node, _)| state.acts(member, node))
+    state.is_running(member) && state.nodes.iter().any(|(node, _)| state.acts(member, node))
 }
 
 fn managed_by(state: &impl View, members: &[usize]) -> Result<(), String> {
-    let nodes = state.managers_of(|_, candidate| members.contains(&candidate));
+    let mut nodes = state.managers_of(|_, candidate| members.contains(&candidate));
+    nodes.iter_mut().for_each(|(_, acting)| acting.retain(|member| state.is_running(*member)));
     if nodes.is_empty() {
         return Err(format!("no node has a candidate among {}", names(members)));
     }

@@ -188,7 +188,7 @@ fn sample_member(state: &impl View, member: usize, voters: &[usize]) -> MemberSa
     let reached = reachable(state, member, voters);
     let obstacle = if has_lost_disk(state, member) {
         Cause::DiskLost
-    } else if !state.is_up(member) || state.held[member].downs > 0 {
+    } else if !state.is_running(member) {
         Cause::Down
     } else if !state.is_awake(member) {
         Cause::Paused
@@ -231,7 +231,7 @@ fn why_unmanaged(state: &impl View, node: &NodeName, candidates: &[usize]) -> Ca
     if candidates.is_empty() {
         return Cause::NoCandidate;
     }
-    candidates.retain(|at| state.is_awake(*at));
+    candidates.retain(|at| state.is_awake(*at) && state.is_running(*at));
     if candidates.is_empty() {
         return Cause::CandidatesDown;
     }

@@ -16,7 +16,7 @@ use crate::step::{What, named};
 impl<P: Platform> Runner<P> {
     /// Sends the request of a step, and returns what the command line would report.
     pub(super) async fn carry_out(&self, via: usize, what: What, allowed: Duration) -> Outcome {
-        let is_down = !self.lock().is_up(via);
+        let is_down = !self.lock().is_running(via);
         let outcome = self.ask_for(via, what.clone(), allowed).await;
         if !matches!(what, What::Write { .. }) {
             self.lock().disturb_truth();

@@ -125,6 +125,11 @@ pub(crate) trait View: DerefMut<Target = Run> {
         !self.checker.violations.is_empty()
     }
 
+    /// Returns whether a member runs and no fault is ending it. A crash may wait for the member's next event.
+    fn is_running(&self, member: usize) -> bool {
+        self.is_up(member) && self.held[member].downs == 0
+    }
+
     /// Returns whether a member can answer packets now.
     fn is_awake(&self, member: usize) -> bool {
         self.is_up(member) && self.held[member].pauses == 0
@@ -218,7 +223,7 @@ pub(crate) trait View: DerefMut<Target = Run> {
 
     /// Returns the member that manages a node and is able to run its actions.
     fn manager_of(&self, node: &NodeName) -> Option<usize> {
-        (0..self.members()).find(|at| self.is_awake(*at) && self.acts(*at, node))
+        (0..self.members()).find(|at| self.is_awake(*at) && self.is_running(*at) && self.acts(*at, node))
     }
 
     fn managers_now(&self) -> BTreeMap<NodeName, Option<usize>> {
