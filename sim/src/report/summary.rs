@@ -14,7 +14,8 @@ struct Total {
     seconds: usize,
     /// Whether others in the same group had fewer seconds.
     is_maximum: bool,
-    periods: usize,
+    /// The seconds of the longest gap.
+    longest: usize,
     /// The cause of the longest gap.
     cause: Cause,
     /// When a gap began that lasted until the end of the run.
@@ -24,11 +25,12 @@ struct Total {
 impl Total {
     fn of(samples: &Samples<'_>, gaps: &[Gap]) -> Option<Self> {
         let last = gaps.last()?;
+        let longest = gaps.iter().max_by_key(|gap| gap.seconds())?;
         Some(Self {
             seconds: gaps.iter().map(Gap::seconds).sum(),
             is_maximum: false,
-            periods: gaps.len(),
-            cause: gaps.iter().max_by_key(|gap| gap.seconds())?.cause,
+            longest: longest.seconds(),
+            cause: longest.cause,
             endless_from: (last.to == samples.probes.len()).then_some(last.from),
         })
     }
@@ -41,13 +43,13 @@ impl Total {
 
     /// Returns the duration and the cause, such as `for 22 s (not running)`.
     fn words(&self) -> String {
-        let Self { seconds, periods, cause, .. } = self;
+        let Self { seconds, longest, cause, .. } = self;
         let about = if self.is_maximum { "up to " } else { "" };
         match self.endless_from {
-            Some(from) if *periods == 1 => format!("from {from} s on ({cause})"),
-            Some(from) => format!("in {periods} periods, the last from {from} s on ({cause})"),
-            None if *periods == 1 => format!("for {about}{seconds} s ({cause})"),
-            None => format!("for {about}{seconds} s in {periods} periods ({cause})"),
+            Some(from) if longest == seconds => format!("from {from} s on ({cause})"),
+            Some(from) => format!("for a while, and again from {from} s on ({cause})"),
+            None if longest == seconds => format!("for {about}{seconds} s ({cause})"),
+            None => format!("for {about}{seconds} s in total, at most {longest} s at a time ({cause})"),
         }
     }
 }
@@ -105,6 +107,7 @@ fn sentences<T>(mut totals: Vec<(T, Total)>, predicate: &str, list: impl Fn(&[T]
         match groups.iter_mut().find(|(_, worst)| worst.is_like(&total)) {
             Some((subjects, worst)) => {
                 subjects.push(subject);
+                worst.longest = worst.longest.max(total.longest);
                 worst.is_maximum |= total.seconds < worst.seconds;
             }
             None => groups.push((vec![subject], total)),

@@ -71,6 +71,12 @@ fn a_failover_that_takes_too_long_is_an_outage() {
 }
 
 #[test]
+fn repeated_outages_are_added_up() {
+    let found = measured(["w..w...w"; 2], ["00000000"; 3]);
+    assert_eq!(found.summary[0].text, "Nobody could write for 5 s in total, at most 3 s at a time (not running).");
+}
+
+#[test]
 fn what_has_no_end_or_no_answer_is_not_made_up() {
     let endless = measured(["w..", "w.."], ["000"; 3]);
     assert_eq!(notices(&endless), [(true, "from 1 s onwards no member can write")]);

@@ -1,4 +1,4 @@
-//! The timeline of a report: a row for each fault, and for each second in which availability changed.
+//! The timeline of a report: a row for each fault and request, and for each second in which availability changed.
 
 use std::collections::BTreeMap;
 
@@ -23,18 +23,22 @@ pub(crate) struct Row {
 }
 
 pub(super) fn of(samples: &Samples<'_>) -> Vec<Row> {
-    let mut faults = Vec::new();
+    let mut planned = Vec::new();
     for fault in &samples.scenario.faults {
-        faults.push((fault.at, fault.what()));
-        faults.extend(
+        planned.push((fault.at, fault.what()));
+        planned.extend(
             fault.until.filter(|until| *until > fault.at).map(|until| (until, format!("end of {}", fault.what()))),
         );
     }
-    faults.sort_by_key(|(at, _)| *at);
+    // A request may explain the rows after it. One that follows conditions has no fixed time.
+    for step in samples.scenario.steps.iter().filter(|step| step.checks.is_empty()) {
+        planned.push(((step.at_ms + step.stays_ms) * MS, step.summary()));
+    }
+    planned.sort_by_key(|(at, _)| *at);
     let mut rows: Vec<Row> = Vec::new();
     for (second, probe) in samples.probes.iter().enumerate() {
         let now = second as u64 * SECOND;
-        let mut events: Vec<_> = faults.extract_if(.., |(at, _)| *at <= now).collect();
+        let mut events: Vec<_> = planned.extract_if(.., |(at, _)| *at <= now).collect();
         let before = &samples.probes[second.saturating_sub(1)];
         events.extend(changes(samples, before, probe).into_iter().map(|change| (now, change)));
         let state = Row {
