@@ -16,6 +16,8 @@ const PAUSE_MS: u64 = 5_000;
 const FOLDED_FROM: u64 = 5;
 /// `rebalance` sends this request again and again, with pauses up to this length.
 const HAND_OVER: (&str, u64) = ("hand-over", 60_000);
+/// The request with which a node reports its progress.
+const REPORT: &str = "report-installation";
 /// The requests that a new roster carries out.
 const OF_ROSTER: [&str; 4] = ["leave", "delete", "set-role", "rename-member"];
 /// How long that may take, and how far the clocks of members may differ, in milliseconds.
@@ -58,7 +60,9 @@ pub(super) fn lines(records: &[AuditRecord], details: bool) -> Vec<LogLine> {
     let mut lines = Vec::new();
     for run in runs {
         let requests: u64 = run.iter().map(|change| 1 + change.line.repeats).sum();
-        if run.len() > 1 && (requests >= FOLDED_FROM || run[0].line.request == HAND_OVER.0) {
+        // Each report of one node says something else, such as the result of a wipe for one disk.
+        let is_progress = run[0].line.request == REPORT && run.iter().all(|change| change.nodes == run[0].nodes);
+        if run.len() > 1 && !is_progress && (requests >= FOLDED_FROM || run[0].line.request == HAND_OVER.0) {
             lines.push(folded(&run, requests, details));
         } else {
             lines.extend(run.iter().map(Change::told));
@@ -183,4 +187,29 @@ fn folded(run: &[Change<'_>], requests: u64, details: bool) -> LogLine {
     };
     let details = if details { run.iter().map(detail).collect() } else { Vec::new() };
     LogLine { details, ..Change { line: &all, nodes, roster: None }.told() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reports(nodes: [&str; 6]) -> Vec<AuditRecord> {
+        let mut records = Vec::new();
+        for (index, node) in nodes.into_iter().enumerate() {
+            records.push(AuditRecord::Change(Box::new(ChangeLine {
+                id: index.to_string(),
+                request: REPORT.to_owned(),
+                arguments: vec![format!("erased disk {index}")],
+                nodes: vec![NodeName::new(node).expect("a name")],
+                ..ChangeLine::default()
+            })));
+        }
+        records
+    }
+
+    #[test]
+    fn the_reports_of_one_node_keep_their_lines_and_those_of_a_rack_share_one() {
+        assert_eq!(lines(&reports(["n1"; 6]), false).len(), 6);
+        assert_eq!(lines(&reports(["n1", "n2", "n1", "n2", "n1", "n2"]), false).len(), 1);
+    }
 }
