@@ -194,6 +194,9 @@ fn a_lost_site_is_taken_back_only_after_a_confirmation() {
     assert_ne!(branch.run(&words("run fra1 who")).code, 0);
     assert!(ok(branch, "node export --stale").contains("custom.late"));
     assert_eq!(office.attribute("fra1", "custom.late"), None);
+    let join = format!("join -i {}", ok(office, "invite mgt3").trim());
+    assert!(refuses(branch, &join, 107).contains("changes of this member's site"));
+    ok(branch, &format!("{join} --replace"));
 }
 
 #[test]

@@ -46,7 +46,12 @@ impl Statement {
         mac(key, &encode(&(RestoreProbe::LABEL, self)))
     }
 
-    fn is_unknown_to(&self, roster: &Roster) -> bool {
+    /// Returns whether the author must stop if it has only this roster.
+    fn supersedes(&self, roster: &Roster) -> bool {
+        // The collective still depends on the author's vote, and the members that the author knows bring it up to date.
+        if self.is_sole_voter && roster.len() > 1 {
+            return false;
+        }
         // A roster forgets its oldest removed members at the limit.
         let may_know_peer = roster.member(self.peer).is_some()
             || roster.removed(self.peer).is_some()
@@ -93,7 +98,7 @@ impl RestoreProbe {
 }
 
 /// Stores a proof about the roster in force, if an earlier state of this member could act alone and is not covered yet.
-pub(super) fn publish(cx: &mut Context, data: &mut Data) {
+pub(crate) fn publish(cx: &mut Context, data: &mut Data) {
     let Some(key) = &cx.life.proof_key else { return };
     let Some(peer) = cx.roster.ids().chain(cx.roster.removed_ids()).find(|id| *id != cx.me) else { return };
     let statement = Statement { version: cx.roster.version, peer, is_sole_voter: cx.is_sole_voter() };
@@ -111,12 +116,12 @@ pub(super) fn publish(cx: &mut Context, data: &mut Data) {
     }
 }
 
-/// Returns whether a frame proves that the member with this key and roster has stored a later roster.
+/// Returns whether a frame proves that the member with this key and roster was restored and must stop.
 pub(crate) fn verify(key: &hmac::Key, roster: &Roster, frame: &[u8], exporter: &[u8; 32]) -> bool {
     let Some(body) = frame.strip_prefix(RestoreProbe::LABEL.as_bytes()) else { return false };
     let proofs: Vec<Proof> = minicbor::decode(body).unwrap_or_default();
     proofs.iter().any(|Proof { statement, mac }| {
-        hmac::verify(&connection_key(&statement.sign(key)), exporter, mac).is_ok() && statement.is_unknown_to(roster)
+        hmac::verify(&connection_key(&statement.sign(key)), exporter, mac).is_ok() && statement.supersedes(roster)
     })
 }
 
@@ -163,8 +168,8 @@ fn encode(value: &impl Encode<()>) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use collective_types::roster::Change;
-    use collective_types::roster::testing::voters;
+    use collective_types::roster::testing::{add, member, voters};
+    use collective_types::roster::{Change, Role};
     use collective_types::time::WallTime;
 
     use super::*;
@@ -202,6 +207,15 @@ mod tests {
         assert!(!verify(&key(1), &shrunk, &frame_of(proof), &EXPORTER));
         proof.statement.version.epoch += 100;
         assert!(!verify(&key(1), &shrunk, &frame_of(proof), &EXPORTER), "an altered statement");
+    }
+
+    #[test]
+    fn the_only_voter_of_the_collective_continues_if_it_knows_a_member() {
+        let statement = Statement { is_sole_voter: true, ..proof_about(&voters(3)).statement };
+        let frame = frame_of(Proof { statement, mac: statement.sign(&key(1)) });
+        let with_nonvoter = voters(1).next(&add(member(2, Role::Nonvoting), 2), WallTime(0)).expect("a new member");
+        assert!(!verify(&key(1), &with_nonvoter, &frame, &EXPORTER));
+        assert!(verify(&key(1), &voters(1), &frame, &EXPORTER));
     }
 
     #[test]

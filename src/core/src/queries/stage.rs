@@ -145,6 +145,12 @@ impl CoreView<'_> {
                 Err(Refusal::new(ErrorCode::Exists, message, hint))
             }
             JoinRule::ProtectData => self.check_empty().map(|()| JoinPermit::default()),
+            // Its site has acknowledged writes during a partition, which the collective never received.
+            JoinRule::MayReturn if self.data.waiting_changes(self.cx) > 0 => {
+                let message = "joining would discard changes of this member's site that the collective does not have";
+                let hint = "save them with `collective node export --stale`, then run join with --replace";
+                Err(Refusal::new(ErrorCode::NeedsForce, message, hint))
+            }
             JoinRule::MayReturn => {
                 Ok(JoinPermit { limit: self.check_empty().err().map(|refusal| (self.cx.roster.cluster, refusal)) })
             }

@@ -11,6 +11,7 @@ use collective_types::roster::testing::{add, member, voters};
 use super::*;
 use crate::event::JoinId;
 use crate::life_cycle::{LifeCycle, Milestone, SeedIntent, Stage};
+use crate::membership::restore_proof;
 
 const OTHER: MemberId = MemberId([2; 16]);
 
@@ -217,20 +218,32 @@ fn a_proof_stops_only_a_sole_voter_that_lacks_its_roster() {
     let life = || LifeCycle::new(Milestone::Created, SeedIntent::Stay, &[5; 32]);
     let mut founder = Lone::start();
     founder.core.cx.life = life();
-    let token = founder.try_invite("mgt2", Role::Nonvoting).expect("an invitation");
-    assert!(founder.admit_with(&token).is_some());
+    let token = founder.try_invite("mgt2", Role::Voter).expect("an invitation");
+    let second = founder.admit_with(&token).expect("admitted");
+    // The statement about the first roster with two voters, which this harness cannot give quorum.
+    let promoted = founder.core.cx.roster.next(&Change::Promote { id: second.id }, founder.wall).expect("a learner");
+    founder.core.adopt(promoted);
+    restore_proof::publish(&mut founder.core.cx, &mut founder.core.data);
+    founder.handle(Event::Wake);
+    founder.finish_saves();
+    let shrunk =
+        founder.core.cx.roster.next(&Change::Remove { id: second.id }, founder.wall).expect("one voter remains");
     // The frame that another member would send from the same data.
     let direction = Direction::Outgoing(token.inviter);
     founder.core.set_key_mismatches(vec![KeyMismatch { address: address(), direction, rejected: RejectedKey::Ours }]);
     let frame = founder.core.view().restore_probes()[0].frame(&[0; 32]);
 
-    for (mut lone, expected) in
-        [(founder, Stage::Active), (Lone::start_in(voters(2)), Stage::Isolated), (Lone::start(), Stage::Superseded)]
-    {
+    for (mut lone, expected) in [
+        (Lone::start_in(shrunk), Stage::Standalone),
+        (with_nonvoter().0, Stage::Superseded),
+        (Lone::start_in(voters(2)), Stage::Isolated),
+        (Lone::start(), Stage::Superseded),
+    ] {
         lone.core.cx.life = life();
         lone.core.on_restore_proof(&frame, &[0; 32], address(), lone.core.cx.now);
         assert_eq!(lone.core.view().stage(), expected);
-        assert_eq!(lone.try_write().is_ok(), expected == Stage::Active);
+        lone.pass_seconds(5);
+        assert_eq!(lone.try_write().is_ok(), expected == Stage::Standalone);
     }
 }
 

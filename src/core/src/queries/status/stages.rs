@@ -20,7 +20,10 @@ impl CoreView<'_> {
         let notice = self.cx.removed.as_deref().and_then(|notice| notice.split("; to rejoin").next());
         match self.stage() {
             Stage::Removed => Some(finding("removed", CRITICAL, notice?, format!("{rejoin} -i TOKEN"))),
-            Stage::Superseded => Some(finding("superseded", CRITICAL, notice?, format!("{rejoin} --replace -i TOKEN"))),
+            Stage::Superseded => {
+                let recovery = "if the others have no quorum, begin on one of them: collective recover --help";
+                Some(finding("superseded", CRITICAL, notice?, format!("{rejoin} --replace -i TOKEN; {recovery}")))
+            }
             Stage::Waiting => {
                 let reason = self.machine.not_joined.as_deref().unwrap_or("it is contacting its seeds");
                 let message = format!("this server has not joined yet, so it accepts no work: {reason}");
