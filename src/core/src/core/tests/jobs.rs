@@ -91,3 +91,12 @@ fn unfinished_jobs_are_limited_and_the_oldest_finished_ones_are_deleted() {
     lone.submit("n1");
     assert_eq!(lone.stored_jobs(), 201);
 }
+
+#[test]
+fn the_core_runs_no_firmware_update_without_a_job() {
+    let mut lone = with_unmanaged_nodes();
+    let refused = lone.response_to(Request::run("n1", "firmware-install", vec!["file".to_owned()]));
+    assert!(matches!(&refused, Response::Error(it) if it.error.code == ErrorCode::Usage), "{refused:?}");
+    let ran = lone.response_to(Request::run("n1", "firmware-versions", Vec::new()));
+    assert!(matches!(ran, Response::Ran(_)), "{ran:?}");
+}

@@ -1,5 +1,7 @@
 //! After a stop, no operation begins or is repeated, and what the job has prepared is undone.
 
+mod release_0_6;
+
 use super::*;
 
 #[test]
