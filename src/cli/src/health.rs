@@ -65,5 +65,5 @@ pub(crate) fn evaluate_health(status: &Status) -> (Verdict, String, String) {
 
 /// Returns how many members are alive.
 pub(crate) fn alive_count(status: &Status) -> usize {
-    status.members.iter().filter(|member| member.state == "alive").count()
+    status.members.iter().filter(|member| member.is_alive()).count()
 }

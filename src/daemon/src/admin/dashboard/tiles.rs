@@ -78,7 +78,7 @@ fn quorum(status: &Status) -> Tile {
 
 fn members(status: &Status) -> Tile {
     let all = status.members.len();
-    let offline: Vec<_> = status.members.iter().filter(|it| it.state != "alive").map(|it| it.name.as_str()).collect();
+    let offline: Vec<_> = status.members.iter().filter(|it| !it.is_alive()).map(|it| it.name.as_str()).collect();
     let online = all - offline.len();
     let unreachable = status.members.iter().filter(|member| sites::is_behind_partition(status, member)).count();
     let (tone, detail) = if offline.is_empty() && !status.quorum.quorate {
