@@ -133,7 +133,7 @@ impl JobSpec {
     /// Returns whether its operation is a firmware update.
     #[doc(hidden)]
     pub fn is_firmware_update(&self) -> bool {
-        Operation::from_job(self) == Operation::UpdateFirmware
+        Operation::from_job(self).is_firmware_update()
     }
 
     /// Returns whether its operation includes a clean reboot.

@@ -41,7 +41,10 @@ pub enum Operation {
     /// The comparison of the BIOS settings with the desired ones.
     CompareBios,
     /// A firmware update.
-    UpdateFirmware,
+    UpdateFirmware {
+        /// The reboot that activates it, if the operation includes one.
+        reboot: Option<RebootOptions>,
+    },
     /// A command over SSH. Its arguments may differ by node, and may be secret.
     Shell,
     /// A change of the boot device or the identification light.
@@ -84,6 +87,27 @@ pub struct RebootOptions {
     pub boot_within: Option<Duration>,
 }
 
+/// The arguments of `firmware-install` that its other steps need. One that was omitted is empty.
+#[derive(Clone, Copy, Debug)]
+pub struct FirmwareArguments<'a> {
+    /// The name of the component.
+    pub component: &'a str,
+    /// The word `allow-staged`.
+    pub allow_staged: &'a str,
+    /// The word `reboot`.
+    pub reboot: &'a str,
+    /// All arguments but the options of the reboot, which only the job reads.
+    pub of_action: &'a [String],
+}
+
+impl<'a> FirmwareArguments<'a> {
+    /// Names the arguments that follow the source and the name of the file.
+    pub fn new(arguments: &'a [String]) -> Self {
+        let [component, allow_staged, reboot] = [2, 3, 4].map(|at| arguments.get(at).map_or("", String::as_str));
+        Self { component, allow_staged, reboot, of_action: if reboot == REBOOT { &arguments[..5] } else { arguments } }
+    }
+}
+
 /// What a deployment does with its profile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeployMode {
@@ -124,7 +148,11 @@ impl Operation {
             }
             (BIOS_APPLY_ACTION, _) => Self::ApplyBios { reboot: None },
             (BIOS_DRIFT_ACTION, _) => Self::CompareBios,
-            (FIRMWARE_INSTALL_ACTION, _) => Self::UpdateFirmware,
+            (FIRMWARE_INSTALL_ACTION, [_, _, _, _, word, options @ ..]) if word == REBOOT => {
+                Self::UpdateFirmware { reboot: Some(RebootOptions::parse(options)?) }
+            }
+            (FIRMWARE_INSTALL_ACTION, [_, _, _, _, word, ..]) if !word.is_empty() => return Err(word),
+            (FIRMWARE_INSTALL_ACTION, _) => Self::UpdateFirmware { reboot: None },
             (SYNC_ACTION, _) => Self::Sync,
             ("shell", _) => Self::Shell,
             _ if is_query => Self::Query,
@@ -158,14 +186,19 @@ impl Operation {
     pub const fn reboot(self) -> Option<RebootOptions> {
         match self {
             Self::Reboot(options) => Some(options),
-            Self::ApplyBios { reboot } => reboot,
+            Self::ApplyBios { reboot } | Self::UpdateFirmware { reboot } => reboot,
             _ => None,
         }
     }
 
+    /// Returns whether it sends firmware to a BMC.
+    pub const fn is_firmware_update(self) -> bool {
+        matches!(self, Self::UpdateFirmware { .. })
+    }
+
     /// Returns whether only a job may carry it out: it has several steps, or the node needs a job's protection.
     pub const fn requires_job(self) -> bool {
-        self.reboot().is_some() || matches!(self, Self::UpdateFirmware | Self::Deploy(_))
+        self.reboot().is_some() || matches!(self, Self::UpdateFirmware { .. } | Self::Deploy(_))
     }
 
     /// Returns whether it does no harm to run it again, because it only reads or only ensures a state. `is_declared` is
@@ -176,7 +209,7 @@ impl Operation {
         match self {
             Self::Query | Self::CompareBios | Self::SetState | Self::Power(Status | On | Off | Shutdown) => true,
             // The BMC goes on with an update after the action has ended, whatever the definition says.
-            Self::UpdateFirmware => false,
+            Self::UpdateFirmware { .. } => false,
             _ => is_declared,
         }
     }
@@ -192,7 +225,7 @@ impl JobSpec {
     #[doc(hidden)]
     #[must_use]
     pub fn with_defaults(mut self) -> Self {
-        if Operation::from_job(&self) == Operation::UpdateFirmware {
+        if Operation::from_job(&self).is_firmware_update() {
             // A wrong file can disable a board, so one node goes first.
             self.canary.get_or_insert(NonZeroUsize::MIN);
             if !self.is_paced() {

@@ -14,6 +14,7 @@
 //!
 //! `core/jobs.rs` connects them to the database, the command pipeline and action routing.
 
+pub(crate) mod convergence;
 pub(crate) mod holds;
 pub(crate) mod lease;
 pub(crate) mod outcome;

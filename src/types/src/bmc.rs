@@ -9,8 +9,8 @@ pub const REFUSE: &str = "refuse";
 /// Every command may interrupt an update.
 pub const PROCEED: &str = "proceed";
 
-/// The exit status of `bmc bios verify` if the BIOS has rejected a value, so that waiting is pointless.
-pub const SETTING_REJECTED: u8 = 2;
+/// The exit status of a verification that has failed for good. With 1, the node may still reach its desired state.
+pub const CHANGE_REJECTED: u8 = 2;
 
 /// Begins a line of output that holds a JSON value (RFC 7464).
 pub const RECORD_SEPARATOR: char = '\u{1e}';

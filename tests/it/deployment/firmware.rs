@@ -8,9 +8,29 @@ use serde_json::{Value, json};
 use super::*;
 use crate::redfish;
 
+/// How a BMC installs a BIOS.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Vendor {
+    /// It flashes at once, and lists neither its tasks nor its images.
+    #[default]
+    Minimal,
+    /// It flashes at once, and the host runs the version from its next boot on.
+    Hpe,
+    /// It flashes a pending image, which the next boot activates.
+    Lenovo,
+    /// It schedules a task, and flashes during the next boot.
+    Dell,
+}
+
 /// What a server does, and what has happened to it.
 #[derive(Default)]
 struct Board {
+    vendor: Vendor,
+    /// The version that waits for the next boot.
+    staged: Option<String>,
+    /// Whether the BIOS rejects pending settings.
+    is_locked: bool,
+    loses_reset_response: bool,
     is_off: bool,
     settings: Value,
     pending: Value,
@@ -28,27 +48,36 @@ impl Board {
     fn answer(&mut self, request: &str) -> Option<Value> {
         if let Some((version, _)) = self.flashing.take_if(|(_, end)| *end <= Instant::now()) {
             self.has_failed = version == "bad";
-            if !self.has_failed {
-                self.version = version;
+            match self.vendor {
+                _ if self.has_failed => {}
+                Vendor::Minimal | Vendor::Dell => self.version = version,
+                Vendor::Hpe | Vendor::Lenovo => self.staged = Some(version),
             }
         }
         let link = |path: &str| json!({ "@odata.id": path });
         let (head, body) = request.split_once("\r\n\r\n")?;
         let mut words = head.split(' ');
         Some(match (words.next()?, words.next()?) {
-            ("GET", "/redfish/v1/") => json!({ "UpdateService": link("/update") }),
+            ("GET", "/redfish/v1/") => json!({ "UpdateService": link("/update"), "Tasks": link("/service") }),
+            ("GET", "/service" | "/images") if self.vendor == Vendor::Minimal => return None,
+            ("GET", "/service") => json!({ "Tasks": link("/tasks") }),
+            ("GET", "/tasks") => json!({ "Members": vec![link("/task"); self.files.min(1)] }),
+            ("GET", "/images") => json!({ "Members": self.images() }),
             ("GET", "/redfish/v1/Systems") => json!({ "Members": [link("/system")] }),
             ("GET", "/system") => json!({
                 "PowerState": if self.is_off { "Off" } else { "On" }, "Bios": link("/bios"), "BiosVersion": self.version,
                 "SerialNumber": self.settings["SerialNumber"],
             }),
-            ("GET", "/bios") => json!({ "Attributes": self.settings }),
+            ("GET", "/bios") => {
+                let messages = vec![json!({ "Message": "The setup is locked." }); usize::from(self.is_locked)];
+                json!({ "Attributes": self.settings, "@Redfish.Settings": { "Messages": messages } })
+            }
             ("GET", "/bios/Settings") => json!({ "Attributes": self.pending }),
             ("GET", "/update") => {
-                json!({ "MultipartHttpPushUri": "/push", "Actions": { "#UpdateService.SimpleUpdate": { "target": "/push" } } })
+                let actions = json!({ "#UpdateService.SimpleUpdate": { "target": "/push" } });
+                json!({ "MultipartHttpPushUri": "/push", "Actions": actions, "FirmwareInventory": link("/images") })
             }
-            ("GET", "/task") if self.flashing.is_some() => json!({ "TaskState": "Running" }),
-            ("GET", "/task") => json!({ "TaskState": if self.has_failed { "Exception" } else { "Completed" } }),
+            ("GET", "/task") => json!({ "Name": "Firmware Update: BIOS", "JobState": self.task_state() }),
             ("PATCH", "/bios/Settings") => {
                 self.pending = serde_json::from_str::<Value>(body).ok()?["Attributes"].take();
                 json!({})
@@ -56,15 +85,41 @@ impl Board {
             ("POST", "/push") => {
                 let version = body.split_once("version-")?.1.split(['\r', '"']).next()?;
                 self.files += 1;
-                self.flashing = Some((version.to_owned(), Instant::now() + self.flash_time));
+                if self.vendor == Vendor::Dell {
+                    self.staged = Some(version.to_owned());
+                } else {
+                    self.flashing = Some((version.to_owned(), Instant::now() + self.flash_time));
+                }
                 json!({ "@odata.id": "/task", "TaskState": "New" })
             }
             ("POST", _) => {
-                self.reset(body.contains("\"On\""));
+                self.reset(body.contains("\"On\"") || body.contains("Restart"));
                 json!({})
             }
             _ => return None,
         })
+    }
+
+    fn images(&self) -> Vec<Value> {
+        let image = |name: &str, version: Option<&String>| json!({ "Name": name, "Version": version });
+        match self.vendor {
+            Vendor::Hpe => vec![image("System ROM", self.staged.as_ref().or(Some(&self.version)))],
+            Vendor::Lenovo => vec![image("UEFI", Some(&self.version)), image("UEFI-Pending", self.staged.as_ref())],
+            Vendor::Minimal | Vendor::Dell => vec![image("BIOS", Some(&self.version))],
+        }
+    }
+
+    fn task_state(&self) -> &'static str {
+        match self.vendor {
+            _ if self.flashing.is_some() => "Running",
+            Vendor::Dell if self.staged.is_some() => "Scheduled",
+            _ if self.has_failed => "Exception",
+            _ => "Completed",
+        }
+    }
+
+    fn finish_flashing(&mut self) {
+        self.flashing.as_mut().expect("it is flashing").1 = Instant::now();
     }
 
     fn reset(&mut self, is_on: bool) {
@@ -72,6 +127,16 @@ impl Board {
         self.is_off = !is_on;
         if is_on {
             self.boots += 1;
+            match self.staged.take() {
+                Some(version) if self.vendor == Vendor::Dell => {
+                    self.flashing = Some((version, Instant::now() + self.flash_time))
+                }
+                Some(version) => self.version = version,
+                None => {}
+            }
+            if self.is_locked {
+                self.pending = json!({});
+            }
             for (name, value) in std::mem::replace(&mut self.pending, json!({})).as_object().into_iter().flatten() {
                 self.settings[name] = value.clone();
             }
@@ -91,7 +156,11 @@ impl Server {
         let board = Arc::new(Mutex::new(board));
         let shared = board.clone();
         let service = redfish::Service::serve_at("127.0.0.1:0", move |request| {
-            let answer = shared.lock().expect("no panic").answer(request);
+            let mut board = shared.lock().expect("no panic");
+            let answer = board.answer(request);
+            if board.loses_reset_response && request.contains("Restart") {
+                return Some(("504 Gateway Timeout", String::new()));
+            }
             Some(answer.map_or(("404 Not Found", String::new()), |json| ("200 OK", json.to_string())))
         });
         Self { board, service }
@@ -120,9 +189,13 @@ fn rack(member: &TestMember, nodes: usize) -> Vec<Server> {
 /// Starts a member whose nodes do not answer over SSH.
 fn start_member() -> TestMember {
     let member = Plan::new("mgt1").wan().start();
+    disable_ssh(&member);
+    member
+}
+
+fn disable_ssh(member: &TestMember) {
     fs::create_dir(member.home().join("bin")).expect("our directory");
     script(&member.home().join("bin/ssh"), "exit 255");
-    member
 }
 
 fn firmware_file(member: &TestMember, version: &str) -> String {
@@ -165,6 +238,12 @@ fn the_odd_machine_stands_out_and_is_the_only_one_that_reboots() {
     ok(member, "bios n1 Delay=9");
     assert_eq!(ok(member, "bios n[1-2] delay"), "n2: Delay: 5 (as desired)\nn1: Delay: 5 (pending: 9) (desired: 9)\n");
     assert_eq!(member.json(&["bios", "n1", "delay"])["results"][0]["bios"][0]["pending"], "9");
+    // The node's spelling overrides the group's, and a later one overrides that.
+    for (setting, is_drift) in [("turbo=Off", true), ("TURBO=On", false)] {
+        ok(member, &format!("bios n2 {setting}"));
+        let drift = if is_drift { "n2: warning: Turbo is On, not Off (pending until a reboot)\n" } else { "n2: ok\n" };
+        assert_eq!(member.run(&["run", "n2", "bios-drift"]).stdout, drift);
+    }
     assert!(refuses(member, "attrib n1 bios.AdminPassword=hush", 65).contains("cannot hold passwords"));
 }
 
@@ -173,7 +252,7 @@ fn a_bad_file_stops_at_the_canary_and_a_good_one_reaches_the_baseline() {
     let member = &start_member();
     let _service = Service::start(member);
     let servers = rack(member, 3);
-    ok(member, "attrib --group rack firmware.bios=2.0 collective.monitor.firmware-drift=5s");
+    ok(member, "attrib --group rack firmware.bios=2.0 collective.monitor.firmware-drift=1h");
     check_reports(member, "the firmware of 3 nodes differs from its baseline");
     assert!(member.json(&["status"])["health"].to_string().contains(r#""firmware-drift""#));
     let metrics =
@@ -186,6 +265,7 @@ fn a_bad_file_stops_at_the_canary_and_a_good_one_reaches_the_baseline() {
     let updated = member.ok(&["firmware", "rack", "update", &firmware_file(member, "2.0")]);
     assert_eq!(updated, "n1: BIOS: 1.0 -> 2.0\nn2: BIOS: 1.0 -> 2.0\nn3: BIOS: 1.0 -> 2.0\n");
     assert_eq!(ok(member, "run rack firmware-drift"), "n1: ok\nn2: ok\nn3: ok\n");
+    wait_until("the job refreshes the monitor", PATIENCE, || !member.run(&["check"]).stdout.contains("baseline"));
     let stored = ok(member, "os list -o names");
     assert!(
         refuses(member, &format!("deploy n1 {}", stored.lines().next().expect("a file")), 64).contains("is firmware")
@@ -196,15 +276,79 @@ fn a_bad_file_stops_at_the_canary_and_a_good_one_reaches_the_baseline() {
 fn the_guide_brings_a_rack_from_drift_to_order() {
     let member = &start_member();
     let _service = Service::start(member);
-    let servers = rack(member, 2);
+    let servers = rack(member, 3);
     ok(member, "group rename rack rack1");
+    servers[0].board().version = "2.0".to_owned();
     servers[1].board().settings["Turbo"] = "Off".into();
-    fs::write(member.home().join("bios.bin"), "version-2.0").expect("our directory");
-    for heading in ["Make BIOS settings uniform", "Update firmware", "Watch for drift"] {
-        run(&mut block_of_guide(member, "docs/how-to/firmware.md", heading)).good();
+    servers[2].board().vendor = Vendor::Dell;
+    fs::write(member.home().join("bios-2.0.bin"), "version-2.0").expect("our directory");
+    let mut printed = String::new();
+    for heading in ["Set a baseline", "Update firmware", "Make BIOS settings uniform", "Watch for drift"] {
+        let answer = run(&mut block_of_guide(member, "docs/how-to/firmware.md", heading));
+        printed += &answer.stderr;
+        printed += &answer.good();
     }
-    assert_eq!(servers[1].board().settings["Turbo"], "On");
-    assert_eq!(ok(member, "run rack1 firmware-drift"), "n1: ok\nn2: ok\n");
+    // This mock has no registry.
+    printed = printed.replace("n2: the BMC has no registry to validate the values with\n", "");
+    for block in include_str!("../../../docs/how-to/firmware.md").split("```text\n").skip(1) {
+        assert!(printed.contains(block.split("```").next().expect("a block")), "{printed}");
+    }
+    assert_eq!((files(&servers), boots(&servers)), (vec![0, 1, 1], vec![0, 2, 1]));
+    let typo = "firmware rack1 update http://images.invalid/f --component BOIS --dry-run";
+    assert!(member.run(&Vec::from_iter(typo.split(' '))).code == 1, "a dry run resolves the component");
+}
+
+fn boots(servers: &[Server]) -> Vec<usize> {
+    servers.iter().map(|server| server.board().boots).collect()
+}
+
+#[test]
+fn a_bios_job_reboots_only_what_differs_and_names_a_rejected_setting() {
+    let member = &start_member();
+    let servers = rack(member, 3);
+    servers[1].board().pending = json!({ "Turbo": "Off" });
+    servers[2].board().settings["Turbo"] = "Off".into();
+    servers[2].board().is_locked = true;
+    ok(member, "attrib --group rack bios.Turbo=On");
+    let answer = member.run(&["run", "rack", "bios-apply", "reboot"]);
+    assert!(answer.stderr.contains("Turbo is Off, not On; the BMC reports: The setup is locked."), "{answer:?}");
+    assert_eq!((answer.code, boots(&servers)), (1, vec![0, 0, 1]));
+    assert_eq!(servers[1].board().pending["Turbo"], "On");
+}
+
+#[test]
+fn staged_firmware_is_sent_once_and_is_protected_while_a_boot_flashes_it() {
+    let member = &start_member();
+    let servers = rack(member, 1);
+    servers[0].board().vendor = Vendor::Dell;
+    servers[0].board().flash_time = Duration::from_secs(3_600);
+    ok(member, "attrib n1 firmware.BIOS=2.0");
+    for _ in 0..2 {
+        let answer = member.run(&["firmware", "n1", "update", "http://images.invalid/version-2.0"]);
+        assert!(answer.code == 0 && answer.stderr.contains("nothing has tried"), "{answer:?}");
+    }
+    ok(member, "power n1 reboot");
+    for line in [
+        "power n1 off",
+        "power n1 reset --anyway",
+        "power n1 reboot --force --anyway",
+        "power n1 cycle --anyway --at-once 1",
+    ] {
+        assert!(refuses(member, line, 1).contains("is updating firmware"), "{line}");
+    }
+    assert_eq!((files(&servers), servers[0].board().resets_while_flashing), (vec![1], 0));
+    ok(member, "power n1 off --anyway");
+    assert!(servers[0].board().is_off);
+}
+
+#[test]
+fn an_unanswered_reset_is_unknown_and_is_not_repeated() {
+    let member = &start_member();
+    let servers = rack(member, 1);
+    servers[0].board().loses_reset_response = true;
+    assert_eq!(member.run(&["power", "n1", "reset"]).code, 109);
+    let id = detach(member, "power n1 reset");
+    assert_eq!((outcome(member, &id).as_str(), boots(&servers)), ("failed: unknown", vec![2]));
 }
 
 #[test]
@@ -235,69 +379,94 @@ fn only_fencing_interrupts_an_update_even_if_its_manager_has_died() {
     assert!(refuses(&member, "node remove n1", 75).contains("is updating n1"));
     member.kill();
     member.start();
-    assert_eq!(outcome(&member, &id), "failed: unknown");
+    wait_until("it watches", PATIENCE, || member.run(&["jobs", "show", &id]).stdout.contains("watch the update"));
     is_protected(&member);
     assert_eq!((files(&servers), servers[0].board().resets_while_flashing), (vec![1], 0));
     ok(&member, "power n1 off --anyway");
-    ok(&member, &format!("jobs continue {id}"));
+    servers[0].board().finish_flashing();
     assert_eq!(outcome(&member, &id), "done: done");
     ok(&member, "power n1 on");
 }
 
-/// Kills members during an update, while another user keeps resetting the nodes. An operator continues the job.
-fn update_with_kills(nodes: usize, kills: usize) {
+/// Kills members while a mixed rack is brought to its baseline, and while another user tries to reset the nodes. An
+/// operator steps in only for a node whose upload was interrupted.
+fn update_with_kills(nodes: usize, at_once: usize, kills: usize) {
     let mut members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
+    members.iter().for_each(disable_ssh);
     assemble(&members);
     let _services = members.each_ref().map(Service::start);
     let servers = rack(&members[0], nodes);
-    servers.iter().for_each(|server| server.board().flash_time = Duration::from_secs(4));
+    for (index, server) in servers.iter().enumerate() {
+        let mut board = server.board();
+        board.vendor = [Vendor::Lenovo, Vendor::Hpe, Vendor::Dell][index % 3];
+        ["2.0", "1.0", "1.5", "1.0", "2.1"][index % 5].clone_into(&mut board.version);
+        board.flash_time = Duration::from_secs(4);
+    }
+    let outdated: Vec<_> = servers.iter().map(|server| usize::from(server.board().version != "2.0")).collect();
+    let home = members[0].home().to_owned();
+    for step in ["drain", "undrain"] {
+        let definition = home.join(format!("{step}.toml"));
+        let text = format!("command = ['touch', '{}/{step}-{{node}}']\nrepeatable = true\n", home.display());
+        fs::write(&definition, text).expect("our directory");
+        ok(&members[0], &format!("action add {}", definition.display()));
+    }
+    ok(&members[0], "attrib --group rack firmware.BIOS=2.0");
     let file = firmware_file(&members[0], "2.0");
-    let id = detach(&members[0], &format!("firmware rack update {file} --at-once 3 --max-failures {nodes}"));
+    let options = format!("--component BIOS --reboot --before drain --after undrain --at-once {at_once}");
+    let command = format!("firmware rack update {file} {options}");
+    let id = detach(&members[0], &command);
     fs::remove_file(file).expect("our file");
-    let is_flashing = |server: &Server| server.board().flashing.as_ref().is_some_and(|(_, end)| *end > Instant::now());
-    let operate = |member: &TestMember| {
-        let job =
-            serde_json::from_str::<Value>(&member.run(&["jobs", "show", &id, "-o", "json"]).stdout).unwrap_or_default();
-        for node in job["jobs"][0]["nodes"].as_array().into_iter().flatten().filter(|it| it["state"] == "unknown") {
-            let name = node["node"].as_str().expect("a name");
-            let server = &servers[name[1..].parse::<usize>().expect("a number") - 1];
-            if server.board().files == 0 {
-                member.run(&["jobs", "retry", &id, name, "--unknown"]);
-            } else if !is_flashing(server) {
-                member.run(&["jobs", "continue", &id, name]);
-            }
-        }
-        if job["jobs"][0]["counts"]["failed"] != 0 {
-            member.run(&["jobs", "retry", &id]);
-        }
-        job["jobs"][0]["state"] == "done"
-    };
     for kill in 0..kills {
         let sent: usize = files(&servers).iter().sum();
-        wait_until("another BMC gets the file", PATIENCE * 4, || {
-            operate(&members[0]);
-            files(&servers).iter().sum::<usize>() > sent
+        wait_until("another BMC gets the file", PATIENCE * 10, || {
+            retry_interrupted_uploads(&members[0], &id, &servers) || files(&servers).iter().sum::<usize>() > sent
         });
         members[kill % 3].kill();
         members[kill % 3].start();
-        for (index, _) in servers.iter().enumerate().filter(|(_, server)| is_flashing(server)) {
-            members[(kill + 1) % 3].run(&["power", &format!("n{}", index + 1), "off", "--timeout", "2s"]);
+        if let Some(index) = servers.iter().position(|server| server.board().flashing.is_some()) {
+            members[(kill + 1) % 3].run(&["power", &format!("n{}", index + 1), "diag", "--anyway", "--timeout", "2s"]);
         }
     }
-    wait_until("the job is done", PATIENCE * 10, || operate(&members[0]));
-    assert_eq!(files(&servers), vec![1; nodes]);
+    wait_until("the job is done", PATIENCE * 30, || retry_interrupted_uploads(&members[0], &id, &servers));
     assert!(servers.iter().all(|server| server.board().resets_while_flashing == 0));
+    assert!(servers.iter().all(|server| server.board().version == "2.0"));
+    let take_marks = |step: &str| -> Vec<_> {
+        (1..=nodes).map(|node| usize::from(fs::remove_file(home.join(format!("{step}-n{node}"))).is_ok())).collect()
+    };
+    assert_eq!([&take_marks("drain"), &take_marks("undrain")], [&outdated; 2]);
+
+    firmware_file(&members[0], "2.0");
+    ok(&members[0], &command);
+    assert_eq!([&files(&servers), &boots(&servers)], [&outdated; 2]);
+    assert_eq!(take_marks("drain"), vec![0; nodes]);
+}
+
+/// Returns whether the job is done.
+fn retry_interrupted_uploads(member: &TestMember, id: &str, servers: &[Server]) -> bool {
+    let received = files(servers);
+    let job: Value = serde_json::from_str(&member.run(&["jobs", "show", id, "-o", "json"]).stdout).unwrap_or_default();
+    for node in job["jobs"][0]["nodes"].as_array().into_iter().flatten() {
+        assert_ne!(node["state"], "failed", "{node}");
+        if node["state"] == "unknown" {
+            let name = node["node"].as_str().expect("a name");
+            assert_eq!(received[name[1..].parse::<usize>().expect("a number") - 1], 0, "{node}");
+            member.run(&["jobs", "retry", id, name, "--unknown"]);
+        }
+    }
+    // The job takes minutes, and each poll starts a process.
+    std::thread::sleep(Duration::from_millis(500));
+    job["jobs"][0]["state"] == "done"
 }
 
 #[test]
 fn no_bmc_gets_a_file_twice_when_members_die() {
-    update_with_kills(8, 2);
+    update_with_kills(3, 1, 2);
 }
 
 #[test]
 #[ignore = "takes minutes; .ci/nightly runs it"]
 fn fifty_bmcs_are_updated_through_ten_kills() {
-    update_with_kills(50, 10);
+    update_with_kills(50, 3, 10);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Compares the current and pending BIOS settings with the desired ones, and stages the differences.
 
-use collective_types::bmc::{Activation, Comparison, Conformance, SETTING_REJECTED};
+use collective_types::bmc::{Activation, CHANGE_REJECTED, Comparison, Conformance};
 use serde_json::{Map, Value};
 
 use super::setting;
@@ -169,7 +169,7 @@ pub(super) fn verify(access: &Access, open: Open<'_, '_>) -> Result<Answer, Comm
     let bios = &review.bios;
     let is_rejected = bios.shows_pending()
         && review.outdated().any(|wanted| !wanted.is_next(bios) && bios.rejection(&wanted.name, access).is_some());
-    Ok((lines(differences), if is_rejected { SETTING_REJECTED } else { 1 }))
+    Ok((lines(differences), if is_rejected { CHANGE_REJECTED } else { 1 }))
 }
 
 /// Stages the values that would differ after the next boot. Nothing is sent unless all of them are valid.

@@ -7,6 +7,7 @@
 
 mod boots;
 mod clearance;
+mod inspections;
 mod results;
 mod tasks;
 

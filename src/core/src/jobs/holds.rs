@@ -7,6 +7,7 @@ use collective_db::Values;
 use collective_types::name::NodeName;
 use collective_types::time::{WallTime, time_text};
 
+use super::convergence::{Inspection, may_flash};
 use super::record::{JobName, NO_ATTEMPT, Progress, StoredJob};
 use crate::ownership::actions::Hold;
 
@@ -32,11 +33,15 @@ pub(crate) fn held_nodes(values: &Values, generation: u64, except: Option<&JobNa
             reason: format!("job {} ({})", job.name.id(), job.public_operation()),
         };
         let steps = job.definition.steps();
-        let is_update = |step: usize| steps.get(step).is_some_and(|step| step.is_firmware_update());
         for (id, progress) in job.nodes(values) {
             let is_updating = match progress {
-                Progress::Running(running) => is_update(running.step) && running.attempt != NO_ATTEMPT,
-                Progress::Unknown(failure) if holds_unknown && is_update(failure.step) => true,
+                Progress::Running(running) => match steps.get(running.step) {
+                    // Its turn has not come yet.
+                    Some(step) if step.inspection() == Some(Inspection::Screen) => continue,
+                    Some(step) if step.is_firmware_update() => running.attempt != NO_ATTEMPT,
+                    _ => may_flash(&steps, running.step),
+                },
+                Progress::Unknown(failure) if holds_unknown && may_flash(&steps, failure.step) => true,
                 _ => continue,
             };
             if !held.get(&id).is_some_and(|hold| hold.is_firmware_update) {

@@ -26,6 +26,7 @@ use collective_types::name::{MemberName, NodeName, SiteName};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::convergence::Convergence;
 use super::steps::{Layout, Step, steps_of};
 
 const DEFINITION: &str = "!job";
@@ -323,6 +324,8 @@ pub(crate) struct NodeFacts {
     /// Whether it needs no `after` although it has failed: it has had that, or has not had `before`.
     #[serde(rename = "serving", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_in_service: bool,
+    #[serde(rename = "state", skip_serializing_if = "Convergence::is_blank")]
+    pub(crate) convergence: Convergence,
 }
 
 /// The progress of nodes, and the facts about each of them.
@@ -463,7 +466,7 @@ impl JobName {
         let is_for_all = definition.steps() == steps_of(&definition.spec, Layout::default())
             && !definition.spec.is_reboot()
             && !definition.spec.is_firmware_update();
-        let key = if definition.layout.assigns_overlays {
+        let key = if definition.layout.assigns_overlays || definition.layout.converges {
             DEFINITION_3
         } else if is_for_all {
             DEFINITION
@@ -687,8 +690,22 @@ mod tests {
             is_doubtful: true,
             exit: None,
         };
-        let facts =
-            NodeFacts { shows_boots: true, is_canary: true, is_retried: true, is_skipped: true, is_in_service: true };
+        let facts = NodeFacts {
+            shows_boots: true,
+            is_canary: true,
+            is_retried: true,
+            is_skipped: true,
+            is_in_service: true,
+            convergence: Convergence {
+                found: Some(collective_types::bmc::Conformance::Differs),
+                checkpoint: "f".repeat(64),
+                pinned: None,
+                is_begun: true,
+                is_sent: true,
+                needs_boot: true,
+                proves_nothing: true,
+            },
+        };
         let states = NodeStates { progress: vec![Progress::Running(step); PAGE_NODES], facts: vec![facts; PAGE_NODES] };
         let put = JobName::new("7f3a", None).put_page(0, u64::MAX, states);
         assert!(put.value.expect("a page").len() <= VALUE_BYTES_MAX);

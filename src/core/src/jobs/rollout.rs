@@ -12,6 +12,7 @@
 
 mod canaries;
 mod exits;
+mod inspections;
 mod orders;
 mod outcomes;
 #[cfg(test)]
@@ -62,6 +63,8 @@ pub(crate) struct Rollout {
     nodes: Vec<Progress>,
     facts: Vec<NodeFacts>,
     waiting: BTreeSet<usize>,
+    /// The waiting nodes that may have their firmware or BIOS settings already.
+    unscreened: BTreeSet<usize>,
     running: BTreeMap<usize, Attempt>,
     /// How many of the running nodes wait for their boot.
     booting: usize,
@@ -241,14 +244,20 @@ impl Rollout {
         let awaits_client = self.status.is_attached && !self.has_seen_client;
         let awaits_batch = self.every.is_some() && (!self.running.is_empty() || now < self.next_batch_at);
         let is_stopped = JOB_STOPS.forbids(self.status.stopped.is_some()) || self.is_leaving;
-        if is_stopped || self.stored.is_none() || awaits_client || awaits_batch {
+        if is_stopped || self.stored.is_none() || awaits_client {
+            return Vec::new();
+        }
+        if let Some(nodes) = self.select_to_screen() {
+            return nodes;
+        }
+        if awaits_batch {
             return Vec::new();
         }
         let in_progress =
             JOB_PACE.prefers(self.running.len(), || self.running.values().filter(|it| !it.is_lost).count());
         let room = self.nodes_at_once().saturating_sub(in_progress).min(BUSY_MAX.saturating_sub(self.busy()));
         if !self.awaits_retried_canaries() {
-            return self.waiting.iter().take(room).copied().collect();
+            return self.next_waiting(room);
         }
         let retried: Vec<_> =
             self.waiting.iter().filter(|node| self.facts[**node].is_retried).take(room).copied().collect();
@@ -423,6 +432,7 @@ impl Rollout {
 
     /// Moves a node to a step, or ends it if there is none.
     fn enter(&mut self, node: usize, step: usize, now: Now) {
+        let step = self.first_needed_step(node, step);
         if step >= self.steps.len() {
             return self.end(node, Progress::Done, now);
         }
@@ -483,6 +493,7 @@ impl Rollout {
 
     fn count_in(&mut self, node: usize) {
         self.count_success(node);
+        self.track_screening(node);
         *self.status.counts.of_mut(self.nodes[node].state()) += 1;
         self.booting += usize::from(self.is_booting(node));
         self.status.left_behind += usize::from(is_left_behind(&self.steps, &self.nodes[node], &self.facts[node]));
@@ -501,8 +512,18 @@ impl Rollout {
 pub(crate) fn is_left_behind(steps: &[Step], progress: &Progress, facts: &NodeFacts) -> bool {
     let has_pair = steps.iter().any(Step::is_before) && matches!(steps.last(), Some(Step::Run(Role::After, _)));
     match progress {
+        // It has ended at its first comparison.
+        Progress::Failed(_) | Progress::Unknown(_)
+            if steps[0].inspection().is_some() && !facts.convergence.is_begun =>
+        {
+            false
+        }
         // Without an exit status or a timeout, the action was refused before it ran.
-        Progress::Failed(Failure { step: 0, status: None, code, .. }) if *code != Some(ErrorCode::TimedOut) => false,
+        Progress::Failed(Failure { step, status: None, code, .. })
+            if steps[*step].is_before() && *code != Some(ErrorCode::TimedOut) =>
+        {
+            false
+        }
         Progress::Failed(_) | Progress::Unknown(_) => has_pair && !facts.is_in_service,
         Progress::Waiting | Progress::Retrying(_) | Progress::Running(_) | Progress::Done => false,
     }

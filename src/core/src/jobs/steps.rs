@@ -10,12 +10,13 @@ use collective_api::{
 use collective_types::name::NodeName;
 use serde::{Deserialize, Serialize};
 
+use super::convergence::{self, Inspection};
 use super::record::{Target, one_line};
 
 const MEDIA: &str = "virtual-media";
 /// How long a node may take to shut down, and to boot, unless the job says otherwise.
 const SHUTDOWN_WITHIN: Duration = Duration::from_secs(3 * 60);
-const BOOT_WITHIN: Duration = Duration::from_secs(30 * 60);
+pub(super) const BOOT_WITHIN: Duration = Duration::from_secs(30 * 60);
 
 /// One step for a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,6 +67,10 @@ pub(crate) enum Role {
     Operation,
     /// It reads the power state before a power cycle, whose output depends on that.
     PowerQuery,
+    /// It reads the state of firmware or BIOS settings.
+    Inspect(Inspection),
+    /// It activates the firmware of the BMC.
+    RestartBmc,
     /// It is the first half of a reboot, and is repeated for so long while the OS takes its time.
     Shutdown(Duration),
     /// It is the first half of a power cycle. After a shutdown, it runs only if that has failed.
@@ -91,15 +96,24 @@ pub(crate) struct Layout {
     /// Whether a sync rolls out staged overlays.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) assigns_overlays: bool,
+    /// Whether firmware or BIOS settings have the steps of `convergence.rs`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) converges: bool,
 }
 
 /// Returns the steps of a job, in their order.
 pub(crate) fn steps_of(spec: &JobSpec, layout: Layout) -> Vec<Step> {
     let prepare = |action, argument| Step::run(Role::Preparation, JobAction::new(action, &[argument]));
     let mut steps = Vec::new();
-    steps.extend(spec.before.clone().map(|action| Step::run(Role::Before, action)));
-    steps.extend(layout.assigns_overlays.then_some(Step::Assign));
-    steps.extend(spec.run.iter().flat_map(|action| operation_steps(spec, action, layout)));
+    if layout.converges
+        && let Some(run) = &spec.run
+    {
+        steps = convergence::steps(spec, run, layout);
+    } else {
+        steps.extend(spec.before.clone().map(|action| Step::run(Role::Before, action)));
+        steps.extend(layout.assigns_overlays.then_some(Step::Assign));
+        steps.extend(spec.run.iter().flat_map(|action| operation_steps(spec, action, layout)));
+    }
     if let Some(deployment) = &spec.deploy {
         let arm = Step::Arm(deployment.profile.clone());
         match &deployment.media_url {
@@ -125,7 +139,7 @@ pub(crate) fn steps_of(spec: &JobSpec, layout: Layout) -> Vec<Step> {
 }
 
 /// Returns the steps that carry out an action and, if it reboots the node, wait for its effect.
-fn operation_steps(spec: &JobSpec, action: &JobAction, layout: Layout) -> Vec<Step> {
+pub(super) fn operation_steps(spec: &JobSpec, action: &JobAction, layout: Layout) -> Vec<Step> {
     let operation = Operation::from_action(action);
     let whole = Step::run(Role::Operation, action.clone());
     let is_cycle = operation == Operation::Power(PowerCommand::Cycle);
@@ -150,7 +164,7 @@ fn operation_steps(spec: &JobSpec, action: &JobAction, layout: Layout) -> Vec<St
         steps.insert(0, Step::NoteBoot(BootSource::Os));
         steps.push(Step::AwaitBoot { within: boot_within.unwrap_or(BOOT_WITHIN), was_off });
     }
-    if matches!(operation, Operation::ApplyBios { .. }) {
+    if matches!(operation, Operation::ApplyBios { .. }) && !layout.converges {
         steps.insert(0, Step::run(Role::Operation, JobAction::new(BIOS_APPLY_ACTION, &[])));
         // The BMC may show the new values only some time after the boot.
         steps.push(Step::run(Role::Check(boot_within.unwrap_or(BOOT_WITHIN)), JobAction::new(BIOS_DRIFT_ACTION, &[])));
@@ -165,12 +179,18 @@ fn power(role: Role, argument: &str) -> Step {
 /// Returns the requests whose rights a job needs for the nodes of a noderange.
 pub(crate) fn requests_of(spec: &JobSpec, nodes: &str) -> Vec<Request> {
     let request = |step| match step {
+        // The right for the change covers these.
+        Step::Run(Role::Inspect(_), _) => None,
         Step::Run(_, Call { action, .. }) => Some(Request::run(nodes, action.action, action.arguments)),
         Step::Arm(profile) => Some(Request::Deploy { nodes: nodes.to_owned(), profile, anyway: false, dry_run: false }),
         // The right to deploy or to reboot covers these.
         Step::Assign | Step::Attach(_) | Step::Install(_) | Step::NoteBoot(_) | Step::AwaitBoot { .. } => None,
     };
-    steps_of(spec, Layout::default()).into_iter().filter_map(request).collect()
+    // Only this layout has the reboot after an update.
+    steps_of(spec, Layout { converges: spec.is_firmware_update(), ..Layout::default() })
+        .into_iter()
+        .filter_map(request)
+        .collect()
 }
 
 impl BootSource {
@@ -213,7 +233,12 @@ impl Step {
 
     /// Returns whether it is an action that counts as touching the node.
     pub(crate) fn is_action(&self) -> bool {
-        matches!(self, Self::Run(role, _) if *role != Role::PowerQuery) || matches!(self, Self::Attach(_))
+        matches!(self, Self::Run(role, _) if !matches!(role, Role::PowerQuery | Role::Inspect(_)))
+            || matches!(self, Self::Attach(_))
+    }
+
+    pub(crate) const fn inspection(&self) -> Option<Inspection> {
+        if let Self::Run(Role::Inspect(inspection), _) = self { Some(*inspection) } else { None }
     }
 
     pub(crate) const fn is_before(&self) -> bool {
@@ -242,7 +267,7 @@ impl Step {
 
     /// Returns whether it updates firmware. The BMC goes on with that even if the action ends.
     pub(crate) fn is_firmware_update(&self) -> bool {
-        self.operation() == Some(Operation::UpdateFirmware)
+        self.operation().is_some_and(Operation::is_firmware_update)
     }
 
     /// Returns whether it only waits for the node to come up.
@@ -288,10 +313,11 @@ impl Step {
     /// Returns its name for users.
     pub(crate) fn label(&self) -> String {
         match self {
+            Self::Run(Role::Inspect(inspection), _) => inspection.label().to_owned(),
             Self::Run(Role::Before, Call { action, .. }) => format!("before: {}", action.action),
             Self::Run(Role::Check(_), Call { action, .. }) => format!("check: {}", action.action),
             Self::Run(Role::After, Call { action, .. }) => format!("after: {}", action.action),
-            Self::Run(_, Call { operation: Operation::Shell | Operation::UpdateFirmware, action }) => {
+            Self::Run(_, Call { operation: Operation::Shell | Operation::UpdateFirmware { .. }, action }) => {
                 action.action.clone()
             }
             Self::Run(_, call) => one_line(&call.action.words()),

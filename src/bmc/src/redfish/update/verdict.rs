@@ -20,6 +20,8 @@ const WHY_UNCHANGED: &str = "it may have had this version, or need a reboot";
 pub(super) enum Verdict {
     Succeeded(Vec<String>),
     Failed(String),
+    /// The BMC does not run the version after a restart, but may still come to.
+    Inactive(String),
     Unknown(String),
 }
 
@@ -52,9 +54,9 @@ impl Evidence<'_> {
         }
         if let Some(within) = order.verify_within {
             let state = if self.has_baseline() { self.differences() } else { "no version has changed".to_owned() };
-            let has_expired = self.idle > within.min(self.limits.update - self.limits.start);
+            let has_expired = self.idle > within;
             return has_expired
-                .then(|| Verdict::Failed(format!("the update is not active after the restart: {state}")));
+                .then(|| Verdict::Inactive(format!("the update is not active after the restart: {state}")));
         }
         if self.is_staged(&changes) && self.activity != Activity::Queued {
             // The next task may still fail to install what this one has staged.

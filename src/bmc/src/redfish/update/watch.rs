@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use collective_types::bmc::ExitStatus;
+use collective_types::bmc::{CHANGE_REJECTED, ExitStatus};
 
 use super::baseline::Scope;
 use super::checkpoint::Checkpoint;
@@ -90,7 +90,8 @@ impl<'a> Watch<'a> {
     pub(super) fn follow(mut self, open: Open<'_, '_>) -> Result<Answer, CommandError> {
         match self.await_verdict(open) {
             Verdict::Succeeded(report) => Ok((lines(report), 0)),
-            Verdict::Failed(why) => Err(CommandError::Refused(printable(&why))),
+            Verdict::Failed(why) if self.order.verify_within.is_some() => Ok((lines([why]), CHANGE_REJECTED)),
+            Verdict::Failed(why) | Verdict::Inactive(why) => Err(CommandError::Refused(printable(&why))),
             // Callers of the library get this outcome as an exit code, not as an error.
             Verdict::Unknown(why) => {
                 eprintln!("the outcome of the update is unknown: {}", printable(&why));

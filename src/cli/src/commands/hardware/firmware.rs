@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use clap::Args;
-use collective_api::{ActionResult, ErrorCode, FIRMWARE_INSTALL_ACTION};
+use collective_api::{ActionResult, ErrorCode, FIRMWARE_COMPARE_ACTION, FIRMWARE_INSTALL_ACTION, REBOOT, call};
 use collective_nodes::schema::address::hardware_address;
+use collective_types::bmc::ExitStatus;
 
+use super::power::RebootArgs;
 use super::run_listing;
 use crate::commands::os::FirmwareFile;
-use crate::commands::run::{ActionCall, RolloutOptions, Run, RunOptions};
-use crate::context::{Context, Failure, refuse};
+use crate::commands::run::{ActionCall, RUN_TIMEOUT, RolloutOptions, Run, RunOptions};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::hardware_output::firmware::{ACTION, Firmware};
 use crate::options::Format;
@@ -19,10 +21,13 @@ use crate::text::Text;
 /// The arguments of `firmware`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-collective firmware rack1 --fold            shows each version with the nodes that have it
-collective firmware rack1 update bios.bin   updates one canary, and then 16 nodes at a time
+collective firmware rack1 --fold
+    shows each version with the nodes that have it
+collective firmware rack1 update bios.bin --component BIOS --reboot
+    updates and reboots one canary, and then 16 nodes at a time
 
-An update needs Redfish, and succeeds once the BMC shows a new version. It never reboots a node.")]
+An update needs Redfish. It skips the nodes that have their baseline, the attribute firmware.COMPONENT,
+and succeeds only with that version. Without a baseline, any new version counts.")]
 pub(crate) struct FirmwareArgs {
     #[command(flatten)]
     options: RunOptions,
@@ -31,19 +36,28 @@ pub(crate) struct FirmwareArgs {
     /// `update`, and the firmware file or a URL from which the BMCs download it
     #[arg(value_name = "update FILE")]
     words: Vec<String>,
-    /// The component to update, as this command lists it [default: the BMC decides by the file]
+    /// The component to update: BIOS, BMC, or a name that this command lists [default: the BMC decides by the file]
     #[arg(long, value_name = "NAME")]
     component: Option<String>,
-    /// Accept an update that shows its new version only after a reboot
+    /// Without a baseline: accept an update that shows its new version only after a reboot
     #[arg(long)]
     allow_staged: bool,
+    /// Reboot each updated node, or restart its BMC if that is enough, and verify the running version
+    #[arg(long)]
+    reboot: bool,
+    #[command(flatten)]
+    reboot_options: RebootArgs,
     #[command(flatten)]
     rollout: RolloutOptions,
 }
 
 pub(crate) fn firmware(cx: &mut Context<'_, '_>, mut args: FirmwareArgs) -> Result<u8, Failure> {
     let words = std::mem::take(&mut args.words);
-    let has_update_options = args.component.is_some() || args.allow_staged || args.rollout.is_set();
+    if !args.reboot && !args.reboot_options.words().is_empty() {
+        let message = "--force, --shutdown-timeout and --boot-timeout need --reboot; nothing was done";
+        return Err(refuse(ErrorCode::Usage, message, "collective firmware --help"));
+    }
+    let has_update_options = args.component.is_some() || args.reboot || args.allow_staged || args.rollout.is_set();
     match &words[..] {
         [verb, source] if verb == "update" => update(cx, args, source),
         // Confluent has these words.
@@ -63,20 +77,60 @@ fn update(cx: &mut Context<'_, '_>, args: FirmwareArgs, source: &str) -> Result<
         Some(file) => vec![file.profile.name.clone(), file.name.clone()],
         None => vec![source.to_owned(), String::new()],
     };
-    arguments.push(args.component.unwrap_or_default());
-    arguments.extend(args.allow_staged.then(|| "allow-staged".to_owned()));
+    let component = args.component.unwrap_or_default();
+    arguments.push(component.clone());
+    arguments.push(if args.allow_staged { "allow-staged".to_owned() } else { String::new() });
+    if args.reboot {
+        // A member of release 0.6 would store the job, and never reboot.
+        if let Err(Failure::Refused(refusal)) = cx.call(call::Capabilities, ANSWER_TIMEOUT)
+            && refusal.code == ErrorCode::VersionMismatch
+        {
+            return Err(refuse(refusal.code, "nothing was done: --reboot needs release 0.7", "upgrade all members"));
+        }
+        arguments.push(REBOOT.to_owned());
+        arguments.extend(args.reboot_options.words());
+    }
     while arguments.pop_if(|last| last.is_empty()).is_some() {}
     let order = ActionCall::new(&args.noderange, FIRMWARE_INSTALL_ACTION, arguments);
     order.check_rights(cx)?;
     let mut options = args.options.with_rollout(args.rollout);
     options.warning =
         Some("  An update cannot be interrupted, and a wrong file may leave a machine unable to boot.".to_owned());
-    let Some(mut run) = Run::allow(cx, options, &order)? else { return Ok(0) };
+    if args.reboot
+        && let Some(warning) = &mut options.warning
+    {
+        *warning += "\n  The nodes that need it are shut down and started again.";
+    }
+    let Some(mut run) = Run::allow(cx, options, &order)? else { return show_comparison(cx, args.noderange, component) };
     if let Some(file) = &file {
         file.store(cx)?;
     }
     let ran = run.ask(cx, &order)?;
     run.finish(cx, &ran)
+}
+
+/// Prints what the first step of the job would find. Returns 1 if a BMC would refuse the update.
+fn show_comparison(cx: &mut Context<'_, '_>, nodes: String, component: String) -> Result<u8, Failure> {
+    let action = FIRMWARE_COMPARE_ACTION.to_owned();
+    let compare = call::Run { nodes, action, arguments: vec![component], number: None, anyway: false, part_of: None };
+    let ran = match cx.call(compare, RUN_TIMEOUT) {
+        // The update itself does not need the right `look`.
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission => {
+            return cx.note(&format!("the BMCs were not read: {}", refusal.message)).map(|()| 0);
+        }
+        ran => ran?,
+    };
+    let mut nodes_by_line: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
+    for result in &ran.results {
+        let error = result.error.as_ref().map(|error| error.message.as_str());
+        for line in result.lines(false).chain(result.lines(true)).chain(error) {
+            nodes_by_line.entry(without_hwaddr(line)).or_default().insert(result.node.as_str());
+        }
+    }
+    for (line, nodes) in nodes_by_line {
+        cx.note(&format!("{}: {line}", fold_for_people(nodes)))?;
+    }
+    Ok(u8::from(ran.results.iter().any(|result| result.status == Some(ExitStatus::Refused as i32))))
 }
 
 fn list(cx: &mut Context<'_, '_>, options: RunOptions, noderange: &str) -> Result<u8, Failure> {

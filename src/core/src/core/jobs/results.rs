@@ -6,8 +6,9 @@ use collective_types::name::NodeName;
 
 use super::Driver;
 use crate::core::Core;
+use crate::jobs::convergence::Inspection;
 use crate::jobs::outcome::Outcome;
-use crate::jobs::record::{Failure, Progress};
+use crate::jobs::record::{Failure, Progress, one_line};
 use crate::jobs::rollout::Task;
 use crate::jobs::steps::{Role, Step};
 use crate::queries::lookups::jobs::REMOVED;
@@ -47,7 +48,21 @@ impl Core {
         self.note_result(driver, node, blank);
     }
 
-    pub(super) fn on_outcome(&mut self, driver: &mut Driver, task: Task, outcome: Outcome, result: ActionResult) {
+    pub(super) fn on_outcome(&mut self, driver: &mut Driver, task: Task, mut outcome: Outcome, result: ActionResult) {
+        let step = &driver.rollout.steps[task.step];
+        if outcome == Outcome::Succeeded
+            && matches!(step.inspection(), Some(Inspection::Screen | Inspection::Compare | Inspection::Decide))
+        {
+            return self.on_compared(driver, task, &result);
+        }
+        // These print their findings on standard output. That of other actions may be secret, and must not be stored.
+        if let Outcome::Failed(failure) = &mut outcome
+            && failure.message.is_empty()
+            && (step.inspection().is_some()
+                || matches!(step, Step::Run(Role::Check(_), check) if matches!(check.operation, Operation::CompareBios | Operation::Query)))
+        {
+            failure.message = one_line(&Vec::from_iter(result.lines(false)).join("; "));
+        }
         let is_recovery = driver.rollout.running_step(task.node).is_some_and(|it| it.interrupted.is_some());
         // Whatever the outcome: a node also goes on after an optional step that has failed.
         self.view().note_reported_boot(driver, task, &result.node);
@@ -95,7 +110,12 @@ impl Driver {
     fn keep_output(&mut self, task: Task, result: &ActionResult) {
         let line = |text: &str| ActionResult { output: vec![text.to_owned()], stderr: Vec::new(), ..result.clone() };
         let kept = match &self.rollout.steps[task.step] {
-            Step::Run(Role::Operation, _) => with_earlier_output(result.clone(), self.results.remove(&task.node)),
+            Step::Run(Role::RestartBmc, _) => {
+                with_earlier_output(line("the BMC restarts"), self.results.remove(&task.node))
+            }
+            Step::Run(Role::Operation | Role::Inspect(_), _) => {
+                with_earlier_output(result.clone(), self.results.remove(&task.node))
+            }
             // These are the lines of a power cycle in one step.
             Step::Run(Role::PowerQuery, _) if result.lines(false).eq(["off"]) => line("on"),
             Step::Run(Role::PowerQuery, _) => line("on->cycle"),
@@ -114,7 +134,8 @@ impl Driver {
 /// Returns the result of a node whose step did not succeed.
 fn failed_result(step: &Step, failure: &Failure, last: ActionResult) -> ActionResult {
     let refusal = |code, message| Refusal::new(code, message, "");
-    if matches!(step, Step::Run(Role::Before | Role::Check(_) | Role::After, _)) {
+    if matches!(step, Step::Run(Role::Before | Role::Inspect(Inspection::Verify(_)) | Role::Check(_) | Role::After, _))
+    {
         let status = failure.status.map(|status| format!("exit status {status}"));
         let cause = if failure.message.is_empty() { status.unwrap_or_default() } else { failure.message.clone() };
         let code = failure.code.unwrap_or(ErrorCode::Failure);

@@ -146,7 +146,10 @@ impl Core {
             (TaskKind::Disarm, _) => Some(Work::Disarm),
             (TaskKind::PowerOn, _) => Some(run(power_on())),
             (_, Step::Arm(_) | Step::Assign) => Some(Work::Arm),
-            (_, Step::Run(..) | Step::Attach(_)) => step.action_for(name, &driver.targets[task.node]).map(run),
+            (_, Step::Run(..) | Step::Attach(_)) => {
+                let action = step.action_for(name, &driver.targets[task.node])?;
+                self.prepare_action(driver, task, name, action).map(run)
+            }
             (_, Step::NoteBoot(_) | Step::AwaitBoot { .. } | Step::Install(_)) => {
                 self.observe_boot(driver, task, name).map(|query| Work::Query { action: query.action })
             }

@@ -16,7 +16,10 @@ pub(super) struct Successes {
 impl Rollout {
     /// Counts a node that is done towards the canaries.
     pub(super) fn count_success(&mut self, node: usize) {
-        if self.nodes[node] == Progress::Done && !self.facts[node].is_skipped {
+        if self.nodes[node] == Progress::Done
+            && !self.facts[node].is_skipped
+            && !self.facts[node].convergence.proves_nothing
+        {
             self.successes.changed += 1;
             self.successes.verified += usize::from(self.can_verify(node));
         }

@@ -48,6 +48,7 @@ impl Rollout {
         if order.versions.is_some() {
             self.status.versions.clone_from(&order.versions);
         }
+        self.accept_desired();
         match (&order.selected, order.order) {
             (Some(selected), _) => selected.nodes.iter().for_each(|node| self.retry(*node, order, now)),
             (None, JobOrder::Resume) => {}
@@ -66,11 +67,15 @@ impl Rollout {
         let Some(Progress::Failed(failure) | Progress::Unknown(failure)) = self.nodes.get(node) else { return };
         let skips_step = order.selected.as_ref().is_some_and(|selected| selected.skips_step);
         self.facts[node].is_retried = true;
+        let failed = failure.step;
+        if let Some(step) = self.prepare_retry(node, failed, skips_step) {
+            return self.set(node, Progress::Retrying(step));
+        }
         let check = self.steps.iter().position(Step::follows_operation).unwrap_or(self.steps.len());
-        let step = match self.steps[failure.step] {
-            Step::Run(Role::Before | Role::After, _) if skips_step => failure.step + 1,
+        let step = match self.steps[failed] {
+            Step::Run(Role::Before | Role::After, _) if skips_step => failed + 1,
             // A failed check must not cause a second installation.
-            _ if skips_step || (failure.step >= check && !order.starts_over) => check,
+            _ if skips_step || (failed >= check && !order.starts_over) => check,
             _ => return self.set(node, Progress::Waiting),
         };
         if step < self.steps.len() {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use collective_api::ErrorCode;
+use collective_types::bmc::ExitStatus;
 use collective_types::safeguards::BOOT_IS_AWAITED;
 use collective_types::time::Now;
 
@@ -19,13 +20,9 @@ const PATIENCE_LEASES: (u32, u32) = (2, 60);
 const BROKEN_UNITS_MAX: usize = 128;
 /// How long a step waits for another action on its node. No action may run longer.
 const BUSY_WITHIN: Duration = Duration::from_secs(3_600);
-const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// A shutdown that fails sooner than this was rejected. One that fails later has waited for the OS.
 const SHUTDOWN_WAITS: Duration = Duration::from_secs(45);
-/// The exit statuses with which `bmc` says that it has sent no command: a usage error, and a rejected login.
-const NOT_SENT: [i32; 2] = [64, 104];
-/// The exit status with which `bmc` says that it has lost sight of a firmware update.
-const UPDATE_UNKNOWN: i32 = 109;
 /// How long the old system may still run after a BMC has accepted a reset, if the node offers no evidence of a new boot.
 pub(crate) const RESET_WITHIN: Duration = Duration::from_secs(20);
 /// The same for a BMC that reports boot progress. Some never update it, so the wait ends all the same.
@@ -121,6 +118,7 @@ impl Rollout {
     pub(crate) fn on_outcome(&mut self, node: usize, outcome: Outcome, now: Now) {
         let Some(running) = self.running_step(node).cloned() else { return };
         let sent_at = self.attempt(node).sent_at.take();
+        let Some(outcome) = self.on_convergence_outcome(node, &running, outcome, now) else { return };
         match outcome {
             Outcome::Succeeded if running.interrupted.is_some() => self.on_powered_on(node, running, now),
             Outcome::Succeeded => match running.exit {
@@ -202,7 +200,7 @@ impl Rollout {
     }
 
     /// Records another attempt of a step, and returns whether one was left.
-    fn repeat(&mut self, node: usize, running: &RunningStep, delay: Duration) -> bool {
+    pub(super) fn repeat(&mut self, node: usize, running: &RunningStep, delay: Duration) -> bool {
         let may_repeat = self.running[&node].repeats < REPEATS_MAX;
         if may_repeat {
             self.attempt(node).repeats += 1;
@@ -221,7 +219,9 @@ impl Rollout {
 
     fn on_blocked(&mut self, node: usize, running: RunningStep, failure: Failure, now: Now) {
         let is_lost = self.running[&node].is_lost;
-        let leases = if self.is_touched(node) || is_lost { PATIENCE_LEASES.1 } else { PATIENCE_LEASES.0 };
+        // An update runs unattended for hours, and a slow failover must not pause it.
+        let leases =
+            if self.is_touched(node) || is_lost || self.converges() { PATIENCE_LEASES.1 } else { PATIENCE_LEASES.0 };
         if self.retry_within(node, self.lease * leases, now).is_some() {
             return;
         }
@@ -288,18 +288,21 @@ fn was_interrupted(failure: &Failure) -> bool {
 
 /// Returns whether the BMC may still be installing firmware: the action has lost sight of it, has timed out, or was killed.
 fn may_go_on(failure: &Failure) -> bool {
-    failure.status == Some(UPDATE_UNKNOWN) || matches!(failure.code, Some(ErrorCode::TimedOut | ErrorCode::Failure))
+    failure.status == Some(ExitStatus::Unanswered as i32)
+        || matches!(failure.code, Some(ErrorCode::TimedOut | ErrorCode::Failure))
 }
 
 /// Returns whether a power action that did not succeed may have reached the BMC.
 fn may_have_acted(failure: &Failure) -> bool {
-    was_interrupted(failure) || failure.status.is_some_and(|status| !NOT_SENT.contains(&status))
+    // A custom action, or a manager of release 0.6, also reports an unanswered command as `Unreachable`.
+    const NOT_SENT: [ExitStatus; 3] = [ExitStatus::Usage, ExitStatus::Updating, ExitStatus::Login];
+    was_interrupted(failure) || failure.status.is_some_and(|code| NOT_SENT.iter().all(|status| *status as i32 != code))
 }
 
 fn unsuccessful(failure: Failure) -> Progress {
     if failure.code == Some(ErrorCode::Indeterminate) { Progress::Unknown(failure) } else { Progress::Failed(failure) }
 }
 
-fn has_expired(running: &RunningStep, limit: Duration, now: Now) -> bool {
+pub(super) fn has_expired(running: &RunningStep, limit: Duration, now: Now) -> bool {
     Duration::from_millis(now.wall.0.saturating_sub(running.since_ms)) >= limit
 }

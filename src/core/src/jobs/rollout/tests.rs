@@ -1,5 +1,6 @@
 //! Tests of a driver's decisions, with a database that confirms every write at once.
 
+mod convergence;
 mod evidence;
 mod stops;
 

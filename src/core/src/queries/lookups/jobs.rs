@@ -116,6 +116,9 @@ impl ReadSnapshot {
                         found.step = found.step.map(|step| format!("{step} (--after is outstanding)"));
                     }
                 }
+                Progress::Done if facts.convergence.proves_nothing && !facts.convergence.is_begun => {
+                    found.message = Some("skipped: the desired state is running or staged already".to_owned());
+                }
                 Progress::Done if facts.is_skipped => found.message = Some(REMOVED.to_owned()),
                 Progress::Retrying(step) if steps[..step].last().is_some_and(Step::is_before) => {
                     found.message = Some("--before has run".to_owned())

@@ -18,6 +18,7 @@ use collective_types::name::NodeName;
 
 use self::validation::validate;
 use crate::data::writes::refuse_write;
+use crate::jobs::convergence::{can_converge, may_flash};
 use crate::jobs::record::{Definition, JobName, Progress, StoredJob, Target, one_line};
 use crate::jobs::steps::{Layout, Step, steps_of};
 use crate::jobs::withdrawals::Withdrawal;
@@ -170,6 +171,15 @@ impl Planner {
             notes = self.check_arming(&nodes, &deployment.profile, spec.anyway)?;
         }
         let layout = self.layout_of(spec, actions);
+        if spec.is_firmware_update() && spec.is_reboot() && !layout.converges {
+            let message = "nothing was done: a firmware update with a reboot needs release 0.7 on all members, and the \
+                           built-in action firmware-install";
+            return Err(Refusal::new(
+                ErrorCode::VersionMismatch,
+                message,
+                "omit --reboot, and reboot the nodes afterwards",
+            ));
+        }
         // Nothing can be stored on the nodes of a partitioned site. They fail at their turn.
         let reachable: Vec<_> = nodes.iter().filter(|node| !self.is_unreachable(node)).cloned().collect();
         let mut withdrawals = PlannedWrite::default();
@@ -230,7 +240,11 @@ impl Planner {
         let splits_cycle = has_built_in_power && (awaits_boot || (spec.is_paced() && !self.others.has_older_release));
         let assigns_overlays =
             Operation::from_job(spec) == Operation::Sync && spec.is_rollout() && !self.others.lacks_revisions;
-        Layout { awaits_boot, splits_cycle, has_built_in_power, assigns_overlays }
+        // A manager of release 0.6 lacks the actions that read the BMC, and a custom action may need no Redfish.
+        let converges = can_converge(spec)
+            && !self.others.lacks_revisions
+            && actions.iter().any(|it| Some(&it.call) == spec.run.as_ref() && it.is_built_in);
+        Layout { awaits_boot, splits_cycle, has_built_in_power, assigns_overlays, converges }
     }
 
     fn write_job(
@@ -278,11 +292,11 @@ impl Planner {
             for (id, progress) in job.nodes(&self.values) {
                 if let Progress::Running(running) = progress
                     && steps.get(running.step).is_some_and(|step| {
-                        step.may_leave_off() || step.completes_reboot() || step.is_firmware_update()
+                        step.may_leave_off() || step.completes_reboot() || may_flash(&steps, running.step)
                     })
                     && let Some(node) = self.values.node_name(&id).filter(|node| nodes.contains(node))
                 {
-                    let verb = if steps[running.step].is_firmware_update() { "updating" } else { "rebooting" };
+                    let verb = if may_flash(&steps, running.step) { "updating" } else { "rebooting" };
                     let message = format!("nothing was removed: job {} is {verb} {node}", job.name.id());
                     let hint = format!("try again in a moment; to follow it: collective jobs watch {}", job.name.id());
                     return Err(Refusal::new(ErrorCode::TryAgain, message, hint));

@@ -155,3 +155,11 @@ fn an_unreadable_entry_is_named_and_blocks_only_an_update_that_may_concern_it() 
     assert!(trouble(updater.update("")).starts_with("cannot read /firmware/PSU"));
     assert_eq!(updater.update("component=BIOS"), said("BIOS: 1.0 -> 2.0"));
 }
+
+#[test]
+fn a_wrong_version_after_the_boot_is_a_final_failure() {
+    let updater = Updater::doing(install);
+    let verify = format!("update watch verify=1h since={}", updater.compared().checkpoint);
+    updater.fake.state().edit(BIOS, "/Version", "0.9".into());
+    assert_eq!(exit_code(updater.for_bios(&verify)), 2);
+}

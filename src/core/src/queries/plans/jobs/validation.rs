@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::operation::Operation;
+use collective_api::operation::{FirmwareArguments, Operation};
 use collective_api::{ActionDescription, ErrorCode, JobSpec, Refusal, WARNING_PREFIX};
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
 use super::{stored_form, waits_for_other_jobs};
 use crate::data::manager_records::record_of;
+use crate::jobs::convergence::can_converge;
 use crate::jobs::record::{JobName, Progress, StoredJob, one_line};
 use crate::jobs::rollout::RESET_WITHIN;
 use crate::jobs::steps::{Layout, Role, Step, steps_of};
@@ -81,6 +82,18 @@ impl Planner {
     pub(super) fn notes_on_job(&self, spec: &JobSpec, layout: Layout, nodes: &[NodeName]) -> Vec<String> {
         let mut notes = self.notes_on_other_jobs(spec, nodes);
         let steps = steps_of(spec, layout);
+        let is_for_host =
+            spec.run.iter().all(|run| !FirmwareArguments::new(&run.arguments).component.eq_ignore_ascii_case("BMC"));
+        if spec.is_firmware_update() && is_for_host && !spec.is_reboot() && !spec.boot {
+            notes.push(format!(
+                "{WARNING_PREFIX}without --reboot, nothing has tried the new firmware when the next nodes get it"
+            ));
+        }
+        if can_converge(spec) && self.others.lacks_revisions {
+            notes.push(format!(
+                "{WARNING_PREFIX}while a member runs release 0.6, the job takes every step even on nodes that conform"
+            ));
+        }
         let awaits_boot = steps.iter().any(|step| matches!(step, Step::AwaitBoot { .. }));
         if awaits_boot && self.others.has_older_release {
             notes.push(format!(
@@ -183,9 +196,12 @@ fn check_form(spec: &JobSpec, key: Option<&str>) -> Result<(), String> {
         && let Err(word) = Operation::parse(&run.action, &run.arguments)
     {
         return Err(format!(
-            "`power reboot` does not accept {:?}; valid are force, shutdown-timeout=TIME and boot-timeout=TIME, up to a day",
+            "invalid argument {:?}; `reboot` accepts force, shutdown-timeout=TIME and boot-timeout=TIME, up to a day",
             one_line(word)
         ));
+    }
+    if spec.is_firmware_update() && spec.is_reboot() && spec.boot {
+        return Err("a firmware update takes either `reboot` or `boot`".to_owned());
     }
     // The rights for other actions depend on their arguments.
     if !spec.node_arguments.is_empty() && Operation::from_job(spec) != Operation::Shell {

@@ -1,0 +1,80 @@
+//! Requests and interprets the steps that compare a node's firmware or BIOS settings with the desired state.
+
+use collective_api::operation::Operation;
+use collective_api::{ActionResult, ErrorCode, JobAction};
+use collective_db::Values;
+use collective_nodes::attributes::effective_all;
+use collective_nodes::schema::BIOS;
+use collective_types::bmc::{Comparison, RECORD_SEPARATOR};
+use collective_types::name::NodeName;
+
+use super::Driver;
+use crate::core::Core;
+use crate::jobs::convergence::Inspection;
+use crate::jobs::outcome::Outcome;
+use crate::jobs::record::{Failure, Progress};
+use crate::jobs::rollout::Task;
+use crate::jobs::steps::{Role, Step};
+use crate::queries::boot::short_hash;
+
+/// The longest checkpoint that a job stores for a node.
+const CHECKPOINT_BYTES_MAX: usize = 64;
+const HASH_CHARS: usize = 12;
+
+impl Core {
+    /// Completes the action of a step. Returns none if the job has paused instead.
+    pub(super) fn prepare_action(
+        &self,
+        driver: &mut Driver,
+        task: Task,
+        name: &NodeName,
+        mut action: JobAction,
+    ) -> Option<JobAction> {
+        if !driver.definition.layout.converges {
+            return Some(action);
+        }
+        let step = &driver.rollout.steps[task.step];
+        let is_initial = step.inspection().map(Inspection::is_initial);
+        if matches!(driver.definition.operation(), Operation::ApplyBios { .. }) {
+            if is_initial == Some(true) || matches!(step, Step::Run(Role::Operation, _)) {
+                let hash = hash_bios_values(self.data.documents.values(), name);
+                return driver.rollout.confirm_desired(task.node, &hash, self.cx.now).then_some(action);
+            }
+        } else if is_initial == Some(false) {
+            action.arguments.push(driver.rollout.facts(task.node).convergence.checkpoint.clone());
+        }
+        Some(action)
+    }
+
+    /// Handles the output of a comparison that has succeeded.
+    pub(super) fn on_compared(&mut self, driver: &mut Driver, task: Task, result: &ActionResult) {
+        let text = result.lines(false).filter(|line| !line.starts_with(RECORD_SEPARATOR));
+        let shown = ActionResult { output: text.map(str::to_owned).collect(), stderr: Vec::new(), ..result.clone() };
+        let Some(comparison) = comparison_in(result) else {
+            let failure = Failure::new(task.step, ErrorCode::BadData, "the comparison has printed no valid result");
+            return self.on_outcome(driver, task, Outcome::Failed(failure), shown);
+        };
+        driver.rollout.on_compared(task.node, comparison, self.cx.now);
+        // The comparison is all the output of a node that conforms.
+        if *driver.rollout.progress(task.node) == Progress::Done {
+            driver.results.insert(task.node, shown.clone());
+        }
+        self.note_result(driver, task.node, shown);
+    }
+}
+
+fn comparison_in(result: &ActionResult) -> Option<Comparison> {
+    let json = result.lines(false).last()?.strip_prefix(RECORD_SEPARATOR)?;
+    let comparison: Comparison = serde_json::from_str(json).ok()?;
+    (comparison.checkpoint.escape_default().count() <= CHECKPOINT_BYTES_MAX).then_some(comparison)
+}
+
+fn hash_bios_values(values: &Values, node: &NodeName) -> String {
+    let mut text = String::new();
+    for (name, found) in effective_all(values, node) {
+        if name.starts_with(BIOS) {
+            text.extend([name, "=", found.value, "\n"]);
+        }
+    }
+    short_hash(text.as_bytes())[..HASH_CHARS].to_owned()
+}
