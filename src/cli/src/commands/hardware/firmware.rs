@@ -26,8 +26,8 @@ collective firmware rack1 --fold
 collective firmware rack1 update bios.bin --component BIOS --reboot
     updates and reboots one canary, and then 16 nodes at a time
 
-An update needs Redfish. It skips the nodes that have their baseline, the attribute firmware.COMPONENT,
-and succeeds only with that version. Without a baseline, any new version counts.")]
+An update needs Redfish. The attribute firmware.COMPONENT is the baseline: nodes that have it are
+skipped, and only that version counts as success. Without a baseline, any new version counts.")]
 pub(crate) struct FirmwareArgs {
     #[command(flatten)]
     options: RunOptions,
