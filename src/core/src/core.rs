@@ -293,13 +293,13 @@ impl Core {
                 return false;
             }
             Event::Past { shard, changes, mends } => {
-                let snapshot = self.data.documents.add_past(shard, changes, mends);
+                let snapshot = self.data.documents.backfill_history(shard, changes, mends);
                 let mended = mends.filter(|loss| *loss > 0).map(|loss| Record::PastMended { shard, loss });
                 self.cx.save([Record::Snapshot(snapshot)].into_iter().chain(mended).collect(), Vec::new());
                 return false;
             }
             Event::PastLost { losses } => {
-                losses.into_iter().for_each(|(shard, loss)| self.data.documents.lose_past(shard, loss));
+                losses.into_iter().for_each(|(shard, loss)| self.data.documents.record_history_loss(shard, loss));
                 return false;
             }
             Event::JoinHello { id, hello } => {

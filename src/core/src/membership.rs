@@ -33,7 +33,7 @@ use changes::{Origin, PendingChange};
 use joining::Joining;
 use voters::Voters;
 
-/// Pending changes of the roster, and what leads to them.
+/// The pending roster changes, and the joins, votes and key rotations that cause them.
 #[derive(Debug)]
 pub(crate) struct Membership {
     // The next epoch.

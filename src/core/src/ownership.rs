@@ -1,5 +1,13 @@
 //! The ownership component of the core: which nodes this member manages. The election chooses a manager, the voters
 //! confirm its claim, and a manager record in the database publishes the result.
+//!
+//! # Invariants
+//!
+//! - This member acts for a node only after a quorum has confirmed its claim and stored its manager record, and only
+//!   while the lease is valid (R5).
+//! - It stops acting for a node before it releases the claim.
+//! - The election only decides who tries to claim a node. Exclusion comes from the leases, so members with different
+//!   views are safe.
 
 pub(crate) mod actions;
 mod assignments;
@@ -47,7 +55,7 @@ use crate::peers::Peers;
 
 /// The number of nodes that are reviewed in one chunk, so that nothing waits long when there are tens of thousands.
 const CHUNK_NODES: usize = 500;
-/// How long events that wait may put off the next chunk, from the end of the last one.
+/// How long queued events may delay the next chunk, counted from the end of the last one.
 const BETWEEN_CHUNKS: Duration = Duration::from_millis(100);
 
 /// The nodes that this member acts for or wants to act for.
@@ -64,7 +72,7 @@ pub(crate) struct Ownership {
     /// The members that could manage nodes at the last check.
     available: BTreeSet<MemberId>,
     replan: bool,
-    /// Whether all nodes are left alone for a while, because quorum did not last.
+    /// Whether all reviews are suspended for a while, because quorum is flapping.
     is_resting: bool,
     /// The candidates of the last election; none once something about them changed.
     electorate: Option<Candidates>,
@@ -75,8 +83,8 @@ pub(crate) struct Ownership {
     confirmed_since: Option<Instant>,
     /// Nodes whose claim had no majority at the last check, and the time of the next check.
     lapsed: BTreeSet<NodeName>,
-    look_for_lapsed_at: Instant,
-    /// Until when hooks may wait that were started by a takeover of nodes.
+    lapse_check_at: Instant,
+    /// Until when the hooks of the last failover may still be queued.
     hooks_until: Instant,
     assignments: AssignmentWrites,
     fail_backs: FailBacks,
@@ -86,7 +94,7 @@ pub(crate) struct Ownership {
     expressions: Expressions,
     /// The random source for back-off times.
     rng: ChaCha8Rng,
-    /// When nodes were last looked at.
+    /// When the last chunk of nodes was reviewed.
     last_chunk: Instant,
     /// When the first event after that came. On a busy machine a chunk takes longer than the pause after it.
     chunk_ended: Option<Instant>,
@@ -111,7 +119,7 @@ impl Ownership {
             confirmed: Vec::new(),
             confirmed_since: None,
             lapsed: BTreeSet::new(),
-            look_for_lapsed_at: Instant::ZERO,
+            lapse_check_at: Instant::ZERO,
             hooks_until: Instant::ZERO,
             assignments: AssignmentWrites::default(),
             fail_backs: FailBacks::default(),
@@ -134,7 +142,7 @@ impl Ownership {
 
     /// Returns when to check for lapsed claims again. The check runs with the first event after that.
     pub(crate) fn next_lapse_check(&self) -> Instant {
-        self.look_for_lapsed_at
+        self.lapse_check_at
     }
 
     /// Returns who may manage the nodes that were elected so far; none if all are still to be elected again.
@@ -236,12 +244,12 @@ impl Ownership {
                 Due::Nothing => {}
             }
         }
-        for node in first_of(&mut self.new_records) {
+        for node in take_chunk(&mut self.new_records) {
             if !self.is_expected(cx, data, &node) {
                 self.dirty.insert(node);
             }
         }
-        let dirty = first_of(&mut self.dirty);
+        let dirty = take_chunk(&mut self.dirty);
         if !dirty.is_empty() {
             let electorate = self.electorate.take().unwrap_or_else(|| self.electorate(cx, data));
             let mut expressions = std::mem::take(&mut self.expressions);
@@ -261,19 +269,20 @@ impl Ownership {
         self.record_confirmed(cx, leases, data);
     }
 
-    /// Returns whether nodes are looked at now. Events that wait come first, for a while.
+    /// Returns whether to review a chunk of nodes now. Queued events have priority for a limited time.
     fn begin_chunk(&mut self, cx: &Context) -> bool {
         let now = cx.now.boot;
         let ended = if now > self.last_chunk { *self.chunk_ended.get_or_insert(now) } else { now };
         let may_begin = !cx.others_wait || now >= ended + BETWEEN_CHUNKS;
         if may_begin {
-            (self.last_chunk, self.chunk_ended) = (now, None);
+            self.last_chunk = now;
+            self.chunk_ended = None;
         }
         may_begin
     }
 
-    /// Returns whether the record of a node says what the last election did. After a takeover that is so for thousands of
-    /// nodes, which need no other election.
+    /// Returns whether a node's manager record agrees with its last election. After a failover this holds for thousands
+    /// of nodes, which then need no further election.
     fn is_expected(&self, cx: &Context, data: &Data, node: &NodeName) -> bool {
         let Some(record) = record_of(data.documents.values(), node) else { return false };
         let is_above = self.token(node).is_some_and(|token| overtakes(cx, &record, token));
@@ -282,6 +291,7 @@ impl Ownership {
         !is_above && !is_conditional && self.fail_backs.expects(node, &record.value)
     }
 
+    /// Repeats the election for one node, and begins or ends this member's claim accordingly.
     fn review(
         &mut self,
         cx: &mut Context,
@@ -307,11 +317,13 @@ impl Ownership {
                 let since = cx.now.boot;
                 self.claims.begin(node.clone(), id.clone(), ClaimState::Waiting { since, at: since + wait });
             }
+            // This member remains the manager, but needs a higher token than that of the competing record.
             (Some(_), Some(ClaimState::Acting { token }))
                 if !self.busy.contains(node) && is_overtaken(cx, data, node, token) =>
             {
                 self.claim_above(cx, leases, data, node, token);
             }
+            // A running action finishes before its node is handed over.
             (None, Some(_)) if exists && self.busy.contains(node) => {}
             // Break before make: the node stays until its services have stopped.
             (None, Some(ClaimState::Acting { .. })) if self.services.leave(node) => {}
@@ -352,15 +364,15 @@ fn add_all(nodes: &mut BTreeSet<NodeName>, mut more: BTreeSet<NodeName>) {
     nodes.extend(more);
 }
 
-/// Takes the nodes of one chunk. Usually only a few have changed, and these are all.
-fn first_of(nodes: &mut BTreeSet<NodeName>) -> BTreeSet<NodeName> {
+/// Removes and returns the nodes of one chunk. Usually only a few have changed, so that is all of them.
+fn take_chunk(nodes: &mut BTreeSet<NodeName>) -> BTreeSet<NodeName> {
     let later = nodes.iter().nth(CHUNK_NODES).cloned().map(|later| nodes.split_off(&later));
     std::mem::replace(nodes, later.unwrap_or_default())
 }
 
 /// Returns whether another record has replaced that of this member's claim on a node.
 ///
-/// A member may return with the record of a claim that no majority has heard of, or the node may have been removed and
+/// A member may return with the record of a claim that no majority has received, or the node may have been removed and
 /// defined again. As long as that record counts, members without a vote name the wrong manager.
 fn is_overtaken(cx: &Context, data: &Data, node: &NodeName, token: FencingToken) -> bool {
     record_of(data.documents.values(), node).is_some_and(|record| overtakes(cx, &record, token))

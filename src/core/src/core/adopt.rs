@@ -34,7 +34,7 @@ impl Core {
         self.membership.on_proposer(&mut self.cx, &mut self.peers, &self.leases, outs);
         self.leases.voter.on_epoch(voters_changed, self.cx.now.boot);
         if voters_changed {
-            self.data.confirm_anew(&mut self.cx);
+            self.data.reconfirm_writes(&mut self.cx);
         }
         if self.cx.is_voter() && !before.voters().contains(&self.cx.me) {
             self.leases.voter.on_vote(self.cx.me, &self.leases.holder, &before, self.cx.now.boot);

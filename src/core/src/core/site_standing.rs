@@ -91,7 +91,7 @@ impl Core {
             self.data.writes.on_new_site(&self.cx);
             self.on_new_site();
         }
-        self.data.confirm_anew(&mut self.cx);
+        self.data.reconfirm_writes(&mut self.cx);
         self.ownership.give_up_unseated(&mut self.cx, &mut self.leases);
     }
 }

@@ -12,6 +12,12 @@
 //!
 //! A large write is split into chunks, so that other work, above all lease messages, never waits for more than one
 //! chunk.
+//!
+//! # Invariants
+//!
+//! - A write is acknowledged only while this member has its quorum (I5) and holds its locks (R17).
+//! - The acknowledgement also waits for the changes that the write has read (I3).
+//! - An aborted write adds no further chunk and is never acknowledged. Its outcome is reported as unknown.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -107,7 +113,7 @@ struct PendingWrite {
     puts: usize,
     /// The last change of each author in each document, which a majority must hold (I3).
     awaits: Latest,
-    /// Those that a majority holds.
+    /// The changes that were awaited, and that a majority now holds.
     held: Latest,
     /// The last change of each chunk that is not known to be held yet.
     ahead: VecDeque<ChangeId>,
@@ -120,7 +126,7 @@ struct PendingWrite {
     until: Instant,
     /// Whether it only waits to be reported as unconfirmed.
     is_aborted: bool,
-    /// When to ask again which members hold the changes: an answer that came before they did says nothing of them.
+    /// When to ask again which members hold the changes. An earlier query may have arrived before the changes did.
     ask_at: Instant,
     then: OnConfirmed,
 }
@@ -170,7 +176,7 @@ impl PendingWrite {
         self.held.extend((0..count).map_while(|_| self.awaits.pop_first()));
     }
 
-    /// Waits anew for all its changes.
+    /// Discards all acknowledgements, so that every change is awaited again.
     fn await_all(&mut self) {
         for (of, seq) in std::mem::take(&mut self.held) {
             self.awaits.entry(of).or_insert(seq);
@@ -194,7 +200,7 @@ impl PendingWrite {
     }
 
     fn abort(&mut self, cx: &Context) {
-        // R18: whatever a user does after the failure must get a later logical time, even if that is set back.
+        // R18: whatever a user does after the failure must get a later logical time, even if it is backdated.
         let has_user = self.then.request().is_some() || matches!(self.then, OnConfirmed::Turn(_));
         let reported_at = if has_user { self.began + cx.backdating() * 2 } else { self.began };
         self.until = self.until.min(reported_at.max(cx.now.boot));
@@ -215,7 +221,7 @@ pub(crate) enum OnConfirmed {
     Act(Vec<(NodeName, FencingToken)>),
     /// Continue the check of the nodes' names (`ownership/name_check.rs`).
     CheckNames,
-    /// Tell of the new states of machines that were written, which wait under this number (`ownership/states.rs`).
+    /// Announce the node states that were written, which are queued under this number (`ownership/states.rs`).
     Announce(u64),
     /// Note that the collective has the changes of this member's site (`data/site_merge.rs`).
     Merged,
@@ -291,7 +297,8 @@ impl Data {
 
     /// Performs `then` once the quorums of a scope have all that is stored here. Returns false if the disk is full.
     pub(crate) fn await_copies(&mut self, cx: &mut Context, scope: Scope, until: Instant, then: OnConfirmed) -> bool {
-        let (batches, read) = (VecDeque::new(), held(&self.documents));
+        let batches = VecDeque::new();
+        let read = held(&self.documents);
         self.begin_write(cx, NewWrite { batches, read, wait: Wait::Majority, scope, locks: None, until, then }).is_ok()
     }
 
@@ -335,8 +342,13 @@ impl Data {
 
     /// Writes the next chunk of a write.
     fn write_chunk(&mut self, cx: &mut Context, write: &mut PendingWrite) -> Result<(), DocumentError> {
-        let (mut puts, mut bytes) = (0, 0);
-        let (mut changes, mut awaits, mut unchanged) = (Vec::new(), Vec::new(), Vec::new());
+        debug_assert!(!write.is_aborted, "an aborted write must not continue");
+        debug_assert!(write.ahead.len() < CHUNKS_AHEAD, "a write must not outrun its acknowledgements");
+        let mut puts = 0;
+        let mut bytes = 0;
+        let mut changes = Vec::new();
+        let mut awaits = Vec::new();
+        let mut unchanged = Vec::new();
         let mut outcome = Ok(());
         write.progress_at = cx.now.boot;
         while let Some(RequestedBatch { batch, request }) = write.rest.front()
@@ -346,6 +358,7 @@ impl Data {
             bytes += batch.bytes();
             let requester = request.and_then(|id| cx.requesters.get(&id));
             match self.documents.write_batch(batch, self.actor, cx.now.wall, requester) {
+                // I3: the values exist already, but possibly only on this member.
                 Ok(written) if written.changes.is_empty() => unchanged.extend(written.awaits),
                 Ok(written) => {
                     changes.extend(written.changes);
@@ -380,7 +393,7 @@ impl Data {
         }
     }
 
-    /// Asks a restarted member which of the changes that writes wait for it holds.
+    /// Asks a restarted member which of the awaited changes it holds.
     pub(crate) fn ask_for_waiting(&mut self, cx: &mut Context, member: MemberId) {
         let awaited: Vec<_> = self.writes.waiting.values().flat_map(|write| write.awaits()).collect();
         for question in SyncMessage::ask(awaited) {
@@ -390,7 +403,8 @@ impl Data {
 
     /// Asks the voters again about writes that take long.
     pub(crate) fn ask_again(&mut self, cx: &mut Context) {
-        let (now, pause) = (cx.now.boot, cx.roster.timing.lease());
+        let now = cx.now.boot;
+        let pause = cx.roster.timing.lease();
         let mut awaited = Vec::new();
         for write in self.writes.waiting.values_mut().filter(|write| write.ask_at <= now) {
             write.ask_at = now + pause;
@@ -433,14 +447,14 @@ impl Data {
         };
         match write.wait {
             Wait::Local => is_here,
-            // Whoever reads here after the reply must find the value, so this member's own disk counts in any case.
+            // A read on this member after the reply must find the value, so its own disk is always required.
             Wait::Majority => ACK_BY_MAJORITY.prefers(is_here && majority(), || is_here),
             Wait::All => majority() && cx.links.keys().chain([&cx.me]).all(has_it),
         }
     }
 
-    /// Notes which awaited changes as many members hold as the writes require. Each change is looked at once it is the first
-    /// that is missing, so a message costs little however much is awaited.
+    /// Records which awaited changes have enough copies. The check stops at the first one that does not, so a message
+    /// costs little however many changes are awaited.
     fn note_held(&mut self, cx: &Context) {
         let count = |write: &PendingWrite| write.awaits().take_while(|id| self.is_held(cx, id, write)).count();
         let counts: Vec<_> = self.writes.waiting.values().map(|write| count(write)).collect();
@@ -465,9 +479,9 @@ impl Data {
         ended.iter().filter_map(|key| self.writes.waiting.remove(key)).map(conclude).collect()
     }
 
-    /// Asks anew who holds the changes that writes wait for, after the voters or the sites changed. A member may have confirmed a change
-    /// before it got others that the voters had, and vote now.
-    pub(crate) fn confirm_anew(&mut self, cx: &mut Context) {
+    /// Collects the acknowledgements of pending writes again, after the voters or the sites have changed. A new voter
+    /// may have acknowledged a change before it received the others that the previous voters had.
+    pub(crate) fn reconfirm_writes(&mut self, cx: &mut Context) {
         self.writes.waiting.values_mut().for_each(|write| write.await_all());
         let awaited: Vec<_> = self.writes.waiting.values().flat_map(|write| write.awaits()).collect();
         let shards: BTreeSet<_> = awaited.iter().map(|id| id.shard).collect();

@@ -29,7 +29,7 @@ impl Leases {
             || matches!(peers.state_of(id), Some(Liveness::Alive))
     }
 
-    /// Returns the vote count. Votes that do not carry all members yet cannot make up for a lost one.
+    /// Returns the vote count. Only the voters in [`Self::carrying`] count toward the failure tolerance.
     pub(crate) fn votes(&self, cx: &Context, peers: &Peers) -> Votes {
         let quorum = self.holder.quorum(&cx.roster, cx.now.boot);
         let carrying = Quorum { granted: self.carrying(cx, peers).len(), ..quorum };
@@ -51,12 +51,12 @@ impl Leases {
         if id == cx.me { self.holder.has_old_disk(&cx.roster) } else { peers.has_old_disk(id) }
     }
 
-    /// Returns whether a member is there and needs no other one in its place.
+    /// Returns whether a member is live and has not been rolled back, so that it needs no replacement.
     pub(crate) fn keeps_its_place(&self, cx: &Context, peers: &Peers, id: MemberId) -> bool {
         self.is_live(cx, peers, id) && !self.has_old_disk(cx, peers, id)
     }
 
-    /// Returns whether a voter runs, but has just started, so that its vote does not carry yet.
+    /// Returns whether a voter has started so recently that not all members have its grant yet.
     pub(crate) fn is_voter_starting(&self, cx: &Context, peers: &Peers, id: MemberId) -> bool {
         let is_starting = self.holder.is_starting(&cx.roster, id, cx.now.boot);
         is_starting && self.is_live(cx, peers, id) && !self.has_old_disk(cx, peers, id)
@@ -115,6 +115,7 @@ impl Leases {
         cx.roster.member(*lowest).map(|member| &member.name)
     }
 
+    /// Returns how long a member has been down or stopped; `None` if it is live or only suspected.
     pub(crate) fn dead_for(&self, cx: &Context, peers: &Peers, id: MemberId) -> Option<Duration> {
         if self.is_live(cx, peers, id) {
             return None;

@@ -1,5 +1,11 @@
 //! The only path by which the roster (member list) changes: changes are queued, proposed when the safety rules allow,
 //! and decided by the voters with Paxos.
+//!
+//! # Invariants
+//!
+//! - Changes are proposed in order, and only the first in the queue can be in progress.
+//! - A change is proposed only after the wait of R2 and the catch-up of R13.
+//! - Promises and acceptances are durable before they are sent, and a roster is durable before it is used (R1).
 
 use std::time::Duration;
 
@@ -75,7 +81,8 @@ pub(crate) struct Renaming {
 impl Membership {
     /// Queues a change of the roster.
     pub(crate) fn want_change(&mut self, cx: &Context, change: Change, origin: Origin) {
-        let (from, until) = (cx.now.boot, cx.now.boot + DECIDE_WITHIN);
+        let from = cx.now.boot;
+        let until = from + DECIDE_WITHIN;
         self.pending_changes.push_back(PendingChange { change, origin, until, from, proposed: false });
     }
 
@@ -155,10 +162,11 @@ impl Membership {
     /// member's vote to complete it. This member therefore continues, and sends the roster again until another member
     /// reports the removal.
     fn on_decided(&mut self, cx: &mut Context, peers: &mut Peers, leases: &Leases, roster: Roster, mine: bool) {
-        let is_off = TELL_BEFORE_LEAVING.forbids(roster.member(cx.me).is_none());
+        let is_removed = TELL_BEFORE_LEAVING.forbids(roster.member(cx.me).is_none());
         if let Some(pending) = self.pending_changes.front_mut().filter(|pending| pending.proposed) {
             pending.proposed = false;
-            if is_off {
+            // If a competing change has won the epoch, this one stays in the queue for the next.
+            if is_removed {
                 pending.from = cx.now.boot + cx.roster.timing.lease() / 2;
             } else if mine && let Some(pending) = self.pending_changes.pop_front() {
                 self.on_change_decided(cx, peers, leases, pending, &roster);
@@ -168,7 +176,7 @@ impl Membership {
         for id in others {
             cx.send(id, Message::Epoch(Box::new(EpochMessage::Decided { roster: roster.clone() })));
         }
-        if !is_off {
+        if !is_removed {
             self.offer(cx, roster);
         }
     }
@@ -181,6 +189,7 @@ impl Membership {
 
     /// Checks a decided roster that was received, and stores it if it is newer.
     fn offer(&mut self, cx: &mut Context, roster: Roster) {
+        // A decision arrives from several members, possibly while it is still being saved.
         if !self.is_newer(cx, &roster) || self.adopting >= Some(roster.version) {
             return;
         }
@@ -192,6 +201,10 @@ impl Membership {
 
     /// Proposes the first pending change when the rules allow it.
     pub(crate) fn update_changes(&mut self, cx: &mut Context, peers: &mut Peers, leases: &Leases, data: &mut Data) {
+        debug_assert!(
+            self.pending_changes.iter().skip(1).all(|pending| !pending.proposed),
+            "only the first queued change may be in progress"
+        );
         let outs = self.proposer.tick(&cx.roster, cx.now.boot);
         self.on_proposer(cx, peers, leases, outs);
         data.handover.rest();
@@ -217,6 +230,7 @@ impl Membership {
                 continue;
             }
             let change = pending.change.clone();
+            // R13: the next voters must have all acknowledged writes first.
             if !data.is_handed_over(cx, tenure_for(leases, &change), &change) {
                 return;
             }
@@ -239,7 +253,7 @@ impl Membership {
         }
     }
 
-    /// Returns the member that a joiner would replace although it is there again.
+    /// Returns the member that a joiner was to replace, if it has come back in the meantime.
     fn live_again(&self, cx: &Context, peers: &Peers, leases: &Leases, pending: &PendingChange) -> Option<MemberName> {
         let lost = match (&pending.change, &pending.origin) {
             (Change::Replace { lost, .. }, _) => lost,
@@ -250,15 +264,17 @@ impl Membership {
         cx.roster.member(*lost).filter(keeps_its_place).map(|member| member.name.clone())
     }
 
-    /// Completes an epoch whose proposer died after a majority had accepted it, or before. There might never be another
-    /// proposal, and a member that was added by this one would be unknown to all but the proposer.
+    /// Completes an epoch whose proposer failed after this member had accepted its roster. That roster may have been
+    /// decided, and there might never be another proposal to reveal it. A member that it adds would then be unknown to
+    /// all but the proposer.
     ///
-    /// Of the voters that accepted it, the first one tries first.
+    /// The voters wait for different times, in the order of their IDs, so that they rarely compete.
     fn complete_accepted(&mut self, cx: &mut Context, peers: &mut Peers, leases: &Leases) {
         let Some(accepted) = self.acceptor.accepted(&cx.roster) else {
             self.left_open = None;
             return;
         };
+        // Any other proposal also completes the epoch, so the wait restarts while one is pending.
         let is_looked_after = self.is_changing() || self.proposer.is_busy() || leases.standing != Standing::Seated;
         let open = self.left_open.filter(|(version, _)| *version == accepted.version && !is_looked_after);
         if open.is_some_and(|(_, at)| at > cx.now.boot) {
@@ -406,7 +422,7 @@ impl Membership {
         }
     }
 
-    /// Raises the sequence by a lot, since this member's disk has forgotten how far it was. R9.
+    /// Raises the sequence beyond any value that this member may have used before its disk was rolled back. R9.
     pub(crate) fn leap(&mut self, cx: &mut Context, by: u64) {
         self.sequence += by;
         cx.save(vec![Record::Sequence(self.sequence)], vec![AfterSave::Sequence(self.sequence)]);

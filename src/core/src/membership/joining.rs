@@ -125,6 +125,7 @@ impl Membership {
             joiner: peer,
         };
         let checked = self.invites.check(&transcript, &proof.proof, joining.invited.as_ref(), cx.now.wall).cloned();
+        // The answer does not wait for this save, because the delay would reveal that the invitation exists.
         self.save_invites(cx, Vec::new());
         // A joiner that missed its welcome asks again, possibly with an invitation that is used up by now.
         if matches!(checked, Ok(_) | Err(JoinRefusal::Used))
@@ -142,7 +143,7 @@ impl Membership {
             }
         };
         if let Some(message) = release::incompatibility(transcript.name.as_str(), &proof.software) {
-            self.turn_away_as(cx, id, JoinRefusal::Version, message);
+            self.refuse_join_with(cx, id, JoinRefusal::Version, message);
             return false;
         }
         // A member that is joining is about to give up its own place.
@@ -171,18 +172,18 @@ impl Membership {
         let Some(Proven { mut invite, key, addresses }) = joining.proven.clone() else { return };
         let name = invite.name_for(&cx.roster, &joining.name, joining.invited.as_ref());
         if let Some(namesake) = cx.roster.namesake(&name) {
-            self.turn_away_as(cx, id, JoinRefusal::Exists, self.is_taken(&namesake.name));
+            self.refuse_join_with(cx, id, JoinRefusal::Exists, self.name_in_use_message(&namesake.name));
             return;
         }
         let present = cx.roster.by_name(&name).map(|member| member.id);
         if let Some(present) = present {
             if !replacement::is_replaceable(cx, peers, leases, present) || !invite.may_replace() {
-                self.turn_away_as(cx, id, JoinRefusal::Exists, self.is_taken(&name));
+                self.refuse_join_with(cx, id, JoinRefusal::Exists, self.name_in_use_message(&name));
                 return;
             }
             if self.is_starting(cx, present) {
                 let message = format!("{name} has only just joined; try again in {} s", SETTLES_IN.as_secs());
-                self.turn_away_as(cx, id, JoinRefusal::Busy, message);
+                self.refuse_join_with(cx, id, JoinRefusal::Busy, message);
                 return;
             }
         }
@@ -216,7 +217,7 @@ impl Membership {
         let Some(joining) = self.joins.get_mut(&id) else { return };
         if !is_stored {
             let message = "cannot store the settings that the new member inherits".to_owned();
-            return self.turn_away_as(cx, id, JoinRefusal::Busy, message);
+            return self.refuse_join_with(cx, id, JoinRefusal::Busy, message);
         }
         for (change, origin) in std::mem::take(&mut joining.changes) {
             self.want_change(cx, change, origin);
@@ -228,7 +229,7 @@ impl Membership {
         self.newcomers.get(&id).is_some_and(|since| cx.now.boot < *since + SETTLES_IN)
     }
 
-    fn is_taken(&self, name: &MemberName) -> String {
+    fn name_in_use_message(&self, name: &MemberName) -> String {
         format!(
             "a member named {name} already exists; start this daemon with another name (--name, or `name` in \
              collective.toml), or, to replace a lost member, create a token for its name: collective invite \
@@ -255,7 +256,7 @@ impl Membership {
         match outcome {
             JoinOutcome::Decided(_) => self.refuse_join(cx, id, JoinRefusal::Used),
             JoinOutcome::Impossible(RosterError::NameInUse(name)) => {
-                self.turn_away_as(cx, id, JoinRefusal::Exists, self.is_taken(&name));
+                self.refuse_join_with(cx, id, JoinRefusal::Exists, self.name_in_use_message(&name));
             }
             JoinOutcome::Impossible(error) => self.refuse_join(cx, id, error.into()),
             JoinOutcome::Late => self.refuse_join(cx, id, JoinRefusal::Undecided),
@@ -278,11 +279,11 @@ impl Membership {
     }
 
     fn refuse_join(&mut self, cx: &mut Context, id: JoinId, refusal: JoinRefusal) {
-        self.turn_away_as(cx, id, refusal, refusal.to_string());
+        self.refuse_join_with(cx, id, refusal, refusal.to_string());
     }
 
     /// Refuses a joiner with a reason. Its proven invitation entitles it to the details.
-    fn turn_away_as(&mut self, cx: &mut Context, id: JoinId, refusal: JoinRefusal, message: String) {
+    fn refuse_join_with(&mut self, cx: &mut Context, id: JoinId, refusal: JoinRefusal, message: String) {
         self.joins.remove(&id);
         let answer = JoinAnswer::Refused { code: refusal.exit_code(), message };
         cx.out.push(Effect::AnswerJoin { id, answer: Box::new(answer) });

@@ -1,4 +1,7 @@
 //! Rotates this member's identity key without leaving the collective.
+//!
+//! A rotation has three steps: one roster adds the new key, the member restarts with that key, and another roster drops
+//! the old one. The key in use is therefore always on the roster.
 
 use collective_protocols::record::Record;
 use collective_types::roster::Change;

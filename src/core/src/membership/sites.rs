@@ -23,7 +23,7 @@ pub(super) fn completion(cx: &Context, leases: &Leases) -> Option<Change> {
     may_propose(cx.me, &cx.roster, &change, has_quorum, leases.site.tenure, earlier).is_ok().then_some(change)
 }
 
-/// Returns when to check for that again.
+/// Returns when to call [`completion`] again.
 pub(crate) fn completion_due(cx: &Context) -> Option<Instant> {
     cx.site().filter(|site| site.phase != SitePhase::Active).map(|_| cx.now.boot + cx.roster.timing.renewal() / 2)
 }

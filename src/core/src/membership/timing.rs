@@ -1,4 +1,4 @@
-//! Changes of the timing: when one is refused, and when it is complete. R16.
+//! Validates and completes changes of the timing profile (R16).
 //!
 //! A longer lease takes one epoch. A shorter one takes two: the first records the former timing in the roster, and the
 //! second drops it once its leases have expired. docs/internals/safety.md has the safety argument.

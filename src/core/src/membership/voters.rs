@@ -26,7 +26,7 @@ use crate::peers::Peers;
 /// The number of voters above which a configured number is recommended.
 const VOTERS_UNASKED_MAX: usize = 9;
 
-/// This member's progress with voters.
+/// The state of automatic voter management on this member.
 #[derive(Debug)]
 pub(crate) struct Voters {
     pub(crate) intent: Intent,
@@ -172,7 +172,7 @@ impl Membership {
         }
     }
 
-    /// Has the configuration published again when this member is next seated.
+    /// Makes this member publish its configuration again when it is next seated.
     pub(crate) fn forget_written_intent(&mut self) {
         self.voter_set.is_published = false;
     }

@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::data::Data;
 use crate::data::assignments::{ASSIGNMENT_MET, AssignedManager, is_failover_over};
 use crate::data::manager_records::{put_record, record_of};
-use crate::ownership::{Ownership, add_all, first_of};
+use crate::ownership::{Ownership, add_all, take_chunk};
 
 /// The nodes for which this member has something to write because of an assignment.
 #[derive(Debug, Default)]
@@ -76,7 +76,7 @@ impl Ownership {
             self.assignments.retry_at = cx.now.boot + cx.roster.timing.lease();
         }
         let mut puts = Vec::new();
-        for node in first_of(&mut self.assignments.due) {
+        for node in take_chunk(&mut self.assignments.due) {
             let Some(put) = self.missing_put(cx, data.documents.values(), &node) else { continue };
             // A value that is still being saved may be this very one, or a handover that must not be overwritten.
             let durable = data.documents.all(&put.entity, &put.attribute);

@@ -27,7 +27,7 @@ use crate::ownership::shared_bmc::shared_bmc;
 use crate::ownership::{Ownership, add_all};
 use crate::peers::Peers;
 
-/// The value of such a setting if the member ends its actions. Older releases do so with any value.
+/// The value of the drain setting with which a member terminates its actions. Older releases do so with any value.
 pub(crate) const DRAIN_NOW: &str = "now";
 
 /// The input of elections apart from the nodes themselves, at one moment.
@@ -84,8 +84,8 @@ impl Ownership {
     /// hint, since the voters decide.
     fn available_until(&self, cx: &Context, peers: &Peers, leases: &Leases, id: MemberId) -> Option<Instant> {
         let until = self.reachable_until(cx, peers, leases, id)?;
-        // With a full disk it would act by outdated values, and could not take its nodes back after a crash. Others can only
-        // take them over while a majority stores that.
+        // A member with a full disk would act on outdated values, and could not reclaim its nodes after a crash. It
+        // becomes unavailable only if a majority can still store the records of their next managers.
         match peers.refuses_since(cx, id) {
             Some(since) if can_store(cx, peers) => {
                 Some(until.min(since + REFUSES_FOR)).filter(|until| *until > cx.now.boot)
@@ -116,9 +116,9 @@ impl Ownership {
         if let Some(expiry) = ABILITY_EXPIRES.prefers(expiry, || has_table.then_some(far)) {
             return leases.seated.contains_key(&id).then_some(expiry);
         }
-        // This member has no vote, or the other one cannot reach it. Other voters may still grant that one its lease, so
-        // its own facts count, which others pass on, and the failure detector's belief that it is alive. In a large
-        // cluster, two members without a vote seldom hear from each other, so silence alone means nothing.
+        // This member has no vote, or the other one cannot reach it. Other voters may still grant it a lease, so the
+        // decision rests on its gossip and on the failure detector. Silence alone means nothing, because two non-voters
+        // in a large cluster rarely exchange messages.
         let (facts, _) = peers.facts.get(&id)?;
         let is_there = matches!(peers.state_of(id), Some(Liveness::Alive));
         let end = if cx.is_voter() && !has_table { leases.voter.quiet_until() } else { far };
@@ -213,7 +213,8 @@ fn verdict(
     let recorded = || id_of(&record.as_ref()?.value);
     // If the node is being handed over, its next manager counts as the holder.
     let handed_to = record.as_ref().and_then(|record| id_of(record.to.as_ref()?));
-    let (mut pinned, mut candidates) = (value(MANAGER), value(CANDIDATES).map(Cow::Borrowed));
+    let mut pinned = value(MANAGER);
+    let mut candidates = value(CANDIDATES).map(Cow::Borrowed);
     let site = roster.sites().of_id(lease_id(values, node));
     if ONLY_SITE_MANAGES.forbids(!roster.sites().is_empty()) {
         let is_parked = candidates.is_none() && pinned.is_none() && lineage.get(CANDIDATES).is_some();
@@ -239,6 +240,7 @@ fn verdict(
         despite: record.as_ref().and_then(|record| record.despite.as_ref()).map(MemberName::as_str),
     };
     match shared_bmc(values, &lineage, node) {
+        // Nodes that share a BMC are ranked under its name, so that they get the same manager.
         Some((bmc, grouping)) if input.policy == Policy::Spread => {
             election::elect_as(&ElectionInput { node: &bmc, ..input }, electorate, expressions, grouping)
         }

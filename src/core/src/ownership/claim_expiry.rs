@@ -26,8 +26,8 @@ impl Ownership {
         if may_act { self.claim_valid_until(cx, leases, node) } else { None }
     }
 
-    /// Returns whether a right that ends then was renewed on time. If not, this member is too busy or about to be cut off, and
-    /// must not begin anything: the lease comes first.
+    /// Returns whether a lease that ends at `until` was renewed on time. If not, this member is overloaded or
+    /// partitioned, and must not begin anything that could delay the renewal further.
     pub(crate) fn is_renewed(cx: &Context, until: Instant) -> bool {
         until.since(cx.now.boot) >= cx.roster.timing.usable() * 3 / 5
     }
@@ -70,15 +70,15 @@ impl Ownership {
 
     /// Gives up claims that lapsed while quorum was held, so that they are made again with a higher term.
     ///
-    /// A voter that knows a higher term from the other side of a partition refuses a claim for good. If one of the
+    /// A voter that knows a higher term from the other side of a partition refuses a claim permanently. If one of the
     /// voters that confirmed the claim then fails, it has no majority left. Claims are given one more round, because
     /// grants may be on their way.
     pub(crate) fn give_up_lapsed(&mut self, cx: &mut Context, leases: &mut Leases) {
         let now = cx.now.boot;
-        if now < self.look_for_lapsed_at {
+        if now < self.lapse_check_at {
             return;
         }
-        self.look_for_lapsed_at = now + cx.roster.timing.renewal();
+        self.lapse_check_at = now + cx.roster.timing.renewal();
         let grants = leases.holder.under(&cx.roster);
         let quorum_until = grants.quorum_until().max(grants.site_quorum_until()).filter(|until| *until > now);
         let Some(quorum_until) = quorum_until else { return };
@@ -118,9 +118,10 @@ impl Ownership {
         }
     }
 
-    /// Lets hooks that act for nodes go on, each as long as [`Self::acts_until`] says for its node, and at most `until`.
+    /// Extends the deadline of the hooks that act for nodes, each to [`Self::acts_until`] of its node and at most to
+    /// `until`.
     ///
-    /// Thousands may wait after a takeover. One node whose claim lapses must not end the hooks of the others.
+    /// Thousands may wait after a failover. One node whose claim lapses must not end the hooks of the others.
     fn keep_hooks(&self, cx: &mut Context, until: Instant) {
         if self.acting_count() > 0 && cx.now.boot < self.hooks_until {
             cx.out.push(Effect::Extend { id: EVERY_HOOK, until });

@@ -31,10 +31,11 @@ use crate::peers::Peers;
 
 /// The maximum number of manager records in one write.
 const RECORDS_MAX: usize = 1_000;
-/// How many claims all members together have under way at most, and how many each one may have in any case.
+/// The limit on unanswered claims across all members, and the minimum share of each member.
 const CLAIMS_OF_ALL: usize = 3_000;
 const CLAIMS_OF_ONE: usize = 100;
-/// For how many leases a write of records may wait for a majority. Busy members take long, and writing it again adds to that.
+/// How long a write of manager records may wait for a majority, in lease durations. It is generous, because a retry
+/// would add to the load of busy members.
 const RECORDED_WITHIN: u32 = 8;
 /// How long hooks may wait for their turn and run after this member took over nodes.
 const HOOKS_WITHIN: Duration = Duration::from_secs(2 * 3_600);
@@ -52,8 +53,7 @@ pub(super) enum ClaimState {
     Acting { token: FencingToken },
 }
 
-/// The claims by node, with the values that every event needs kept beside them. A member with ten thousand nodes must
-/// not iterate over them for every packet.
+/// The claims by node, with indexes that spare a member with ten thousand nodes from scanning them for every packet.
 #[derive(Debug, Default)]
 pub(super) struct Claims {
     pub(super) by_node: BTreeMap<NodeName, ClaimState>,
@@ -90,6 +90,10 @@ impl Claims {
         if let Some(old) = self.by_node.insert(node.clone(), state) {
             self.forget(&node, old);
         }
+        debug_assert!(
+            self.waiting.len() + self.asked.len() + self.acting < self.by_node.len(),
+            "the previous state of the claim must have left the indexes"
+        );
         match state {
             ClaimState::Waiting { at, .. } => drop(self.waiting.insert((at, node))),
             ClaimState::Claiming { until, .. } => drop(self.asked.insert((until, node))),
@@ -105,7 +109,7 @@ impl Claims {
         Some(state)
     }
 
-    /// Removes what is kept beside a former state.
+    /// Removes a claim's previous state from the indexes.
     fn forget(&mut self, node: &NodeName, state: ClaimState) {
         match state {
             ClaimState::Waiting { at, .. } => drop(self.waiting.remove(&(at, node.clone()))),
@@ -115,8 +119,8 @@ impl Claims {
         }
     }
 
-    /// Returns the claims of one chunk that are due, in the order of their nodes. Of those that wait, only so many that no more
-    /// than `at_once` are under way afterwards.
+    /// Returns one chunk of due claims, ordered by node. Waiting claims are included only as long as at most `at_once`
+    /// will be unanswered afterwards.
     fn due_by(&self, now: Instant, at_once: usize) -> BTreeMap<NodeName, ClaimState> {
         let is_due = |(due, _): &&(Instant, NodeName)| *due <= now;
         let waiting = self.waiting.iter().take_while(is_due).take(at_once.saturating_sub(self.asked.len()));
@@ -139,8 +143,8 @@ pub(super) fn claims_at_once(cx: &Context) -> usize {
 
 /// R10: returns whether a majority granted this member quorum after a node's holder fell silent.
 ///
-/// If not, this member may be the one that is cut off. Only its own voter would confirm a claim, and later refuse the
-/// holder's lower term for good.
+/// If not, this member may be the one that is partitioned. Only its own voter would confirm a claim, and later refuse
+/// the holder's lower term permanently.
 fn has_quorum_since(cx: &Context, leases: &Leases, id: &NodeName, lapsed: Instant) -> bool {
     leases
         .holder
@@ -219,7 +223,8 @@ impl Ownership {
         node: &NodeName,
         since: Instant,
     ) {
-        let (now, id) = (cx.now.boot, self.claims.id(node).clone());
+        let now = cx.now.boot;
+        let id = self.claims.id(node).clone();
         if let Some((holder, _, expiry)) = leases.voter.holder(&id, now)
             && holder != cx.me
         {
@@ -237,12 +242,13 @@ impl Ownership {
             self.claims.insert(node.clone(), ClaimState::Waiting { since, at: now + cx.roster.timing.lease() / 24 });
             return;
         }
+        // The record survives a restart of all voters, and the voter knows terms that were never recorded.
         let last = recorded(&data.documents, &cx.roster, &id).term.max(leases.voter.highest_term(&id));
         self.claim(cx, leases, node, RISING_TERMS.prefers(1 + last, || 1));
     }
 
-    /// R10: returns until when the recorded holder of a node may still claim it again: after a power cut all members
-    /// start together, and after a cut link their claims are on the way.
+    /// R10: returns until when the recorded holder of a node may still claim it again: after a power failure all
+    /// members start together, and after a partition their claims are on the way.
     ///
     /// Without the wait two members would race for the node. The other voters would refuse a claim with a higher term,
     /// but this member's own voter would not, and would then refuse the holder's lower term.
@@ -261,6 +267,7 @@ impl Ownership {
             return None;
         }
         let is_unheard = cx.roster.grants_to(cx.me, holder) && leases.voter.session(holder, now).is_none();
+        // A large claim set arrives in parts, and the missing ones may include this node.
         if leases.voter.lacks_claims_of(holder, now) {
             return Some(now + cx.roster.timing.lease() / 24);
         }
@@ -311,6 +318,7 @@ impl Ownership {
     ) {
         let now = cx.now.boot;
         match (self.claims.get(node), reason) {
+            // Only the term was too low, so the claim is repeated at once.
             (Some(ClaimState::Claiming { term, .. }), RefusalReason::StaleTerm { at_least }) => {
                 leases.holder.release(self.claims.id(node), now);
                 self.claim(cx, leases, node, term.max(*at_least) + 1);
@@ -377,6 +385,7 @@ impl Ownership {
         let puts = confirmed.iter().flat_map(|(node, token)| puts_of_claim(cx, values, &me, node, *token)).collect();
         let within = cx.roster.timing.lease() * RECORDED_WITHIN;
         if let Err(failed) = data.write(cx, puts, Wait::Majority, within, OnConfirmed::Act(confirmed)) {
+            // Without its record the claim cannot be used, so another member gets a chance.
             let (_, then) = *failed;
             if let OnConfirmed::Act(nodes) = then {
                 nodes.iter().for_each(|(node, _)| self.back_off(cx, leases, node));
@@ -394,8 +403,9 @@ impl Ownership {
         data: &mut Data,
         nodes: &[(NodeName, FencingToken)],
     ) {
-        self.services.last_takeover = cx.now.boot;
+        self.services.last_acquired_at = cx.now.boot;
         for (node, token) in nodes {
+            // The claim was given up or replaced while its record was being written.
             if self.claims.get(node) != Some(ClaimState::Recording { term: token.term }) {
                 continue;
             }
@@ -407,7 +417,7 @@ impl Ownership {
         }
     }
 
-    /// Tells administrators and hooks that this member manages a node.
+    /// Raises the event that this member manages a node.
     pub(super) fn announce(&mut self, cx: &mut Context, leases: &Leases, node: &NodeName, token: FencingToken) {
         self.hooks_until = cx.now.boot + HOOKS_WITHIN;
         let about = About {
@@ -432,7 +442,7 @@ impl Ownership {
         leases.holder.release(&id, cx.now.boot);
     }
 
-    /// Ends all that runs for a node, and tells so.
+    /// Stops everything that runs for a node, and raises the event for that.
     fn cease(&mut self, cx: &mut Context, node: &NodeName, token: FencingToken) {
         cx.out.push(Effect::Cease { node: node.clone() });
         self.on_ceased(cx, node, token);
@@ -440,10 +450,12 @@ impl Ownership {
 
     fn on_ceased(&mut self, cx: &mut Context, node: &NodeName, token: FencingToken) {
         self.services.on_ceased(node);
+        // The start was never announced, so the end is not either.
         if self.names.forget(node) {
             return;
         }
-        let (member, token) = (cx.name.clone(), Some(token.to_string()));
+        let member = cx.name.clone();
+        let token = Some(token.to_string());
         let about = About { member, node: Some(node.clone()), token, ..About::nothing() };
         cx.log(EventKind::ManagerChanged, about, format!("stopped managing {node}"));
     }

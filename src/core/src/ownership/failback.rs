@@ -29,7 +29,7 @@ pub(crate) const STABLE_FOR: Duration = Duration::from_secs(60);
 /// The interval at which a part of the nodes moves.
 const EVERY: Duration = Duration::from_secs(60);
 /// How often to check whether nodes may move.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The part of the nodes that moves at a time: one in this many.
 const PART: usize = 10;
 /// Nodes stay if fewer than one in this many of a member's nodes would move: the difference is too small to matter.
@@ -40,14 +40,14 @@ const TOLERANCE: usize = 20;
 pub(crate) struct FailBacks {
     /// The nodes for which this member was elected although they belong to another one.
     homes: BTreeMap<NodeName, MemberName>,
-    /// The nodes that stay with their manager after a failover although an administrator moved them to another member. If
-    /// that order is repeated, they move, and only their record tells.
+    /// The nodes that stay with their manager after a failover although an administrator moved them to another member.
+    /// If the move is repeated, only their manager record shows that they must move now.
     overruled: BTreeSet<NodeName>,
     /// The nodes whose election may end differently once any member returns.
     open: BTreeSet<NodeName>,
     available_since: BTreeMap<MemberId, Instant>,
     /// When to check whether nodes may move.
-    look_at: Instant,
+    check_at: Instant,
     places: Places,
     /// When the place of a node, the members or the groups last changed.
     changed_at: Instant,
@@ -80,7 +80,8 @@ impl FailBacks {
 
     /// Records that the nodes may not be spread evenly any more.
     pub(crate) fn on_news(&mut self, now: Instant) {
-        (self.is_even, self.changed_at) = (false, now);
+        self.is_even = false;
+        self.changed_at = now;
     }
 
     /// Returns whether a member was elected to manage a node at its last review, and still is if the node's record names
@@ -123,14 +124,14 @@ impl FailBacks {
 
     /// Forgets everything because quorum is lost. Members must prove stable again afterwards.
     pub(crate) fn clear(&mut self) {
-        *self = Self { look_at: self.look_at, ..Self::default() };
+        *self = Self { check_at: self.check_at, ..Self::default() };
     }
 
     /// Returns when to check again.
     pub(crate) fn next_due(&self) -> Option<Instant> {
         let may_move = !self.homes.is_empty() || (!self.is_even && self.places.are_balanced());
         let left = (!self.leaving.is_empty()).then_some(self.leave_by);
-        may_move.then_some(self.look_at).into_iter().chain(left).min()
+        may_move.then_some(self.check_at).into_iter().chain(left).min()
     }
 
     /// Returns whether a member has been available for long enough to get nodes.
@@ -152,7 +153,7 @@ impl Ownership {
         if self.fail_backs.leave_by <= now {
             self.fail_backs.leaving.clear();
         }
-        if self.fail_backs.look_at > now {
+        if self.fail_backs.check_at > now {
             return;
         }
         let count = (self.acting_count() / PART).max(1);
@@ -170,10 +171,10 @@ impl Ownership {
         }
         let puts: Vec<_> = going.iter().filter_map(|(node, home)| self.handing_over(cx, data, node, home)).collect();
         if puts.is_empty() {
-            self.fail_backs.look_at = now + LOOK_EVERY;
+            self.fail_backs.check_at = now + CHECK_INTERVAL;
             return;
         }
-        self.fail_backs.look_at = now + EVERY;
+        self.fail_backs.check_at = now + EVERY;
         // Members act on the record when they read it. If it cannot be written, the next minute tries again.
         data.write_in_background(cx, puts);
     }

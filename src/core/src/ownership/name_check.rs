@@ -36,7 +36,7 @@ pub(super) struct NameCheck {
     is_current: bool,
 }
 
-/// What a node waits for.
+/// The event that a node is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Awaited {
     NextCheck,
@@ -78,7 +78,8 @@ impl NameCheck {
     }
 
     fn fail(&mut self) {
-        (self.running, self.is_current) = (None, false);
+        self.running = None;
+        self.is_current = false;
         self.advance(Awaited::RunningCheck, Awaited::NextCheck);
     }
 }
@@ -127,6 +128,7 @@ impl Ownership {
     }
 
     fn begin_name_check(&mut self, cx: &mut Context, data: &mut Data) -> bool {
+        debug_assert!(self.names.running.is_none(), "only one name check may run at a time");
         let nodes = self.names.nodes(Awaited::NextCheck);
         if nodes.is_empty() {
             return false;
@@ -158,6 +160,7 @@ impl Ownership {
         if raise.is_none() && !is_overtaken(cx, data, node, token) {
             return self.announce(cx, leases, node, token);
         }
+        // The next review finds the higher record, and claims the node again above it.
         self.names.waiting.insert(node.clone(), Awaited::HigherToken);
         cx.changed.nodes.insert(node.clone());
         if self.busy.contains(node) {

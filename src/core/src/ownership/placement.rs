@@ -1,7 +1,7 @@
 //! Decides which members may manage a node, given its owner (R20).
 //!
-//! The election, the address index, virtual IPs, discovery and the boot service all use this, so two nodes that no member
-//! may manage both are on separate networks for all of them.
+//! The election, the address index, virtual IPs, discovery and the boot service all use this module. They therefore
+//! agree that two nodes without a common candidate are on separate networks.
 
 use std::collections::BTreeSet;
 
@@ -50,7 +50,7 @@ fn listed(members: &BTreeSet<MemberName>, candidates: &str) -> Vec<MemberName> {
     found.iter().flat_map(|found| &found.names).filter_map(|name| MemberName::new(name).ok()).collect()
 }
 
-/// Returns those of the members that `candidates` selects which may manage a node of a site, or else of the collective.
+/// Narrows the selected candidates to those that may manage a node of this owner: a site, or else the collective.
 pub(crate) fn narrow(
     roster: &Roster,
     owner: Option<&Site>,

@@ -13,15 +13,15 @@ use std::time::Duration;
 use collective_types::name::NodeName;
 use collective_types::time::Instant;
 
-/// Quorum that ends within this many leases did not last.
+/// Quorum counts as flapping if it is lost again within this many lease durations.
 const LASTS_FOR: u32 = 10;
-/// How many times the wait is doubled at most.
+/// Maximum exponent of the backoff.
 const DOUBLED_MAX: u32 = 2;
 
 /// The nodes to review next, as far as a return of quorum decides it.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Due {
-    /// Those that this member managed before.
+    /// The nodes that this member managed before.
     Own(BTreeSet<NodeName>),
     /// All nodes.
     All,
@@ -29,7 +29,7 @@ pub(super) enum Due {
     Nothing,
 }
 
-/// How far a member has come since it lost quorum.
+/// The stage of the recovery.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Stage {
     /// All nodes were reviewed, or quorum was never lost.
@@ -37,20 +37,20 @@ enum Stage {
     Settled,
     /// Quorum is lost.
     Away,
-    /// It takes its own nodes back at `own_at` and reviews the others at `others_at`.
+    /// The member reclaims its own nodes at `own_at` and reviews the others at `others_at`.
     Back { own_at: Instant, others_at: Instant },
-    /// It has taken its own nodes back and reviews the others then.
+    /// The member has reclaimed its own nodes, and reviews the others at `others_at`.
     Owning { others_at: Instant },
 }
 
-/// The return of quorum.
+/// The state of the recovery after a loss of quorum.
 #[derive(Debug, Default)]
 pub(super) struct QuorumRecovery {
     stage: Stage,
     /// The nodes that this member managed when it lost quorum and has not taken back since.
     held: BTreeSet<NodeName>,
     returned_at: Option<Instant>,
-    /// How often in a row quorum did not last.
+    /// The number of consecutive times that quorum was lost soon after it returned.
     setbacks: u32,
 }
 
@@ -72,7 +72,7 @@ impl QuorumRecovery {
         }
     }
 
-    /// Returns until when this member leaves all nodes alone, because quorum did not last.
+    /// Returns until when all reviews are suspended because quorum is flapping.
     pub(super) fn rests_until(&self, now: Instant) -> Option<Instant> {
         match self.stage {
             Stage::Back { own_at, .. } => Some(own_at).filter(|own_at| *own_at > now),
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_wait_grows_while_quorum_does_not_last() {
+    fn the_backoff_grows_while_quorum_is_flapping() {
         let (mut returning, mut now) = (QuorumRecovery::default(), at(100.0));
         let mut waits = Vec::new();
         for lasted in [1, 1, 1, 1, 1, 30, 1] {

@@ -31,7 +31,7 @@ use crate::ownership::Ownership;
 use crate::ownership::states::{Found, States};
 use crate::ownership::virtual_ips::{Contention, VirtualIps};
 
-/// For how many nodes a member runs services. All of them must stop within a moment when it is cut off.
+/// Maximum number of nodes for which a member runs services. All of them must stop quickly when it is partitioned.
 const NODES_MAX: usize = 64;
 /// After how many failures in a row a service fails over to another member.
 const FAILURES_MAX: u32 = 3;
@@ -43,9 +43,9 @@ const AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// The services of the nodes that this member manages, or has just managed.
 #[derive(Debug, Default)]
 pub(super) struct Services {
-    by_node: BTreeMap<NodeName, OfNode>,
+    by_node: BTreeMap<NodeName, NodeServices>,
     /// When this member last began to manage any node.
-    pub(super) last_takeover: Instant,
+    pub(super) last_acquired_at: Instant,
     /// The services that may not run, each with the reason, until that is stored as their state.
     refused: Vec<(NodeName, String, String)>,
     /// The virtual IPs of all nodes; `None` until this member manages a service.
@@ -60,15 +60,15 @@ pub(super) struct Services {
 
 /// The services of one node.
 #[derive(Debug, Default)]
-struct OfNode {
-    /// What should run: the value for each hook.
+struct NodeServices {
+    /// The services that should run, as the value for each hook.
     wanted: BTreeMap<String, String>,
     running: BTreeMap<String, Running>,
     /// When the former manager has had its time to stop them.
     free_at: Instant,
     /// When another node with the same virtual IP has had its time to stop it.
     uncontested_at: Instant,
-    /// When those are tried again whose hooks have failed.
+    /// When each failed service is retried.
     again_at: BTreeMap<String, Instant>,
     /// Whether the node is released once all have stopped.
     is_leaving: bool,
@@ -78,7 +78,7 @@ struct OfNode {
     unstopped: BTreeSet<(String, String)>,
 }
 
-impl OfNode {
+impl NodeServices {
     /// Counts a failure of a service and schedules its next start, after `pause` unless it keeps failing.
     fn count_failure(&mut self, name: &str, now: Instant, pause: Duration) {
         let failures = self.failures.entry(name.to_owned()).or_default();
@@ -111,7 +111,7 @@ impl OfNode {
     }
 }
 
-/// How far a service has come since its last start began.
+/// The phase of a service since its last start began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Starting,
@@ -149,14 +149,14 @@ impl Services {
 
     /// Notes that this member does not manage a node any more. [`Effect::Cease`] stops its services.
     pub(super) fn on_ceased(&mut self, node: &NodeName) {
-        let Some(OfNode { mut running, .. }) = self.by_node.remove(node) else { return };
+        let Some(NodeServices { mut running, .. }) = self.by_node.remove(node) else { return };
         running.values_mut().for_each(|running| running.until = None);
-        self.by_node.insert(node.clone(), OfNode { running, ..OfNode::default() });
+        self.by_node.insert(node.clone(), NodeServices { running, ..NodeServices::default() });
     }
 
-    /// Returns when a service may start that waits.
+    /// Returns when the next waiting service may start.
     pub(super) fn next_due(&self, now: Instant) -> Option<Instant> {
-        let of = |of_node: &OfNode| {
+        let of = |of_node: &NodeServices| {
             let times = of_node.again_at.values().copied().chain([of_node.free_at, of_node.uncontested_at]);
             times.filter(|at| *at > now).min()
         };
@@ -215,7 +215,7 @@ impl Ownership {
         };
         let mut wanted = family(values, node, SERVICE);
         let contested = self.services.resolve_contention(cx, values, node, &mut wanted);
-        let Services { by_node, last_takeover, refused, recovered, .. } = &mut self.services;
+        let Services { by_node, last_acquired_at, refused, recovered, .. } = &mut self.services;
         if !by_node.contains_key(node) && (wanted.is_empty() || by_node.len() >= NODES_MAX) {
             let why = || format!("a member can run services for at most {NODES_MAX} nodes");
             return refused.extend(wanted.into_keys().map(|name| (node.clone(), name.to_owned(), why())));
@@ -230,8 +230,9 @@ impl Ownership {
         }
         if of_node.wanted.is_empty() && of_node.running.values().all(|running| running.until.is_none()) {
             // R15: the former manager may only begin to stop them now.
-            of_node.free_at = *last_takeover + SERVICES_STOP_FIRST.prefers(wait, || Duration::ZERO);
+            of_node.free_at = *last_acquired_at + SERVICES_STOP_FIRST.prefers(wait, || Duration::ZERO);
         }
+        // R15: the previous manager has confirmed the stop, so no wait is needed.
         if has_stopped_before(data, node, token) {
             of_node.free_at = Instant::ZERO;
         }
@@ -267,7 +268,7 @@ impl Ownership {
         }
         for node in self.services.by_node.keys().cloned().collect::<Vec<_>>() {
             let Some(mut of_node) = self.services.by_node.remove(&node) else { continue };
-            let OfNode { wanted, running, is_leaving, .. } = &mut of_node;
+            let NodeServices { wanted, running, is_leaving, .. } = &mut of_node;
             for (name, running) in running {
                 if (*is_leaving || wanted.get(name) != Some(&running.value)) && running.until.take().is_some() {
                     cx.out.push(Effect::Extend { id: running.id, until: cx.now.boot });
@@ -285,7 +286,7 @@ impl Ownership {
         }
     }
 
-    fn start_services(&self, cx: &mut Context, leases: &Leases, node: &NodeName, of_node: &mut OfNode) {
+    fn start_services(&self, cx: &mut Context, leases: &Leases, node: &NodeName, of_node: &mut NodeServices) {
         let now = cx.now.boot;
         // R5: checked at the moment of the start.
         let until = self.acts_until(cx, leases, node).filter(|until| Self::is_renewed(cx, *until));

@@ -19,10 +19,10 @@ use crate::event::{HeardAt, OwnNetworks, RouteReport, Routes};
 use crate::peers::Peers;
 
 /// Within so many intervals between signs of life, a member counts as heard on a network.
-const HEARD_SIGNS: u32 = 2;
+const REACHABLE_HEARTBEATS: u32 = 2;
 /// After so many, it counts as silent. In between it counts as neither: members send their signs at different moments, and
 /// a dead switch must not look like the cable of the one that is missed first.
-const SILENT_SIGNS: u32 = 4;
+const SILENT_HEARTBEATS: u32 = 4;
 /// The prefix that the addresses of one host on one IPv6 network share. It sends from only one of them.
 const IPV6_NETWORK_BITS: u8 = 64;
 
@@ -127,8 +127,8 @@ impl Networks {
                 continue;
             }
             let state = match at.silent - anywhere {
-                longer if longer >= sign_interval * SILENT_SIGNS => State::Silent,
-                longer if longer <= sign_interval * HEARD_SIGNS && at.was_heard => State::Heard,
+                longer if longer >= sign_interval * SILENT_HEARTBEATS => State::Silent,
+                longer if longer <= sign_interval * REACHABLE_HEARTBEATS && at.was_heard => State::Heard,
                 _ => State::Unsure,
             };
             let subnet = self.subnet_of(at.address.ip());
@@ -184,7 +184,7 @@ impl Peers {
         networks.missed.retain(|(_, id)| cx.roster.member(*id).is_some());
         networks.returning.retain(|_, until| *until > cx.now.boot);
         for (subnet, members) in networks.expected.clone() {
-            networks.update(cx, subnet, &members, sign_interval * HEARD_SIGNS);
+            networks.update(cx, subnet, &members, sign_interval * REACHABLE_HEARTBEATS);
         }
     }
 }

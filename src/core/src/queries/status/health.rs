@@ -87,7 +87,7 @@ impl CoreView<'_> {
         health.extend(self.other_files());
         // Nobody else could have it.
         let is_alone = self.cx.roster.len() == 1;
-        if !is_alone && !self.data.documents.without_past().is_empty() {
+        if !is_alone && !self.data.documents.shards_with_history_gaps().is_empty() {
             let message = "this member's change history is incomplete because it joined later, was offline or had a full \
                  disk";
             let hint = "It is copied from the other members automatically; do not remove them until that completes";

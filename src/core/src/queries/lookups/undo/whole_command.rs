@@ -48,9 +48,9 @@ impl Undo<'_> {
             Refusal::new(ErrorCode::NotFound, message, "list the changes: collective attrib history NODE")
         };
         let is_named = |found: &&Summary| names_of(found).iter().any(|name| name == change);
-        let named = past.chronicles().find_map(|document| document.changes().find(is_named).copied());
+        let named = past.shard_histories().find_map(|document| document.changes().find(is_named).copied());
         let Some(named) = named else {
-            if past.chronicles().any(|document| document.gap().is_some()) {
+            if past.shard_histories().any(|document| document.gap().is_some()) {
                 let message = format!(
                     "change {change} not found on this member: it is too old, or was made while this member was \
                      offline"
@@ -69,7 +69,7 @@ impl Undo<'_> {
         let mut undo = Undo { now: self.now, returning: BTreeSet::new() };
         let (mut notes, mut is_known) = (BTreeMap::new(), false);
         // The document of the groups is the last one. It comes first: a node can only be in a group that exists again.
-        for document in past.chronicles().rev() {
+        for document in past.shard_histories().rev() {
             if document.gap().is_some_and(|gap| gap.contains(&named.time)) {
                 let message = format!(
                     "this member's history of change {change} may be incomplete: it is too old, or was made \
