@@ -37,9 +37,9 @@ pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 /// An address has this part of a lease to answer before the next one has its turn: 80 ms with the profile `lan`.
 pub(crate) const ATTEMPTS_PER_LEASE: u32 = 25;
 /// How often the addresses of a peer that are not in use get a sign of life.
-pub(crate) const SIGN_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// How many peers get signs of life in that time. With more, it grows, so that idle traffic does not.
-pub(crate) const SIGNED_PEERS: usize = 32;
+pub(crate) const HEARTBEAT_PEERS: usize = 32;
 /// How long after its handshake a connection that is no link may last. A join takes longest.
 pub(crate) const CALL_LASTS: Duration =
     CONNECT_TIMEOUT.saturating_add(JOIN_TIMEOUT).saturating_add(JOIN_DECISION_TIMEOUT);

@@ -29,12 +29,12 @@ use quinn::{AsyncUdpSocket, Runtime, UdpPoller};
 
 use super::endpoint::canonical;
 use super::ids::{ID_BYTES, Id, SeededIds};
-use super::limits::{ATTEMPTS_PER_LEASE, CALL_LASTS, SIGN_INTERVAL, SIGNED_PEERS};
+use super::limits::{ATTEMPTS_PER_LEASE, CALL_LASTS, HEARTBEAT_INTERVAL, HEARTBEAT_PEERS};
 use super::route::{Pace, Route};
 use super::source::SourceAddresses;
 
 /// Bytes in a sign of life: a zero, and a connection ID of the receiver. Every packet of QUIC is longer.
-const SIGN_BYTES: usize = 1 + ID_BYTES;
+const HEARTBEAT_BYTES: usize = 1 + ID_BYTES;
 /// The bit of the first byte that marks the packets of a handshake.
 const LONG_HEADER: u8 = 0x80;
 /// How many connection IDs of a link are remembered. It uses two.
@@ -131,7 +131,7 @@ impl Table {
     fn new(own_ids: SeededIds) -> Self {
         Self {
             own_ids,
-            pace: Pace { attempt: Timing::LAN.lease() / ATTEMPTS_PER_LEASE, sign: SIGN_INTERVAL },
+            pace: Pace { attempt: Timing::LAN.lease() / ATTEMPTS_PER_LEASE, sign: HEARTBEAT_INTERVAL },
             published: BTreeMap::new(),
             links: BTreeMap::new(),
             slots: BTreeMap::new(),
@@ -142,8 +142,8 @@ impl Table {
     }
 
     fn set_peers(&mut self, published: BTreeMap<u64, Vec<SocketAddr>>, now: Duration) {
-        let apart = published.len().div_ceil(SIGNED_PEERS).max(1);
-        self.pace.sign = SIGN_INTERVAL * u32::try_from(apart).unwrap_or(u32::MAX);
+        let apart = published.len().div_ceil(HEARTBEAT_PEERS).max(1);
+        self.pace.sign = HEARTBEAT_INTERVAL * u32::try_from(apart).unwrap_or(u32::MAX);
         self.links.retain(|slot, _| published.contains_key(slot));
         self.published = published;
         self.index(now);
@@ -194,7 +194,7 @@ impl Table {
     /// Records the local address at which a packet arrived.
     fn learn_source(&mut self, from: SocketAddr, at: Option<IpAddr>, packet: &[u8]) {
         if let (Some(at), Some(id)) = (at, short_id(packet)) {
-            self.sources.on_packet(from, at, is_sign(packet), || self.own_ids.is_own(id));
+            self.sources.on_packet(from, at, is_heartbeat(packet), || self.own_ids.is_own(id));
         }
     }
 
@@ -205,9 +205,9 @@ impl Table {
         let known_as = link.route.known_as();
         let is_of_link = link.ids.contains(&id);
         let is_own = is_of_link || self.own_ids.is_own(id);
-        if is_sign(packet) {
+        if is_heartbeat(packet) {
             if is_own {
-                link.route.hear_sign(from, self.pace, now);
+                link.route.on_heartbeat(from, self.pace, now);
             }
             return None;
         }
@@ -234,8 +234,8 @@ fn short_id(packet: &[u8]) -> Option<Id> {
     if first & LONG_HEADER == 0 { rest.first_chunk().copied() } else { None }
 }
 
-fn is_sign(packet: &[u8]) -> bool {
-    packet.len() == SIGN_BYTES && packet[0] == 0
+fn is_heartbeat(packet: &[u8]) -> bool {
+    packet.len() == HEARTBEAT_BYTES && packet[0] == 0
 }
 
 /// Returns a canonical address in the form that a socket needs which has `other`: one for both families takes
@@ -272,7 +272,7 @@ impl AsyncUdpSocket for Routed {
             let destination = if is_known { known_as } else { in_form_of(address, known_as) };
             Transmit { destination, src_ip, ..transmit.clone() }
         };
-        let mut sign = [0; SIGN_BYTES];
+        let mut sign = [0; HEARTBEAT_BYTES];
         sign[1..].copy_from_slice(&id);
         // A socket for IPv4 alone cannot send to IPv6.
         for address in signed.into_iter().filter(|address| address.is_ipv4() || known_as.is_ipv6()) {
@@ -298,7 +298,7 @@ impl AsyncUdpSocket for Routed {
             if let Some(known_as) = table.receive(canonical(meta.addr), packet, now) {
                 meta.addr = in_form_of(known_as, meta.addr);
             }
-            if is_sign(packet) {
+            if is_heartbeat(packet) {
                 meta.len = 0;
             }
         }
@@ -360,10 +360,10 @@ mod tests {
     fn a_packet_without_an_id_of_this_member_changes_no_route() {
         let (mut table, _) = linked();
         assert_eq!(table.receive(at(2, 2), &[0x41; 40], NOW), Some(at(1, 2)), "it may be a reset");
-        assert_eq!(table.receive(at(2, 2), &[0; SIGN_BYTES], NOW), None);
+        assert_eq!(table.receive(at(2, 2), &[0; HEARTBEAT_BYTES], NOW), None);
         assert_eq!(target(&mut table, at(1, 2)), Some(at(1, 2)));
         assert!(!table.links[&2].route.report(Fingerprint([2; 32]), NOW).addresses[1].was_heard);
-        for length in 0..SIGN_BYTES {
+        for length in 0..HEARTBEAT_BYTES {
             assert_eq!(table.receive(at(2, 2), &vec![0; length], NOW), None);
         }
     }

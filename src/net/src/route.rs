@@ -25,9 +25,9 @@ use collective_types::identity::Fingerprint;
 use collective_types::safeguards::ADDRESSES_TAKE_TURNS;
 
 /// For how many intervals between signs of life an address counts as heard lately.
-const LATELY_SIGNS: u32 = 3;
+const RECENT_HEARTBEATS: u32 = 3;
 /// The address in use gets only one of so many signs. They show the peer that it can expect signs there later.
-const SIGNS_IN_USE_APART: u32 = 4;
+const HEARTBEATS_IN_USE_APART: u32 = 4;
 /// How often a link tries to leave an address that the peer does not publish. Behind a NAT, no other one works.
 const LEAVINGS_MAX: u8 = 3;
 
@@ -58,7 +58,7 @@ impl Place {
     }
 
     fn was_heard_lately(&self, pace: Pace, now: Duration) -> bool {
-        self.heard.is_some_and(|heard| now.saturating_sub(heard) < pace.sign * LATELY_SIGNS)
+        self.heard.is_some_and(|heard| now.saturating_sub(heard) < pace.sign * RECENT_HEARTBEATS)
     }
 }
 
@@ -83,7 +83,7 @@ pub(crate) struct Route {
     /// When the address in use last changed.
     changed: Option<Duration>,
     unanswered: Unanswered,
-    signs_due: Duration,
+    heartbeats_due: Duration,
     /// How often signs of life were sent.
     rounds: u32,
     /// How often the link tried to leave an address that the peer does not publish.
@@ -102,7 +102,7 @@ impl Route {
             in_use: known_as,
             changed: None,
             unanswered: Unanswered::Nothing,
-            signs_due: now,
+            heartbeats_due: now,
             rounds: 0,
             leavings: 0,
             is_leaving: false,
@@ -136,7 +136,7 @@ impl Route {
         for address in published {
             if self.place(*address).is_none() {
                 self.places.push(Place::new(*address, now));
-                self.signs_due = now;
+                self.heartbeats_due = now;
             }
         }
         self.places.iter_mut().for_each(|place| place.is_published = published.contains(&place.address));
@@ -160,7 +160,7 @@ impl Route {
     }
 
     /// Notes a sign of life. It answers nothing: the peer sends it whether it hears this member or not.
-    pub(crate) fn hear_sign(&mut self, from: SocketAddr, pace: Pace, now: Duration) {
+    pub(crate) fn on_heartbeat(&mut self, from: SocketAddr, pace: Pace, now: Duration) {
         let Some(place) = self.note_heard(from, pace, now) else { return };
         place.has_sent_signs = true;
         let is_published = place.is_published;
@@ -181,7 +181,7 @@ impl Route {
                 if ADDRESSES_TAKE_TURNS.forbids(now.saturating_sub(since) >= pace.attempt) =>
             {
                 // Another network may have come back a moment ago. Neither side would know until the next regular sign.
-                self.signs_due = now;
+                self.heartbeats_due = now;
                 self.is_leaving = false;
                 Unanswered::More(self.next_after(tried, pace, now), now)
             }
@@ -191,11 +191,11 @@ impl Route {
             Unanswered::More(tried, _) => tried,
             _ => self.in_use,
         };
-        if now < self.signs_due {
+        if now < self.heartbeats_due {
             return (target, Vec::new());
         }
-        self.signs_due = now + pace.sign;
-        let is_for_all = self.rounds.is_multiple_of(SIGNS_IN_USE_APART);
+        self.heartbeats_due = now + pace.sign;
+        let is_for_all = self.rounds.is_multiple_of(HEARTBEATS_IN_USE_APART);
         self.rounds = self.rounds.wrapping_add(1);
         let signed = self.places.iter().filter(|place| place.is_published && (is_for_all || place.address != target));
         (target, signed.map(|place| place.address).collect())
@@ -221,7 +221,7 @@ impl Route {
         let place = self.places.iter_mut().find(|place| place.address == from)?;
         if !place.was_heard_lately(pace, now) {
             // This way is new or back, and the peer should know that as soon.
-            self.signs_due = now;
+            self.heartbeats_due = now;
         }
         place.heard = Some(now);
         Some(place)

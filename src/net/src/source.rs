@@ -29,9 +29,15 @@ impl SourceAddresses {
     /// Records the local address at which a packet arrived. `is_valid` is only called if that changes the source address.
     ///
     /// A peer sends signs of life to all addresses of this member, so they do not replace a known source address.
-    pub(super) fn on_packet(&mut self, from: SocketAddr, at: IpAddr, is_sign: bool, is_valid: impl FnOnce() -> bool) {
+    pub(super) fn on_packet(
+        &mut self,
+        from: SocketAddr,
+        at: IpAddr,
+        is_heartbeat: bool,
+        is_valid: impl FnOnce() -> bool,
+    ) {
         if let Some(source) = self.by_peer.get_mut(&from)
-            && source.is_none_or(|known| known != at && !is_sign)
+            && source.is_none_or(|known| known != at && !is_heartbeat)
             && is_valid()
         {
             *source = Some(at);

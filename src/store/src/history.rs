@@ -21,7 +21,7 @@ pub(super) const DIRECTORY: &str = "history";
 const ENDING: &str = ".log";
 /// The end of the name of an empty file, which says that changes of a document gave way. Before it stand the document and
 /// a number, which rises each time.
-const GAVE_WAY: &str = ".gave-way";
+const EVICTED_SUFFIX: &str = ".gave-way";
 /// A file of this size gets no more blocks.
 const FILE_BYTES: u64 = 1 << 20;
 /// Length and checksum of a block.
@@ -175,7 +175,7 @@ impl History {
     /// When the directory cannot be read.
     pub fn lost(&self) -> io::Result<BTreeMap<u8, u64>> {
         let mut lost = BTreeMap::new();
-        for (shard, number) in self.names()?.iter().filter_map(|name| numbers_in(name, GAVE_WAY)) {
+        for (shard, number) in self.names()?.iter().filter_map(|name| numbers_in(name, EVICTED_SUFFIX)) {
             let last = lost.entry(shard).or_default();
             *last = number.max(*last);
         }
@@ -211,7 +211,7 @@ impl History {
     }
 
     fn mark_of(&self, shard: u8, number: u64) -> PathBuf {
-        self.dir.join(format!("{shard:02}-{number:08}{GAVE_WAY}"))
+        self.dir.join(format!("{shard:02}-{number:08}{EVICTED_SUFFIX}"))
     }
 
     /// Deletes the oldest changes to free this many bytes on the disk. Returns false if there are not enough.

@@ -500,7 +500,7 @@ impl RedbStore {
     /// Adds changes to the history, before they are deleted from the database. A crash in between only repeats them there.
     ///
     /// The history gives way to everything else on a disk that is almost full.
-    fn keep_past(&mut self, records: &[StoredRecord]) -> Result<(), StoreError> {
+    fn append_history(&mut self, records: &[StoredRecord]) -> Result<(), StoreError> {
         let Some(history) = &mut self.history else { return Ok(()) };
         for record in records {
             let StoredRecord::Past { shard, bytes } = record else { continue };
@@ -570,7 +570,7 @@ impl Store for RedbStore {
         }
         let mut operations = Vec::with_capacity(records.len());
         records.iter().try_for_each(|record| format::operations(record, &mut operations))?;
-        self.keep_past(records)?;
+        self.append_history(records)?;
         if operations.is_empty() {
             return Ok(());
         }

@@ -35,7 +35,7 @@ fn play(chooses: bool, story: &str) -> Route {
         match kind {
             "=" => route.publish(&first, now),
             "<" => route.hear(first[0], PACE, now),
-            "~" => route.hear_sign(first[0], PACE, now),
+            "~" => route.on_heartbeat(first[0], PACE, now),
             _ => {
                 let (target, signs) = route.target(PACE, now);
                 assert_eq!(target, first[0], "at {step}");
