@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn what_each_other_rule_forbids_is_seen() {
+    fn a_violation_of_each_other_rule_is_detected() {
         let two = r#"{"t":1,"m":"b","is":"roster","version":"0.3","hash":"y","voters":["A"],"ids":["A"]}"#;
         assert_eq!(rules(&format!("{STARTS}{two}")), [Rule::OneRoster]);
         let early = r#"{"t":1,"m":"a","is":"acknowledged","write":"w","copies":1,"voters":3}"#;
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_that_falls_is_seen_where_tokens_are_told() {
+    fn a_decreasing_token_is_detected_if_tokens_are_recorded() {
         let acts = |t: f64, m: &str, token: &str| {
             let until = t + 0.1;
             format!("{{\"t\":{t},\"m\":\"{m}\",\"is\":\"acts\",\"node\":\"n9\",\"until\":{until}{token}}}\n")
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_none_is_told_with_its_number() {
+    fn an_invalid_line_is_reported_with_its_number() {
         let head = serde_json::to_string(&head()).expect("JSON");
         assert!(trace::read(&format!("{head}\n\nnonsense")).expect_err("a mistake").starts_with("line 3: "));
         assert!(trace::read("{}").expect_err("a mistake").starts_with("line 1"));

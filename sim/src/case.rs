@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_difference_is_told() {
+    fn the_first_difference_is_reported() {
         assert_eq!(difference("a\nb\n", "a\nb\n"), None);
         assert_eq!(difference("a\nb", "a\nc"), Some((2, "b".into(), "c".into())));
         assert_eq!(difference("a", "a\nc"), Some((2, "the end".into(), "c".into())));

@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_comes_during_an_fsync_waits_for_the_next_and_a_power_cut_loses_it() {
+    fn a_write_during_an_fsync_waits_for_the_next_and_is_lost_in_a_power_failure() {
         let mut disk = Disk::default();
         disk.submit(1, vec![StoredRecord::Incarnation(1)]);
         assert!(disk.sync());

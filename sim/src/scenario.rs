@@ -582,7 +582,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_name_is_told_with_the_nearest_one() {
+    fn an_unknown_name_is_reported_with_the_nearest_one() {
         let message = find("split-minorty").expect_err("no such scenario").to_string();
         assert!(message.contains("did you mean split-minority?"), "{message}");
     }

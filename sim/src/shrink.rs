@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_out_shifts_no_other_fault() {
+    fn removing_a_fault_shifts_no_other() {
         let whole = find("random").expect("in the library").expanded(11);
         let mut thinned = whole.clone();
         thinned.faults.remove(0);

@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn what_happens_to_several_nodes_at_once_is_one_line() {
+    fn simultaneous_events_of_several_nodes_share_one_line() {
         let line = |t, seen| Line { t, member: Some("m1".to_owned()), seen };
         let acts = |node: &str| Seen::Acts { node: node.to_owned(), until: 9.0, token: None };
         let lines = [line(5.0, Seen::Begin), line(6.5, acts("n1")), line(6.5, acts("n2")), line(6.6, acts("n1"))];

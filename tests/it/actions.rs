@@ -114,7 +114,7 @@ fn an_action_is_stopped_when_whoever_asked_is_interrupted() {
 }
 
 #[test]
-fn actions_take_attributes_by_their_short_names_and_mistakes_are_told_to_who_runs_them() {
+fn actions_accept_attribute_aliases_and_report_errors_to_their_user() {
     let member = TestMember::on_loopback("mgt1");
     let define = |name: &str, text: &str| {
         std::fs::write(member.home().join(format!("actions.d/{name}.toml")), text).expect("our own directory");
@@ -157,7 +157,7 @@ fn actions_take_attributes_by_their_short_names_and_mistakes_are_told_to_who_run
 }
 
 #[test]
-fn a_hook_is_told_of_a_takeover_by_the_member_that_acts() {
+fn a_failover_runs_the_hook_on_the_new_manager() {
     let mut members = three();
     for member in &members {
         let log = member.home().join("hooked");

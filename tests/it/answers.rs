@@ -32,7 +32,7 @@ fn every_request_that_names_what_is_not_there_says_so() {
 }
 
 #[test]
-fn what_cannot_be_understood_says_so() {
+fn invalid_input_is_rejected_with_an_explanation() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n1"]);
     for words in
@@ -83,7 +83,7 @@ fn wait_check_quorum_and_ping_answer_by_exit_code() {
 }
 
 #[test]
-fn a_write_that_no_majority_confirms_is_told_apart() {
+fn an_unconfirmed_write_is_reported_as_indeterminate() {
     let members = three();
     members[0].ok(&["node", "define", "n1"]);
     settle(&members.iter().collect::<Vec<_>>());
@@ -117,7 +117,7 @@ fn a_daemon_that_is_stopped_is_not_waited_for_without_end() {
 }
 
 #[test]
-fn events_tell_what_happened_in_order() {
+fn events_are_listed_in_order() {
     let mut members = three();
     members[2].kill();
     let kinds = |member: &TestMember| -> Vec<String> {
@@ -208,7 +208,7 @@ impl TestMember {
 }
 
 #[test]
-fn nodes_without_a_manager_are_told_with_the_cause_and_a_command_that_helps() {
+fn unmanaged_nodes_are_reported_with_the_cause_and_a_hint() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["attrib", "--group", "everything", "-c", "collective.managercandidates"]);
     member.ok(&["node", "define", "n[1-3]"]);
@@ -312,7 +312,7 @@ fn a_planned_stop_causes_no_warning_and_a_change_one_line() {
 }
 
 #[test]
-fn a_vote_that_is_still_to_come_is_told() {
+fn a_pending_vote_is_reported() {
     let [one, two] = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     let token = one.ok(&["-q", "invite", "mgt2"]);
     two.ok(&["join", &one.address(), "-i", token.trim(), "--no-wait"]);
@@ -328,7 +328,7 @@ fn a_vote_that_is_still_to_come_is_told() {
 }
 
 #[test]
-fn what_goes_on_ends_with_its_reader() {
+fn a_streaming_command_ends_with_its_reader() {
     let member = TestMember::on_loopback("mgt1");
     for (words, code) in [(&["events", "-f"][..], 0), (&["status", "-w"], 0), (&["wait", "--members", "9"], 1)] {
         let mut child =
@@ -344,7 +344,7 @@ fn what_goes_on_ends_with_its_reader() {
 }
 
 #[test]
-fn whoever_watches_attributes_is_told_of_secrets_and_of_nodes_that_go() {
+fn watching_attributes_reports_changed_secrets_and_removed_nodes() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n[1-2]", "bmcpass=hush-one"]);
     let watch = ["attrib", "n1,n2", "bmcpass", "-w"];

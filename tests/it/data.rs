@@ -6,7 +6,7 @@ use crate::test_member::{PATIENCE, Plan, TestMember, assemble, settle, three, wa
 const INVENTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/daemon/src/demo/inventory.json");
 
 #[test]
-fn what_is_set_on_one_member_is_read_on_every_other() {
+fn a_value_set_on_one_member_is_read_on_every_other() {
     let members = three();
     members[0].ok(&["node", "define", "n[1-3]"]);
 
@@ -183,7 +183,7 @@ fn a_large_inventory_is_taken_in_while_the_collective_goes_on() {
 }
 
 #[test]
-fn one_word_hits_no_more_than_was_meant() {
+fn a_single_word_selects_no_more_nodes_than_intended() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n[1-3],grid"]);
     member.ok(&["group", "define", "rack1"]);

@@ -3,7 +3,7 @@
 use crate::test_member::{PATIENCE, TestMember, clean, run, wait_for};
 
 #[test]
-fn a_hook_of_a_takeover_has_the_deadline_of_the_lease() {
+fn a_failover_hook_has_the_deadline_of_the_lease() {
     let member = TestMember::on_loopback("mgt1");
     let (hook, noted) = (member.home().join("hook"), member.home().join("noted"));
     let text = format!(

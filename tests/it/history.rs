@@ -33,7 +33,7 @@ fn everything(member: &TestMember) -> (Value, String) {
 }
 
 #[test]
-fn what_is_exported_comes_in_again_equal() {
+fn an_export_imports_to_equal_data() {
     let (member, other) = (prepared("mgt1"), TestMember::on_loopback("mgt2"));
     let file = member.home().join("nodes.json");
     let file = file.to_str().expect("text");
@@ -84,7 +84,7 @@ fn a_folder_for_confluent_has_what_its_restore_wants() {
 }
 
 #[test]
-fn changes_are_told_and_undone_and_earlier_values_shown() {
+fn changes_are_listed_and_undone_and_earlier_values_shown() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n1", "location.rack=r1", "custom.owner=ann"]);
     member.ok(&["attrib", "n1", "location.rack=r7", "location.u=3"]);
@@ -233,7 +233,7 @@ fn a_change_of_a_group_is_undone_with_its_nodes() {
 }
 
 #[test]
-fn a_member_without_quorum_saves_and_tells_what_it_has() {
+fn a_member_without_quorum_backs_up_and_shows_its_local_copy() {
     let [one, mut two, mut three] = three();
     one.ok(&["node", "define", "n1", "custom.x=1", "bmcpass=hush-1"]);
     two.kill();
@@ -373,7 +373,7 @@ fn a_command_that_changed_many_says_how_to_undo_it_and_that_works() {
 }
 
 #[test]
-fn what_left_the_memory_is_in_the_history_after_a_restart_and_on_a_member_that_joins_later() {
+fn compacted_changes_are_in_the_history_after_a_restart_and_on_a_new_member() {
     let mut member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n1", "custom.owner=ann"]);
     let text = |number: u32| format!("{number} {}", "x".repeat(30_000));

@@ -56,7 +56,7 @@ fn every_format_says_the_same() {
 }
 
 #[test]
-fn what_does_not_fit_is_told_at_once_and_the_rest_comes_in() {
+fn invalid_entries_are_reported_together_and_the_rest_is_imported() {
     let member = TestMember::on_loopback("mgt1");
     let table =
         "node,groups,type,rootpw,collective.manager\nn1,web,server,hush-1,mgt1\nOld Printer,,,,\nn2,-x,cx22,,mgt9\n";
@@ -92,7 +92,7 @@ fn what_does_not_fit_is_told_at_once_and_the_rest_comes_in() {
 }
 
 #[test]
-fn what_was_exported_as_a_table_changes_nothing_when_it_comes_back() {
+fn reimporting_an_exported_table_changes_nothing() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["group", "define", "rack1", "location.rack=r1", "bmc=10.0.1.{n1+100}", "bmcpass=hush-1"]);
     member.ok(&["node", "define", "n[1-2]", "groups=rack1", "custom.number={n1}"]);
@@ -140,7 +140,7 @@ fn export(member: &TestMember, format: &str) -> String {
 }
 
 #[test]
-fn what_was_exported_changes_nothing_when_it_comes_back() {
+fn reimporting_an_export_changes_nothing() {
     let member = TestMember::on_loopback("mgt1");
     fill(&member);
     for format in ["ansible", "confluent", "csv"] {

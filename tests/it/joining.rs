@@ -204,7 +204,7 @@ fn servers_with_one_token_for_several_all_get_in_at_the_same_moment_and_stay() {
 }
 
 #[test]
-fn a_server_whose_name_is_taken_is_told_so_on_both_sides_and_pushes_nobody_out() {
+fn a_taken_name_is_reported_on_both_sides_and_displaces_no_member() {
     let one = TestMember::on_loopback("mgt1");
     let [first, second] = [(); 2].map(|()| TestMember::on_loopback("mgt2"));
     let token = one.ok(&["invite", "site", "--reusable", "5"]);

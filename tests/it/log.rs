@@ -84,7 +84,7 @@ fn a_removed_rack_is_found_after_the_loss_of_the_asked_member_and_comes_back() {
 }
 
 #[test]
-fn an_action_is_one_line_over_all_managers_and_a_takeover_is_another() {
+fn an_action_is_one_line_across_managers_and_a_failover_is_another() {
     let mut members = three();
     share_light(&members[0]);
     members[0].ok(&["node", "define", "n[1-30]"]);

@@ -96,7 +96,7 @@ fn power_waits_for_no_inventory_and_insisting_changes_wait_for_each_other() {
 }
 
 #[test]
-fn what_machines_say_is_stored_in_one_change() {
+fn the_hardware_inventory_is_stored_in_one_change() {
     let member = member_with("n[1-4]");
     let mac = |number: u8| format!("mac: 52:54:00:00:00:0{number}");
     says(&member, "n1.inventory", &["model: X{n1}", "serial: NEW", "uuid: 0a-0b", &mac(1), &mac(2), &mac(3), &mac(9)]);
@@ -153,7 +153,7 @@ fn what_machines_say_is_stored_in_one_change() {
 }
 
 #[test]
-fn confluents_words_reach_the_controller() {
+fn the_commands_of_confluent_reach_the_bmc() {
     let member = member_with("n[1-2]");
     for (line, printed, call) in [
         ("nodesetboot n1 net -u", "n1: net\n", "n1 bootdev net uefi"),

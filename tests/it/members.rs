@@ -125,7 +125,7 @@ fn members_that_all_moved_at_once_find_one_another_at_their_seeds() {
 }
 
 #[test]
-fn a_word_about_where_a_member_is_brings_everybody_together_and_lasts() {
+fn one_manual_address_reconnects_all_members_and_persists() {
     let mut members = three();
     for member in &mut members {
         member.stop();

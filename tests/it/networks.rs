@@ -82,7 +82,7 @@ fn a_dead_cable_of_the_spare_network_is_reported_with_its_member() {
 }
 
 #[test]
-fn the_network_of_the_controllers_is_reported_unless_the_networks_are_chosen() {
+fn use_of_the_bmc_network_is_reported_unless_networks_are_configured() {
     let Some(lab) = Lab::build_two(2) else { return };
     let members = [lab.plan_on_both(1).wan().start(), lab.plan_on_both(2).wan().advertising("10.79.0.0/16").start()];
     assemble(&members);

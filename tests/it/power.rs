@@ -162,7 +162,7 @@ fn a_second_change_is_refused_while_one_is_under_way() {
 }
 
 #[test]
-fn a_reservation_holds_for_all_but_its_owner_also_after_a_takeover() {
+fn a_reservation_blocks_all_but_its_owner_even_after_a_failover() {
     let mut members = three();
     action(&members, "step", "echo done", "");
     managed(&members[0], "n[1-2]", &["collective.managercandidates=mgt2,mgt3", "collective.managerpolicy=ordered"]);
@@ -192,7 +192,7 @@ fn a_reservation_holds_for_all_but_its_owner_also_after_a_takeover() {
 }
 
 #[test]
-fn what_a_lost_manager_had_not_begun_is_begun_by_the_next_one() {
+fn the_next_manager_starts_the_actions_that_a_lost_one_had_not_begun() {
     let Some(lab) = Lab::build(3) else { return };
     let members = lab.three();
     let (begun, gate) = work(&members);
@@ -271,7 +271,7 @@ fn a_later_batch_spares_the_node_that_has_taken_a_selected_name() {
 }
 
 #[test]
-fn machines_are_switched_in_groups_and_a_cause_is_told_once() {
+fn power_operations_run_in_batches_and_each_cause_is_reported_once() {
     let members = [TestMember::on_loopback("mgt1")];
     let (member, times) = (&members[0], members[0].home().join("times"));
     let failing = "case $COLLECTIVE_NODE in n[45]) echo \"10.0.0.${COLLECTIVE_NODE#n}: no answer\" >&2; exit 69;; esac";

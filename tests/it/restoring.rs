@@ -12,7 +12,7 @@ fn share_fans(member: &TestMember, word: &str) {
 }
 
 #[test]
-fn new_servers_get_actions_hooks_and_secrets_back_and_hear_what_they_do_not() {
+fn a_restore_on_new_servers_brings_back_actions_hooks_and_secrets_and_lists_the_rest() {
     let [old, new] = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     share_fans(&old, "full");
     // Together they are more than one request may have.

@@ -175,7 +175,7 @@ fn me() -> String {
 }
 
 #[test]
-fn who_may_edit_some_nodes_changes_no_others_in_any_way() {
+fn the_right_to_edit_some_nodes_changes_no_others_in_any_way() {
     let member = Limited::with(&["edit --nodes rack1"]);
     member.0.ok(&words("attrib rack2 info.note=theirs"));
     let theirs = member.0.json(&words("attrib rack2 info.note=again"))["change"].as_str().expect("a label").to_owned();
@@ -214,7 +214,7 @@ fn who_may_edit_some_nodes_changes_no_others_in_any_way() {
 }
 
 #[test]
-fn who_may_edit_all_nodes_gets_at_no_secret_no_program_and_no_further_right() {
+fn the_right_to_edit_all_nodes_yields_no_secret_program_or_further_right() {
     let member = Limited::with(&["edit", "switch --nodes rack1,web[1-9]"]);
     member.0.ok(&words("node define odd bmc={custom.where} custom.where=10.0.9.1 bmcpass=hush-odd"));
     member.0.ok(&words("node define db1"));

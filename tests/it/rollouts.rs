@@ -180,7 +180,7 @@ fn a_step_waits_for_the_action_of_a_colleague() {
 }
 
 #[test]
-fn what_cannot_run_is_refused_at_the_submission() {
+fn a_job_that_cannot_run_is_refused_at_submission() {
     let (member, machines) = one_member();
     share(&member, "kernel", "command = ['/bin/echo', '{0}', '{custom.kernel}']\nchanges = false\n");
     member.ok(&words("attrib n1 custom.kernel=6.12"));

@@ -165,7 +165,7 @@ impl Manager {
 }
 
 #[test]
-fn a_service_manager_is_told_how_it_is() {
+fn the_daemon_reports_its_status_to_the_service_manager() {
     let member = Plan::new("mgt1").prepare();
     let path = member.home().join("notify");
     let manager = Manager(UnixDatagram::bind(&path).expect("a fresh path"));

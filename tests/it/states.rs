@@ -14,7 +14,7 @@ fn tell(member: &TestMember, kind: &str, line: &str) -> std::path::PathBuf {
 }
 
 #[test]
-fn a_change_of_a_machine_is_shown_everywhere_and_told_once() {
+fn a_state_change_is_shown_on_every_member_and_announced_once() {
     let mut members = three();
     let (machine, definition) = (members[0].home().join("machine"), members[0].home().join("power.toml"));
     let text = format!("[ $1 = status ] || echo $1 >{0}; cat {0}", machine.display());

@@ -27,7 +27,7 @@ fn clustershell_knows_the_groups() {
 }
 
 #[test]
-fn prometheus_gets_the_controllers_with_their_managers() {
+fn prometheus_gets_the_bmcs_with_their_managers() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n[1-2]", "bmc=10.0.0.{n1}"]);
     member.ok(&["node", "define", "n3"]);

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn in_a_ring_each_hears_another_majority() {
+    fn in_a_ring_each_member_reaches_a_different_majority() {
         let ring = active(Kind::Ring(vec![0, 2, 4, 1, 3]));
         let senders = |at: usize| (0..5).filter(|from| ring.passes(*from, at, 1)).collect::<Vec<_>>();
         assert_eq!([senders(0), senders(2), senders(4)], [vec![0, 2, 3], vec![0, 2, 4], vec![1, 2, 4]]);

@@ -306,7 +306,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_stays_broken_for_ever_leaves_a_majority() {
+    fn permanent_faults_leave_a_majority() {
         for seed in 0..300 {
             for fault in plan(Mix::new(seed), 5, 60_000, &Random::default(), Some(Profile::Lan)) {
                 assert!(fault.until.is_none_or(|until| until >= fault.at));

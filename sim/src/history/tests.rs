@@ -164,7 +164,7 @@ fn a_value_must_not_return_on_one_member() {
 }
 
 #[test]
-fn what_a_rolled_back_disk_may_have_taken_is_not_checked() {
+fn writes_that_a_disk_rollback_may_have_lost_are_not_checked() {
     let mut histories = round(&[(set("c1a", "x"), 10, 20, OK)]);
     histories.forget_before(30);
     assert_eq!(violated(&histories, &[]), None);

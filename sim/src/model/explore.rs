@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn the_shortest_way_to_a_violation_is_told_with_names_that_stay() {
+    fn the_shortest_path_to_a_violation_is_reported_with_stable_names() {
         let explored = explore(&Counters { top: 1, forbids: true }, 1_000);
         let counterexample = explored.counterexample.expect("it is reachable");
         assert_eq!(counterexample.steps, ["A counts to 1", "B counts to 1"]);

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_two_actions_wrote_is_told_apart_and_a_killed_one_ended_with_its_last_mark() {
+    fn the_marks_of_two_actions_are_separate_and_a_killed_one_ends_at_its_last() {
         let text =
             "begin 7-1 100 m0 n1 none 0.3.1\nbegin 8-2 150 m1 n1 none 0.3.2\nstill 7-1 120\nend 8-2 180\nnonsense\n";
         let mark = |member: &str, token: &str, from, to, is_whole| Mark {

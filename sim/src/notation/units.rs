@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_reads_the_same() {
+    fn the_text_form_round_trips() {
         for nanos in [0, 1, 999, 1_000, 300_000, MS, 1_500 * MS, 2_000_000_007, 90 * SECOND, 3_600 * SECOND] {
             assert_eq!(duration(&tell_duration(nanos)), Some(nanos), "{}", tell_duration(nanos));
         }

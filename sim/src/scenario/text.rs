@@ -295,12 +295,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_said_has_its_usual_value() {
+    fn omitted_keys_have_their_defaults() {
         assert_eq!(read(SMALL), Ok(Scenario { about: "y".to_owned(), ..Scenario::new("x", 3) }));
     }
 
     #[test]
-    fn mistakes_are_told_with_their_place() {
+    fn errors_are_reported_with_their_location() {
         let fault = |more: &str| wrong(&format!("[[fault]]\nat = \"1s\"\nfor = \"2s\"\n{more}"));
         assert_eq!(fault("isolate = \"m3\""), "8:11: there is no member \"m3\"; this mesh has \"m0\" to \"m2\"");
         assert_eq!(wrong("[[fault]]\nat = \"1s\"\nfor = 2\nisolate = \"m1\"").split(": ").next(), Some("7:7"));
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_key_is_told_with_its_place_and_the_nearest_one() {
+    fn a_misspelled_key_is_reported_with_its_location_and_a_suggestion() {
         let error = wrong("\n  nods = 3");
         assert!(error.starts_with("6:3: unknown field `nods`, expected one of `members`, `spare`"), "{error}");
         assert!(error.ends_with("; did you mean `nodes`?"), "{error}");
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_value_is_told_with_what_is_allowed() {
+    fn an_invalid_value_is_reported_with_the_allowed_ones() {
         assert!(wrong("nodes = 0").starts_with("5:9: ") && wrong("nodes = 0").contains("from 1 to 100000"));
         assert!(wrong("nodes = \"3\"").contains("a whole number from 1 to 100000"));
         assert!(wrong("lease = \"2 weeks\"").contains("a duration from \"200ms\" to \"10m\""));
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_with_names_reads_the_same() {
+    fn the_text_form_with_names_round_trips() {
         let text = "name = \"x\"\nabout = \"m1 is Rome\"\n[mesh]\nmembers = [\"oslo\", \"rome\", \"paris-2\"]\nspare = 1\n\
             candidates = [[\"rome\"], [\"m0\", \"paris-2\"]]\nunlinked = [[\"rome\", \"paris-2\"]]\n\
             [[fault]]\nat = \"1s\"\nfor = \"2s\"\nclone = { member = \"rome\", on = \"m3\" }\n\
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_reads_the_same() {
+    fn the_text_form_round_trips() {
         for (scenario, _) in all().expect("the library is sound") {
             for seed in 0..30 {
                 let expanded = scenario.expanded(seed);

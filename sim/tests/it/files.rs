@@ -157,7 +157,7 @@ fn each_outcome_has_its_exit_code() {
 }
 
 #[test]
-fn who_reads_no_further_is_told_of_no_panic() {
+fn a_closed_output_pipe_causes_no_panic() {
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
     let output = Command::new(SIM).arg("list").stdout(writer).output().expect("ours");

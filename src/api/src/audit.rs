@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_is_listed_when_it_changes_whoever_finds_it() {
+    fn a_state_is_listed_only_when_it_changes_across_managers() {
         let found = |at_ms, manager: &str, state: &str| AuditRecord::State {
             at_ms,
             node: node("n1"),
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_of_members_become_one_entry_a_node() {
+    fn the_copies_of_all_members_merge_into_one_entry_per_node() {
         let ended = AuditRecord::Ended {
             id: "a".to_owned(),
             at_ms: 5_000,

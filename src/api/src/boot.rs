@@ -1,4 +1,4 @@
-//! What the boot service exchanges with its daemon.
+//! The requests and responses between the boot service and its daemon.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

@@ -13,7 +13,7 @@ pub struct ChangeLine<'a> {
     pub change: Change<'a>,
 }
 
-/// What happens to a node, a group or a setting.
+/// A change to a node, a group or a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change<'a> {
     /// The node or group is defined.

@@ -117,7 +117,7 @@ mod tests {
     use super::whole_characters;
 
     #[test]
-    fn a_character_is_whole_or_comes_later() {
+    fn a_multibyte_character_is_never_split() {
         for (bytes, whole) in [(&b"ab"[..], 2), (b"a\xc3", 1), (b"\xff\xff", 2), (b"\xffa\xe2\x82", 2), (b"", 0)] {
             assert_eq!(whole_characters(bytes), whole, "{bytes:?}");
         }

@@ -190,7 +190,7 @@ pub struct Adoption {
 /// Parses the range of a scan: an IPv4 network, or one address.
 ///
 /// # Errors
-/// It is neither, or it has more than [`SCAN_ADDRESSES_MAX`] addresses.
+/// Fails if the text is invalid, or covers more than [`SCAN_ADDRESSES_MAX`] addresses.
 pub fn scan_range(text: &str) -> Result<Subnet, Refusal> {
     let invalid = |why: String| {
         Refusal::new(

@@ -115,7 +115,7 @@ impl EventKind {
     #[deprecated(since = "0.5.0", note = "every supported release reads all kinds")]
     pub const IN_0_3: usize = 20;
 
-    /// Returns whether it tells of another member. All members see that, and one of them runs the hooks.
+    /// Returns whether the event concerns another member. All members see such an event, but only one runs its hooks.
     pub const fn is_about_member(self) -> bool {
         use EventKind::{MemberAlive, MemberDeleted, MemberDown, MemberJoin, MemberLeave, MemberSuspect};
 

@@ -19,7 +19,7 @@ use crate::revision::STATE_INCOMPLETE;
 
 /// The state of a machine that does not answer, or whose monitor fails.
 pub const STATE_UNKNOWN: &str = "unknown";
-/// What stands for the state until a monitor has looked.
+/// The placeholder for the state of a node that has not been polled yet.
 pub const STATE_AWAITED: &str = "not looked at yet";
 /// The state of `alive` for a node that does not answer.
 pub const STATE_NO_PING: &str = "no_ping";
@@ -84,7 +84,7 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Returns what an action is told that it holds back.
+    /// Returns the error for an action that this reservation blocks.
     pub fn refusal(&self) -> Refusal {
         let Self { since, until, by, reason } = self;
         let (message, hint) = match until {

@@ -43,7 +43,7 @@ pub const BATCH_DIR: &str = "batch.d";
 /// The subdirectory of the hooks that start and stop services. They get no other events.
 pub const SERVICE_DIR: &str = "service.d";
 
-/// Returns the error for a shared hook that does not exist. `is_shared` tells whether another name does.
+/// Returns the error for a shared hook that does not exist. `is_shared` returns whether a hook of another name exists.
 #[doc(hidden)]
 pub fn unknown_hook(hook: &str, is_shared: impl Fn(&str) -> bool) -> Refusal {
     // `hooks add` puts the directory of its type before the name of the file.

@@ -9,7 +9,7 @@ use collective_types::name::NodeName;
 
 use crate::{Adoption, Import, Request, Target};
 
-/// What a request requires of the member that answers it.
+/// The state that a member must be in to answer a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Needs {
     /// Nothing: the member answers from its own view.
@@ -20,7 +20,7 @@ pub enum Needs {
     Seat,
 }
 
-/// What serves a request.
+/// The component that serves a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServedBy {
     /// The daemon, which has the files, the network and the processes: `event_loop/requests.rs` there.
@@ -37,11 +37,11 @@ pub enum ServedBy {
 /// Whether a command first waits until this member has every write that was acknowledged before the command arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadBarrier {
-    /// It waits, because its effect depends on stored data.
+    /// The request waits, because its effect depends on stored data.
     Wait,
-    /// It is executed at once.
+    /// The request is executed at once.
     Skip,
-    /// It takes a write lock and then waits, because it writes what it computes from stored data (R17).
+    /// The request takes a write lock and then waits, because it writes what it computes from stored data (R17).
     Locked(Lock),
 }
 
@@ -56,7 +56,7 @@ pub enum Lock {
     Site,
 }
 
-/// Who may send a request.
+/// The users who may send a request.
 #[derive(Clone, Copy)]
 pub(crate) enum Asker {
     /// Administrators, and who has the right that `src/core/src/queries/rights/needs.rs` names.
@@ -65,7 +65,7 @@ pub(crate) enum Asker {
     Anyone,
 }
 
-/// Whose quorum is enough for a request that needs one.
+/// The quorum that is sufficient for a request that needs one.
 #[derive(Clone, Copy)]
 pub(crate) enum QuorumOf {
     /// Only that of the whole collective.
@@ -74,42 +74,42 @@ pub(crate) enum QuorumOf {
     Site,
 }
 
-/// Which member a request concerns.
+/// The member that a request concerns.
 #[derive(Clone, Copy)]
 pub(crate) enum Concerns {
     /// None in particular.
     Any,
     /// The one that is asked. [`Request::At`] can relay it to another one.
     Asked,
-    /// It changes the member that receives it, so a client must not fail over.
+    /// The request changes the member that receives it, so a client must not fail over.
     Own,
 }
 
-/// What a request does, which decides whether it may be repeated.
+/// The effect of a request, which decides whether it may be repeated.
 #[derive(Clone, Copy)]
 pub(crate) enum Effect {
     /// Nothing.
     Reads,
-    /// It changes only what a member has observed, so a repetition is harmless.
+    /// Changes only what a member has observed, so a repetition is harmless.
     Notes,
-    /// It acts on nodes.
+    /// Acts on nodes.
     Acts,
-    /// It changes members or what they manage, without a write by a seated member.
+    /// Changes members or what they manage, without a write by a seated member.
     Manages,
-    /// It changes the database or the roster.
+    /// Changes the database or the roster.
     Writes,
-    /// It writes to withdraw access, which lasts at a partitioned site until that site reconnects.
+    /// Withdraws access. At a partitioned site, the access lasts until that site reconnects.
     Revokes,
 }
 
-/// What the response reveals to a user who is not an administrator.
+/// The sensitivity of a response for a user who is not an administrator.
 #[derive(Clone, Copy)]
 pub(crate) enum Reveals {
     /// Only what the right to send the request covers.
     Open,
     /// Possibly more, which `src/core/src/queries/rights/read_filter.rs` removes.
     Filtered,
-    /// What only current rights may show, and not the last known ones of a member without quorum.
+    /// Data that requires current rights. The last known rights of a member without quorum are not enough.
     Private,
     /// Secrets, in clear text or encrypted.
     Secrets,
@@ -126,18 +126,18 @@ pub(crate) enum DryRun {
     Never,
 }
 
-/// Which limits of the API server apply to a request.
+/// The class of API server limits that applies to a request.
 #[derive(Clone, Copy)]
 pub(crate) enum Load {
-    /// Those of an ordinary request.
+    /// An ordinary request.
     Brief,
-    /// It is one of many that follow an action.
+    /// One of many requests that poll an action.
     Poll,
-    /// It may occupy its connection for minutes.
+    /// A request that may occupy its connection for minutes.
     Long,
     /// Its body may be far larger than that of other requests.
     Large,
-    /// It is an import, which is large and also takes long to plan.
+    /// An import, which is large and also takes long to plan.
     Bulk,
 }
 
@@ -235,7 +235,7 @@ table! {
     Rights { .. }                      => "rights",               Nothing,      Snapshot,  Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
     Grant { .. }                       => "grant",                Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
     Revoke { .. }                      => "revoke",               Seat,         SETTINGS,  Admin,  Whole,  Any,    Revokes, Open,     Plan,    Brief;
-    // Attributes. Those about the past take the time and memory of whole documents, so not everyone may ask.
+    // Attributes. History queries load whole documents, so not every user may send them.
     Attributes { stale, .. }           => "attributes",           read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
     AttributesAt { stale, .. }         => "attributes-at",        read(*stale), Snapshot,  Admin,  Site,   Any,    Reads,   Filtered, Never,   Brief;
     Reveal { stale, .. }               => "reveal",               read(*stale), Snapshot,  Admin,  Site,   Any,    Reads,   Secrets,  Never,   Brief;

@@ -7,7 +7,7 @@ use collective_import::Replace;
 use super::*;
 
 #[test]
-fn responses_read_back_as_what_they_are() {
+fn responses_round_trip_with_their_types() {
     let responses = [
         Response::Show(Show { quorum: true, ..Show::default() }),
         Response::Status(Box::default()),
@@ -51,7 +51,7 @@ fn responses_read_back_as_what_they_are() {
 }
 
 #[test]
-fn the_word_of_a_request_is_the_one_in_its_json() {
+fn the_name_of_a_request_matches_its_json_tag() {
     for line in REQUESTS.lines() {
         let request: Request = serde_json::from_str(line).unwrap_or_else(|error| panic!("{line}: {error}"));
         let json = serde_json::to_value(&request).expect("serializable");
@@ -183,7 +183,7 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"endpoint"}"#;
 
 #[test]
-fn the_word_of_an_event_is_the_one_in_its_json() {
+fn the_name_of_an_event_matches_its_json_tag() {
     for kind in EventKind::ALL {
         assert_eq!(serde_json::to_value(kind).expect("serializable"), kind.word());
         assert_eq!(EventKind::from_word(kind.word()), Some(kind));

@@ -2,7 +2,7 @@
 
 use super::{CommandError, Method};
 
-/// What an address says.
+/// The parts of a BMC address.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Address<'a> {
     pub(super) host: &'a str,
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_says_what_the_other_settings_leave_open() {
+    fn a_url_supplies_the_settings_that_are_not_given_otherwise() {
         for (variables, expected) in [
             ("https://10.0.1.1/", "Redfish 10.0.1.1 443"),
             ("http://b1:80/#/login", "Redfish b1 443"),
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn confluents_word_for_a_network_socket_is_no_port() {
+    fn a_physical_port_name_of_confluent_is_not_a_port_number() {
         for socket in ["ocp", "ml2", "lom", "dedicated"] {
             assert_eq!(reached(&format!("b1:6230 PORT={socket}")).as_deref(), Ok("Ipmi b1 6230"));
         }

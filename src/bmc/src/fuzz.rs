@@ -10,7 +10,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_seeds_may_be_cut_anywhere() {
+    fn the_fuzz_seeds_can_be_truncated_anywhere() {
         let seeds = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fuzz/seeds");
         let targets = [
             ("ipmi-answers", ipmi_answers as fn(&[u8])),

@@ -3,7 +3,7 @@
 use super::CommandError;
 use super::model::{Firmware, FirmwareReport, Inventory, Log, SensorReport};
 
-/// What to do with the power.
+/// A power operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Power {
     Off,
@@ -70,7 +70,7 @@ pub(super) enum Mode {
     AsShown,
 }
 
-/// What a machine starts from next.
+/// The boot device setting of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Boot {
     pub(super) device: Device,
@@ -79,7 +79,7 @@ pub(super) struct Boot {
     pub(super) mode: Mode,
 }
 
-/// What the identification light does.
+/// The state of the identification LED.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Light {
     Off,

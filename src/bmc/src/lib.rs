@@ -231,7 +231,7 @@ fn usage(what: &str) -> CommandError {
 /// is known. The drift of BIOS settings and firmware uses 1 and 3 likewise. 109 is an unknown outcome.
 pub type Answer = (String, u8);
 
-/// Does what the arguments say.
+/// Runs the command in the arguments.
 ///
 /// # Errors
 /// [`BmcError`] when the BMC does not do it.
@@ -388,12 +388,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_that_steers_a_terminal_is_printed() {
+    fn terminal_control_characters_are_never_printed() {
         assert_eq!(printable("Lü\u{202e}f\u{2067}t\x1ber"), "Lüfter");
     }
 
     #[test]
-    fn help_and_version_need_no_controller() {
+    fn help_and_version_need_no_bmc() {
         assert_eq!(run(&["--help".to_owned()], |_| None), Ok((format!("{USAGE}\n"), 0)));
         assert_eq!(run(&["--version".to_owned()], |_| None), Ok((format!("bmc {}\n", env!("CARGO_PKG_VERSION")), 0)));
     }

@@ -42,7 +42,7 @@ impl Severity {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Unread {
     what: String,
-    /// What went wrong; none if the BMC does not have it after all.
+    /// The error; `None` if the resource turned out not to exist.
     failure: Option<String>,
 }
 

@@ -34,7 +34,7 @@ pub(crate) struct LengthLimits {
     pub(crate) max: Option<usize>,
 }
 
-/// What to change.
+/// The requested password change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change<'a> {
     /// Set a random password, or complete an interrupted change.

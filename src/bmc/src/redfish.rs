@@ -117,7 +117,7 @@ impl<'a> Machine<'a> {
         Ok(Self { service, tree, path: Some(path), others, system })
     }
 
-    /// Reads the system anew.
+    /// Reads the current state of the system.
     fn system_now(&mut self) -> Result<Resource, CommandError> {
         self.system = None;
         self.system()

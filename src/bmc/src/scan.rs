@@ -25,7 +25,7 @@ const SSDP_RESPONDERS_MAX: usize = 4_096;
 /// The outcome of probing one address for one protocol.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Probe {
-    /// What the BMC revealed, with the keys of the API's `Sighting`.
+    /// The details of the BMC, with the keys of the API's `Sighting`.
     Found(Value),
     Malformed,
     Nothing,

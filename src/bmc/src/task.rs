@@ -187,7 +187,7 @@ impl Task {
     }
 }
 
-/// Returns the answer for a list. It is a failure if all that it says is what was not read.
+/// Returns the output for a list. It is a failure if nothing could be read.
 pub(super) fn listed(found: &[Line], is_complete: bool, access: &Access) -> Answer {
     let is_nothing = !found.is_empty() && found.iter().all(|line| matches!(line, Line::Unread(_)));
     let mut output = String::new();
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn the_words_of_other_tools_mean_the_same() {
+    fn the_operation_names_of_other_tools_are_accepted() {
         for (theirs, ours) in [
             ("bootdev pxe", "bootdev network"),
             ("bootdev net uefi persistent", "bootdev network persistent uefi"),

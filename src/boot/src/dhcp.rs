@@ -110,7 +110,7 @@ pub(crate) struct Reply {
     pub(crate) kind: Kind,
 }
 
-/// What the firmware loads next.
+/// The file that the firmware loads next.
 struct BootFile {
     name: String,
     is_url_for_firmware: bool,

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_image_of_ipxe_is_rejected() {
+    fn an_image_that_is_not_ipxe_is_rejected() {
         for bytes in [Vec::new(), vec![0; 40_000], vec![0xff; 40_000]] {
             assert!(Template::new(bytes).is_err());
         }

@@ -76,7 +76,7 @@ pub struct Options {
     pub render: templates::Render,
 }
 
-/// What the threads of the service share.
+/// The state that the threads of the service share.
 struct Service {
     options: Options,
     /// The address that the HTTP server is bound to.
@@ -96,7 +96,7 @@ struct Service {
     addresses: RwLock<Vec<LocalAddress>>,
     /// The image for virtual media, once a BMC has asked for it.
     cd_image: Mutex<Option<Arc<iso::Template>>>,
-    /// What templates have last seen of all nodes, and when its read began.
+    /// The cached inventory for templates, and when reading it began.
     inventory: Mutex<Option<(Instant, Arc<overlay::Inventory>)>>,
     sightings: sightings::Pending,
     peers: peers::Peers,

@@ -11,13 +11,13 @@ use crate::{Service, read};
 
 type Labels<const N: usize> = [(&'static str, &'static str); N];
 
-/// What became of a request.
+/// The outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Answered,
-    /// It was for another server, another network or an unknown node.
+    /// The request was for another server, another network or an unknown node.
     Ignored,
-    /// It was answered with an error, or dropped because of a limit.
+    /// The request was answered with an error, or dropped because of a limit.
     Rejected,
     Malformed,
 }

@@ -54,7 +54,7 @@ pub(crate) fn servers_for(service: &Service, node: Ipv4Addr) -> Vec<Server> {
 /// The last status of another service; none if it did not answer.
 type KnownStatus = Mutex<Option<(Instant, Option<Status>)>>;
 
-/// What this service knows about the others.
+/// The known state of the other boot services.
 #[derive(Default)]
 pub(crate) struct Peers {
     statuses: Mutex<BTreeMap<SocketAddr, Arc<KnownStatus>>>,

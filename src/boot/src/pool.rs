@@ -68,7 +68,7 @@ impl FromStr for Pool {
     }
 }
 
-/// What this service knows about the pools.
+/// The known leases of the address pools.
 #[derive(Default)]
 pub(crate) struct Leases(Mutex<State>);
 
@@ -76,7 +76,7 @@ pub(crate) struct Leases(Mutex<State>);
 struct State {
     /// All reservations in the database, confirmed or not.
     stored: Vec<TemporaryLease>,
-    /// Those that a majority has confirmed to this service, with the time of its request.
+    /// The leases that a majority has confirmed to this service, with the time of its request.
     confirmed: BTreeMap<[u8; 6], (Ipv4Addr, Instant)>,
     wanted: BTreeMap<[u8; 6], Network>,
     declined: BTreeMap<[u8; 6], Ipv4Addr>,

@@ -43,7 +43,7 @@ impl Manifest {
     /// Reads the manifest of a profile.
     ///
     /// # Errors
-    /// What is wrong with it, with the name of the file.
+    /// Returns a description of the problem that names the file.
     pub fn read(dir: &Path) -> Result<Self, String> {
         let path = dir.join(MANIFEST);
         let wrong = |why: &str| format!("{}: {why}", path.display());

@@ -130,14 +130,14 @@ impl Machine {
     }
 }
 
-/// What the emulated node has asked for or reported.
+/// A request or report of the emulated node.
 #[derive(Debug)]
 pub enum Event {
-    /// It has reported its SSH host key.
+    /// The node has reported its SSH host key.
     HostKey(String),
-    /// It waits for its secrets. The caller answers whether it has delivered them.
+    /// The node waits for its secrets. The caller answers whether it has delivered them.
     WantsSecrets(Sender<bool>),
-    /// It has failed. The first line is the reason.
+    /// The boot has failed. The first line is the reason.
     Failed(String),
     /// Its OS is running. The first line of the text names the failed units, and further ones say why. An image of release 0.5
     /// observes nothing.

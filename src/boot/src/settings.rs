@@ -1,4 +1,4 @@
-//! Finds the attributes of a node that would not reach it, so that the user hears of them before a deployment.
+//! Finds the attributes of a node that would not reach it, so that the user is warned about them before a deployment.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -61,10 +61,10 @@ pub struct Status {
     /// The names of all boot loaders that it lacks. A node needs none before its deployment is armed.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) absent_loaders: BTreeSet<String>,
-    /// What it does for the node in the request.
+    /// The state of the service for the requested node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<crate::NodeStatus>,
-    /// The nodes whose firmware it has heard, by their CPU architecture; only on request.
+    /// The nodes whose firmware has sent a request, by their CPU architecture; only on request.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub architectures: BTreeMap<String, BTreeSet<String>>,
     files: BTreeMap<String, FileStatus>,

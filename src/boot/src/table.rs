@@ -8,7 +8,7 @@ use collective_api::{BootBucket, BootClient, BootInterface, BootNode};
 
 use crate::networks::{LocalAddress, Network};
 
-/// What identifies a node on the network.
+/// An identifier of a node on the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Key {
     Hwaddr([u8; 6]),

@@ -38,7 +38,7 @@ impl Context<'_, '_> {
         if self.format != Format::Table && self.format != Format::Wide {
             self.print(response, Form::Plain)?;
         } else if !self.quiet || done.dry_run {
-            // What would happen is all that a dry run is for.
+            // The list of changes is the whole purpose of a dry run, so it is always printed.
             self.io.stdout.write_all(render::done_text(done).as_bytes())?;
         }
         // A message such as `1 node set` is the same whether or not the command had an effect.
@@ -57,7 +57,7 @@ pub(crate) fn change_many(
     request: impl Fn(bool) -> Request,
     yes: bool,
 ) -> Result<u8, Failure> {
-    // Who allows it in advance expects many.
+    // A user who confirms in advance probably expects a large change.
     match cx.change(&request(yes), if yes { BULK_TIMEOUT } else { WRITE_TIMEOUT }) {
         Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NeedsForce && !yes && !refusal.needs_flag => {
             if cx.confirm_nodes(noderange, format!("{}. Continue?", refusal.message))? {

@@ -23,7 +23,7 @@ use super::suggestions::operations_of;
 const SHELL_VARIABLE: &str = "COMPLETE";
 /// How long a user's tab key may wait for the daemon.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
-/// What may stand before a name in a noderange.
+/// The characters that may precede a name in a noderange.
 const BEFORE_A_NAME: [char; 4] = [',', '(', '!', '@'];
 
 /// Returns the shell that asks for completions, if this call comes from its script.
@@ -68,7 +68,7 @@ pub(super) fn write_script(shell: &str, out: &mut dyn io::Write) -> io::Result<(
     Ok(())
 }
 
-/// Which names an argument takes.
+/// The kind of name that an argument takes.
 #[derive(Clone, Copy)]
 enum Kind {
     Members,

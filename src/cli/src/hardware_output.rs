@@ -101,7 +101,7 @@ pub(crate) struct TypedResult<'a> {
 struct Report<'a> {
     #[serde(flatten)]
     values: Values<'a>,
-    /// What the BMC did not return.
+    /// The resources that the BMC did not return.
     not_read: Vec<&'a str>,
 }
 

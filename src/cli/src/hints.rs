@@ -6,7 +6,7 @@ pub(super) use collective_api::text::{quoted, shell_word};
 use super::overview::is_command;
 
 const PROGRAM: &str = "collective ";
-/// What stands before a command in a sentence.
+/// The strings that may precede a command in a hint.
 const BEFORE: [&str; 6] = [": ", "; ", ", ", "`", "then ", "or "];
 /// The commands that use no socket.
 const WITHOUT_DAEMON: [&str; 5] = ["help", "config", "gen", "demo", "recover"];

@@ -156,7 +156,7 @@ pub fn run(
     }
 }
 
-/// Returns whether a name stands for this kind of thing, as far as the daemon tells.
+/// Returns whether a name stands for this kind of thing, according to the daemon.
 fn is_named(cx: &mut Context<'_, '_>, kind: Named, name: &str) -> bool {
     match kind {
         Named::Node => noderanges::is_node(cx, name),

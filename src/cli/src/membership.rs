@@ -41,7 +41,7 @@ pub(crate) fn query_members<C: Call + Clone>(
     for member in live_members(cx)?.into_iter().flatten() {
         match cx.call(call::At { member: member.clone(), call: call.clone() }, MEMBER_TIMEOUT) {
             Ok(answer) => answers.push(answer),
-            // Who may not ask one member may ask none.
+            // A permission error applies to all members alike.
             Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission => {
                 cx.note(&format!("cannot query the members: {}", refusal.message))?;
                 break;

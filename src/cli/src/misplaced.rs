@@ -26,7 +26,7 @@ const COUNTERPARTS: [(&str, &str); 7] = [
 /// The commands that take the nodes and then one word, which people swap.
 const NODES_FIRST: &str = "power,setboot,identify,deploy,monitor,sensors,inventory,eventlog,media,shell,run";
 
-/// What a name stands for in the collective.
+/// The kind of object that a name refers to.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Named {
     Node,
@@ -35,7 +35,7 @@ pub(super) enum Named {
     Member,
 }
 
-/// Tells whether a name stands for a kind of thing.
+/// A function that returns whether a name refers to a kind of object.
 type Lookup<'a> = &'a mut dyn FnMut(Named, &str) -> bool;
 
 /// Corrects a refusal whose cause is a word in the wrong place. The word is found by looking up what was typed.
@@ -269,7 +269,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hints_follow_what_was_meant() {
+    fn hints_suggest_the_intended_argument_order() {
         let mut text = String::new();
         for (line, code) in [
             ("power off", ErrorCode::NotFound),

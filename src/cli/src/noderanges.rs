@@ -17,12 +17,12 @@ pub(crate) fn expand(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Nodes,
     cx.call(call::Expand { expression: noderange.to_owned(), stale: false }, ANSWER_TIMEOUT)
 }
 
-/// Returns whether a word is a valid noderange, as far as the daemon tells. This is for hints.
+/// Returns whether a word is a valid noderange, according to the daemon. This is for hints.
 pub(crate) fn is_noderange(cx: &mut Context<'_, '_>, word: &str) -> bool {
     look_up(cx, word).is_some()
 }
 
-/// Returns whether a word is the name of a node, as far as the daemon tells. This is for hints.
+/// Returns whether a word is the name of a node, according to the daemon. This is for hints.
 pub(crate) fn is_node(cx: &mut Context<'_, '_>, word: &str) -> bool {
     look_up(cx, word).is_some_and(|found| found.nodes.iter().any(|node| node.as_str() == word))
 }

@@ -17,7 +17,7 @@ pub(crate) const PRIVATE: u32 = 0o600;
 /// The mode of any other new file, before the umask.
 pub(crate) const PUBLIC: u32 = 0o666;
 
-/// How many bytes tell a backup, JSON, CSV and HTML from each other, and from other files.
+/// The number of bytes that distinguish a backup, JSON, CSV and HTML from each other, and from other files.
 const KIND_BYTES: u64 = 4;
 const GROUP_BITS: u32 = 0o070;
 const OTHER_BITS: u32 = 0o007;
@@ -87,7 +87,7 @@ pub(crate) fn confirm_replacement(cx: &mut Context<'_, '_>, path: &Path, content
     if crate::prompts::is_interactive(cx) { refuse_replacement(cx, path, content) } else { Ok(()) }
 }
 
-/// Refuses to replace a file by content of another kind, unless the user agrees. The first bytes tell the kind.
+/// Refuses to replace a file by content of another kind, unless the user agrees. The first bytes identify the kind.
 pub(crate) fn refuse_replacement(cx: &mut Context<'_, '_>, path: &Path, content: &[u8]) -> Result<(), Failure> {
     let mut old = Vec::new();
     // A file that cannot be read is reported when it is written.

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-/// What `collective help` prints. It fits a terminal of 24 lines and 80 columns, with the prompt after it.
+/// The output of `collective help`. It fits a terminal of 24 lines and 80 columns, with the prompt after it.
 pub(super) const FIRST_SCREEN: &str = "\
 Usage: collective [OPTIONS] COMMAND
 Status

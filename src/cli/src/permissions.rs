@@ -8,7 +8,7 @@ use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 pub(crate) fn check_permission(cx: &mut Context<'_, '_>, request: Request) -> Result<(), Failure> {
     match cx.request(&Request::May { question: Box::new(request) }, ANSWER_TIMEOUT) {
         Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission => Err(refusal.into()),
-        // Whatever else is wrong, the request itself will tell.
+        // The request itself reports any other problem.
         _ => Ok(()),
     }
 }

@@ -10,7 +10,7 @@ use crate::text::shown;
 /// A yes-or-no question.
 pub(crate) struct Question<T> {
     pub(crate) text: String,
-    /// What a yes applies to.
+    /// The subject that a confirmation applies to.
     pub(crate) subject: T,
 }
 
@@ -25,8 +25,8 @@ impl Context<'_, '_> {
         Ok(matches!(self.read_line()?.trim(), "y" | "Y" | "yes"))
     }
 
-    /// Asks a question about data that may change while the user thinks. After a yes, `current` builds the question anew, and
-    /// it is asked again if its subject differs. So a command never acts on something that was not shown.
+    /// Asks a question about data that may change while the user thinks. After a yes, `current` builds the question
+    /// again, and it is asked again if its subject differs. So a command never acts on something that was not shown.
     pub(crate) fn confirm_current<T: PartialEq>(
         &mut self,
         mut question: Question<T>,

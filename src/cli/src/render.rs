@@ -362,8 +362,7 @@ fn state_word(state: &str) -> &str {
     if state == "left" { "stopped" } else { state }
 }
 
-/// Returns the table of members, with a star at `me`. Without quorum, nobody knows what a member manages that is not
-/// heard.
+/// Returns the table of members, with a star at `me`. Without quorum, the nodes of an unreachable member are unknown.
 fn members_table(members: &[MemberStatus], me: Option<&str>, has_quorum: bool, style: Style) -> String {
     let mut header = vec!["MEMBER", "STATE", "SINCE", "VOTE", "MANAGES", "RTT", "LAG", "VERSION", "ADDRESS"];
     if style.wide {

@@ -2,7 +2,7 @@
 
 use tokio::signal::unix::{SignalKind, signal};
 
-/// What a shell adds to the number of the signal that ended a command, for the exit code.
+/// The offset that a shell adds to a signal number to form an exit code.
 pub(crate) const SIGNALED: i32 = 128;
 
 /// Waits for a signal to end; none if the system does not allow it.

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_would_end_a_line_or_control_a_terminal_is_written_out() {
+    fn line_breaks_and_control_characters_are_escaped() {
         for (text, expected) in [
             ("two words, \u{fc}mlaut \\n", "two words, \u{fc}mlaut \\n"),
             ("a\tb", "a\tb"),
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_keeps_its_lines_and_loses_its_power() {
+    fn an_error_keeps_its_line_breaks_but_no_control_characters() {
         let mut bytes = Vec::new();
         write!(EscapingWriter(&mut bytes), "no such node\n  n\u{1b}[1m\n").expect("memory");
         assert_eq!(String::from_utf8(bytes).expect("text"), "no such node\n  n\\u{1b}[1m\n");

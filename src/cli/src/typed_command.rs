@@ -23,7 +23,7 @@ pub(super) struct TypedCommand {
 
 /// A value on a command line.
 pub(super) struct Argument {
-    /// What stands for it in the usage line, such as `NODERANGE`.
+    /// Its placeholder in the usage line, such as `NODERANGE`.
     pub(super) placeholder: String,
     pub(super) value: String,
     pub(super) id: String,

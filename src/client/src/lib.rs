@@ -69,7 +69,7 @@ pub enum ClientError {
     NotASocket {
         /// The path.
         path: PathBuf,
-        /// What it is, with its article.
+        /// A noun phrase that describes it, including the article.
         what: &'static str,
     },
     /// The path is longer than the system allows for sockets.
@@ -91,7 +91,7 @@ pub enum ClientError {
     Foreign {
         /// The path.
         path: PathBuf,
-        /// What was unexpected.
+        /// A description of the unexpected response.
         what: String,
     },
     /// The daemon has another version, and this client cannot read its answer.
@@ -117,7 +117,7 @@ pub enum ClientError {
     Indeterminate {
         /// The member's host or socket.
         host: String,
-        /// What went wrong.
+        /// The cause of the failure.
         cause: String,
     },
     /// The system reported another error.
@@ -306,7 +306,7 @@ impl Client {
                 result => result,
             },
         };
-        // R18: the next member may not have heard of this write, so only its clock can give the next one a later time.
+        // R18: the next member may not have received this write, so only its clock can give the next one a later time.
         if request.is_write() && is_indeterminate(&result) {
             sleep(CLOCK_LAG_MAX).await;
         }
@@ -333,7 +333,7 @@ impl Client {
         timeout(limit + GRACE, exchange).await.unwrap_or(Err(ClientError::Timeout(limit)))
     }
 
-    /// Adds the headers that say who sends a request.
+    /// Adds the headers that identify the sender of a request.
     fn identify(&self, headers: &mut HeaderMap) {
         for (name, value) in [
             (COMMAND_HEADER, &self.command),
@@ -552,7 +552,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_answer_is_read_as_any_other() {
+    fn a_large_response_is_decoded_like_a_small_one() {
         let attributes = r#"{"schema":"collective.attributes/1","stale":true,"stale_for_ms":5,"nodes":[{"node":"n1","attributes":{}}]}"#;
         let managers = r#"{"schema":"collective.managers/1","stale":true,"nodes":[]}"#;
         for text in [attributes, managers, r#"{"schema":"collective.range/1","nodes":["n1"],"folded":"n1"}"#] {
@@ -631,7 +631,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_closed_socket_of_another_name_or_without_a_brother_is_a_matter_of_rights() {
+    async fn an_inaccessible_socket_without_a_fallback_is_a_permission_error() {
         let dir = tempfile::tempdir().expect("writable");
         for path in [dir.path().join("mine.sock"), dir.path().join(ADMIN_SOCKET)] {
             let failed = socket_beside(&path, path.clone()).await.map(drop);

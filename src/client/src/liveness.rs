@@ -1,7 +1,8 @@
 //! Detects a dead or hung member while a request waits for its response.
 //!
 //! An action may take an hour, so a silent connection means nothing. Instead, the client probes the member on further
-//! connections. Any reaction counts as a sign of life, even an error, so a member that is only busy raises no alarm.
+//! connections. Any reaction counts as proof that it is alive, even an error, so a member that is only busy raises no
+//! alarm.
 
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;

@@ -25,7 +25,7 @@ impl Account {
     /// Looks up the user of a process, which has the group `gid`, and the names of all their groups.
     ///
     /// # Errors
-    /// When the system cannot tell.
+    /// Fails if the user or group database cannot be read.
     pub fn of_process(uid: u32, gid: Option<u32>) -> nix::Result<Self> {
         let mut account = Self::without_group_names(uid, gid)?;
         account.person.groups =
@@ -37,7 +37,7 @@ impl Account {
     /// name, so this is much faster than [`Self::of_process`].
     ///
     /// # Errors
-    /// When the system cannot tell.
+    /// Fails if the user or group database cannot be read.
     pub fn without_group_names(uid: u32, gid: Option<u32>) -> nix::Result<Self> {
         let user = if_found(User::from_uid(Uid::from_raw(uid)))?;
         let mut gids = BTreeSet::from_iter(gid);
@@ -52,7 +52,7 @@ impl Account {
     /// Looks up a user by name; none if there is no such user.
     ///
     /// # Errors
-    /// When the system cannot tell.
+    /// Fails if the user or group database cannot be read.
     pub fn named(name: &str) -> nix::Result<Option<Self>> {
         if_found(User::from_name(name))?.map(|user| Self::of_process(user.uid.as_raw(), None)).transpose()
     }

@@ -13,7 +13,7 @@ use crate::liveness::unless_silent;
 use crate::transport::BOOT_RELAY_ROUTE;
 
 const CHUNK_BYTES: usize = 256 << 10;
-/// It holds the largest overlay.
+/// Maximum size of a response in bytes, which is enough for the largest overlay.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 impl Client {

@@ -224,7 +224,7 @@ fn was_not_executed(request: &Request, response: &Response) -> bool {
     };
     match refused.error.code {
         ErrorCode::NoQuorum | ErrorCode::TryAgain => true,
-        // A member that shuts down says this of its running actions, too.
+        // A member that shuts down also returns this error for actions that were already running.
         ErrorCode::Unreachable => request.is_write() || request.is_repeatable(),
         _ => false,
     }

@@ -16,7 +16,7 @@ use tokio::process::Command;
 use crate::liveness::{Probe, unless_silent};
 use crate::{Client, ClientError, dial_permitted};
 
-/// The line with which the proxy says that it is connected. The name of its user follows.
+/// The prefix of the line with which the proxy confirms its connection. The name of its user follows.
 const GREETING: &str = "collective-proxy/1 ";
 /// How much a login shell may print before that line, and how much of an error message is read.
 const NOISE_BYTES_MAX: u64 = 64 << 10;

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_read_as_people_write_them() {
+    fn addresses_are_parsed_in_all_common_notations() {
         for (text, address) in [
             ("10.0.0.1:9000", "10.0.0.1:9000"),
             ("10.0.0.1", "10.0.0.1:7461"),

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_configuration_is_refused_by_its_cause() {
+    fn an_invalid_file_is_rejected_with_the_cause() {
         assert_eq!(wrong(b"\x7fELF\x02\x01\0"), "FILE:1:7: binary data; the configuration must be a UTF-8 text file");
         assert_eq!(wrong(b"name = 'a'\n# f\xfcr\n"), "FILE:2:4: invalid UTF-8; save the file as UTF-8");
         assert!(wrong(b"log = 'loud'\n").starts_with("FILE:1:7: unknown log level \"loud\"; use off, error,"));
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pipe_is_read_when_somebody_writes_to_it() {
+    fn a_configuration_can_be_read_from_a_pipe() {
         use rustix::fs::{CWD, FileType, Mode, mknodat};
         let folder = tempfile::tempdir().expect("writable");
         let pipe = folder.path().join("pipe");

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_name_that_surprises_is_told() {
+    fn only_an_unexpected_member_name_is_reported() {
         let made = |host: &str| HostName { host: host.to_owned(), name: member_name(host, "4f") };
         assert!(!made("mgt1.example.org").is_changed());
         assert!(made("localhost").is_changed());

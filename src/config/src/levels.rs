@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_are_taken_as_they_are_meant() {
+    fn log_levels_are_normalized() {
         for (text, filter) in [
             ("warning", "warn"),
             ("WARN", "warn"),
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_log_nothing_is_refused() {
+    fn a_filter_that_would_log_nothing_is_rejected() {
         for (text, word) in
             [("wraning", "wraning"), ("info,colective", "colective"), ("quinn=loud", "loud"), ("=info", "=info")]
         {

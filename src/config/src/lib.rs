@@ -611,7 +611,7 @@ mod tests {
     }
 
     #[test]
-    fn each_layer_beats_the_one_below() {
+    fn each_configuration_layer_overrides_the_one_below() {
         let dir = tempfile::tempdir().expect("writable");
         let text = "listen = '[::]:1'\nlog = 'error'\nname = 'file'\nprofile = 'wan'\nvolunteer = false\n";
         let file = write(dir.path(), "collective.toml", text);
@@ -637,7 +637,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_told_with_its_place() {
+    fn a_configuration_error_reports_its_location() {
         let dir = tempfile::tempdir().expect("writable");
         for (text, place, word) in [
             ("log = 'info'\n  listne = 1\n", (2, 3), "unknown field `listne`"),
@@ -655,7 +655,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_advertised_is_a_text_or_a_list() {
+    fn advertise_accepts_a_string_or_a_list() {
         let dir = tempfile::tempdir().expect("writable");
         let advertised = |value: &str| load(&write(dir.path(), "collective.toml", &format!("advertise = {value}\n")));
         for value in ["'10.1.0.0/24, mgt1'", "['10.1.0.0/24', 'mgt1']"] {
@@ -688,7 +688,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_variable_is_told_by_its_name() {
+    fn an_invalid_environment_variable_is_reported_by_name() {
         let environment = [("COLLECTIVE_VOLUNTEER".to_owned(), "perhaps".to_owned())].into();
         let dir = tempfile::tempdir().expect("writable");
         let file = write(dir.path(), "collective.toml", "");

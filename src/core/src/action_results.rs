@@ -15,11 +15,11 @@ use flate2::write::DeflateEncoder;
 /// The limits on the output of one request, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Limits {
-    /// What is kept without compression.
+    /// The limit on uncompressed output.
     plain: usize,
-    /// What is kept after compression. This bounds the memory of the daemon.
+    /// The limit on compressed output. This bounds the memory of the daemon.
     compressed: usize,
-    /// What is kept in total. This bounds the memory of the client.
+    /// The limit on all output. This bounds the memory of the client.
     total: usize,
 }
 

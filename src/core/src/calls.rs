@@ -33,7 +33,7 @@ const GRACE: Duration = Duration::from_millis(500);
 /// How long results are kept after the end of a call for a member that has not asked for all of them.
 const UNSENT_KEPT_FOR: Duration = Duration::from_secs(30);
 
-/// Who waits for an answer.
+/// The party that waits for a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Asker {
     /// An administrator.

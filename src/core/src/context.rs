@@ -225,7 +225,7 @@ pub(crate) struct Sharing {
 }
 
 impl AfterSave {
-    /// Adds it to others. Changes that follow each other become visible together, with one event for people and hooks.
+    /// Appends this step to others. Consecutive changes become visible together, and raise one event.
     fn add_to(self, others: &mut Vec<Self>) {
         match (others.last_mut(), self) {
             (Some(Self::Received(before)), Self::Received(ids)) => before.extend(ids),

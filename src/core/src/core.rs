@@ -24,7 +24,7 @@
 //! The daemon performs the effects in the order given. Anything that must be durable before other members see it is
 //! saved first, and sent when the `Saved` event of that save arrives.
 
-// What only reads takes `CoreView`.
+// Code that only reads must take a `CoreView`.
 #![cfg_attr(not(test), warn(clippy::needless_pass_by_ref_mut))]
 
 mod adopt;
@@ -111,7 +111,7 @@ pub struct Core {
     site_changes: Vec<SiteChange>,
     /// The audit records of changes that are not written yet.
     log: ChangeLog,
-    /// What keeps this machine from taking part.
+    /// The problems of this host that keep it from taking part.
     pub(super) machine: MachineTrouble,
     /// Whether this member has stopped.
     halted: bool,
@@ -210,7 +210,7 @@ impl Core {
         (core, effects)
     }
 
-    /// Tells whether other events wait already, before a batch ends. What takes long then waits for them.
+    /// Records before a batch ends whether other events are queued. Slow work is then deferred until they are handled.
     pub fn others_wait(&mut self, do_wait: bool) {
         self.cx.others_wait = do_wait;
     }

@@ -37,14 +37,14 @@ pub struct Slot {
 /// The voting status of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
-    /// It has a vote.
+    /// The member has a vote.
     Voter,
-    /// It gets a vote once it has caught up (R3).
+    /// The member gets a vote once it has caught up (R3).
     Learner {
         /// Whether it has caught up.
         is_ready: bool,
     },
-    /// It has no vote, because enough other members have one.
+    /// The member has no vote, because enough other members have one.
     Standby,
 }
 
@@ -153,7 +153,7 @@ mod tests {
     const REPLACING: VoterPolicy = VoterPolicy { ideal: 5, replace_after: Some(Duration::from_secs(60)) };
 
     #[test]
-    fn everyone_votes_unless_a_number_is_wished() {
+    fn all_members_vote_unless_an_ideal_number_is_set() {
         let mut all = seats(3, 3);
         assert_eq!(next(ideal(0), &all), None);
         all.push(seat(4, Status::Learner { is_ready: false }));
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn votes_are_taken_from_the_dead_first_and_never_from_who_takes_the_step() {
+    fn votes_are_taken_from_dead_members_first_and_never_from_the_proposer() {
         assert_eq!(next(ideal(3), &seats(5, 5)), Some(Step::Standby(id(5))));
         assert_eq!(next(ideal(3), &dead(seats(5, 5), 2, 1)), Some(Step::Standby(id(2))));
         assert_eq!(next(ideal(1), &seats(2, 2)), Some(Step::Standby(id(2))));
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn odd_numbers_are_preferred_where_the_wish_cannot_be_met() {
+    fn an_odd_number_of_voters_is_preferred_if_the_ideal_cannot_be_met() {
         assert_eq!(next(ideal(5), &seats(3, 4)), None, "four would survive no more than three");
         assert_eq!(next(ideal(5), &seats(4, 4)), Some(Step::Standby(id(4))));
         assert_eq!(next(ideal(4), &seats(3, 4)), Some(Step::Nominate(id(4))), "but four were asked for");
@@ -222,14 +222,14 @@ mod tests {
     }
 
     #[test]
-    fn the_denominator_does_not_shrink_by_itself() {
+    fn the_number_of_voters_does_not_shrink_by_itself() {
         assert_eq!(next(ideal(5), &dead(seats(5, 9), 2, 1_000_000)), None, "nobody asked for a replacement");
         assert_eq!(next(REPLACING, &dead(seats(5, 5), 2, 61)), None, "there is nobody to take its place");
         assert_eq!(next(REPLACING, &dead(seats(5, 9), 2, 59)), None, "it may come back");
     }
 
     #[test]
-    fn a_dead_voter_is_replaced_by_a_live_one_first_seated_and_then_benched() {
+    fn a_dead_voter_is_demoted_only_after_its_replacement_is_promoted() {
         let mut all = dead(seats(5, 9), 2, 61);
         assert_eq!(next(REPLACING, &all), Some(Step::Nominate(id(6))));
         all[5].status = Status::Learner { is_ready: false };
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_volunteer_is_not_asked_and_may_give_its_vote_back() {
+    fn a_non_volunteer_gets_no_vote_and_may_give_its_own_back() {
         let mut all = seats(3, 5);
         all[3].volunteers = false;
         assert_eq!(next(ideal(4), &all), Some(Step::Nominate(id(5))));

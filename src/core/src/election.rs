@@ -60,10 +60,10 @@ impl Policy {
 /// Whether a manager takes its nodes back when it returns after a failover.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FailBack {
-    /// It does not: no node moves without need.
+    /// Nodes do not move back.
     #[default]
     None,
-    /// It does, a few nodes at a time.
+    /// Nodes move back, a few at a time.
     Prefer,
     /// The nodes are spread evenly over their candidates again, a few at a time.
     Balance,
@@ -80,7 +80,7 @@ impl FailBack {
     }
 }
 
-/// Which members may manage a node when the nodes are spread evenly.
+/// The members that may manage a node when the nodes are spread evenly.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Home {
     /// This one: `collective.manager` names it, or it is the first available one of candidates in a given order.
@@ -283,7 +283,7 @@ pub struct ElectionResult {
     pub preferred: Option<MemberName>,
     /// The member to which the node may be handed back, at the caller's pace. Never under [`FailBack::None`].
     pub fail_back_to: Option<MemberName>,
-    /// Which members may manage the node when the nodes are spread evenly; none if no member can.
+    /// The members that may manage the node when the nodes are spread evenly; none if no member can.
     pub home: Option<Home>,
     /// Whether the node moves by itself.
     pub fail_back: FailBack,
@@ -306,20 +306,20 @@ pub struct Ranked {
     pub score: Option<u64>,
     /// Whether `collective.manager` names it.
     pub pinned: bool,
-    /// What keeps it from managing the node now, if anything does.
+    /// The reason why it cannot manage the node now, if there is one.
     pub ruled_out: Option<Exclusion>,
 }
 
-/// What keeps a member from managing a node.
+/// The reason why a member cannot manage a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exclusion {
-    /// It is not on the roster.
+    /// The member is not on the roster.
     NotAMember,
-    /// It is a witness: it votes but never manages nodes.
+    /// The member is a witness: it votes but never manages nodes.
     Witness,
-    /// It is draining: it hands over its nodes.
+    /// The member is draining: it hands over its nodes.
     Draining,
-    /// It is not available.
+    /// The member is not available.
     Unavailable,
 }
 
@@ -341,22 +341,22 @@ pub enum Reason {
     /// `collective.manager` names it.
     #[display("it is set in collective.manager")]
     Pinned,
-    /// It holds the node.
+    /// The member holds the node.
     #[display("it is the current manager")]
     Holds,
-    /// It holds the node until the pinned member, which is unavailable, can take it.
+    /// The member holds the node until the pinned member, which is unavailable, can take it.
     #[display("it is the current manager; collective.manager={_0} is pending: {_1}")]
     HoldsUntilPinned(MemberName, Exclusion),
-    /// It took the node over from the pinned member, which is available again: no node moves without need.
+    /// The member took the node over from the pinned member, which is available again: no node moves without need.
     #[display("it took over from {_0} in a failover; that member is available again")]
     HoldsAfterFailover(MemberName),
-    /// It is the first candidate.
+    /// The member is the first candidate.
     #[display("it is the first candidate")]
     First,
-    /// It is the first available candidate.
+    /// The member is the first available candidate.
     #[display("it is the first available candidate")]
     FirstAvailable,
-    /// It replaces the pinned member, which is unavailable.
+    /// The member replaces the pinned member, which is unavailable.
     #[display("it is a substitute; collective.manager={_0} is pending: {_1}")]
     StandsIn(MemberName, Exclusion),
     /// Neither attribute is set.

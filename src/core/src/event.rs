@@ -91,7 +91,7 @@ impl Default for Intent {
     }
 }
 
-/// What only the daemon knows of this machine, mostly what is wrong with it. The core adds it to its findings.
+/// The facts about this host that only the daemon knows, mostly problems. The core adds them to its health checks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MachineTrouble {
     /// The address to listen on, if this machine does not have it. No other member can then be reached.
@@ -166,7 +166,7 @@ pub enum Event {
     },
     /// The networks in which this member publishes addresses changed.
     Networks(OwnNetworks),
-    /// Where the members with several addresses are heard now.
+    /// The current reachability of the members that have several addresses.
     Routes(Routes),
     /// Saves are durable.
     Saved {
@@ -209,10 +209,10 @@ pub enum Event {
     },
     /// The trouble with this machine is another than before.
     Machine {
-        /// What it is now.
+        /// The current state.
         trouble: MachineTrouble,
     },
-    /// Another member has told old changes of a document, for the history.
+    /// Old changes of a document have arrived from another member, to backfill the history.
     Past {
         /// The document.
         shard: ShardId,
@@ -257,7 +257,7 @@ pub enum Event {
     Service {
         /// The id of its [`Effect::Serve`].
         id: InvocationId,
-        /// What became of it.
+        /// The new state of the service.
         news: ServiceNews,
     },
     /// The daemon now uses this key of this member, after [`Effect::SwitchIdentity`] or on its own initiative.
@@ -430,7 +430,7 @@ pub enum Effect {
     Halt,
 }
 
-/// What a member does for a node that it manages, or for a request that concerns the member itself.
+/// Work that a member does for a node that it manages, or for a request about the member itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Work {
     /// Run an action.
@@ -498,7 +498,7 @@ impl Work {
 pub struct Invocation {
     /// The node.
     pub node: NodeName,
-    /// What to do.
+    /// The work to perform.
     pub work: Work,
     /// The fencing token, `generation.epoch.term`.
     pub token: String,
@@ -548,20 +548,20 @@ pub struct Service {
     pub node: NodeName,
     /// The name of the hook.
     pub name: String,
-    /// What the hook is told: the value of the node's attribute.
+    /// The argument of the hook: the value of the node's attribute.
     pub value: String,
     /// The fencing token, `generation.epoch.term`.
     pub token: String,
 }
 
-/// What became of a service.
+/// A change in the state of a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServiceNews {
     /// Its hook has started it, or no longer reports a warning.
     Started,
-    /// It runs, but its hook reports this warning.
+    /// The service runs, but its hook reports this warning.
     Warning(String),
-    /// It has run for long enough that its earlier failures no longer count.
+    /// The service has run for long enough that its earlier failures no longer count.
     Stable,
     /// Its start or a health check has failed for this reason. It is being stopped.
     Failed(String),
@@ -578,7 +578,7 @@ pub struct Peer {
     pub addresses: Vec<SocketAddr>,
     /// Host names that resolve to it, `host:port`.
     pub names: Vec<String>,
-    /// The addresses that it publishes now. Those that it had earlier may be a stranger's.
+    /// The addresses that it publishes now. Those that it had earlier may now belong to another host.
     pub published: Vec<SocketAddr>,
 }
 
@@ -604,7 +604,7 @@ pub struct InitialState {
     pub fingerprint: Fingerprint,
     /// The roster in force.
     pub roster: Roster,
-    /// What this member promised and accepted for the next epoch.
+    /// This member's promise and acceptance for the next epoch.
     pub acceptor: Option<AcceptorState>,
     /// Invitations created on this member.
     pub invites: Vec<Invite>,

@@ -16,7 +16,7 @@ const STRIDE: u64 = 100;
 /// The latest events.
 #[derive(Debug, Default)]
 pub(crate) struct EventLog {
-    /// About single nodes: a takeover has one for each.
+    /// The events about single nodes. A failover raises one for each node.
     of_nodes: VecDeque<LoggedEvent>,
     /// About the states of machines: a power cut has one for each.
     of_machines: VecDeque<LoggedEvent>,
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_takeover_of_thousands_of_nodes_hides_no_other_event() {
+    fn a_failover_of_thousands_of_nodes_evicts_no_other_event() {
         let mut events = EventLog::default();
         for seq in 1..5_000 {
             events.push(LoggedEvent {

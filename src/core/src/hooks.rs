@@ -42,7 +42,7 @@ const OTHER_WITHIN: Duration = Duration::from_secs(600);
 const LEFT_MIN: Duration = Duration::from_millis(600);
 /// How many waiting entries are kept ready to start, by renewing the right to act for their nodes.
 const READY_MAX: usize = 1_000;
-/// What happens often is reported when it has not happened for this time, and at the latest after that time.
+/// A repeated event is summarized after this long without a repetition, or at the latest after the following limit.
 const QUIET: Duration = Duration::from_secs(5);
 const REPORT_WITHIN: Duration = Duration::from_secs(60);
 
@@ -112,9 +112,9 @@ pub struct Start {
 pub enum End {
     /// The hook succeeded.
     Done,
-    /// It failed, or took too long.
+    /// The hook failed or timed out.
     Failed,
-    /// It was stopped, because the right to act ended.
+    /// The hook was stopped, because the right to act ended.
     Stopped,
     /// The right to act ended before it started.
     NotStarted,
@@ -151,7 +151,7 @@ impl fmt::Display for Missed {
     }
 }
 
-/// What is logged once for many hooks, instead of once for each.
+/// A log entry that covers many runs of hooks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// The starts that did not take place.
@@ -162,7 +162,7 @@ pub struct Summary {
     pub failed_again: BTreeMap<String, usize>,
 }
 
-/// What happened since the last summary.
+/// The counts since the last summary.
 #[derive(Debug, Default)]
 struct Tally {
     summary: Summary,
@@ -324,7 +324,7 @@ impl HookQueue {
                 }
             }
             if !later.is_empty() {
-                // What only waits for a renewal is looked at again with that.
+                // Events that only wait for a lease renewal are checked again when it arrives.
                 let due = if batch.is_empty() { now + GATHER } else { now };
                 self.gathering.insert(hook.clone(), Gathering { events: later, due });
             }
@@ -429,8 +429,8 @@ impl HookQueue {
     /// Notes that a hook has ended, and returns whether to log that now: a hook that fails for every node is logged once,
     /// and then summed up.
     ///
-    /// What did not start waits again. So does what is left of a batch that was stopped, without the nodes that this
-    /// member does not manage any more.
+    /// A hook that did not start is queued again. So is the rest of a stopped batch, without the nodes that this member
+    /// no longer manages.
     pub fn ended(&mut self, id: StartId, end: End, now: Instant) -> bool {
         let Some(Running { hook, events, .. }) = self.running.remove(&id) else { return false };
         let is_told = end == End::Failed && self.failed(&hook.name, now);

@@ -24,14 +24,14 @@ use crate::event::Effect;
 use crate::peers::networks::Networks;
 use crate::peers::publish::Published;
 
-/// What this member knows of others, and what it publishes about itself.
+/// This member's knowledge of the others, and the facts that it publishes about itself.
 #[derive(Debug)]
 pub(crate) struct Peers {
     /// The failure detector: probes, and which members are believed to be alive.
     pub(crate) swim: Swim,
     /// The facts that each member published by gossip, and when they arrived.
     pub(crate) facts: BTreeMap<MemberId, (Facts, Instant)>,
-    /// The members whose stores take no writes, and when they said so first.
+    /// The members whose stores reject writes, and when they first reported that.
     refusing: BTreeMap<MemberId, Instant>,
     /// The members that have no quorum, and when they first said so in their current run.
     isolated: BTreeMap<MemberId, Instant>,
@@ -42,7 +42,7 @@ pub(crate) struct Peers {
     /// The voters and learners that are alive, but have no working link to this member.
     pub(crate) unreached: BTreeSet<MemberId>,
     pub(crate) published: Option<Published>,
-    /// On which networks the others are heard.
+    /// The networks on which the other members are reachable.
     pub(crate) networks: Networks,
 }
 

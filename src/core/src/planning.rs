@@ -85,8 +85,8 @@ pub(crate) enum PlanResult {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TurnId(pub(crate) u64);
 
-/// Who owns what a command concerns. Each node, with its name and addresses, belongs to one site or to the collective,
-/// which also owns the groups and settings (R20).
+/// The owners of the data that a command concerns. Each node, with its name and addresses, belongs to one site or to
+/// the collective, which also owns the groups and settings (R20).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Owners {
     pub(crate) sites: BTreeSet<SiteName>,
@@ -109,7 +109,7 @@ impl Owners {
     }
 }
 
-/// What is planned.
+/// The subject of a planning job.
 #[derive(Clone, Debug)]
 pub(crate) enum Subject {
     Request(Request),
@@ -156,21 +156,21 @@ pub(crate) struct PreparedWrite {
     pub(crate) response: Done,
     /// The response to send instead, for a command that returns data.
     pub(crate) output: Option<Box<Response>>,
-    /// What the audit record names; `None` if all values are as requested already.
+    /// The changes for the audit record; `None` if all values are already as requested.
     pub(crate) audited: Option<Audited>,
-    /// What no other command of its turn may claim.
+    /// The resources that no other command of its turn may use.
     pub(crate) claims: Claims,
     /// Whether a site may confirm it alone, if it is partitioned meanwhile.
     pub(crate) works_at_site: bool,
     /// The sites that must confirm it besides those whose locks it holds.
     pub(crate) awaited_sites: BTreeSet<SiteName>,
-    /// What to report even if it is confirmed, because it is not in effect at a site.
+    /// The error to report even if the write is confirmed, because it is not in effect at a site.
     pub(crate) shortfall: Option<Refusal>,
     /// The new states of nodes, to announce once it is confirmed.
     pub(crate) events: Vec<(NodeName, StateChange)>,
 }
 
-/// What a write changes, for its audit record.
+/// The changes of a write, for its audit record.
 #[derive(Clone, Debug)]
 pub(crate) struct Audited {
     pub(crate) nodes: Vec<NodeName>,
@@ -179,7 +179,7 @@ pub(crate) struct Audited {
     pub(crate) undo: Option<(String, String)>,
 }
 
-/// What the noderange of a request selects.
+/// The result of resolving the noderange of a request.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Resolved {
     /// The request has none.

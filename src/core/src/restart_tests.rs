@@ -215,7 +215,7 @@ fn a_voter_that_lacks_documents_grants_nothing_after_a_restart_either() {
 }
 
 #[test]
-fn an_invitation_and_the_wrong_proofs_that_it_has_stood_outlive_a_restart() {
+fn an_invitation_and_its_count_of_wrong_proofs_survive_a_restart() {
     let mut invite = Invite {
         id: InviteId([7; 8]),
         public: Seed::new([7; 32]).public(),
@@ -245,7 +245,7 @@ fn an_invitation_and_the_wrong_proofs_that_it_has_stood_outlive_a_restart() {
 }
 
 #[test]
-fn nothing_more_is_said_to_a_key_that_its_member_has_dropped() {
+fn nothing_is_sent_to_a_key_that_its_member_has_dropped() {
     let next = |roster: &Roster, change| roster.next(&change, WallTime(0)).expect("possible");
     let both = next(&voters(3), Change::AddFingerprint { id: id(2), fingerprint: key(22) });
     let dropped = next(&both, Change::KeepFingerprint { id: id(2), fingerprint: key(22) });

@@ -53,8 +53,8 @@ impl<'a> CoreView<'a> {
         self.acting().filter_map(move |node| Some((node, parts.acts_until(node)?)))
     }
 
-    /// Returns until when this member acts for all its nodes, if that is the same time for each. This is the usual case,
-    /// and it is faster than one look at each of thousands of nodes.
+    /// Returns until when this member acts for all its nodes, if that is the same time for each. This is the usual
+    /// case, and it is faster than checking each of thousands of nodes.
     pub fn acts_for_all_until(&self) -> Option<Instant> {
         let until = self.leases.holder.under(&self.cx.roster).all_at_once_until(self.cx.now.boot);
         if self.cx.removed.is_none() { until } else { None }
@@ -213,8 +213,8 @@ impl<'a> CoreView<'a> {
         RosterPlacement::new(&self.cx.roster)
     }
 
-    /// Returns whether an event may share a batch with others of which that is true. It only writes or receives values, or
-    /// tells how far they have spread, so the next event depends on nothing that is derived from it.
+    /// Returns whether an event may share a batch with other such events. It must only write, receive or acknowledge
+    /// values, so that the next event depends on no state that is derived from it.
     pub fn may_share_batch(&self, event: &Event) -> bool {
         let is_of_values = match event {
             Event::Request { request, .. } => {

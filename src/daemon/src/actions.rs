@@ -85,7 +85,7 @@ pub struct Invocation {
     pub timeout: Duration,
     /// The maximum output in bytes. Further output is dropped.
     pub output_bytes_max: usize,
-    /// What it reads and writes in place of `stdin` and lines of output, if people talk to it.
+    /// The terminal of an interactive invocation, which replaces `stdin` and line-based output.
     pub terminal: Option<Terminal>,
 }
 
@@ -135,25 +135,25 @@ pub enum Stream {
 pub enum Stop {
     /// The right to act was about to end.
     Deadline,
-    /// It ran longer than its timeout.
+    /// The invocation ran longer than its timeout.
     Timeout,
-    /// It was cancelled.
+    /// The invocation was cancelled.
     Cancelled,
 }
 
 /// How the process of an invocation ended.
 #[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Status {
-    /// It exited with this code.
+    /// The process exited with this code.
     #[display("exit {_0}")]
     Exited(i32),
-    /// It was terminated by this signal.
+    /// The process was terminated by this signal.
     #[display("signal {_0}")]
     Signaled(i32),
-    /// It was not started, for this reason.
+    /// The process was not started, for this reason.
     #[display("not started: {_0}")]
     NotStarted(String),
-    /// It was killed, but the kernel had not ended it by the deadline.
+    /// The process was killed, but the kernel had not ended it by the deadline.
     #[display("could not be killed within the time limit")]
     Unkillable,
 }

@@ -58,7 +58,7 @@ impl AuditBuffer {
         let _ = tokio::task::spawn_blocking(move || drop(notes.audit_log())).await;
     }
 
-    /// Returns the audit records, with all notes in them. If the disk fails, other findings say so.
+    /// Returns the audit log after flushing the buffered records. A failing disk is reported by other health checks.
     pub(super) fn audit_log(&self) -> MutexGuard<'_, AuditLog> {
         let mut audit_log = self.audit_log.lock().unwrap_or_else(PoisonError::into_inner);
         let lines = std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner));

@@ -49,7 +49,7 @@ enum Step {
 /// The names of the nodes at each BMC address.
 type NodesByBmc = BTreeMap<String, Vec<String>>;
 
-/// What the password changes on one member share.
+/// The state that the password changes on one member share.
 #[derive(Debug)]
 pub(super) struct PasswordStore {
     /// The member's own socket. Changes through it appear in the history and the audit log.

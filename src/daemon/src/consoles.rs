@@ -74,14 +74,14 @@ struct Console {
     ended: watch::Sender<Option<Ended>>,
 }
 
-/// How a session ended, and what its process said about that.
+/// The end of a session, with the last message of its process.
 #[derive(Clone, Debug)]
 struct Ended {
     outcome: Result<Outcome, Busy>,
     errors: Vec<String>,
 }
 
-/// What a console has printed last, and who may type.
+/// The recent output of a console, and the user who has its keyboard.
 #[derive(Debug, Default)]
 struct Screen {
     recent: VecDeque<u8>,
@@ -194,7 +194,7 @@ impl Consoles {
         Ok(holder)
     }
 
-    /// Answers somebody who looks at a console of this member.
+    /// Serves a client of one of this member's consoles.
     pub(super) async fn attend(&self, ask: ConsoleAsk) -> Response {
         let console = self.open().get(&ask.node).cloned();
         match console {
@@ -307,7 +307,7 @@ impl Console {
             let before = screen.writer();
             screen.grant(&ask);
             if screen.writer() != before {
-                // The others are told who types.
+                // Notify the other clients of the new writer.
                 self.printed.send_modify(|_| {});
             }
             let at = match ask.session {
@@ -318,7 +318,7 @@ impl Console {
             (at, screen.writer())
         };
         if !ask.typed.is_empty() && self.screen().may_type(ask.viewer) {
-            // If it is full, the machine does not read, and whoever types sees that nothing happens.
+            // A full queue means that the node is not reading, which the user sees from the missing echo.
             let _ = self.typed.try_send(ask.typed);
         }
         let (mut printed, mut ended) = (self.printed.subscribe(), self.ended.subscribe());
@@ -371,7 +371,7 @@ async fn record(log: Option<ConsoleWriter>, text: Option<Vec<u8>>) -> Option<Con
 }
 
 impl Screen {
-    /// Gives the keyboard to whoever asks, if nobody else has it or it is taken.
+    /// Gives the keyboard to a client if it is free, or if the client takes it over.
     fn grant(&mut self, ask: &ConsoleAsk) {
         let is_free = self.writer.as_ref().is_none_or(|writer| writer.seen.elapsed() > AWAY_AFTER);
         if ask.watch {
@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn somebody_who_comes_sees_the_last_lines_and_whole_characters() {
+    fn a_new_client_sees_the_last_lines_without_split_characters() {
         let mut screen = Screen::default();
         let text = "1\n2\n3\n4 \u{e9}";
         screen.recent.extend(&text.as_bytes()[..text.len() - 1]);
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn one_types_until_another_takes_the_keyboard_or_the_first_is_gone() {
+    async fn a_client_has_the_keyboard_until_it_leaves_or_another_takes_it() {
         let mut screen = Screen::default();
         for (question, writer) in [
             (ask(1, false, false), Some(1)),

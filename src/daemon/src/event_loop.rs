@@ -129,7 +129,7 @@ pub(super) struct EventLoop {
     /// The first message on each new link.
     hello: Arc<RwLock<Option<Hello>>>,
     gossip: Arc<Gossip>,
-    /// What gossip needs to restart.
+    /// The data that is needed to restart gossip.
     gossip_kit: GossipKit,
     gossip_in: mpsc::Sender<(Fingerprint, Bytes)>,
     gossip_events: mpsc::Receiver<GossipEvent>,
@@ -144,7 +144,7 @@ pub(super) struct EventLoop {
     publisher: tokio::task::JoinHandle<()>,
     /// Watches this member's addresses, if they can change.
     address_watch: Option<tokio::task::JoinHandle<()>>,
-    /// Tells the core where members are heard.
+    /// Reports the reachability of members to the core.
     route_watch: RouteWatch,
     loop_events: mpsc::UnboundedReceiver<LoopEvent>,
     to_loop: mpsc::UnboundedSender<LoopEvent>,
@@ -175,7 +175,7 @@ pub(super) struct EventLoop {
     /// The milestone that was last passed to the store.
     saved_milestone: Milestone,
     restore_probes: RestoreProbes,
-    /// What the core knows about trouble with this machine.
+    /// The problems of this host, as last reported to the core.
     trouble: MachineTrouble,
     address_check: AddressCheck,
     boot_polls: setup::BootPolls,
@@ -593,7 +593,7 @@ impl EventLoop {
     }
 }
 
-/// What gossip was started with, for a restart.
+/// The arguments with which gossip was started, for a restart.
 #[derive(derive_more::Debug)]
 #[debug("GossipKit({config:?})")]
 struct GossipKit {

@@ -19,10 +19,10 @@ const ASIDE_BYTES_MANY: u64 = 20_000_000;
 
 /// The content of longer files is not read. Their length counts.
 const BYTES_MAX: u64 = 64 << 10;
-/// The bits that say who may run a file.
+/// The execute permission bits.
 const RUN: u32 = 0o111;
 
-/// What was found at the last look.
+/// The result of the last scan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Found {
     /// A hash over the hooks and the actions of this member alone; zeros before the first look.
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_contents_and_directories_count() {
+    fn a_scan_detects_changed_names_contents_and_directories() {
         let (one, two) = (tempfile::tempdir().expect("writable"), tempfile::tempdir().expect("writable"));
         let hash = || hash_of([one.path(), two.path()]);
         let mut seen = vec![hash()];

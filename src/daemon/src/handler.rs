@@ -18,7 +18,7 @@ const WAITING_MAX: usize = 256;
 pub struct PendingRequest {
     /// The request.
     pub request: Request,
-    /// Who sent it.
+    /// The sender of the request.
     pub by: RequestOrigin,
     /// How long the client waits.
     pub within: Duration,

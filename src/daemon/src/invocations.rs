@@ -242,7 +242,7 @@ impl Invoker for Commands {
         let running =
             Running { node: invocation.node.clone(), unwanted: unwanted.clone(), withdrawn: withdrawn.clone() };
         self.running.insert(id, running);
-        // What is repeated every few seconds would hide all else in the log.
+        // Monitors run every few seconds, and would flood the log.
         if !is_monitor {
             tracing::info!(node = %invocation.node, action, token = invocation.token, "action started");
         }
@@ -496,8 +496,8 @@ fn refused(invocation: Invocation, member: MemberName, error: &ActionError) -> A
     ActionResult { error: Some(refusal_of(&member, error)), ..result_of(invocation, member) }
 }
 
-/// Returns what keeps an action from running. What is wrong with the files of a member is told with its name: others may
-/// have the right ones.
+/// Returns the reason why an action cannot run. A problem with a member's files names that member, because others may
+/// have correct ones.
 pub(super) fn refusal_of(member: &MemberName, error: &ActionError) -> Refusal {
     let here = format!("on {member}: {error}");
     let (code, message, hint) = match error {
@@ -592,7 +592,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_member_lacks_is_told_with_its_name() {
+    fn an_error_about_local_files_names_the_member() {
         let unknown = refusal(ActionError::Unknown { name: "where".to_owned(), known: String::new() });
         assert_eq!(unknown.message, "on mgt2: action \"where\" not found; no actions are defined");
         let (action, program, reason) =
@@ -610,7 +610,7 @@ mod tests {
     }
 
     #[test]
-    fn an_action_that_was_cancelled_is_told_with_the_one_cause() {
+    fn a_cancelled_action_reports_a_single_cause() {
         let (status, stopped) = (Status::Signaled(15), Some(actions::Stop::Cancelled));
         let outcome = Outcome { status, stopped, truncated: false, survived: false };
         for (cause, message) in [

@@ -98,7 +98,7 @@ pub(super) struct JoinPlan {
     addresses: Vec<SocketAddr>,
 }
 
-/// What this member received when it was admitted.
+/// The data that this member received when it was admitted.
 #[derive(Debug)]
 pub(super) struct Enrolled {
     pub(super) identity: Identity,

@@ -161,7 +161,7 @@ async fn serve(
         }
     };
     let result = run_sessions(config, machine, state, requests, Box::pin(stop), ready).await;
-    // Clients that wait on this thread are told what became of their writes.
+    // Let the clients that are served on this thread receive the outcomes of their writes.
     tokio::task::yield_now().await;
     drop(admin);
     remove_sockets(&config.runtime_dir);

@@ -39,7 +39,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(30 * 60);
 /// Credentials that no invocation has used for this long are forgotten.
 const FORGET_AFTER: Duration = Duration::from_secs(24 * 3_600);
 
-/// What this member knows about the credentials that it has used. It is never printed: the keys contain passwords.
+/// The state of the credentials that this member has used. It is never printed: the keys contain passwords.
 #[derive(Default, derive_more::Debug)]
 #[debug("Logins {{ .. }}")]
 pub(super) struct Logins {
@@ -162,7 +162,7 @@ pub(super) async fn run(
     }
 }
 
-/// What the output of an invocation says about its login.
+/// The evidence about a login in the output of an invocation.
 #[derive(Default)]
 struct Evidence {
     has_logged_in: bool,

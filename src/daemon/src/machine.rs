@@ -205,7 +205,7 @@ pub trait Invoker: fmt::Debug + Send + Sync {
     /// Starts an action of that member. It is killed when the right to act ends at `until`, unless that is extended.
     fn run(&mut self, id: InvocationId, invocation: Invocation, member: MemberName, until: Instant, done: Done);
 
-    /// Tells which roster is in force, for the log.
+    /// Records the current roster, for the log.
     fn note_roster(&mut self, _roster: &collective_types::roster::Roster) {}
 
     /// Does not begin an action any more that still waits for its turn.
@@ -225,7 +225,7 @@ pub trait Invoker: fmt::Debug + Send + Sync {
     /// Checks the definition of an action. The error says what is wrong with it.
     ///
     /// # Errors
-    /// What is wrong, with the line.
+    /// Returns a description of the problem, with its line.
     fn check(&self, _action: &str, _definition: &str) -> Result<(), String> {
         Ok(())
     }

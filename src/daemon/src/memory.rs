@@ -12,11 +12,11 @@ use std::time::{Duration, Instant};
 
 use collective_types::memory::{Allowance, Shortage};
 
-/// What a stage may spend without a measurement. The limits on connections bound the sum.
+/// The memory that a stage may use without a measurement. The limits on connections bound the sum.
 const UNMEASURED_BYTES: usize = 256 << 10;
 /// Up to this total, a stage may use what others have reserved but not allocated yet, and half of the margin.
 const SMALL_BYTES: usize = 4 << 20;
-/// What is left for leases, replication, actions and small requests.
+/// The memory that is reserved for leases, replication, actions and small requests.
 const MARGIN_BYTES: usize = 64 << 20;
 /// How often a shortage may cause [`release_free_pages`].
 const RELEASE_EVERY: Duration = Duration::from_secs(1);

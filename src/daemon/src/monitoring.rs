@@ -18,13 +18,13 @@ const PLAN_EVERY: Duration = Duration::from_secs(10);
 const TICK: Duration = Duration::from_millis(500);
 /// How long the member's own answers may take.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(5);
-/// How long a request to look at nodes may take. Each look has the timeout of its action.
+/// The time limit of a request to poll nodes. Each poll also has the timeout of its action.
 const LOOKS_WITHIN: Duration = Duration::from_secs(3_600);
 /// How many nodes one request names, and how many of one monitor may be asked for at a time.
 const NODES_A_REQUEST: usize = 100;
 const ASKED_MAX: usize = 800;
 
-/// How often each monitor looks at each node.
+/// The polling interval of each monitor for each node.
 type Plan = BTreeMap<String, BTreeMap<NodeName, Duration>>;
 
 /// The nodes that the monitors of this member watch.
@@ -79,7 +79,7 @@ impl Monitors {
         });
     }
 
-    /// Lets a monitor look at a node at once, because its action has just changed the machine.
+    /// Polls a node at once, because the monitor's action has just changed it.
     pub(super) fn look_again(&self, action: &str, node: &NodeName) {
         self.change(action, node, |watched| watched.due = Instant::now());
     }
@@ -199,7 +199,7 @@ async fn not_machines(requests: &mpsc::Sender<PendingRequest>) -> Option<Vec<Nod
     }
 }
 
-/// Returns how often monitors look at a machine. Its attributes go before the files of actions, which are for all.
+/// Returns the polling intervals of a node. Its attributes override the defaults in the definitions of actions.
 fn watching<'a>(
     for_all: &'a BTreeMap<String, u64>,
     machine: Option<&'a MachineStatus>,
@@ -229,7 +229,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_is_due_once_an_interval_and_after_it_was_switched() {
+    async fn a_node_is_polled_once_per_interval_and_after_a_power_operation() {
         let (monitors, node) = (Monitors::default(), NodeName::new("n1").expect("a name"));
         let plan = || Plan::from([("power".to_owned(), [(node.clone(), Duration::from_secs(60))].into())]);
         let is_due = || {

@@ -45,7 +45,7 @@ pub struct Restored {
     pub sequence: u64,
     /// The roster in force.
     pub roster: Option<Roster>,
-    /// What this member promised and accepted in votes on rosters.
+    /// This member's Paxos state for the next roster.
     pub acceptor: Option<AcceptorState>,
     /// Invitations made here.
     pub invites: Vec<Invite>,
@@ -55,7 +55,7 @@ pub struct Restored {
     pub documents: Documents,
     /// Why this member is no longer on the roster.
     pub removed: Option<String>,
-    /// What could not be read, for the log.
+    /// Descriptions of the records that could not be read, for the log.
     pub damage: Vec<String>,
     /// Whether `damage` includes a part of the documents.
     pub lacks_documents: bool,
@@ -305,7 +305,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_the_core_wants_kept_is_there_at_the_next_start() {
+    fn every_saved_record_is_restored_at_the_next_start() {
         let roster = voters(2);
         let (me, other) = (MemberId([1; 16]), MemberId([2; 16]));
         let acceptor = AcceptorState { target: roster.version.next(), promised: None, accepted: None };

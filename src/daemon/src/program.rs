@@ -159,7 +159,7 @@ fn levels_of(config: &Config) -> Targets {
     quiet.fold(levels, |levels, target| levels.with_target(target, LevelFilter::ERROR))
 }
 
-/// What the signals need that do not end the daemon.
+/// The state for handling the signals that do not stop the daemon.
 struct Signals {
     arguments: DaemonArgs,
     levels: reload::Handle<Targets, Registry>,

@@ -16,7 +16,7 @@ use super::invocations::{Cause, judge, refusal_of};
 use crate::actions::{self, Action, Authority, Captured, Runner, Stop};
 use crate::admin::Counts;
 
-/// At how many machines one request looks at a time.
+/// The number of nodes that one request queries at a time.
 const AT_ONCE: usize = 64;
 
 /// An action that only reads, with its arguments.
@@ -39,7 +39,7 @@ impl ReadOnlyAction {
         counts: &Arc<Counts>,
         socket: String,
     ) -> Option<Self> {
-        // The light counts as no change, but is one. A console takes the keyboard from whoever has it.
+        // `identify` is declared read-only but changes the LED, and a console takes the keyboard from its current user.
         let is_harmless = action.name != "identify" && !action.terminal;
         let only_reads = is_harmless && !action.changes_with(arguments);
         let (arguments, runner, counts) = (arguments.to_vec(), runner.clone(), Arc::clone(counts));

@@ -33,7 +33,7 @@ pub struct Recovery {
 /// Lets some members of a collective continue without the others. It runs on a member whose daemon is stopped.
 ///
 /// `keep` is a noderange over the members that continue, and must include this one. Unless `is_agreed`, nothing is
-/// changed, and the refusal lists the members that would be cut off.
+/// changed, and the refusal lists the members that would be removed.
 ///
 /// # Errors
 /// A refusal when the daemon runs, nothing is stored here, the kept members have quorum, or `is_agreed` is missing.
@@ -113,7 +113,7 @@ pub fn plan(kept: &Restored, keep: &str, now: WallTime) -> Result<Recovery, Refu
 }
 
 impl Recovery {
-    /// Returns the refusal that lists the members to be cut off, and what must be true of them.
+    /// Returns the refusal that lists the members to be removed, and what must be true of them.
     fn asks_for_consent(&self) -> Refusal {
         let lost = listed(&self.lost);
         let message = format!(

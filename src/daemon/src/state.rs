@@ -338,7 +338,7 @@ mod tests {
         assert_ne!(next_identity(&mut home, &machine).expect("a good disk"), second, "others may know whose it was");
     }
     #[test]
-    fn no_life_has_an_incarnation_that_others_know_of_an_earlier_one() {
+    fn a_restart_never_reuses_a_published_incarnation() {
         // R9.
         let mut store = collective_store::MemoryStore::new();
         store.commit(&[StoredRecord::Incarnation(4)]).expect("in memory");
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_lost_of_the_documents_is_owed_until_it_is_there_again_whatever_the_next_start_finds() {
+    fn lost_documents_stay_marked_across_restarts_until_they_are_recovered() {
         let dir = tempfile::tempdir().expect("a directory");
         let state_dir = Some(dir.path().join("state"));
         let config = Config::from(Layer { name: MemberName::new("m1").ok(), state_dir, ..Layer::default() });

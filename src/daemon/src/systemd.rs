@@ -92,7 +92,7 @@ impl Service {
         let view = core.view();
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         self.feed(&mut told, now);
-        // So whoever restarts one member after the other waits for each without knowing it.
+        // A rolling restart with `systemctl restart` thus waits for each member automatically.
         if told.phase == Phase::Begun && view.has_started(now) && notify(&[NotifyState::Ready]) {
             told.phase = Phase::Serving;
         }
@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_status_says_what_counts_in_one_line() {
+    fn the_systemd_status_summarizes_the_member_in_one_line() {
         let votes = |votes, quorate, failure_tolerance| {
             Some(Votes { quorate, votes, expected: 3, needed: 2, failure_tolerance })
         };

@@ -40,7 +40,7 @@ pub(crate) fn read_limited(path: &Path, input: impl Read) -> Result<Vec<u8>, Err
     Ok(content)
 }
 
-/// Like [`read`]. The function also gets one that tells how many percent of the file are read.
+/// Like [`read`], but the callback also gets a function that returns the percentage of the file that has been read.
 pub(crate) fn read_with_progress<T>(
     path: &Path,
     consume: impl FnOnce(&mut dyn Read, &dyn Fn() -> u64) -> Result<T, Error>,

@@ -21,17 +21,17 @@ const UNIT_DIRECTORIES: [&str; 3] = ["etc/systemd/system", "usr/lib/systemd/syst
 /// How many paths or units a note names.
 const NAMED_MAX: usize = 8;
 
-/// What `/etc/selinux/config` means for a boot.
+/// The effect of `/etc/selinux/config` on a boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Selinux {
-    /// It does not ask for enforcing mode.
+    /// Enforcing mode is not configured.
     NotEnforcing,
     Enforcing,
-    /// It asks for enforcing mode, but the files cannot be labelled without this.
+    /// Enforcing mode is configured, but the files cannot be labelled without this.
     Lacks(&'static str),
 }
 
-/// What is known about an image.
+/// The results of inspecting an image.
 #[derive(Debug)]
 pub(crate) struct System {
     pub(crate) kernel: Kernel,

@@ -31,7 +31,7 @@ pub use self::record::{Record, account_names, denies_root_login, is_private_key}
 use self::source::Unpacked;
 pub use self::work_dir::WorkDir;
 
-/// What to import, and how.
+/// The source and the options of an import.
 #[derive(Clone, Copy)]
 pub struct Options<'a> {
     /// A path, or a reference such as `docker://HOST/NAME:TAG` or `oci:DIR:TAG`.
@@ -57,7 +57,7 @@ pub struct Options<'a> {
 /// The files of an image. They are deleted when this is dropped, or when the process ends.
 #[derive(Debug)]
 pub struct Image {
-    /// What it is.
+    /// The properties of the image.
     pub record: Record,
     /// The same, as JSON.
     pub record_file: PathBuf,
@@ -71,7 +71,7 @@ pub struct Image {
     pub boot_script: String,
     /// The template of its GRUB script, for Secure Boot.
     pub grub_script: String,
-    /// What the user should know about it.
+    /// Notes for the user.
     pub notes: Vec<String>,
     _work_dir: WorkDir,
 }
@@ -111,7 +111,7 @@ impl Error {
 /// Builds the files of an image.
 ///
 /// # Errors
-/// What is wrong with the source or with this machine.
+/// Fails if the source is invalid, or this host cannot build the image.
 pub fn build(options: Options<'_>) -> Result<Image, Error> {
     let work_dir = WorkDir::create(options.temporary_dir).map_err(Error::at(options.temporary_dir))?;
     build_in(work_dir, options).map_err(|error| match error {

@@ -1,4 +1,5 @@
-//! What the import has found out about an image. It is stored with the image, and overlays and deployments are checked against it.
+//! The record of an image's properties, which the import determines. It is stored with the image, and overlays and
+//! deployments are checked against it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,9 +45,9 @@ pub struct Record {
     pub services: BTreeSet<String>,
     /// Its masked units.
     pub masked_units: BTreeSet<String>,
-    /// What it lacks to be written to a disk.
+    /// The programs or packages that it lacks for installation on a disk.
     pub missing_for_disk: Vec<String>,
-    /// Those of the programs for mirrors, scratch space and wiping that it has.
+    /// The programs for mirrors, scratch space and wiping that it has.
     pub disk_programs: BTreeSet<String>,
     /// Whether it runs with enforcing SELinux.
     pub is_selinux_enforcing: bool,

@@ -8,7 +8,8 @@ use std::process::{Command, Stdio};
 
 use crate::Error;
 
-/// What no node should inherit: the contents of mount points, the identity of the build, and the marks of a container.
+/// The paths that no node should inherit: the contents of mount points, the identity of the build, and the marks of a
+/// container.
 const EXCLUDED: [&str; 9] = [
     "dev/*",
     "proc/*",

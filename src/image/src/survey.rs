@@ -19,7 +19,7 @@ const RECORDED_PATHS_MAX: usize = 20_000;
 /// A file takes whole pages in memory, and whole blocks on a disk.
 const BLOCK_BYTES: u64 = 4_096;
 
-/// What the walk has found. All paths are absolute ones in the image.
+/// The results of walking the image's file tree. All paths are absolute ones in the image.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     pub(crate) bytes: u64,

@@ -23,21 +23,21 @@ const OPAQUE: &str = ".wh..wh..opq";
 const BLOCK_BYTES: usize = 512;
 const HEADERS_BYTES_MAX: usize = 1 << 20;
 const UNPACKED_BYTES_MAX: u64 = 128 << 30;
-/// What an entry counts at least, which limits their number.
+/// The minimum size that is counted for an entry, which limits their number.
 const ENTRY_BYTES_MIN: u64 = 4 << 10;
-/// What an import leaves free for other programs.
+/// The disk space that an import leaves free for other programs.
 const FREE_BYTES_MIN: u64 = 16 << 20;
 
-/// What a tar file is.
+/// The kind of a tar file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// Only its end marker shows that it is complete.
     Whole,
-    /// It changes the layers below it.
+    /// A layer, which modifies the layers below it.
     Layer,
 }
 
-/// What the tar files of one source may still use.
+/// The remaining budget for the tar files of one source.
 #[derive(Debug)]
 pub(crate) struct Budget {
     pub(crate) bytes: u64,
@@ -133,7 +133,7 @@ fn cause(error: &(dyn std::error::Error + 'static)) -> String {
 struct Layer<'a> {
     root: &'a Root,
     kind: Kind,
-    /// What this layer has written, and so cannot delete.
+    /// The paths that this layer has written, and therefore cannot delete.
     written: HashSet<PathBuf>,
 }
 

@@ -22,8 +22,8 @@ pub fn kept_as(secret: &AttributeName) -> String {
 }
 
 impl Inventory {
-    /// Finds the rows of xCAT's tables that are about groups. Only the table `nodelist` tells nodes from groups, so the
-    /// other tables need a collective that has read it.
+    /// Finds the rows of xCAT's tables that are about groups. Only the table `nodelist` distinguishes nodes from
+    /// groups, so the other tables need a collective that has read it.
     pub fn find_groups(&mut self, source: &impl Source) {
         for node in std::mem::take(&mut self.doubtful) {
             let Ok(group) = GroupName::new(node.as_str()) else { continue };

@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sealed_here_is_opened_by_the_same_password() {
+    fn an_encrypted_dump_is_decrypted_with_the_same_password() {
         let key = DumpKey::from_text(&BASE64.encode(&[7; 32])).expect("a key");
         let (one, other) = (key.seal("pa=ss ü", 1), key.seal("pa=ss ü", 2));
         assert_ne!(one, other);

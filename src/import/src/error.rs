@@ -12,7 +12,7 @@ pub struct InventoryError {
     pub problem: InventoryProblem,
 }
 
-/// What is wrong with an inventory.
+/// The reason why an inventory is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InventoryProblem {

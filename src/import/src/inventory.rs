@@ -21,17 +21,17 @@ pub struct Inventory {
     pub nodes: BTreeMap<NodeName, Vec<GroupName>>,
     /// Values of attributes.
     pub assignments: BTreeMap<Owner, Vec<(AttributeName, String)>>,
-    /// What the document was taken for, such as "an Ansible inventory".
+    /// The detected format, such as "an Ansible inventory".
     pub read_as: &'static str,
     /// Where in the document its records are, unless they are all of it.
     pub part: String,
     /// How its columns, keys or variables were read.
     pub columns: Vec<ColumnReading>,
-    /// What was guessed, apart from columns.
+    /// The guesses that were made, other than the mapping of columns.
     pub guesses: Vec<String>,
     /// The columns that the user named and the file lacks, each with a message that says so.
     pub absent: BTreeMap<String, String>,
-    /// Whether something that the user said about columns had no effect.
+    /// Whether one of the user's column mappings had no effect.
     pub is_misnamed: bool,
     /// Whether the file has rows that name no node, or is one of several pages.
     pub is_partial: bool,
@@ -62,11 +62,11 @@ pub struct Inventory {
     pub cleared: BTreeMap<Owner, Vec<AttributeName>>,
     /// The groups that nodes leave.
     pub left_groups: BTreeMap<NodeName, Vec<String>>,
-    /// What was done once it is written, if that is no import.
+    /// The success message, if the write is not an ordinary import.
     pub message: Option<String>,
     /// Whether the inventory is refused unless all of it is valid.
     pub strict: bool,
-    /// What it replaces in the store.
+    /// The stored data that the inventory replaces.
     pub replace: Replace,
 }
 
@@ -93,7 +93,7 @@ impl Inventory {
         self.nodes.keys().chain(changed.filter(|node| !self.nodes.contains_key(*node)))
     }
 
-    /// Removes all that it says about these nodes.
+    /// Removes these nodes from the inventory.
     pub fn leave_nodes(&mut self, nodes: &BTreeSet<NodeName>) {
         for node in nodes {
             self.nodes.remove(node);

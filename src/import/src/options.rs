@@ -129,7 +129,7 @@ impl Reading {
         Self { format: Some(format), ..Self::default() }
     }
 
-    /// Returns where the user said that a column goes.
+    /// Returns the attribute to which the user has mapped a column.
     pub fn told(&self, column: &str) -> Option<&str> {
         self.columns.iter().find(|(name, _)| is_called(column, name)).map(|(_, to)| to.as_str())
     }
@@ -153,12 +153,12 @@ impl Reading {
         self.columns.keys().chain(&self.group_by).any(is_below)
     }
 
-    /// Returns whether the user said that a column goes to a secret.
+    /// Returns whether the user has mapped a column to a secret.
     pub fn is_sealed(&self, column: &str) -> bool {
         self.told(column).is_some_and(schema::is_sealed)
     }
 
-    /// Returns whether the user said which column names the nodes.
+    /// Returns whether the user has chosen the column that holds the node names.
     pub fn names_nodes(&self) -> bool {
         self.columns.values().any(|to| to == NODE)
     }

@@ -16,7 +16,7 @@ pub struct Rename {
     pub from: NodeName,
     /// The name in the inventory.
     pub to: NodeName,
-    /// What both have.
+    /// The identity that the old and the new node share.
     pub key: Key,
 }
 

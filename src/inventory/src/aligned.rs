@@ -51,7 +51,7 @@ mod tests {
     use super::super::testing::read;
 
     #[test]
-    fn what_programs_print_in_columns_is_a_table() {
+    fn column_aligned_output_is_read_as_a_table() {
         let expected = ["node n1: location.rack=R1 net.ipv4_address=10.0.0.1", "node n2: location.rack=R2"];
         for text in [
             "Hostname  IP address  Rack\nn1        10.0.0.1    R1\nn2                    R2\n",

@@ -31,9 +31,9 @@ use super::{
 /// An inventory that is being built.
 #[derive(Debug, Default)]
 pub(super) struct InventoryBuilder {
-    /// What the user said about the file.
+    /// The user's options for reading the file.
     pub(super) reading: Reading,
-    /// What was read so far.
+    /// The inventory that has been read so far.
     pub(super) plan: Inventory,
     /// Whether this is an export of a collective. There a secret has the name of one.
     pub(super) is_export: bool,
@@ -56,11 +56,11 @@ pub(super) struct InventoryBuilder {
     findings: Findings,
     /// Each attribute name that occurs, checked once. Many nodes have the same few attributes.
     attributes: BTreeMap<String, Option<AttributeName>>,
-    /// What the name of each column or variable stands for, computed once.
+    /// The meaning of each column or variable name, computed once.
     names: BTreeMap<String, Rc<Name>>,
     /// The groups that values make, each with the position of its column among those to group by.
     grouped: BTreeSet<(usize, NodeName, GroupName)>,
-    /// Whether the inventory tells which names are groups.
+    /// Whether the inventory declares which names are groups.
     pub(super) knows_groups: bool,
 }
 
@@ -192,8 +192,8 @@ impl InventoryBuilder {
         }
     }
 
-    /// Stores a variable of another tool. It keeps its name, because playbooks use it, unless it says where the machine
-    /// or its BMC is.
+    /// Stores a variable of another tool. It keeps its name, because playbooks use it, unless it holds the address of
+    /// the node or its BMC.
     pub(super) fn variable(&mut self, owner: &Owner, name: &str, value: &str, place: impl Display) {
         let known = self.name(name);
         let meant = match name.trim() {
@@ -225,8 +225,9 @@ impl InventoryBuilder {
         self.set(owner, name, known.own.as_deref(), value, place);
     }
 
-    /// Stores the value of a column or variable where the user said, or else where the reader says: in an attribute, or
-    /// nowhere if that is empty. If there is none or it does not accept the value, sets the custom attribute of that name.
+    /// Stores the value of a column or variable in the attribute that the user has chosen, or else in `to`. An empty
+    /// attribute name skips the value. If there is no attribute, or it rejects the value, a custom attribute named
+    /// after the column is set instead.
     pub(super) fn set(&mut self, owner: &Owner, name: &str, to: Option<&str>, value: &str, place: impl Display) {
         let (known, place) = (self.name(name), &place as &dyn Display);
         let told = known.told.as_deref().filter(|to| *to != NODE);

@@ -24,7 +24,7 @@ pub(super) struct Column {
     /// Whether it has the name of its attribute.
     pub(super) is_own: bool,
     pub(super) is_secret: bool,
-    /// Of several columns with one attribute, the lowest counts.
+    /// If several columns map to one attribute, the one with the lowest number wins.
     pub(super) precedence: u8,
 }
 
@@ -51,7 +51,7 @@ fn differ<T: Ord>(values: impl Iterator<Item = T> + Clone) -> bool {
     values.collect::<BTreeSet<_>>().len() >= all - all / 20
 }
 
-/// Returns the column that says which network card a row is about.
+/// Returns the column that names the NIC of each row.
 pub(super) fn of_cards(table: &Table<'_>) -> Option<usize> {
     let samples = samples(table);
     (0..table.names.len()).filter(|at| !fields::is_known(&table.names[*at])).find(|at| {
@@ -73,7 +73,7 @@ pub(super) fn naming(table: &mut Table<'_>, builder: &mut InventoryBuilder) -> R
         return Ok(told);
     }
     let free = || (0..names.len()).filter(|at| builder.reading.told(&names[*at]).is_none());
-    // Beside virtual machines, such a column says where they run.
+    // In a list of virtual machines, such a column names their host.
     let is_place = |at: usize| ["node", "host", "server"].contains(&&*fields::plain(&names[at]));
     let has_guests =
         names.iter().any(|name| fields::plain(name).starts_with("vm") || fields::rank(name) == fields::rank("vm"));
@@ -160,7 +160,7 @@ fn is_unnamed(name: &str) -> bool {
     name.strip_prefix("column ").is_some_and(|number| number.parse::<usize>().is_ok())
 }
 
-/// Returns where each column goes: where the user, the format or its name says, or else its values.
+/// Returns the attribute of each column. It is chosen by the user, the format, the column's name, or else its values.
 pub(super) fn destinations(table: &Table<'_>, naming: usize, builder: &mut InventoryBuilder) -> Vec<Column> {
     let samples = samples(table);
     let column = |(name, sample): (&String, &Vec<(usize, &str)>)| {
@@ -219,7 +219,7 @@ pub(super) fn destinations(table: &Table<'_>, naming: usize, builder: &mut Inven
         {
             builder.explain(name, format!("its values are {}addresses", if to == HWADDR { "MAC " } else { "" }), true);
         }
-        // Nothing would tell that a column without a name has passwords.
+        // A column without a name might hold passwords, so it is skipped unless its values are recognized.
         columns[at].to = guess.or(is_unnamed(name).then_some("")).map(str::to_owned);
     }
     columns

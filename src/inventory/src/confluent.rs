@@ -270,13 +270,13 @@ mod tests {
     }
 
     #[test]
-    fn a_blank_secret_hides_what_groups_say() {
+    fn an_empty_secret_masks_the_inherited_one() {
         let dump = r#"{"nodegroups": {}, "nodes": {"n1": {"groups": [], "crypted.rootpassword": {}, "secret.ipmikg": {"value": ""}}}}"#;
         assert_eq!(read(dump), ["node n1: crypted.rootpassword= secret.ipmikg="]);
     }
 
     #[test]
-    fn other_files_of_a_dump_say_where_the_nodes_are() {
+    fn other_files_of_a_dump_are_rejected_with_a_pointer_to_the_nodes() {
         assert!(refusal(r#"{"m1": {"name": "m1", "address": "192.0.2.1", "fingerprint": "x"}}"#).contains("main.json"));
         assert!(refusal(r#"{"cryptkey": "*unencrypted:x"}"#).contains("main.json"));
     }

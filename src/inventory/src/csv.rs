@@ -181,7 +181,7 @@ mod tests {
     use super::super::testing::{read, refusal, told};
 
     #[test]
-    fn a_line_is_a_node() {
+    fn each_csv_row_defines_a_node() {
         assert_eq!(
             read(
                 "node,groups,location.rack,info.note,owner\r\nn1,\"rack1,compute\",1,\"a \"\"b\"\",\nc\",ann\r\n\r\nn2,rack1;rack1 everything,,,\n"
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn one_table_as_people_and_programs_save_it() {
+    fn all_csv_dialects_yield_the_same_table() {
         let table = "node,groups,location.rack\nyew1,\"web,prod\",R7\nyew2,web,\n";
         let expected = read(table);
         assert_eq!(expected[2..], ["node yew1 [web,prod]: location.rack=R7", "node yew2 [web]:"]);
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn exports_of_other_programs() {
+    fn the_csv_exports_of_other_programs_are_read() {
         assert_eq!(
             read("Name,Status,Type,IP Address\nweb01,Active,X650,192.0.2.11/24\n"),
             ["node web01: custom.Status=Active custom.Type=X650 net.ipv4_address=192.0.2.11/24"]
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_told_with_line_and_column() {
+    fn a_csv_problem_is_reported_with_its_line_and_column() {
         let warnings = told("node,groups,console.logging\na b,,\nn1,-x,loud\nn2,,,left over\n,web,\nn1,y,\n");
         for (warning, start) in warnings.iter().zip([
             "line 2, node: skipped: \"a b\" is not a valid node name",

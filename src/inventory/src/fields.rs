@@ -16,7 +16,7 @@ pub(super) const USER: &str = "secret.hardwaremanagementuser";
 pub(super) const PASSWORD: &str = "secret.hardwaremanagementpassword";
 /// The column for names that a file gives no heading, such as the keys in `{"n1": {...}}`.
 pub(super) const KEY: &str = "(name)";
-/// From this rank on only a part of a column's name says that it names something, as in `metadata.name`.
+/// From this rank on, only a part of the column's name suggests that it holds names, as in `metadata.name`.
 pub(super) const FAR: usize = 100;
 /// Words in the names of columns whose addresses are those of something else.
 pub(super) const OF_OTHERS: &str =
@@ -76,7 +76,7 @@ const WORDS: &[(&str, &str)] = &[
     ("note", "note notes comment comments remark remarks kommentar bemerkung description"),
     ("pdu", "pdu"),
     ("outlet", "outlet"),
-    // Words that only say which one, or where it stands in an object.
+    // Words that only give an index or a position within an object.
     (
         "",
         "primary main internal default boot pxe nic interface interfaces networkdevices devicetype hardware bios smbios",
@@ -135,7 +135,7 @@ pub(super) fn column(name: &str) -> Option<&'static str> {
     }
     // In xcat-inventory, the name of this object would make its rack a position.
     let name = name.strip_prefix("position_info.").unwrap_or(name);
-    // These say what they are in whichever object they stand: `extra.ipmi.address`.
+    // These names are unambiguous at any depth, as in `extra.ipmi.address`.
     let is_plain = |found: &(&str, usize)| matches!(*found, (CONTROLLER, 1 | 4) | (USER | PASSWORD, 0));
     let is_own = || words(name).iter().all(|word| word != "custom" && OF_OTHERS.split(' ').all(|other| other != word));
     let ends = name.rmatch_indices('.').take(2).filter_map(|(at, _)| find(&name[at..]));
@@ -209,12 +209,12 @@ pub(super) fn own(name: &str) -> Option<String> {
     spellings.into_iter().find(|name| name.contains('.') && schema::definition(name).is_some())
 }
 
-/// Returns whether a name says anything about its column.
+/// Returns whether a column name has a known meaning.
 pub(super) fn is_known(name: &str) -> bool {
     column(name).is_some() || rank(name).is_some() || own(name).is_some()
 }
 
-/// Returns the attribute of a column that is about one network card: `net.eth0.hwaddr` for `MAC eth0`.
+/// Returns the attribute of a column that is about one NIC: `net.eth0.hwaddr` for `MAC eth0`.
 pub(super) fn of_card(name: &str) -> Option<String> {
     if let Some(attribute) = of_named_network(name) {
         return Some(attribute);
@@ -244,7 +244,7 @@ pub(super) fn names_bmc(name: &str) -> bool {
     name.split([' ', '_', '-', '.']).any(is_certain) || words(name).iter().any(|word| is_certain(word))
 }
 
-/// Returns whether a word is the name of a network card, such as `eth0` or `enp3s0`.
+/// Returns whether a word is the name of a NIC, such as `eth0` or `enp3s0`.
 pub(super) fn is_card(word: &str) -> bool {
     let kind = word.split(|sign: char| sign.is_ascii_digit()).next().unwrap_or_default();
     let is_numbered = kind.len() < word.len() && word.chars().all(|sign| sign.is_ascii_alphanumeric());
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn the_way_into_a_controller_is_known_by_many_names() {
+    fn bmc_addresses_and_credentials_are_recognized_under_many_names() {
         for name in ["bmcpassword", "IPMI Password", "ilo_pass", "idrac-pw"] {
             assert_eq!(column(name), Some("secret.hardwaremanagementpassword"), "{name}");
         }

@@ -139,7 +139,7 @@ fn guess(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryErro
     if table.is_some() { csv::read(text, builder) } else { Err(odd_name(text).unwrap_or_else(|| unknown(text))) }
 }
 
-/// Reads JSON or YAML. What the user says about its columns or parts makes it a list of records.
+/// Reads JSON or YAML. If the user has mapped columns or selected parts, it is read as a list of records.
 fn read_document(tree: &Tree<'_>, text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
     if builder.reading.part.is_some() || builder.reading.names_nodes() {
         return record_search::read(tree, builder);
@@ -357,13 +357,13 @@ mod tests {
     use super::super::testing::{read, refusal};
 
     #[test]
-    fn warnings_above_json_are_passed_over() {
+    fn warnings_before_a_json_document_are_skipped() {
         let text = "[WARNING]: Invalid characters were found in group names but not replaced, use\n-vvvv to see details\n{\n\"web\": {\"hosts\": [\"web01\"]}}\n";
         assert_eq!(read(text), ["group web:", "node web01 [web]:"]);
     }
 
     #[test]
-    fn a_hosts_file_with_a_wrong_line_is_one() {
+    fn a_hosts_file_is_recognized_despite_an_invalid_line() {
         let two = ["node n1: net.ipv4_address=10.0.0.1", "node n2: net.ipv4_address=10.0.0.2"];
         for text in [
             "127.0.0.1\tlocalhost\n255.255.255.255\tbroadcasthost\nfe80::1%lo0\tlocalhost\n10.0.0.1\tn1\n10.0.0.2\tn2\n",
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_is_named() {
+    fn a_syntax_error_is_reported_for_the_intended_format() {
         assert!(refusal(r#"{"Name": {"0": "n1", "1": "n2"}, "Rack": {"0": "r1", "1": null}}"#).contains("by rows"));
         assert_data_eq!(
             refusal("{\"web\": {\"hosts\": [\"n1\"]},\n}\n"),
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_or_sign_that_does_not_fit_is_told() {
+    fn a_stray_line_or_character_is_reported() {
         let texts =
             ["[\n{\"name\": \"n1\"},\n{\"name\": \"n2\"},\n]\n", "[{\"name\": \"n1\"},]", "n1\nn2\nn3 broken\n"];
         assert_data_eq!(
@@ -428,7 +428,7 @@ line 3: this line is not a name, unlike the others; correct it, or skip it with 
     }
 
     #[test]
-    fn what_is_no_inventory_says_what_would_be_one() {
+    fn an_unrecognized_file_is_rejected_with_the_expected_formats() {
         for text in ["", "\n# nothing\n"] {
             assert_data_eq!(refusal(text), str!["the input is empty, or contains only comments"]);
         }

@@ -166,7 +166,7 @@ fn is_sum(cells: &[String]) -> bool {
 /// # Errors
 /// As [`Table::read`].
 pub(super) fn read(mut tables: Vec<Table<'_>>, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    // Among those of xCAT, the table with the groups tells what is a group in the others.
+    // xCAT's table of groups is read first, because it determines which names in the others are groups.
     tables.sort_by_key(|table| !(xcat::is_header(&table.names) && xcat::has_groups(table)));
     let is_naming = |name: &String| fields::rank(name).is_some() || builder.reading.told(name) == Some(NODE);
     let mut are_read: Vec<bool> = tables.iter().map(|table| table.names.iter().any(is_naming)).collect();

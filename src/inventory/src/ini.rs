@@ -143,7 +143,7 @@ mod tests {
     use super::super::testing::{read, told};
 
     #[test]
-    fn groups_hosts_children_and_variables() {
+    fn ini_groups_hosts_children_and_variables_are_read() {
         let text = "# mine\nlone\n[web]\nweb[01:02] owner=\"ann b\" ansible_host=192.0.2.1 # old\n\n[site:children]\nweb\n[site:vars]\nntp.servers = '10.0.0.1'  # ours\nnote = a # b\n";
         let read = read(text);
         assert_eq!(
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_told_with_its_line() {
+    fn an_ini_problem_is_reported_with_its_line() {
         let warnings = told("[web]\nweb01\nweb 02\nweb[1-2]\nweb03 a='b\n[web:hots]\n");
         assert_eq!(warnings.len(), 4, "{warnings:?}");
         for (warning, start) in warnings.iter().zip(["line 3: ", "line 4: ", "line 5: ", "line 6: [web:hots]"]) {

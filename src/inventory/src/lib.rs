@@ -106,7 +106,7 @@ pub fn read(import: &Import) -> Result<Inventory, InventoryError> {
 /// Like [`read`], with a limit on memory.
 ///
 /// # Errors
-/// Those of [`read`], and [`InventoryProblem::Memory`].
+/// The errors of [`read`], and [`InventoryProblem::Memory`].
 pub fn read_within(import: &Import, memory: &Allowance) -> Result<Inventory, InventoryError> {
     Ok(read_classified(import, memory)?.0)
 }
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn an_import_defines_sets_and_is_done_after_once() {
+    fn an_import_defines_nodes_sets_values_and_is_idempotent() {
         let mut memory = Memory::default();
         let plan = parse(ImportFormat::Ansible, SMALL).expect("an inventory");
 
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_replaced_keeps_only_what_the_inventory_has() {
+    fn a_replaced_entity_keeps_only_the_imported_values() {
         let mut memory = Memory::default();
         for (owner, name, value) in [
             (group("everything"), "location.room", "Z"),
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_copies_nothing_to_a_node_that_its_groups_say() {
+    fn a_table_does_not_copy_inherited_values_to_a_node() {
         let mut memory = Memory::default();
         for (owner, name, value) in [
             (node("n1"), PRESENT, "1"),

@@ -296,12 +296,12 @@ mod tests {
     }
 
     #[test]
-    fn an_address_may_stand_behind_the_name() {
+    fn an_address_may_follow_the_name() {
         assert_eq!(read("n1  192.0.2.1\nn2  192.0.2.2\n")[0], "node n1: net.ipv4_address=192.0.2.1");
     }
 
     #[test]
-    fn names_stand_one_a_line() {
+    fn a_list_with_one_name_per_line_is_read() {
         assert_eq!(
             read("# racks\nn1\n10-1-12-30\nweb[01-02]\n"),
             ["node 10-1-12-30:", "node n1:", "node web01:", "node web02:"]
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn attributes_as_they_are_printed() {
+    fn printed_attribute_listings_are_read() {
         let text = "pine1: bmc: 198.51.100.81\npine1: groups: rack1,everything\npine1: secret.hardwaremanagementuser: ********\npine1: info.note: a: b\n";
         assert_eq!(
             read(text),
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_printed_of_the_origin_of_a_value_is_no_part_of_it() {
+    fn the_printed_origin_of_a_value_is_stripped() {
         let text = "n1: groups: rack1,everything (written by ann at 2026-01-02 03:04:05)
 n1: custom.t: 1 (derived from expression \"{n1}\")
 n1: custom.u: 3 (derived from expression \"{(n1 + 2)}\", written by ann at 2026-01-02 03:04:05)
@@ -357,7 +357,7 @@ n1: custom.x: *ERROR* BROKEN EXPRESSION: the name n1 has no number 2, only 1 (de
     }
 
     #[test]
-    fn groups_of_clustershell_and_genders() {
+    fn clustershell_and_genders_groups_are_read() {
         let groups = ["group adm:", "group gpu:", "node n1 [adm]:", "node n2 [gpu,adm]:", "node n3 [gpu,adm]:"];
         assert_eq!(read("adm: n1 @gpu\ngpu: n[2-3]\n"), groups);
         assert_eq!(read("roles:\n  adm: n1,@gpu\n  gpu: ['n2', 'n3']\n"), groups);
@@ -380,7 +380,7 @@ n1: custom.x: *ERROR* BROKEN EXPRESSION: the name n1 has no number 2, only 1 (de
     }
 
     #[test]
-    fn machines_are_in_the_files_of_other_programs() {
+    fn nodes_are_found_in_the_files_of_other_programs() {
         assert_eq!(
             read("52:54:00:00:00:01 n1\n52-54-00-00-00-02\tn2\n"),
             ["node n1: net.hwaddr=52:54:00:00:00:01", "node n2: net.hwaddr=52:54:00:00:00:02"]

@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn short_rows_cannot_ask_for_much() {
+    fn the_expansion_of_short_rows_is_bounded() {
         let mut builder = InventoryBuilder::default();
         builder.named = NAMED_MAX - 2;
         let mut take = |text: &str| builder.nodes(text, false, "line 2");

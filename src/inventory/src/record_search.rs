@@ -276,7 +276,7 @@ fn outside<'a>((path, depth): (&str, usize), tree: &Tree<'a>, parts: &[&str], fo
     found.push((path.to_owned(), entries));
 }
 
-/// Returns whether a name is one that APIs give to what they say about their pages.
+/// Returns whether a key is one that APIs use for pagination.
 fn is_paging(name: &str) -> bool {
     ["meta", "links", "page", "pagin"].iter().any(|word| fields::plain(name).contains(word))
 }
@@ -336,13 +336,13 @@ mod tests {
     }
 
     #[test]
-    fn the_search_for_records_has_an_end() {
+    fn the_search_for_records_is_bounded() {
         let deep = format!("{}1{}", r#"{"":"#.repeat(5_000), "}".repeat(5_000));
         assert!(refusal(&deep).contains("no node records found"));
     }
 
     #[test]
-    fn an_answer_with_more_pages_is_told() {
+    fn a_paginated_response_is_reported_as_incomplete() {
         for (rest, told_of) in [
             (r#""count": 1, "total": 3"#, "1 of 3 records"),
             (r#""nextPageUri": "/x?start=1""#, "one page"),

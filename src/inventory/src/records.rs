@@ -27,11 +27,11 @@ pub(super) type Record<'a> = (Option<Cow<'a, str>>, Tree<'a>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wanted {
     Told,
-    /// It is the address of the node.
+    /// The field is the address of the node.
     Address,
     Always,
     IfAddress,
-    /// It is named after a BMC, and counts if it is an IP address.
+    /// The field is named after a BMC, and counts if it is an IP address.
     IfBmcAddress,
     IfNameless,
     Never,
@@ -44,7 +44,7 @@ pub(super) struct Records<'a, 'r> {
     /// The columns that come from the first of several items of a list.
     pub(super) firsts: BTreeSet<String>,
     reading: &'r Reading,
-    /// What is known about each path, because most records have the same ones.
+    /// The cached meaning of each path, because most records have the same ones.
     pub(super) paths: BTreeMap<String, Wanted>,
     /// Whether the present record has a name outside of its objects.
     has_name: bool,

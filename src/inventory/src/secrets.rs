@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_tells_a_secret() {
+    fn a_secret_is_recognized_by_its_name() {
         for name in [
             "password",
             "ansible_password",
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_tells_a_secret() {
+    fn a_secret_is_recognized_by_its_value() {
         for value in [
             "$ANSIBLE_VAULT;1.1;AES256\n3132",
             "-----BEGIN OPENSSH PRIVATE KEY-----\nx",
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn the_login_of_a_controller_may_stand_among_options() {
+    fn bmc_credentials_are_found_among_command_options() {
         for value in ["U:ops,P:hush", "P:hush", "ipmitool -H h -U ops -P hush sol", "-I lanplus -U a -P b"] {
             assert!(is_secret_value(value), "{value}");
         }

@@ -146,7 +146,7 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
     cluster.groups.join(builder)
 }
 
-/// What the entries have defined so far.
+/// The definitions that have been read so far.
 #[derive(Default)]
 struct Cluster {
     /// The nodes by their names in Slurm, which differ if the user takes the names from another key.
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn node_sets_are_no_nodes_and_included_files_are_told() {
+    fn node_sets_define_no_nodes_and_included_files_are_reported() {
         let text = "include /etc/slurm/more.conf\nNodeName=y[1-2] Feature=ib\nNodeSet=ys Nodes=y1\nNodeSet=fast Feature=ib\nPartitionName=yp Nodes=ys\nPartitionName=fp Nodes=fast\n";
         assert_eq!(
             read(text),
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn what_its_commands_print_is_read() {
+    fn the_output_of_slurm_commands_is_read() {
         let nodes = "NodeName=n1 Arch=x86_64 CoresPerSocket=1\n   CPUAlloc=0 CPUTot=4 Gres=(null)\n   NodeAddr=10.0.0.1 NodeHostName=n1\n   OS=Linux 5.14 #1 SMP\n   Partitions=batch,long\n";
         assert_eq!(
             read(nodes),

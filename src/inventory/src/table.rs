@@ -20,7 +20,7 @@ pub(super) struct Table<'a> {
     /// The names of the columns.
     pub(super) names: Vec<String>,
     pub(super) rows: Vec<Row<'a>>,
-    /// If the format is known, where it says that some columns go. Then nothing is guessed.
+    /// The column mapping of a known format. If there is one, nothing is guessed.
     pub(super) format: Option<&'static [(&'static str, &'static str)]>,
     /// Where the table is, for messages.
     pub(super) place: String,
@@ -30,7 +30,7 @@ pub(super) struct Table<'a> {
     pub(super) skipped: BTreeSet<String>,
 }
 
-/// What a file says about one node, range or group.
+/// The values of one node, range or group in a file.
 #[derive(Debug, Default)]
 pub(super) struct Row<'a> {
     pub(super) place: String,
@@ -92,7 +92,7 @@ impl<'a> Table<'a> {
         })
     }
 
-    /// Adds a row of texts, each with the name of its column. Empty ones say nothing.
+    /// Adds a row of texts, each with the name of its column. Empty ones are ignored.
     pub(super) fn add<'t>(&mut self, line: usize, texts: impl IntoIterator<Item = (&'t str, &'t str)>) -> &mut Row<'a> {
         let cell =
             |(name, text): (&str, &str)| Cell { column: self.column(name), text: text.to_owned(), ..Cell::default() };
@@ -152,8 +152,8 @@ impl<'a> Table<'a> {
         Ok(())
     }
 
-    /// Finds the rows that are about the BMC or another NIC of a node: by a name such as `n1-bmc`, or by a column
-    /// of cards. Their addresses move to columns of their own, such as `IP bmc`.
+    /// Finds the rows that are about the BMC or another NIC of a node: by a name such as `n1-bmc`, or by a column of
+    /// NIC names. Their addresses move to columns of their own, such as `IP bmc`.
     fn find_parts(&mut self, naming: usize, builder: &mut InventoryBuilder) {
         let goes = |at: usize, to| {
             let name = &self.names[at];
@@ -171,7 +171,7 @@ impl<'a> Table<'a> {
             let card = cards.map(|cards| (name.clone(), row.text(cards).to_lowercase()));
             let is_part = |part: &str| fields::is_controller(part) || fields::is_card(part);
             let ending = ending.filter(|(node, end)| all.contains(node) && is_part(end));
-            // The first card has the node's own address.
+            // The first NIC has the node's own address.
             let card =
                 card.filter(|(node, card)| fields::is_controller(card) || !seen.insert(node.clone()) && is_part(card));
             let found = if moved.iter().any(|at| !row.text(*at).is_empty()) { ending.or(card) } else { None };
@@ -273,7 +273,7 @@ fn take(
             builder.show(name, "", "");
             builder.leave_out(place, "the column has no header");
         }
-        // A machine has several cards. The first address of each family is its own.
+        // A node may have several NICs. The first address of each family is its own.
         _ if text.contains(several) && (is_address || cell.tree.is_some()) => {
             let all: Vec<&str> = text.split(several).map(str::trim).filter(|item| !item.is_empty()).collect();
             let is_second = |item: &str| values::address_in(item).is_some_and(|found| found.contains(':'));
@@ -319,7 +319,7 @@ mod tests {
     use super::super::testing::{read, told};
 
     #[test]
-    fn two_values_for_one_attribute_are_told() {
+    fn two_values_for_one_attribute_are_reported() {
         let table = "name,iLO,bmc,iDRAC,iDRAC password,ilo_pass\nn1,10.0.0.1,10.0.0.2,10.0.0.2,a,b\n";
         assert_eq!(
             read(table),

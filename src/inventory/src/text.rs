@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_text_in_every_encoding() {
+    fn every_supported_encoding_yields_the_same_text() {
         let utf16 = |little: bool| -> Vec<u8> {
             "node,Zoë"
                 .encode_utf16()
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_says_what_it_is() {
+    fn a_binary_file_is_rejected_with_its_type() {
         let refusal = |bytes: &[u8]| read(bytes, None).expect_err("a refusal").to_string();
         assert!(refusal(b"\x1f\x8b\x08").contains("gunzip"));
         assert_data_eq!(refusal(b"a\nELF\0\0\x01"), str!["line 2 contains a NUL byte; the file is binary or damaged"]);

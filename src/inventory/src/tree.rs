@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_text_cannot_ask_for_much() {
+    fn the_expansion_of_a_short_document_is_bounded() {
         let mut bomb = "a0: &a0 [x,x,x,x,x,x,x,x,x,x]\n".to_owned();
         for n in 1..12 {
             let items = vec![format!("*a{}", n - 1); 10].join(",");
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn a_torn_text_names_line_and_column() {
+    fn a_malformed_document_is_reported_with_line_and_column() {
         assert_data_eq!(
             Tree::json("{\n\"a\" 1}").expect_err("torn").to_string(),
             str!["line 2, column 5: invalid JSON: expected `:`"]

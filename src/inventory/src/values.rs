@@ -18,7 +18,7 @@ const NUMBERS: [&str; 7] = ["port", "vlan", "index", "height", "u", "mtu", "vlan
 /// text, such as a street.
 ///
 /// # Errors
-/// What is wrong with the value, as the end of a sentence that begins with it.
+/// The reason why the value is invalid, worded to follow the value in a sentence.
 pub(super) fn read<'v>(to: &str, value: &'v str) -> Result<(Option<String>, Cow<'v, str>), String> {
     let value: Cow<'v, str> = match to {
         _ if value.is_empty() => value.into(),
@@ -50,7 +50,7 @@ pub(super) fn read<'v>(to: &str, value: &'v str) -> Result<(Option<String>, Cow<
     Ok((Some(to.to_owned()), value))
 }
 
-/// Returns the one address in a text, which may be a URL, or have its network, card or port: `lan=10.0.0.1 (eth0)`.
+/// Returns the one address in a text, which may be a URL, or have its network, NIC or port: `lan=10.0.0.1 (eth0)`.
 pub(super) fn address_in(text: &str) -> Option<&str> {
     if address(text).is_some() {
         return Some(text);
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn the_address_of_a_controller_may_be_a_url() {
+    fn a_bmc_address_may_be_a_url() {
         for (url, found) in [
             ("redfish://10.80.1.1/redfish/v1/Systems/1", ("10.80.1.1", "redfish")),
             ("idrac-virtualmedia+https://admin@bmc1:443/x", ("bmc1", "redfish")),

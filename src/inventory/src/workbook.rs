@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_looks_like_a_workbook_is_refused() {
+    fn a_file_that_only_resembles_a_workbook_is_rejected() {
         assert!(
             plan_of(&BOOK[..BOOK.len() / 2])
                 .expect_err("torn")

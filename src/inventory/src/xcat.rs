@@ -82,7 +82,7 @@ pub(super) fn adjust(table: &mut Table<'_>, builder: &mut InventoryBuilder) {
                 |cell: &Cell<'_>| (is_own || cell.text.starts_with('|')) && Formula::read(&cell.text).is_some();
             let is_group = row.cells.iter().any(is_formula) && !builder.has_node(name)
                 || is_own && (name == ALL || builder.is_group_alone(name));
-            // A node may be a group, unless the inventory tells.
+            // The name may be a group, unless the inventory declares its groups.
             if is_own && !is_group && !builder.knows_groups {
                 builder.plan.doubtful.extend(NodeName::new(name).ok());
             }

@@ -558,7 +558,7 @@ mod tests {
     }
 
     #[test]
-    fn a_known_address_enters_during_a_flood_of_unknown_ones() {
+    fn a_known_address_is_admitted_during_a_flood_of_unknown_ones() {
         let now = Instant::now();
         let mut gate = gate(now);
         let mut retried = 0;
@@ -574,7 +574,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_addresses_that_showed_themselves_enter_eight_at_a_time() {
+    fn validated_unknown_addresses_are_admitted_eight_at_a_time() {
         let now = Instant::now();
         let mut gate = gate(now);
         let mut inside: Vec<_> =

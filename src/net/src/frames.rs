@@ -82,7 +82,7 @@ pub(crate) async fn read_frame(stream: &mut RecvStream, bytes_max: usize) -> Res
 /// Reads all frames of a stream, a packet at a time.
 pub(super) struct FrameReader<'a> {
     stream: &'a mut RecvStream,
-    /// What is left of the last packet.
+    /// The unread bytes of the last packet.
     arrived: Bytes,
     reads_ahead: bool,
 }

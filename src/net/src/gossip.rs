@@ -62,7 +62,7 @@ const HEARTBEATS: usize = 1;
 /// How long a shutdown waits for chitchat.
 const SHUTDOWN_MAX: Duration = Duration::from_millis(300);
 
-/// What gossip needs to start.
+/// The configuration of gossip.
 #[derive(Clone, Debug)]
 pub struct GossipConfig {
     /// The collective; messages of another are refused.
@@ -73,7 +73,7 @@ pub struct GossipConfig {
     pub generation: u64,
     /// The gossip interval: how often updates are passed on.
     pub interval: Duration,
-    /// Whose records are accepted; the same value as in the transport.
+    /// The members whose records are accepted. The transport uses the same value.
     pub admission: Admission,
 }
 
@@ -218,7 +218,7 @@ impl Gossip {
         if is_urgent { self.published.urgent.notify_one() } else { self.published.patient.notify_one() }
     }
 
-    /// Gossips with a member now. Call this to inform it that it is suspected, or after a sign of life from it.
+    /// Gossips with a member now. Call this to inform it that it is suspected, or when it turns out to be alive.
     pub fn push(&self, to: Fingerprint) {
         self.news.forget(address_of(to));
         // This fails if chitchat has ended, which the reader reports.

@@ -71,7 +71,7 @@ pub use tls::{Identity, IdentityError, fingerprint_of};
 pub enum CloseCode {
     /// The member stops, or the join is complete.
     Shutdown = 0,
-    /// The peer was removed from the collective for good. The message says more.
+    /// The peer was permanently removed from the collective. The message has the details.
     Removed = 1,
     /// There is already a link.
     Duplicate = 2,
@@ -85,7 +85,7 @@ pub enum CloseCode {
     NotPinned = 6,
     /// Too many such connections at once.
     Busy = 7,
-    /// It took too long.
+    /// The operation timed out.
     Timeout = 8,
 }
 
@@ -229,7 +229,7 @@ pub struct LinkInfo {
 pub struct DialError {
     /// The address that was tried last; `None` if no address was known.
     pub address: Option<SocketAddr>,
-    /// What went wrong, as text. It names every address that was tried.
+    /// The cause of the failure, which names every address that was tried.
     pub reason: String,
 }
 
@@ -375,7 +375,7 @@ impl Net {
         }
     }
 
-    /// Dials a peer now instead of after its back-off. Call this after a sign of life from the peer.
+    /// Dials a peer now instead of after its back-off. Call this when there is evidence that the peer is alive.
     pub fn dial_now(&self, peer: Fingerprint) {
         if let Some(slot) = self.0.slot(peer) {
             slot.change(peer_state::SlotState::evidence);
@@ -396,7 +396,7 @@ impl Net {
         self.0.paths.set_lease(lease);
     }
 
-    /// Returns where the linked peers with several addresses are heard.
+    /// Returns the reachability of each address of the linked peers that have several.
     pub fn routes(&self) -> Routes {
         self.0.paths.report()
     }

@@ -18,7 +18,7 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long an incoming connection waits for our own dial to the same peer, which has priority.
 pub(crate) const HOLD_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long a peer must be out of reach before a person is told. One that restarts is back by then.
+/// How long a peer must be unreachable before that is reported. A peer that only restarts is back sooner.
 pub(crate) const TROUBLE_AFTER: Duration = Duration::from_secs(5);
 /// How long to wait between dialling one address and the next.
 pub(crate) const ADDRESS_STAGGER: Duration = Duration::from_millis(250);
@@ -36,9 +36,10 @@ pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// An address has this part of a lease to answer before the next one has its turn: 80 ms with the profile `lan`.
 pub(crate) const ATTEMPTS_PER_LEASE: u32 = 25;
-/// How often the addresses of a peer that are not in use get a sign of life.
+/// The interval between heartbeats to the idle addresses of a peer.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
-/// How many peers get signs of life in that time. With more, it grows, so that idle traffic does not.
+/// The number of peers that get heartbeats in that interval. With more peers the interval grows, so that idle traffic
+/// stays constant.
 pub(crate) const HEARTBEAT_PEERS: usize = 32;
 /// How long after its handshake a connection that is no link may last. A join takes longest.
 pub(crate) const CALL_LASTS: Duration =
@@ -168,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bucket_gives_a_burst_and_then_its_rate() {
+    fn a_token_bucket_allows_a_burst_and_then_its_rate() {
         let start = Instant::now();
         let mut bucket = TokenBucket::new(50, start);
         assert_eq!((0..100).filter(|_| bucket.take(start)).count(), 50);
@@ -180,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn bulk_that_stalls_leaves_room_for_leases() {
+    fn stalled_bulk_traffic_leaves_room_for_leases() {
         let stalled = 3 * STREAM_RECEIVE_WINDOW as usize + UNI_STREAMS as usize * DATAGRAM_FRAME_BYTES_MAX;
         assert!(stalled < RECEIVE_WINDOW as usize);
         assert!((stalled as u64) < SEND_WINDOW);

@@ -561,7 +561,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tags_read_back() {
+    fn stream_tags_round_trip() {
         for channel in Channel::ALL {
             assert_eq!(Channel::from_tag(channel as u8), Some(channel));
         }
@@ -570,7 +570,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_of_quic_are_told_in_words() {
+    fn quic_errors_have_readable_messages() {
         assert_data_eq!(
             alert_words(0xc, true),
             str!["the peer closed the connection during the handshake, probably because it is shutting down"]
@@ -584,7 +584,7 @@ mod tests {
     }
 
     #[test]
-    fn leases_go_before_bulk() {
+    fn leases_have_priority_over_bulk_traffic() {
         for urgent in [Channel::Swim, Channel::Lease, Channel::Epoch] {
             for bulk in [Channel::Gossip, Channel::Request, Channel::Sync] {
                 assert!(priority(urgent) > priority(bulk));

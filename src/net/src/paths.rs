@@ -9,9 +9,9 @@
 //!           └─ 10.2.0.2
 //! ```
 //!
-//! So streams, frames under way and leases notice nothing. `route.rs` chooses the address. Handshakes pass unchanged, and
-//! a peer with one address needs no route. `source.rs` chooses the source address. Nothing here may call a connection: quinn holds
-//! its lock.
+//! Streams, frames in flight and leases are therefore not affected. `route.rs` chooses the address. Handshakes pass
+//! unchanged, and a peer with one address needs no route. `source.rs` chooses the source address. Nothing here may call
+//! a connection: quinn holds its lock.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSliceMut};
@@ -33,7 +33,7 @@ use super::limits::{ATTEMPTS_PER_LEASE, CALL_LASTS, HEARTBEAT_INTERVAL, HEARTBEA
 use super::route::{Pace, Route};
 use super::source::SourceAddresses;
 
-/// Bytes in a sign of life: a zero, and a connection ID of the receiver. Every packet of QUIC is longer.
+/// The size in bytes of a heartbeat: a zero byte and a connection ID of the receiver. Every QUIC packet is longer.
 const HEARTBEAT_BYTES: usize = 1 + ID_BYTES;
 /// The bit of the first byte that marks the packets of a handshake.
 const LONG_HEADER: u8 = 0x80;
@@ -87,7 +87,7 @@ impl Paths {
         self.lock().links.get(&slot).map(|link| link.route.in_use())
     }
 
-    /// Returns where the peers with several addresses are heard.
+    /// Returns the reachability of each address of the peers that have several.
     pub(crate) fn report(&self) -> Routes {
         let now = self.now();
         let table = self.lock();
@@ -112,7 +112,7 @@ struct RoutedLink {
     ids: Vec<Id>,
 }
 
-/// What the layer knows. Addresses are canonical here.
+/// The routing state of this layer. All addresses are in canonical form.
 struct Table {
     own_ids: SeededIds,
     pace: Pace,
@@ -166,7 +166,7 @@ impl Table {
         self.slots.clear();
         for (slot, link) in &mut self.links {
             let is_its_own = |address: &SocketAddr| owners.get(address) == Some(&Some(*slot));
-            // If two links are known by one address, it does not say whose a packet is.
+            // If two links share an address, that address does not identify the link of a packet.
             let is_distinct = is_its_own(&link.route.known_as());
             let addresses: Vec<_> = published(slot).filter(|address| is_distinct && is_its_own(address)).collect();
             link.route.publish(&addresses, now);
@@ -177,7 +177,7 @@ impl Table {
         self.sources.set_peers(self.links.values().flat_map(|link| link.route.addresses()));
     }
 
-    /// Returns where a packet goes instead of `to`, and which addresses get a sign of life; none if it has no route.
+    /// Returns where a packet goes instead of `to`, and which addresses get a heartbeat; none if it has no route.
     fn send(&mut self, to: SocketAddr, packet: &[u8], now: Duration) -> Option<(SocketAddr, Vec<SocketAddr>)> {
         if packet.first()? & LONG_HEADER != 0 {
             if now >= self.tidy_at {
@@ -216,7 +216,8 @@ impl Table {
         if !is_of_link && from != known_as && was_called() {
             return None;
         }
-        // What has no ID of this member changes no route. It may still be the reset of a peer that restarted.
+        // A packet without a connection ID of this member changes no route. It may still be the reset of a peer that
+        // restarted.
         if is_own {
             if !is_of_link {
                 link.ids.push(id);
@@ -276,7 +277,7 @@ impl AsyncUdpSocket for Routed {
         sign[1..].copy_from_slice(&id);
         // A socket for IPv4 alone cannot send to IPv6.
         for address in signed.into_iter().filter(|address| address.is_ipv4() || known_as.is_ipv6()) {
-            // A sign of life may be lost.
+            // Losing a heartbeat is harmless.
             let _ = self.inner.try_send(&Transmit { contents: &sign, ecn: None, segment_size: None, ..to(address) });
         }
         self.inner.try_send(&to(target))
@@ -292,7 +293,7 @@ impl AsyncUdpSocket for Routed {
         let now = self.paths.now();
         let mut table = self.paths.lock();
         for (buffer, meta) in bufs.iter().zip(meta).take(count) {
-            // The system may join several packets of one sender. The first tells whose they are.
+            // The kernel may coalesce several packets from one sender. The first one identifies their link.
             let packet = &buffer[..meta.stride.min(meta.len)];
             table.learn_source(canonical(meta.addr), meta.dst_ip, packet);
             if let Some(known_as) = table.receive(canonical(meta.addr), packet, now) {
@@ -398,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn signs_of_life_come_less_often_among_many_members() {
+    fn heartbeats_are_less_frequent_with_many_members() {
         let (mut table, _) = linked();
         for (peers, seconds) in [(32, 5), (33, 10), (999, 160)] {
             table.set_peers((0..peers).map(|slot| (slot, Vec::new())).collect(), NOW);

@@ -37,10 +37,10 @@ impl Mark {
     }
 }
 
-/// What to do with a connection whose peer has sent its hello.
+/// The decision about a connection whose peer has sent its hello.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It becomes the link.
+    /// The connection becomes the link.
     Take,
     /// Our own dial is in progress and has priority. Decide again when it has ended.
     Hold,
@@ -108,7 +108,7 @@ pub(crate) struct SlotState {
     pub(crate) losses: u64,
     /// The peer is no longer on the roster. Every task of this slot must end.
     pub(crate) retired: bool,
-    /// The peer showed a sign of life: dial without waiting.
+    /// Whether there is evidence that the peer is alive, so that it is dialed without waiting.
     pub(crate) dial_at_once: bool,
     pub(crate) next_dial: Instant,
     pub(crate) error: Option<DialError>,
@@ -199,7 +199,7 @@ impl SlotState {
         self.failing_since = Some(now);
     }
 
-    /// Notes a sign of life from the peer.
+    /// Records evidence that the peer is alive.
     pub(crate) fn evidence(&mut self) {
         self.backoff.reset();
         self.dial_at_once = true;
@@ -240,14 +240,14 @@ mod tests {
     }
 
     #[test]
-    fn the_follower_takes_what_the_decider_offers() {
+    fn the_follower_accepts_the_connection_that_the_decider_offers() {
         for current in [None, Some(mark(1, 0)), Some(mark(2, 9))] {
             assert_eq!(judge(false, current, mark(1, 0), true, false), Verdict::Take);
         }
     }
 
     #[test]
-    fn the_decider_prefers_its_own_dial_but_not_for_ever() {
+    fn the_decider_prefers_its_own_connection_for_a_limited_time() {
         assert_eq!(judge(true, None, mark(1, 0), true, false), Verdict::Hold);
         assert_eq!(judge(true, None, mark(1, 0), true, true), Verdict::Take);
         assert_eq!(judge(true, None, mark(1, 0), false, false), Verdict::Take);
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_cannot_be_reached_is_told_at_once_and_again_when_that_lasts() {
+    fn an_unreachable_peer_is_reported_at_once_and_again_if_it_stays_so() {
         let (own, start) = (Fingerprint([1; 32]), Instant::now());
         let peer = Peer { fingerprints: vec![Fingerprint([2; 32])], ..Peer::default() };
         let slot = Slot::new(1, peer, own, &[0; 32], start);
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn back_off_doubles_to_its_cap_and_draws_half() {
+    fn the_backoff_doubles_up_to_its_cap_with_jitter() {
         let mut backoff = Backoff::new([1; 32]);
         let mut full = Duration::from_millis(100);
         for _ in 0..40 {

@@ -10,8 +10,7 @@
 //!   timer.
 //! - **Recently heard.** Only addresses at which the peer was heard recently are tried. A release without path failover
 //!   sends from one address, and so is never contacted at another.
-//! - **Heartbeats.** Idle addresses get an occasional heartbeat ("sign of life"), along with a packet that is sent
-//!   anyway.
+//! - **Heartbeats.** Idle addresses get an occasional heartbeat, along with a packet that is sent anyway.
 //! - **No failback.** No network is declared up or down, and a link stays on its path for as long as that works.
 
 #[cfg(test)]
@@ -24,7 +23,7 @@ use collective_protocols::routes::{HeardAt, RouteReport};
 use collective_types::identity::Fingerprint;
 use collective_types::safeguards::ADDRESSES_TAKE_TURNS;
 
-/// For how many intervals between signs of life an address counts as heard lately.
+/// The number of heartbeat intervals for which an address counts as recently heard.
 const RECENT_HEARTBEATS: u32 = 3;
 /// The address in use gets only one of so many signs. They show the peer that it can expect signs there later.
 const HEARTBEATS_IN_USE_APART: u32 = 4;
@@ -36,7 +35,7 @@ const LEAVINGS_MAX: u8 = 3;
 pub(crate) struct Pace {
     /// How long an address may take to answer before the next one has its turn.
     pub(crate) attempt: Duration,
-    /// The time between two signs of life.
+    /// The interval between heartbeats.
     pub(crate) sign: Duration,
 }
 
@@ -62,7 +61,7 @@ impl Place {
     }
 }
 
-/// What was sent since the peer was last heard.
+/// The traffic that was sent since the last packet from the peer.
 #[derive(Clone, Copy, Debug)]
 enum Unanswered {
     Nothing,
@@ -84,7 +83,7 @@ pub(crate) struct Route {
     changed: Option<Duration>,
     unanswered: Unanswered,
     heartbeats_due: Duration,
-    /// How often signs of life were sent.
+    /// The number of rounds of heartbeats that were sent.
     rounds: u32,
     /// How often the link tried to leave an address that the peer does not publish.
     leavings: u8,
@@ -159,7 +158,8 @@ impl Route {
         }
     }
 
-    /// Notes a sign of life. It answers nothing: the peer sends it whether it hears this member or not.
+    /// Records a heartbeat. It is not a response, because the peer sends it whether or not it receives this member's
+    /// packets.
     pub(crate) fn on_heartbeat(&mut self, from: SocketAddr, pace: Pace, now: Duration) {
         let Some(place) = self.note_heard(from, pace, now) else { return };
         place.has_sent_signs = true;
@@ -172,7 +172,7 @@ impl Route {
         }
     }
 
-    /// Returns the address for the next packet, and those that get a sign of life with it.
+    /// Returns the address for the next packet, and those that get a heartbeat with it.
     pub(crate) fn target(&mut self, pace: Pace, now: Duration) -> (SocketAddr, Vec<SocketAddr>) {
         self.unanswered = match self.unanswered {
             Unanswered::Nothing => Unanswered::One,
@@ -201,7 +201,7 @@ impl Route {
         (target, signed.map(|place| place.address).collect())
     }
 
-    /// Returns where the peer was heard, and how long ago.
+    /// Returns how long ago a packet last arrived from each address of the peer.
     pub(crate) fn report(&self, peer: Fingerprint, now: Duration) -> RouteReport {
         let heard_at = |place: &Place| HeardAt {
             address: place.address,

@@ -1,8 +1,8 @@
 //! The source address of a link's packets.
 //!
-//! A peer drops packets from an address that it does not know. Linux chooses the source address anew for each packet, and prefers
-//! the newest IPv6 address. So packets to a peer are sent from the local address at which its packets arrive, for as long as
-//! this machine has that address.
+//! A peer drops packets from an address that it does not know. Linux chooses the source address separately for each
+//! packet, and prefers the newest IPv6 address. So packets to a peer are sent from the local address at which its
+//! packets arrive, for as long as this machine has that address.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,7 +28,7 @@ impl SourceAddresses {
 
     /// Records the local address at which a packet arrived. `is_valid` is only called if that changes the source address.
     ///
-    /// A peer sends signs of life to all addresses of this member, so they do not replace a known source address.
+    /// A peer sends heartbeats to all addresses of this member, so they do not replace a known source address.
     pub(super) fn on_packet(
         &mut self,
         from: SocketAddr,

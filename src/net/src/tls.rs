@@ -165,7 +165,7 @@ impl Pins {
     }
 }
 
-/// Which of the two protocols a connection speaks.
+/// The protocol of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protocol {
     /// `collective/1`
@@ -174,7 +174,7 @@ pub(crate) enum Protocol {
     Join,
 }
 
-/// What one incoming handshake has shown so far.
+/// The information that an incoming handshake has provided so far.
 #[derive(Debug, Default)]
 pub(crate) struct HandshakeInfo {
     door: OnceLock<Protocol>,

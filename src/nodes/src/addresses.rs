@@ -42,7 +42,7 @@ fn bmc_port(attribute: &str, in_address: Option<u16>) -> Option<u16> {
     attribute.parse().ok().or(in_address).filter(|port| !STANDARD_PORTS.contains(port))
 }
 
-/// What a node uses an address for.
+/// The purpose of a node's address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// The address of its BMC.
@@ -130,7 +130,7 @@ pub struct Usage<'a> {
     pub attribute: &'a str,
     /// The address.
     pub address: Address,
-    /// What the address is used for.
+    /// The purpose of the address.
     pub role: Role,
     /// The site of the node.
     pub site: Managers,

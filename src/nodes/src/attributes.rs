@@ -164,7 +164,7 @@ pub struct AttributeError {
     pub entity: Option<Owner>,
     /// The attribute, if the problem concerns one.
     pub attribute: Option<String>,
-    /// What is wrong.
+    /// The cause of the error.
     pub problem: Problem,
 }
 
@@ -220,7 +220,7 @@ pub enum Problem {
     Value {
         /// The value, cut to 80 characters.
         value: String,
-        /// What is valid.
+        /// A description of the valid values.
         rule: String,
     },
     /// The attribute cannot be set here.

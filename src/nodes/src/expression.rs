@@ -86,7 +86,7 @@ enum Function {
 pub struct ExpressionError {
     /// The position of the error.
     pub place: Excerpt,
-    /// What is wrong there.
+    /// A description of the error at that position.
     pub problem: String,
 }
 

@@ -20,7 +20,8 @@ pub const ADOPTED: &str = "!adopted";
 /// Patterns that select all attributes for which [`is_identifying`] holds.
 pub const PATTERNS: [&str; 5] = [SERIAL, UUID, "net.*hwaddr", "net.*switch", "net.*switchport"];
 
-/// What firmware reports if the vendor set no serial number or UUID, in lowercase and without punctuation.
+/// The placeholders that firmware reports if the vendor set no serial number or UUID, in lowercase and without
+/// punctuation.
 const PLACEHOLDERS: &str = "tobefilledbyoem defaultstring notspecified notavailable notapplicable notset unknown none \
     null empty invalid tbd todo oem serial serialnumber systemserialnumber chassisserialnumber 123456789 0123456789 \
     1234567890 03000200040005000006000700080009";

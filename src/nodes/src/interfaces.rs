@@ -36,12 +36,12 @@ const MTU_MIN: u16 = 68;
 /// How an interface gets its address of one IP version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Method {
-    /// It has the stored address, if there is one.
+    /// The interface uses the stored address, if there is one.
     #[default]
     Static,
     /// Another DHCP server assigns it.
     Dhcp,
-    /// It has none.
+    /// The interface has no address.
     Disabled,
 }
 

@@ -1,5 +1,5 @@
-//! Tells machines from nodes that only carry a service, such as a virtual IP. Actions, deployments and monitors skip the
-//! latter, unless the noderange names them.
+//! Distinguishes machines from nodes that only carry a service, such as a virtual IP. Actions, deployments and monitors
+//! skip the latter, unless the noderange names them.
 
 use std::collections::BTreeSet;
 

@@ -205,11 +205,11 @@ pub struct NoderangeError {
     pub caret: usize,
     /// The position in the expression, in characters from 1.
     pub column: usize,
-    /// What is wrong there.
+    /// The error at that position.
     pub problem: NoderangeProblem,
 }
 
-/// What is wrong with a noderange.
+/// The reason why a noderange is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NoderangeProblem {
@@ -218,7 +218,7 @@ pub enum NoderangeProblem {
     Unknown {
         /// The name, cut to 80 characters.
         name: String,
-        /// What it could have referred to.
+        /// The kind of object that the name could have referred to.
         kind: &'static str,
         /// The existing name with the most similar spelling.
         nearest: Option<String>,
@@ -245,7 +245,7 @@ pub enum NoderangeProblem {
     Group {
         /// The group.
         group: String,
-        /// What is wrong with its noderange.
+        /// The error in the group's noderange.
         problem: Box<NoderangeProblem>,
     },
 }

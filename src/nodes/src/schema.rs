@@ -33,15 +33,15 @@ pub const CONTROLLER: &str = "hardwaremanagement.manager";
 /// The attribute with the unique number of a node.
 pub const INDEX: &str = "id.index";
 
-/// The beginning of the attributes that say how often an action watches a node. The action's name follows.
+/// The prefix of the attributes that set the polling interval of a monitor. The action's name follows.
 pub const MONITOR: &str = "collective.monitor.";
 /// The value of such an attribute if the action does not watch the node.
 pub const MONITOR_OFF: &str = "off";
-/// How often a monitor may look at most.
+/// The shortest polling interval of a monitor.
 pub const MONITOR_EVERY_MIN: Duration = Duration::from_secs(5);
 /// The beginning of the attributes that name the services of a node. The name of a hook follows.
 pub const SERVICE: &str = "collective.service.";
-/// The attribute that says how long a new manager waits for the services of a lost one to stop.
+/// The attribute that sets how long a new manager waits for the services of a lost one to stop.
 pub const SERVICE_TIMEOUT: &str = "collective.servicetimeout";
 
 /// The beginning of the attributes with desired BIOS settings.
@@ -393,7 +393,7 @@ pub fn meant_attribute(name: &str) -> Option<String> {
 /// Returns the name that differs from `name` in letter case only, or else the one with the fewest edits from it, if these are
 /// at most a third of its letters.
 ///
-/// Of several equal ones the first is returned, so the result is the same everywhere.
+/// If several are equally close, the first is returned, so the result is the same everywhere.
 pub fn nearest<'a>(name: &str, among: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let mut edits_max = (name.chars().count() / 3).max(1);
     let mut found = None;
@@ -662,14 +662,14 @@ mod tests {
     }
 
     #[test]
-    fn short_names_stand_for_long_ones() {
+    fn aliases_resolve_to_full_attribute_names() {
         assert_eq!(canonical("bmc"), "hardwaremanagement.manager");
         assert!(is_sealed(canonical("bmcpass")));
         assert_eq!(canonical("location.u"), "location.u");
     }
 
     #[test]
-    fn the_beginning_of_names_stands_for_all_of_them() {
+    fn a_prefix_selects_all_attributes_below_it() {
         for name in ["location", "net.pxe", "net.eth0", "secret", "custom", "power.a"] {
             assert!(is_family(name), "{name}");
         }
@@ -679,7 +679,7 @@ mod tests {
     }
 
     #[test]
-    fn who_reads_may_name_an_attribute_by_its_last_word() {
+    fn a_read_may_name_an_attribute_by_its_last_component() {
         for (typed, meant) in [
             ("bmc", "hardwaremanagement.manager"),
             ("manager", "collective.manager"),

@@ -39,7 +39,7 @@ pub struct Facts {
     pub reads_renames: bool,
     /// Whether it can merge a document without its history, and so do without old changes.
     pub merges_snapshots: bool,
-    /// Whether it sends signs of life on every network, and reads the events about networks.
+    /// Whether it sends heartbeats on every network, and reads the events about networks.
     pub uses_networks: bool,
     /// Its software version.
     pub software: String,
@@ -57,7 +57,7 @@ pub struct Facts {
     pub stores_nothing: bool,
     /// Whether its disk is an old copy, so that its vote does not count.
     pub has_old_disk: bool,
-    /// The hash over its hooks and its own actions; zeros if it does not say.
+    /// The hash over its hooks and its own actions; zeros if it reports none.
     pub files: [u8; 8],
     /// Whether it has each item of the local setup, such as `boot`. An item that it does not report is not compared.
     /// It also holds the marks of each [`Capability`], and of the voters that it does not reach.
@@ -79,7 +79,7 @@ pub struct Facts {
     pub suspicions: BTreeMap<MemberId, u64>,
 }
 
-/// What a member can do that one of release 0.5 cannot. The others decide by these, never by its version.
+/// A feature that members of release 0.5 lack. The others decide by these, never by its version.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -203,16 +203,16 @@ fn is_callable(address: SocketAddr) -> bool {
 /// Why other members cannot use an address that a member might publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum Unusable {
-    /// It is the unspecified address.
+    /// The unspecified address.
     #[error("it is a wildcard address")]
     Unspecified,
-    /// It is a loopback address.
+    /// A loopback address.
     #[error("it is a loopback address")]
     Loopback,
-    /// It is valid on one network link only.
+    /// An address that is valid on only one link.
     #[error("it is a link-local address")]
     LinkLocal,
-    /// It is a multicast or broadcast address.
+    /// A multicast or broadcast address.
     #[error("it is a multicast or broadcast address")]
     Multicast,
 }
@@ -249,7 +249,7 @@ pub fn means_the_caller(place: &str) -> bool {
         || matches!(&*host, "localhost.localdomain" | "localhost6" | "ip6-localhost")
 }
 
-/// What a member stores about another one: how to reach it, and the lowest counters that it may show (R9).
+/// The record that a member stores about another one: how to reach it, and the lowest counters that it may show (R9).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct PeerRecord {
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_cannot_use_is_known_with_its_cause() {
+    fn unusable_addresses_are_classified_by_cause() {
         let of = |text: &str| unusable(text.parse().expect("an address"));
         assert_eq!(["10.0.0.1", "2001:db8::1", "fd00::1", "100.64.0.1"].map(of), [None; 4]);
         assert_eq!(["0.0.0.0", "::"].map(of), [Some(Unusable::Unspecified); 2]);

@@ -82,13 +82,13 @@ impl AuditLog {
         mark.set_len(0).and_then(|()| mark.write_all(collective.as_bytes()))
     }
 
-    /// Returns the same audit records, to read them while others append.
+    /// Returns another handle to the log, which can read while this one appends.
     pub fn reader(&self) -> Self {
         let closed = |series: &Series| Series { dir: series.dir.clone(), limits: series.limits, file: None };
         Self { values: closed(&self.values), others: closed(&self.others), copied: closed(&self.copied) }
     }
 
-    /// Returns the lines that are wanted, and those that say what is left out.
+    /// Returns the matching lines, and lines that describe any omissions.
     ///
     /// # Errors
     /// When a file cannot be read.
@@ -140,7 +140,7 @@ impl Series {
                 break;
             }
             let bytes = match std::fs::read(path) {
-                // It was dropped a moment ago.
+                // Retention has just deleted the file.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => break,
                 bytes => bytes?,
             };
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_files_go_when_there_is_too_much() {
+    fn the_oldest_files_are_deleted_beyond_the_size_limit() {
         let dir = tempfile::tempdir().expect("writable");
         let limits = AuditRetention { bytes: 3 * FILE_BYTES, ..AuditRetention::default() };
         let mut audit_log = AuditLog::in_state_dir(dir.path(), limits);

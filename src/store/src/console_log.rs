@@ -28,7 +28,7 @@ pub struct ConsoleWriter {
     node: NodeName,
     file: Option<(File, u64)>,
     strip: StripBytes,
-    /// What was printed of a line that has not ended.
+    /// The output of the current, incomplete line.
     line: Vec<u8>,
 }
 
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_plain_text_with_their_time_and_the_oldest_go() {
+    fn console_lines_are_timestamped_plain_text_and_the_oldest_are_dropped() {
         let dir = tempfile::tempdir().expect("writable");
         let node = NodeName::new("n1").expect("a name");
         let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);

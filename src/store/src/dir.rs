@@ -30,7 +30,7 @@ pub enum DirError {
         /// The mode it should have.
         wanted: u32,
     },
-    /// It belongs to another user.
+    /// The path belongs to another user.
     #[error("{} is owned by user {owner}, not by user {uid}: {}", path.display(), give_to(path, *owner, *uid))]
     ForeignOwner {
         /// The file or directory.
@@ -40,7 +40,7 @@ pub enum DirError {
         /// The user it should belong to: the one that runs this, or, for root, the owner of the directory.
         uid: u32,
     },
-    /// It is a link, a pipe or something else.
+    /// The path is a symbolic link, a pipe or another unexpected kind of file.
     #[error("{} is not a {wanted}", path.display())]
     WrongKind {
         /// The path.
@@ -65,7 +65,7 @@ pub enum DirError {
     Identity {
         /// The file.
         path: PathBuf,
-        /// What is wrong, and what to do.
+        /// The problem and its remedy.
         reason: &'static str,
     },
     /// The system reported an error.
@@ -192,7 +192,7 @@ fn check_private(path: &Path, metadata: &Metadata, uid: u32, wanted: u32) -> Res
     Ok(())
 }
 
-/// What to do if a file is missing, or exists already.
+/// The behavior when a file is missing, or already exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Make {
     /// Open the existing file.
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn links_and_pipes_are_no_files_of_ours() {
+    fn symbolic_links_and_pipes_are_rejected() {
         let temporary = tempfile::tempdir().expect("a temporary directory");
         let link = temporary.path().join("link");
         std::os::unix::fs::symlink("/dev/null", &link).expect("can be made");
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_made_durable_is_an_error() {
+    fn a_failed_sync_is_an_error() {
         // The kernel cannot sync a device without a disk. If these functions did not ask it to, they would succeed.
         let null = File::options().read(true).write(true).open("/dev/null").expect("a device");
         assert!(sync_data(&null).is_err() && sync_all(&null).is_err());
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_to_somebody_else_is_refused() {
+    fn a_path_owned_by_another_user_is_rejected() {
         // /proc/1 belongs to root. If root runs the tests, a directory needs another owner to be refused.
         let temporary = tempfile::tempdir().expect("a temporary directory");
         if rustix::process::geteuid().is_root() {
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn what_root_makes_in_the_daemons_directory_belongs_to_the_daemon() {
+    fn files_that_root_creates_in_the_state_directory_belong_to_the_daemon() {
         if !rustix::process::geteuid().is_root() {
             return; // Only root can give a file away.
         }
@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_daemon_is_refused_by_the_first_ones_number_and_admitted_after_it() {
+    fn a_second_daemon_is_refused_with_the_pid_of_the_first_until_that_exits() {
         let temporary = tempfile::tempdir().expect("a temporary directory");
         let path = temporary.path().join("state");
         let first = StateDir::open(&path).expect("free");

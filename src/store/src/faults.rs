@@ -18,11 +18,11 @@ enum Write {
 
 #[derive(Debug, Default)]
 struct State {
-    /// What is certainly on the disk.
+    /// The content that survives a crash.
     durable: Vec<u8>,
-    /// What the process sees.
+    /// The content that the process reads.
     cached: Vec<u8>,
-    /// What was written since the last sync.
+    /// The writes since the last sync.
     pending: Vec<Write>,
     writes: u64,
     syncs: u64,

@@ -34,7 +34,7 @@ const SETTING: u8 = 7;
 const SNAPSHOT: u8 = 8;
 const CHANGE: u8 = 9;
 
-/// What a version of the file says.
+/// The properties that a file version encodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Kind {
     pub(super) content: Content,
@@ -124,7 +124,7 @@ pub(super) fn operations(record: &StoredRecord, out: &mut Vec<Operation>) -> Res
         StoredRecord::Change { shard, generation, actor, seq, bytes } => {
             out.push(put(change_key(*shard, *generation, actor, *seq), bytes)?);
         }
-        // It has files of its own.
+        // The history is stored in its own files.
         StoredRecord::Past { .. } | StoredRecord::PastMended { .. } => {}
         StoredRecord::Snapshot { shard, generation, bytes, covers } => {
             out.push(put(key(SNAPSHOT, &[&[*shard], &generation.to_be_bytes()]), bytes)?);
@@ -489,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn what_breaks_a_bound_is_refused() {
+    fn a_record_that_exceeds_a_limit_is_rejected() {
         let long = StoredRecord::Setting { key: "k".repeat(SETTING_KEY_BYTES_MAX + 1), value: Vec::new() };
         let large = StoredRecord::Roster(vec![0; VALUE_BYTES_MAX + 1]);
         for record in [long, large] {

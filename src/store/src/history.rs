@@ -19,8 +19,8 @@ use super::dir::{self, Make};
 pub(super) const DIRECTORY: &str = "history";
 /// The end of the files' names. Before it stand the document and a number, which rises.
 const ENDING: &str = ".log";
-/// The end of the name of an empty file, which says that changes of a document gave way. Before it stand the document and
-/// a number, which rises each time.
+/// The suffix of an empty marker file, which records that changes of a document were evicted. The name begins with the
+/// document and the sequence number of the loss.
 const EVICTED_SUFFIX: &str = ".gave-way";
 /// A file of this size gets no more blocks.
 const FILE_BYTES: u64 = 1 << 20;
@@ -46,7 +46,7 @@ impl Default for HistoryLimits {
     }
 }
 
-/// The past changes that this member has kept.
+/// The history files of this member.
 #[derive(Debug)]
 pub struct History {
     dir: PathBuf,
@@ -135,7 +135,7 @@ impl History {
         let mut files = self.files()?.into_iter().filter(|file| file.shard == shard && file.number > after);
         let Some(HistoryFile { number, path, .. }) = files.next() else { return Ok((Vec::new(), None)) };
         let bytes = match std::fs::read(path) {
-            // It was too old a moment ago.
+            // Retention has just deleted the file.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             bytes => bytes?,
         };
@@ -169,7 +169,7 @@ impl History {
         Ok(names?.into_iter().filter_map(|name| name.into_string().ok()).collect())
     }
 
-    /// Returns the documents of which changes gave way to something else, each with the number of its last loss.
+    /// Returns the documents whose changes were evicted, each with the sequence number of its last loss.
     ///
     /// # Errors
     /// When the directory cannot be read.
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_files_go_when_there_is_too_much() {
+    fn the_oldest_files_are_deleted_beyond_the_size_limit() {
         let dir = tempfile::tempdir().expect("writable");
         let limits = HistoryLimits { bytes: 4 * FILE_BYTES, ..HistoryLimits::default() };
         let mut history = History::in_state_dir(dir.path(), limits);

@@ -180,7 +180,7 @@ impl Journal {
     /// Appends a group and syncs it.
     ///
     /// # Errors
-    /// What went wrong. The group does not count then, unless a sync failed.
+    /// Returns the fault. The group is then not stored, except possibly after a failed sync.
     pub(super) fn append(&mut self, operations: &[Operation]) -> Result<(), Fault> {
         let mut frame = vec![0; HEAD_BYTES];
         operations.iter().for_each(|operation| encode(operation, &mut frame));

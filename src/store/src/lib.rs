@@ -71,7 +71,7 @@ pub enum StoredRecord {
     Sequence(u64),
     /// The decided roster in force, encoded. R1.
     Roster(Vec<u8>),
-    /// What this member promised and accepted for the next epoch, encoded. R1: stored before the reply.
+    /// This member's encoded promise and acceptance for the next epoch. R1: stored before the reply.
     Acceptor(Vec<u8>),
     /// A pending invitation made by this member.
     Invite {
@@ -120,11 +120,11 @@ pub enum StoredRecord {
         /// The number of the loss.
         loss: u64,
     },
-    /// What is known of another member: its last known good addresses, and its highest stamp. R9.
+    /// The record of another member: its last working addresses and its highest counters. R9.
     Peer {
         /// Its ID.
         id: MemberId,
-        /// What is known of it, encoded.
+        /// The encoded record.
         bytes: Vec<u8>,
     },
     /// Any other fact: `me`, `refilling`, `removed` or `member-secret`.
@@ -171,7 +171,7 @@ pub struct Loaded {
     pub acceptor: Option<Vec<u8>>,
     /// Pending invitations.
     pub invites: BTreeMap<InviteId, Vec<u8>>,
-    /// What is known of other members.
+    /// The encoded records of other members.
     pub peers: BTreeMap<MemberId, Vec<u8>>,
     /// Settings.
     pub settings: BTreeMap<String, Vec<u8>>,
@@ -251,7 +251,7 @@ pub struct Damage {
     pub shard: Option<u8>,
     /// Its key in hexadecimal, truncated to 80 digits.
     pub key: String,
-    /// What is wrong with it.
+    /// A description of the problem.
     pub reason: &'static str,
 }
 
@@ -274,9 +274,9 @@ pub enum StoreError {
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it, as the rest of a sentence about it.
+        /// A description of the problem, worded as the predicate of a sentence.
         reason: String,
-        /// What the second copy of the small records holds, if it is intact. It has no documents.
+        /// The content of the second copy of the small records, if it is intact. It has no documents.
         known: Option<Box<Loaded>>,
     },
     /// The database was written by a later version of this program. Nothing was changed.
@@ -323,7 +323,7 @@ pub enum StoreError {
     Fatal {
         /// The file.
         path: PathBuf,
-        /// What failed.
+        /// A description of the failure.
         reason: String,
     },
 }

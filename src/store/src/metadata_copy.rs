@@ -84,7 +84,7 @@ impl MetadataCopy {
                 is_due |= !format::is_peer(key);
             }
         }
-        // What is known of other members is useful, but not a promise. It is written with the next other change.
+        // Records of other members are useful, but are not promises, so they wait for the next other change.
         if is_due { self.write() } else { Ok(()) }
     }
 
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_cannot_be_written_is_gone_rather_than_old() {
+    fn a_copy_that_cannot_be_updated_is_deleted() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut vital = MetadataCopy::of(dir.path(), Records::new()).expect("a good disk");
         vital.follow(&operations(&StoredRecord::Incarnation(4))).expect("a good disk");

@@ -23,7 +23,7 @@ struct Watched {
     directory: u64,
     names: Names,
     contents: BTreeMap<u64, Vec<u8>>,
-    /// What could have remained after a power cut, for every moment so far.
+    /// The possible states after a power failure, for every moment so far.
     left: Vec<Files>,
 }
 

@@ -42,10 +42,11 @@ const SHRINK_BYTES_MIN: u64 = 4 << 20;
 /// How many groups only the journal may have when nobody waits.
 const TIDY_AFTER: u32 = 64;
 
-/// What to do with a database that cannot be read.
+/// The handling of a database that cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnDamage {
-    /// Renames it and starts with the second copy of the small records. Only for a member that others can refill.
+    /// Renames the file and starts from the second copy of the small records. This is only for a member that can
+    /// recover its documents from others.
     SetAside,
     /// Leaves everything as it is and fails. A single member never starts with half a database.
     Refuse,
@@ -84,21 +85,21 @@ pub struct RedbStore {
     place: Option<Box<dyn Place>>,
     /// The journal, once this run has begun to use it.
     journal: Option<Journal>,
-    /// What only the journal has. The database gets all of it with its next sync.
+    /// The operations that only the journal has. The next sync adds them to the database.
     unsynced: Vec<Operation>,
     /// The number of groups stored since the database was opened.
     groups: u32,
-    /// What the version of the file says about its content.
+    /// The kind of content that the file version declares.
     content: Content,
     /// The second copy of the small records, for a database in a state directory.
     vital: Option<MetadataCopy>,
-    /// The past changes, for a database in a state directory.
+    /// The history files, for a database in a state directory.
     history: Option<History>,
     /// Whether changes may have freed space in the file since it was last checked.
     may_shrink: bool,
 }
 
-/// What a sync of the database changes about its journal.
+/// The effect that a sync of the database has on its journal.
 #[derive(Clone, Copy, Debug)]
 enum Round {
     /// Nothing.
@@ -318,7 +319,7 @@ impl RedbStore {
         match opened {
             Ok(Ok(database)) => {
                 self.state = State::Open(database, health);
-                // What this run has in its journal is in memory, too.
+                // The journal entries of this run are also in memory, so they need no replay.
                 if self.journal.is_some() { Ok(()) } else { self.replay().inspect_err(|_| self.close()) }
             }
             Ok(Err(DatabaseError::UpgradeRequired(found))) if found > REDB_FORMAT => {
@@ -499,7 +500,7 @@ impl RedbStore {
 
     /// Adds changes to the history, before they are deleted from the database. A crash in between only repeats them there.
     ///
-    /// The history gives way to everything else on a disk that is almost full.
+    /// On a disk that is almost full, the history is evicted first.
     fn append_history(&mut self, records: &[StoredRecord]) -> Result<(), StoreError> {
         let Some(history) = &mut self.history else { return Ok(()) };
         for record in records {

@@ -108,7 +108,7 @@ impl Remains {
 /// Reads as much of a commit as possible.
 ///
 /// # Errors
-/// What is wrong, if nothing can be read.
+/// Returns the reason if nothing can be read.
 fn read_commit(path: &Path, commit: Commit) -> Result<Records, String> {
     let database = match caught(|| open(path, commit)) {
         Ok(opened) => opened.map_err(|error| format!("is damaged: {error}"))?,

@@ -11,7 +11,7 @@ use super::{StoreError, history};
 
 /// How long they are kept after they were last written.
 const KEPT_FOR: Duration = Duration::from_secs(7 * 86_400);
-/// What the names of such files contain.
+/// The substrings that identify the names of such files.
 const MARKS: [&str; 2] = [".redb.damaged-", ".redb.replaced-"];
 
 /// A database that was set aside.
@@ -66,7 +66,7 @@ pub fn set_history_aside(state_dir: &Path, database: &Path) -> io::Result<()> {
     }
     match std::fs::rename(state_dir.join(history::DIRECTORY), &aside) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        // It is kept for a week from now.
+        // The retention of one week is counted from the modification time.
         moved => moved.and_then(|()| File::open(aside)?.set_modified(SystemTime::now())),
     }
 }
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_databases_that_were_set_aside_go_and_only_after_a_week() {
+    fn only_set_aside_databases_are_deleted_and_only_after_a_week() {
         let dir = tempfile::tempdir().expect("writable");
         let names = ["collective.redb", "collective.redb.damaged-1", "collective.redb.replaced-2", "node.key"];
         names.iter().for_each(|name| std::fs::write(dir.path().join(name), "data").expect("writable"));

@@ -160,7 +160,7 @@ fn a_new_database_is_private_and_says_that_it_is_new() {
 }
 
 #[test]
-fn a_creation_cut_short_is_begun_again() {
+fn an_interrupted_creation_is_restarted() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     std::fs::write(dir.path().join("collective.redb.new"), b"half a data").expect("can be written");
     assert!(open(dir.path()).created);
@@ -415,7 +415,7 @@ fn mutilate(image: &[u8], whole: &[&Loaded], seed: u64) -> usize {
 }
 
 #[test]
-fn a_mutilated_database_is_damaged_or_whole_and_never_half_or_a_panic() {
+fn a_corrupted_database_loads_completely_or_reports_damage() {
     let disk = FaultyDisk::default();
     let groups = workload(&mut ChaCha8Rng::seed_from_u64(1));
     let (all, _) = run(&mut on_disk(&disk).expect("a good disk"), &groups);
@@ -423,7 +423,7 @@ fn a_mutilated_database_is_damaged_or_whole_and_never_half_or_a_panic() {
 }
 
 #[test]
-fn a_database_mutilated_after_a_crash_is_damaged_or_goes_back_one_commit_at_most() {
+fn a_database_corrupted_after_a_crash_reports_damage_or_loses_at_most_one_commit() {
     let disk = FaultyDisk::default();
     let groups = workload(&mut ChaCha8Rng::seed_from_u64(1));
     let mut store = on_disk(&disk).expect("a good disk");
@@ -437,7 +437,7 @@ fn a_database_mutilated_after_a_crash_is_damaged_or_goes_back_one_commit_at_most
 
 /// docs/storage.md carries the hash of the code it describes. `UPDATE=1 cargo test store` updates it.
 #[test]
-fn an_almost_empty_file_gets_smaller_when_nobody_waits() {
+fn an_almost_empty_file_is_compacted_while_idle() {
     let dir = tempfile::tempdir().expect("writable");
     let mut store = open(dir.path()).store;
     for seq in 1..=40 {

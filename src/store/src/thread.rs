@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_that_meet_share_one_commit() {
+    fn concurrent_groups_share_one_commit() {
         let rig = rig();
         rig.thread.submit(1, setting(1));
         assert_eq!(rig.began.recv(), Ok(1));

@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn every_defect_is_named() {
+    fn each_kind_of_invalid_token_has_its_own_error() {
         let good = token("mgt2", &["10.0.0.1:3850"]);
         for text in
             ["", " ", "hello", "A", "not a token", "a\0b", "é", &"A".repeat(600), &good.reveal().replace('A', "/")]

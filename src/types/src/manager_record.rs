@@ -10,8 +10,8 @@ use crate::roster::Version;
 
 /// Identifies a claim on a node. Tokens are ordered by the roster under which the claim was made, then by its term.
 ///
-/// Written as `generation.epoch.term`, such as `0.4.2`. Actions carry the token, which tells those of an old manager
-/// from those of the new one.
+/// Written as `generation.epoch.term`, such as `0.4.2`. Actions carry the token, which distinguishes those of an old
+/// manager from those of the new one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, derive_more::Display)]
 #[cbor(map)]
 #[display("{generation}.{epoch}.{term}")]
@@ -62,7 +62,7 @@ impl FromStr for FencingToken {
     }
 }
 
-/// Who decided on a manager.
+/// The origin of the choice of a manager.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
 pub enum By {
@@ -83,7 +83,7 @@ impl fmt::Display for By {
     }
 }
 
-/// Which member took over a node, who decided that, and the token of the claim.
+/// The record of a node's manager: the member, how it was chosen, and the token of its claim.
 ///
 /// The text form is stored in the document: `mgt2 auto 0.4.2`. It is `mgt2 auto 0.4.2 despite mgt1` if the pinned
 /// member was unavailable, and `mgt2 auto 0.4.2 to mgt1` once the manager hands the node over.
@@ -93,7 +93,7 @@ pub struct ManagerRecord {
     /// The manager.
     #[n(0)]
     pub value: MemberName,
-    /// Who decided.
+    /// How the manager was chosen.
     #[n(1)]
     pub by: By,
     /// The token of the claim.

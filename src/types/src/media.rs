@@ -6,7 +6,7 @@ const URL_BYTES_MAX: usize = 1_024;
 /// Checks the URL of an image.
 ///
 /// # Errors
-/// A sentence that says what is wrong. It does not repeat the URL, which may contain a password.
+/// Returns a description of the problem. It does not repeat the URL, which may contain a password.
 pub fn check_url(url: &str) -> Result<(), String> {
     if url.len() > URL_BYTES_MAX {
         return Err(format!("the URL is longer than {URL_BYTES_MAX} bytes"));

@@ -69,7 +69,7 @@ pub fn natural_cmp(left: &str, right: &str) -> Ordering {
     if end_l == end_r && same < l.len() && same < r.len() {
         return l[same].cmp(&r[same]);
     }
-    // Of two numbers without leading zeros the longer one is the greater.
+    // Without leading zeros, the longer number is the greater one.
     let mut start = same;
     while start > 0 && l[start - 1].is_ascii_digit() {
         start -= 1;
@@ -255,7 +255,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_checked_at_the_door() {
+    fn names_are_validated_on_construction() {
         for good in ["n1", "mgt-1.site_a", "9lives", &"a".repeat(63)] {
             assert!(NodeName::new(good).is_ok() && GroupName::new(good).is_ok(), "{good}");
         }

@@ -285,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_planted_is_there_and_nothing_else() {
+    fn only_the_planted_bug_is_active() {
         for (number, bug) in PlantedBug::ALL.iter().enumerate() {
             assert_eq!(*bug as usize, number);
             assert!(PlantedBug::ALL.iter().all(|other| Planted::only(*bug).contains(*other) == (bug == other)));

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_of_quorums_holds() {
+    fn quorums_match_the_table() {
         let table = include_str!("testdata/quorum.txt");
         let mut rows = 0;
         for row in table.split("\n\n").filter(|row| row.contains("\n----\n")) {
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn two_majorities_of_neighbouring_voter_sets_meet() {
+    fn majorities_of_consecutive_voter_sets_intersect() {
         // R2 relies on this: a majority of one set always shares a voter with a majority of the other.
         for voters in 1..50 {
             assert!(majority(voters) + majority(voters + 1) > voters + 1);

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_network_has_the_addresses_that_begin_like_it() {
+    fn a_subnet_contains_the_addresses_with_its_prefix() {
         for (text, written, inside, outside) in [
             ("10.88.200.7/24", "10.88.200.0/24", "::ffff:10.88.200.255", "10.88.201.0"),
             ("10.0.0.7/32", "10.0.0.7/32", "10.0.0.7", "10.0.0.6"),
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_network_is_refused_by_its_cause() {
+    fn an_invalid_subnet_is_rejected_with_the_cause() {
         for text in ["10.0.0.0", "mgt1/24", "10.0.0/24", "/"] {
             assert_eq!(text.parse::<Subnet>(), Err(SubnetError::Address), "{text}");
         }

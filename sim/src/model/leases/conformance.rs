@@ -220,7 +220,7 @@ impl Walk {
 }
 
 #[test]
-fn what_shipped_voters_and_holders_do_the_model_allows() {
+fn the_model_allows_the_behavior_of_the_real_voters_and_holders() {
     let bounds = Bounds {
         rosters: &[0b00111, 0b01111, 0b11111],
         watch: Watch::Claims,

@@ -12,9 +12,9 @@ pub enum Outcome {
     /// As it was asked for.
     #[default]
     Done,
-    /// It is under way, or nobody knows.
+    /// The change is in progress, or its outcome is unknown.
     Unknown,
-    /// It failed, at least in part.
+    /// The change failed, at least in part.
     Failed,
 }
 
@@ -44,7 +44,7 @@ pub struct ChangeLine {
     /// The noderange as it was typed, or the group or member.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub target: String,
-    /// What else was asked for. Secrets are hidden, and long values are cut.
+    /// The other arguments of the request. Secrets are masked, and long values are truncated.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub arguments: Vec<String>,
     /// The nodes that it changed.
@@ -57,7 +57,7 @@ pub struct ChangeLine {
     pub groups: Vec<String>,
     /// How many more requests of the same kind this line stands for.
     pub repeats: u64,
-    /// What the user was told, or will be told if it succeeds.
+    /// The message that the user got, or will get if the change succeeds.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
     /// Its label in the history, if it wrote attributes.
@@ -80,7 +80,7 @@ impl ChangeLine {
     pub const OUTAGE: &str = "outage";
     /// Stands for the command in a line about the end of an outage.
     pub const RECOVERY: &str = "recovery";
-    /// What a line about a roster says of a member that has left or was deleted.
+    /// The text with which a roster record describes a member that has left or was deleted.
     pub(super) const GONE: &str = "is no member any more";
 
     /// Returns what a roster changes of the one before it, with the same ids on every member.
@@ -141,7 +141,7 @@ fn attribute_in(argument: &str) -> &str {
     argument.split_once('=').map_or(argument, |(attribute, _)| attribute)
 }
 
-/// Says what has happened to a member; nothing if it is as before, or has only dropped an old key.
+/// Describes the change of a member. Returns `None` if it is unchanged, or has only dropped an old key.
 fn difference(before: Option<&Member>, now: &Member) -> Option<String> {
     let Some(before) = before else { return Some(format!("joined as {}", now.role)) };
     if before.name != now.name {

@@ -8,7 +8,7 @@ use collective_types::time::{WallTime, time_text};
 use super::{AuditQuery, AuditRecord, Log, LogCut, entries, managers, states, summary};
 use crate::{Refusal, Response};
 
-/// What the members have answered, unread. Reading it takes longer than a lease may wait, so the core leaves that to the
+/// The unparsed responses of the members. Parsing them could delay lease renewals, so the core leaves that to the
 /// daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gathered {

@@ -10,13 +10,13 @@ use super::{AuditRecord, ChangeLine};
 
 /// The request that removes nodes.
 const REMOVE_NODES: &str = "remove-nodes";
-/// Up to this number of names, a look at the text of a line is quicker than parsing it.
+/// Up to this number of names, searching the text of a line is quicker than parsing it.
 const NAMES_FEW: usize = 8;
 /// How many nodes that had the same result count as one line.
 const NODES_A_LINE: usize = 10;
 /// How many nodes one line of an answer names. Lines travel in frames, which are bounded.
 const ALIKE_MAX: usize = 1_000;
-/// What follows within this many milliseconds may belong to one command, so a search goes on for it.
+/// Records within this many milliseconds may belong to one command, so a search does not stop between them.
 const TOGETHER_MS: u64 = 2_000;
 
 /// What a log is limited to, besides its nodes and its beginning.
@@ -71,7 +71,7 @@ impl LogFilter {
     }
 }
 
-/// Which audit records to read.
+/// A query for audit records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AuditQuery {
@@ -83,7 +83,7 @@ pub struct AuditQuery {
     pub last: usize,
     /// The collective whose changes are wanted; none if the asker runs a release that knows only actions.
     pub collective: Option<String>,
-    /// What else they must be.
+    /// Further conditions on the records.
     pub filter: LogFilter,
 }
 
@@ -160,7 +160,7 @@ pub struct AuditSearch<'a> {
     found: Vec<AuditRecord>,
     /// Ends whose beginning is still to come, by audit record. They are taken or left together with it.
     ends: BTreeMap<String, Vec<AuditRecord>>,
-    /// The changes whose outcome was found. Their beginning says nothing more.
+    /// The changes whose outcome was found, so that their start records can be skipped.
     ended: BTreeSet<String>,
     /// How much was found, in parts of a line.
     weight: usize,
@@ -238,7 +238,7 @@ impl<'a> AuditSearch<'a> {
     }
 }
 
-/// Returns what a line about one node has in common with those that say the same of others; none for a failure.
+/// Returns the key by which equal records about different nodes are merged; `None` for a failure.
 fn likeness(line: &AuditRecord) -> Option<(u64, [&str; 3])> {
     match line {
         AuditRecord::Ended { id, status: Some(0), unknown: false, .. } => Some((0, [id, "", ""])),
@@ -252,7 +252,7 @@ fn likeness(line: &AuditRecord) -> Option<(u64, [&str; 3])> {
     }
 }
 
-/// Makes one line of those that say the same of several nodes. It has the time of the last one.
+/// Merges equal records about several nodes into one, which has the time of the last.
 fn together(lines: Vec<AuditRecord>) -> Vec<AuditRecord> {
     let mut alike: BTreeMap<_, (AuditRecord, Vec<NodeName>)> = BTreeMap::new();
     let mut others = Vec::new();

@@ -110,7 +110,7 @@ impl LogLine {
     }
 }
 
-/// Returns what the audit records tell, the oldest first. `silent` are the members that did not answer.
+/// Converts audit records to log lines, oldest first. `silent` are the members that did not answer.
 pub(super) fn tell(records: &[AuditRecord], filter: &LogFilter, silent: &[MemberName]) -> Vec<LogLine> {
     let mut lines = changes::lines(records, filter.details);
     lines.extend(outages::lines(records));

@@ -313,13 +313,13 @@ impl Operation<'_> {
         after.query("kind", "string", "Only events of these kinds, separated by commas.")
     }
 
-    /// Marks it as relayed to a boot service, whose errors are plain text.
+    /// Marks the route as relayed to a boot service, whose errors are plain text.
     fn relayed(self) -> Self {
         self.0["responses"]["default"]["content"]["text/plain"] = text_schema();
         self.path("address", "The IP address and port of a boot service.")
     }
 
-    /// Marks it as needing no token.
+    /// Marks the route as needing no token.
     fn public(self) -> Self {
         self.0["security"] = json!([]);
         self

@@ -181,7 +181,8 @@ fn stored_values(resource: &Resource) -> OwnValues {
     values
 }
 
-/// Adds a value. A `null` gives way to a value, so that a merge patch can turn an expression into a literal value.
+/// Adds a value. A value takes precedence over a `null`, so that a merge patch can turn an expression into a literal
+/// value.
 fn insert_once(values: &mut OwnValues, key: &str, value: OwnValue) -> Result<(), Refusal> {
     let name = full_name(key)?;
     let entry = values.entry(name.to_owned()).or_insert(OwnValue::Unset);

@@ -20,7 +20,7 @@ const PIECE_BYTES: usize = 16;
 /// The record counts places and lengths in this many bytes, and its header is that long.
 const BLOCK_BYTES: usize = 8;
 
-/// The areas with texts: the byte of the header that says where one begins, and the number of bytes before its first text.
+/// The text areas, each as the index of its offset in the header and the number of bytes before its first text.
 const CHASSIS: (usize, usize) = (2, 3);
 const BOARD: (usize, usize) = (3, 6);
 const PRODUCT: (usize, usize) = (4, 3);
@@ -127,8 +127,9 @@ fn fields(mut rest: &[u8]) -> Vec<String> {
 
 /// Returns the bytes of a UUID in the order in which they are printed.
 ///
-/// Controllers send them as SMBIOS does, with the first three parts turned round; as IPMI says, all turned round; or as they
-/// are printed. It is the order in which the digits for version and variant are valid, or else the most common one.
+/// BMCs use one of three byte orders: that of SMBIOS, with the first three fields reversed; that of IPMI, fully
+/// reversed; or the printed order. This selects the order in which the version and variant are valid, or else the most
+/// common one.
 fn in_order(bytes: [u8; 16]) -> [u8; 16] {
     let (mut smbios, mut ipmi) = (bytes, bytes);
     [0..4, 4..6, 6..8].into_iter().for_each(|part| smbios[part].reverse());
@@ -142,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_area_that_is_cut_anywhere_is_read_as_far_as_it_goes() {
+    fn a_truncated_fru_area_is_read_up_to_its_end() {
         let area = b"\xc4Acme\xc2X1\xc0\xc4S123\xc1\xc2no";
         assert_eq!(fields(area), ["Acme", "X1", "", "S123"]);
         for length in 0..area.len() {
@@ -151,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_uuid_is_taken_in_the_order_in_which_it_is_valid() {
+    fn a_uuid_is_read_in_the_byte_order_that_makes_it_valid() {
         let printed = 0x0011_2233_4455_4677_8899_aabb_ccdd_eeff_u128;
         let smbios = 0x3322_1100_5544_7746_8899_aabb_ccdd_eeff_u128.to_be_bytes();
         assert_eq!(in_order(smbios), printed.to_be_bytes());

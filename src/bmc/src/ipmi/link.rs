@@ -50,7 +50,7 @@ impl Link {
         })
     }
 
-    /// Gives it the keys of a session. Only the packets of a login go without them from now on.
+    /// Sets the keys of a session. From now on, only login packets are sent without them.
     pub(super) fn seal(&mut self, id: u32, keys: Keys) {
         let keys = Arc::new(keys);
         self.session = Some((id, Arc::clone(&keys)));

@@ -18,7 +18,7 @@ use crate::model::Unread;
 /// The numbers that ask for the first record, and that follow the last.
 const FIRST: u16 = 0;
 const END: u16 = 0xffff;
-/// The beginning of a record, which tells its length.
+/// The size of a record's header, which contains its length.
 const HEAD_BYTES: u8 = 5;
 /// How many bytes of a record are asked for at first, where 255 means all, and how many at a time after that. Many BMCs
 /// have small buffers, so the sizes are tried in turn.
@@ -31,14 +31,14 @@ const GAP_MAX: usize = 8;
 
 /// The commands of a list.
 pub(super) struct List {
-    /// What its records are called.
+    /// The name of its records in messages.
     name: &'static str,
     function: u8,
-    /// The command that tells how many records there are.
+    /// The command that returns the number of records.
     count: Option<u8>,
     reserve: u8,
     read: u8,
-    /// The length of each record; none if its head tells.
+    /// The length of each record; `None` if it is in the record's header.
     record_bytes: Option<usize>,
     /// Whether it changes so seldom that it is kept for the next time.
     is_kept: bool,
@@ -54,7 +54,7 @@ pub(super) const SENSORS: List = List {
     record_bytes: None,
     is_kept: true,
 };
-/// Those about the BMC's own sensors, which is all that some have.
+/// The device SDRs, which describe the BMC's own sensors. Some BMCs have no others.
 pub(super) const OWN_SENSORS: List = List { function: SENSOR, count: None, read: 0x21, is_kept: false, ..SENSORS };
 /// The event log.
 pub(super) const EVENTS: List = List {
@@ -67,7 +67,7 @@ pub(super) const EVENTS: List = List {
     is_kept: false,
 };
 
-/// What was read of a list.
+/// The records that were read from a list.
 #[derive(Debug, Default)]
 pub(super) struct Records {
     /// In the order of the list.
@@ -87,7 +87,7 @@ impl List {
         let Beginning { count, first, stamp } = reader.begin(cache.is_some())?;
         let cache = cache.zip(stamp);
         let kept = cache.as_ref().and_then(|(cache, stamp)| cache.load(stamp)).unwrap_or_default();
-        // What was kept stands in for answers, so a reading that was cut short goes on where it ended.
+        // Cached records replace responses, so an interrupted read continues where it ended.
         let mut known = BTreeMap::from([(FIRST, first)]);
         known.extend(kept.iter().filter_map(|line| Begun::answer_in(line)));
         let mut begun = Vec::new();
@@ -113,12 +113,12 @@ impl List {
     }
 }
 
-/// What the first answers say about a list.
+/// The metadata of a list, from the first responses.
 struct Beginning {
-    /// How many records it has, if the BMC tells.
+    /// The number of records, if the BMC reports it.
     count: Option<usize>,
     first: Reply,
-    /// Bytes that change with the list, the firmware and the machine; none if the BMC does not tell of changes.
+    /// Bytes that change with the list, the firmware and the machine; none if the BMC does not report changes.
     stamp: Option<Vec<u8>>,
 }
 
@@ -130,7 +130,7 @@ struct Begun {
 }
 
 impl Begun {
-    /// Returns it as it is kept: its number, and then an answer with all of its bytes.
+    /// Returns the cached form of the record: its number, followed by a response with all its bytes.
     fn line(&self) -> Vec<u8> {
         [&self.id.to_le_bytes()[..], &self.next.to_le_bytes(), &self.bytes].concat()
     }
@@ -238,7 +238,7 @@ impl<S: Source> Reader<'_, S> {
         Ok(())
     }
 
-    /// Asks for the first record, and at the same time for what the BMC says about the list and itself.
+    /// Requests the first record together with the metadata of the list and the BMC.
     fn begin(&mut self, wants_stamp: bool) -> Result<Beginning, CommandError> {
         let mut requests = vec![self.request(FIRST, 0, FIRST_BYTES[0]), self.request(FIRST, 0, FIRST_BYTES[1])];
         requests.extend(self.list.count.map(|count| Request::new(self.list.function, count, &[])));
@@ -275,7 +275,7 @@ impl<S: Source> Reader<'_, S> {
             [reply] = self.source.read([self.request(id, 0, FIRST_BYTES[self.first_size])])?;
         }
         if content(&reply).is_none() {
-            // It is the record, not the way of asking.
+            // The record itself is at fault, so the previous way of reading is restored.
             (self.first_size, self.reservation) = before;
         }
         Ok(reply)
@@ -300,7 +300,7 @@ impl<S: Source> Reader<'_, S> {
                 let starts = (record.bytes.len()..length.min(256)).step_by(piece_bytes.into());
                 starts.map(move |at| (index, record.id, at, (length - at).min(piece_bytes.into())))
             });
-            // Not all at once: whatever follows a lost reservation is refused.
+            // The number of requests is limited, because all those after a lost reservation are refused.
             let pieces: Vec<_> = open.take(self.source.width().max(GAP_MAX)).collect();
             if pieces.is_empty() {
                 break;
@@ -483,7 +483,7 @@ mod tests {
     }
 
     #[test]
-    fn few_guesses_are_spent_on_numbers_without_a_rule() {
+    fn irregular_record_ids_waste_few_speculative_requests() {
         let mut shelf = Shelf { ids: (1..=100).map(|n| n * n).collect(), ..Shelf::default() };
         assert_eq!(shelf.check(), []);
         assert!(shelf.requests < 350, "{}", shelf.requests);
@@ -508,7 +508,7 @@ mod tests {
     }
 
     #[test]
-    fn records_are_kept_while_the_controller_says_that_they_are_the_same() {
+    fn records_are_cached_while_the_bmc_reports_no_change() {
         let directory = tempfile::tempdir().expect("a directory");
         let mut cache = Cache::new(directory.path(), "bmc", 623);
         cache.worthwhile = std::time::Duration::ZERO;
@@ -525,7 +525,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reading_that_has_no_more_time_says_so_and_the_next_goes_on() {
+    fn a_read_that_times_out_reports_it_and_the_next_one_continues() {
         for room in [None, Some(32)] {
             let directory = tempfile::tempdir().expect("a directory");
             let mut cache = Cache::new(directory.path(), "bmc", 623);
@@ -547,7 +547,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_may_be_empty_or_a_circle() {
+    fn empty_and_circular_record_lists_are_handled() {
         assert_eq!(Shelf::default().check(), []);
         assert_eq!(Shelf { ids: vec![1, 2, 3], last: Some(1), ..Shelf::default() }.check(), []);
     }

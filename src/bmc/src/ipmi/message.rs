@@ -9,7 +9,7 @@ pub(super) const SENSOR: u8 = 0x04;
 pub(super) const APP: u8 = 0x06;
 pub(super) const STORAGE: u8 = 0x0a;
 
-// The commands that tell which BMC and which machine it is.
+// The commands that identify the BMC and the machine.
 pub(super) const DEVICE_ID: u8 = 0x01;
 pub(super) const SYSTEM_GUID: u8 = 0x37;
 
@@ -30,7 +30,7 @@ const PROGRAM: u8 = 0x81;
 const SEND_MESSAGE: u8 = 0x34;
 const TRACKED: u8 = 0x40;
 
-/// Who answers a request: the BMC or a satellite controller, and one of its four logical units.
+/// The responder of a request: the BMC or a satellite controller, and one of its four logical units.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Owner {
     pub(super) address: u8,
@@ -64,7 +64,7 @@ pub(super) struct Request {
     pub(super) data: Vec<u8>,
 }
 
-/// What a message says about a request.
+/// The meaning of a received message for a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Heard {
     Reply(Reply),

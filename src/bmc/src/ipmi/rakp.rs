@@ -33,10 +33,10 @@ pub(super) const OPERATOR: u8 = 3;
 /// The longest password and key that IPMI knows. BMCs cut longer ones without a word.
 const PASSWORD_BYTES_MAX: usize = 20;
 const USER_BYTES_MAX: usize = 16;
-/// How long the first login waits for an answer. Each that begins anew waits twice as long, up to the second time.
+/// The timeout of the first login attempt. It doubles with each restart, up to the following limit.
 const WAIT_FIRST: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_secs(4);
-/// How often it begins anew.
+/// Maximum number of restarts of a login.
 const LATE_MAX: u32 = 3;
 /// How long a BMC without a free session is asked again.
 const FULL_MAX: Duration = Duration::from_secs(4);
@@ -168,7 +168,7 @@ impl Attempt<'_> {
         let answer = self.exchange(RAKP_1, &hello)?;
         match status(&answer)? {
             0 => {}
-            // Many say this of a user who has fewer rights, too.
+            // Many BMCs also return this code for a user with a lower privilege level.
             NAME_REFUSED if self.level > OPERATOR => return Err(LoginFailure::OtherLevel),
             _ => return Err(CommandError::Login.into()),
         }

@@ -89,7 +89,7 @@ fn unit(form: u8, base: u8, modifier: u8) -> String {
     };
     let percent = if form & 1 == 1 { "% " } else { "" };
     let rate = RATES.get(usize::from(form >> 3 & 7)).copied().unwrap_or_default();
-    // Firmware often says "per minute" of what is that already.
+    // Firmware often adds "per minute" to a unit that is already a rate.
     format!("{percent}{unit}{}", if unit == "RPM" { "" } else { rate }).trim().to_owned()
 }
 

@@ -15,7 +15,7 @@ const FULL: u8 = 1;
 const COMPACT: u8 = 2;
 const EVENTS_ONLY: u8 = 3;
 
-/// What a sensor may belong to, by its number.
+/// The entities to which a sensor may belong, indexed by entity ID.
 #[rustfmt::skip]
 const ENTITIES: [&str; 0x43] = [
     "", "", "", "processor", "disk", "peripheral bay", "management module", "system board",
@@ -50,7 +50,7 @@ pub(super) struct Sensor {
     pub(super) limits: Limits,
 }
 
-/// Reads the descriptions of all sensors, or of as many as can be had until then, and says what could not be read.
+/// Reads the descriptions of as many sensors as the deadline allows, and reports what could not be read.
 pub(super) fn read_all(
     source: &mut impl Source,
     until: Option<Instant>,
@@ -141,7 +141,7 @@ fn in_letters(number: u8) -> String {
 
 fn place(entity: u8, instance: u8) -> String {
     match ENTITIES.get(usize::from(entity)).filter(|name| !name.is_empty()) {
-        // The higher numbers count anew for each controller.
+        // The higher instance numbers are relative to each controller.
         Some(name) => format!("{name} {}", instance.checked_sub(0x60).unwrap_or(instance)),
         None => format!("part {entity}.{instance}"),
     }

@@ -21,7 +21,7 @@ const WITHOUT_TIME: u8 = 0xe0;
 /// The kind in which Linux writes its last words.
 const PANIC: u8 = 0xf0;
 
-// What the second and third byte of an event's data are.
+// The meanings of the second and third byte of an event's data.
 const TRIGGER: u8 = 1;
 const PRIVATE: u8 = 2;
 const DETAIL: u8 = 3;
@@ -80,16 +80,19 @@ fn times(stamps: &[u32], clock: Option<u32>, now: u64) -> Vec<When> {
     let behind = now.cast_signed() - i64::from(clock);
     let pairs = times.iter_mut().zip(stamps).filter(|(when, _)| **when != When::Unknown);
     match When::from_clock(clock.into()) {
-        // It has local time, or is wrong. In whole minutes, so that an event has the same time whenever it is read.
+        // The BMC's clock shows local time, or is wrong. The correction is in whole minutes, so that an event has the
+        // same time whenever it is read.
         When::At(_) => {
             let behind = (behind + 30).div_euclid(60) * 60;
             for (when, stamp) in pairs.filter(|(when, _)| when.time().is_some()) {
-                // What would be in the future was written before the clock went wrong. Summer time may just have ended.
+                // An entry that would be in the future was written before the clock went wrong. An hour is tolerated,
+                // because daylight saving time may just have ended.
                 let time = u64::from(*stamp).checked_add_signed(behind).filter(|time| *time <= now + 3_660);
                 *when = time.map(When::from_clock).filter(|time| time.time().is_some()).unwrap_or(*when);
             }
         }
-        // It was never set. The last entries, as far as their stamps rise, are from after its last start.
+        // The clock was never set. The last entries, as far as their timestamps increase, were written after the BMC's
+        // last start.
         When::SinceStart(_) => {
             let mut later = clock;
             for (when, stamp) in pairs.rev() {
@@ -133,7 +136,8 @@ pub(super) fn describe(entry: &Entry, sensors: &[Sensor]) -> (String, Severity) 
     (format!("{} {name}: {words}{details}{over}", class.subject_name()), severity)
 }
 
-/// Returns what the data of an event mean, for those who have no more of its record; none if the standard does not say.
+/// Interprets the data of an event without the rest of its record. Returns `None` if the specification does not define
+/// it.
 ///
 /// Without the kind of reading, it is a crossed limit if the data have a reading, and else a state of that kind of sensor.
 pub(crate) fn meaning(subject: u8, reading: Option<u8>, data: [u8; 3]) -> Option<(String, Severity)> {
@@ -197,7 +201,7 @@ fn details(class: Class, [uses, second, third]: [u8; 3], sensor: Option<&Sensor>
             Some(known.map_or_else(|| format!("code {second:#04x}"), |words| (*words).to_owned()))
         }
         (SPECIFIC, MEMORY, (_, DETAIL)) => Some(format!("module {third}")),
-        // Often they tell which module or slot it was, to those who have the manufacturer's table.
+        // These bytes often identify the module or slot in a vendor-specific table.
         (_, _, (PRIVATE | DETAIL, _) | (_, PRIVATE | DETAIL)) if [second, third] != [0xff; 2] => {
             Some(format!("data {second:#04x} {third:#04x}"))
         }
@@ -216,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn the_error_of_the_clock_is_taken_out() {
+    fn event_times_are_corrected_for_the_clock_offset() {
         let early = When::SinceStart(Duration::from_secs(40));
         let stamps = [40, NOW + 7_100, 0, 0xffff_ffff];
         assert_eq!(times(&stamps, Some(NOW + 7_199), NOW.into()), [early, at(100), When::Unknown, When::Unknown]);
@@ -233,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn records_of_all_kinds_have_words() {
+    fn all_kinds_of_sel_records_have_a_description() {
         let system = |rest: [u8; 6]| [&[1, 0, 2, 0, 0, 0, 0, 0x20, 0, 4][..], &rest].concat();
         for (entry, expected) in [
             (system([0x0c, 9, 0x6f, 0x31, 0xff, 3]), "memory 0x09: uncorrectable error, module 3 (critical)"),

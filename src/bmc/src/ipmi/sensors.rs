@@ -17,7 +17,7 @@ const SCANNED: u8 = 0x40;
 const UNAVAILABLE: u8 = 0x20;
 /// The status of a sensor that cannot be read now, as when the machine is off.
 const NOT_NOW: u8 = 0xd5;
-/// The statuses that say that nobody answered at an address: not in time, or not at all on the bus.
+/// The completion codes for an address that did not respond in time, or is absent from the bus.
 const NOBODY_THERE: [u8; 4] = [TIMED_OUT, 0x81, 0x82, 0x83];
 /// The time that is left for the readings if the records take too long.
 const FOR_READINGS: Duration = Duration::from_secs(15);
@@ -61,7 +61,7 @@ fn request(sensor: &Sensor, command: u8, more: &[u8]) -> Request {
     Request { owner: sensor.owner, ..Request::new(SENSOR, command, &[&[sensor.number], more].concat()) }
 }
 
-/// Returns an answer for each request. Where there is no request, or nobody to ask, it says that there is no such sensor.
+/// Returns a reply for each request. A missing request or an absent controller yields "no such sensor".
 fn ask(source: &mut impl Source, requests: impl Iterator<Item = Option<Request>>) -> Result<Vec<Reply>, CommandError> {
     let mut replies = Vec::new();
     let mut by_controller = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
@@ -83,7 +83,7 @@ fn ask(source: &mut impl Source, requests: impl Iterator<Item = Option<Request>>
     Ok(replies)
 }
 
-/// Asks a controller behind this one. It may have no power, so the first request finds out whether it answers.
+/// Queries a satellite controller. It may have no power, so the first request finds out whether it answers.
 fn ask_behind(source: &mut impl Source, requests: &[Request]) -> Vec<Reply> {
     let (first, others) = requests.split_at(requests.len().min(1));
     let mut replies = source.read_all(first).unwrap_or_default();
@@ -111,10 +111,10 @@ pub(super) fn part(sensor: &Sensor, reading: &Reply) -> Part {
                 (part.state, part.words) = sensor.class.judge(states, sensor.shows);
             }
             if sensor.class.reading == THRESHOLD && part.reading.is_some() {
-                // The number says it.
+                // The reading makes the description redundant.
                 part.words.clear();
             } else if sensor.class.reading == THRESHOLD && sensor.scale.is_some() {
-                // It should have a number, and "ok" would hide that it has none.
+                // The sensor should have a reading, and "ok" would hide that it has none.
                 part.state =
                     Some(part.state).filter(|it| *it != State::Rated(Severity::Good)).unwrap_or(State::Unrated);
             }

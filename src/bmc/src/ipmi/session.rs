@@ -12,11 +12,11 @@ use crate::{Access, CommandError};
 
 const SET_LEVEL: u8 = 0x3b;
 
-/// How many tags there are to tell answers apart.
+/// The number of tags that are available to match responses to requests.
 const TAGS: u8 = 64;
 /// How many requests are under way at most: a BMC keeps track of that many numbers of packets.
 const WIDTH_MAX: usize = 32;
-/// How many of them may be for another controller. The bus to it is slow.
+/// Maximum number of requests in flight to a satellite controller, whose bus is slow.
 const WIDTH_BEHIND: usize = 4;
 /// One more request is under way for each such time that an answer takes, so a quick BMC is not flooded.
 const DELAY_A_REQUEST: Duration = Duration::from_millis(8);
@@ -30,7 +30,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 const SILENCES_MAX: (u32, u32) = (4, 7);
 /// How long the answer to a command that is sent only once may take.
 const ONCE_WITHIN: Duration = Duration::from_secs(4);
-/// How long a BMC that says it is busy is asked again: if it answers nothing else, and if it does.
+/// How long requests to a busy BMC are retried: if it answers nothing else, and if it does.
 const BUSY_MAX: (Duration, Duration) = (Duration::from_secs(8), Duration::from_secs(1));
 
 /// A session with a BMC. It ends when it is dropped.
@@ -60,9 +60,9 @@ pub(crate) struct Session {
 struct Batch {
     unsent: VecDeque<usize>,
     under_way: BTreeSet<usize>,
-    /// Those that the BMC has promised to answer.
+    /// The requests that the BMC has promised to answer.
     promised: BTreeSet<usize>,
-    /// Those that it was too busy for.
+    /// The requests that the BMC rejected as busy.
     put_off: BTreeMap<usize, Reply>,
     replies: BTreeMap<usize, Reply>,
     /// The request and the number of the packet that each tag was sent with.
@@ -173,7 +173,7 @@ impl Session {
             let pause = if repeats { PAUSE_MAX.min(self.pause * (1 << batch.silences)) } else { ONCE_WITHIN };
             match self.receive(requests, &mut batch, Instant::now() + pause) {
                 Some((index, reply)) if reply.is_busy() => {
-                    // It may be busy with our other requests.
+                    // The BMC may be busy with our other requests.
                     if !batch.under_way.is_empty() {
                         self.width = (self.width - 1).max(1);
                     }
@@ -259,7 +259,7 @@ impl Session {
         for index in lost.into_iter().rev() {
             let is_behind = requests.get(index).is_some_and(|request| request.owner.is_behind());
             if is_behind && batch.promised.contains(&index) && batch.silences > 1 {
-                // It is the other controller that is silent.
+                // The BMC responds, so it is the satellite controller that has timed out.
                 batch.replies.insert(index, Reply::refusal(TIMED_OUT));
                 batch.silences = 0;
             } else {

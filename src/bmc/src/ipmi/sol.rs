@@ -23,7 +23,7 @@ const WANTED: [u8; 6] = [CONSOLE, 1, 0xc6, 0, 0, 0];
 /// The status of an activation when somebody else has the console.
 const IN_USE: u8 = 0x80;
 
-/// How often it is taken from whoever has it.
+/// Maximum number of attempts to take the console over from another session.
 const ACTIVATIONS_MAX: u32 = 3;
 
 // The state that a BMC sends with each packet.
@@ -33,7 +33,8 @@ const ENDED: u8 = 0x10;
 
 /// The bytes before the text of a packet.
 const HEAD_BYTES: usize = 4;
-/// How much text a packet takes, whatever the BMC says about itself: some have the number in the wrong order.
+/// The bounds on the text in one packet. The BMC's own limit is not trusted, because some send it in the wrong byte
+/// order.
 const TEXT_BYTES: (usize, usize) = (8, 128);
 /// After how long a packet is sent again, and how often.
 const AGAIN_AFTER: Duration = Duration::from_millis(500);
@@ -42,7 +43,7 @@ const TRIES_MAX: u32 = 12;
 const ASK_EVERY: Duration = Duration::from_secs(10);
 const SILENT_AFTER: Duration = Duration::from_secs(40);
 
-/// What was typed and is not confirmed yet.
+/// Input that the BMC has not acknowledged yet.
 #[derive(Default)]
 struct Typed {
     number: u8,
@@ -138,7 +139,7 @@ fn exchange(
                         write(output, format!("\r\n[{why}]\r\n").as_bytes())?;
                     }
                 }
-                // What did not fit goes with the next number, at once unless the BMC is busy.
+                // The rest is sent with the next sequence number, at once unless the BMC is busy.
                 if !typed.text.is_empty() && accepted > 0 {
                     typed.number = typed.number % 15 + 1;
                     if state & REFUSED == 0 {

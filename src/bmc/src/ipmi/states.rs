@@ -8,7 +8,7 @@ pub(super) const THRESHOLD: u8 = 0x01;
 const ASSERTION: u8 = 0x03;
 pub(super) const SPECIFIC: u8 = 0x6f;
 
-// What sensors watch.
+// Sensor types.
 const TEMPERATURE: u8 = 0x01;
 const VOLTAGE: u8 = 0x02;
 const CURRENT: u8 = 0x03;
@@ -24,7 +24,7 @@ pub(super) const FIRMWARE: u8 = 0x0f;
 const BOARD: u8 = 0x15;
 const CHASSIS: u8 = 0x18;
 
-/// What a sensor watches, and the kind of its readings.
+/// The type of a sensor, and the type of its readings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Class {
     pub(super) subject: u8,
@@ -50,7 +50,7 @@ impl Class {
         }
     }
 
-    /// Returns a state in words, and what it says about the part. One that only the manufacturer knows is not rated.
+    /// Returns the description and severity of a state. A vendor-specific state is not rated.
     pub(super) fn state(self, number: u8) -> (String, State) {
         let Some(&(words, state)) = self.states().get(usize::from(number)).filter(|(words, _)| !words.is_empty())
         else {

@@ -312,7 +312,7 @@ fn a_wrong_password_and_a_silent_controller_are_told_apart() {
 }
 
 #[test]
-fn a_console_that_somebody_left_open_is_taken_and_nothing_is_lost_or_doubled() {
+fn an_abandoned_console_is_taken_over_without_losing_or_repeating_text() {
     let (port, fake) = Fake { in_use: true, loses: Some(4), ..Fake::default() }.start();
     let mut session = open(port);
     let (ours, theirs) = std::os::unix::net::UnixStream::pair().expect("a pair");
@@ -348,7 +348,7 @@ fn a_console_stays_open_while_the_machine_is_off() {
 }
 
 #[test]
-fn a_login_begins_anew_when_an_answer_is_lost() {
+fn a_login_restarts_when_a_response_is_lost() {
     for kind in [0x11, 0x13, 0x15] {
         let (port, _fake) = Fake { loses_once: vec![kind], ..Fake::default() }.start();
         assert_eq!(ask(port, "power"), said("off"), "{kind:#x}");
@@ -356,7 +356,7 @@ fn a_login_begins_anew_when_an_answer_is_lost() {
 }
 
 #[test]
-fn the_algorithms_of_the_controller_are_taken_unless_they_protect_less() {
+fn the_algorithms_of_the_bmc_are_accepted_unless_they_are_weaker() {
     let (port, _fake) = Fake { imposes: Some([1, 1, 1]), ..Fake::default() }.start();
     assert_eq!(ask(port, "power"), said("off"));
     for weak in [[0, 0, 0], [1, 0, 1], [1, 1, 0]] {
@@ -408,7 +408,7 @@ fn many_requests_get_their_own_answers_whatever_is_lost() {
 }
 
 #[test]
-fn any_bytes_are_an_answer_to_nothing() {
+fn random_bytes_are_never_accepted_as_a_response() {
     let keys = Keys::new(&SUITES[0], &[1; 32]);
     let good = encode(0, (1, 1), b"hello", Some(&keys), [2; 16]);
     assert_eq!(decode(&good, 0, Some(&keys)).as_deref(), Some(&b"hello"[..]));
@@ -424,7 +424,7 @@ fn any_bytes_are_an_answer_to_nothing() {
 }
 
 #[test]
-fn a_reading_ends_in_time_but_the_power_has_no_such_end() {
+fn sensor_reads_have_a_deadline_but_power_commands_do_not() {
     let (port, _fake) = Fake::default().start();
     let mut access = Access::read(environment(port, PASSWORD)).expect("a good environment");
     access.timeouts.reading = std::time::Duration::ZERO;

@@ -26,7 +26,7 @@ pub(super) fn hex(bytes: &[u8]) -> String {
     data_encoding::HEXLOWER.encode(bytes)
 }
 
-/// Decodes Unicode. Much firmware says so of ASCII, and the standard does not say which encoding is meant.
+/// Decodes Unicode. Firmware often labels ASCII as Unicode, and the specification does not name an encoding.
 pub(super) fn unicode(bytes: &[u8]) -> String {
     let [_, 0, ..] = bytes else { return letters(bytes) };
     let units = bytes.as_chunks().0.iter().map(|unit| u16::from_le_bytes(*unit)).take_while(|unit| *unit != 0);

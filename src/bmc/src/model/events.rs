@@ -11,7 +11,7 @@ use super::{Severity, Unread, not_read, one_line};
 pub(crate) enum When {
     #[display("{}", time_text(*_0))]
     At(WallTime),
-    /// So long after the BMC started: its clock was not set yet.
+    /// The time since the BMC started, because its clock was not set yet.
     #[display("start+{}s", _0.as_secs())]
     SinceStart(Duration),
     #[display("no-time")]

@@ -93,7 +93,7 @@ impl fmt::Display for Uuid {
     }
 }
 
-/// The address of a network card.
+/// The MAC address of a NIC.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Mac(Vec<u8>);
 
@@ -111,7 +111,7 @@ impl fmt::Display for Mac {
     }
 }
 
-/// What a machine is, as far as its BMC knows.
+/// The hardware inventory that a BMC reports.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Inventory {
     pub(crate) manufacturer: Option<Fact>,

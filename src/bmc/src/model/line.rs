@@ -16,7 +16,7 @@ pub(crate) enum Line {
     Item { text: String, value: Value },
     /// Names what could not be read.
     Unread(String),
-    /// Says that there is nothing to list.
+    /// A note that there is nothing to list.
     Note(String),
 }
 

@@ -8,10 +8,10 @@ use super::line::number;
 use super::{Fact, Line, Severity, Unread, not_read, one_line, rounded};
 use crate::{Answer, lines, printable};
 
-/// The exit code of `health` if the BMC says nothing about it.
+/// The exit code of `health` if the BMC reports no health.
 const UNKNOWN: u8 = 3;
 
-/// What a part is.
+/// The kind of a component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Supply,
@@ -24,7 +24,7 @@ pub(crate) enum Kind {
     Sensor,
 }
 
-/// What a reading measures.
+/// The physical quantity of a reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Quantity {
     Temperature,
@@ -39,15 +39,15 @@ pub(crate) enum Quantity {
 /// How a part is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
-    /// The BMC says how well it is.
+    /// The BMC reports the component's health.
     Rated(Severity),
-    /// The BMC does not say. A reading is compared with the limits.
+    /// The BMC reports no health, so a reading is compared with its thresholds.
     Unrated,
     /// Its place is empty.
     Absent,
-    /// It has no power, as when the machine is off.
+    /// The component has no power, as when the machine is off.
     Off,
-    /// It is disabled, or a spare.
+    /// The component is disabled, or a spare.
     NotInUse,
     /// The BMC lists it, but does not answer questions about it.
     Unreadable,
@@ -161,7 +161,7 @@ impl Part {
         let state = match (self.severity(), self.state) {
             (Some(Severity::Critical), _) => Some("critical"),
             (Some(Severity::Warning), _) => Some("warning"),
-            // Words such as `present` do not say whether it is well.
+            // A state such as `present` does not imply health.
             _ if detail.is_some() => None,
             (Some(Severity::Good), _) | (None, State::Rated(_)) => Some("ok"),
             (None, State::Unrated | State::Unreadable) => Some("unavailable"),
@@ -211,7 +211,7 @@ impl Part {
     }
 }
 
-/// What was read of a machine's parts, and what was not.
+/// The components that were read, and those that could not be.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct SensorReport {
     /// In the order of the BMC, with those that are absent: they keep the numbers of the others right.
@@ -283,7 +283,7 @@ impl SensorReport {
     }
 }
 
-/// Returns the answer of `health` when a machine does not say how it is.
+/// Returns the output of `health` for a node whose health is unknown.
 pub(crate) fn unknown(why: &str) -> Answer {
     (lines([format!("unknown: {why}")]), UNKNOWN)
 }

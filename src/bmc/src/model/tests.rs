@@ -14,7 +14,7 @@ fn health(parts: Vec<Part>, unread: Vec<Unread>) -> (String, u8) {
 }
 
 #[test]
-fn ok_is_said_only_of_what_was_read() {
+fn only_components_that_were_read_are_reported_as_ok() {
     let good = || part("A", State::Rated(Severity::Good));
     let failed = || vec![Unread::failed("fans", "no answer")];
     for (parts, unread, text, code) in [
@@ -29,7 +29,7 @@ fn ok_is_said_only_of_what_was_read() {
 }
 
 #[test]
-fn limits_count_only_if_the_controller_does_not_judge() {
+fn thresholds_apply_only_if_the_bmc_reports_no_health() {
     let limits = Limits { high_warning: Some(70.0), high_critical: Some(0.0), ..Limits::default() };
     let line = |state| Part { reading: Some(80.0), limits, ..part("A", state) }.line();
     assert_eq!(line(State::Unrated), "A: 80 (warning)");
@@ -38,7 +38,7 @@ fn limits_count_only_if_the_controller_does_not_judge() {
 }
 
 #[test]
-fn an_empty_place_does_not_change_the_names_of_the_others() {
+fn an_empty_slot_does_not_change_the_names_of_the_others() {
     let at = |place: &str, state| Part { place: Some(place.to_owned()), ..part("A", state) };
     let parts = vec![at("bay 1", State::Absent), at("bay 2", CRITICAL), part("B", State::Absent), part("B", CRITICAL)];
     let lines = SensorReport { parts, ..SensorReport::default() }.lines();
@@ -63,7 +63,7 @@ fn events_of_one_second_and_without_a_time_keep_their_order() {
 }
 
 #[test]
-fn what_nobody_has_filled_in_is_no_fact() {
+fn placeholder_values_are_omitted_from_the_inventory() {
     for text in ["", " ", "0000000", "To be filled by O.E.M.", "N/A", "........", "xxxxx ", "Default string"] {
         assert_eq!(Fact::new(text), None, "{text}");
     }

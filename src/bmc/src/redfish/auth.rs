@@ -31,7 +31,7 @@ impl Scheme {
         let _ = path(access).map(std::fs::remove_file);
     }
 
-    /// The pin tells a replaced BMC at the same address from the old one.
+    /// The pin distinguishes a replaced BMC at the same address from the old one.
     fn record(self, access: &Access) -> String {
         format!("{self:?} {}\n", access.pin.as_deref().unwrap_or_default())
     }

@@ -24,7 +24,7 @@ pub(crate) struct Bios {
     pub(crate) current: BTreeMap<String, Value>,
     /// The resource that takes changes.
     target: Resource,
-    /// What it lists: all settings, or only the changed ones.
+    /// The pending settings. Some BMCs list all settings here, and others only the changed ones.
     pending: BTreeMap<String, Value>,
 }
 
@@ -159,7 +159,7 @@ impl Bios {
             let is_dropped = |(name, value): &(&String, &Value)| {
                 now.pending.get(*name).or(now.current.get(*name)).is_none_or(|shown| !is_same(shown, &text_of(value)))
             };
-            // Without a readable pending resource, only the next boot tells.
+            // Without a readable pending resource, the result is unknown until the next boot.
             if !now.shows_pending() {
                 return Ok(());
             }

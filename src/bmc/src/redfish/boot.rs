@@ -63,7 +63,7 @@ pub(super) fn set(machine: &mut Machine<'_>, boot: Boot) -> Result<(), CommandEr
     let short = json!({ "BootSourceOverrideEnabled": enabled, "BootSourceOverrideTarget": target });
     let mut long = short.clone();
     long["BootSourceOverrideMode"] = Value::from(mode);
-    // Some BMCs want the mode with each change, others refuse it, and not all say which they are.
+    // Some BMCs want the mode with each change, others refuse it, and not all advertise which.
     let shows_mode = document.at("/Boot/BootSourceOverrideMode").is_some();
     let [first, second] = if shows_mode || boot.mode != Mode::AsShown { [long, short] } else { [short, long] };
     let reply = machine.service.patch(&document, &json!({ "Boot": first }))?;

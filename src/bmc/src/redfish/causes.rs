@@ -99,7 +99,8 @@ fn read_card(card: Document<'_>) -> Part {
 
 /// Returns words for the parts that are absent or not in use, and that the BMC calls as bad as a verdict.
 ///
-/// Firmware says so of a fan that was pulled, but also of bays that were always empty. So they are not called failed.
+/// Firmware marks the bay of a removed fan like this, but also bays that were always empty, so they are not reported as
+/// failed.
 pub(super) fn suspects(parts: &[Part], of: Option<Kind>, verdict: Severity) -> Option<String> {
     let is_suspect = |part: &Part| part.mark >= Some(verdict) && of.is_none_or(|kind| part.kind == kind);
     if !(1..=SUSPECTS_MAX).contains(&parts.iter().filter(|part| is_suspect(part)).count()) {

@@ -58,7 +58,8 @@ impl Connection {
         Ok(Self { stream: BufReader::new(stream) })
     }
 
-    /// Connects to whoever answers, for requests without credentials. Also returns the fingerprint of its certificate.
+    /// Connects without verifying the certificate, for requests without credentials. Also returns the certificate's
+    /// fingerprint.
     pub(super) fn open_unverified(access: &Access, timeout: Duration) -> Result<(Self, String), CommandError> {
         let (stream, certificate) = shake_hands(access, &mut Offer::Usual, timeout)?;
         Ok((Self { stream: BufReader::new(stream) }, fingerprint(&certificate)))
@@ -227,7 +228,7 @@ impl Bounded {
     }
 }
 
-/// Systems say "would block" when the time is over.
+/// Converts "would block", which is how the OS reports a socket timeout.
 fn in_time(error: io::Error) -> io::Error {
     if error.kind() == ErrorKind::WouldBlock { ErrorKind::TimedOut.into() } else { error }
 }
@@ -255,7 +256,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fingerprints_are_known_in_the_ways_that_people_write_them() {
+    fn fingerprints_are_accepted_in_all_common_notations() {
         let plain = fingerprint(b"certificate");
         let pairs: Vec<_> =
             plain.as_bytes().chunks(2).map(|pair| String::from_utf8_lossy(pair).to_uppercase()).collect();

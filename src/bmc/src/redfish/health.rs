@@ -204,7 +204,7 @@ fn summaries(system: &Value, is_bad: bool, parts: &mut Vec<Part>) {
         add_unexplained(parts, Some(kind), name, system.at(place).and_then(part::rollup));
     }
     let fields = |place| system.at(place).and_then(Value::as_object).into_iter().flatten();
-    // A network card without a cable is a warning there, also if the machine is well.
+    // A NIC without a cable is a warning there, even if the node is healthy.
     let hpe = fields("/Oem/Hpe/AggregateHealthStatus").filter(|(name, _)| is_bad || *name != "Network");
     let hpe = hpe.map(|(name, group)| (name.as_str(), part::rollup(group)));
     let dell = fields("/Oem/Dell/DellSystem").filter_map(|(name, word)| {
@@ -234,7 +234,7 @@ fn summaries(system: &Value, is_bad: bool, parts: &mut Vec<Part>) {
     }
 }
 
-/// Adds what a chassis says besides its sensors: its conditions, an opened cover, lost redundancy.
+/// Adds what a chassis reports besides its sensors: its conditions, an opened cover, lost redundancy.
 fn of_chassis<'a>(tree: &'a Tree, chassis: Document<'a>, parts: &mut Vec<Part>) {
     let name = format!("Chassis {}", chassis.id());
     for (severity, text) in part::conditions(&chassis) {

@@ -28,10 +28,10 @@ impl Answer {
     /// Reads one answer.
     ///
     /// # Errors
-    /// What the connection says, `InvalidData` if this is not HTTP, or [`TOO_LARGE`].
+    /// The error of the connection, `InvalidData` if the response is not HTTP, or [`TOO_LARGE`].
     pub(super) fn read(stream: &mut impl BufRead) -> io::Result<Self> {
         let mut answer = Self::read_head(stream)?;
-        // 1xx only says that the answer will come.
+        // A 1xx response is informational, and the final one follows.
         while answer.status / 100 == 1 {
             answer = Self::read_head(stream)?;
         }
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_an_error_and_nothing_long_is_kept() {
+    fn malformed_and_oversized_responses_are_errors() {
         let long_line = [b"HTTP/1.1 200 OK\r\nX: ".to_vec(), vec![b'x'; 100_000], b"\r\n\r\n".to_vec()].concat();
         let endless = [b"HTTP/1.1 200 OK\r\n\r\n".to_vec(), vec![b'x'; 17_000_000]].concat();
         for bad in [

@@ -96,7 +96,7 @@ fn chassis<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Document<'a>> {
     all
 }
 
-/// Returns what the label of a system or a chassis says.
+/// Returns the identifying fields of a system or a chassis.
 fn label(json: &Value) -> Inventory {
     // Dell's serial number is that of the board. The label has the service tag.
     let tag = if json.is_made_by("dell") { fact(json, "/SKU") } else { None };
@@ -127,7 +127,7 @@ fn processors<'a>(tree: &'a Tree, system: Document<'a>) -> (Vec<Option<Fact>>, V
     };
     let mut processors = of_kind(&[Some("CPU"), None]);
     let mut accelerators = of_kind(&[Some("GPU"), Some("Accelerator")]);
-    // Those without a model manage the board.
+    // An FPGA without a model belongs to the board's management.
     accelerators.extend(of_kind(&[Some("FPGA")]).into_iter().filter(Option::is_some));
     let summary = fact(system.json, "/ProcessorSummary/Model");
     let count = system.number("/ProcessorSummary/Count").filter(|count| (1.0..PROCESSORS_MAX).contains(count));
@@ -233,7 +233,7 @@ fn memory<'a>(tree: &'a Tree, system: Document<'a>) -> Option<f64> {
     }
 }
 
-/// Returns the addresses of the machine's network cards.
+/// Returns the MAC addresses of the node's NICs.
 fn macs<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Mac> {
     let interfaces = tree.settled(|| tree.members(system.document.json.link("/EthernetInterfaces")));
     let Some(interfaces) = interfaces else { return Vec::new() };

@@ -12,7 +12,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime, alg_id};
 use rustls::{CertificateError, DigitallySignedStruct, Error as TlsError, SignatureScheme};
 use yasna::{ASN1Result, BERReader, Tag};
 
-/// What can be checked with an RSA key of fewer than 2048 bits. TLS 1.3 has neither.
+/// The signature schemes that can be verified with an RSA key of fewer than 2048 bits. TLS 1.3 has neither.
 pub(super) const FOR_SHORT_KEYS: [SignatureScheme; 2] =
     [SignatureScheme::RSA_PKCS1_SHA256, SignatureScheme::RSA_PKCS1_SHA512];
 

@@ -24,7 +24,7 @@ pub(super) fn attach(machine: &mut Machine<'_>, url: &str) -> Result<String, Com
     if let Some(drive) = drives.iter().find(|drive| image(drive) == Some(url)) {
         return Ok(name(drive));
     }
-    // Some drives only take what a browser uploads, and say so only when they are asked.
+    // Some drives accept only browser uploads, and reveal that only by refusing the request.
     let mut first_refusal = None;
     for drive in free_drives(&drives, url)? {
         let reply = if has_action(drive, INSERT) { Some(insert(machine, drive, url)?) } else { None };

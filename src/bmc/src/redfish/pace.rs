@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn more_requests_go_only_to_a_controller_that_keeps_up_and_has_much_to_read() {
+    fn concurrency_grows_only_with_a_backlog_and_a_bmc_that_keeps_up() {
         let mut pace = Pace::new(ANSWER);
         assert_eq!(width_after(pace, 100, 500), MOST);
         assert_eq!(width_after(pace, 100, 3), FEW);

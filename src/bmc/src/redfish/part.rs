@@ -21,7 +21,7 @@ pub(super) fn rollup(json: &Value) -> Option<Severity> {
     places.into_iter().filter_map(|place| severity(json.text(place))).max()
 }
 
-/// Returns what the service says is wrong with something.
+/// Returns the fault conditions that a resource reports.
 pub(super) fn conditions(json: &Value) -> Vec<(Severity, String)> {
     let said = json.list("/Status/Conditions").iter().filter_map(|condition| {
         let text = condition.text("/Message").or(condition.text("/MessageId"))?;
@@ -45,7 +45,7 @@ pub(super) fn read(kind: Kind, json: &Value, unnamed: &str) -> Part {
         words.push(text);
     }
     let said = json.text("/Status/State");
-    // Some say so of an empty slot.
+    // Some BMCs predict a failure for an empty slot.
     if json.at("/FailurePredicted") == Some(&Value::Bool(true)) && said != Some("Disabled") {
         health = health.max(Some(Severity::Warning));
         words.push("failure predicted".to_owned());
@@ -105,7 +105,7 @@ fn state(kind: Kind, state: Option<&str>, health: Option<Severity>) -> State {
     }
 }
 
-/// Returns where a part is, as the label on the machine says.
+/// Returns the location of a component, as it is labelled on the machine.
 fn place(json: &Value) -> Option<String> {
     let number = |place: &str| json.number(place).filter(|number| *number >= 0.0);
     let located = ["/PhysicalLocation", "/Location"].into_iter().find_map(|place| {
@@ -176,7 +176,7 @@ pub(super) fn measured(part: Part, json: &Value, readings: &[&str], usual: &str)
         high_critical: limit("UpperThresholdCritical", "UpperCritical").or(limit("UpperThresholdFatal", "UpperFatal")),
     };
     let reading = readings.iter().find_map(|place| json.number(place));
-    // HPE says 0 for a thermometer without power.
+    // HPE reports 0 for a temperature sensor without power.
     let reading = reading.filter(|reading| *reading != 0.0 || unit != "degrees C" || !json.is_made_by("hp"));
     // A voltage may be only good or bad, and a supply may have no meter. But this one should have a number, so its `OK` says nothing.
     let is_mute = reading.is_none() && matches!(unit, "degrees C" | "RPM" | "%" | "Pa");

@@ -10,7 +10,7 @@ use super::service::{Reply, Service};
 use crate::interface::{Power, PowerState};
 use crate::{CommandError, printable};
 
-/// What resets a machine that is on.
+/// The reset types that restart a running node.
 const RESETS: [&str; 2] = ["ForceRestart", "PowerCycle"];
 
 /// Returns the kinds of reset for what is wanted, the best first. Shutting down never forces the machine: the button is only
@@ -102,7 +102,7 @@ pub(super) fn switch(machine: &mut Machine<'_>, power: Power) -> Result<(), Comm
     }
 }
 
-/// Returns the kinds of reset that a document allows; none if it does not say.
+/// Returns the reset types that a resource allows; `None` if it lists none.
 pub(super) fn kinds(
     service: &mut Service<'_>,
     resource: Document<'_>,

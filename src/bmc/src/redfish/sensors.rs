@@ -172,7 +172,7 @@ fn listed(document: &Value) -> Vec<Part> {
             if !is_measurement(&part, entry) {
                 part.reading = None;
             }
-            // Supplies without a meter all say 0.
+            // Power supplies without a meter all report 0.
             let is_fed = |supply: &Value| supply.number("/LineInputVoltage") > Some(0.0);
             if entry.number("/LineInputVoltage") == Some(0.0)
                 && *has_input.get_or_insert_with(|| document.list(list.place).iter().any(is_fed))
@@ -184,7 +184,7 @@ fn listed(document: &Value) -> Vec<Part> {
                 if part.state == State::NotInUse && part.reading > Some(0.0) {
                     part.state = State::Unrated;
                 }
-                // A machine whose supplies have no meter says 0.
+                // A machine whose supplies have no meter reports 0.
                 if part.reading.is_none_or(|watts| watts == 0.0) && part.severity() <= Some(Severity::Good) {
                     continue;
                 }
@@ -326,8 +326,8 @@ fn overrules(one: &Part, other: &Part) -> bool {
     matches!((one.state, other.state), (State::Rated(_), State::Unrated))
 }
 
-/// Adds what newer documents say. They replace an older entry with the same name, which keeps its verdict if that is the
-/// worse or the only one.
+/// Adds the components from newer resources. They replace an older entry with the same name, which keeps its verdict if
+/// that is the worse or the only one.
 fn merge(parts: &mut Vec<Part>, newer: Vec<Part>) {
     let mut older = by_name(parts);
     for part in newer {
@@ -351,7 +351,7 @@ fn merge(parts: &mut Vec<Part>, newer: Vec<Part>) {
     }
 }
 
-/// Reads a document of `Sensors`; none if it says nothing.
+/// Reads a member of `Sensors`; `None` if it has no information.
 pub(super) fn read_sensor(json: &Value) -> Option<Part> {
     let is_fan = json.text("/ReadingType") == Some("Rotational") || json.text("/PhysicalContext") == Some("Fan");
     let kind = if is_fan { Kind::Fan } else { Kind::Sensor };

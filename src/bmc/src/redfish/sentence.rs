@@ -22,7 +22,8 @@ const SUBJECTS: [&str; 0x2c] = [
 
 /// Returns what happened, and how bad it is.
 ///
-/// `is_worded` says that messages name the part and tell the change. Others name only a state, also when it ends.
+/// `is_worded` means that the log's messages name the component and describe the change. Other logs name only a state,
+/// even when it ends.
 pub(super) fn read(entry: &Value, is_worded: bool) -> (String, Severity) {
     let said = part::severity(entry.text("/Severity").or(entry.text("/MessageSeverity"))).unwrap_or(Severity::Good);
     let is_over = entry.text("/EntryCode") == Some("Deassert");
@@ -46,7 +47,7 @@ pub(super) fn read(entry: &Value, is_worded: bool) -> (String, Severity) {
     let sensor = if sensor.is_none() && is_vague && has_number { sensor_of(entry) } else { sensor };
     let text = sensor.map_or_else(|| message.to_owned(), |sensor| format!("{message} ({sensor})"));
     if is_over && !plain(message).contains("deassert") {
-        // Where the severity is bad, the end of a good state cannot be told from that of a fault, but by the words.
+        // With a bad severity, only the text distinguishes the end of a good state from the end of a fault.
         let is_loss = ["removed", "absent"].iter().any(|word| plain(message).contains(word));
         return if is_loss { (format!("{text}, deasserted"), said) } else { (format!("{text}, over"), Severity::Good) };
     }
@@ -64,7 +65,7 @@ fn is_registry(message: &str) -> bool {
     !message.contains(' ') && message.rsplit_once('.').is_some_and(|(_, end)| end.parse::<u8>().is_ok())
 }
 
-/// Returns whether an entry has a message that tells nothing, not even in numbers.
+/// Returns whether an entry's message has no information, not even numeric codes.
 pub(super) fn is_mute(entry: &Value) -> bool {
     entry.text("/Message").is_some_and(is_registry)
 }
@@ -97,7 +98,7 @@ fn meaning(entry: &Value) -> Option<(String, Severity)> {
     ipmi::meaning(subject, (digits.len() == 8).then_some(reading & 0x7f), data)
 }
 
-/// Returns what the fields of an entry without a sentence tell.
+/// Describes an entry without a message from its fields.
 fn from_fields(entry: &Value, meaning: Option<&str>) -> String {
     let sensor = sensor_of(entry);
     let code =
@@ -123,7 +124,7 @@ fn from_record(message: &str) -> Option<(String, bool)> {
     let (kind, what, number) = (field("Sensor_Type")?, field("Event_Type")?, field("Sensor_Number")?);
     let sensor = field("Sensor_Name").map_or_else(|| format!("sensor {number}"), str::to_owned);
     let is_over = field("Event_Dir").is_some_and(|direction| direction.to_ascii_lowercase().starts_with("de"));
-    // These tell which module or slot is meant. 255 stands for nothing.
+    // These fields identify the module or slot. 255 means unspecified.
     let data = ["Event_Data_2", "Event_Data_3"].map(|name| field(name).unwrap_or("255"));
     let data = if data == ["255"; 2] { String::new() } else { format!(", data {}", data.join(" ")) };
     let text = format!("{kind} {sensor}: {what}{}{data}", if is_over { ", deasserted" } else { "" });
@@ -145,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_without_a_sentence_says_what_its_fields_know() {
+    fn an_event_without_a_message_is_described_from_its_fields() {
         let record = "Event_Data_2 : 255, Sensor_Number : 9, Event_Dir : Deassertion event, Event_Type : Slow, Sensor_Type : Fan, ";
         for (entry, said) in [
             (json!({ "Message": "Dead", "SensorType": "Fan" }), "Dead"),

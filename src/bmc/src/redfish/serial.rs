@@ -17,7 +17,7 @@ const VENDORS: [(&str, Option<u16>, Option<&str>); 5] = [
     ("openbmc", Some(2200), None),
 ];
 
-/// What a BMC offers.
+/// The console access that a BMC offers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Offer {
     pub(crate) is_ipmi_disabled: bool,

@@ -89,7 +89,7 @@ pub(super) type Found = Result<Option<Resource>, CommandError>;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Reply {
     Done,
-    /// It has begun a task that has not ended yet.
+    /// The BMC has begun a task that has not ended yet.
     Begun,
     Refused {
         status: u16,
@@ -399,7 +399,7 @@ impl<'a> Service<'a> {
             let has_failed = match (task.text("/TaskState"), answer.status) {
                 (Some("Exception" | "Killed" | "Cancelled"), _) => Some(true),
                 (Some("Completed"), _) => Some(task.text("/TaskStatus") == Some("Critical")),
-                // It waits for the next start of the machine.
+                // The task waits for the node's next boot.
                 (Some("Pending"), _) if !is_first => return Ok(Reply::Done),
                 (Some(_), _) | (None, 202 | 503) => None,
                 // A task that has ended is soon forgotten.

@@ -75,7 +75,7 @@ fn resets(fake: &Fake) -> Vec<String> {
 }
 
 #[test]
-fn the_words_and_answers_are_those_of_ipmi() {
+fn redfish_has_the_same_commands_and_output_as_ipmi() {
     let fake = Fake::good();
     for (line, answer) in [
         ("power", "off"),
@@ -159,7 +159,7 @@ fn one_of_several_systems_must_be_chosen() {
 
 /// Quirk 2.
 #[test]
-fn a_change_carries_the_version_that_the_service_takes() {
+fn a_change_carries_the_etag_that_the_service_accepts() {
     for taken in [Some("W/\"7\""), Some("\"7\""), Some("*"), None] {
         for refusal in [412, 428] {
             let fake = Fake::start(move |request, _| {
@@ -266,7 +266,7 @@ fn a_boot_device_is_set_with_the_mode_or_without() {
 
 /// Quirk 6.
 #[test]
-fn a_boot_device_goes_to_the_document_for_waiting_changes() {
+fn a_boot_device_is_written_to_the_pending_settings() {
     for has_boot in [true, false] {
         let fake = Fake::good();
         let boot = json!({ "BootSourceOverrideEnabled": "Disabled", "BootSourceOverrideTarget": "None" });
@@ -282,7 +282,7 @@ fn a_boot_device_goes_to_the_document_for_waiting_changes() {
 
 /// Quirk 7.
 #[test]
-fn a_command_is_done_when_the_machine_has_followed() {
+fn a_power_command_is_done_when_the_node_has_reached_the_state() {
     let fake = Fake::good();
     fake.state().follows_after = 5;
     assert_eq!(ask(&fake, "power on"), said("on"));
@@ -341,7 +341,7 @@ fn a_refused_command_succeeds_if_the_state_is_reached_or_later() {
 
 /// Quirk 9.
 #[test]
-fn a_controller_that_starts_is_asked_again_but_gets_no_command_twice() {
+fn a_starting_bmc_is_retried_but_gets_no_command_twice() {
     let mut answers = vec![
         Reply(503, Vec::new(), String::new()),
         Reply(404, Vec::new(), String::new()),
@@ -362,7 +362,7 @@ fn a_controller_that_starts_is_asked_again_but_gets_no_command_twice() {
 }
 
 #[test]
-fn what_was_not_sent_dies_with_its_connection() {
+fn unsent_data_is_discarded_with_its_connection() {
     let fake = Fake::start(|request, _| if request.is("POST", RESET) { status(0) } else { None });
     let access = Access { timeouts: Timeouts { answer: Duration::from_secs(1), ..TIMEOUTS }, ..access(&fake) };
     assert_eq!(ask_as(&access, "power on"), Err(CommandError::unanswered()));
@@ -371,7 +371,7 @@ fn what_was_not_sent_dies_with_its_connection() {
 }
 
 #[test]
-fn a_controller_that_restarts_need_not_answer() {
+fn a_restarting_bmc_need_not_respond() {
     for (method, answer) in [("POST", said("restarting")), ("GET", Err(CommandError::silent()))] {
         let fake = Fake::start(move |request, _| {
             let is_it = request.method == method && request.path.starts_with("/redfish/v1/Managers");
@@ -397,7 +397,7 @@ fn the_state_is_that_of_the_system_and_power_is_no_health() {
 
 /// Quirk 11.
 #[test]
-fn a_controller_with_another_certificate_gets_no_request() {
+fn a_bmc_with_another_certificate_gets_no_request() {
     let fake = Fake::start(|_, _| panic!("a request arrived"));
     assert_eq!(ask(&fake, "certificate"), said(&format!("pubkeys.tls_hardwaremanager: {}", fake.pin)));
     for (pin, why) in [(None, "not known yet"), (Some("00".repeat(32)), "not the expected one")] {
@@ -409,7 +409,7 @@ fn a_controller_with_another_certificate_gets_no_request() {
 
 /// Quirk 12.
 #[test]
-fn old_encryption_is_named() {
+fn obsolete_encryption_is_named_in_the_error() {
     let fake = Fake::start_with(&[&rustls::version::TLS12], Box::new(|_, _| None));
     assert_eq!(ask(&fake, "power"), said("off"));
 

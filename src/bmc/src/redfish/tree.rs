@@ -49,7 +49,7 @@ impl Gap {
         }
     }
 
-    /// Returns it as something that says nothing about the machine's health.
+    /// Marks the resource as irrelevant to the node's health.
     pub(super) fn harmless(self) -> Self {
         Self { error: None, ..self }
     }
@@ -75,7 +75,7 @@ pub(super) struct Budget {
     pub(super) alone: Duration,
 }
 
-/// What a service has answered.
+/// The resources that a Redfish service has returned.
 #[derive(Default)]
 pub(super) struct Tree {
     found: BTreeMap<String, Found>,
@@ -242,7 +242,7 @@ impl Tree {
         self.found.get(bare(path))?.as_ref().ok()?.as_ref()
     }
 
-    /// Returns the service's first document, which says what it can do.
+    /// Returns the service root, which lists the service's capabilities.
     pub(super) fn root(&self) -> Option<&Value> {
         self.answer(ROOT, false)?.as_ref().ok()?.as_deref()
     }

@@ -11,7 +11,7 @@ pub(super) const SESSIONS: &str = "/redfish/v1/SessionService/Sessions";
 /// How much of a service's own words is shown.
 const REASON_CHARS_MAX: usize = 200;
 
-/// What is to happen at a path.
+/// A request to one path.
 #[derive(Clone, Copy)]
 pub(super) struct Call<'a> {
     pub(super) method: &'a str,
@@ -88,7 +88,7 @@ pub(super) fn reason(access: &Access, answer: &Answer) -> String {
     }
 }
 
-/// Returns what an error or a failed task says. Some services give only the name of a message.
+/// Returns the message of an error or a failed task. Some services give only the name of a message.
 pub(super) fn own_words(access: &Access, answer: &Answer) -> Option<String> {
     words_in(access, &serde_json::from_slice(&answer.body).ok()?)
 }
@@ -96,7 +96,7 @@ pub(super) fn own_words(access: &Access, answer: &Answer) -> Option<String> {
 /// Like [`own_words`], for a document.
 pub(super) fn words_in(access: &Access, json: &Value) -> Option<String> {
     let lists = ["/error/@Message.ExtendedInfo", "/@Message.ExtendedInfo"].map(|place| json.list(place));
-    // The last message of a task tells how it ended.
+    // The last message of a task has its result.
     let mut messages: Vec<_> = lists.into_iter().flatten().chain(json.list("/Messages").iter().rev()).collect();
     messages.sort_by_key(|message| message.text("/Severity").or(message.text("/MessageSeverity")) == Some("OK"));
     let field = |place: &str| messages.iter().find_map(|message| message.text(place));

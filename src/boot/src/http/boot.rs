@@ -31,7 +31,7 @@ const CHAIN_TIMEOUT_MS: u32 = 20_000;
 
 /// Why a node does not get the script of a profile.
 enum NoScript {
-    /// It boots from its next device.
+    /// The node boots from its next device.
     NextDevice(String),
     /// This member cannot tell or cannot serve. The node tries the members this many times.
     TryOthers(String, usize),

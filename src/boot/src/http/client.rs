@@ -19,7 +19,7 @@ const TEXT_BYTES_MAX: u64 = 4 << 20;
 /// Returns which files a boot service has.
 ///
 /// # Errors
-/// It does not answer.
+/// Fails if the service does not respond.
 pub fn status(address: SocketAddr) -> io::Result<Status> {
     status_within(address, "", IDLE_MAX)
 }
@@ -27,7 +27,7 @@ pub fn status(address: SocketAddr) -> io::Result<Status> {
 /// Like [`status`], with what the service does for a node.
 ///
 /// # Errors
-/// It does not answer.
+/// Fails if the service does not respond.
 pub fn status_of_node(address: SocketAddr, node: &str) -> io::Result<Status> {
     status_within(address, &format!("?node={node}"), IDLE_MAX)
 }
@@ -35,7 +35,7 @@ pub fn status_of_node(address: SocketAddr, node: &str) -> io::Result<Status> {
 /// Like [`status`], with the architectures of the nodes.
 ///
 /// # Errors
-/// It does not answer.
+/// Fails if the service does not respond.
 pub fn status_with_architectures(address: SocketAddr) -> io::Result<Status> {
     status_within(address, "?architectures", IDLE_MAX)
 }

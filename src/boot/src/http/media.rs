@@ -15,7 +15,8 @@ use crate::peers::{SERVERS_MAX, servers_for};
 use crate::table::hwaddr_text;
 use crate::{Service, follow, loaders, lock, read};
 
-/// Among how many network cards the script looks for the node's MAC address. It is one line, and so has no loops.
+/// The number of NICs that the script searches for the node's MAC address. The script is one line, so it cannot use a
+/// loop.
 const CARDS_MAX: usize = 20;
 
 pub(super) fn answer(service: &Service, name: &str) -> Response {

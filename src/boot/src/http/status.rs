@@ -11,16 +11,16 @@ use crate::recent::RecentRequest;
 use crate::table::hwaddr_text;
 use crate::{Service, follow, loaders, read};
 
-/// What a service does for a node.
+/// The state of the boot service for one node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// What DHCP would offer each of its MAC addresses.
+    /// The DHCP offer for each of its MAC addresses.
     pub offers: Vec<Offer>,
     /// Its last requests.
     pub requests: Vec<RecentRequest>,
 }
 
-/// What DHCP would offer a NIC.
+/// The offer that DHCP would make to a NIC.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Offer {
     /// Its MAC address.
@@ -61,7 +61,8 @@ pub(super) fn answer(service: &Service, request: &Request) -> Response {
     Response::line(200, serde_json::to_string(&status).unwrap_or_default())
 }
 
-/// Returns the loaders of the nodes that have a profile to boot. One that has not been heard yet counts as x86-64 with UEFI.
+/// Returns the loaders of the nodes that have a profile to boot. A node that has sent no request yet counts as x86-64
+/// with UEFI.
 fn needed_loaders(service: &Service) -> std::collections::BTreeSet<&'static str> {
     let table = read(&service.table);
     let booting = table.nodes().filter(|node| node.served && node.profile.is_some());

@@ -21,7 +21,7 @@ impl Overlay {
     /// Reads a directory tree. What belongs to the owner of the directory itself belongs to root on the node.
     ///
     /// # Errors
-    /// What cannot be read or exceeds a limit, with its path.
+    /// Fails with the path of a file that cannot be read or exceeds a limit.
     pub fn from_directory(dir: &Path) -> Result<Self, String> {
         let top = fs::metadata(dir).map_err(|error| unreadable(dir, &error))?;
         let mut reader = Reader { overlay: Self::default(), top, bytes: 0 };

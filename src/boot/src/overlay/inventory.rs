@@ -37,7 +37,7 @@ impl Inventory {
         )
     }
 
-    /// Builds it from the answers to [`Self::requests`].
+    /// Builds the inventory from the responses to [`Self::requests`].
     pub fn new(nodes: Attributes, groups: Attributes) -> Self {
         let mut inventory = Self::default();
         for EntityAttributes { node: name, attributes } in groups.nodes {

@@ -7,7 +7,7 @@ use data_encoding::BASE64_MIME;
 use super::network::{BOOT_PREFIX, is_generated};
 use super::{Content, Entry, Files, ROOT, appends_to};
 
-/// The file whose existence says that the secrets have arrived.
+/// The marker file that exists once the secrets have arrived.
 pub(super) const SECRETS_MARK: &str = "/var/lib/collective-node/secrets-arrived";
 const FUNCTIONS: &str = concat!(
     include_str!("functions.sh"),

@@ -12,7 +12,7 @@ use collective_types::name::AttributeName;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 
-/// What a change affects. This is determined before the change, because removed nodes cannot be listed afterwards.
+/// The targets of a change. They are determined before the change, because removed nodes cannot be listed afterwards.
 #[derive(Debug)]
 pub(crate) enum Changed {
     /// These nodes or groups were defined or removed.

@@ -9,14 +9,14 @@ use collective_api::{ErrorCode, Refusal};
 
 use crate::options::Format;
 
-/// What becomes of an option.
+/// The translation of a Confluent option.
 #[derive(Clone, Copy)]
 enum Translation {
-    /// It is this option here.
+    /// Replaced by this option.
     Becomes(&'static str),
-    /// It selects what is always done here.
+    /// Dropped, because it selects the default behavior.
     Dropped,
-    /// It cannot be done; this is the way out.
+    /// Not supported. The text names the alternative.
     Refused(&'static str),
 }
 
@@ -101,7 +101,7 @@ pub(crate) fn translate(command: &str, args: &[OsString]) -> Result<Vec<OsString
     let mut is_value = false;
     for (at, arg) in args.iter().enumerate().skip(1) {
         let word = arg.to_str().unwrap_or_default();
-        // What follows the nodes of `nodeshell` belongs to their command.
+        // The words after the noderange of `nodeshell` belong to the remote command.
         if word == "--" || command == "nodeshell" && !is_value && !word.starts_with('-') {
             translated.extend_from_slice(&args[at..]);
             break;
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn letters_mean_what_they_mean_in_confluent() {
+    fn short_options_have_their_confluent_meaning() {
         for (theirs, ours) in [
             ("nodeinventory -s n1", "--store n1"),
             ("nodeinventory n1 -js", "n1 -j --store"),
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_is_still_named_with_its_letter() {
+    fn the_short_socket_option_still_works() {
         let dir = tempfile::tempdir().expect("writable");
         let path = dir.path().join("admin.sock");
         let _socket = std::os::unix::net::UnixListener::bind(&path).expect("free");
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_done_is_refused_with_the_way_out() {
+    fn an_unsupported_option_is_rejected_with_an_alternative() {
         let lines = ["nodesensors n1 -i 5", "nodeshell -p 2222 n1 ls", "nodeeventlog --source=list n1"];
         assert_data_eq!(
             lines.map(|line| translated(line).expect_err(line).hint).join("\n"),

@@ -162,7 +162,7 @@ struct Visit<'a> {
     notes: RefCell<&'a mut dyn Write>,
 }
 
-/// What follows the end of a session.
+/// The next step after a session ends.
 enum Next {
     Leave,
     Again(Refusal),

@@ -28,7 +28,7 @@ use crate::output_file::{PRIVATE, PUBLIC, confirm_replacement, write_file};
 /// How long reading everything may take.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What `collective node export` is told.
+/// The arguments of `collective node export`.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = HELP)]
 pub(crate) struct ExportArgs {

@@ -124,7 +124,7 @@ fn list(cx: &mut Context<'_, '_>, config: Option<PathBuf>) -> Result<u8, Failure
         _ => Actions::default(),
     };
     let Actions { hooks_dir, shared_hooks: shared, sources, .. } = running;
-    // The daemon may have been told another directory than the configuration says.
+    // The daemon may have been started with another directory than the configured one.
     let directory = match hooks_dir {
         Some(directory) => directory,
         None => load(cx, config)?.0.hooks_dir,
@@ -202,7 +202,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hook_that_the_kernel_would_not_start_is_told_by_its_first_line() {
+    fn a_hook_with_an_invalid_first_line_is_reported() {
         let folder = tempfile::tempdir().expect("writable");
         let beginning = |text: &[u8]| {
             let hook = folder.path().join("hook");

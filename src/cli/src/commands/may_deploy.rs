@@ -29,8 +29,8 @@ pub(crate) struct MayDeployArgs {
     node: String,
 }
 
-/// Says whether this member may install a node: it is one of the candidates. The exit code is 0 if so. Without quorum, other
-/// candidates may have been set meanwhile, and the node may have been removed.
+/// Reports whether this member may install a node: it is one of the candidates. The exit code is 0 if so. Without
+/// quorum, other candidates may have been set meanwhile, and the node may have been removed.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: MayDeployArgs) -> Result<u8, Failure> {
     let node = one_node(&args.node)?;
     let me = own_name(cx)?;

@@ -22,10 +22,10 @@ use crate::timeouts::MANY_TIMEOUT;
 
 /// The monitors that are meant if none is named.
 const USUAL: [&str; 2] = ["power", "health"];
-/// How often they look unless told otherwise.
+/// The default polling interval.
 const EVERY: Duration = Duration::from_secs(60);
 
-/// What `collective monitor` is told.
+/// The arguments of `collective monitor`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 collective monitor rack1 power health    enables monitoring for these nodes

@@ -102,7 +102,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RebalanceArgs) -> Result<u8, F
     }
 }
 
-/// Waits until the members know the same. The one that plans, or a manager, may not have heard of the last `undrain` yet.
+/// Waits until the members have synced. The planning member or a manager may not have received the last `undrain` yet.
 fn exchange_first(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
     match cx.request(&Request::Converge, ANSWER_TIMEOUT) {
         // One slow member is no reason to move nothing.

@@ -226,7 +226,7 @@ pub(crate) struct Run {
     run_options: RunOptions,
     /// The order that the user was asked about.
     order: ActionCall,
-    /// What the user saw before the yes. No other node is hit, whatever the noderange means by then.
+    /// The preview that the user confirmed. No other node is affected, even if the noderange selects more by now.
     agreed: Option<Preview>,
     /// When the last of the selected nodes got its name. A node that gets one of the names later was not selected.
     named_at: Option<u64>,
@@ -289,7 +289,7 @@ impl Run {
         }))
     }
 
-    /// Returns the nodes that the user has said yes to, if this is the noderange of the question.
+    /// Returns the nodes that the user has confirmed, if the prompt was about this noderange.
     fn agreed_nodes(&self, noderange: &str) -> Option<&[NodeName]> {
         match &self.agreed {
             Some(agreed) if noderange == self.order.nodes => Some(&agreed.nodes),
@@ -417,7 +417,7 @@ impl Run {
         if let Some(why) = &self.job_refusal
             && ran.results.iter().any(|result| result.token.is_some())
         {
-            // Also with --quiet: a script relies on what a job guarantees.
+            // This is printed even with --quiet: a script relies on what a job guarantees.
             writeln!(
                 cx.io.stderr,
                 "! this ran without a job, so no other member would have completed it after a failure: {}",
@@ -431,7 +431,7 @@ impl Run {
             self.next_step.iter().try_for_each(|next_step| cx.note(next_step))?;
             return Ok(if is_verdict { verdict(ran) } else { exit_code(ran) });
         }
-        // What goes wrong is mostly the same for many nodes.
+        // Many nodes usually fail in the same way, so equal messages are folded.
         let (mut said, mut troubles, mut hints) = (Causes::default(), Causes::default(), BTreeMap::new());
         let has_trouble = ran.results.iter().any(|result| trouble(result).is_some());
         // A daemon that has ended cannot say what the action does.
@@ -515,7 +515,7 @@ fn arguments_hint(cx: &mut Context<'_, '_>, order: &ActionCall) -> String {
     }
 }
 
-/// Returns the worst verdict on the machines. One that is critical counts more than others that do not say.
+/// Returns the worst health of the nodes. A critical node outranks those whose health is unknown.
 fn verdict(ran: &Ran) -> u8 {
     let statuses = || ran.results.iter().filter_map(|result| result.status);
     if statuses().any(|status| status == i32::from(VERDICT_CRITICAL)) {
@@ -565,7 +565,7 @@ pub(crate) fn trouble(result: &ActionResult) -> Option<String> {
     }
 }
 
-/// Returns what is said about a node in words that fit others, too.
+/// Removes a node's name from a message, so that it can be folded with those of other nodes.
 fn without_name(text: &str, node: &NodeName) -> String {
     let words = text.split(' ').map(|word| if word == node.as_str() { "NODE" } else { word });
     words.collect::<Vec<_>>().join(" ")
@@ -584,7 +584,7 @@ fn exit_code(ran: &Ran) -> u8 {
     }
 }
 
-/// Returns the actions of this member; none if it does not say.
+/// Returns the actions of this member; none if it does not respond.
 fn known_actions(cx: &mut Context<'_, '_>) -> Vec<ActionSummary> {
     cx.call_optional(call::Actions, ANSWER_TIMEOUT).map(|found| found.actions).unwrap_or_default()
 }
@@ -663,7 +663,7 @@ mod tests {
     }
 
     #[test]
-    fn a_critical_machine_is_not_hidden_by_one_that_does_not_say() {
+    fn a_critical_node_is_not_hidden_by_one_of_unknown_health() {
         let said = |status| result(Some(status), None);
         for (results, code) in [
             (vec![said(0), said(1)], 1),
@@ -677,7 +677,7 @@ mod tests {
     }
 
     #[test]
-    fn the_exit_code_tells_a_failure_from_what_kept_the_action_from_running() {
+    fn the_exit_code_distinguishes_a_failed_action_from_one_that_did_not_run() {
         let good = || result(Some(0), None);
         let no_manager = || result(None, Some(ErrorCode::TryAgain));
         for (results, code) in [

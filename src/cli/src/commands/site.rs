@@ -98,7 +98,7 @@ fn confirm(cx: &mut Context<'_, '_>, request: &Request) -> Result<(), Failure> {
     let ask = |cx: &mut Context<'_, '_>| {
         let response = cx.request(&request.to_dry_run(), WRITE_TIMEOUT)?;
         let effect = Done::try_from(response)?.message;
-        // The time of the last contact is computed anew, and may differ by a second.
+        // The time of the last contact is computed again, and may differ by a second.
         let subject = effect.split(" since ").next().unwrap_or_default().to_owned();
         Ok::<_, Failure>(Question { text: format!("{effect}. Continue?"), subject })
     };

@@ -13,7 +13,7 @@ pub(crate) struct Sensor {
     pub(crate) name: String,
     pub(crate) value: Option<Number>,
     pub(crate) unit: Option<String>,
-    /// None if there are only words that do not tell whether the sensor is well.
+    /// `None` if the sensor has only a description that does not indicate its health.
     state: Option<State>,
     detail: Option<String>,
     /// Its cell in a table: the number, or else the state in words.

@@ -60,7 +60,7 @@ fn unknown(name: &str) -> Response {
 }
 
 #[test]
-fn a_name_that_means_a_group_is_told_before_anything_runs() {
+fn a_name_that_selects_a_group_is_reported_before_anything_runs() {
     let daemon = small();
     assert_eq!(daemon.run("collective run n1 power").err, "");
     assert_eq!(daemon.run("collective run rack1 power").err, "rack1 selects 2 nodes: n[1-2]\n");
@@ -112,7 +112,7 @@ hint: put the noderange first: collective attrib n1 location.rack=r7
 }
 
 #[test]
-fn who_sets_an_attribute_by_its_last_word_is_told_which_it_is() {
+fn setting_an_attribute_by_its_last_component_prints_its_full_name() {
     let daemon = small();
     assert_data_eq!(
         daemon.run("collective attrib n1 rack=r7 custom.u=1").err,
@@ -132,7 +132,7 @@ rack is short for location.rack
 }
 
 #[test]
-fn whoever_names_a_renamed_node_is_told_with_the_command_that_helps() {
+fn the_old_name_of_a_renamed_node_gets_a_hint() {
     let told = small().run("collective node rename sw1 sw2").err;
     assert_data_eq!(
         told,
@@ -179,7 +179,7 @@ hint: usage: collective node rename [--yes] <NODE> <TO>
 }
 
 #[test]
-fn more_nodes_than_allowed_need_a_word() {
+fn exceeding_the_node_limit_needs_confirmation() {
     let daemon = small();
     for line in [
         "collective attrib n[1-2] -m 1 custom.x=1",
@@ -195,7 +195,7 @@ fn more_nodes_than_allowed_need_a_word() {
 }
 
 #[test]
-fn a_joiner_learns_what_two_votes_are_worth() {
+fn a_join_warns_that_two_voters_tolerate_no_failure() {
     for is_told in [true, false] {
         let message = "with two votes, writes stop".to_owned();
         let even_votes = is_told.then(|| Box::new(Health { message, ..sample_status().health.remove(0) }));
@@ -271,7 +271,7 @@ mgt3 is also unreachable; if its address changed too: collective member address 
 }
 
 #[test]
-fn words_of_other_tools_lead_to_ours() {
+fn commands_of_other_tools_suggest_their_equivalents() {
     let daemon = small();
     for line in
         ["collective node add n1", "collective nodes create n1", "collective groups add g", "collective node rm n1"]
@@ -299,7 +299,7 @@ hint: list the commands: collective help all
 }
 
 #[test]
-fn a_file_in_the_place_of_the_socket_was_meant_to_be_read() {
+fn a_file_given_as_the_socket_gets_a_hint() {
     let file = tempfile::NamedTempFile::new().expect("writable");
     let path = file.path().display().to_string();
     let answer = Call::new("collective attrib n1 -s").with(&path).run();

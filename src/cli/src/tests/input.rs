@@ -70,7 +70,7 @@ fn attributes_are_not_set_and_read_or_cleared_at_once() {
 }
 
 #[test]
-fn very_many_nodes_are_touched_only_when_a_person_or_a_flag_insists() {
+fn changing_very_many_nodes_needs_confirmation_or_a_flag() {
     let daemon = Daemon::start(|request| match request {
         Request::RemoveNodes { yes: false, .. } => {
             Refusal::new(ErrorCode::NeedsForce, "this removes 600 nodes", "add -y").into()
@@ -121,7 +121,7 @@ fn a_question_is_asked_again_if_the_noderange_has_grown_before_the_answer() {
 }
 
 #[test]
-fn some_changes_need_the_flag_and_no_answer_will_do() {
+fn some_changes_need_the_flag_even_on_a_terminal() {
     let daemon = Daemon::start(|request| match request {
         Request::RemoveNodes { yes: false, .. } => {
             let refusal = Refusal::new(ErrorCode::NeedsForce, "this would remove 3 nodes", "insist with --yes");
@@ -164,7 +164,7 @@ fn the_one_liner_of_the_manual_works() {
 }
 
 #[test]
-fn a_token_comes_from_many_places_and_never_from_nowhere() {
+fn a_token_is_required_and_can_come_from_several_sources() {
     let daemon = Daemon::start(|_| done("Success"));
     let socket = daemon.socket().to_string_lossy().into_owned();
     let call = |line: &str| Call::new(line).variable("COLLECTIVE_SOCKET", &socket);

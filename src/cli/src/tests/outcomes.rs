@@ -221,7 +221,7 @@ fn words_after_an_action_are_its_arguments_but_for_options_of_collective() {
 }
 
 #[test]
-fn an_option_behind_the_action_that_does_not_fit_is_told_where_it_belongs() {
+fn a_misplaced_option_after_the_action_gets_a_hint() {
     let daemon = Daemon::start(|_| {
         let error = Refusal::new(ErrorCode::Usage, "where takes 1 argument, not 3", "collective run NODERANGE ACTION");
         let result = ActionResult {

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn show_is_confluents_text() {
+fn show_prints_the_format_of_confluent() {
     let daemon = Daemon::start(|_| Response::Show(sample_show()));
     let answer = daemon.run("collective show");
     assert_eq!(

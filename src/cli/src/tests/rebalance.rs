@@ -99,7 +99,7 @@ waiting for actions on n2
 }
 
 #[test]
-fn who_meets_somebody_else_that_spreads_the_nodes_makes_a_new_plan() {
+fn a_concurrent_rebalance_causes_a_new_plan() {
     let (plans, told) = (AtomicUsize::new(0), AtomicUsize::new(0));
     let daemon = Daemon::start(move |request| match request {
         // At first four nodes are to move. Somebody else moves two of them meanwhile, so one is left at the end.

@@ -107,7 +107,7 @@ fn a_wrong_name_is_bad_data_and_is_not_sent() {
 }
 
 #[test]
-fn a_daemon_that_is_not_there_is_told_in_one_line() {
+fn a_missing_daemon_is_reported_in_one_line() {
     let dir = tempfile::tempdir().expect("writable");
     let file = dir.path().join("file");
     std::fs::write(&file, "").expect("writable");
@@ -157,7 +157,7 @@ fn other_program(dir: &TempDir, answer: &'static [u8], hold: bool) -> PathBuf {
 }
 
 #[test]
-fn another_program_on_the_socket_is_told_in_one_line() {
+fn another_program_on_the_socket_is_reported_in_one_line() {
     let programs = [
         (&b"220 mail ready\r\n"[..], false, 69),
         (b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nhi", false, 69),
@@ -189,7 +189,7 @@ hint: a change may still take effect; increase --timeout, or check: collective -
 }
 
 #[test]
-fn the_daemon_ends_what_takes_too_long() {
+fn the_daemon_ends_a_request_that_times_out() {
     let daemon = Daemon::start(|_| done("never"));
     let answer = daemon.run("collective leave --timeout 100ms");
     assert_eq!(answer.code, 124);

@@ -40,7 +40,7 @@ fn an_inventory_is_sent_as_it_is_and_read_by_the_daemon() {
 }
 
 #[test]
-fn what_is_no_inventory_is_told_before_anything_is_sent() {
+fn an_invalid_inventory_is_rejected_before_anything_is_sent() {
     let dir = tempfile::tempdir().expect("writable");
     let path = |name: &str| dir.path().join(name).to_string_lossy().into_owned();
     let import = |name: &str| Call::new("collective node import --timeout 200ms").with(&path(name)).run();
@@ -140,7 +140,7 @@ no hooks: /nowhere does not exist
 }
 
 #[test]
-fn what_packages_ship_is_generated() {
+fn the_files_for_packages_are_generated() {
     for shell in ["bash", "zsh", "fish"] {
         let script = Call::new("collective gen completions").with(shell).run().out;
         assert!(
@@ -166,7 +166,7 @@ fn what_packages_ship_is_generated() {
 }
 
 #[test]
-fn what_needs_no_daemon_is_handed_over() {
+fn demo_and_init_work_without_a_running_daemon() {
     assert_eq!(Call::new("collective demo").run().code, 0);
     assert_eq!(Call::new("collective demo --stay").run().code, 7);
     let answer = Call::new("collective init --name mgt1 -s /nowhere/x").run();
@@ -176,7 +176,7 @@ fn what_needs_no_daemon_is_handed_over() {
 }
 
 #[test]
-fn a_recovery_asks_no_daemon_and_wants_consent() {
+fn recovery_needs_confirmation_and_no_daemon() {
     let answer = Call::new("collective recover --keep mgt1 -s /nowhere/x").run();
     assert_eq!((answer.code, answer.out.as_str()), (107, ""));
     assert!(answer.err.ends_with("hint: add --others-are-gone\n"), "{answer:?}");
@@ -215,7 +215,7 @@ fn the_audit_log_has_one_name_for_a_member_command() {
 }
 
 #[test]
-fn a_reader_that_has_seen_enough_is_no_error() {
+fn a_closed_output_pipe_is_not_an_error() {
     struct Closed;
     impl io::Write for Closed {
         fn write(&mut self, _: &[u8]) -> io::Result<usize> {

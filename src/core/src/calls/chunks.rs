@@ -12,7 +12,7 @@ use crate::action_results::ActionResults;
 /// The approximate maximum size of a part in bytes. One more line of output may exceed it, and frames have room for that.
 const PART_BYTES_MAX: usize = 256 << 10;
 
-/// What a result takes without its output, at most.
+/// Maximum size of a result in bytes, without its output.
 const RESULT_BYTES: usize = 500;
 
 /// Splits the nodes of a request into lists that fit into a frame.

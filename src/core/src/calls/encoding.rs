@@ -29,7 +29,7 @@ const WHEN_IDLE: &str = "when-idle";
 /// How many bytes of names a question about audit records may have. Frames are bounded, and the asker can pick them itself.
 const NAMES_BYTES_MAX: usize = 512 << 10;
 
-/// What the managers of some nodes are asked to do.
+/// A task for the managers of some nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Task {
     /// Run an action on each node.
@@ -57,7 +57,7 @@ pub(crate) struct ActionRequest {
     pub(crate) by: RequestedBy,
 }
 
-/// Who wants an action, and what it may pass.
+/// The requester of an action, and the restrictions that it may override.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RequestedBy {
     /// The user, for the audit record and for reservations.
@@ -78,12 +78,12 @@ pub(crate) struct BmcPing {
     pub(crate) arguments: Vec<String>,
 }
 
-/// What a member is asked about itself.
+/// A query about a member itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MemberQuery {
     /// Nothing: it answers at once.
     Echo,
-    /// What an administrator could ask on its server.
+    /// A request that an administrator could send on that member.
     Request(Box<Request>),
     /// The audit records that it has kept.
     AuditLog(AuditQuery),
@@ -91,7 +91,7 @@ pub(crate) enum MemberQuery {
     Running,
 }
 
-/// What another member asks for.
+/// A call from another member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum RemoteCall {
     Begin(ActionRequest),
@@ -252,7 +252,7 @@ mod tests {
     const WITHIN: Duration = Duration::from_secs(3);
 
     #[test]
-    fn calls_have_the_words_that_other_releases_know() {
+    fn calls_use_the_names_that_other_releases_know() {
         let to = MemberName::new("mgt2").expect("a name");
         let nodes = vec![NodeName::new("n1").expect("a name")];
         let begin = |task| {
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_with_a_wrong_argument_is_no_order() {
+    fn a_call_with_an_invalid_argument_is_rejected() {
         for (word, argument) in
             [("--stop", "soon"), ("--hand-over", "no name"), ("--later", ""), ("--answer", r#"{"request":"leave"}"#)]
         {

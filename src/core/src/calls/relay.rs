@@ -15,7 +15,7 @@ use collective_types::identity::MemberId;
 use crate::context::Context;
 use crate::peers::Peers;
 
-/// What a message from a relay means for this member's calls.
+/// The effect of a relay's message on this member's calls.
 #[derive(Debug)]
 pub(crate) enum Relayed {
     /// A frame from this member.
@@ -75,7 +75,8 @@ pub(crate) fn on_message(cx: &mut Context, from: MemberId, message: Relay) -> Op
     None
 }
 
-/// Handles the loss of a link: tells the members whose calls it carried, and returns those that were reached through it.
+/// Handles the loss of a link: notifies the members whose calls it carried, and returns those that were reached through
+/// it.
 pub(crate) fn on_link_down(cx: &mut Context, member: MemberId) -> Vec<MemberId> {
     let carried;
     (carried, cx.relayed) =

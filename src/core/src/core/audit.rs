@@ -86,7 +86,8 @@ impl ChangeLog {
         }
     }
 
-    /// Writes down that a write has begun. `audited` is what it changes, and `message` what its user will be told.
+    /// Records that a write has begun. `audited` describes its changes, and `message` is the response that its user
+    /// will get.
     pub(super) fn on_write(&mut self, cx: &mut Context, id: RequestId, audited: Option<Audited>, message: &str) {
         let Some((line, stage)) = self.open.get_mut(&id) else { return };
         if *stage != Stage::Asked {
@@ -232,7 +233,7 @@ pub(super) fn note_job(cx: &mut Context, id: &str, definition: &Definition, stat
     write(cx, &line);
 }
 
-/// Returns the line of a request, as far as the request itself tells. Its id counts within this session.
+/// Returns the audit record of a request, without its outcome. Its ID is unique within this session.
 fn draft(cx: &Context, request: &Request, by: &Requester) -> ChangeLine {
     let member = cx.name_of(cx.me);
     let (target, arguments) = describe::of(request, &member, &by.command);
@@ -250,7 +251,7 @@ fn draft(cx: &Context, request: &Request, by: &Requester) -> ChangeLine {
     }
 }
 
-/// Completes a line with what its user was told.
+/// Completes an audit record from the response.
 fn conclude(line: &mut ChangeLine, response: &Response) {
     let (outcome, message) = match response {
         Response::Done(done) => (Outcome::Done, describe::cut(&done.message)),

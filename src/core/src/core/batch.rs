@@ -7,7 +7,7 @@ use crate::core::audit::send_lines;
 use crate::core::planted_bugs::inject_event_bugs;
 use crate::event::{Effect, Event};
 
-/// What the events of the present batch require.
+/// The work that the events of the current batch require.
 #[derive(Debug, Default)]
 pub(super) struct EventBatch {
     dirty: Dirty,
@@ -25,7 +25,7 @@ pub(super) enum Dirty {
 }
 
 impl EventBatch {
-    /// Notes that everything must be derived anew, whatever the event itself is about.
+    /// Marks all derived state as outdated, whatever the event concerns.
     pub(super) const fn mark_all_dirty(&mut self) {
         self.dirty = Dirty::All;
     }

@@ -279,7 +279,7 @@ fn a_plain_write_does_not_wait_for_a_large_one() {
 }
 
 #[test]
-fn a_write_whose_time_is_up_says_how_much_of_it_is_stored() {
+fn a_write_that_times_out_reports_how_much_was_stored() {
     let mut lone = Lone::start_migrated();
     lone.define(&format!("n[1-{NODES}]"));
     lone.finish_save();
@@ -422,7 +422,7 @@ fn a_disk_that_has_room_again_takes_writes_whatever_it_had_refused() {
 }
 
 #[test]
-fn who_has_only_just_started_says_so_and_misses_nobody() {
+fn a_member_that_has_just_started_reports_no_missing_members() {
     let name = MemberName::new("mgt2").expect("a valid name");
     let renamed = roster_of_one().next(&Change::Rename { id: MemberId([1; 16]), name }, WallTime(0)).expect("possible");
     let mut lone = Lone::start_in(renamed);
@@ -443,7 +443,7 @@ fn who_has_only_just_started_says_so_and_misses_nobody() {
 }
 
 #[test]
-fn names_that_differ_in_letter_case_only_are_refused_for_members_and_told_of_nodes() {
+fn names_that_differ_only_in_case_fail_for_members_and_warn_for_nodes() {
     let mut lone = Lone::start();
     let name = MemberName::new("MGT1").expect("a valid name");
     let request = Request::Invite { name, role: Role::Voter, ttl_ms: 60_000, uses: 1 };
@@ -467,7 +467,7 @@ fn names_that_differ_in_letter_case_only_are_refused_for_members_and_told_of_nod
 }
 
 #[test]
-fn attributes_are_read_by_patterns_and_by_what_stands_above_them() {
+fn attributes_are_read_by_pattern_and_by_prefix() {
     let mut lone = Lone::start();
     lone.define("n1");
     lone.finish_saves();
@@ -492,7 +492,7 @@ fn attributes_are_read_by_patterns_and_by_what_stands_above_them() {
 }
 
 #[test]
-fn what_is_on_its_way_to_the_disk_is_not_undone_by_what_is_asked_next() {
+fn a_request_does_not_undo_a_change_that_is_being_saved() {
     let mut lone = Lone::start();
     lone.define("n1");
     lone.finish_saves();
@@ -510,7 +510,7 @@ fn what_is_on_its_way_to_the_disk_is_not_undone_by_what_is_asked_next() {
 }
 
 #[test]
-fn what_is_set_already_is_confirmed_once_it_is_durable() {
+fn a_repeated_write_is_confirmed_once_the_first_is_durable() {
     let mut lone = Lone::start();
     lone.define("n1");
     lone.finish_saves();
@@ -550,7 +550,7 @@ fn a_manager_record_is_not_replaced_by_an_older_one() {
 }
 
 #[test]
-fn an_action_asked_for_right_after_a_takeover_waits_until_the_manager_acts() {
+fn an_action_right_after_a_failover_waits_for_the_new_manager() {
     let mut lone = Lone::start();
     lone.define("n1");
     lone.finish_saves();
@@ -574,7 +574,7 @@ fn an_action_asked_for_right_after_a_takeover_waits_until_the_manager_acts() {
 }
 
 #[test]
-fn a_key_is_taken_into_use_once_the_life_that_does_so_needs_nothing_of_the_disk() {
+fn a_new_key_is_used_only_after_the_next_incarnation_is_durable() {
     let mut lone = Lone::start();
     let fingerprint = Fingerprint([2; 32]);
     lone.handle(Event::Rotate { id: RequestId(1), fingerprint });
@@ -608,7 +608,7 @@ fn a_removal_counts_unless_it_is_from_before_a_recovery() {
 }
 
 #[test]
-fn an_answer_in_parts_says_what_the_whole_one_says() {
+fn a_streamed_response_equals_the_whole_one() {
     let mut lone = Lone::start();
     lone.define("n[1-250]");
     lone.finish_saves();

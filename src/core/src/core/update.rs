@@ -150,7 +150,8 @@ impl Core {
 
     /// R9: if others have seen a later run of this member, its disk is an old copy. Its vote does not count from then on.
     ///
-    /// Its counters leap past all that it may have shown. Otherwise others would take everything it says for outdated.
+    /// Its counters jump beyond all that it may have sent. Otherwise other members would reject all its messages as
+    /// outdated.
     fn heed_later_run(&mut self) {
         let is_known = [self.peers.swim.take_later_run(), self.leases.holder.take_later_run()];
         if !is_known.contains(&true) {

@@ -139,7 +139,7 @@ fn an_election_without_a_ranking_ends_like_one_with_it() {
 }
 
 #[test]
-fn who_comes_or_goes_changes_only_the_elections_that_depend_on_it() {
+fn a_change_of_availability_affects_only_the_elections_that_depend_on_it() {
     let outcome = |contest: &ElectionInput<'_>, members: &str| {
         let all = run(contest, members);
         let is_overruled = matches!(all.reason, Reason::HoldsAfterFailover(_));
@@ -193,7 +193,7 @@ fn spreading_ranks_by_score_and_moves_only_the_nodes_of_the_member_that_left() {
 }
 
 #[test]
-fn what_happens_does_not_depend_on_the_order_in_which_candidates_are_written() {
+fn the_result_does_not_depend_on_the_order_of_candidates() {
     let n1 = node("n1");
     let one = ElectionInput { candidates: Some("mgt[1-3]"), policy: Policy::Spread, ..contest(&n1) };
     let other = ElectionInput { candidates: Some("mgt3,mgt1,mgt2,mgt1"), ..one };
@@ -254,7 +254,7 @@ fn the_wait_of_r10_counts_who_may_come_first_but_not_the_last_holder() {
 }
 
 #[test]
-fn what_was_read_is_forgotten_when_the_members_change() {
+fn cached_expressions_are_cleared_when_the_members_change() {
     let n1 = node("n1");
     let contest = ElectionInput { candidates: Some("mgt[3-4]"), ..contest(&n1) };
     let mut expressions = Expressions::default();
@@ -267,7 +267,7 @@ fn what_was_read_is_forgotten_when_the_members_change() {
 }
 
 #[test]
-fn attributes_say_policies() {
+fn policies_are_parsed_from_attributes() {
     assert_eq!(Policy::from_attribute("ordered"), Policy::Ordered);
     assert_eq!(Policy::from_attribute(""), Policy::Spread);
     assert_eq!(FailBack::from_attribute("prefer"), FailBack::Prefer);

@@ -127,7 +127,7 @@ fn a_hook_starts_only_with_a_fresh_right_to_act_and_lets_others_go_first() {
 }
 
 #[test]
-fn what_could_not_start_is_told_once_with_a_count() {
+fn hooks_that_could_not_start_are_logged_once_with_a_count() {
     let mut queue = after_takeover(3_000, &[single("a"), single("b")], at(0));
     assert_eq!(start_all(&mut queue, at(0)).len(), RUNNING_MAX);
     let first = queue.running.keys().copied().collect::<Vec<_>>();
@@ -248,7 +248,7 @@ fn a_batch_that_lost_a_node_ends_and_starts_again_with_the_others() {
 }
 
 #[test]
-fn a_hook_that_fails_for_every_node_is_told_once_and_summed_up() {
+fn a_hook_that_fails_for_every_node_is_logged_once_and_summarized() {
     let mut queue = after_takeover(8, &[single("a")], at(0));
     let started = start_all(&mut queue, at(0));
     let told = started.iter().filter(|start| queue.ended(start.id, End::Failed, at(100))).count();
@@ -258,7 +258,7 @@ fn a_hook_that_fails_for_every_node_is_told_once_and_summed_up() {
 }
 
 #[test]
-fn a_member_that_stops_tells_what_did_not_run_and_starts_nothing_more() {
+fn a_stopping_member_logs_skipped_hooks_and_starts_no_more() {
     let mut queue = after_takeover(20, &[single("a")], at(0));
     let started = start_all(&mut queue, at(0));
     let summary = queue.close(at(100)).expect("there is something to tell");

@@ -1,11 +1,11 @@
-//! What the result of an action means for the step of a job.
+//! Interprets the result of an action as the outcome of a job's step.
 
 use collective_api::{ActionResult, ErrorCode, Refusal};
 
 use super::record::{Failure, one_line};
 use crate::ownership::actions::attempts::{NO_RECORD, WITHDRAWN};
 
-/// What became of an attempt to perform a step.
+/// The outcome of an attempt to perform a step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Succeeded,

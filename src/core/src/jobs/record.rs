@@ -47,12 +47,12 @@ const MESSAGE_BYTES_MAX: usize = 300;
 /// The size of a piece of the node list.
 const PIECE_BYTES: usize = 32 << 10;
 
-/// What a job is. It never changes.
+/// The immutable definition of a job.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Definition {
     /// Its nodes and their arguments are in the [`Target`]s.
     pub(crate) spec: JobSpec,
-    /// The hash of the submitted spec, which tells a repeated request from another one with the same key.
+    /// The hash of the submitted spec, which distinguishes a repeated request from another one with the same key.
     pub(crate) digest: String,
     pub(crate) owner: String,
     /// The owner with their groups at the time; none for an administrator.
@@ -128,10 +128,10 @@ fn read_member<'de, D: Deserializer<'de>>(deserializer: D) -> Result<MemberId, D
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Target(pub(crate) NodeName, pub(crate) Option<Vec<String>>);
 
-/// The last thing that a user told a job to do.
+/// The last order that a user gave to a job.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Order {
-    /// It rises with each order.
+    /// Increases with each order.
     pub(crate) term: u64,
     /// All that a driver of release 0.5 reads. With `selected`, it is a pause, so that such a driver repeats no other node.
     pub(crate) order: JobOrder,
@@ -172,7 +172,7 @@ impl Order {
 /// The state of a job as a whole.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Status {
-    /// It rises with each holder of the lease.
+    /// Increases with each holder of the lease.
     pub(crate) term: u64,
     pub(crate) driver: Option<MemberName>,
     /// The term of the last order that was applied.
@@ -285,7 +285,7 @@ pub(crate) struct RunningStep {
     /// The fencing token of the node's manager before the attempt was sent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<String>,
-    /// What identified the node's boot before the job rebooted it.
+    /// The identity of the node's boot before the job rebooted it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) old_boot: Option<BootMark>,
     /// Whether the outcome of all earlier attempts is unknown. For a wait: whether that of the reboot is.

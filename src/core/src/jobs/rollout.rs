@@ -91,7 +91,7 @@ pub(crate) struct Rollout {
     is_leaving: bool,
 }
 
-/// What only the present driver knows about a running step.
+/// The state of a running step that only the current driver knows.
 #[derive(Debug, Default)]
 struct Attempt {
     is_lost: bool,
@@ -133,7 +133,7 @@ pub(crate) enum TaskKind {
     Disarm,
 }
 
-/// What to store. The result must be reported to [`Rollout::on_stored`].
+/// The changes to store. The result must be reported to [`Rollout::on_stored`].
 #[derive(Debug)]
 pub(crate) struct Changes {
     pub(crate) status: Status,

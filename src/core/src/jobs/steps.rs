@@ -47,7 +47,7 @@ pub(crate) struct Call {
     pub(crate) action: JobAction,
 }
 
-/// Who is asked for the present boot of a node.
+/// The source that reports the current boot of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BootSource {
     /// Its OS, by a boot report or over SSH.
@@ -55,29 +55,29 @@ pub(crate) enum BootSource {
     Bmc,
 }
 
-/// What an action is for.
+/// The purpose of an action within a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     Before,
-    /// It prepares the operation, and its output is of no interest.
+    /// Prepares the operation, and its output is of no interest.
     Preparation,
     /// Like a preparation, but the node goes on if it fails.
     Optional,
     /// Its output is the result of the node.
     Operation,
-    /// It reads the power state before a power cycle, whose output depends on that.
+    /// Reads the power state before a power cycle, whose output depends on that.
     PowerQuery,
     /// It reads the state of firmware or BIOS settings.
     Inspect(Inspection),
     /// It activates the firmware of the BMC.
     RestartBmc,
-    /// It is the first half of a reboot, and is repeated for so long while the OS takes its time.
+    /// The first half of a reboot. It is repeated for up to this duration while the OS shuts down.
     Shutdown(Duration),
-    /// It is the first half of a power cycle. After a shutdown, it runs only if that has failed.
+    /// The first half of a power cycle. After a shutdown, it runs only if that has failed.
     PowerOff,
-    /// It is the second half of either, and nothing may keep it from running.
+    /// The second half of either. Nothing may keep it from running.
     PowerOn,
-    /// It is repeated for so long until it succeeds.
+    /// Repeated until it succeeds, for up to this duration.
     Check(Duration),
     After,
 }

@@ -59,7 +59,7 @@ pub(crate) struct Actions {
     duties: BTreeMap<InvocationId, Duty>,
     /// The audit records of the invocations that run here, until their processes are gone.
     begun: BTreeMap<InvocationId, Begun>,
-    /// What is still to be written down about actions that have ended.
+    /// The audit records of finished actions that are still to be written.
     ends: Vec<String>,
     /// The nodes for which other members were asked.
     elsewhere: Calls<RemoteBatch>,
@@ -74,7 +74,7 @@ pub(crate) struct Actions {
     are_steps_held: bool,
     /// The nodes that jobs have in progress, by their IDs. It is current while [`Self::needs_job_holds`].
     job_holds: BTreeMap<NodeName, Hold>,
-    /// Who has powered off one of those nodes, by its ID. Its job must not power it on again.
+    /// The user who has powered off one of those nodes, by its ID. Its job must not power it on again.
     powered_off: BTreeMap<NodeName, String>,
     /// The nodes that a power action has started since the last update.
     powered_on: Vec<NodeName>,
@@ -113,7 +113,7 @@ struct Batch {
     undispatched: std::vec::IntoIter<NodeName>,
     /// Nodes without a result yet.
     open: BTreeSet<NodeName>,
-    /// Those whose name was given up since the request. It may stand for another machine by now.
+    /// The nodes whose name was given up since the request. It may refer to another node by now.
     vacated: BTreeSet<NodeName>,
     strays: Unrouted,
     results: ActionResults,
@@ -172,7 +172,7 @@ impl Actions {
         }
     }
 
-    /// Lets a monitor look at nodes of this member.
+    /// Polls some of this member's nodes with a monitor.
     pub(crate) fn monitor(
         &mut self,
         cx: &mut Context,
@@ -252,7 +252,7 @@ impl Actions {
         self.stop_calls(cx, key);
     }
 
-    /// Tells the other managers of a batch that nobody waits for it any more.
+    /// Notifies the other managers of a batch that nobody waits for it any more.
     fn stop_calls(&mut self, cx: &mut Context, key: u64) {
         for Call { number, member, purpose, .. } in self.elsewhere.give_up(|call| call.purpose.batch == key) {
             calls::tell(cx, member, encoding::stop(number, purpose.nodes.first().cloned()));
@@ -358,7 +358,7 @@ impl Actions {
         }
     }
 
-    /// Ends all actions, because this member stops, and tells the requesters so. Actions that have not started here yet
+    /// Ends all actions, because this member stops, and notifies the requesters. Actions that have not started here yet
     /// are left to [`Self::update`]: another member may run them.
     pub(crate) fn stop(&mut self, cx: &mut Context) {
         let me = cx.name_of(cx.me);

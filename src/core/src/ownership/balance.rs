@@ -15,10 +15,10 @@ use crate::election::{Candidates, ElectionResult, Expressions, FailBack, Home};
 /// Up to this number of members squared, times lists of candidates, a plan takes a few dozen milliseconds at most.
 const STEPS_MAX: usize = 1_000_000;
 
-/// What the plan must know about a node. Most nodes share it with thousands of others.
+/// The properties of a node that matter for balancing. Thousands of nodes usually share them.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Place {
-    /// Which members may manage the node.
+    /// The members that may manage the node.
     pub(crate) home: Home,
     /// Whether the node moves there by itself.
     pub(crate) fail_back: bool,

@@ -16,7 +16,7 @@ use crate::election::{Candidates, ElectionResult, Exclusion, Home, Ranked};
 /// How many expansions of candidates are kept. When there are more, all are forgotten.
 const EXPRESSIONS_MAX: usize = 4_096;
 
-/// Who may manage a node, whether available or not.
+/// The members that may manage a node, whether available or not.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Allowed {
     /// These members, of which there is at least one.
@@ -27,7 +27,7 @@ pub(crate) enum Allowed {
     NoLonger,
     /// None of the members, and the node has never had a manager.
     NotYet,
-    /// None, because blank attributes say so.
+    /// No member, because the node's attributes are explicitly empty.
     Parked,
 }
 
@@ -62,7 +62,7 @@ impl Allowed {
     }
 }
 
-/// Who may manage the nodes that were elected since the members or the groups last changed.
+/// The members that may manage the nodes that were elected since the members or the groups last changed.
 #[derive(Debug, Default)]
 pub(crate) struct Coverage {
     by_node: BTreeMap<NodeName, Arc<Allowed>>,

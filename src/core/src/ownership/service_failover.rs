@@ -80,7 +80,7 @@ impl FailureHistory {
 #[derive(Debug)]
 pub(super) struct Standbys {
     pub(super) eligible: Vec<MemberName>,
-    /// Those from which the node has failed over too recently.
+    /// The members from which the node has failed over too recently.
     pub(super) backing_off: Vec<MemberName>,
     /// Whether `collective.manager` names this member.
     pub(super) is_pinned: bool,

@@ -42,7 +42,7 @@ impl Found {
         Self { state: short(state), detail: short(detail) }
     }
 
-    /// Returns what the result of a monitor says about the machine; nothing if this member was kept from looking.
+    /// Returns the node state in a monitor's result; `None` if this member could not run the poll.
     pub(crate) fn of(monitor: &str, result: &ActionResult) -> Option<Self> {
         let said = |on_stderr| {
             result.lines(on_stderr).map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join("; ")
@@ -72,7 +72,8 @@ impl Found {
         })
     }
 
-    /// Returns whether it is news. Another part that fails is; another temperature, or another way not to answer, is not.
+    /// Returns whether the state has changed. Another failed component counts, but another reading or another kind of
+    /// timeout does not.
     fn differs_from(&self, known: &StateRecord) -> bool {
         // A number that stands before a colon, as in `Fan 2:`, is part of a name.
         let words = |detail: &str| {
@@ -95,7 +96,7 @@ impl Found {
     }
 }
 
-/// A change that is written, and not told yet.
+/// A state change that is written but not yet announced.
 #[derive(Debug)]
 struct News {
     node: NodeName,
@@ -103,16 +104,17 @@ struct News {
     change: StateChange,
 }
 
-/// The states that this member has found and not told yet.
+/// The states that this member has found but not yet announced.
 #[derive(Debug, Default)]
 pub(crate) struct States {
     /// By node and monitor; none if the state is to be forgotten.
     found: BTreeMap<(NodeName, String), Option<Found>>,
     /// The nodes and monitors whose last poll was the first one without an answer.
     missed_once: BTreeSet<(NodeName, String)>,
-    /// What waits for its write, by the number of that.
+    /// The changes that wait for their write, by the number of that write.
     written: BTreeMap<u64, Vec<News>>,
-    /// What no majority has confirmed in time. It is on this member's disk, so no later look would find it new.
+    /// The changes that no majority has confirmed in time. They are on this member's disk, so no later poll would
+    /// report them again.
     unconfirmed: Vec<News>,
     due: Option<Instant>,
 }
@@ -180,7 +182,7 @@ impl States {
         }
     }
 
-    /// Tells of the states of a write if a majority has it. Otherwise they are written again.
+    /// Announces the states of a write if a majority has it. Otherwise they are written again.
     pub(crate) fn on_written(&mut self, cx: &mut Context, number: u64, is_confirmed: bool) {
         let news = self.written.remove(&number).unwrap_or_default();
         if !is_confirmed {
@@ -243,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_paused_monitor_is_news_although_the_state_was_unknown_before() {
+    fn a_paused_monitor_is_a_change_even_if_the_state_was_unknown() {
         let (state, detail) = ("unknown".to_owned(), "no answer".to_owned());
         let known = StateRecord { token: String::new(), since_ms: 0, state, detail };
         let is_news = |detail| Found::new("unknown", detail).differs_from(&known);
@@ -251,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn another_part_is_news_and_another_reading_is_not() {
+    fn another_failed_component_is_a_change_but_another_reading_is_not() {
         let (state, detail) = ("critical".to_owned(), "Fan 1: 200 RPM".to_owned());
         let known = StateRecord { token: String::new(), since_ms: 0, state, detail };
         let is_news = |detail| Found::new("critical", detail).differs_from(&known);

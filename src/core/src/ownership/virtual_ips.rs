@@ -40,7 +40,7 @@ pub(super) struct VirtualIps {
     by_node: BTreeMap<NodeName, Vec<Vip>>,
     /// The nodes that have each address, in order of precedence.
     by_address: BTreeMap<Address, BTreeMap<(WallTime, NodeName), Managers>>,
-    /// What has changed since the owner last took it.
+    /// The changes since they were last taken.
     pub(super) changes: Changes,
 }
 

@@ -2,7 +2,7 @@
 //! another address on their own.
 //!
 //! A member is expected on each network on which both members publish an address, and wherever its heartbeats came from
-//! before. Its silence on one network counts only while it is heard on another, so a member that is down is not
+//! before. Its silence on one network counts only while it is reachable on another, so a member that is down is not
 //! mistaken for a network outage.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ use crate::context::{About, Context};
 use crate::event::{HeardAt, OwnNetworks, RouteReport, Routes};
 use crate::peers::Peers;
 
-/// Within so many intervals between signs of life, a member counts as heard on a network.
+/// The number of heartbeat intervals for which a member counts as reachable on a network.
 const REACHABLE_HEARTBEATS: u32 = 2;
 /// After so many, it counts as silent. In between it counts as neither: members send their signs at different moments, and
 /// a dead switch must not look like the cable of the one that is missed first.
@@ -26,7 +26,7 @@ const SILENT_HEARTBEATS: u32 = 4;
 /// The prefix that the addresses of one host on one IPv6 network share. It sends from only one of them.
 const IPV6_NETWORK_BITS: u8 = 64;
 
-/// What is known of the networks.
+/// The known state of the networks.
 #[derive(Debug, Default)]
 pub(crate) struct Networks {
     pub(crate) own: OwnNetworks,
@@ -34,18 +34,18 @@ pub(crate) struct Networks {
     pub(crate) routes: BTreeMap<MemberId, RouteReport>,
     /// The members that are expected on each network, by that report.
     expected: BTreeMap<Subnet, BTreeMap<MemberId, Presence>>,
-    /// The networks on which nobody is heard.
+    /// The networks on which no member is reachable.
     down: BTreeSet<Subnet>,
-    /// The members that are not heard on a network that works for others.
+    /// The members that are unreachable on a network that works for others.
     missed: BTreeSet<(Subnet, MemberId)>,
     /// Until when single members are not missed on a network that has come back.
     returning: BTreeMap<Subnet, Instant>,
 }
 
-/// How a member is heard on one network.
+/// The reachability of a member on one network.
 #[derive(Clone, Copy, Debug)]
 struct Presence {
-    /// Its address there that was heard last.
+    /// Its address on that network from which the latest packet came.
     at: HeardAt,
     state: State,
 }
@@ -57,7 +57,7 @@ enum State {
     Silent,
 }
 
-/// A network that is down, or a member that is not heard on one.
+/// A network that is down, or a member that is unreachable on one.
 #[derive(Debug)]
 pub(crate) struct Outage {
     /// The member; none if it is the whole network.
@@ -117,7 +117,7 @@ impl Networks {
         Some(format!("no traffic from {name} at {address} for {seconds} s; it is reached at {in_use}"))
     }
 
-    /// Notes on which networks a member is expected, and how it is heard there.
+    /// Records on which networks a member is expected, and whether it is reachable there.
     fn expect(&mut self, id: MemberId, route: &RouteReport, sign_interval: Duration) {
         let anywhere = route.addresses.iter().map(|at| at.silent).min().unwrap_or_default();
         let mut latest_first = route.addresses.clone();
@@ -171,7 +171,7 @@ impl Networks {
 }
 
 impl Peers {
-    /// Takes in where members are heard, and logs the outages that begin and end.
+    /// Records the reachability of members, and logs the outages that begin and end.
     pub(crate) fn on_routes(&mut self, cx: &mut Context, Routes { sign_interval, links }: Routes) {
         self.networks.routes.clear();
         self.networks.expected.clear();

@@ -49,7 +49,7 @@ impl<'a> KnownMachines<'a> {
     }
 }
 
-/// What adopting a machine does to a node.
+/// The values that adopting a machine sets on a node.
 #[derive(Debug, Default)]
 pub(crate) struct AdoptedValues {
     /// The values that differ from the node's.
@@ -219,7 +219,7 @@ impl Stored {
             },
         };
         let AdoptedValues { values, replaced, other_nics } = AdoptedValues::of(&self.values, &node, &machine.sighting);
-        // What the sleds of a chassis share is never stored.
+        // Values that the sleds of a chassis share are never stored.
         machine.adopted = values.iter().all(|(name, value)| {
             let key = identity::keys_of([(name.as_str(), value.as_str())]).pop_first();
             [UUID, SERIAL].contains(&name.as_str()) && key.is_some_and(|key| shared.contains(&key))

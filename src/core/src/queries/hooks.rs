@@ -21,7 +21,8 @@ use crate::queries::planner::Planner;
 use crate::queries::plans::PlannedWrite;
 use crate::view::CoreView;
 
-/// How long a member waits to learn whether one before it is there. In a large collective, most seldom hear each other.
+/// How long a member waits to learn whether an alphabetically earlier one is alive. In a large collective, most members
+/// rarely exchange messages.
 const KNOWN_WITHIN: Duration = Duration::from_secs(30);
 
 impl CoreView<'_> {
@@ -34,8 +35,8 @@ impl CoreView<'_> {
     /// Returns whether this member runs the hooks for what it learned at `since` about another one; none if that is not known
     /// yet.
     ///
-    /// Of the members that have the same hooks, it is the first by name that is there. One that has failed at the same time
-    /// still seems alive, so it must be heard after the event.
+    /// Among the live members that have the same hooks, the first by name runs them. A member that failed at the same
+    /// time still seems alive, so a message from it must arrive after the event.
     pub fn runs_hooks_about(&self, subject: &MemberName, source: Source, since: Instant, now: Instant) -> Option<bool> {
         let has_same = |member: &&Member| {
             let facts = self.peers.facts.get(&member.id).map(|(facts, _)| facts);

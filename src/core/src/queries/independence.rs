@@ -32,7 +32,7 @@ pub(crate) struct TurnCommand {
     pub(crate) entropy: [u8; 40],
 }
 
-/// What a write needs for itself.
+/// The resources that a write needs exclusively.
 #[derive(Clone, Debug)]
 pub(crate) enum Claims {
     Only { nodes: BTreeSet<NodeName>, addresses: BTreeSet<Address> },
@@ -55,7 +55,7 @@ impl Claims {
     }
 }
 
-/// What the commands that have joined a turn use.
+/// The resources that the commands of a turn use.
 #[derive(Default)]
 struct Taken {
     /// The names and IDs of nodes in lowercase, because a definition looks for names that differ only in case.

@@ -64,7 +64,7 @@ impl CoreView<'_> {
                 let keys = self.data.keyring(self.cx.me).to_texts().into_iter().map(TokenText).collect();
                 Response::SecretKeys(SecretKeys { schema: Default::default(), keys })
             }
-            // What is not allowed does not come this far.
+            // A denied request has already failed the rights check.
             Request::May { .. } => Response::done("permission granted"),
             Request::Invites => Response::Invites(self.membership.pending_invites(self.cx, self.data)),
             Request::Voters { .. } => self.voters_report(),
@@ -169,7 +169,8 @@ impl CoreView<'_> {
         }
     }
 
-    /// Returns the documents that a request needs, because it is about the past or a backup; none for other requests.
+    /// Returns the documents that a request needs, because it reads the history or makes a backup; none for other
+    /// requests.
     fn past(&self, request: &Request) -> Option<ChangeHistory> {
         let documents = &self.data.documents;
         let of_node = |name: &str| {

@@ -1,4 +1,4 @@
-//! Recognizes plain writes, which need no lock, and decides what their users are told.
+//! Recognizes plain writes, which need no lock, and decides on their responses.
 //!
 //! A write is *plain* if it sets or clears a few values of one named node, and no other value, check or right of its user
 //! depends on those. Its effect does not depend on what is stored, so logical times alone order it (R18). A write to several
@@ -30,7 +30,7 @@ const NODERANGE_BYTES_MAX: usize = 4_096;
 /// For how many leases after a write of another member plain writes wait for the read barrier.
 const QUIET_FOR: u32 = 2;
 
-/// What a plain write changes.
+/// The changes of a plain write.
 #[derive(Debug)]
 pub(crate) struct PlainWrite {
     node: NodeName,

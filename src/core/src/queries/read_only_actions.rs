@@ -18,7 +18,7 @@ use crate::ownership::candidates::ElectionSnapshot;
 use crate::queries::refusals::refuse_range;
 use crate::view::CoreView;
 
-/// What a member without quorum knows about nodes. It is used outside the core.
+/// The local copy of the nodes on a member without quorum. It is used outside the core.
 #[derive(Debug)]
 pub struct OwnCopy {
     /// The member.

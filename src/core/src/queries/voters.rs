@@ -20,7 +20,7 @@ use crate::queries::planner::Planner;
 use crate::queries::plans::PlannedWrite;
 use crate::view::CoreView;
 
-/// What decides who votes, apart from the policy.
+/// The inputs for choosing the voters, apart from the policy.
 #[derive(Debug, Default)]
 pub(crate) struct VoterPool {
     slots: Vec<Slot>,
@@ -232,7 +232,7 @@ impl Planner {
         PlannedWrite { puts, message: in_words(policy), notes, ..PlannedWrite::default() }
     }
 
-    /// Says in which ways the votes will fall short of a policy.
+    /// Explains how the votes will fall short of a policy.
     fn notes_on_resulting_votes(&self, policy: VoterPolicy) -> Vec<String> {
         let mut notes = Vec::new();
         if policy.ideal == 0 {

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn the_machines_of_one_controller_share_its_queues() {
+    fn the_nodes_of_one_bmc_share_its_queues() {
         let of = |host, port| Device::new(host, port, Queue::Surveys);
         assert_eq!(of("redfish://b1/redfish/v1/Systems/1", "lom"), of("redfish://b1/redfish/v1/Systems/2", ""));
         assert_eq!(of("https://B1:9001/redfish/v1/Systems/1", ""), of("b1", "9001"));

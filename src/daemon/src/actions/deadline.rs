@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invocation_is_told_before_its_deadline_and_killed_before_it_too() {
+    fn an_invocation_is_terminated_and_then_killed_before_its_deadline() {
         let (mut watchdog, control) = (watchdog(), until(5_000));
         assert_eq!((watchdog.due(control, at(4_599)), watchdog.next(control)), (None, at(4_600)));
         assert_eq!((watchdog.due(control, at(4_600)), watchdog.next(control)), (Some(Signal::TERM), at(4_900)));
@@ -162,14 +162,14 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_that_comes_after_the_word_to_stop_is_too_late() {
+    fn a_renewal_after_the_termination_signal_is_too_late() {
         let mut watchdog = watchdog();
         assert_eq!(watchdog.due(until(5_000), at(4_700)), Some(Signal::TERM));
         assert_eq!(watchdog.due(until(60_000), at(4_900)), Some(Signal::KILL));
     }
 
     #[test]
-    fn a_cancelled_invocation_is_told_at_once_and_killed_before_its_deadline() {
+    fn a_cancelled_invocation_is_terminated_at_once_and_killed_before_its_deadline() {
         for (deadline, killed) in [(60_000, 3_000), (2_000, 1_900)] {
             let control = Control { cancelled: Some(GRACE), ..until(deadline) };
             let mut watchdog = watchdog();
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nap_past_the_deadline_leads_to_both_signals_at_once() {
+    fn a_suspend_past_the_deadline_causes_both_signals_at_once() {
         let mut watchdog = watchdog();
         assert_eq!(watchdog.due(until(5_000), at(9_000)), Some(Signal::TERM));
         assert_eq!(watchdog.due(until(5_000), at(9_000)), Some(Signal::KILL));

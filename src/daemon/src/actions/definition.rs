@@ -70,10 +70,10 @@ pub enum ActionError {
         action: String,
         /// The argument.
         given: String,
-        /// What it may be.
+        /// The allowed values.
         choices: String,
     },
-    /// It was to run as a monitor, but needs arguments or changes the machine.
+    /// The action cannot be a monitor, because it needs arguments or changes the node.
     #[error("action {action:?} cannot be a monitor: a monitor must be read-only and run without arguments")]
     NoMonitor {
         /// The action.
@@ -92,7 +92,7 @@ pub enum ActionError {
         action: String,
         /// The program.
         program: String,
-        /// What is wrong with it.
+        /// A description of the problem.
         reason: String,
     },
 }
@@ -122,7 +122,7 @@ pub struct Problem {
     pub path: PathBuf,
     /// The line, from 1.
     pub line: Option<usize>,
-    /// What is wrong.
+    /// A description of the problem.
     pub reason: String,
 }
 
@@ -147,9 +147,9 @@ pub struct Action {
     pub terminal: bool,
     /// Whether a job may run it again when its outcome is unknown.
     pub(super) is_repeatable: bool,
-    /// What the first argument may be; anything if empty.
+    /// The allowed values of the first argument. If the list is empty, any value is allowed.
     choices: Vec<String>,
-    /// What stands for attributes and arguments that are missing, by the name or number in a placeholder.
+    /// The defaults for missing attributes and arguments, by the name or number of their placeholder.
     pub(super) defaults: BTreeMap<String, String>,
     program: String,
     pub(super) command: Vec<Template>,
@@ -165,7 +165,7 @@ struct Definition {
     /// The arguments of the script.
     #[serde(default)]
     args: Vec<Spanned<String>>,
-    /// What the first argument may be.
+    /// The allowed values of the first argument.
     #[serde(default)]
     choices: Vec<String>,
     #[serde(default)]
@@ -647,7 +647,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_or_too_much_is_named() {
+    fn missing_and_surplus_inputs_are_reported() {
         let missing = prepare(&["on"], &SET[1..]).expect_err("no bmc").to_string();
         assert!(missing.contains("collective attrib n1 hardwaremanagement.manager=VALUE"), "{missing}");
         let wanted = |given| ActionError::Arguments { action: "power".into(), given, wanted: 1 };

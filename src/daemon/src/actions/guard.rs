@@ -43,7 +43,7 @@ const BUSY_PAUSE: Duration = Duration::from_millis(2);
 /// The maximum number of bytes that are read at once, and that are kept of an incomplete line.
 const CHUNK: usize = 4_096;
 
-/// A line for the guard, and whom to tell when it is written.
+/// A line for the guard, and the channel to notify when it is written.
 type Line = (String, Option<oneshot::Sender<()>>);
 
 /// The daemon's side of the guard.
@@ -268,7 +268,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_taken_whole_and_odd_ones_are_passed_over() {
+    fn the_guard_reads_whole_lines_and_skips_invalid_ones() {
         let mut watched = Charges::default();
         let mut text = b"stop 8 /run/a b\nuntil a 5 0\nuntil b 7 42\nnonsense\nuntil c x 1\ndone a\nuntil d 9".to_vec();
         take_lines(&mut text, &mut watched);

@@ -12,7 +12,7 @@ const INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Returns the interval of health checks that the text of a hook asks for.
 ///
 /// # Errors
-/// What is wrong with the directive, as the end of a sentence about the hook.
+/// The reason why the directive is invalid, worded to follow the hook's name.
 pub(super) fn interval(hook: &[u8]) -> Result<Option<Duration>, String> {
     let head = String::from_utf8_lossy(&hook[..hook.len().min(HEAD_BYTES)]);
     let Some(value) = head.lines().find_map(|line| line.strip_prefix(DIRECTIVE)).map(str::trim) else {

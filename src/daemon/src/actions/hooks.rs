@@ -35,7 +35,7 @@ pub(super) struct ServiceHook {
 /// Checks the script of a hook that is to be shared.
 ///
 /// # Errors
-/// Why it cannot run, in words for whoever wrote it.
+/// The reason why the script cannot run, worded for its author.
 pub fn check_script(hook: &str, text: &str) -> Result<(), String> {
     let invalid = |reason| format!("the hook {hook} {reason}");
     script::command(hook, text).map_err(invalid)?;
@@ -158,7 +158,7 @@ impl Hooks {
             env.insert("COLLECTIVE_STATE".to_owned(), change.state.replace('\0', ""));
         }
         let argv = match &start.hook.script {
-            // Without a program, the invocation tells that it was not started.
+            // Without a program, the invocation reports that it was not started.
             Some(text) => command_of(&start.hook.name, text).unwrap_or_default(),
             None => vec![self.dir.join(&start.hook.name).to_string_lossy().into_owned()],
         };

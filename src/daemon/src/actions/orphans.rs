@@ -20,7 +20,7 @@ const ENVIRONMENT_BYTES_MAX: u64 = 1 << 20;
 /// seconds.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The invocations for which the next search looks. Each is told how many of its processes were killed.
+/// The invocations that the next search covers. Each receives the number of its processes that were killed.
 static WAITING: Mutex<Vec<(String, oneshot::Sender<usize>)>> = Mutex::new(Vec::new());
 /// The marks that the last search found on processes of other invocations, so that it reads those of open consoles only once. The key
 /// is the process ID and the inode number in /proc, which changes when the ID is reused.

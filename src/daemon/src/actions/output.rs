@@ -11,8 +11,8 @@ use super::{Mask, Stream};
 pub const LINE_BYTES_MAX: usize = 64 * 1024;
 const CHUNK_BYTES: usize = 8 * 1024;
 
-/// Passes lines to a callback. Of too much output, the beginning and the end are kept, with a line between them that says
-/// how much is missing.
+/// Passes lines to a callback. If there is too much output, the beginning and the end are kept, with a line between
+/// them that says how much is missing.
 pub(super) struct Output<F> {
     on_line: F,
     mask: Mask,

@@ -45,7 +45,7 @@ pub(crate) fn program(name: &str) -> Result<String, UnsafeFile> {
     path.into_os_string().into_string().map_err(|_| "has a path that is not valid UTF-8".to_owned())
 }
 
-/// Returns what is missing if a file is neither a program nor says which one reads it.
+/// Returns the problem if a file is neither a binary nor names an interpreter.
 pub(super) fn lacks_interpreter(path: &Path) -> Option<UnsafeFile> {
     let line = first_line(path);
     let is_lacking = File::open(path).is_ok() && !line.starts_with(b"#!") && !line.starts_with(b"\x7fELF");
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_script_that_the_kernel_would_not_start_is_told_why() {
+    fn a_script_that_the_kernel_cannot_start_is_reported_with_the_cause() {
         for (line, words) in [
             (&b"#!/bin/sh\r"[..], "Windows line endings"),
             (b"#!/usr/bin/env python3\r", "Windows line endings"),

@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_line_says_who_runs_a_script() {
+    fn the_shebang_line_selects_the_interpreter() {
         let found =
             |script: &str| command("where", script).map(|(program, words)| format!("{program} {}", words.join(" ")));
         for (script, expected) in [

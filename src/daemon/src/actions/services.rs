@@ -44,11 +44,11 @@ type Running = BTreeMap<InvocationId, (NodeName, watch::Sender<Control>)>;
 /// The result of `start` or `check`.
 #[derive(Debug)]
 enum HookResult {
-    /// It succeeded, perhaps with a warning.
+    /// The hook succeeded, perhaps with a warning.
     Passed(Option<String>),
-    /// It failed for this reason.
+    /// The hook failed for this reason.
     Failed(String),
-    /// It was ended because the service must stop, or because the lease was renewed late.
+    /// The hook was ended because the service must stop, or because the lease was renewed late.
     Interrupted,
 }
 

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_may_look_changes_no_machine_and_who_may_switch_needs_no_more() {
+    fn the_right_look_allows_no_change_and_switch_needs_no_other_right() {
         use collective_api::Right;
 
         for action in all().filter(|action| {

@@ -57,7 +57,7 @@ impl Stops {
 }
 
 impl StopCommand {
-    /// Writes it into its file, unless that is there.
+    /// Writes the stop command to its file, unless that exists.
     pub(super) fn keep(&self, file: &Path) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(file.parent().unwrap_or(file))?;
         match OpenOptions::new().write(true).create_new(true).mode(0o600).open(file) {
@@ -66,7 +66,7 @@ impl StopCommand {
         }
     }
 
-    /// Runs it. It needs no right to act, and goes on if whoever started it dies.
+    /// Runs the stop command. It needs no lease, and continues even if its parent process dies.
     fn run(&self, beside: &Path) -> io::Result<()> {
         let (program, arguments) = self.argv.split_first().ok_or(io::ErrorKind::InvalidInput)?;
         let mut output = tempfile::tempfile_in(beside)?;
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hook_that_fails_to_stop_is_told_with_its_last_line() {
+    fn a_failed_stop_hook_is_reported_with_its_last_line() {
         let dir = tempfile::tempdir().expect("a directory");
         let (stops, file) = left_behind(dir.path(), "echo trying; echo busy >&2; exit 1");
         assert_eq!(stops.stop_all(), ["it could not be stopped: busy"]);

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn holes_are_filled_and_braces_can_be_written() {
+    fn placeholders_are_replaced_and_braces_can_be_escaped() {
         assert_eq!(fill("{net.bmc}:{0}/{node}-{1}", &["a", "b"], "10.0.0.1"), Ok("10.0.0.1:a/n1-b".into()));
         assert_eq!(fill("{{node}} }}{{", &[], ""), Ok("{node} }{".into()));
         assert_eq!(fill("{net.port}", &[], ""), Ok("623".into()), "the default of the action");
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_value_holds_is_never_read_as_a_template() {
+    fn a_value_is_never_interpreted_as_a_template() {
         for hostile in ["{node}", "{0}", "{{", "$(reboot)", "a b", "\"'`;|&\n\t", "-o"] {
             assert_eq!(fill("{net.bmc}", &["x"], hostile), Ok(hostile.into()));
             assert_eq!(fill("{0}", &[hostile], "x"), Ok(hostile.into()));
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn a_missing_value_is_named_in_the_error() {
         let error = fill("{net.other}", &[], "").expect_err("not set").to_string();
         assert!(error.contains("net.other") && error.contains("n1"), "{error}");
         let error = fill("{net.bmc}", &[], "").expect_err("blank").to_string();
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn the_controller_is_named_by_its_short_name_and_without_its_prefix() {
+    fn the_bmc_placeholder_omits_the_prefix_length() {
         let node = NodeName::new("n1").expect("a name");
         for (value, address) in [
             ("10.0.0.1/24", "10.0.0.1"),
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_template_is_refused() {
+    fn an_invalid_template_is_rejected() {
         for bad in ["{", "}", "{node", "a}b", "{}", "{ node }", "{256}", "{no..de}", "{a b}", "{{node}"] {
             assert!(Template::parse(bad).is_err(), "{bad}");
         }

@@ -78,7 +78,7 @@ fn pids(lines: &[String]) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn nothing_of_an_invocation_runs_past_its_deadline_not_even_what_hides() {
+async fn no_process_of_an_invocation_outlives_its_deadline_even_if_detached() {
     // All ignore SIGTERM. One is in another session, which signals to the group do not reach.
     let script = r#"trap "" TERM
         sh -c 'trap "" TERM; echo pid $$; while :; do sleep 0.1; done' &
@@ -109,7 +109,7 @@ async fn an_invocation_has_a_lower_priority_than_the_daemon() {
 }
 
 #[tokio::test]
-async fn an_invocation_is_told_before_it_is_killed() {
+async fn an_invocation_gets_sigterm_before_sigkill() {
     let script = r#"trap 'echo told; exit 7' TERM; echo up; while :; do sleep 0.01; done"#;
     let (outcome, lines) = run(shell(script, &[], now() + Duration::from_millis(900))).await;
     assert_eq!((outcome.status, outcome.stopped), (Status::Exited(7), Some(Stop::Deadline)));
@@ -240,7 +240,7 @@ async fn an_invocation_whose_deadline_is_near_is_never_started() {
 }
 
 #[tokio::test]
-async fn what_an_invocation_leaves_in_the_background_ends_with_it() {
+async fn background_processes_end_with_their_invocation() {
     // In the group, in another session, and without the mark: each is found in a different way.
     let script = "sleep 1000 & echo pid $!; setsid sleep 1000 & echo pid $!; env -i sleep 1000 & echo pid $!; exit 3";
     let (outcome, lines) = run(shell(script, &[], now() + LONG)).await;
@@ -309,7 +309,7 @@ async fn a_flood_of_output_is_cut_and_the_invocation_is_not_held_up() {
 }
 
 #[tokio::test]
-async fn both_outputs_are_told_apart() {
+async fn stdout_and_stderr_are_kept_apart() {
     let mut lines = Vec::new();
     let invocation = shell("echo out; echo err >&2", &[], now() + LONG);
     let outcome = runner().run(invocation, |stream, line| lines.push((stream, line.to_owned()))).await;
@@ -408,7 +408,7 @@ async fn a_batch_hook_reads_one_line_for_each_node_and_has_no_variables_of_one_n
 }
 
 #[test]
-fn hooks_that_others_can_change_are_skipped_and_said_so() {
+fn hooks_that_others_can_modify_are_skipped_and_reported() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     hook(dir.path(), "good", ":", 0o755);
     hook(dir.path(), "world", ":", 0o757);
@@ -451,7 +451,7 @@ fn hooks_that_others_can_change_are_skipped_and_said_so() {
 }
 
 #[test]
-fn a_hook_of_a_stranger_is_skipped() {
+fn a_hook_owned_by_another_user_is_skipped() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = hook(dir.path(), "hook", ":", 0o755);
     if rustix::process::geteuid().is_root() {

@@ -33,12 +33,12 @@ pub trait Handler: Send + Sync + 'static {
     async fn request(&self, request: Request, by: RequestOrigin, deadline: Duration) -> Answer;
 }
 
-/// What the clients of a socket may request.
+/// The access level of a socket's clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
     /// Everything.
     Full,
-    /// What the rights of the client's user allow.
+    /// The requests that the rights of the client's user allow.
     Rights,
     /// Only requests that [`Request::is_read_only`] allows.
     ReadOnly,
@@ -74,7 +74,8 @@ impl Api {
         }
     }
 
-    /// Answers a request of the page itself, whoever looks at it. The page decides what it may show of the answer.
+    /// Answers a request of the dashboard, whoever its visitor is. The dashboard decides what it may show of the
+    /// response.
     pub(super) async fn ask_as_daemon(&self, request: Request, within: Duration) -> Option<Response> {
         let answer = self.handler.request(request, RequestOrigin::default(), within);
         timeout(within + GRACE, answer).await.ok().map(Answer::whole)

@@ -27,12 +27,12 @@ const DEADLINE_MAX: Duration = Duration::from_secs(3_600);
 const NAME_WITHIN: Duration = Duration::from_secs(1);
 /// How long the lookup of a user's groups may take. Nothing can stand in for them.
 const GROUPS_WITHIN: Duration = Duration::from_secs(4);
-/// How often the log tells that one client sets attributes. The history has each change.
+/// The interval at which the attribute writes of one client are logged. The history has each change.
 const LOGGED_EVERY: Duration = Duration::from_secs(1);
 /// How many characters of a user's name and of a command are kept.
 const NAME_CHARS_MAX: usize = 64;
 
-/// What the kernel knows of the process at the other end; `None` where it knows nothing.
+/// The credentials of the peer process, as far as the kernel reports them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerCredentials {
     /// Its effective user.
@@ -64,7 +64,7 @@ pub(super) struct Process {
     user: OnceCell<String>,
     /// Its user, as last resolved among these grantees.
     person: Mutex<Option<(BTreeSet<Grantee>, Arc<Person>)>>,
-    /// How often it set attributes since the log last told of that; none if that was not within the last second.
+    /// The number of attribute writes since the last log entry; `None` if there was no entry within the last second.
     untold: Mutex<Option<u64>>,
 }
 
@@ -140,7 +140,7 @@ pub(super) struct Caller {
 }
 
 impl Caller {
-    /// Reads what the headers of a request say about its sender.
+    /// Identifies the sender of a request from its headers.
     pub(super) fn new<'a>(process: Arc<Process>, header: impl Fn(&str) -> Option<&'a str>) -> Self {
         let deadline = header(DEADLINE_HEADER).and_then(|value| value.parse().ok());
         // Root could become that user anyway. Nobody else may speak for others.

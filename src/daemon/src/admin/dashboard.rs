@@ -41,12 +41,12 @@ use super::api::Api;
 use super::caller::Caller;
 use super::routes::answer;
 
-/// What the page may load: its own two files.
+/// The Content Security Policy, which lets the dashboard load only its own files.
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 /// How long the page waits for the nodes if it has no recent copy. The script gives up after four seconds.
 const NODES_WITHIN: Duration = Duration::from_secs(3);
 
-/// What all visitors of one socket share.
+/// The caches that all visitors of one socket share.
 #[derive(Debug, Default)]
 pub(super) struct Caches {
     nodes: Cache<Nodes>,
@@ -88,7 +88,7 @@ pub(super) struct Selection {
     page: String,
 }
 
-/// What the page shows.
+/// The content of the dashboard.
 #[derive(Debug, Default)]
 struct Content {
     /// The status, including the states of the nodes.

@@ -34,14 +34,14 @@ const PIECE_WITHIN: Duration = Duration::from_millis(50);
 /// Headers that change how a request or its connection must be treated.
 const UNUSUAL: [&str; 3] = ["transfer-encoding", "expect", "upgrade"];
 
-/// What a client has sent and is not answered yet.
+/// The received input that has not been answered yet.
 struct Unanswered {
     bytes: BytesMut,
     process: Arc<Process>,
     connection: Arc<Connection>,
 }
 
-/// What these bytes begin with.
+/// The result of parsing the start of the input.
 enum Next {
     /// A plain request, and its length.
     Plain(Box<Request>, Caller, usize),

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_are_the_whole_document_whatever_is_in_which_part() {
+    fn streamed_pieces_form_the_whole_document_however_it_is_split() {
         for parts in [&[][..], &[&[][..]], &[&["n1"]], &[&["n1", "n2"], &[], &["n3"]], &[&[], &["n1"], &["n2"], &[]]] {
             let whole = json(&conflicts(&parts.concat()));
             let pieces = Pieces::new(&conflicts(&[]), parts.iter().map(|nodes| conflicts(nodes)));

@@ -44,22 +44,22 @@ fn open_file_limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::from(u32::MAX))
 }
 
-/// What a connection is used for.
+/// The use of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
-    /// It is new, or its first request is in progress.
+    /// The connection is new, or its first request is in progress.
     Request,
-    /// It stays open for further requests.
+    /// The connection stays open for further requests.
     KeepAlive,
-    /// It waits for an action or another operation that may take an hour.
+    /// The connection waits for an action or another operation that may take an hour.
     Action,
-    /// It follows the event stream.
+    /// The connection follows the event stream.
     Events,
-    /// It keeps a console open.
+    /// The connection keeps a console open.
     Console,
-    /// It polls for the output of a console.
+    /// The connection polls for the output of a console.
     ConsoleOutput,
-    /// It exceeded the limit for requests, and only receives that error.
+    /// The connection exceeded the limit for requests, and only receives that error.
     Refused,
 }
 
@@ -141,7 +141,7 @@ impl Drop for FileReservation {
     }
 }
 
-/// Whose limits a connection counts against.
+/// The client against whose limits a connection counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Peer {
     /// Any client of the admin socket.

@@ -63,7 +63,7 @@ pub(super) fn text(status: &Status, counts: &Counts) -> String {
         "Number of additional voters that can fail without loss of quorum",
         status.quorum.failure_tolerance as f64,
     );
-    // What this member does not know has no series.
+    // An unknown value has no series.
     if let Some(tolerance) = &status.tolerance {
         let help = "Number of members that can fail without loss of quorum or of a node's manager";
         families.one("servers_may_fail", help, tolerance.servers as f64);
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn findings_and_votes_are_metrics() {
+    fn health_checks_and_votes_are_exported_as_metrics() {
         let finding = Health {
             severity: "critical".to_owned(),
             code: "no-quorum".to_owned(),

@@ -18,7 +18,7 @@ use super::api::Api;
 use super::caller::Caller;
 use super::routes::answer;
 
-/// What a handler returns.
+/// The result of a handler.
 type Reply = Result<HttpResponse, ErrorReply>;
 
 /// An error as an HTTP response.

@@ -45,7 +45,7 @@ const REQUEST_BYTES_MAX: u64 = 1 << 20;
 const IMPORT_BYTES_MAX: u64 = 64 << 20;
 /// Maximum number of values in the JSON of a request. Only an import can be long enough, and it needs far fewer.
 const JSON_VALUES_MAX: usize = 1_000_000;
-/// What parsing allocates: copies of the body's strings, and bytes for each JSON value.
+/// The memory that parsing allocates: copies of the body's strings, and bytes for each JSON value.
 const BODY_COPIES: usize = 3;
 const JSON_VALUE_BYTES: usize = 400;
 /// How often a stream checks for new events.

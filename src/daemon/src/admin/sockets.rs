@@ -35,7 +35,7 @@ pub enum BindError {
     /// The system reported an error.
     #[error("cannot create {path}: {source}; use another --runtime-dir")]
     Io {
-        /// What was to be created.
+        /// The path that could not be created.
         path: PathBuf,
         /// The system's error.
         source: io::Error,

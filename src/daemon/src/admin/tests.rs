@@ -145,7 +145,7 @@ fn a_socket_in_use_is_kept_and_a_stale_one_replaced() {
 }
 
 #[test]
-fn what_is_no_socket_is_not_removed() {
+fn a_file_that_is_not_a_socket_is_not_removed() {
     let dir = tempfile::tempdir().expect("writable");
     std::fs::write(dir.path().join(STATUS_SOCKET), "precious").expect("writable");
     assert!(matches!(AdminSockets::bind(dir.path()), Err(BindError::NotASocket(_))));
@@ -206,7 +206,7 @@ fn an_unknown_route_names_the_known_ones() {
 }
 
 #[test]
-fn health_is_told_a_line_a_part() {
+fn readiness_is_reported_with_one_line_per_component() {
     let server = Server::start();
     assert!(server.get(STATUS_SOCKET, "/livez").ends_with("\r\n\r\nok\n"));
     let ready = server.get(STATUS_SOCKET, "/readyz?verbose");
@@ -216,7 +216,7 @@ fn health_is_told_a_line_a_part() {
 }
 
 #[test]
-fn garbage_is_answered_or_cut_off_and_harms_nobody() {
+fn malformed_requests_are_rejected_without_affecting_other_clients() {
     let server = Server::start();
     for bytes in [
         &b"\x00\xff\x16\x03\x01 nonsense\r\n\r\n"[..],
@@ -281,7 +281,7 @@ fn only_an_announced_restore_may_be_larger_than_an_import() {
 }
 
 #[test]
-fn a_client_that_dawdles_is_cut_off() {
+fn a_slow_client_is_disconnected() {
     let server = Server::start();
     let heads =
         ["", "GET /v1/show HTT", "POST /v1/requests HTTP/1.1\r\nhost: x\r\ncontent-length: 100\r\n\r\n{\"request\":"];
@@ -300,7 +300,7 @@ fn a_client_that_dawdles_is_cut_off() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_reads_no_more_is_cut_off() {
+async fn a_client_that_stops_reading_is_disconnected() {
     const ANSWER_BYTES: usize = 8 << 20;
     let (server, client) = UnixStream::pair().expect("sockets");
     let mut client = client.into_std().expect("a socket");
@@ -315,7 +315,7 @@ async fn a_client_that_reads_no_more_is_cut_off() {
 }
 
 #[test]
-fn a_panic_in_the_daemon_is_an_answer() {
+fn a_panic_in_the_daemon_becomes_an_error_response() {
     let server = Server::start();
     let answer = server.ask(&server.dir.path().join(ADMIN_SOCKET), &Request::Leave);
     let Ok(Response::Error(refused)) = answer else { panic!("{answer:?}") };
@@ -347,7 +347,7 @@ fn events_are_streamed_as_they_come() {
 }
 
 #[test]
-fn a_connection_answers_more_than_once() {
+fn a_connection_serves_several_requests() {
     let server = Server::start();
     let path = server.dir.path().join(ADMIN_SOCKET);
     server.runtime.block_on(async {
@@ -366,7 +366,7 @@ fn every_refusal_is_an_http_error() {
 }
 
 #[test]
-fn what_the_daemon_says_when_the_time_is_up_arrives() {
+fn the_response_of_the_daemon_at_the_deadline_reaches_the_client() {
     let server = Server::start();
     let socket = server.dir.path().join(ADMIN_SOCKET);
     let answer = server.runtime.block_on(async {
@@ -408,7 +408,7 @@ fn plain_requests_get_the_answers_of_the_web_server_in_their_order() {
 }
 
 #[test]
-fn plain_requests_are_answered_on_the_thread_that_is_named_for_them_however_they_are_cut() {
+fn fast_path_requests_are_served_on_their_thread_however_they_are_split() {
     struct Thread;
     #[async_trait]
     impl Handler for Thread {

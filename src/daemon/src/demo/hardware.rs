@@ -12,7 +12,7 @@ use serde_json::json;
 use super::{DemoMember, Failure, Outcome, words};
 use crate::actions::shipped;
 
-/// What every node inherits, so that nodes which the user defines are simulated too.
+/// The attributes that every node inherits, so that nodes which the user defines are simulated too.
 const DEFAULTS: [&str; 4] =
     ["bmc={node}-bmc.invalid", "bmcuser=operator", "bmcpass=factory-default", "custom.demo.health=ok"];
 /// Replacements for the built-in actions that reach the operating system instead of the BMC.

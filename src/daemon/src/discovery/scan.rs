@@ -14,7 +14,7 @@ use crate::machine::Interface;
 /// Scans run one at a time, because each fills a part of the kernel's neighbour table.
 static SCANNING: Semaphore = Semaphore::const_new(1);
 
-/// What a scan found.
+/// The results of a scan.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Scanned {
     pub(crate) machines: Vec<Sighting>,

@@ -37,11 +37,11 @@ struct ReachableAt {
     addresses: Vec<SocketAddr>,
     names: Vec<String>,
     networks: OwnNetworks,
-    /// Which addresses are not published, and why.
+    /// A warning for each address that is not published.
     warnings: BTreeSet<String>,
 }
 
-/// What `advertise` stands for on this machine.
+/// The result of resolving `advertise` on this host.
 #[derive(Debug, Default)]
 struct Advertised {
     addresses: Vec<SocketAddr>,
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_advertised_name_is_told_with_what_it_stands_for() {
+    async fn an_advertised_name_is_published_with_its_addresses() {
         let resolver = knows("mgt1:7461", &["10.0.0.1:7461", "[2001:db8::1]:7461"]);
         let (found, names, warnings) = told("mgt1", "10.0.0.1:7461", &resolver).await;
         assert_eq!(found, addresses(&["10.0.0.1:7461", "[2001:db8::1]:7461"]));
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_others_cannot_use_is_left_out_with_its_cause() {
+    async fn unusable_addresses_are_omitted_with_a_warning() {
         let resolver = knows("mgt1:7461", &["127.0.1.1:7461"]);
         for (advertise, cause) in [
             (
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_networks_of_the_published_addresses_are_told() {
+    async fn the_networks_of_the_published_addresses_are_reported() {
         let listen = "[::]:1".parse().expect("an address");
         for (advertise, count, are_chosen) in
             [(None, 3, false), (Some("10.0.0.0/14"), 3, true), (Some("10.1.0.7"), 1, true)]
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn loopback_is_told_where_all_members_are_on_one_machine() {
+    async fn loopback_is_published_if_all_members_share_a_host() {
         let resolver = knows("localhost:99", &["127.0.0.1:99"]);
         assert_eq!(told("localhost", "127.0.0.1:99", &resolver).await.0, addresses(&["127.0.0.1:99"]));
         assert_eq!(told("127.0.0.1:5", "127.0.0.1:99", &resolver).await.0, addresses(&["127.0.0.1:5"]));
@@ -372,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn both_families_are_told_and_inner_interfaces_only_when_there_is_nothing_else() {
+    fn both_address_families_are_published_and_internal_interfaces_only_as_a_fallback() {
         let found = |texts: &[(&str, bool)]| {
             texts.iter().map(|(text, is_inner)| (text.parse().expect("an address"), *is_inner)).collect::<Vec<_>>()
         };

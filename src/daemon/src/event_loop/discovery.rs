@@ -38,7 +38,7 @@ pub(super) struct Discovery {
     must_adopt_again: bool,
 }
 
-/// What a task of discovery reports to the loop.
+/// A report from a discovery task to the event loop.
 #[derive(Debug)]
 pub(crate) enum DiscoveryEvent {
     Scanned(Scanned, oneshot::Sender<Answer>),

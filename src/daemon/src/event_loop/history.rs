@@ -32,7 +32,7 @@ pub(super) struct HistoryWatch {
     task: Option<JoinHandle<()>>,
     /// The number of the last loss that is known of each document.
     lost: BTreeMap<ShardId, u64>,
-    /// What members have told that lack something themselves. They are not asked for it again.
+    /// The incomplete histories that were already copied from other members, and are not requested again.
     heard: Heard,
 }
 
@@ -67,7 +67,7 @@ impl HistoryWatch {
             }
         }
         if !new.is_empty() {
-            // What a running copy has seen of the own history may be gone.
+            // A backfill in progress may rely on local history that has just been lost.
             self.stop();
             lock(&self.heard).retain(|(shard, _)| !new.contains_key(shard));
         }
@@ -79,7 +79,7 @@ fn lock(heard: &Heard) -> MutexGuard<'_, BTreeSet<(ShardId, MemberName)>> {
     heard.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Copies the past of documents in the background, one part after the other.
+/// Backfills the history of documents in the background, one part at a time.
 struct Copying {
     own: ReadHistory,
     others: Vec<MemberName>,
@@ -90,7 +90,7 @@ struct Copying {
 }
 
 impl EventLoop {
-    /// Tells the core what the history has lost on the disk since the last look.
+    /// Reports to the core which history was lost on disk since the last check.
     pub(super) fn note_losses(&mut self, on_disk: BTreeMap<u8, u64>) {
         let losses = self.past_watch.take_losses(on_disk);
         if !losses.is_empty() {
@@ -131,7 +131,8 @@ impl EventLoop {
 }
 
 impl Copying {
-    /// Copies the past of one document from the first member that has all of it, or else what each of them has.
+    /// Copies the history of one document from the first member that has all of it, or else the parts that each member
+    /// has.
     async fn copy(&self, shard: ShardId) {
         for member in &self.others {
             if self.copy_from(member, shard, true).await.is_some() {
@@ -147,7 +148,7 @@ impl Copying {
         }
     }
 
-    /// Copies what a member has. Returns none if it did not tell all of that.
+    /// Copies the history that a member has. Returns `None` if the transfer was incomplete.
     async fn copy_from(&self, member: &MemberName, shard: ShardId, if_whole: bool) -> Option<()> {
         let (mut after, mut known) = (0, None);
         loop {

@@ -173,7 +173,7 @@ impl EventLoop {
         self.gossip_kit.is_due = false;
         self.gossip_kit.config.generation = generation;
         self.publisher.abort();
-        // It may still run, and only one can use the transport.
+        // The old instance may still be running, and only one can use the transport.
         self.gossip.shutdown().await;
         let GossipKit { config, transport, heard_in, .. } = &self.gossip_kit;
         match Gossip::start(config.clone(), transport, heard_in.clone()).await {
@@ -200,7 +200,7 @@ mod tests {
     use crate::state::State;
 
     #[tokio::test]
-    async fn gossip_that_ended_starts_again_under_an_incarnation_that_nobody_was_told() {
+    async fn gossip_restarts_with_an_unused_incarnation() {
         let dir = tempfile::tempdir().expect("a directory");
         let config = Config::from(Layer {
             name: "mgt1".parse().ok(),

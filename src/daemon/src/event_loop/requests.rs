@@ -55,7 +55,7 @@ async fn with_permit(permits: &Semaphore, work: impl FnOnce() + Send + 'static) 
 
 impl EventLoop {
     pub(super) fn on_request(&mut self, mut asked: PendingRequest) {
-        // What another member would answer for itself, this one answers for itself.
+        // A query that is addressed to this member itself needs no remote call.
         if let Request::At { member, question } = &asked.request
             && question.is_about_member()
             && self.core.view().is_called(member)
@@ -374,7 +374,7 @@ impl EventLoop {
         None
     }
 
-    /// Tells the core about trouble with this machine, if it is another than before.
+    /// Reports the problems of this host to the core, if they have changed.
     fn note_machine_trouble(&mut self) {
         let (missing_address, not_joined) = (self.machine.missing_address(), self.auto_join.trouble.clone());
         let Found { files, set_aside, history_mb, lost_history } = self.machine.found();
@@ -399,7 +399,7 @@ impl EventLoop {
         self.invoker.run(InvocationId::default(), invocation, me, self.machine.now().boot, Box::new(done));
     }
 
-    /// Tells the core when the client that wants actions to run is gone. Returns the sender for the answer.
+    /// Notifies the core when the client of an action disconnects. Returns the sender for the response.
     fn stop_without_asker(&self, id: RequestId, mut answer: oneshot::Sender<Answer>) -> oneshot::Sender<Answer> {
         let (reply, replied) = oneshot::channel();
         let to_loop = self.to_loop.clone();

@@ -15,8 +15,8 @@ use crate::handler::PendingRequest;
 impl EventLoop {
     /// Handles a request from a client.
     ///
-    /// A right may have been revoked and a secret replaced, so such requests pass the read barrier first (R14). So does an
-    /// undo, whose last change may be one that this member has not heard of.
+    /// A right may have been revoked and a secret replaced, so such requests pass the read barrier first (R14). So does
+    /// an undo, whose last change may be one that this member has not received.
     pub(super) fn on_asked(&mut self, asked: PendingRequest) {
         let request = &asked.request;
         let needs_rights = limited(&asked)
@@ -141,8 +141,8 @@ fn limited(asked: &PendingRequest) -> Option<&Person> {
     asked.by.requester.as_ref()?.limited.as_deref()
 }
 
-/// Returns whether a request may tell a node which machine it is, so that its review needs the latest sightings. Other
-/// writes are reviewed against those that were collected last.
+/// Returns whether a request may set the hardware identity of a node, so that its review needs the latest sightings.
+/// Other writes are reviewed against those that were collected last.
 fn may_identify_machines(request: &Request) -> bool {
     request.is_bulk()
         || matches!(request.named(), Named::Machines(_))

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_follows_a_save_that_a_full_disk_refused_waits_for_it_however_often_that_happens() {
+    async fn effects_wait_for_their_save_however_often_a_full_disk_rejects_it() {
         let dir = tempfile::tempdir().expect("a directory");
         let config = Config::from(Layer {
             name: "mgt1".parse().ok(),

@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_is_to_come_is_taken() {
+    fn an_address_that_does_not_exist_yet_can_be_bound() {
         for text in ELSEWHERE {
             if text.starts_with('[') && !is_here(address("[::1]:0").ip()) {
                 continue;
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_somebody_has_is_refused_with_the_next_step() {
+    fn a_port_in_use_is_reported_with_a_hint() {
         let first = listen(address("127.0.0.1:0")).expect("free");
         let taken = first.socket.local_addr().expect("bound");
         let error = format!("{:#}", listen(taken).expect_err("taken"));

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_join_that_was_cut_short_is_told_from_a_loss() {
+    fn an_interrupted_join_is_distinguished_from_data_loss() {
         let dir = tempfile::tempdir().expect("a directory");
         let config = Config::from(Layer {
             name: MemberName::new("mgt1").ok(),

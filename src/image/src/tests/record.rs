@@ -21,7 +21,7 @@ fn the_excludes_of_warewulf_are_left_out_and_the_rest_is_recorded() {
         touch opt/keys/a opt/cache/.b opt/cache/c opt/app/d.log opt/app/kept
         printf '/boot/\r\n/opt/keys/\r\n\r\n./opt/cache/*\n/opt/*/*.log\n/\n' >etc/warewulf/excludes",
     );
-    let image = import_with(&dir, "@root", &Choices::default()).expect("no error");
+    let image = import_with(&dir, "@root", &Choices::default()).expect("the import succeeds");
     let packed = output_of("unsquashfs -l $1 | cut -d/ -f2- | grep -E '^(opt|boot)/' | xargs", &image.rootfs);
     assert_eq!(packed, "boot/vmlinuz-6.9 opt/app opt/app/kept opt/cache\n");
     assert!(image.record.has_files_in("/opt/app") && !image.record.has_files_in("/opt/cache"));
@@ -43,8 +43,8 @@ fn a_driver_is_selected_by_its_name_wherever_it_lies() {
         sed -i /ethernet/d modules.dep; find updates extra -name '*.ko' | sed 's/$/:/' >>modules.dep
         printf 'options ice x=1\noptions gpu y=2\ninstall ice /bin/true\n' >$1/root/etc/modprobe.d/site.conf",
     );
-    let image =
-        import_with(&dir, "@root", &Choices { drivers: &["raid".to_owned()], ..Choices::default() }).expect("no error");
+    let image = import_with(&dir, "@root", &Choices { drivers: &["raid".to_owned()], ..Choices::default() })
+        .expect("the import succeeds");
     let drivers = Vec::from_iter(image.record.drivers.iter().map(String::as_str));
     assert_eq!(drivers, ["ice", "moved_away", "nic", "raid", "unheard"]);
     let first_stage = output_of("gzip -dc $1", &image.first_stage);
@@ -55,15 +55,16 @@ fn a_driver_is_selected_by_its_name_wherever_it_lies() {
 }
 
 #[test]
-fn the_user_selects_the_kernel_and_the_architecture_or_hears_why_not() {
+fn selecting_a_kernel_or_architecture_succeeds_or_explains_why_not() {
     if !can_build() {
         return;
     }
     let dir = workplace();
     change(&dir, "printf 'kernel/%s.ko\\n' squashfs overlay loop >usr/lib/modules/6.9/modules.builtin");
-    assert!(import(&dir, "@root").expect("no error").notes[0].contains("also has the kernels 6.9"));
-    let image = import_with(&dir, "@root", &Choices { kernel: Some("6.9"), ..Choices::default() }).expect("no error");
-    assert_eq!(fs::read_to_string(&image.kernel).expect("no error"), "old kernel");
+    assert!(import(&dir, "@root").expect("the import succeeds").notes[0].contains("also has the kernels 6.9"));
+    let image = import_with(&dir, "@root", &Choices { kernel: Some("6.9"), ..Choices::default() })
+        .expect("the import succeeds");
+    assert_eq!(fs::read_to_string(&image.kernel).expect("a readable file"), "old kernel");
     for (choices, cause) in [
         (Choices { kernel: Some("6.8"), ..Choices::default() }, "its kernels: 6.10, 6.9"),
         (Choices { architecture: Some(Architecture::Aarch64), ..Choices::default() }, "for x86_64, not for aarch64"),
@@ -79,34 +80,35 @@ fn an_index_yields_the_wanted_architecture_or_the_only_one_that_is_stored() {
     }
     let dir = workplace();
     let blobs = dir.path().join("layout/blobs/sha256");
-    fs::create_dir_all(&blobs).expect("no error");
+    fs::create_dir_all(&blobs).expect("the directory is created");
     let store = |bytes: &[u8]| {
         let hash = HEXLOWER.encode(digest(&SHA256, bytes).as_ref());
-        fs::write(blobs.join(&hash), bytes).expect("no error");
+        fs::write(blobs.join(&hash), bytes).expect("the file is written");
         json!({ "digest": format!("sha256:{hash}") })
     };
     change(&dir, "tar -cf ../amd64 .");
     change(&dir, r"printf '\267' | dd of=usr/lib/systemd/systemd bs=1 seek=18 conv=notrunc 2>&1; tar -cf ../arm64 .");
     change(&dir, "cp usr/lib/systemd/systemd ../busybox; touch ../layout/oci-layout");
     let manifests = ["amd64", "arm64"].map(|name| {
-        let layer = store(&fs::read(dir.path().join(name)).expect("no error"));
+        let layer = store(&fs::read(dir.path().join(name)).expect("a readable file"));
         let mut manifest = store(json!({ "layers": [layer] }).to_string().as_bytes());
         manifest["platform"] = json!({ "architecture": name });
         manifest
     });
     let mut index = store(json!({ "manifests": manifests }).to_string().as_bytes());
     index["annotations"] = json!({ "io.containerd.image.name": "docker.io/library/node:9" });
-    fs::write(dir.path().join("layout/index.json"), json!({ "manifests": [index] }).to_string()).expect("no error");
+    fs::write(dir.path().join("layout/index.json"), json!({ "manifests": [index] }).to_string())
+        .expect("the file is written");
 
     let choices = Choices { architecture: Some(Architecture::Aarch64), ..Choices::default() };
-    let image = import_with(&dir, "oci:@layout:node:9", &choices).expect("no error");
+    let image = import_with(&dir, "oci:@layout:node:9", &choices).expect("the import succeeds");
     assert!(image.record.architecture == Some(Architecture::Aarch64) && image.boot_script.contains("ttyAMA0"));
-    fs::remove_file(blobs.join(&manifests[0]["digest"].as_str().expect("no error")[7..])).expect("no error");
-    assert_eq!(import(&dir, "@layout").expect("no error").record.architecture, Some(Architecture::Aarch64));
+    fs::remove_file(blobs.join(&manifests[0]["digest"].as_str().expect("a string")[7..])).expect("the file is removed");
+    assert_eq!(import(&dir, "@layout").expect("the import succeeds").record.architecture, Some(Architecture::Aarch64));
 }
 
 #[test]
-fn what_would_surprise_the_user_is_named() {
+fn unexpected_properties_of_an_image_are_reported() {
     if !can_build() {
         return;
     }
@@ -125,7 +127,7 @@ fn what_would_surprise_the_user_is_named() {
     ] {
         let dir = workplace();
         change(&dir, &format!("mkdir -p etc/systemd/system; {script}"));
-        let image = import(&dir, "@root").expect("no error");
+        let image = import(&dir, "@root").expect("the import succeeds");
         let said = [image.notes.clone(), image.record.obstacles()].concat().join("\n");
         assert!(said.contains(expected), "{script}: {said}");
         assert_eq!(image.boot_script.contains("enforcing=0"), script.contains("selinux"), "{script}");
@@ -140,12 +142,13 @@ fn a_tar_file_loses_nothing_silently() {
     let dir = workplace();
     for (key, value) in [("GNU.sparse.major", "1"), ("SCHILY.acl.access", "user::rw-,user:7:rw-,mask::rw-")] {
         let mut builder = Builder::new(Vec::new());
-        builder.append_dir_all(".", dir.path().join("root")).expect("no error");
-        builder.append_pax_extensions([(key, value.as_bytes())]).expect("no error");
+        builder.append_dir_all(".", dir.path().join("root")).expect("the tar file is written");
+        builder.append_pax_extensions([(key, value.as_bytes())]).expect("the tar file is written");
         append(&mut builder, "opt/file=text");
-        fs::write(dir.path().join(key), builder.into_inner().expect("no error")).expect("no error");
+        fs::write(dir.path().join(key), builder.into_inner().expect("the tar file is complete"))
+            .expect("the file is written");
     }
     assert!(error_of(&dir, "@GNU.sparse.major").contains("without --sparse"));
-    let notes = import(&dir, "@SCHILY.acl.access").expect("no error").notes;
+    let notes = import(&dir, "@SCHILY.acl.access").expect("the import succeeds").notes;
     assert!(notes.iter().any(|note| note.contains("ACLs") && note.ends_with("/opt/file")), "{notes:?}");
 }

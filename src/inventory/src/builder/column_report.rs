@@ -16,14 +16,14 @@ use crate::{Inventory, InventoryError, refuse, secrets};
 /// How many skipped keys are listed by name. A document may have a different key for each of its values.
 const SKIPPED_MAX: usize = 1_000;
 
-/// What the name of a column or variable stands for.
+/// The meaning of a column or variable name.
 #[derive(Debug, Default)]
 pub(crate) struct Name {
-    /// Where the user said that it goes.
+    /// The attribute to which the user has mapped it.
     pub(crate) told: Option<String>,
     /// The attribute with this name.
     pub(crate) own: Option<String>,
-    /// What other programs mean by it.
+    /// Its conventional meaning in other programs.
     pub(crate) column: Option<&'static str>,
     /// Whether it suggests a secret.
     pub(crate) is_secret: bool,
@@ -144,7 +144,7 @@ impl InventoryBuilder {
         }
     }
 
-    /// Completes the reading, and reports what the user said about columns that the file lacks.
+    /// Completes the reading, and reports the user's mappings of columns that the file lacks.
     pub(super) fn finish_reading(&mut self) -> Result<(), InventoryError> {
         let grouped = std::mem::take(&mut self.grouped);
         grouped.iter().for_each(|(_, node, group)| self.join(node, group));

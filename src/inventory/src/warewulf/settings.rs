@@ -264,7 +264,7 @@ nodes:
     }
 
     #[test]
-    fn what_has_a_counterpart_becomes_an_attribute() {
+    fn warewulf_settings_with_a_counterpart_become_attributes() {
         let n1 = values_of("node n1");
         for expected in [
             "custom.kernelargs=iommu=pt nomodeset ",

@@ -17,7 +17,7 @@ const TEXT_BYTES_MAX: usize = 64 << 20;
 /// A row and a column, counted from 0.
 pub(super) type Position = (u32, u32);
 
-/// What the sheets of a workbook have used of the limits.
+/// The share of the limits that the sheets of a workbook have used.
 #[derive(Debug, Default)]
 pub(super) struct Budget {
     pub(super) cells: usize,

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn only_members_enter_under_their_own_name() {
+    fn only_members_are_admitted_and_only_under_their_own_name() {
         let admission = admission();
         assert!(admits(&admission, A, 1, 1));
         assert!(!admits(&admission, STRANGER, 1, 1));
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_may_not_leap() {
+    fn an_implausible_jump_of_a_heartbeat_is_rejected() {
         let admission = admission();
         assert!(!admits(&admission, A, 1, u64::MAX));
         assert!(admits(&admission, A, 1, 50));
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn no_record_enters_a_full_house() {
+    fn no_record_is_admitted_beyond_the_limit() {
         let admission = admission();
         assert!(admits(&admission, A, 1, 1));
         admission.set_kept(RECORDS_MAX);

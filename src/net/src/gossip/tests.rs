@@ -133,7 +133,7 @@ async fn facts_of_each_member_reach_the_others() {
 }
 
 #[tokio::test]
-async fn the_record_of_a_stranger_is_ignored() {
+async fn the_record_of_a_non_member_is_ignored() {
     let net = Net::default();
     let mut one = net.join(1, &[1, 2]).await;
     // Member 2 still has 9 on its roster and passes its record on.
@@ -155,7 +155,7 @@ async fn the_record_of_a_stranger_is_ignored() {
 }
 
 #[tokio::test]
-async fn nobody_is_sent_again_what_it_has() {
+async fn a_member_is_not_sent_values_that_it_already_has() {
     let net = Net::default();
     let (mut one, mut two) = (net.join(1, &[1, 2]).await, net.join(2, &[1, 2]).await);
     // As in the daemon, each member names only the others.
@@ -173,7 +173,7 @@ async fn nobody_is_sent_again_what_it_has() {
 }
 
 #[tokio::test]
-async fn who_has_the_news_is_not_told_again() {
+async fn an_update_is_not_pushed_to_a_member_that_has_it() {
     let net = Net::default();
     let (one, mut two) = (net.join(1, &[1, 2]).await, net.join(2, &[1, 2]).await);
     two.sees(1, |it| *it == facts(1)).await;
@@ -219,7 +219,7 @@ async fn a_restart_with_the_next_generation_is_seen_with_new_facts() {
 }
 
 #[tokio::test]
-async fn garbage_is_survived() {
+async fn gossip_survives_malformed_messages() {
     let net = Net::default();
     let (one, mut two) = (net.join(1, &[1, 2]).await, net.join(2, &[1, 2]).await);
     let mut rng = ChaCha8Rng::from_seed([5; 32]);
@@ -270,7 +270,7 @@ async fn a_message_of_sixty_kilobytes_gets_through() {
 }
 
 #[tokio::test]
-async fn the_end_of_the_links_is_told() {
+async fn the_shutdown_of_the_links_is_reported() {
     let net = Net::default();
     let mut one = net.join(1, &[1, 2]).await;
     net.queues.lock().unwrap_or_else(PoisonError::into_inner).clear();
@@ -295,7 +295,7 @@ async fn a_transport_is_opened_once_at_a_time() {
 }
 
 #[tokio::test]
-async fn members_without_news_say_little_and_still_find_what_was_lost() {
+async fn idle_members_send_little_and_still_repair_lost_updates() {
     let net = Net::default();
     let (one, mut two) = (net.join(1, &[1, 2]).await, net.join(2, &[1, 2]).await);
     two.sees(1, |it| *it == facts(1)).await;
@@ -323,7 +323,7 @@ async fn members_without_news_say_little_and_still_find_what_was_lost() {
 }
 
 #[tokio::test]
-async fn a_member_with_nothing_to_tell_is_not_taken_for_dead() {
+async fn an_idle_member_is_not_considered_dead() {
     let net = Net::default();
     let (one, mut two) = (net.join(1, &[1, 2]).await, net.join(2, &[1, 2]).await);
     two.sees(1, |it| *it == facts(1)).await;
@@ -339,6 +339,6 @@ async fn a_member_with_nothing_to_tell_is_not_taken_for_dead() {
 }
 
 #[test]
-fn rounds_that_name_a_thousand_members_are_fewer() {
+fn gossip_rounds_are_less_frequent_with_a_thousand_members() {
     assert_eq!([0, 1, 128, 129, 256, 300, 1_000].map(calm_intervals), [5, 5, 5, 10, 10, 15, 40]);
 }

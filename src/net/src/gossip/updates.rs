@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_exchanged_lacks_only_what_came_later() {
+    fn after_an_exchange_a_peer_lacks_only_later_updates() {
         let news = Updates::default();
         let members = [1, 2].map(|port| SocketAddr::from(([10, 0, 0, 1], port)));
         let lacking = || {

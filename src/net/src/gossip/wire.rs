@@ -36,13 +36,13 @@ const DEFLATED: u8 = 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub(super) enum WireError {
-    /// It is too short or too long.
+    /// The message is too short or too long.
     #[error("the message is truncated or too long")]
     Length,
-    /// It begins with another number, or has an unknown kind, block or address.
+    /// The message has a wrong magic number, or an unknown kind, block or address.
     #[error("the message has an unknown type")]
     Unknown,
-    /// It is larger than any honest message.
+    /// The message is larger than any valid one.
     #[error("the message is larger than {MESSAGE_BYTES_MAX} bytes")]
     TooLarge,
     /// Its compressed part is damaged.
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_reads_back_small_and_large() {
+    fn small_and_large_messages_round_trip() {
         let admission = Admission::default();
         let many: Vec<_> = (0..=255).map(|n| (Fingerprint([n; 32]), 5)).collect();
         admission.set_members(many.iter().map(|(fingerprint, _)| *fingerprint));
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_compressed_is_taken_all_the_same() {
+    fn an_incompressible_message_is_accepted() {
         use rand_core::{Rng, SeedableRng};
         let mut rng = rand_chacha::ChaCha8Rng::from_seed([2; 32]);
         let mut codec = Codec::default();
@@ -296,14 +296,14 @@ mod tests {
     }
 
     #[test]
-    fn the_record_of_a_stranger_is_cut_out() {
+    fn the_record_of_a_non_member_is_filtered_out() {
         let mixed = decode(&syn(&[(A, 5), (STRANGER, 5), (B, 5)]), &admission());
         assert_eq!(mixed, decode(&syn(&[(A, 5), (B, 5)]), &admission()));
         assert!(mixed.is_ok());
     }
 
     #[test]
-    fn an_implausible_heartbeat_is_cut_out() {
+    fn an_implausible_heartbeat_is_filtered_out() {
         let admission = admission();
         decode(&syn(&[(A, 5), (B, 7)]), &admission).expect("well formed");
         // One such message would make the member look dead forever: its real heartbeat never gets that high.
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_or_prolonged_message_is_an_error() {
+    fn a_truncated_or_padded_message_is_an_error() {
         let bytes = syn(&[(A, 5), (B, 5)]);
         for end in 0..bytes.len() {
             assert!(decode(&bytes[..end], &admission()).is_err(), "cut at {end}");
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bomb_is_not_inflated() {
+    fn a_decompression_bomb_is_rejected() {
         let mut encoder = flate2::write::DeflateEncoder::new(vec![DEFLATED], Compression::best());
         encoder.write_all(&vec![0; 64 * MESSAGE_BYTES_MAX]).expect("a Vec takes everything");
         let bomb = encoder.finish().expect("a Vec takes everything");

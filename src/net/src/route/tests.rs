@@ -47,12 +47,12 @@ fn play(chooses: bool, story: &str) -> Route {
 }
 
 #[test]
-fn a_link_stays_where_it_is_answered() {
+fn a_link_stays_on_an_address_that_responds() {
     play(true, "0 =ab, 1 ~b, 10 >a, 20 >a, 99 >a, 99 <a, 500 >a, 510 >a, 520 <a, 9000 ~b, 9001 >a");
 }
 
 #[test]
-fn a_receipt_that_nobody_answers_raises_no_doubt() {
+fn an_unanswered_acknowledgement_causes_no_failover() {
     play(true, "0 =ab, 1 ~b, 10 >a, 3000 >a, 3079 >a, 3080 >b");
 }
 
@@ -69,14 +69,14 @@ fn addresses_take_turns_however_seldom_packets_are_sent() {
 }
 
 #[test]
-fn a_member_that_hears_follows_one_that_is_deaf() {
+fn a_member_follows_a_peer_that_switches_after_a_one_way_failure() {
     for chooses in [true, false] {
         play(chooses, "0 =ab, 10 <a, 11 >a, 40 <a, 41 >a, 120 <b, 121 >b");
     }
 }
 
 #[test]
-fn signs_of_life_are_no_answer() {
+fn heartbeats_do_not_count_as_responses() {
     play(true, "0 =ab, 1 ~b, 10 >a, 20 >a, 90 ~a, 100 >b");
 }
 
@@ -86,7 +86,7 @@ fn a_slow_peer_keeps_its_address() {
 }
 
 #[test]
-fn only_the_member_that_chooses_ignores_what_still_arrives_the_old_way() {
+fn only_the_choosing_member_ignores_late_packets_on_the_old_path() {
     play(true, "0 =ab, 100 <b, 179 <a, 179 >b, 180 <a, 180 >a");
     play(false, "0 =ab, 100 <b, 101 <a, 102 >a");
 }
@@ -102,7 +102,7 @@ fn an_address_that_fell_silent_has_no_turn_until_it_is_heard_again() {
 }
 
 #[test]
-fn of_three_networks_the_one_that_answers_stays() {
+fn a_link_settles_on_the_one_of_three_networks_that_responds() {
     play(true, "0 =abc, 1 ~b, 1 ~c, 10 >a, 20 >a, 100 >b, 180 >c, 260 >a, 340 >b, 420 >c, 421 <c, 900 >c");
 }
 
@@ -112,14 +112,14 @@ fn addresses_of_the_same_family_have_their_turn_first() {
 }
 
 #[test]
-fn signs_of_life_go_out_regularly_in_doubt_and_when_a_way_is_back() {
+fn heartbeats_are_sent_regularly_after_silence_and_when_a_path_returns() {
     play(true, "0 =ab, 1 >a+ab, 2 <a, 5000 >a+, 5000 <a, 5001 >a+b, 5002 <a");
     play(true, "0 =ab, 1 >a+ab, 2 >a+, 82 >a+b, 83 >a+");
     play(true, "0 =ab, 1 >a+ab, 2 <a, 900 ~b, 901 >a+b, 902 <a, 950 ~b, 951 >a+");
 }
 
 #[test]
-fn an_address_that_is_not_published_counts_for_nothing() {
+fn an_unpublished_address_is_ignored() {
     play(false, "0 =ab, 10 <c, 11 >a, 20 ~c, 21 >a, 200 >a");
     play(false, "0 =abc, 5 ~c, 10 <b, 11 >b, 20 =ac, 21 >c");
 }
@@ -135,7 +135,7 @@ fn a_link_leaves_an_address_that_the_peer_does_not_publish_but_not_for_ever() {
 }
 
 #[test]
-fn a_report_tells_since_when_each_address_is_silent() {
+fn a_report_shows_how_long_each_address_has_been_silent() {
     let route = play(true, "1000 =abc, 2000 ~b, 9000 <a");
     let report = route.report(Fingerprint([1; 32]), Duration::from_secs(10));
     let told: Vec<_> =

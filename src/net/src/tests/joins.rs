@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_join_ends_well_and_both_sides_share_an_exporter() {
+async fn a_join_succeeds_and_both_sides_share_the_tls_exporter_value() {
     let (mut member, joiner) = (TestMember::start(1), TestMember::start(2));
     member.meet(&[]);
     let (places, key) = ([member.address().to_string()], member.fingerprint());
@@ -37,7 +37,7 @@ async fn nothing_is_sent_to_a_server_with_another_key_than_the_token_says() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn as_many_strangers_join_at_once_as_there_is_room_for_and_the_next_is_told_to_come_again() {
+async fn concurrent_joins_beyond_the_limit_are_asked_to_retry() {
     let (mut member, joiner) = (TestMember::start(1), TestMember::start(2));
     let (places, key) = ([member.address().to_string()], member.fingerprint());
     let (mut clients, mut streams) = (Vec::new(), Vec::new());
@@ -64,7 +64,7 @@ async fn as_many_strangers_join_at_once_as_there_is_room_for_and_the_next_is_tol
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stranger_with_a_join_gets_one_stream_and_no_link() {
+async fn a_joining_server_gets_one_stream_and_no_link() {
     let (mut member, stranger) = (TestMember::start(1), identity(2));
     let client = Stranger::new(&stranger, &stranger, tls::ALPN_JOIN);
     let connection = client.dial(member.address()).await.expect("a connection");
@@ -78,7 +78,7 @@ async fn a_stranger_with_a_join_gets_one_stream_and_no_link() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_join_that_says_nothing_more_is_ended() {
+async fn a_stalled_join_is_closed() {
     let (mut member, stranger) = (TestMember::start(1), identity(2));
     let client = Stranger::new(&stranger, &stranger, tls::ALPN_JOIN);
     let connection = client.dial(member.address()).await.expect("a connection");

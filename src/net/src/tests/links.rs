@@ -86,7 +86,7 @@ async fn stream_frames_arrive_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bulk_that_nobody_takes_does_not_delay_a_lease() {
+async fn unread_bulk_traffic_does_not_delay_a_lease() {
     let (mut a, b) = ordered_pair();
     a.meet(&[b.as_hidden_peer()]);
     b.meet(&[a.as_peer()]);
@@ -115,7 +115,7 @@ async fn bulk_that_nobody_takes_does_not_delay_a_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_takes_nothing_loses_its_link_when_too_much_waits() {
+async fn a_peer_that_stops_reading_loses_its_link_when_the_queue_is_full() {
     let (mut a, mut b) = ordered_pair();
     a.meet(&[b.as_hidden_peer()]);
     b.meet(&[a.as_peer()]);
@@ -314,7 +314,7 @@ async fn a_member_that_breaks_the_protocol_loses_its_link() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_stops_says_so() {
+async fn a_stopping_member_notifies_its_peers() {
     let (mut a, mut b) = ordered_pair();
     a.meet(&[b.as_peer()]);
     b.meet(&[a.as_peer()]);

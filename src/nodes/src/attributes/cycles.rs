@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_circle_is_told_from_where_it_was_entered() {
+    fn a_cycle_is_reported_from_its_entry_point() {
         let next = |name: &str| -> Vec<String> {
             let others: &[&str] = match name {
                 "a" => &["x", "b"],

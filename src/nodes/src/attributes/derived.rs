@@ -207,7 +207,8 @@ impl<'d, 'a> Derivation<'d, 'a> {
         });
         self.under_way.pop();
         let value = value.and_then(|value| fitting(name, value)).map(Cow::Owned);
-        // Not cached: circle errors, which depend on where the circle was entered, and values that no other one needed.
+        // Two results are not cached: cycle errors, which depend on where the cycle was entered, and values that no
+        // other value needed.
         if !self.under_way.is_empty() && !matches!(value, Err(Failure::Loop(_) | Failure::TooDeep(_))) {
             self.known.insert(name.to_owned(), value.clone());
         }
@@ -259,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_worked_out_from_what_holds_when_they_are_read() {
+    fn expressions_are_evaluated_when_they_are_read() {
         let mut memory = memory();
         let seven = [
             "custom.row=3",
@@ -308,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_that_are_worked_out_have_no_zeros_in_front_of_their_numbers() {
+    fn computed_addresses_have_no_leading_zeros() {
         let mut memory = Memory::default();
         let texts = ["bmc=10.0.1.{node[-2:]:s}", "custom.same={bmc}", "custom.text=10.0.1.{node[-2:]:s}"];
         let parsed: Vec<_> = texts.iter().map(|text| parse_assignment(text).expect(text)).collect();
@@ -322,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_circle_names_its_way_and_ends() {
+    fn a_circular_expression_fails_with_its_path() {
         let mut memory = memory();
         let own = memory.nodes.get_mut(&NodeName::new("n7").expect("a name")).expect("n7");
         // Two members may each have written one half of it.
@@ -335,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_expression_is_text_and_members_are_never_worked_out() {
+    fn plain_text_and_member_lists_are_never_evaluated() {
         let mut memory = memory();
         let own = memory.nodes.get_mut(&NodeName::new("n7").expect("a name")).expect("n7");
         for (name, text) in [("custom.row", "{never closed"), ("collective.manager", "{node}"), ("groups", "rack1")] {

@@ -45,7 +45,7 @@ pub struct Lineage<'a, S> {
 }
 
 impl<'a, S: Source> Lineage<'a, S> {
-    /// Creates it from a node's list of groups.
+    /// Creates the lineage of a node from its list of groups.
     pub fn new(source: &'a S, node: &'a NodeName) -> Self {
         Self { source, node, groups: groups_of(source, node) }
     }
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_blank_masks_and_reads_as_nothing() {
+    fn an_empty_value_masks_the_inherited_one_and_reads_as_unset() {
         let mut memory = Memory::default();
         define(&mut memory, &[group("g1")], &["location.rack=1"]);
         define(&mut memory, &[node("n1")], &["groups=g1", "location.rack="]);
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_is_gone_is_passed_over() {
+    fn a_removed_group_is_skipped() {
         let mut memory = Memory::default();
         define(&mut memory, &[group("g1")], &["location.rack=1"]);
         define(&mut memory, &[node("n1")], &["groups=g1"]);

@@ -158,8 +158,8 @@ pub fn plan(
 
 /// Returns the changes that define nodes and groups with these attributes.
 ///
-/// Of several, some may exist already with nothing but what they are given: the same command defined them before its time
-/// ran out.
+/// When several are defined, some may already exist with exactly the given values. This allows repeating a command that
+/// timed out halfway.
 ///
 /// # Errors
 /// [`Problem::Exists`] for the first that exists otherwise, or if all do, and all errors of [`plan`].
@@ -572,7 +572,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_assignment_is_refused_with_what_to_write() {
+    fn an_invalid_assignment_is_rejected_with_a_hint() {
         for (text, message) in [
             ("location.rack", "\"location.rack\" is not an assignment; write NAME=VALUE, NAME,=ITEM or NAME^=ITEM"),
             ("=x", "\"=x\" is not an assignment; write NAME=VALUE, NAME,=ITEM or NAME^=ITEM"),
@@ -588,7 +588,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_told_from_other_values_and_no_error_shows_one() {
+    fn secrets_are_recognized_and_never_shown_in_errors() {
         for text in ["secret.ipmikg=abc", "crypted.rootpassword=abc", "bmcpass=abc", "custom.nodesecret.vault=abc"] {
             assert!(sets_secret(text), "{text}");
         }
@@ -605,7 +605,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_changes_every_target_and_skips_what_is_so_already() {
+    fn a_plan_changes_every_target_and_skips_unchanged_values() {
         let memory = memory();
         let first = plan(&memory, &[node("n1"), node("n2")], &parsed(&["location.u=1"])).expect("a plan");
         assert_eq!(first, [change(node("n1"), "location.u", Some("1")), change(node("n2"), "location.u", Some("1"))]);
@@ -627,7 +627,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_put_in_front_and_taken_out() {
+    fn groups_can_be_prepended_and_removed() {
         let memory = memory();
         for (text, list) in [
             ("groups,=rack2", Some("rack2,rack1,gpu")),
@@ -689,7 +689,7 @@ mod tests {
     }
 
     #[test]
-    fn defining_what_exists_is_refused() {
+    fn defining_an_existing_name_is_rejected() {
         let memory = memory();
         assert_eq!(refusal(plan_define(&memory, &[node("n3"), node("n1")], &[])), "node n1: already defined");
         assert_eq!(refusal(plan_define(&memory, &[group(EVERYTHING)], &[])), "group everything: already defined");

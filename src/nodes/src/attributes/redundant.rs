@@ -10,10 +10,10 @@ use super::{EVERYTHING, Source};
 use crate::expression::{Expression, has_braces};
 use crate::schema;
 
-/// Takes out of what is said of a node the values that it has already: from its groups, or worked out from an expression.
-/// `open` returns a stored secret in clear, given its attribute.
+/// Removes the values that a node already inherits or computes from those that are to be set on it. `open` decrypts a
+/// stored secret, given its attribute.
 ///
-/// A copy would hide what the group says later, and end what follows from the expression.
+/// A copy on the node would mask later changes of the group, and would replace the expression by a constant.
 pub fn leave_repeated(
     source: &impl Source,
     node: &NodeName,
@@ -43,7 +43,7 @@ pub fn leave_repeated(
         if !has_braces(text) || !may_be_derived(name) {
             return true;
         }
-        // What a table has is the value that was worked out, with the other values of its row.
+        // A table holds the result of the expression, computed from the other values of its row.
         let wanted = match Expression::parse(value) {
             Ok(Some(expression)) => expression.text(),
             _ => Some(value.clone()),

@@ -39,7 +39,7 @@ impl Expression {
 }
 
 impl fmt::Display for Expression {
-    /// Writes it with the full names of attributes.
+    /// Formats the expression with the full names of attributes.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|part| match part {
             Part::Text(text) => f.write_str(&text.replace('{', "{{").replace('}', "}}")),
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_python_takes_apart_in_the_same_way_stays_as_it_was_typed() {
+    fn an_expression_that_python_parses_identically_is_unchanged() {
         for text in [
             "10.0.0.{n1+100}/16",
             "{{x}} {node}",
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn short_names_and_blanks_are_written_so_that_they_count() {
+    fn aliases_and_spaces_are_rewritten_for_confluent() {
         for (text, expected) in [
             ("bmc-{bmc}", "bmc-{hardwaremanagement.manager}"),
             ("x{ (n1-1)/42+1:02d}", "x{(((n1-1)/42)+1):02d}"),
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_python_takes_apart_otherwise_is_not_for_confluent() {
+    fn an_expression_that_python_parses_differently_is_not_exported() {
         for text in [
             "{node.replace('n','a:b')}",
             "{node.replace('n','}')}",

@@ -55,7 +55,7 @@ pub enum Failure {
     Unfit {
         /// The value.
         value: String,
-        /// What the attribute accepts.
+        /// A description of the values that the attribute accepts.
         rule: String,
     },
     /// An attribute depends on itself.

@@ -31,7 +31,7 @@ fn value(text: &str) -> Result<String, Failure> {
 }
 
 #[test]
-fn expressions_are_worked_out_as_the_table_says() {
+fn expressions_evaluate_to_the_results_in_the_table() {
     let mut table = String::new();
     let mut count = 0;
     for row in include_str!("../testdata/expressions.txt").lines() {
@@ -54,7 +54,7 @@ fn expressions_are_worked_out_as_the_table_says() {
 }
 
 #[test]
-fn what_is_no_expression_is_refused_with_its_column_and_cause() {
+fn an_invalid_expression_is_rejected_with_its_column_and_cause() {
     let texts = [
         "{n1",
         "n1}",
@@ -134,7 +134,7 @@ column 9: expected a name, a number or quoted text
 }
 
 #[test]
-fn a_short_text_cannot_ask_for_much() {
+fn the_cost_of_a_short_expression_is_bounded() {
     let deep = format!("{{{}n1{}}}", "(".repeat(1_000), ")".repeat(1_000));
     let long = format!("{{n1{}}}", "+n1".repeat(20_000));
     let signs = format!("{{{}n1}}", "-".repeat(60_000));
@@ -148,7 +148,7 @@ fn a_short_text_cannot_ask_for_much() {
 }
 
 #[test]
-fn a_text_can_be_written_so_that_it_stays_one() {
+fn escaped_text_is_not_evaluated() {
     for text in ["{n1}", "{{n1}}", "a}b", "{never", "plain", "{\"a\": 1}", "{{ x }}", "{n1}-{ n2 }"] {
         let written = Expression::literal(text.to_owned());
         let read = match Expression::parse(&written) {
@@ -160,7 +160,7 @@ fn a_text_can_be_written_so_that_it_stays_one() {
 }
 
 #[test]
-fn attributes_that_are_used_are_told() {
+fn an_expression_lists_the_attributes_that_it_uses() {
     let parse = |text| Expression::parse(text).expect("an expression").expect("braces");
     let found = parse("{location.u+n1}-{custom.a[location.row:].replace(custom.b,'x')}");
     assert_eq!(found.attributes(), ["location.u", "custom.a", "location.row", "custom.b"]);
@@ -168,14 +168,14 @@ fn attributes_that_are_used_are_told() {
 
 proptest! {
     #[test]
-    fn reading_and_working_out_never_panics(text in "\\{[-n0-9(){}\\[\\]:.+*/%<>&^|'a ]{0,30}\\}") {
+    fn parsing_and_evaluating_never_panic(text in "\\{[-n0-9(){}\\[\\]:.+*/%<>&^|'a ]{0,30}\\}") {
         if let Ok(Some(expression)) = Expression::parse(&text) {
             let _ = expression.evaluate(NODE, &mut |name| lookup(name));
         }
     }
 
     #[test]
-    fn sums_are_those_of_the_machine(a in -1_000_i64..1_000, b in 1_i64..1_000, c in -50_i64..50) {
+    fn arithmetic_matches_native_integers(a in -1_000_i64..1_000, b in 1_i64..1_000, c in -50_i64..50) {
         let text = format!("{{({a}+{b})*{c}-{a}/{b}+{a}%{b}}}");
         let expected = (a + b) * c - a.div_euclid(b) + a.rem_euclid(b);
         prop_assert_eq!(value(&text), Ok(expected.to_string()));

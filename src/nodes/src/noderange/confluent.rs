@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_noderange_is_written_in_the_words_of_confluent() {
+    fn a_noderange_is_converted_to_confluent_syntax() {
         for (text, expected) in [
             ("n1, rack[1-2] ,- n[1-3:2]", "n1,rack[1:2],-n[1:3:2]"),
             ("@rack1@n1", "rack1@n1"),
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_confluent_would_misread_is_not_written() {
+    fn a_noderange_that_confluent_would_misread_is_not_converted() {
         for text in [
             "@grid",
             "n1,n9",

@@ -36,11 +36,11 @@ pub struct Expansion {
 pub struct Several {
     /// The word, without the `@`.
     pub word: String,
-    /// What it refers to.
+    /// The interpretation of the word.
     pub meaning: Meaning,
 }
 
-/// What a word refers to that is not a name itself.
+/// The interpretation of a word that is not itself a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Meaning {
     /// A group, written `@rack1`.
@@ -279,7 +279,7 @@ impl<'u> Evaluation<'u> {
         }
     }
 
-    /// Returns the names in a selection. `is_added` tells whether it adds names to the result.
+    /// Returns the names in a selection. `is_added` is whether it adds names to the result.
     fn select(&mut self, selection: &Selection, is_added: bool) -> Result<Vec<u32>, (usize, NoderangeProblem)> {
         let mut set = Set::default();
         for Step { operator, left, atom } in &selection.steps {

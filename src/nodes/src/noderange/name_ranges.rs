@@ -36,7 +36,7 @@ pub(super) struct Numbers {
 }
 
 impl fmt::Display for Piece {
-    /// Writes it so that it can be parsed again.
+    /// Formats the range so that it can be parsed again.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Literal(text) => f.write_str(text),

@@ -84,7 +84,7 @@ fn expansion_agrees_with_what_confluent_recorded() {
 }
 
 #[test]
-fn noderanges_stand_for_what_the_table_says() {
+fn noderanges_expand_to_the_results_in_the_table() {
     let mut memory = Memory::default();
     let mut rows = 0;
     let mut table = String::new();
@@ -219,7 +219,7 @@ expected a name
 }
 
 #[test]
-fn words_that_stand_for_several_names_are_told() {
+fn words_that_expand_to_several_names_are_reported() {
     let memory = inventory(&["grid", "n1", "n2"], &[("grid", &["n1", "n2"]), ("r1", &["n1"])]);
     let found =
         parse("grid,@grid,r1,n1-n2,-r1").and_then(|parsed| resolve(&parsed, &Nodes::new(&memory))).expect("names");
@@ -258,7 +258,7 @@ fn brackets_multiply_step_and_pad() {
 }
 
 #[test]
-fn an_error_points_at_its_place() {
+fn an_error_reports_its_position() {
     let memory = inventory(&["n1"], &[]);
     let found = expanded("n1,n99", &memory).expect_err("no n99");
     assert_data_eq!(
@@ -279,7 +279,7 @@ n99 is not a node or group
 }
 
 #[test]
-fn what_is_no_noderange_says_why() {
+fn an_invalid_noderange_is_rejected_with_the_cause() {
     let texts = [
         "",
         ",n1",
@@ -352,7 +352,7 @@ fn too_many_names_are_refused_before_they_are_made() {
 }
 
 #[test]
-fn candidates_that_are_no_members_are_told_apart() {
+fn candidates_that_are_not_members_are_reported_separately() {
     let members: BTreeSet<MemberName> = ["mgt1", "mgt2"].map(|name| MemberName::new(name).expect("a name")).into();
     let found = expand_lenient(&parse("mgt3,mgt[2-4],mgt1,rack1").expect("a noderange"), &members).expect("names");
     assert_eq!(found.names, ["mgt2", "mgt1"]);
@@ -363,7 +363,7 @@ fn candidates_that_are_no_members_are_told_apart() {
 
 proptest! {
     #[test]
-    fn reading_never_panics(text in "[-n0-9,\\[\\]:. @~()=<>+*!a]{0,40}") {
+    fn parsing_noderange_syntax_never_panics(text in "[-n0-9,\\[\\]:. @~()=<>+*!a]{0,40}") {
         if let Ok(parsed) = parse(&text) {
             let _ = expand_names(&parsed);
             let _ = expand_lenient(&parsed, &BTreeSet::<MemberName>::new());
@@ -371,7 +371,7 @@ proptest! {
     }
 
     #[test]
-    fn reading_anything_never_panics(text in ".{0,40}") {
+    fn parsing_arbitrary_text_never_panics(text in ".{0,40}") {
         if let Err(error) = parse(&text) {
             prop_assert!(error.to_string().contains('^'));
         }
@@ -389,7 +389,7 @@ proptest! {
 
     /// Every part is a set, and the operators are set operations.
     #[test]
-    fn signs_are_those_of_sets(parts in proptest::collection::vec((0..3_usize, "n[1-9]|r[12]|\\(n1,r2\\)|~[1-4]"), 1..8)) {
+    fn operators_match_set_operations(parts in proptest::collection::vec((0..3_usize, "n[1-9]|r[12]|\\(n1,r2\\)|~[1-4]"), 1..8)) {
         let nodes: Vec<String> = (1..10).map(|number| format!("n{number}")).collect();
         let names: Vec<&str> = nodes.iter().map(String::as_str).collect();
         let memory = inventory(&names, &[("r1", &names[..5]), ("r2", &names[3..])]);

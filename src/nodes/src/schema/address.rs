@@ -117,7 +117,7 @@ pub fn without_url(value: &str) -> &str {
 /// Checks one address or host name.
 ///
 /// # Errors
-/// What is wrong with it, as the end of a sentence that begins with the value.
+/// The reason why the value is invalid, worded to follow the value in a sentence.
 pub(super) fn check(value: &str) -> Result<(), String> {
     check_resembling(value)?;
     if value.contains('@') {
@@ -144,7 +144,7 @@ pub fn check_resembling(value: &str) -> Result<(), String> {
 /// Checks a list of addresses and host names.
 ///
 /// # Errors
-/// What is wrong with the first that is wrong, as the end of a sentence that begins with the value.
+/// The reason for the first invalid item, worded to follow the value in a sentence.
 pub(super) fn check_list(value: &str) -> Result<(), String> {
     check_each(value)?;
     if words(value).any(is_option) { Err(NO_HOST.to_owned()) } else { Ok(()) }
@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_looks_like_an_address_must_be_one() {
+    fn a_value_that_resembles_an_address_must_be_valid() {
         for value in
             ["10.0.0.3", "10.0.0.3/24", "10.0.0.3/255.255.255.0", "2001:db8::1/64", "bmc1", "n1.lan", "a:623", "17"]
         {

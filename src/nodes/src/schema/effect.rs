@@ -1,21 +1,21 @@
-//! What the product does with each attribute. Many names come from Confluent, and are only stored here.
+//! The effect of each attribute. Many names come from Confluent, and are only stored here.
 
 use super::definitions::EFFECTS;
 use super::{DEFINITIONS, Definition, definition};
 
-/// What the product does with an attribute. Templates and actions of the site may read any.
+/// The built-in effect of an attribute. Custom templates and actions may read any attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Effect {
-    /// It reaches the node with any profile, through DHCP or the boot script.
+    /// Applied to the node with any profile, through DHCP or the boot script.
     Boot,
-    /// It reaches a node that boots an image.
+    /// Applied to a node that boots an image.
     Image,
-    /// It decides how the collective manages the node.
+    /// Controls how the collective manages the node.
     Management,
-    /// It describes the node, and asks for nothing.
+    /// Only describes the node.
     Information,
-    /// It asks for something that the product does not do.
+    /// Configures a feature that Collective does not have.
     None,
 }
 

@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_same_value_of_the_same_owner_looks_the_same() {
+    fn ciphertexts_are_equal_only_for_the_same_value_and_owner() {
         let key = key(1);
         let sealed = key.seal("node n1", "secret.ipmikg", "hush");
         assert_eq!(key.seal("node n1", "secret.ipmikg", "hush"), sealed);

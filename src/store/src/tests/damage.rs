@@ -78,7 +78,7 @@ fn a_database_that_cannot_be_read_is_refused_or_set_aside_and_never_passes_for_a
 }
 
 #[test]
-fn a_database_that_is_gone_is_no_beginning() {
+fn a_missing_database_is_not_mistaken_for_a_first_start() {
     let dir = written();
     std::fs::remove_file(dir.path().join(DATABASE_FILE)).expect("is there");
     refused_or_refilled(dir.path(), "a missing database");
@@ -176,7 +176,7 @@ fn a_small_record_that_is_damaged_or_older_than_its_copy_is_taken_from_there() {
 }
 
 #[test]
-fn what_is_left_of_a_damaged_database_is_most_of_it_even_after_a_crash() {
+fn most_of_a_damaged_database_is_salvaged_even_after_a_crash() {
     for has_crashed in [false, true] {
         salvage_most(has_crashed);
     }
@@ -230,7 +230,7 @@ fn a_copy_that_is_damaged_or_of_an_older_life_is_replaced() {
 }
 
 #[test]
-fn what_was_deleted_does_not_come_back_from_the_commit_before() {
+fn salvage_does_not_restore_deleted_records_from_the_previous_commit() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut store = open(dir.path()).store;
     store.commit(&small()).expect("a good disk");

@@ -30,7 +30,7 @@ fn a_new_store_outlives_a_power_cut_with_all_that_was_acknowledged_and_its_copy(
 }
 
 #[test]
-fn a_damaged_database_is_put_aside_for_good() {
+fn a_damaged_database_is_set_aside_durably() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     open(dir.path()).store.commit(&small()).expect("a good disk");
     write_private(&dir.path().join(DATABASE_FILE), b"garbage");

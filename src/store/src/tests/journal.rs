@@ -128,7 +128,7 @@ fn a_database_that_is_older_than_its_journal_is_refused() {
 }
 
 #[test]
-fn a_full_database_takes_what_its_journal_has_when_there_is_room() {
+fn a_full_database_applies_its_journal_once_there_is_space() {
     let disks = Disks::default();
     let mut store = disks.open().expect("a good disk");
     for incarnation in 1..=20 {
@@ -181,7 +181,7 @@ fn only_the_last_frame_may_be_damaged() {
 }
 
 #[test]
-fn a_killed_member_has_its_latest_groups_and_what_is_left_of_a_damaged_one_includes_them() {
+fn journaled_groups_survive_a_kill_and_a_salvage() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut store = open(dir.path()).store;
     store.commit(&small()).expect("a good disk");

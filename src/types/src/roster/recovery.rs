@@ -28,9 +28,9 @@ impl Roster {
     /// Makes the roster with which some members continue without the others. R11.
     ///
     /// No majority decides it, because only administrators can know that the others are gone. Its higher generation
-    /// takes precedence over every epoch of an older one. A member that returns with an older roster is therefore told
-    /// that it was removed, and locks. The generation is the time in seconds since 1970: when two sites recover
-    /// independently, the later recovery counts.
+    /// takes precedence over every epoch of an older one. A member that returns with an older roster is therefore
+    /// notified that it was removed, and stops acting. The generation is the time in seconds since 1970: when two sites
+    /// recover independently, the later recovery counts.
     ///
     /// `me` is the member that makes the roster, and `keep` are the members that continue. If none of them votes, `me`
     /// gets a vote.
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kept_go_on_and_the_others_are_remembered_as_removed() {
+    fn recovery_keeps_the_listed_members_and_marks_the_others_as_removed() {
         let before = voters(5);
         let after = recovered(&before, 1, &[1, 2]).expect("possible");
         assert_eq!(*after.voters(), ids(&[1, 2]));
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_quorum_needs_no_recovery() {
+    fn recovery_is_refused_if_the_kept_members_have_quorum() {
         assert_eq!(recovered(&voters(3), 1, &[1, 2]), Err(RecoveryError::HaveQuorum { held: 2, voters: 3 }));
         assert!(recovered(&voters(4), 1, &[1, 2]).is_ok(), "half is no quorum");
         assert_eq!(recovered(&voters(3), 1, &[2]), Err(RecoveryError::NotKept));

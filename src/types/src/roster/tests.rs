@@ -32,7 +32,7 @@ fn refusal(roster: &Roster, change: &Change) -> RosterError {
 }
 
 #[test]
-fn a_hash_that_is_known_is_never_that_of_another_roster() {
+fn the_cached_hash_always_belongs_to_the_current_roster() {
     let mut roster = voters(1);
     let first = roster.hash();
     assert_eq!(roster.hash(), first);
@@ -45,7 +45,7 @@ fn a_hash_that_is_known_is_never_that_of_another_roster() {
 }
 
 #[test]
-fn the_founder_votes_whatever_it_was_called() {
+fn the_founding_member_votes_whatever_its_role() {
     let roster = Roster::genesis(ClusterId([9; 16]), Timing::LAN, member(1, Role::Witness));
     assert_eq!(*roster.voters(), BTreeSet::from([id(1)]));
     assert_eq!(roster.version.to_string(), "0.1");
@@ -78,7 +78,7 @@ fn an_invitation_is_used_up_by_the_epoch_that_adds() {
 }
 
 #[test]
-fn a_used_invitation_outlives_its_expiry_by_more_than_any_clock_is_wrong() {
+fn a_used_invitation_is_remembered_long_enough_to_tolerate_clock_skew() {
     let joined = after(&voters(1), &add(member(2, Role::Voter), 7));
     let promote = Change::Promote { id: id(2) };
     let kept = WallTime(1_000).plus(CONSUMED_KEPT);
@@ -93,7 +93,7 @@ fn replace(member: Member, lost: u8) -> Change {
 }
 
 #[test]
-fn nobody_is_pushed_out_by_who_comes_under_the_same_name() {
+fn a_joiner_does_not_displace_a_member_of_the_same_name() {
     assert_eq!(refusal(&voters(3), &add(enrolment(40, 3, 40), 40)), RosterError::NameInUse(name(3)));
     // Another member has taken the name since. Only the lost member would have been replaced.
     let successor = after(&voters(3), &replace(enrolment(40, 3, 40), 3));
@@ -105,7 +105,7 @@ fn nobody_is_pushed_out_by_who_comes_under_the_same_name() {
 }
 
 #[test]
-fn a_member_gets_another_name_and_stays_who_it_is() {
+fn a_renamed_member_keeps_its_identity() {
     let rename = |n, named| Change::Rename { id: id(n), name: name(named) };
     let renamed = after(&voters(3), &rename(3, 9));
     assert_eq!(renamed.by_name(&name(9)).map(|member| member.id), Some(id(3)));
@@ -266,7 +266,7 @@ fn a_successor_must_name_its_predecessor_and_move_one_vote_at_most() {
 }
 
 #[test]
-fn an_unsound_roster_is_named_as_such() {
+fn an_invalid_roster_fails_its_check() {
     let sound = voters(3);
     let broken = |harm: fn(&mut Roster)| {
         let mut roster = sound.clone();
@@ -357,7 +357,7 @@ proptest! {
 }
 
 #[test]
-fn what_is_looked_up_follows_every_change() {
+fn the_indexes_of_a_roster_follow_every_change() {
     let names = |roster: &Roster| roster.members().map(|member| member.name.to_string()).collect::<Vec<_>>();
     let roster = voters(2);
     assert_eq!(names(&roster), ["m1", "m2"]);

@@ -14,9 +14,9 @@ const LATE_MS: u64 = 2_000;
 enum End<'a> {
     Done,
     Failed(Option<i32>, Option<&'a str>),
-    /// It was killed for this reason, so its effect is unknown.
+    /// The action was killed for this reason, so its effect is unknown.
     Killed(&'a str),
-    /// Its manager will not tell any more.
+    /// The manager was lost, and will never report the result.
     Lost,
     Open,
 }

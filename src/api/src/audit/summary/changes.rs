@@ -42,7 +42,7 @@ pub(super) fn lines(records: &[AuditRecord], details: bool) -> Vec<LogLine> {
         let group = change.nodes.is_empty().then_some(&change.line.groups);
         let same = (user, member, request, command, names, outcome, group);
         let pause = if request == HAND_OVER.0 { HAND_OVER.1 } else { PAUSE_MS };
-        // Each change of settings says something else.
+        // Changes of settings all differ, so they are never folded.
         let may_fold = !change.nodes.is_empty() || !change.line.groups.is_empty();
         let goes_on = |run: &[Change<'_>]| run.last().is_some_and(|last| *at_ms <= last.until_ms() + pause);
         // The last line about a node must be that of its last change.
@@ -80,7 +80,7 @@ fn joined(records: &[AuditRecord]) -> Vec<Change<'_>> {
             continue;
         }
         let change = changes.entry(&line.id).or_insert(Change { line, nodes: BTreeSet::new(), roster: None });
-        // Each member notes a new roster when it hears of it.
+        // Each member records a new roster when it receives it, so the earliest record counts.
         if (line.outcome.is_none(), line.at_ms) < (change.line.outcome.is_none(), change.line.at_ms) {
             change.line = line;
         }
@@ -91,7 +91,8 @@ fn joined(records: &[AuditRecord]) -> Vec<Change<'_>> {
     changes
 }
 
-/// Joins each order about a member with the roster that carried it out. A member that leaves cannot tell how that ended.
+/// Joins each membership request with the roster that carried it out. A member that leaves cannot record the outcome
+/// itself.
 fn with_rosters(changes: Vec<Change<'_>>) -> Vec<Change<'_>> {
     let (rosters, mut others): (Vec<_>, Vec<_>) =
         changes.into_iter().partition(|change| change.line.request == ChangeLine::ROSTER);

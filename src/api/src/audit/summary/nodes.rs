@@ -7,7 +7,7 @@ use collective_types::name::{MemberName, NodeName};
 
 use super::{AuditRecord, LineKind, LogLine, RENAME_NODE, fold_for_text, fold_members};
 
-/// The longest pause within one takeover, in milliseconds.
+/// The longest pause within one failover, in milliseconds.
 const TAKEOVER_MS: u64 = 10_000;
 /// The same for states. Monitors spread their looks over a minute.
 const STATES_MS: u64 = 60_000;
@@ -57,7 +57,7 @@ fn managing(records: &[AuditRecord]) -> Vec<(u64, &NodeName, &MemberName, Option
     found
 }
 
-/// Returns a line whenever nodes went on to other managers. The first manager of a node is no news.
+/// Returns a line for each move of nodes to other managers. The first manager of a node is not reported.
 pub(super) fn failovers(records: &[AuditRecord]) -> Vec<LogLine> {
     let mut last: BTreeMap<&str, &MemberName> = BTreeMap::new();
     let renamings = records.iter().filter_map(|line| match line {
@@ -113,7 +113,7 @@ pub(super) fn managers(records: &[AuditRecord]) -> Vec<LogLine> {
 /// Returns a line for each new state that monitors found.
 pub(super) fn states(records: &[AuditRecord], details: bool) -> Vec<LogLine> {
     let found = super::super::new_states(records).into_iter();
-    // What follows the state may name the machine.
+    // The detail after the state may differ for each node.
     let found = found.map(|(at_ms, node, action, _, words)| {
         (at_ms, node, (action, words.split_once(": ").map_or(words.as_str(), |(state, _)| state)), words.as_str())
     });

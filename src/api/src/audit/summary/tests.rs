@@ -67,7 +67,7 @@ fn a_command_that_is_repeated_has_a_line_each_time() {
 }
 
 #[test]
-fn what_has_no_end_is_never_called_done() {
+fn an_action_without_a_result_is_never_shown_as_done() {
     let records = [
         begun("a", 1_000, "mgt1", &["n1", "n2"]),
         manages(5_000, "n1", "mgt2", "0.1.2"),
@@ -82,7 +82,7 @@ fn what_has_no_end_is_never_called_done() {
 }
 
 #[test]
-fn a_first_manager_and_the_same_one_again_are_no_takeover() {
+fn a_first_or_unchanged_manager_is_not_a_failover() {
     let records = [
         manages(1_000, "n1", "mgt1", "0.1.1"),
         manages(20_000, "n1", "mgt1", "0.1.2"),
@@ -100,7 +100,7 @@ fn members_are_folded_like_nodes() {
 }
 
 #[test]
-fn states_share_a_line_whatever_the_monitor_said_besides() {
+fn equal_states_share_a_line_even_if_their_details_differ() {
     let found = |node: &str, state: &str| json!({"receipt": "state", "at_ms": 1, "node": node, "manager": "mgt1", "action": "power", "state": state});
     let records = [found("n1", "unknown: 10.0.0.1 is silent"), found("n2", "unknown: 10.0.0.2 is silent")];
     assert_eq!(told(&records), ["power finds n[1:2]: unknown"]);
@@ -119,7 +119,7 @@ fn a_few_changes_keep_their_lines_and_those_of_a_script_share_one() {
 }
 
 #[test]
-fn a_log_that_is_cut_says_up_to_when_and_the_rest_can_be_asked_for() {
+fn a_truncated_log_reports_where_it_ends_and_can_be_continued() {
     let action = |second: u64| {
         let id = second.to_string();
         [begun(&id, second * 1_000, "mgt1", &["n1"]), ended(&id, second * 1_000 + 5_000, "n1", None)]

@@ -67,7 +67,7 @@ fn a_supply_without_input_has_failed_but_not_one_without_a_meter() {
 }
 
 #[test]
-fn a_verdict_without_a_cause_is_searched_for_one() {
+fn a_bad_rollup_without_a_cause_triggers_a_search_for_one() {
     for (place, name) in [("/NetworkAdapters", "X (7)"), ("/PCIeDevices", "X (7)"), ("/Drives", "X"), ("/Sensors", "X")]
     {
         let fake = well();
@@ -78,7 +78,7 @@ fn a_verdict_without_a_cause_is_searched_for_one() {
 }
 
 #[test]
-fn a_marked_empty_place_is_only_a_hint() {
+fn an_empty_bay_marked_as_bad_is_only_a_hint() {
     let fake = well();
     put(&fake, "Chassis/1U/Thermal", json!({ "Fans": [{ "Name": "Fan 3", "Status": status("Absent", "Critical") }] }));
     assert_eq!(ask(&fake, "health"), said("ok; not read: sensors: none has a reading"));
@@ -88,7 +88,7 @@ fn a_marked_empty_place_is_only_a_hint() {
 }
 
 #[test]
-fn an_open_cover_and_a_sick_controller_are_named() {
+fn an_open_cover_and_an_unhealthy_controller_are_reported() {
     let fake = well();
     in_chassis(&fake, "/PhysicalSecurity", json!({ "IntrusionSensor": "HardwareIntrusion" }));
     fake.state().edit("/redfish/v1/Managers/BMC", "/Status", status("Enabled", "Critical"));

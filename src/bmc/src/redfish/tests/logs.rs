@@ -7,7 +7,7 @@ use super::{access, ask, ask_as, said, trouble};
 use crate::Access;
 
 #[test]
-fn a_repeated_event_stands_at_its_last_time() {
+fn a_repeated_event_is_listed_at_its_last_occurrence() {
     let fake = with_logs(&[("IML", Some(0))]);
     let again = json!({ "Hpe": { "Count": 2, "Updated": "2026-03-01T00:00:00Z" } });
     let entries = [

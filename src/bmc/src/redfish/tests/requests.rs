@@ -45,7 +45,7 @@ fn a_list_comes_with_its_members_or_else_each_document_is_read_once() {
 }
 
 #[test]
-fn a_controller_that_serves_one_connection_or_is_overrun_is_read_all_the_same() {
+fn a_bmc_that_serves_one_connection_or_is_overloaded_is_still_read() {
     let fake = many(|_, _| None);
     fake.state().serves_one = true;
     assert_eq!(ask(&fake, "sensors"), said(&all()));
@@ -57,7 +57,7 @@ fn a_controller_that_serves_one_connection_or_is_overrun_is_read_all_the_same() 
 }
 
 #[test]
-fn what_could_not_be_read_is_named_and_a_failure_is_not_ok() {
+fn unreadable_resources_are_listed_and_not_reported_as_ok() {
     let failure = "not read: S/3 (the BMC rejected the request with HTTP status 500)";
     for (refusal, line, health) in [(404, "not read: S/3", ("ok; ", 0)), (500, failure, ("unknown: ", 3))] {
         let fake = many(move |request, _| if request.path.ends_with("/S/3") { status(refusal) } else { None });
@@ -95,7 +95,7 @@ fn a_change_is_done_when_its_task_is() {
 }
 
 #[test]
-fn a_refusal_has_the_words_of_the_controller() {
+fn a_refusal_includes_the_message_of_the_bmc() {
     for (status, message, words) in [
         (403, json!({ "MessageId": "Base.1.8.PasswordChangeRequired" }), "requires a password change first"),
         (401, json!({ "MessageId": "Base.1.8.PasswordChangeRequired" }), "requires a password change first"),

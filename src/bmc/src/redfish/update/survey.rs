@@ -1,4 +1,4 @@
-//! What a BMC shows of its firmware and its updates at one moment.
+//! A snapshot of a BMC's firmware versions and updates.
 
 use serde_json::Value;
 

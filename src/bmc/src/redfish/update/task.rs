@@ -14,7 +14,7 @@ const DELL_JOBS: &str = "/redfish/v1/Managers/iDRAC.Embedded.1/Oem/Dell/Jobs";
 const RESET_MESSAGES: [&str; 5] =
     ["TaskPaused", "AwaitToActivate", "AwaitToUpdate", "ResetRequired", "SystemResetRequired"];
 
-/// What is known of an update.
+/// The known state of an update.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::redfish) enum Activity {
     /// Its task is about to start.

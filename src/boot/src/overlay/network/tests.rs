@@ -21,7 +21,7 @@ fn render(attributes: &str) -> Rendered {
     let mut files = BTreeMap::new();
     for (path, text) in plan.files(&dns) {
         assert!(is_generated(&path), "{path}");
-        files.insert(path.rsplit_once("collective").expect("no error").1[1..].to_owned(), text);
+        files.insert(path.rsplit_once("collective").expect("a separator").1[1..].to_owned(), text);
     }
     problems.extend(plan.problems);
     Rendered { files, problems }

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_pair_is_refused() {
+    fn text_that_is_not_an_assignment_is_rejected() {
         let lines = ["custom.x", "custom.x 1=2", "custom.x=\"1\" and more", "custom.x=1 locaton.rack=2"];
         assert_data_eq!(
             lines.map(|line| pairs(line).expect_err(line)).join("\n"),

@@ -49,7 +49,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
     let undone = plan.undone.as_ref().map(in_words);
     if args.dry_run {
         undone.iter().try_for_each(|undone| cx.note(&format!("would be undone: {undone}")))?;
-        // The answer about attributes alone says it all.
+        // For a plain attribute change, the response already describes everything.
         if !matches!(plan.requests[..], [Request::SetAttributes { .. }]) {
             cx.print_text(&Text::of_lines([plan.message]))?;
         }

@@ -53,7 +53,7 @@ fn apply(nodes: &Names<'_>, groups: &Names<'_>, fleet: &mut Fleet) -> Vec<String
     notes.map(|(names, what)| format!("{what}: {}", fold_for_people(names.iter().map(String::as_str)))).collect()
 }
 
-/// What has become of the names of the nodes, or of the groups, in a backup.
+/// The current names of the nodes, or of the groups, in a backup.
 struct Names<'a> {
     /// The ID by the name in the backup, and the present name by the ID, for those that were renamed.
     ids: BTreeMap<&'a str, &'a str>,

@@ -34,11 +34,11 @@ use crate::timeouts::MANY_TIMEOUT;
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// How many bytes of settings one request has at most, as JSON. The daemon takes a megabyte.
 const SETTINGS_BYTES_MAX: usize = 1_000_000;
-/// What somebody must bring back in other ways after all servers were lost.
+/// The note about data that must be restored separately after all servers were lost.
 const NOT_IN_A_BACKUP: &str =
     "not restored: the member list, and local files in /etc/collective such as hooks.d and actions.d";
 
-/// What `collective restore` is told.
+/// The arguments of `collective restore`.
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
     /// A file written by `collective backup`
@@ -86,7 +86,7 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
     }
     note_undo(&mut done);
     shorten(cx, &mut done.changes);
-    // What was restored is told, also if the settings failed.
+    // The restored nodes are reported even if restoring the settings failed.
     cx.print_change(&Response::Done(done))?;
     settings.map(|()| 0)
 }

@@ -47,7 +47,7 @@ fn answer(documents: &Documents, request: &Request) -> Response {
 }
 
 #[test]
-fn a_folder_that_is_missing_is_told_with_the_command_that_makes_it() {
+fn a_missing_directory_is_reported_with_the_command_that_creates_it() {
     let folder = tempfile::tempdir().expect("writable");
     let missing = folder.path().join("safe/place");
     assert_eq!(missing_folder(&missing.join("b.tar")), format!("create the directory: mkdir -p {}", missing.display()));
@@ -56,7 +56,7 @@ fn a_folder_that_is_missing_is_told_with_the_command_that_makes_it() {
 }
 
 #[test]
-fn a_backup_is_of_one_moment_whatever_is_written_meanwhile() {
+fn a_backup_is_a_consistent_snapshot_despite_concurrent_writes() {
     let mut documents = Documents::new();
     let names: Vec<_> = (0..40).map(|number| format!("n{number}")).collect();
     let mut round = 0;
@@ -94,7 +94,7 @@ fn backup_of_one_node() -> Backup {
 }
 
 #[test]
-fn what_is_not_durable_yet_is_in_no_backup() {
+fn a_backup_omits_changes_that_are_not_durable() {
     let mut documents = Documents::new();
     write(&mut documents, &[("n1", "!present", Some("1")), ("n1", "custom.a", Some("old"))]);
     let put = Put { entity: entity("n1"), attribute: "custom.a".into(), value: Some("new".to_owned()) };

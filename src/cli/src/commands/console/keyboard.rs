@@ -4,7 +4,7 @@
 use collective_api::whole_characters;
 use rustix::termios::{self, InputModes, LocalModes, OptionalActions, Termios};
 
-/// What somebody wants with the keys pressed.
+/// The meaning of a key sequence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Key {
     /// This goes to the machine.
@@ -20,10 +20,10 @@ pub(super) enum Key {
 /// The beginning of all keys that do not go to the machine, as in Confluent and `conserver`.
 const ESCAPE: &[u8] = b"\x05c";
 
-/// Tells the keys apart.
+/// A parser for key sequences.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
-    /// What may still become one of them, or a character.
+    /// The bytes of an incomplete key sequence or character.
     pending: Vec<u8>,
 }
 

@@ -157,8 +157,8 @@ fn host_variables<'s>(fleet: &'s Fleet, node: &'s Node) -> BTreeMap<&'s str, &'s
     variables
 }
 
-/// Returns what Ansible's variables and groups do not tell of a node: the order of its groups, if Ansible has another
-/// one, and its own values where the variables would not show that they are its own, or how they are computed.
+/// Returns what Ansible's variables and groups cannot express about a node: the order of its groups, if Ansible has
+/// another one, and its own values where the variables would not show that they are its own, or how they are computed.
 fn our_part<'s>(fleet: &'s Fleet, node: &'s Node) -> Texts<'s> {
     let mut ours = Texts::new();
     let groups: Vec<&str> = node.groups.iter().map(String::as_str).filter(|g| fleet.groups.contains_key(*g)).collect();
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn an_import_finds_what_ansible_does_not_hold() {
+    fn reimporting_restores_the_data_that_ansible_cannot_express() {
         let mut fleet = fleet();
         assert_eq!(read_back(&ansible(&fleet, true), "hosts.json"), everything());
         // A group whose name comes later is not the first one here, and an own value is like that of the group.
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn what_somebody_changes_in_the_file_counts() {
+    fn edits_to_an_exported_file_take_effect_on_import() {
         let mut inventory: Json = serde_json::from_str(&ansible(&fleet(), true)).expect("JSON");
         let hosts = &mut inventory["_meta"]["hostvars"];
         hosts["n1"]["net.ipv4_address"] = json!("192.0.2.77");

@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn what_restore_would_refuse_stands_where_it_does_not_look() {
+    fn values_that_confluent_rejects_are_stored_where_it_ignores_them() {
         let attributes = texts(&[
             ("custom.long", "{n1:>0000000012}"),
             ("hardwaremanagement.type", "x"),
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn hashes_stand_where_confluent_looks_for_them() {
+    fn hashes_are_stored_where_confluent_expects_them() {
         let attributes =
             [(GRUB, "grub.pbkdf2.x", ""), ("crypted.rootpassword", "$6$x$y", ""), ("crypted.selfapikey", "", "")];
         let (main, _) = written(&Fleet { nodes: vec![node("n1", &[], &attributes)], ..Fleet::default() });

@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_has_what_holds_for_each_node_and_nothing_that_a_spreadsheet_would_change() {
+    fn a_csv_export_has_effective_values_quoted_for_spreadsheets() {
         let text = csv(&fleet());
         assert!(text.contains(r#""=""007""""#) && text.contains(r#""=""1-2""""#), "{text}");
         assert!(!text.contains(",=") && !text.contains(";=") && !text.contains("\n="), "{text}");

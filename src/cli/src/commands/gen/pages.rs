@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_keeps_what_troff_would_take_for_its_own() {
+    fn troff_control_characters_are_escaped_in_man_pages() {
         let page = noderange("n1,-n2\n.x \\n\n");
         assert!(page.contains("\nn1,\\-n2\n\\&.x \\en\n"), "{page}");
     }

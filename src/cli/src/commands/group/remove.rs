@@ -30,7 +30,7 @@ pub(crate) struct RemoveArgs {
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: RemoveArgs) -> Result<u8, Failure> {
     let RemoveArgs { groups, dry_run, yes } = args;
     if is_interactive(cx) && !yes && !dry_run {
-        // What cannot be removed is refused before anybody is asked.
+        // An impossible removal fails before the user is asked for confirmation.
         cx.request(&Request::RemoveGroups { groups: groups.clone(), dry_run: true }, WRITE_TIMEOUT)?;
         let first = question(cx, &groups)?;
         if !first.subject.is_empty() && !cx.confirm_current(first, |cx| question(cx, &groups))? {

@@ -69,7 +69,7 @@ pub(super) struct RebootArgs {
 }
 
 impl RebootArgs {
-    /// Returns them as the arguments of a job's operation.
+    /// Returns the options as the arguments of a job's operation.
     pub(super) fn words(&self) -> Vec<String> {
         let mut words = Vec::from_iter(self.force.then(|| "force".to_owned()));
         words.extend(self.shutdown_timeout.map(|time| format!("shutdown-timeout={}s", time.as_secs())));

@@ -28,7 +28,7 @@ const IDENTITY: [(&str, &str); 3] = [("model", "id.model"), ("serial", "id.seria
 /// The networks that are made for addresses without one, before their number.
 const NETWORK: &str = "net.nic";
 
-/// What was stored, and what was not.
+/// The values that were stored, and those that were skipped.
 #[derive(Debug, Default, Serialize)]
 struct Stored<'a> {
     schema: &'static str,
@@ -36,7 +36,7 @@ struct Stored<'a> {
     /// The label of the change, for `attrib undo`.
     change: Option<String>,
     values: Vec<Value<'a>>,
-    /// What differs, and was left as it is.
+    /// The values that differ but were left unchanged.
     left: Vec<Remark<'a>>,
     /// The nodes that keep their values because they returned no inventory.
     unanswered: Vec<Remark<'a>>,
@@ -198,7 +198,7 @@ impl<'a> Stored<'a> {
                 });
             }
         }
-        // It may be another machine now.
+        // A changed value may mean that the hardware was replaced.
         if self.values[before..].iter().any(|value| value.old.is_some()) {
             self.left.extend(kept.into_iter().map(|message| Remark { node, message }));
         }
@@ -245,7 +245,7 @@ pub(crate) fn read_macs(result: &ActionResult) -> Vec<String> {
     macs.filter(|mac| mac.contains(|sign| !matches!(sign, '0' | ':')) && seen.insert(mac.clone())).collect()
 }
 
-/// Returns the next number of a network of which the node has no attribute: an address there may be another card's.
+/// Returns the next number of a network of which the node has no attribute: an address there may be another NIC's.
 fn free_network(node: &EntityAttributes, after: usize) -> usize {
     let is_used = |number: &usize| {
         let start = format!("{NETWORK}{number}.");

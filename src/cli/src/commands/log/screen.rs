@@ -12,7 +12,7 @@ const COLUMNS_MIN: usize = 80;
 #[derive(Debug, Default)]
 pub(super) struct Section {
     pub(super) title: String,
-    /// What follows the title if there are no lines. Without it, the title stands alone.
+    /// The text that follows the title if there are no lines. It may be empty.
     pub(super) if_empty: &'static str,
     pub(super) lines: Vec<String>,
     /// Whether the lines are in the order of time, so that the last ones are kept. Otherwise the first ones are.

@@ -29,17 +29,17 @@ struct Summary {
     /// `collective.summary/1`.
     schema: &'static str,
     since: String,
-    /// What was changed, and what happened to members and managers.
+    /// The changes, and the events about members and managers.
     changes: Vec<LogLine>,
     /// The actions that succeeded everywhere.
     actions: Vec<LogLine>,
-    /// What failed or has no known end, and the failures that monitors found.
+    /// Failures, unknown outcomes, and the faults that monitors found.
     failures: Vec<LogLine>,
     /// The starts and ends of outages. They are in no other list.
     outages: Vec<LogLine>,
     /// The machines that are off or in trouble now, as far as monitors know.
     states: Vec<NodesInState>,
-    /// Of how many nodes a monitor knows whether they are on.
+    /// The number of nodes whose power state is known.
     power_known: usize,
     reserved: Vec<ReservedNodes>,
     /// The nodes whose next network boot starts an installer.
@@ -49,7 +49,7 @@ struct Summary {
     /// The verdict of `check`, and its reasons.
     check: serde_json::Value,
     findings: Vec<String>,
-    /// What is broken now in the collective and on the nodes: root causes first, and the rest by severity.
+    /// The current problems of the collective and the nodes: root causes first, and the rest by severity.
     problems: Vec<Problem>,
     cut: LogCut,
     silent: Vec<MemberName>,

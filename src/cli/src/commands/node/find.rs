@@ -15,13 +15,13 @@ use crate::options::Format;
 use crate::render::Form;
 use crate::timeouts::MANY_TIMEOUT;
 
-/// The attributes that tell one machine from all others. The rest is only read if these do not have the text.
+/// The attributes that identify a node. The others are searched only if these do not match.
 const IDENTIFYING: [&str; 6] = ["id.serial", "id.uuid", CONTROLLER, "net.*_address", "net.*hwaddr", "net.*hostname"];
-/// What is shown of a node that was found, so that somebody can walk to it.
+/// The attributes that are shown with a match, so that the user can locate the node.
 const RACK: &str = "location.rack";
 const UNIT: &str = "location.u";
 const NOTE: &str = "info.note";
-/// What stands in the place of an attribute if the name was found.
+/// The label that replaces the attribute if the node's name matched.
 const NAME: &str = "name";
 
 #[derive(Serialize)]

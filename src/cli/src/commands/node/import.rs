@@ -246,7 +246,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     if !args.check {
         summary::shorten(cx, &mut done.changes);
     }
-    // What was imported is told, also if the removal failed.
+    // The import is reported even if the removal failed.
     cx.print_change(&Response::Done(done))?;
     if has_invalid_entries && is_shown {
         cx.note("! the file has invalid entries; to refuse such a file, add --strict")?;

@@ -13,7 +13,7 @@ use crate::prompts::is_interactive;
 use crate::timeouts::MANY_TIMEOUT;
 
 const BMC_CERTIFICATE: &str = "pubkeys.tls_hardwaremanager";
-/// What belongs to the hardware, beside the MAC addresses.
+/// The attributes that identify the hardware, besides the MAC addresses.
 const OF_HARDWARE: [&str; 9] = [
     "id.model",
     "id.serial",

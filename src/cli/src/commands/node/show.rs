@@ -35,7 +35,7 @@ struct InterfaceRow {
     details: Vec<String>,
 }
 
-/// What the boot services of the node's candidates say about it.
+/// The status of a node at the boot services of its candidates.
 #[derive(Default)]
 struct Boot {
     /// The members that would make each offer to a MAC address.

@@ -13,7 +13,7 @@ const COLUMNS_MAX: usize = 79;
 /// The line. It is erased when this is dropped.
 pub(crate) struct ProgressLine {
     is_visible: bool,
-    /// What the terminal shows.
+    /// The text that the terminal currently shows.
     last: RefCell<String>,
 }
 

@@ -9,7 +9,7 @@ use crate::context::{Context, Failure, refuse};
 use crate::noderanges::{expand_machines, machine_range, note_machines};
 use crate::prompts::{confirm_node_limit, is_interactive};
 
-/// Asks if the order needs it. Returns what the user saw and said yes to, if that was shown.
+/// Asks for confirmation if the action needs it. Returns the preview that the user confirmed, if one was shown.
 pub(super) fn ask_first(
     cx: &mut Context<'_, '_>,
     order: &ActionCall,
@@ -40,11 +40,11 @@ fn ask_at_terminal(
     let unasked = run_options.maxnodes.unwrap_or(usize::from(run_options.warning.is_none()));
     let nodes = match expand_machines(cx, &order.nodes) {
         Ok(found) if found.nodes.len() > unasked => found,
-        // What only reads runs without quorum, too, and needs no question.
+        // A read-only action also runs without quorum, and needs no confirmation.
         Err(Failure::Refused(_)) if order.changes(&known_actions(cx)) == Some(false) => return Ok(None),
-        // A member that cannot tell the nodes now may run the action a moment later, without any question.
+        // A member that cannot list the nodes now might run the action a moment later, without confirmation.
         Err(Failure::Refused(refusal)) if refusal.code != ErrorCode::NotFound => return Err(refusal.into()),
-        // What is wrong with the noderange, the answer to the action says.
+        // The response to the action itself reports an invalid noderange.
         _ => return Ok(None),
     };
     let known = known_actions(cx);

@@ -14,7 +14,7 @@ use crate::format::fold_for_people;
 use crate::hints::shell_word;
 use crate::render::shortened;
 
-/// Sentences about nodes, of which those that differ only in names and addresses are told as one.
+/// Messages about nodes. Those that differ only in names and addresses are folded into one.
 #[derive(Debug, Default)]
 pub(super) struct Causes<'a>(BTreeMap<String, Vec<(&'a NodeName, String)>>);
 
@@ -43,7 +43,7 @@ impl<'a> Causes<'a> {
     }
 }
 
-/// What may follow a word in a sentence.
+/// The punctuation that may follow a word.
 const MARKS: [char; 4] = [':', ',', ';', '.'];
 
 fn bare(word: &str) -> &str {

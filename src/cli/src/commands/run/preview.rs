@@ -16,18 +16,18 @@ use crate::render::{machines, shortened};
 use crate::reservations::running_changes;
 use crate::text::Text;
 
-/// The attributes that say where a machine is, each with its word.
+/// The location attributes, each with its label.
 const PLACES: [(&str, &str); 4] =
     [("location.room", "rooms"), ("location.row", "rows"), ("location.rack", "racks"), ("groups", "groups")];
 /// How many places of one kind are named.
 const NAMED_MAX: usize = 8;
-/// How long machines may take to say whether they are on. Somebody waits for the question.
+/// The timeout for reading power states. It is short, because the user is waiting for the prompt.
 const POWER_QUERY_TIMEOUT: Duration = Duration::from_secs(3);
-/// A monitor that looks at least this often, in milliseconds, spares asking the machines.
+/// The longest polling interval, in milliseconds, at which a monitor's state is used instead of a query.
 const MONITOR_TRUSTED_MS: u64 = 120_000;
 const POWER: &str = "power";
 
-/// What an action would hit. With `-o json`, this is the answer of `--dry-run`.
+/// The nodes that an action would affect. With `-o json`, this is the output of `--dry-run`.
 #[derive(Debug, Serialize)]
 pub(super) struct Preview {
     /// `collective.preview/1`.
@@ -101,7 +101,7 @@ impl Preview {
         Ok(!anyway || reserved(cx, &range)?.iter().all(was_shown))
     }
 
-    /// Formats it for people. `what` is the action in their words.
+    /// Formats the preview. `what` is the action as the user named it.
     pub(super) fn text(&self, what: &str) -> String {
         let mut text = Text::default();
         let names = |nodes: &[NodeName]| {
@@ -171,7 +171,7 @@ fn refusals(cx: &mut Context<'_, '_>, reserved: &[ReservedNodes]) -> BTreeMap<No
     results
 }
 
-/// Counts the machines that are on and off, and those among them of which a monitor has said so.
+/// Counts the nodes that are on and off, and how many of these states come from a monitor.
 fn power(cx: &mut Context<'_, '_>, nodes: &[NodeName], known: &[ActionSummary]) -> (BTreeMap<String, usize>, usize) {
     let (mut power, mut unknown) = (BTreeMap::new(), nodes.iter().collect::<BTreeSet<_>>());
     let request = call::Machines { nodes: Some(failover::fold(nodes)), each: true };

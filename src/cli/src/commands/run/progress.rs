@@ -17,7 +17,7 @@ use crate::render::{self, Form, Style};
 /// How often to look for results.
 const EVERY: Duration = Duration::from_millis(500);
 
-/// What was shown of a run.
+/// The part of a run's output that has been shown.
 pub(super) struct Progress {
     number: u64,
     /// Whether results are printed as they come. Equal ones are printed once, when all are there.
@@ -116,7 +116,7 @@ impl Progress {
     }
 }
 
-/// Tells at once that a manager was lost, while others may still work for long.
+/// Reports a lost manager at once, because the others may still take a long time.
 fn tell_of_loss(found: &RunSoFar, io: &mut Io<'_>) {
     let is_lost = |result: &&ActionResult| result.error.as_ref().is_some_and(|it| it.code == ErrorCode::Indeterminate);
     let lost: Vec<_> = found.results.iter().filter(is_lost).collect();

@@ -20,7 +20,7 @@ pub(crate) fn may_be_sent(cx: &mut Context<'_, '_>, command: &str, words: &[Stri
     let is_asked = |option: &str| is_trailing(option, &typed, words);
     if is_asked(HELP) {
         help::run(cx, &help::HelpArgs { words: vec![command.to_owned()] })?;
-        // Also with --quiet: a script must not believe that it has run the command.
+        // This is printed even with --quiet: a script must not believe that it has run the command.
         writeln!(cx.io.stderr, "the command was not run; to pass {HELP} to the nodes, put -- before the command")?;
         return Ok(false);
     }

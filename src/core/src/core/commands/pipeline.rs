@@ -35,7 +35,7 @@ pub(crate) struct Pipeline {
     pub(super) turns: Turns,
 }
 
-/// What stays the same while a command is in progress.
+/// The properties of a command that do not change while it is in progress.
 #[derive(Debug)]
 pub(super) struct Command {
     pub(super) id: RequestId,
@@ -52,7 +52,7 @@ pub(super) struct Command {
 
 #[derive(Debug)]
 enum Stage {
-    /// It waits for the read barrier, which began at that logical time.
+    /// Waiting for the read barrier, which began at that logical time.
     Barrier(Subject, Round, LogicalTime),
     Planning,
     /// A plain write waits for a majority. It is checked afterwards, unless its user waits only for the local disk.
@@ -61,7 +61,7 @@ enum Stage {
     Checking(Done, Check, Round),
 }
 
-/// What shows whether a plain write had the same effect as if it had waited.
+/// The data for checking whether a plain write had the same effect as if it had waited for the barrier.
 #[derive(Debug)]
 struct Check {
     write: PlainWrite,
@@ -223,7 +223,7 @@ impl Core {
         self.execute(Deferred { id: command.id, request, until: command.until, entropy: command.entropy }, resolved);
     }
 
-    /// Begins a plain write before the read barrier, if that is likely to bring no news.
+    /// Begins a plain write before the read barrier, if the barrier is unlikely to bring new changes.
     fn try_write_at_once(
         &mut self,
         command: &Command,

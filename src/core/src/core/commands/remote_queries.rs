@@ -11,7 +11,7 @@ use crate::core::Core;
 use crate::event::RequestId;
 use crate::planning::Resolved;
 
-/// How many lines of audit records each member reads unless told otherwise.
+/// The default number of audit records that each member reads.
 const LOG_LINES: usize = 10_000;
 
 /// The answer to a request, unless that comes later.

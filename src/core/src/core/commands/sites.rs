@@ -31,7 +31,7 @@ pub(crate) struct SiteChange {
     until: Instant,
 }
 
-/// What follows once the site has changed.
+/// The step that follows once the site has changed.
 #[derive(Debug)]
 enum Then {
     Reply(Done),
@@ -48,7 +48,7 @@ enum Goal {
     Abandon(SiteName),
 }
 
-/// What a site change needs next.
+/// The next step of a site change.
 enum Step {
     Propose(Change),
     /// The site's members have to complete the joint phase.

@@ -60,24 +60,24 @@ struct Entry {
     command: Command,
     /// The owners of what it is known to concern.
     owners: Owners,
-    /// What is to be planned; none while a planning job has it, and once it is written.
+    /// The subject to plan; `None` while a planning job has it, and once it is written.
     subject: Option<Subject>,
     reply: Option<PendingReply>,
 }
 
 #[derive(Debug)]
 enum Stage {
-    /// It waits for its next lock.
+    /// Waiting for its next lock.
     Locking,
-    /// It waits for the promises of its sites.
+    /// Waiting for the promises of its sites.
     Sharing,
-    /// It fetches the changes of its sites, before it takes the collective's lock.
+    /// Fetching the changes of its sites, before it takes the collective's lock.
     SiteBarrier(Round),
-    /// It waits for the read barrier, which began at that logical time.
+    /// Waiting for the read barrier, which began at that logical time.
     Barrier(Round, LogicalTime),
-    /// It is being planned from a snapshot with these changes.
+    /// Being planned from a snapshot with these changes.
     Planning(Vec<ChangeId>),
-    /// It waits for the confirmation of its write, and maybe for a second one without the collective's lock.
+    /// Waiting for the confirmation of its write, and maybe for a second one without the collective's lock.
     Writing(Option<FollowUp>),
 }
 
@@ -204,7 +204,7 @@ impl Core {
         self.data.barrier.sites = asking.flat_map(|turn| turn.locks.shared_sites()).cloned().collect();
     }
 
-    /// Tells the locks what the turns need of them. Returns a turn that may take its next lock.
+    /// Updates the locks from the demand of the turns. Returns a turn that may take its next lock.
     fn update_locks(&mut self) -> Option<TurnId> {
         let first = self.pipeline.turns.first_in_line();
         let demands = first.iter().map(|(name, (_, demand))| (name.clone(), *demand)).collect();

@@ -41,7 +41,7 @@ pub(super) enum Pending {
     Action(Tasks),
 }
 
-/// What tasks must have in common to share a request.
+/// The properties that tasks must have in common to share a request.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Work {
     Arm,

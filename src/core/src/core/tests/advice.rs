@@ -48,7 +48,7 @@ impl Lone {
 }
 
 #[test]
-fn an_action_goes_on_when_the_time_of_its_requester_is_over() {
+fn an_action_continues_after_its_requester_times_out() {
     let mut lone = Lone::start();
     lone.run_on_its_node(3_000);
     lone.wake_after(Duration::from_millis(2_900));
@@ -81,7 +81,7 @@ fn a_forced_operation_starts_while_shutdowns_take_all_their_places() {
 }
 
 #[test]
-fn who_asked_for_an_action_is_told_that_its_member_was_stopped() {
+fn the_requester_of_an_action_is_notified_when_its_member_stops() {
     let mut lone = Lone::start();
     lone.run_on_its_node(60_000);
     lone.handle(Event::Stop);
@@ -90,7 +90,7 @@ fn who_asked_for_an_action_is_told_that_its_member_was_stopped() {
 }
 
 #[test]
-fn an_address_that_means_the_caller_is_refused_unless_all_are_on_one_machine() {
+fn a_loopback_address_is_rejected_unless_all_members_share_a_host() {
     let mut lone = Lone::start_in(voters(2));
     let mut set = |own: [u8; 4], address: &str| {
         lone.handle(Event::Addresses { addresses: vec![SocketAddr::from((own, 7000))], names: Vec::new() });
@@ -112,7 +112,7 @@ fn an_address_that_means_the_caller_is_refused_unless_all_are_on_one_machine() {
 }
 
 #[test]
-fn a_member_that_hears_nobody_looks_at_its_own_network_first() {
+fn a_member_that_reaches_nobody_suggests_checking_its_own_network() {
     let mut lone = Lone::start();
     lone.lose_quorum();
     let status = lone.core.view().status();

@@ -20,7 +20,7 @@ fn write(lone: &mut Lone, values: std::ops::Range<u32>) -> usize {
 }
 
 #[test]
-fn changes_are_forgotten_although_a_member_is_away() {
+fn changes_are_compacted_although_a_member_is_away() {
     let mut documents = Documents::new();
     documents.snapshot_after(1_000);
     let roster = roster_of_one().next(&add(member(2, Role::Nonvoting), 2), WallTime(0)).expect("it can join");

@@ -136,7 +136,7 @@ fn the_migration_waits_for_the_upgrade_of_a_refused_member() {
 }
 
 #[test]
-fn what_a_member_can_do_follows_from_its_capabilities_and_not_from_its_version() {
+fn the_features_of_a_member_follow_from_its_capabilities_and_not_its_version() {
     let mut lone = Lone::start();
     assert_eq!(join(&mut lone, "9.9.9"), None);
     link(&mut lone, "9.9.9");

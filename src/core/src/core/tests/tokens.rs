@@ -160,7 +160,7 @@ fn a_new_node_of_an_old_name_keeps_nothing_but_the_token() {
 }
 
 #[test]
-fn what_is_restored_in_another_collective_gets_higher_tokens_than_before() {
+fn nodes_restored_in_another_collective_get_higher_fencing_tokens() {
     let mut lone = Lone::start();
     assert!(lone.define_somehow("a", 1) && lone.define_somehow("b", 2));
     let [(_, imported), (_, restored)] = lone.tokens()[..] else { panic!("two nodes") };

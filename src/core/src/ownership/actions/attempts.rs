@@ -1,4 +1,4 @@
-//! Remembers what became of the steps of jobs on this manager, and tells a driver that has lost a result.
+//! Remembers the outcomes of job steps on this manager, so that a driver can query a result that it has lost.
 //!
 //! The question is routed like an action, and answered once the step runs no longer. From then on the attempt cannot start
 //! here, even if its request is still on its way. Nothing is stored on disk, so a new manager knows no outcome.

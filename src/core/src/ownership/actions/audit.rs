@@ -58,7 +58,7 @@ pub(super) enum AuditStage {
     Unneeded,
 }
 
-/// What an invocation is for that does not run on a node.
+/// The purpose of an invocation that does not run on a node.
 #[derive(Debug)]
 pub(super) enum Duty {
     /// Finds out whether the action of a batch changes machines, and whether it is urgent.
@@ -87,7 +87,7 @@ pub(super) struct Begun {
     /// The node as the request named it, and its present name.
     node: NodeName,
     pub(super) name: NodeName,
-    /// What others are told while it keeps them from changing the machine; none if it does not.
+    /// The reservation with which the action blocks changes by others, if it does.
     pub(super) reservation: Option<Reservation>,
 }
 
@@ -109,7 +109,7 @@ impl Actions {
         self.begin_duty(cx, Duty::Call(from, id), Work::Keep { lines }, cx.now.boot + within);
     }
 
-    /// Takes in a response, if it says whether a member has written down a line. Its disk may be full.
+    /// Processes a response if it reports whether a member has stored an audit record. That fails on a full disk.
     pub(super) fn on_keeping_response(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
         if let Some(Arrived::Last(keeping, results)) = self.keeping.on_response(cx, from, response)
             && results.iter().all(|result| result.status != Some(1))

@@ -7,7 +7,8 @@ use collective_types::name::NodeName;
 use super::Actions;
 use crate::event::{InvocationId, Work};
 
-/// What the built-in `power on` prints to stderr if it had nothing to do; see `power.toml`. No boot follows then.
+/// The notice that the built-in `power on` prints to stderr if it had nothing to do; see `power.toml`. No boot follows
+/// then.
 const ALREADY_ON: &str = "collective: already on";
 
 /// Returns whether an action starts or restarts its node.

@@ -24,7 +24,7 @@ use crate::data::manager_records::record_of;
 
 /// For how many nodes of a batch the manager is looked up in one event.
 const DISPATCHED_PER_EVENT: usize = 5_000;
-/// For how many leases a node waits for its next manager. A takeover takes one.
+/// How long a node waits for its next manager, in lease durations. A failover takes one.
 const PATIENCE: u32 = 4;
 /// How often the manager of such a node is looked up.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -34,14 +34,14 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 pub(super) struct RemoteBatch {
     pub(super) batch: u64,
     pub(super) nodes: Vec<NodeName>,
-    /// Those on which it may have begun; none if it does not ask first.
+    /// The nodes on which the action may have begun; none if it does not ask first.
     permitted: Option<BTreeSet<NodeName>>,
 }
 
 /// The nodes of a batch on which nothing was begun, because their manager was lost or had lost them.
 #[derive(Debug, Default)]
 pub(super) struct Unrouted {
-    /// Those that wait, each with its result if no manager comes.
+    /// The waiting nodes, each with its result if no manager comes.
     waiting: Vec<ActionResult>,
     due: Option<Instant>,
     /// Since when each has had no manager, and when that was last so.
@@ -167,7 +167,7 @@ impl Actions {
         self.elsewhere.begin(cx, member, what, RemoteBatch { batch: key, nodes, permitted });
     }
 
-    /// Takes in the result of a node. `TryAgain` says that nothing was begun there.
+    /// Processes the result for a node. `TryAgain` means that the action has not started there.
     pub(super) fn on_result(&mut self, cx: &Context, key: u64, result: ActionResult) {
         if result.error.as_ref().is_some_and(|error| error.code == ErrorCode::TryAgain) {
             self.await_manager(cx, key, result);
@@ -285,7 +285,7 @@ impl Actions {
     /// Ends the calls to members that have been silent for a lease, and have lost the nodes. Their links last much longer.
     pub(super) fn lose_silent_managers(&mut self, cx: &Context, inputs: ActionInputs<'_>) {
         let is_lost = |call: &Call<RemoteBatch>| {
-            // A member that hears nothing still talks, but answers no requests for leases.
+            // After a one-way partition, a member still sends packets, but answers no lease requests.
             let do_both_vote = [cx.me, call.member].iter().all(|id| cx.roster.voters().contains(id));
             let acked = if do_both_vote { inputs.leases.holder.last_ack(call.member) } else { None };
             let silent = inputs.peers.silent_for(cx, call.member).max(acked.map(|asked| cx.now.boot.since(asked)));

@@ -51,17 +51,17 @@ struct Inquiry {
     until: Instant,
 }
 
-/// What a member has found.
+/// The result of one member's check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Finding {
     Pending,
     Reaches,
     NoAnswer,
-    /// It could not try.
+    /// The member could not run the check.
     Unknown,
 }
 
-/// What follows from the findings.
+/// The conclusion from all results.
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
     MoveTo(MemberName),

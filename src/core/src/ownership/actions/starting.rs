@@ -40,7 +40,7 @@ pub(super) enum Lane {
 
 /// Whether an action can start on a node.
 enum Readiness {
-    /// It can, and may run until then.
+    /// The action can start, and may run until this instant.
     Ready(Instant),
     /// The member that requested it must confirm that it still waits.
     NeedsPermission,
@@ -87,9 +87,9 @@ pub(super) struct Running {
 /// On which nodes the member that asked has allowed a batch to begin.
 #[derive(Debug)]
 pub(super) enum Permission {
-    /// It is this member, or one that does not want to be asked.
+    /// The requester is this member, or does not need to be asked.
     Unneeded,
-    /// It is being asked about these.
+    /// The requester is being asked about these nodes.
     Asked(BTreeSet<NodeName>),
     Given(BTreeSet<NodeName>),
 }
@@ -118,7 +118,7 @@ impl Batch {
 
 impl Actions {
     /// Starts a batch's actions while there is room. If this member is about to act for a node, the node stays in the
-    /// queue, so that a request right after a takeover need not be repeated.
+    /// queue, so that a request right after a failover need not be repeated.
     pub(super) fn start_queued(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) {
         let Some(work) = self.batches.get(&key).and_then(Batch::work) else { return };
         if !self.has_audit_record(cx, inputs, key) {
@@ -264,7 +264,7 @@ impl Actions {
         }
     }
 
-    /// Takes in a response, if it says whether a batch may begin on more nodes.
+    /// Processes a response if it permits or forbids starting a batch on more nodes.
     pub(super) fn on_permission(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
         if let Some(lost) = self.permissions.give_up_probed(from, response) {
             return self.begin_no_more(cx, lost.purpose, &Self::nobody_waits());

@@ -118,7 +118,7 @@ fn a_refused_node_is_replaced_by_another_one() {
 }
 
 #[test]
-fn who_cannot_manage_gets_nothing_and_what_may_not_move_stays() {
+fn ineligible_members_get_no_nodes_and_unmovable_nodes_stay() {
     let mut electorate = members(3);
     electorate.set_available(MemberId([3; 16]), false);
     let places = places(&vec![(vec![1, 2, 3], 1); 4]);

@@ -23,7 +23,7 @@ struct NetworksRecord {
     pools: Vec<[Ipv4Addr; 2]>,
 }
 
-/// What is known about the networks of one member.
+/// The known networks of one member.
 #[derive(Debug)]
 pub(crate) struct MemberNetworks {
     pub(crate) name: MemberName,

@@ -14,7 +14,7 @@ pub(super) fn all(values: &Values) -> Renames {
     Renames { nodes: nodes.map(with_id).collect(), groups: groups.map(with_id).collect(), ..Renames::default() }
 }
 
-/// Returns a target for past values. If its names were unknown at that time, they are taken for present names.
+/// Returns the target for a history query. Names that were unknown at that time are treated as current names.
 pub(super) fn as_it_was(target: &Target, now: &Values, then: &Values) -> Target {
     let (Err(_), Ok(present)) = (owners(then, target), owners(now, target)) else { return target.clone() };
     let mut nodes = Vec::new();

@@ -47,7 +47,7 @@ pub struct ReadSnapshot {
     pub(crate) values: Values,
     /// Opens secrets; none unless the request asks for them in clear.
     pub(crate) keyring: Option<Keyring>,
-    /// The documents from which requests about the past and backups are answered.
+    /// The documents from which history queries and backups are answered.
     pub(crate) past: Option<ChangeHistory>,
     pub(crate) standing: Standing,
     pub(crate) sites: SiteAccess,
@@ -80,7 +80,7 @@ impl ReadSnapshot {
         }
     }
 
-    /// Lets a request about the past read old changes on disk.
+    /// Sets the reader with which a history query loads old changes from disk.
     pub fn remember(&mut self, read: ReadHistory) {
         if let Some(past) = &mut self.past {
             past.remember(read);
@@ -533,7 +533,7 @@ fn past_changes(past: &ChangeHistory, after: u64, if_whole: bool) -> Response {
     Response::PastChanges(PastChanges { changes, next, lacks_some, ..PastChanges::default() })
 }
 
-/// What was found for a request.
+/// The result of a lookup.
 #[allow(clippy::large_enum_variant, reason = "it is only returned, never stored")]
 enum Found {
     /// The whole answer.
@@ -542,7 +542,7 @@ enum Found {
     Each(Question, Vec<NodeName>),
 }
 
-/// What a request asks about each node.
+/// The data that a request needs about each node.
 #[derive(Clone, Debug)]
 pub(crate) enum Question {
     /// Its attributes.

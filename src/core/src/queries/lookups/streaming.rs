@@ -43,7 +43,7 @@ impl From<ActionResults> for Answer {
 #[derive(Clone, Debug)]
 pub struct AnswerStream(Entries);
 
-/// What the entries are made from.
+/// The source of the streamed entries.
 #[derive(Clone, Debug)]
 enum Entries {
     /// Nodes. `done` of them were covered.

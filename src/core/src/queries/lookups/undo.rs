@@ -108,7 +108,7 @@ fn find_change(
     })
 }
 
-/// What was undone, and what undid it: changes with their attributes. Both count as if they had never been written.
+/// The undone changes and their undos, each with an attribute. Both count as if they had never been written.
 struct Reverted(BTreeSet<(ChangeId, String)>);
 
 impl Reverted {

@@ -82,7 +82,7 @@ impl Planner {
         Some(put_record(&entity, &ManagerRecord { despite: None, to: None, ..record }))
     }
 
-    /// Says why a member does not take its nodes now.
+    /// Explains why a member does not take its nodes now.
     fn notes_on_assignment(&self, member: &Member, nodes: BTreeSet<NodeName>, dry_run: bool) -> Vec<String> {
         let Member { id, name, .. } = member;
         if !member.role.manages() {

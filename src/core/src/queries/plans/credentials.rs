@@ -34,7 +34,7 @@ pub(super) enum Replay {
     Undo,
 }
 
-/// What `bmcpassword` has stored for a node.
+/// The values that `bmcpassword` has stored for a node.
 #[derive(Serialize, Deserialize)]
 struct Rotation {
     /// The address of the BMC.

@@ -571,7 +571,7 @@ impl Deployer<'_> {
     /// Adds the event for a node's new state to a plan.
     fn announce(&self, mut plan: PlannedWrite, node: &NodeName, state: &str, detail: &str) -> PlannedWrite {
         let before = self.data.stored_deployment(node).map(|found| found.phase().word().to_owned());
-        // A boot that follows another one is news, but a repeated report is not.
+        // A boot that follows another one is recorded, but a repeated report is not.
         if before.as_deref() != Some(state) || state == Phase::Booting.word() {
             let (monitor, state, detail) = (BOOT_MONITOR.to_owned(), state.to_owned(), detail.to_owned());
             plan.events.push((node.clone(), StateChange { monitor, state, before, detail }));

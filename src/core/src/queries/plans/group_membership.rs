@@ -10,7 +10,7 @@ use collective_types::name::GroupName;
 use crate::queries::planner::Planner;
 
 impl Planner {
-    /// Marks the groups that existing nodes join or leave, and those that are removed. Only the marks tell when that
+    /// Marks the groups that existing nodes join or leave, and those that are removed. Only the marks show when that
     /// happened among the other changes of a group: clocks may be wrong.
     pub(super) fn mark_groups(&self, puts: &mut Vec<Put>) {
         if !puts.iter().any(|put| [GROUPS, PRESENT].contains(&&*put.attribute)) {

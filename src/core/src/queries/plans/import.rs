@@ -30,7 +30,7 @@ const OWNERS_LISTED_MAX: usize = 5;
 const CHANGED_LISTED_MAX: usize = 10;
 const VALUE_SHOWN_MAX: usize = 60;
 
-/// What an import does to nodes and groups that exist.
+/// The effect of an import on existing nodes and groups.
 #[derive(Debug, Default)]
 struct Changed {
     /// The first values that replace others: `n10 id.serial NEWBOARD -> J3001`.
@@ -99,7 +99,7 @@ impl Changed {
     }
 }
 
-/// What an import skips.
+/// The entries that an import skips.
 #[derive(Debug, Default)]
 struct Skipped {
     /// Unknown managers and unreadable candidates, with the nodes and groups that have each.

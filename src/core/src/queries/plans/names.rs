@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_that_looks_like_a_range_is_told_how_ranges_are_written() {
+    fn a_name_that_resembles_a_range_gets_a_syntax_hint() {
         let note = |typed: &str| note_on_dashes(typed, &[typed.trim().to_owned()]);
         assert_eq!(
             note("n1-3").as_deref(),
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn all_wrong_names_are_told_at_once() {
+    fn all_invalid_names_are_reported_at_once() {
         let names = ["_a", "b", ".c"].map(str::to_owned);
         let refusal = owners_of(&names, NodeName::new, Owner::Node).expect_err("two of them are wrong");
         assert!(refusal.message.starts_with("\"_a\", \".c\" are not valid node names: it must"), "{refusal}");

@@ -18,9 +18,9 @@ const SHOWN_MAX: usize = 60;
 #[derive(Default)]
 struct Missed<'a> {
     own: Vec<&'a NodeName>,
-    /// Those without a value of their own, by the group from which they have theirs.
+    /// The nodes without a value of their own, by the group from which they inherit one.
     earlier: BTreeMap<GroupName, Vec<&'a NodeName>>,
-    /// Those that get it, by the later group from which they have had another value.
+    /// The nodes that get the new value, by the later group from which they inherited another.
     displaced: BTreeMap<GroupName, Vec<&'a NodeName>>,
 }
 

@@ -17,7 +17,7 @@ use crate::queries::plans::PlannedWrite;
 use crate::queries::plans::targets::spelt_out;
 use crate::view::CoreView;
 
-/// What a request may do with the nodes of sites.
+/// The access of a request to the nodes of sites.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SiteAccess {
     /// This member's site, if the command runs there without the collective.

@@ -52,7 +52,7 @@ impl AffectedNode {
     }
 }
 
-/// What a write does to nodes and groups.
+/// The effect of a write on nodes and groups.
 pub(super) struct Effect<'a> {
     pub(super) before: &'a Values,
     pub(super) after: After<'a>,

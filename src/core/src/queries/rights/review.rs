@@ -42,7 +42,8 @@ pub(crate) struct ReviewContext<'a> {
     pub(crate) now: WallTime,
     /// Whether the values come from the history, and not from the user.
     pub(crate) is_undo: bool,
-    /// The keys of secrets, if the write is a restore, undo or import, whose user must hear what it replaces.
+    /// The keys of secrets, if the write is a restore, undo or import, whose user must be warned about what it
+    /// replaces.
     pub(crate) replay_keys: Option<&'a Keyring>,
     /// The machines that the members have discovered.
     pub(crate) discovered: &'a [DiscoveredMachine],
@@ -54,7 +55,7 @@ pub(crate) struct ReviewContext<'a> {
 const PROFILE_KEYS: [&str; 4] =
     [PROFILE_PREFIX, PROFILE_VERSION_PREFIX, PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX];
 
-/// What a review has compared with the nodes that the write leaves alone.
+/// The values that a review has compared with the nodes that the write does not change.
 #[derive(Clone, Debug)]
 pub(crate) enum Compared {
     Addresses(BTreeSet<Address>),

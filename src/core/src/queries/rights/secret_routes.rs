@@ -280,9 +280,9 @@ fn refuse(held: &Held<'_>, secret: &str, owner: &str) -> Result<(), Refusal> {
 
 /// The patterns that a user may apply to another node name.
 struct Approved {
-    /// Those of the nodes that the user may edit.
+    /// The routes of the nodes that the user may edit.
     of_nodes: BTreeSet<Route>,
-    /// Those of `everything`, and of the groups whose nodes the user may all edit.
+    /// The routes of `everything`, and of the groups whose nodes the user may all edit.
     of_groups: BTreeMap<GroupName, BTreeSet<Route>>,
 }
 

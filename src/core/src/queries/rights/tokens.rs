@@ -40,7 +40,7 @@ struct Record {
     /// The owner with their groups at the time; none for an administrator.
     limited_by: Option<Person>,
     expires_ms: u64,
-    /// Tells it from earlier tokens of the same name.
+    /// Distinguishes the token from earlier tokens of the same name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     id: Option<String>,
 }

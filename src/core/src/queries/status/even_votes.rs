@@ -16,7 +16,7 @@ use crate::view::CoreView;
 /// The round-trip time from which a member is considered to be at another site, in microseconds.
 const WAN_RTT_US: u64 = 5_000;
 
-/// What is known about the location of a member.
+/// The known location of a member.
 #[derive(Debug)]
 struct Location {
     id: MemberId,

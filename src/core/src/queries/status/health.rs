@@ -126,8 +126,8 @@ impl CoreView<'_> {
 
     /// Returns what to do when quorum is missing.
     ///
-    /// A member that hears nothing from others cannot tell whether they are down or it is cut off itself. Those that
-    /// were stopped have said so.
+    /// A member that reaches no others cannot know whether they are down or it is partitioned. Only members that were
+    /// stopped have announced that.
     pub(crate) fn way_to_quorum(&self) -> String {
         if let Some(advice) = self.incompatible_majority() {
             return advice.to_owned();
@@ -302,7 +302,7 @@ impl CoreView<'_> {
     /// Returns findings for members that run from an old copy of their disk. Their votes do not count (R9).
     fn old_disks(&self) -> Vec<Health> {
         let twice = self.leases.voter.duplicate_sessions(self.cx.now.boot);
-        // That two daemons run says more.
+        // The report of two running daemons is more specific.
         let is_old = |member: &&Member| {
             self.leases.has_old_disk(self.cx, self.peers, member.id)
                 && self.is_live(member.id)
@@ -381,7 +381,8 @@ impl CoreView<'_> {
 }
 
 impl CoreView<'_> {
-    /// Returns the finding that members have other hooks or actions than most. Those that say nothing do not count.
+    /// Returns the health check for members whose hooks or actions differ from the majority's. Members that report none
+    /// are ignored.
     fn other_files(&self) -> Option<Health> {
         let files_of = |member: &Member| {
             let files = if member.id == self.cx.me {
@@ -440,7 +441,7 @@ impl CoreView<'_> {
             "left" => ("member-stopped", format!("{name} was stopped")),
             _ => return None,
         };
-        // Without quorum, the finding about that says what to do.
+        // Without quorum, the health check for that already has the hint.
         let hint = if votes.quorate {
             let firewall = if code == "member-down" { ", or check that firewalls allow UDP" } else { "" };
             let roster = &self.cx.roster;

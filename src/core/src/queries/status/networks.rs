@@ -46,8 +46,8 @@ impl CoreView<'_> {
         addresses.into_iter().map(describe).collect()
     }
 
-    /// Returns findings for networks on which nobody is heard, and for members that are not heard on one. A dead spare must
-    /// be known before it is needed.
+    /// Returns the health checks for networks that are down, and for members that are unreachable on one. A failed
+    /// standby network must be noticed before it is needed.
     pub(super) fn dead_networks(&self, is_wanted: impl Fn(&Member) -> bool) -> Vec<Health> {
         let report = |Outage { member, message }| {
             let hint = match member {
@@ -92,7 +92,7 @@ impl CoreView<'_> {
     }
 }
 
-/// Returns at which of its addresses a linked member is not heard.
+/// Describes the addresses at which a linked member is unreachable.
 pub(super) fn trouble(addresses: &[MemberAddress]) -> Option<String> {
     let down: Vec<_> = addresses.iter().filter(|address| address.down).map(|address| &*address.address).collect();
     (!down.is_empty()).then(|| format!("unreachable at {}", down.join(", ")))

@@ -14,9 +14,9 @@ use crate::view::CoreView;
 struct Item {
     /// Its name in gossip and in `setup_ignore`.
     name: &'static str,
-    /// What a member without it lacks.
+    /// The description of the missing item.
     lack: &'static str,
-    /// What to do on such a member.
+    /// The remedy for a member that lacks it.
     remedy: &'static str,
 }
 

@@ -21,7 +21,7 @@ use crate::view::CoreView;
 
 /// How many sets of members are named whose loss hurts.
 const WEAK_NAMED: usize = 3;
-/// How long a takeover may last. It usually takes one or two leases.
+/// How long a failover may last. It usually takes one or two leases.
 const TAKEOVER_WITHIN: Duration = Duration::from_secs(30);
 
 impl CoreView<'_> {

@@ -64,7 +64,7 @@ fn list(log: &Log) -> Markup {
 }
 
 fn entry(line: &LogLine) -> Markup {
-    // What follows the colon may contain addresses and errors.
+    // The text after the colon may contain addresses and errors.
     let reported = line.result.split(": ").next().unwrap_or_default();
     let (title, result) = match (line.kind, line.outcome) {
         (LineKind::Member, _) => (format!("{} {}", line.target, line.arguments.join(" ")), reported),

@@ -37,9 +37,9 @@ const DESCRIBED_MAX: usize = 60;
 /// The result of a search.
 #[derive(Debug, Default)]
 pub(super) struct Found {
-    /// What was typed.
+    /// The search text.
     pub(super) text: String,
-    /// What matched, such as the serial number; empty for the name.
+    /// The attribute that matched, such as the serial number; empty for the name.
     pub(super) by: String,
     /// How many nodes were found.
     pub(super) count: usize,
@@ -49,7 +49,7 @@ pub(super) struct Found {
     pub(super) stale: bool,
 }
 
-/// What the page shows of a node.
+/// A node in the search results.
 #[derive(Debug)]
 pub(super) struct FoundNode {
     pub(super) status: ManagerStatus,

@@ -12,7 +12,7 @@ use super::{Nodes, sites};
 struct Tile {
     tone: Tone,
     value: String,
-    /// What follows the value in smaller type.
+    /// The text that follows the value in smaller type.
     unit: String,
     detail: String,
     /// The parts of the bar, with their CSS classes.

@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_happened_is_counted() {
+    fn writes_actions_and_manager_changes_are_counted() {
         let counts = Counts::new(PathBuf::from("/"));
         counts.wrote(None, Duration::from_millis(3));
         counts.wrote(Some(ErrorCode::NoQuorum), Duration::from_millis(1));

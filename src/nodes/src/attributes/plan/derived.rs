@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_circle_is_refused_with_its_way() {
+    fn a_circular_expression_is_rejected_with_its_path() {
         let mut memory = Memory::default();
         set(&mut memory, group("rack1"), &["location.row={location.rack}"]);
         set(&mut memory, node("n1"), &["groups=rack1", "location.rack={location.u}"]);
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_follows_a_noderange_and_nothing_else() {
+    fn a_dynamic_group_has_only_a_noderange() {
         let mut memory = Memory::default();
         set(&mut memory, group("all-of-rack1"), &["noderange=location.rack=1"]);
         set(&mut memory, group("own"), &["location.rack=1"]);

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused() {
+    fn invalid_edits_of_the_nodes_of_a_group_are_rejected() {
         let cases = [("gpu", "nodes=n4"), ("everything", "nodes=n1"), ("dynamic", "nodes=n1")];
         let errors = cases.map(|(target, text)| groups_after(&[text], target).expect_err("a refusal"));
         assert_data_eq!(

@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_made_safe_is_refused() {
+    fn a_value_that_cannot_be_quoted_safely_is_rejected() {
         for (text, note, code) in [
             ("/bin/sh -c 'echo {info.note}'", "a;b", ErrorCode::BadData),
             ("echo {info.note} | bash", "a;b", ErrorCode::BadData),

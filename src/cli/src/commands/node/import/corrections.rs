@@ -48,7 +48,7 @@ fn paths<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, 
 }
 
 impl Corrections {
-    /// Returns those of the reading file, overridden by those of the command line.
+    /// Returns the corrections from the reading file, overridden by those of the command line.
     pub(super) fn of(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<Self, Failure> {
         let mut found = Self::default();
         if let Some(path) = &args.reading {
@@ -97,7 +97,7 @@ impl Corrections {
 
     /// Writes them to a file, with what was guessed about an inventory, so that the next one is read in the same way.
     pub(super) fn save(mut self, cx: &mut Context<'_, '_>, path: &Path, inventory: &Inventory) -> Result<(), Failure> {
-        // A URL also tells the method, and some values of a column may not have fitted.
+        // A URL also determines the method, and some values of a column may not have fitted.
         let is_main = |to: &str| to != "hardwaremanagement.method" && !to.starts_with("custom.") && !to.is_empty();
         // Without a reason the format itself says what names the nodes, and naming a column would change the format.
         let is_told = self.columns.values().any(|to| to == NODE);

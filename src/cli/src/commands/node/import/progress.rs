@@ -132,7 +132,7 @@ mod tests {
     use crate::tests::{Daemon, node};
 
     #[test]
-    fn the_nodes_that_are_in_are_counted() {
+    fn progress_counts_the_imported_nodes() {
         let nodes = AtomicUsize::new(2);
         let daemon = Daemon::start(move |request| match request {
             // n1 exists already; x9 is not part of the import.

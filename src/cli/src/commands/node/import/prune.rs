@@ -15,7 +15,7 @@ use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::text::shown;
 
-/// So many nodes a script may remove even if they are most of their groups.
+/// The number of nodes that a script may remove even if they are most of their groups.
 const FEW: usize = 10;
 
 /// The nodes that an inventory lacks, in its groups or in the noderange of `--prune`.
@@ -129,7 +129,7 @@ pub(super) fn remove(cx: &mut Context<'_, '_>, nodes: &[NodeName], dry_run: bool
         return Ok(None);
     }
     let nodes = collective_nodes::noderange::fold(nodes.iter().map(NodeName::as_str));
-    // So the log and the history say what this part of the import does.
+    // This labels the removal separately in the audit log and the history.
     cx.set_command("node import --prune: remove");
     let mut done = cx.call(call::RemoveNodes { nodes, dry_run, yes: true }, IMPORT_TIMEOUT)?;
     done.changes.retain(|line| ChangeLine::parse(line).is_some_and(|line| line.change == Change::Removed));

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_are_summed_up_by_what_happens_to_whom() {
+    fn changes_are_summarized_by_kind_and_target() {
         let changes = [
             "group r1: created",
             "node n1: id.serial=a: created",

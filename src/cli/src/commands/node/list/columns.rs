@@ -56,7 +56,7 @@ struct Row<'a> {
     cells: BTreeMap<&'a str, Option<String>>,
 }
 
-/// What the columns need to know about the nodes.
+/// The data about the nodes that the columns need.
 #[derive(Default)]
 struct Facts {
     attributes: BTreeMap<String, EntityAttributes>,

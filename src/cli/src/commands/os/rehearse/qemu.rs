@@ -25,7 +25,7 @@ const SUPERVISOR: &str = r#"exec 3<&0; "$@" </dev/null 2>&1 & child=$!
 { trap '' INT; read -r _ <&3; kill $child; } >/dev/null 2>&1 &
 wait $child"#;
 
-/// What to emulate.
+/// The configuration of the emulated machine.
 pub(super) struct Options<'a> {
     pub(super) architecture: Architecture,
     pub(super) machine: &'a Machine,
@@ -54,7 +54,7 @@ pub(super) fn server_address(machine: &Machine) -> SocketAddrV4 {
 }
 
 impl Qemu {
-    /// Starts it. Each line of the console goes to `log` and to `on_line`, which gets none at the end.
+    /// Starts QEMU. Each line of the console goes to `log` and to `on_line`, which gets none at the end.
     pub(super) fn start(
         options: &Options<'_>,
         mut log: File,

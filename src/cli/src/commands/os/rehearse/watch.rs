@@ -16,12 +16,12 @@ use crate::context::{Context, Failure};
 const FAILURE_MARK: &str = "collective: FAILED: ";
 const OS_MARK: &str = "collective: starting the OS";
 const OVERLAY_MARK: &str = "collective: applying the overlay";
-/// What the kernel prints when it gives up.
+/// The prefix of a kernel panic message.
 const PANIC_MARK: &str = "Kernel panic - not syncing: ";
 /// How often the login is tried. The node asks again every few seconds, and sshd may still be starting.
 const LOGINS_MAX: usize = 5;
 
-/// What happens during a boot.
+/// An event during a boot.
 pub(super) enum Input {
     Node(Event),
     /// A line of the console; none once the emulator has ended.

@@ -16,7 +16,7 @@ use crate::event::RequestId;
 use crate::planning::{Plan, PreparedWrite, TurnId};
 use crate::view::CoreView;
 
-/// What a command gets once the write of its turn is confirmed.
+/// The reply that a command gets once the write of its turn is confirmed.
 #[derive(Debug)]
 pub(super) struct PendingReply {
     response: Response,

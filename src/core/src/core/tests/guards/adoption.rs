@@ -190,7 +190,7 @@ fn a_pin_in_another_hash_function_is_kept() {
 }
 
 #[test]
-fn what_a_machine_reports_is_validated_and_never_an_expression() {
+fn reported_values_are_validated_and_never_treated_as_expressions() {
     let mut bench = Bench::new();
     bench.prepare(&["define-group rack1", &adopt(&["n1 pxe mac=1 serial={bmcpass}"])]);
     assert_eq!(bench.value("n1", "id.serial"), Some("bmcpass"));

@@ -20,7 +20,7 @@ pub(super) struct UndoSummary {
     defined: BTreeSet<Entity>,
     removed: BTreeSet<Entity>,
     set: BTreeSet<Entity>,
-    /// What was written to each attribute; none if that differs from node to node.
+    /// The value that was written to each attribute; `None` if it differs between nodes.
     values: BTreeMap<String, Option<String>>,
 }
 
@@ -55,7 +55,7 @@ impl UndoSummary {
         self.values.entry(name).or_insert_with(|| Some(words.clone())).take_if(|others| *others != words);
     }
 
-    /// Returns it all in few words; nothing if nothing was added. `is_whole` says that the user has not named the nodes.
+    /// Returns a short summary; `None` if nothing was added. `is_whole` means that the user has not named the nodes.
     pub(super) fn undone(&self, is_whole: bool) -> Option<Undone> {
         let value = |(name, words): (&String, &Option<String>)| words.clone().unwrap_or_else(|| format!("{name}=..."));
         let mut values: Vec<_> = self.values.iter().take(LISTED_MAX).map(value).collect();

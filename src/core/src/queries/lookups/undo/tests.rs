@@ -114,7 +114,7 @@ fn a_removal_is_undone_whole_although_a_member_that_had_missed_it_wrote() {
 }
 
 #[test]
-fn what_was_there_before_a_change_comes_back() {
+fn undo_restores_the_previous_values() {
     let mut member = Member::default();
     for lines in [
         &["n1 !present 1", "n1 custom.x old"][..],
@@ -193,7 +193,7 @@ fn after_a_conflict_the_value_that_was_shown_comes_back() {
 }
 
 #[test]
-fn what_members_write_by_themselves_does_not_count() {
+fn undo_skips_the_internal_writes_of_members() {
     let sealed = |number: u8, value: &str| {
         DataKey::new(zeroize::Zeroizing::new([number; 32])).seal("node n1", "secret.hardwaremanagementpassword", value)
     };

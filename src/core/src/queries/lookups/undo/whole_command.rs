@@ -15,7 +15,7 @@ use super::{Restoration, Reverted, Undo, UndoSummary, check_kept, is_by_member};
 use crate::queries::lookups::fold;
 use crate::queries::lookups::history::{CommandId, Entry, command_of, command_of_change, label_of_change, names_of};
 
-/// What has to be written to undo a change.
+/// The writes that undo a change.
 #[derive(Debug, Default)]
 pub(crate) struct CommandUndo {
     /// The values to restore, and the nodes and groups to define again.
@@ -80,7 +80,7 @@ impl Undo<'_> {
             let is_of_command = |found: &Summary| command_of_change(found) == command;
             let Some(writings) = document.since(named.change.actor, is_of_command, is_shown) else { continue };
             let mut touched: BTreeMap<Entity, Vec<Entry>> = BTreeMap::new();
-            // What was removed and has lost its name to another node or group cannot come back under it.
+            // A removed node or group cannot be restored under a name that another one has taken.
             let mut displaced = BTreeSet::new();
             for writing in writings {
                 let id = writing.entity.clone();

@@ -51,7 +51,7 @@ impl Finished {
     }
 }
 
-/// What the stored jobs take up.
+/// The quota that the stored jobs use.
 #[derive(Default)]
 struct Usage {
     own_unfinished: usize,
