@@ -55,8 +55,8 @@ pub(crate) fn medians(rounds: &[Vec<Figure>]) -> Vec<Figure> {
     rounds.first().into_iter().flatten().enumerate().map(median).collect()
 }
 
-/// Returns the processor time that was used so far, in all and by the stages of a write. Each has a thread; etcd has none of
-/// these.
+/// Returns the processor time that was used so far, in all and by the stages of a write. Each has a thread; etcd has
+/// none of these.
 fn stages(side: &impl Side, author: usize) -> [(&'static str, Duration); 5] {
     let others = [(author + 1) % 3, (author + 2) % 3];
     let of = |members: &[usize], thread| {

@@ -32,7 +32,8 @@ fn charge(bytes: usize) {
     WORK.set(WORK.get() + 1 + (bytes / BYTES_PER_UNIT) as u64);
 }
 
-// SAFETY: each method passes its arguments on to mimalloc unchanged. The counter neither allocates nor has a destructor.
+// SAFETY: each method passes its arguments on to mimalloc unchanged. The counter neither allocates nor has a
+// destructor.
 #[expect(unsafe_code, reason = "an allocator cannot be implemented without it")]
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {

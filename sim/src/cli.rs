@@ -373,8 +373,8 @@ fn run_one(args: &RunArgs) -> anyhow::Result<u8> {
         Level::Quic => quic::play(&scenario, test, args.seed, options),
         Level::Netns => netns::run(&scenario, &netns::How { seed: args.seed, bin_dir: args.bin_dir.clone(), options }),
     };
-    // Probes are writes, and a seed must give the same run here as in a sweep. So they get a run of their own, except in
-    // real time, where no run can be repeated anyway.
+    // Probes are writes, and a seed must give the same run here as in a sweep. So they get a run of their own, except
+    // in real time, where no run can be repeated anyway.
     let shows_outages = !args.no_probe && args.output != Output::Jsonl && test.is_none();
     let probe = args.probe || (shows_outages && args.level == Level::Netns);
     let until_ms = args.until.map(|until| until / fault::MS);

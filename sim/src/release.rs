@@ -1,6 +1,6 @@
 //! Simulates the next release, to test forward compatibility. Like GREASE (RFC 8701), it adds whatever
-//! docs/protocol.md, "Versioning", allows to frames, records and gossip, so that the current release meets such additions
-//! before an upgrade.
+//! docs/protocol.md, "Versioning", allows to frames, records and gossip, so that the current release meets such
+//! additions before an upgrade.
 //!
 //! ```text
 //! current    82 01    a2 00 07 01 09               variant 1, a map of two fields

@@ -199,8 +199,8 @@ fn a_daemon_without_the_quiet_start_is_caught_and_the_shipped_one_is_clean() {
     let room = Room::new();
     let planted = room.file("planted.toml", &format!("{FORGETFUL}[expect]\nplanted = \"R6-quiet-start\"\n"));
     let sound = room.start(&room.file("forgetful.toml", FORGETFUL), "json");
-    // Each run must catch the bug. Two managers overlap only if the restart takes less than a lease, which it may not on a
-    // busy machine.
+    // Each run must catch the bug. Two managers overlap only if the restart takes less than a lease, which it may not
+    // on a busy machine.
     let has_overlap = (0..3).any(|_| {
         let run = room.start(&planted, "json").wait_with_output().expect("it ends");
         let report: Value = serde_json::from_slice(&run.stdout).expect("JSON");

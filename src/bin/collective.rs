@@ -51,7 +51,8 @@ fn is_watched() -> bool {
     std::io::stderr().is_terminal() && !is_in_background
 }
 
-/// Returns whether this program runs as the daemon. It holds all of that for the demo, so packages have it once, under both names.
+/// Returns whether this program runs as the daemon. It holds all of that for the demo, so packages have it once, under
+/// both names.
 fn is_called_as_daemon() -> bool {
     // Links and `exec -a` change the first argument, but not the name of the file.
     let names = [std::env::args_os().next().map(PathBuf::from), std::env::current_exe().ok()];

@@ -15,7 +15,8 @@ const DISCARD: &str = r#"step '{"step":"discard"}'"#;
 const NEXT: &str = "secret.hardwaremanagementnextpassword";
 const PENDING: &str = "hardwaremanagement.passwordpending";
 
-/// Starts a member on which n1 and n2 share an account. n3 has another account on their BMC, and n4 and n5 have other BMCs.
+/// Starts a member on which n1 and n2 share an account. n3 has another account on their BMC, and n4 and n5 have other
+/// BMCs.
 fn shared_bmc() -> TestMember {
     let member = Plan::new("mgt1").wan().start();
     fs::create_dir(member.home().join("bin")).expect("our directory");

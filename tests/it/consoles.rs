@@ -160,7 +160,8 @@ fn define_action(member: &TestMember, name: &str, definition: &str) {
     std::fs::write(member.home().join(format!("actions.d/{name}.toml")), definition).expect("our own directory");
 }
 
-/// Starts a member that manages these nodes. Their consoles print one line, and the action `daemon` prints the daemon's PID.
+/// Starts a member that manages these nodes. Their consoles print one line, and the action `daemon` prints the daemon's
+/// PID.
 fn member_with_consoles(nodes: &str) -> TestMember {
     let member = Plan::new("mgt1").wan().start();
     define_action(&member, "console", "command = ['/bin/sh', '-c', 'echo login:; exec cat']\nterminal = true\n");

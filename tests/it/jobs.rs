@@ -14,8 +14,9 @@ use crate::power::{at_terminal, in_background, lines_of, managed};
 use crate::rights::words;
 use crate::test_member::{PATIENCE, TestMember, clean, run, three, wait_for, wait_until};
 
-/// The BMCs of all nodes, and the actions `before`, `check` and `after`. They note each call, and wait or fail on demand.
-/// After a reset or power-on, a node answers once more with its old boot ID, and then has a new one unless it is `stuck`.
+/// The BMCs of all nodes, and the actions `before`, `check` and `after`. They note each call, and wait or fail on
+/// demand. After a reset or power-on, a node answers once more with its old boot ID, and then has a new one unless it
+/// is `stuck`.
 pub(crate) struct Machines(PathBuf);
 
 impl Machines {

@@ -37,8 +37,8 @@ fn names(text: &str) -> BTreeSet<&str> {
         .collect()
 }
 
-/// Returns the alerts that fire after a quarter of an hour in which the members answer as they do now. Members that do not
-/// run cannot be asked.
+/// Returns the alerts that fire after a quarter of an hour in which the members answer as they do now. Members that do
+/// not run cannot be asked.
 fn alerts(running: &[&TestMember], silent: &[&str]) -> BTreeSet<String> {
     let mut series = BTreeMap::new();
     for member in running {

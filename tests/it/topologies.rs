@@ -1,5 +1,5 @@
-//! Builds each topology of docs/reference/placement.md from empty servers, behind its firewalls. Then each member in turn
-//! fails, with the effect that `what-if` has predicted, and is replaced.
+//! Builds each topology of docs/reference/placement.md from empty servers, behind its firewalls. Then each member in
+//! turn fails, with the effect that `what-if` has predicted, and is replaced.
 
 use std::collections::BTreeMap;
 

@@ -105,7 +105,8 @@ struct Round<'a, C> {
 
 #[derive(Default)]
 struct Progress {
-    /// The acknowledged commands, applied in the order of their responses. Clients choose names that are likely to work.
+    /// The acknowledged commands, applied in the order of their responses. Clients choose names that are likely to
+    /// work.
     guess: State,
     attempts: usize,
     unconfirmed: usize,

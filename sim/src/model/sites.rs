@@ -1,11 +1,12 @@
 //! A model of sites: a node passes from the quorum of the collective to that of a few members, and back (R20).
 //!
-//! Each node has exactly one quorum, and the roster says which. Ownership changes through a joint roster that needs both
-//! quorums. The roster after it is decided only when both have stored the joint one, their older grants have expired,
-//! and the data has moved. A site with an even number of members counts the collective's majority as one more vote.
+//! Each node has exactly one quorum, and the roster says which. Ownership changes through a joint roster that needs
+//! both quorums. The roster after it is decided only when both have stored the joint one, their older grants have
+//! expired, and the data has moved. A site with an even number of members counts the collective's majority as one more
+//! vote.
 //!
-//! There are no clocks. A grant may expire at any step, and a wait is over when the grants that it outlasts have expired.
-//! The model `leases` justifies that. Any message may be lost, so every partition is covered.
+//! There are no clocks. A grant may expire at any step, and a wait is over when the grants that it outlasts have
+//! expired. The model `leases` justifies that. Any message may be lost, so every partition is covered.
 
 use super::Rule;
 use super::explore::{Model, Step};

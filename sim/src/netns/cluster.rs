@@ -192,7 +192,8 @@ impl State {
     /// has too much. A member that has fewer grants than these is not noticed.
     pub(super) fn note_grants(&mut self, always: bool) {
         let now = self.time();
-        // On a busy machine nobody may have looked for seconds. No fault began or ended meanwhile: each calls this first.
+        // On a busy machine nobody may have looked for seconds. No fault began or ended meanwhile: each calls this
+        // first.
         while self.grants_noted + GRANTED_EVERY < now {
             self.grants_noted += GRANTED_EVERY;
             self.note_grants_at(self.grants_noted, false);

@@ -55,8 +55,8 @@ impl<P: Platform> Runner<P> {
         }
     }
 
-    /// Starts a client whenever a member misses a moment of the network: the member is asked second, and does not know the
-    /// first write. Clients at random times rarely meet such a moment.
+    /// Starts a client whenever a member misses a moment of the network: the member is asked second, and does not know
+    /// the first write. Clients at random times rarely meet such a moment.
     fn meet_short_cuts(&self, begin: u64, end: u64) {
         let state = self.lock();
         for (number, fault) in state.faults.iter().enumerate() {

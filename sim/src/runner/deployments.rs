@@ -1,6 +1,7 @@
 //! Deploys nodes and ends their deployments through random members, then boots them from every member (I16).
 //!
-//! I16: once "done", a lock, a cancellation or another user's reservation is acknowledged, no member gives the node an installer.
+//! I16: once "done", a lock, a cancellation or another user's reservation is acknowledged, no member gives the node an
+//! installer.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -52,7 +53,8 @@ impl<P: Platform> Runner<P> {
             move |mix: Mix, turn| mix.fork(Purpose::Client, FIRST_TURN + turn).range(Purpose::Client, 0, 1, most);
         self.repeat(end, pause, move |runner, turn| {
             let runner = runner.clone();
-            // Faults may block all writes until `end`. The first deployment outlasts them, so that every run checks one.
+            // Faults may block all writes until `end`. The first deployment outlasts them, so that every run checks
+            // one.
             let end = if turn == 1 { u64::MAX } else { end };
             tokio::spawn(async move { runner.deploy_and_end(turn, end).await });
         });
@@ -89,8 +91,8 @@ impl<P: Platform> Runner<P> {
         self.end_and_boot(draw(7), machine, &ending, what, end).await
     }
 
-    /// Deploys a node through a member that is partitioned at `at`, so that the write may stay on that member alone. The
-    /// others then cancel the deployment without knowing it.
+    /// Deploys a node through a member that is partitioned at `at`, so that the write may stay on that member alone.
+    /// The others then cancel the deployment without knowing it.
     async fn deploy_into_partition(&self, turn: u64, member: usize, at: u64, end: u64) -> Option<()> {
         let lead_ms = self.lock().mix.fork(Purpose::Client, FIRST_TURN + turn).range(Purpose::Client, 0, 10, 30);
         self.sleep_until(at.saturating_sub(PREPARED_WITHIN_MS * MS)).await;
@@ -121,7 +123,8 @@ impl<P: Platform> Runner<P> {
         Some(machine)
     }
 
-    /// Arms a deployment. The outcome does not matter: one that is unconfirmed must not take effect after the end either.
+    /// Arms a deployment. The outcome does not matter: one that is unconfirmed must not take effect after the end
+    /// either.
     async fn deploy(&self, member: usize, machine: &Machine) {
         let (nodes, profile) = (machine.node.to_string(), PROFILE.to_owned());
         let deploy = Request::Deploy { nodes, profile, anyway: false, dry_run: false };

@@ -72,7 +72,8 @@ impl<P: Platform> Runner<P> {
         let send =
             async || self.request(via, request.clone(), within).await.as_ref().map_or(Outcome::Unknown, Outcome::of);
         match send().await {
-            // The roster of the previous site can interrupt the write lock, and an administrator would repeat the command.
+            // The roster of the previous site can interrupt the write lock, and an administrator would repeat the
+            // command.
             Outcome::Refused(ErrorCode::TryAgain) if matches!(what, What::AddSite { .. }) => send().await,
             outcome => outcome,
         }

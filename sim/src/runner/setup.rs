@@ -96,7 +96,8 @@ impl<P: Platform> Runner<P> {
         if self.wait(20, are_managed).await { Ok(()) } else { Err("not every node is managed within 20 s".into()) }
     }
 
-    /// Reads from a member which of the scenario's nodes exist and what their candidates are, after a step changed that.
+    /// Reads from a member which of the scenario's nodes exist and what their candidates are, after a step changed
+    /// that.
     pub(super) async fn refresh_nodes(&self, via: usize) {
         let target = Target::Nodes("everything".to_owned());
         let names = vec![CANDIDATES.to_owned(), MANAGER.to_owned()];

@@ -108,8 +108,8 @@ pub(crate) trait View: DerefMut<Target = Run> {
         self.id(other).is_some_and(|other| self.watched[member].lets_manage(other))
     }
 
-    /// Returns the members that must agree at the end. A member that knows of its removal need not, if nobody may invite
-    /// it again.
+    /// Returns the members that must agree at the end. A member that knows of its removal need not, if nobody may
+    /// invite it again.
     fn still_members(&self, core: &[usize]) -> Vec<usize> {
         core.iter().copied().filter(|at| self.has_admin || !self.is_removed(*at)).collect()
     }

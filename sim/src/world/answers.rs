@@ -197,8 +197,8 @@ impl World {
     }
 
     /// Compares what the disks hold after one was rolled back or lost, which the other members may not notice (R9).
-    /// Writes and fencing tokens that had a majority of copies only before are no longer guaranteed. Writes that had too
-    /// few copies before stay acknowledged, because the disk is not the cause.
+    /// Writes and fencing tokens that had a majority of copies only before are no longer guaranteed. Writes that had
+    /// too few copies before stay acknowledged, because the disk is not the cause.
     pub(super) fn write_off(&mut self, at: usize, before: &Copies) {
         let now = self.copies_at(at);
         for number in before.by_majority.difference(&now.by_majority) {

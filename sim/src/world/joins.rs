@@ -75,8 +75,8 @@ impl World {
         joined
     }
 
-    /// Carries a frame between a joiner and its host, unless they are cut apart or the joiner has given this attempt up.
-    /// A real joiner closes the connection then, and never reads a late welcome.
+    /// Carries a frame between a joiner and its host, unless they are cut apart or the joiner has given this attempt
+    /// up. A real joiner closes the connection then, and never reads a late welcome.
     fn carry(&mut self, id: JoinId, arrive: impl FnOnce(&mut Self) + Send + 'static) {
         self.then(FRAME_TAKES, move |world| match world.joins.get(&id) {
             Some(join) if !join.outcome.is_closed() && world.passes_both(join.joiner, join.via) => arrive(world),
@@ -90,8 +90,8 @@ impl World {
         }
     }
 
-    /// Aborts the joins through a host that ended, after the frames that it sent before. The joiners do not notice if the
-    /// host lost power.
+    /// Aborts the joins through a host that ended, after the frames that it sent before. The joiners do not notice if
+    /// the host lost power.
     pub(super) fn break_joins(&mut self, host: usize, death: Death) {
         let theirs = self.joins.iter().filter(|(_, join)| join.via == host && !death.is_dark());
         for id in theirs.map(|(id, _)| *id).collect::<Vec<_>>() {

@@ -37,8 +37,8 @@ impl Cores {
         Self(Arc::new(Mutex::new(World::new(scenario, seed, options))))
     }
 
-    /// Runs a task that drives the world. Whenever it and all tasks that it started wait, the world goes on until one of
-    /// them has something to do.
+    /// Runs a task that drives the world. Whenever it and all tasks that it started wait, the world goes on until one
+    /// of them has something to do.
     pub(crate) fn run<T>(&self, runner: impl Future<Output = T>) -> T {
         let cores = self.clone();
         let mut runtime = tokio::runtime::Builder::new_current_thread();
@@ -153,8 +153,8 @@ impl Platform for Cores {
         }
     }
 
-    /// A joiner that is cut off tries again with the same token and key. If the token was already used, the host repeats
-    /// its welcome.
+    /// A joiner that is cut off tries again with the same token and key. If the token was already used, the host
+    /// repeats its welcome.
     async fn join(runner: &Runner<Self>, joiner: usize, via: usize, token: String) -> Result<(), String> {
         let token = InviteToken::parse(&token).map_err(|error| error.to_string())?;
         let (key, end) = {

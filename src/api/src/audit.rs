@@ -311,8 +311,8 @@ fn managers<'a>(lines: impl IntoIterator<Item = &'a AuditRecord>) -> Vec<LoggedM
     managers.into_iter().map(|(_, manager)| manager).collect()
 }
 
-/// Returns the states of nodes, in the order of time. A new manager notes the first state that it finds, which is listed
-/// only if it is another one.
+/// Returns the states of nodes, in the order of time. A new manager notes the first state that it finds, which is
+/// listed only if it is another one.
 fn new_states(lines: &[AuditRecord]) -> Vec<(u64, &NodeName, &String, &MemberName, &String)> {
     let states = lines.iter().filter_map(|line| match line {
         AuditRecord::State { at_ms, node, manager, action, state } => Some((*at_ms, node, action, manager, state)),

@@ -189,8 +189,8 @@ impl Search<'_> {
 }
 
 impl Request {
-    /// Returns a warning for each key that was ignored when this request was parsed from `json`. `parameters` are the names
-    /// of the query parameters in its URL, which no request reads.
+    /// Returns a warning for each key that was ignored when this request was parsed from `json`. `parameters` are the
+    /// names of the query parameters in its URL, which no request reads.
     ///
     /// # Errors
     /// A refusal if the request has an effect, and an ignored key means something elsewhere in the API or is a typo.

@@ -176,7 +176,8 @@ pub fn gives_verdict(action: &str) -> bool {
 }
 
 impl crate::Status {
-    /// Adds the states of nodes, and the health checks that follow from them. The core omits both, because they need a scan.
+    /// Adds the states of nodes, and the health checks that follow from them. The core omits both, because they need a
+    /// scan.
     #[doc(hidden)]
     pub fn add_machines(&mut self, machines: MachineSummary) {
         self.health.extend(machines.service_checks());

@@ -93,7 +93,8 @@ impl OsProfile {
         self.files.contains_key(IMAGE_FILE)
     }
 
-    /// Returns whether it is a named overlay. That is stored, replicated and versioned like a profile, but nothing boots it.
+    /// Returns whether it is a named overlay. That is stored, replicated and versioned like a profile, but nothing
+    /// boots it.
     #[doc(hidden)]
     pub fn is_overlay(&self) -> bool {
         self.files.keys().eq([OVERLAY_FILE])
@@ -129,7 +130,8 @@ impl OsProfile {
         self.is_image() || self.templates.values().any(sends_report)
     }
 
-    /// Returns the name of this version: a hash of its files and templates, then a dot and a hash of its overlay if it has one.
+    /// Returns the name of this version: a hash of its files and templates, then a dot and a hash of its overlay if it
+    /// has one.
     pub fn version(&self) -> String {
         let mut files = self.files.clone();
         let overlay = files.remove(OVERLAY_FILE);

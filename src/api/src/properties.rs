@@ -3,7 +3,8 @@
 use crate::table::{Asker, Concerns, DryRun, Effect, Load, Named, QuorumOf, Reveals, fields, fields_mut, row};
 use crate::{ErrorCode, Needs, Refusal, Request, ServedBy};
 
-/// The maximum number of attribute names and patterns in a request. Each is matched against every attribute of every node.
+/// The maximum number of attribute names and patterns in a request. Each is matched against every attribute of every
+/// node.
 const NAMES_MAX: usize = 1_000;
 /// The maximum length of one of them in bytes. It is twice that of the longest attribute name.
 const NAME_BYTES_MAX: usize = 256;
@@ -34,8 +35,8 @@ impl Request {
         matches!(row(self).quorum, QuorumOf::Site)
     }
 
-    /// Returns whether a member answers this request for another one: it concerns the member itself, and changes nothing
-    /// that is stored.
+    /// Returns whether a member answers this request for another one: it concerns the member itself, and changes
+    /// nothing that is stored.
     pub const fn is_about_member(&self) -> bool {
         matches!(row(self).member, Concerns::Asked)
     }

@@ -542,8 +542,8 @@ pub struct ManagerStatus {
 }
 
 impl ManagerStatus {
-    /// Returns whether an address may mean the same device for two nodes: one member may manage both, or they have the same
-    /// owner and nobody manages one of them.
+    /// Returns whether an address may mean the same device for two nodes: one member may manage both, or they have the
+    /// same owner and nobody manages one of them.
     pub fn may_share_network_with(&self, other: &Self) -> bool {
         if self.candidates.is_empty() || other.candidates.is_empty() {
             return self.site == other.site;

@@ -189,7 +189,8 @@ pub struct GrantedRight {
 impl Right {
     /// Returns the right that covers an action with these arguments. Who has [`Right::Run`] for it needs no other.
     ///
-    /// Only the names of shipped actions say what an action does: a manager may have another definition than this member.
+    /// Only the names of shipped actions say what an action does: a manager may have another definition than this
+    /// member.
     pub fn of_action(action: &str, arguments: &[String]) -> Self {
         let words: Vec<_> = arguments.iter().map(String::as_str).collect();
         match (action, &words[..]) {

@@ -36,8 +36,8 @@ pub struct OwnFile {
 
 /// The subdirectory of the hooks that take batches.
 ///
-/// Programs in subdirectories were never hooks, so this changes nothing for those in the directory itself, whatever their
-/// names are.
+/// Programs in subdirectories were never hooks, so this changes nothing for those in the directory itself, whatever
+/// their names are.
 pub const BATCH_DIR: &str = "batch.d";
 
 /// The subdirectory of the hooks that start and stop services. They get no other events.

@@ -52,7 +52,8 @@ pub enum Lock {
     Nodes,
     /// For rights, reservations and the settings of the collective.
     Settings,
-    /// The lock of a site, which replaces the other two for its nodes (R20). The nodes decide that, so no request names it.
+    /// The lock of a site, which replaces the other two for its nodes (R20). The nodes decide that, so no request names
+    /// it.
     Site,
 }
 
@@ -166,8 +167,8 @@ const fn read(stale: bool) -> Needs {
     if stale { Needs::Nothing } else { Needs::Quorum }
 }
 
-/// Defines `row` from a table with the columns of [`Row`]. The table ends with the requests that contain another one, whose
-/// rows are complete expressions.
+/// Defines `row` from a table with the columns of [`Row`]. The table ends with the requests that contain another one,
+/// whose rows are complete expressions.
 macro_rules! table {
     (
         $($variant:ident $({ $($fields:tt)* })? $(($inner:pat))? $(if $guard:expr)? => $name:literal, $needs:expr,
@@ -200,7 +201,8 @@ macro_rules! table {
 }
 
 table! {
-    // Request                            name                    needs         served_by  asker   quorum  member  effect   response  dry_run  load
+    // Request                            name                    needs         served_by  asker   quorum  member
+    // effect   response  dry_run  load
     Show                               => "show",                 Nothing,      View,      Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
     Status                             => "status",               Nothing,      View,      Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
     Members { .. }                     => "members",              Nothing,      View,      Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;

@@ -11,7 +11,8 @@ use crate::{Right, TokenText};
 pub const TOKEN_USER_PREFIX: &str = "token/";
 /// The beginning of a token. Its name, a dot and the secret follow.
 pub const TOKEN_PREFIX: &str = "clt.";
-/// Separates the ID of a token whose name was used before: from its name in a user name, and from its secret in a token.
+/// Separates the ID of a token whose name was used before: from its name in a user name, and from its secret in a
+/// token.
 pub const TOKEN_ID_SEPARATOR: char = '~';
 
 schema!(TokensSchema, "collective.tokens/1");

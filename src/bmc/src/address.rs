@@ -1,4 +1,5 @@
-//! Parses a BMC address: a host with an optional port (`10.0.1.1:623`), or a URL (`redfish://bmc1/redfish/v1/Systems/1`).
+//! Parses a BMC address: a host with an optional port (`10.0.1.1:623`), or a URL
+//! (`redfish://bmc1/redfish/v1/Systems/1`).
 
 use super::{CommandError, Method};
 

@@ -1,7 +1,7 @@
 //! Closes the BMC session when the process receives SIGINT, SIGTERM or SIGHUP.
 //!
-//! A BMC has few sessions and keeps an abandoned one for up to half an hour. The main thread may be blocked in a request, so
-//! a second thread waits for the signal, logs out, and then lets the signal terminate the process.
+//! A BMC has few sessions and keeps an abandoned one for up to half an hour. The main thread may be blocked in a
+//! request, so a second thread waits for the signal, logs out, and then lets the signal terminate the process.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

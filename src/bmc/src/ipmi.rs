@@ -1,4 +1,5 @@
-//! An IPMI 2.0 client over RMCP+ (`lanplus`). This module implements the chassis commands: power, boot options and identify.
+//! An IPMI 2.0 client over RMCP+ (`lanplus`). This module implements the chassis commands: power, boot options and
+//! identify.
 //!
 //! | modules | purpose |
 //! |---|---|

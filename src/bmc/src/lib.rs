@@ -1,8 +1,8 @@
 //! The `bmc` program: a Redfish and IPMI client for the baseboard management controller (BMC) of one node.
 //!
-//! Actions start it once for each node. It runs as a separate process, so that the daemon never parses data from BMC firmware, and
-//! can terminate it before another manager takes over. Its settings come from the environment, because any user can read the
-//! arguments of a process:
+//! Actions start it once for each node. It runs as a separate process, so that the daemon never parses data from BMC
+//! firmware, and can terminate it before another manager takes over. Its settings come from the environment, because
+//! any user can read the arguments of a process:
 //!
 //! | variable | meaning |
 //! |---|---|
@@ -23,8 +23,8 @@
 //! | `BMC_LOGIN_NOTICE` | a line to print on standard error after a successful login |
 //! | `BMC_WAIT_NOTICE` | a line to print on standard error while waiting for the node to change its power state |
 //!
-//! The result goes to standard output, one line for each sensor, event or field, and errors go to standard error. `console`
-//! connects standard input and output to the serial console until the input ends.
+//! The result goes to standard output, one line for each sensor, event or field, and errors go to standard error.
+//! `console` connects standard input and output to the serial console until the input ends.
 
 mod address;
 mod bios;
@@ -227,8 +227,8 @@ fn usage(what: &str) -> CommandError {
     CommandError::Usage(format!("{what}\n{USAGE}"))
 }
 
-/// What the program prints, and its exit code: 0, or for `health` 1 for a warning, 2 for something critical and 3 if nothing
-/// is known. The drift of BIOS settings and firmware uses 1 and 3 likewise. 109 is an unknown outcome.
+/// What the program prints, and its exit code: 0, or for `health` 1 for a warning, 2 for something critical and 3 if
+/// nothing is known. The drift of BIOS settings and firmware uses 1 and 3 likewise. 109 is an unknown outcome.
 pub type Answer = (String, u8);
 
 /// Runs the command in the arguments.
@@ -239,8 +239,8 @@ pub fn run(arguments: &[String], variable: impl Fn(&str) -> Option<String>) -> R
     Ok(run_with(arguments, variable, Arc::default())?)
 }
 
-/// Like [`run`], for the main thread of a process: it reads the environment, and closes the BMC session on SIGINT, SIGTERM
-/// and SIGHUP before the signal terminates the process.
+/// Like [`run`], for the main thread of a process: it reads the environment, and closes the BMC session on SIGINT,
+/// SIGTERM and SIGHUP before the signal terminates the process.
 ///
 /// # Errors
 /// [`BmcError`] when the BMC does not carry out the command. An error whose exit code that type cannot express is
@@ -329,7 +329,8 @@ fn perform(words: &[&str], access: &Access) -> Result<Answer, CommandError> {
     if is_verdict { as_verdict(result) } else { result }
 }
 
-/// Turns a refusal into the verdict `unknown`, because its exit code would mean a warning. Those of other errors are no verdicts.
+/// Turns a refusal into the verdict `unknown`, because its exit code would mean a warning. Those of other errors are no
+/// verdicts.
 fn as_verdict(result: Result<Answer, CommandError>) -> Result<Answer, CommandError> {
     match result {
         Err(CommandError::Refused(why)) => Ok(model::unknown(&why)),

@@ -1,4 +1,5 @@
-//! The protocol-independent model of a node. The Redfish and IPMI clients fill it in; health rules and output formats live here.
+//! The protocol-independent model of a node. The Redfish and IPMI clients fill it in; health rules and output formats
+//! live here.
 
 mod events;
 mod firmware;

@@ -1,6 +1,7 @@
 //! `bmc password`: changes a BMC password so that the BMC always has one of two stored passwords.
 //!
-//! The caller owns the storage. Each step is one line of JSON on standard output, answered by one line on standard input:
+//! The caller owns the storage. Each step is one line of JSON on standard output, answered by one line on standard
+//! input:
 //!
 //! | step | the caller | its response |
 //! |---|---|---|
@@ -117,7 +118,8 @@ fn resume(old: &Access, pending: &str, storage: Storage<'_>) -> Result<(), Comma
 
 fn replace(old: &Access, new: &str, is_resumed: bool, storage: Storage<'_>) -> Result<(), CommandError> {
     storage(json!({ "step": "store", "password": new }))?;
-    // Only a login shows which password the BMC has: its response may be lost, or an error although the change was made.
+    // Only a login shows which password the BMC has: its response may be lost, or an error although the change was
+    // made.
     if let Err(CommandError::Refused(reason)) = set(old, &old.user, new) {
         if is_resumed {
             // The BMC may be refusing because it is still applying the interrupted attempt.
@@ -132,7 +134,8 @@ fn replace(old: &Access, new: &str, is_resumed: bool, storage: Storage<'_>) -> R
         if let Some(actual) = accepted_form(old, new).map_err(still_pending)? {
             return commit(new, actual, storage);
         }
-        // A successful login resets the BMC's count of failed ones. If it fails too, another round could lock the account.
+        // A successful login resets the BMC's count of failed ones. If it fails too, another round could lock the
+        // account.
         let has_old = accepts(old, &old.password).map_err(still_pending)?;
         if attempt == VERIFY_TRIES || !has_old && attempt > 1 {
             break;
@@ -154,7 +157,8 @@ fn commit(wanted: &str, actual: &str, storage: Storage<'_>) -> Result<(), Comman
     )))
 }
 
-/// Returns the form of a new password that the BMC accepts, if any. Some cut an IPMI password to 16 bytes without an error.
+/// Returns the form of a new password that the BMC accepts, if any. Some cut an IPMI password to 16 bytes without an
+/// error.
 fn accepted_form<'p>(access: &Access, password: &'p str) -> Result<Option<&'p str>, CommandError> {
     if accepts(access, password)? {
         return Ok(Some(password));

@@ -1,6 +1,7 @@
 //! Power control on any BMC: sends commands, and waits until the node has reached the requested state.
 //!
-//! A node in transition satisfies no request, because fencing relies on `off` meaning that the node is off and stays so.
+//! A node in transition satisfies no request, because fencing relies on `off` meaning that the node is off and stays
+//! so.
 
 use std::thread::sleep;
 use std::time::Instant;
@@ -8,8 +9,8 @@ use std::time::Instant;
 use super::interface::{Controller, Power, PowerState};
 use super::{CommandError, Timeouts};
 
-/// How many further polls must show a node as off if its BMC does not report transitions. They outlast the second without
-/// power that IPMI requires in a cycle.
+/// How many further polls must show a node as off if its BMC does not report transitions. They outlast the second
+/// without power that IPMI requires in a cycle.
 const CONFIRMATIONS: u32 = 3;
 const LEFT_OFF: &str = "the node is off, and cannot be powered on";
 const PERHAPS_LEFT_OFF: &str = "the node may be off, and cannot be powered on";
@@ -214,7 +215,8 @@ impl<'a> PowerControl<'a> {
         Ok(())
     }
 
-    /// Makes sure that a node which shows as off is not about to come on, as in a power cycle that another tool has begun.
+    /// Makes sure that a node which shows as off is not about to come on, as in a power cycle that another tool has
+    /// begun.
     fn keep_off(&mut self) -> Result<(), CommandError> {
         self.send_optional(Power::Off)?;
         for _ in 0..CONFIRMATIONS {

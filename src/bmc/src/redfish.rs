@@ -1,7 +1,7 @@
 //! A Redfish client. This module selects the node's `ComputerSystem` and implements `Controller` for it.
 //!
-//! Responses are read as untyped JSON, and every property is optional. Real BMCs deviate from the schemas in so many ways that a
-//! strict parser would reject most of them.
+//! Responses are read as untyped JSON, and every property is optional. Real BMCs deviate from the schemas in so many
+//! ways that a strict parser would reject most of them.
 
 pub(crate) mod accounts;
 mod auth;
@@ -171,7 +171,8 @@ impl<'a> Machine<'a> {
         Tree::default().gather_from(|paths| self.service.read_briefly(paths, &mut time), reader).0
     }
 
-    /// Returns what a reader finds. If something could not be read, it might have found something else, so that is an error.
+    /// Returns what a reader finds. If something could not be read, it might have found something else, so that is an
+    /// error.
     fn look_for<T>(
         &mut self,
         none: &str,

@@ -1,5 +1,5 @@
-//! `bmc scan`: finds BMCs by probing each address of a network for Redfish and IPMI, and by SSDP. It has no credentials,
-//! so it cannot send any.
+//! `bmc scan`: finds BMCs by probing each address of a network for Redfish and IPMI, and by SSDP. It has no
+//! credentials, so it cannot send any.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket};

@@ -1,7 +1,7 @@
 //! The serial console over SSH, through the system's OpenSSH client.
 //!
-//! The BMC's host key is pinned by its fingerprint, and checked before the password is sent. `ssh` gets the password by running
-//! this program as its `SSH_ASKPASS` helper.
+//! The BMC's host key is pinned by its fingerprint, and checked before the password is sent. `ssh` gets the password by
+//! running this program as its `SSH_ASKPASS` helper.
 
 use std::io::{self, Read as _};
 use std::path::Path;
@@ -46,7 +46,8 @@ pub(crate) fn relay(access: &Access, endpoint: &Endpoint) -> Result<(), CommandE
     let key = pinned_key(access, endpoint.port)?;
     let directory = tempfile::tempdir().map_err(cannot_run)?;
     write_settings(directory.path(), access, &key).map_err(cannot_run)?;
-    // One method at a time: the client would try a wrong password with each, and every attempt counts towards a lockout.
+    // One method at a time: the client would try a wrong password with each, and every attempt counts towards a
+    // lockout.
     let mut errors = run(directory.path(), access, endpoint, "password").map_err(cannot_run)?;
     if errors.as_deref().and_then(offered_methods).is_some_and(|methods| !methods.contains("password")) {
         errors = run(directory.path(), access, endpoint, "keyboard-interactive").map_err(cannot_run)?;

@@ -49,7 +49,8 @@ impl Daemon {
         C::parse(self.runtime.block_on(self.request(call.into(), ANSWER_WITHIN))?)
     }
 
-    /// Runs an action when its turn comes. It is refused before the node gives up waiting, and the node then asks again.
+    /// Runs an action when its turn comes. It is refused before the node gives up waiting, and the node then asks
+    /// again.
     pub(crate) fn run(&self, call: call::Run) -> Result<Ran, Refusal> {
         let turn = self.runtime.block_on(async { tokio::time::timeout(TURN_WITHIN, self.actions.acquire()).await });
         let _permit = turn.map_err(|_| Refusal::new(ErrorCode::TryAgain, "this member is busy", ""))?;

@@ -1,6 +1,7 @@
 //! Adds an iPXE script to the CD image of the iPXE package, for BIOS and for UEFI.
 //!
-//! The image is prepared once, with a placeholder for the script. The images of all nodes share it, and differ only there.
+//! The image is prepared once, with a placeholder for the script. The images of all nodes share it, and differ only
+//! there.
 
 use std::io::{self, Cursor, Write};
 use std::ops::Range;

@@ -62,8 +62,8 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    /// Returns the service whose turn it is to send a node the files of a profile. `candidates` may serve the node, and `me`
-    /// is one of them.
+    /// Returns the service whose turn it is to send a node the files of a profile. `candidates` may serve the node, and
+    /// `me` is one of them.
     pub(crate) fn next_server<'a>(
         &self,
         me: &MemberName,

@@ -1,8 +1,8 @@
 //! Temporary addresses for machines that no node has yet.
 //!
-//! A member hands out an address only after a majority has reserved it for that MAC address, so no two members give it to
-//! different machines, also during a partition. The reservation outlasts by far the time for which the member relies on it.
-//! Before that, it skips the addresses that the inventory knows, and those that answer a probe.
+//! A member hands out an address only after a majority has reserved it for that MAC address, so no two members give it
+//! to different machines, also during a partition. The reservation outlasts by far the time for which the member relies
+//! on it. Before that, it skips the addresses that the inventory knows, and those that answer a probe.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};

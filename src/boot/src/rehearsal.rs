@@ -1,4 +1,5 @@
-//! What `collective os test` needs of the boot service: the network of an emulated node, and a server for that one boot.
+//! What `collective os test` needs of the boot service: the network of an emulated node, and a server for that one
+//! boot.
 //!
 //! The server has the routes that an image uses, and passes the node's reports to its caller instead of a daemon.
 
@@ -119,7 +120,8 @@ impl Machine {
         [(); 3].map(|()| spare.next().expect("the range has no end"))
     }
 
-    /// Returns the script that applies the public files of a node, with the network files of this machine in place of its own.
+    /// Returns the script that applies the public files of a node, with the network files of this machine in place of
+    /// its own.
     pub fn overlay_script(&self, mut files: Files, attributes: &Attributes, authority: &str) -> String {
         files.retain(|path, _| !network::is_generated(path));
         // The machine has no disk for scratch space.
@@ -139,8 +141,8 @@ pub enum Event {
     WantsSecrets(Sender<bool>),
     /// The boot has failed. The first line is the reason.
     Failed(String),
-    /// Its OS is running. The first line of the text names the failed units, and further ones say why. An image of release 0.5
-    /// observes nothing.
+    /// Its OS is running. The first line of the text names the failed units, and further ones say why. An image of
+    /// release 0.5 observes nothing.
     Running(Option<String>),
 }
 

@@ -1,4 +1,5 @@
-//! Fetches the files of all versions of all profiles from the other members' HTTP ports, and deletes those that none uses.
+//! Fetches the files of all versions of all profiles from the other members' HTTP ports, and deletes those that none
+//! uses.
 
 use std::collections::BTreeSet;
 use std::thread::sleep;

@@ -21,8 +21,8 @@ pub type Attributes = BTreeMap<String, String>;
 
 /// Returns the attributes that the product would not apply, each with the reason.
 ///
-/// `templates` are those of the profile and its overlay, which may apply an attribute themselves. `is_image` is also true if
-/// no profile is in question.
+/// `templates` are those of the profile and its overlay, which may apply an attribute themselves. `is_image` is also
+/// true if no profile is in question.
 pub fn unapplied(node: &str, attributes: &Attributes, is_image: bool, templates: &[&str]) -> Vec<String> {
     let mut problems = Vec::new();
     for (name, value) in attributes.iter().filter(|(name, _)| !is_read_by(templates, name)) {
@@ -47,7 +47,8 @@ pub fn unapplied(node: &str, attributes: &Attributes, is_image: bool, templates:
     problems
 }
 
-/// Describes the kernel arguments that iPXE or the first stage would take for their own, and that are therefore left out.
+/// Describes the kernel arguments that iPXE or the first stage would take for their own, and that are therefore left
+/// out.
 fn ignored_kernel_arguments(attributes: &Attributes) -> Vec<String> {
     let is_ignored =
         |word: &&str| ["&&", "||", ";"].contains(word) || word.starts_with('#') || word.starts_with("collective.");

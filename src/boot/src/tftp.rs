@@ -1,5 +1,5 @@
-//! A read-only TFTP server (RFC 1350) with the options `blksize` and `tsize` (RFC 2348, 2349). It serves the boot loaders,
-//! and all that a signed GRUB needs, because that may lack HTTP.
+//! A read-only TFTP server (RFC 1350) with the options `blksize` and `tsize` (RFC 2348, 2349). It serves the boot
+//! loaders, and all that a signed GRUB needs, because that may lack HTTP.
 
 use std::collections::HashSet;
 use std::io::{self, Cursor, Read};

@@ -137,8 +137,8 @@ pub(super) fn translate(args: Vec<OsString>) -> Vec<OsString> {
     program.chain(command.iter().map(OsString::from)).chain(rest).collect()
 }
 
-/// Separates the options of `nodelist` that only concern the display of names or attributes: the delimiter, which has no
-/// effect on attributes, and `-b`, which has none on names.
+/// Separates the options of `nodelist` that only concern the display of names or attributes: the delimiter, which has
+/// no effect on attributes, and `-b`, which has none on names.
 fn without_display(args: &[OsString]) -> (Vec<OsString>, Option<String>) {
     let (mut rest, mut delimiter) = (Vec::new(), None);
     let mut args = args.iter();

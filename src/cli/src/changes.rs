@@ -49,8 +49,8 @@ impl Context<'_, '_> {
     }
 }
 
-/// Sends a change. If it is refused because it affects very many nodes, it needs `yes` or a confirmation for the nodes of
-/// `noderange`.
+/// Sends a change. If it is refused because it affects very many nodes, it needs `yes` or a confirmation for the nodes
+/// of `noderange`.
 pub(crate) fn change_many(
     cx: &mut Context<'_, '_>,
     noderange: &str,

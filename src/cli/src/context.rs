@@ -316,7 +316,8 @@ impl<'a, 'io> Context<'a, 'io> {
         Ok(C::parse(self.request(&call.into(), usual)?)?)
     }
 
-    /// Sends a call for optional information, with a timeout that `--timeout` does not override. Returns `None` if it fails.
+    /// Sends a call for optional information, with a timeout that `--timeout` does not override. Returns `None` if it
+    /// fails.
     pub(super) fn call_optional<C: Call>(&mut self, call: C, limit: Duration) -> Option<C::Output> {
         let usual = self.timeout.replace(limit);
         let answer = self.call(call, limit);
@@ -324,8 +325,8 @@ impl<'a, 'io> Context<'a, 'io> {
         answer.ok()
     }
 
-    /// Sends a call that prepares a request. Returns `None` if it is refused, because the request will then report the cause.
-    /// Only a daemon that does not react ends the command, which would otherwise wait for it once more.
+    /// Sends a call that prepares a request. Returns `None` if it is refused, because the request will then report the
+    /// cause. Only a daemon that does not react ends the command, which would otherwise wait for it once more.
     pub(super) fn call_in_advance<C: Call>(&mut self, call: C) -> Result<Option<C::Output>, Failure> {
         match self.call(call, ADVANCE_TIMEOUT) {
             Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Unreachable => Err(refusal.into()),
@@ -444,7 +445,8 @@ impl<'a, 'io> Context<'a, 'io> {
         Ok(())
     }
 
-    /// Returns a phrase that names the unreachable sites; none if there are none, or if this member has no quorum itself.
+    /// Returns a phrase that names the unreachable sites; none if there are none, or if this member has no quorum
+    /// itself.
     pub(super) fn unreachable_sites(&mut self) -> Option<String> {
         let status = self.call_optional(call::Status, ANSWER_TIMEOUT).filter(|it| it.standing == Standing::Seated)?;
         let sites = status.sites.iter().filter(|site| site.state == SiteState::Unreachable);

@@ -1,7 +1,7 @@
 //! Adds typed values to the JSON results of `sensors`, `inventory` and `firmware`.
 //!
-//! On request, the built-in actions follow each line with its value in JSON. A line without one, from a custom action or a
-//! manager of 0.5, is parsed instead. A line in another format yields no value.
+//! On request, the built-in actions follow each line with its value in JSON. A line without one, from a custom action
+//! or a manager of 0.5, is parsed instead. A line in another format yields no value.
 
 pub(crate) mod bios;
 pub(crate) mod firmware;

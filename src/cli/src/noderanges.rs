@@ -40,8 +40,8 @@ pub(crate) fn expand_machines(cx: &mut Context<'_, '_>, noderange: &str) -> Resu
     expand(cx, noderange).map(only_machines)
 }
 
-/// Returns a noderange without the nodes that actions and deployments skip. It is unchanged if there are none, or if it is
-/// invalid: the next request reports that.
+/// Returns a noderange without the nodes that actions and deployments skip. It is unchanged if there are none, or if it
+/// is invalid: the next request reports that.
 pub(crate) fn machine_range(cx: &mut Context<'_, '_>, noderange: &str) -> Result<String, Failure> {
     match cx.call_in_advance(call::Expand { expression: noderange.to_owned(), stale: false })? {
         Some(found) if !found.not_machines.is_empty() => Ok(only_machines(found).folded),

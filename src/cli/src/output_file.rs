@@ -82,7 +82,8 @@ pub(crate) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<O
     Ok(note)
 }
 
-/// Like [`refuse_replacement`], but only at a terminal. Scripts write exports over the files of other programs on purpose.
+/// Like [`refuse_replacement`], but only at a terminal. Scripts write exports over the files of other programs on
+/// purpose.
 pub(crate) fn confirm_replacement(cx: &mut Context<'_, '_>, path: &Path, content: &[u8]) -> Result<(), Failure> {
     if crate::prompts::is_interactive(cx) { refuse_replacement(cx, path, content) } else { Ok(()) }
 }

@@ -30,7 +30,8 @@ pub(crate) fn without_unreachable(cx: &mut Context<'_, '_>, range: String) -> Re
     Ok(noderange::fold(kept))
 }
 
-/// Returns the names that a noderange selects. The other side of a partition may have defined those that are unknown here.
+/// Returns the names that a noderange selects. The other side of a partition may have defined those that are unknown
+/// here.
 fn selection(cx: &mut Context<'_, '_>, range: &str) -> Result<Vec<String>, Failure> {
     match cx.call(call::Expand { expression: range.to_owned(), stale: true }, MANY_TIMEOUT) {
         Ok(found) => Ok(found.nodes.iter().map(ToString::to_string).collect()),

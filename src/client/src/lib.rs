@@ -41,8 +41,8 @@ use crate::transport::{
 /// How far the logical clocks of two members may differ: T/8 of `wan`, the timing profile with the longest lease.
 pub const CLOCK_LAG_MAX: Duration = Duration::from_millis(750);
 
-/// How long an idle connection is reused. The daemon closes it after 10 s, and a request must not cross that moment: its
-/// outcome would be unknown, so it could not be repeated.
+/// How long an idle connection is reused. The daemon closes it after 10 s, and a request must not cross that moment:
+/// its outcome would be unknown, so it could not be repeated.
 const REUSE_WITHIN: Duration = Duration::from_secs(5);
 /// The pause before a request is repeated that a busy daemon did not process.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -173,8 +173,8 @@ impl From<ClientError> for Refusal {
     }
 }
 
-/// A client of a daemon. It may stay idle for any time, and reconnects when necessary. It never repeats a request that the
-/// daemon may have processed.
+/// A client of a daemon. It may stay idle for any time, and reconnects when necessary. It never repeats a request that
+/// the daemon may have processed.
 #[derive(Debug)]
 pub struct Client {
     /// The socket, or the current host.
@@ -198,7 +198,8 @@ pub struct Client {
 #[derive(Debug)]
 struct Connection {
     sender: SendRequest<Either<Full<Bytes>, Channel<Bytes>>>,
-    /// A second handle of the socket. The task that drives `sender` notices a closed socket only while its runtime runs.
+    /// A second handle of the socket. The task that drives `sender` notices a closed socket only while its runtime
+    /// runs.
     socket: File,
     idle_since: Instant,
     /// None over SSH, where the proxy and `ssh` itself watch the member.
@@ -359,7 +360,8 @@ impl Client {
         Ok(connection)
     }
 
-    /// Sends a message and reads its answer. Until `retry_until`, repeats it if the daemon reports that it did not process it.
+    /// Sends a message and reads its answer. Until `retry_until`, repeats it if the daemon reports that it did not
+    /// process it.
     async fn exchange(
         &mut self,
         message: &Message,
@@ -436,8 +438,8 @@ fn is_indeterminate(result: &Result<Response, ClientError>) -> bool {
     }
 }
 
-/// Returns whether a request holds or polls a console. These need no probes, because the polls have short timeouts, and a
-/// thousand consoles may be open.
+/// Returns whether a request holds or polls a console. These need no probes, because the polls have short timeouts, and
+/// a thousand consoles may be open.
 fn is_for_console(request: &Request) -> bool {
     match request {
         Request::At { question, .. } => is_for_console(question),

@@ -21,8 +21,8 @@ const PROBE_EVERY: Duration = Duration::from_secs(2);
 /// How many seconds a member may take to react to a probe.
 pub(crate) const SILENT_SECONDS_MAX: u32 = 6;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
-/// The daemon answers once its event loop has; that of release 0.4 at once. The deadline keeps it from reporting a timeout of
-/// its own, which would count as a reaction.
+/// The daemon answers once its event loop has; that of release 0.4 at once. The deadline keeps it from reporting a
+/// timeout of its own, which would count as a reaction.
 const REQUEST: &[u8] =
     b"GET /livez?loop HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncollective-deadline-ms: 30000\r\n\r\n";
 

@@ -1,7 +1,8 @@
 //! Members on other hosts: the list of hosts, and failover between them.
 //!
-//! A request goes to the next host only if the current one cannot have executed it, or if executing it twice is harmless.
-//! That excludes a dry run during which the connection broke: if it exhausted one member, it would exhaust a majority.
+//! A request goes to the next host only if the current one cannot have executed it, or if executing it twice is
+//! harmless. That excludes a dry run during which the connection broke: if it exhausted one member, it would exhaust a
+//! majority.
 
 #[cfg(test)]
 mod failover_tests;

@@ -96,7 +96,8 @@ async fn read_greeting(stream: &mut UnixStream) -> Option<String> {
 /// # Errors
 /// The socket cannot be used, or the daemon does not respond.
 pub async fn proxy(path: &Path, stdout: &mut dyn Write) -> Result<(), Refusal> {
-    // The socket of a daemon that hangs still accepts connections. The client can fail over only before it sends a change.
+    // The socket of a daemon that hangs still accepts connections. The client can fail over only before it sends a
+    // change.
     Client::connect(path).await?.request(&Request::Show, PROBE_TIMEOUT).await?;
     let (stream, dialed) = dial_permitted(path).await?;
     let uid = Uid::effective();

@@ -53,8 +53,8 @@ impl Endpoint {
     }
 }
 
-/// Lets TCP notice that the host has forgotten a connection. After a reboot, or after a virtual IP has moved, probes succeed
-/// although no response will come.
+/// Lets TCP notice that the host has forgotten a connection. After a reboot, or after a virtual IP has moved, probes
+/// succeed although no response will come.
 fn keep_alive(stream: &TcpStream) -> nix::Result<()> {
     setsockopt(stream, sockopt::KeepAlive, &true)?;
     setsockopt(stream, sockopt::TcpKeepIdle, &KEEP_ALIVE_SECONDS)?;

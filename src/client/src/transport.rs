@@ -18,8 +18,8 @@ pub const UNDOES_HEADER: &str = "collective-undoes";
 pub const PRECONDITION_HEADER: &str = "collective-precondition";
 /// The header that announces a restore, so that the request may be larger than other imports.
 pub const RESTORE_HEADER: &str = "collective-restore";
-/// The size limit of the database in transit: of a backup file, a restore request and a response. It is four times what the
-/// snapshots of all documents can hold.
+/// The size limit of the database in transit: of a backup file, a restore request and a response. It is four times what
+/// the snapshots of all documents can hold.
 pub const DATABASE_BYTES_MAX: u64 = 16 << 30;
 /// The beginning of the `server` header in every answer; the version follows.
 pub const SERVER_PREFIX: &str = "collective/";

@@ -1,7 +1,7 @@
 //! Holds the results of an action on many nodes within a memory limit.
 //!
-//! The first megabytes are kept as they are. Further output is compressed, and beyond the limits only the last lines of each
-//! node are kept.
+//! The first megabytes are kept as they are. Further output is compressed, and beyond the limits only the last lines of
+//! each node are kept.
 
 use std::collections::VecDeque;
 use std::io::{Read, Write};

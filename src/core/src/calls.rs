@@ -136,7 +136,8 @@ impl<P> Calls<P> {
         meant.iter().filter_map(|number| self.0.remove(number)).collect()
     }
 
-    /// Takes in a response, and asks for the next part if there is one. Returns nothing if it belongs to none of these calls.
+    /// Takes in a response, and asks for the next part if there is one. Returns nothing if it belongs to none of these
+    /// calls.
     pub(crate) fn on_response(
         &mut self,
         cx: &mut Context,

@@ -1,8 +1,8 @@
 //! The context passed to every component of the core with an event: the time, this member's identity, the current
 //! roster and the outbox for effects.
 //!
-//! A component reads the context and appends effects to the outbox. Components may also modify `clock`, `trouble`, `changed`,
-//! `relays`, `relayed` and `requesters`; only `Core` modifies the rest.
+//! A component reads the context and appends effects to the outbox. Components may also modify `clock`, `trouble`,
+//! `changed`, `relays`, `relayed` and `requesters`; only `Core` modifies the rest.
 
 mod scope;
 
@@ -27,7 +27,8 @@ use crate::event::{Effect, RequestId, Ticket};
 use crate::event_log::EventLog;
 use crate::life_cycle::LifeCycle;
 
-/// How long a store may take no writes before others manage the nodes of its member. A disk is often full for a moment only.
+/// How long a store may take no writes before others manage the nodes of its member. A disk is often full for a moment
+/// only.
 pub(crate) const REFUSES_FOR: Duration = Duration::from_secs(3);
 
 /// Up to this size, the changes of one batch share a save. A full disk refuses a save as a whole.

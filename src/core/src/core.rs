@@ -229,8 +229,8 @@ impl Core {
 
     /// Handles an event and returns whether the derived state may have changed.
     ///
-    /// Wake-ups, plain lease renewals and questions, which are most events, do not change it: the last result stays valid
-    /// until the next due time.
+    /// Wake-ups, plain lease renewals and questions, which are most events, do not change it: the last result stays
+    /// valid until the next due time.
     fn receive(&mut self, event: Event) -> bool {
         match event {
             Event::Wake => return false,

@@ -218,7 +218,8 @@ impl Expressions {
         candidates.members.iter().filter(|member| electorate.exclusion(member).is_none()).cloned().collect()
     }
 
-    /// Returns a list of candidates without the members that may not manage a node of this owner; none if nobody is left.
+    /// Returns a list of candidates without the members that may not manage a node of this owner; none if nobody is
+    /// left.
     pub(crate) fn for_owner(
         &mut self,
         text: &str,

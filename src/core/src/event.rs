@@ -358,7 +358,8 @@ pub enum Effect {
     },
     /// Encode this draft outside the event loop, then report [`Event::SnapshotEncoded`].
     EncodeSnapshot(Box<SnapshotDraft>),
-    /// Stream these results to an administrator, instead of the [`Effect::Reply`] that follows, which lacks most output.
+    /// Stream these results to an administrator, instead of the [`Effect::Reply`] that follows, which lacks most
+    /// output.
     StreamResults {
         /// The request.
         id: RequestId,
@@ -386,7 +387,8 @@ pub enum Effect {
         /// The invocation.
         id: InvocationId,
     },
-    /// Start a service, and stop it at the deadline, even if the daemon hangs or dies. Report both as [`Event::Service`].
+    /// Start a service, and stop it at the deadline, even if the daemon hangs or dies. Report both as
+    /// [`Event::Service`].
     Serve {
         /// The id to report.
         id: InvocationId,
@@ -455,8 +457,8 @@ pub enum Work {
         /// Its arguments.
         arguments: Vec<String>,
     },
-    /// Ping the BMC that an action would use for the invocation's node, which another member may manage. The status is that of
-    /// `bmc ping`.
+    /// Ping the BMC that an action would use for the invocation's node, which another member may manage. The status is
+    /// that of `bmc ping`.
     PingBmc {
         /// The name of the action.
         action: String,
@@ -484,7 +486,8 @@ impl Work {
     pub const LIGHT: &str = "light";
     /// The answer to [`Work::Classify`] for a graceful shutdown, behind which no forced operation may wait.
     pub const SHUTDOWN: &str = "shutdown";
-    /// The message in the result of an action whose BMC did not answer the login, so that nothing was done. The core removes it.
+    /// The message in the result of an action whose BMC did not answer the login, so that nothing was done. The core
+    /// removes it.
     pub const BMC_UNREACHED: &str = "the BMC was not reached";
 
     /// Returns whether it is done for a node. Otherwise the invocation names the member itself.

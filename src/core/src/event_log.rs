@@ -1,7 +1,8 @@
 //! A bounded in-memory log of this member's recent events. High-volume events do not evict the other kinds.
 //!
-//! An event's number is roughly its time in microseconds, and its last two digits stand for the member. So a client can continue
-//! after a number from another member or an earlier run, and this member can tell that the number is not its own.
+//! An event's number is roughly its time in microseconds, and its last two digits stand for the member. So a client can
+//! continue after a number from another member or an earlier run, and this member can tell that the number is not its
+//! own.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -426,8 +426,8 @@ impl HookQueue {
         self.running.iter().filter(|(_, running)| running.nodes.contains(node)).map(|(id, _)| *id).collect()
     }
 
-    /// Notes that a hook has ended, and returns whether to log that now: a hook that fails for every node is logged once,
-    /// and then summed up.
+    /// Notes that a hook has ended, and returns whether to log that now: a hook that fails for every node is logged
+    /// once, and then summed up.
     ///
     /// A hook that did not start is queued again. So is the rest of a stopped batch, without the nodes that this member
     /// no longer manages.

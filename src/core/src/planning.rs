@@ -1,8 +1,8 @@
 //! The work on a command that runs outside the event loop, and its result.
 //!
 //! Resolving a noderange, checking rights and computing the changes take time that grows with the request and the
-//! database. The core therefore hands a snapshot to the daemon as a [`PlanTask`], and only applies the result, in chunks
-//! of bounded size. For a write, the lock keeps the snapshot valid (R17).
+//! database. The core therefore hands a snapshot to the daemon as a [`PlanTask`], and only applies the result, in
+//! chunks of bounded size. For a write, the lock keeps the snapshot valid (R17).
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,7 +19,8 @@ use crate::queries::independence::Claims;
 
 type Work = Box<dyn FnOnce(Allowance) -> PlanResult + Send>;
 
-/// Plans one command, or those of one turn, from a snapshot. It depends on nothing else, so it may run on any thread at any time.
+/// Plans one command, or those of one turn, from a snapshot. It depends on nothing else, so it may run on any thread at
+/// any time.
 #[derive(Clone, derive_more::Debug)]
 #[debug("PlanTask {{ holds_lock: {holds_lock}, .. }}")]
 pub struct PlanTask {

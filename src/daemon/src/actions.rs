@@ -2,8 +2,8 @@
 //! end by its deadline, except for the `stop` of a service.
 //!
 //! [`Hooks`] are executables that run on events, and [`Actions`] are commands that an administrator runs on nodes. Both
-//! create an [`Invocation`], which the [`Runner`] runs. No shell is involved: a command is an argument vector, and attribute
-//! values are never split or interpreted.
+//! create an [`Invocation`], which the [`Runner`] runs. No shell is involved: a command is an argument vector, and
+//! attribute values are never split or interpreted.
 
 mod bmc_queue;
 mod clock;
@@ -182,7 +182,8 @@ impl Outcome {
     }
 }
 
-/// Returns the environment variables that every invocation has: those for finding programs, and the invocation's right to act.
+/// Returns the environment variables that every invocation has: those for finding programs, and the invocation's right
+/// to act.
 ///
 /// `COLLECTIVE_DEADLINE_MS` is on CLOCK_BOOTTIME, the clock that /proc/uptime shows. The lease may have been renewed
 /// since then.

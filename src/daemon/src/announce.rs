@@ -68,8 +68,8 @@ fn gratuitous_arp(address: Ipv4Addr, mac: [u8; 6]) -> Vec<u8> {
     [&BROADCAST[..], &mac, &ETHERTYPE_ARP, &REQUEST, &mac, &ip, &[0; 6], &ip].concat()
 }
 
-/// Returns the ICMPv6 message of an unsolicited neighbour advertisement (RFC 4861, sections 4.4 and 7.2.6). The kernel fills in
-/// the checksum.
+/// Returns the ICMPv6 message of an unsolicited neighbour advertisement (RFC 4861, sections 4.4 and 7.2.6). The kernel
+/// fills in the checksum.
 fn neighbour_advertisement(address: Ipv6Addr, mac: [u8; 6], is_router: bool) -> Vec<u8> {
     const TYPE: u8 = 136;
     const ROUTER: u8 = 0x80;

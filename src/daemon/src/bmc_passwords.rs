@@ -1,8 +1,8 @@
 //! The manager's side of `bmcpassword`: stores the passwords for `bmc password`, whose module describes the steps.
 //!
-//! Several nodes may share one BMC account, and have different managers. So the account is only changed through one of them,
-//! its *lead*: a node runs one changing action at a time. The lead gets a pending password first and loses it last, so an
-//! interrupted change is always found there.
+//! Several nodes may share one BMC account, and have different managers. So the account is only changed through one of
+//! them, its *lead*: a node runs one changing action at a time. The lead gets a pending password first and loses it
+//! last, so an interrupted change is always found there.
 
 mod resume;
 
@@ -64,7 +64,8 @@ struct Change<'a> {
     node: &'a NodeName,
     /// The other nodes that use the account.
     others: Vec<String>,
-    /// When the password of each node was last changed, as loaded. If another manager has changed it since, nothing is written.
+    /// When the password of each node was last changed, as loaded. If another manager has changed it since, nothing is
+    /// written.
     changed: BTreeMap<String, String>,
 }
 
@@ -78,8 +79,8 @@ impl PasswordStore {
         Arc::new(Self { socket, scan: Mutex::default() })
     }
 
-    /// Answers the steps of an invocation, and leaves the line to print on success in `summary`. This never completes: dropping it
-    /// when the invocation ends ensures that no write begins after this member has lost the node.
+    /// Answers the steps of an invocation, and leaves the line to print on success in `summary`. This never completes:
+    /// dropping it when the invocation ends ensures that no write begins after this member has lost the node.
     pub(super) async fn serve<T>(&self, node: &NodeName, stream: io::Result<UnixStream>, summary: &mut String) -> T {
         "password changed".clone_into(summary);
         if let Ok(stream) = stream {
@@ -172,7 +173,8 @@ impl Change<'_> {
         Ok(json!({}))
     }
 
-    /// Finds the nodes that share the account, and returns the stored passwords. The invocation's own may be out of date.
+    /// Finds the nodes that share the account, and returns the stored passwords. The invocation's own may be out of
+    /// date.
     async fn load(&mut self) -> Result<Value, Refusal> {
         // Reading secrets passes the read barrier, so this finds what the previous manager stored.
         let target = Target::Nodes(fold(&self.store.nodes_on_bmc_of(self.node).await?));
@@ -225,7 +227,8 @@ fn value<'a>(node: &'a EntityAttributes, name: &str) -> Option<&'a str> {
     found.value.as_deref().filter(|value| !value.is_empty())
 }
 
-/// Returns one spelling for each BMC. Its accounts are the same over IPMI and Redfish, so their default ports are left out.
+/// Returns one spelling for each BMC. Its accounts are the same over IPMI and Redfish, so their default ports are left
+/// out.
 fn bmc_address(host: &str, port: Option<&str>) -> String {
     let host = address::without_url(host).split('/').next().unwrap_or_default().to_ascii_lowercase();
     let (host, own_port) = match host.rsplit_once(':') {

@@ -1,8 +1,8 @@
 //! Continuous console logging: keeps the consoles open on this member's nodes that are configured for it.
 //!
-//! A console whose login was rejected is not opened again blindly, because each attempt is an audit record. It is polled like a
-//! monitor instead. That poll starts nothing: it reports whether logins are still paused, and stores this as the node's
-//! `console` state.
+//! A console whose login was rejected is not opened again blindly, because each attempt is an audit record. It is
+//! polled like a monitor instead. That poll starts nothing: it reports whether logins are still paused, and stores this
+//! as the node's `console` state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -114,8 +114,8 @@ impl Consoles {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Opens the console of an invocation's node, or joins those who have it open, until `unwanted` completes. Returns how the session
-    /// ended; for somebody who left before, that it went well.
+    /// Opens the console of an invocation's node, or joins those who have it open, until `unwanted` completes. Returns
+    /// how the session ended; for somebody who left before, that it went well.
     ///
     /// # Errors
     /// [`Busy`] when too many invocations are queued already.

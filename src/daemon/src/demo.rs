@@ -1,6 +1,6 @@
 //! `collective demo`: three real members on loopback form a collective, import an inventory, lose a member during a
-//! rollout, fail over, recover and resync, and then one of them works through a partition as a site. Every step is timed
-//! and checked.
+//! rollout, fail over, recover and resync, and then one of them works through a partition as a site. Every step is
+//! timed and checked.
 //!
 //! Each member is a complete daemon with its own key, disk and sockets, and they communicate by QUIC over UDP. They
 //! share one process, so that a `Switch` can disconnect one of them without root privileges.
@@ -44,7 +44,8 @@ type Outcome = Result<String, Failure>;
 
 /// Runs the demo and returns the exit code: 0 only if every check held.
 ///
-/// With `http`, the first member serves its dashboard there, sample racks are added, and the members keep running as with `stay`.
+/// With `http`, the first member serves its dashboard there, sample racks are added, and the members keep running as
+/// with `stay`.
 pub fn demo(stay: bool, http: Option<SocketAddr>) -> u8 {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let result = match runtime {

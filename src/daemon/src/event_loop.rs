@@ -404,7 +404,8 @@ impl EventLoop {
             }
             self.complete_batch(requests, was_asked);
             if self.worked >= YIELD_AFTER {
-                // The network runs on this thread. Answers to lease requests would wait for the last event of the queue.
+                // The network runs on this thread. Answers to lease requests would wait for the last event of the
+                // queue.
                 self.worked = Duration::ZERO;
                 tokio::task::yield_now().await;
             }
@@ -430,7 +431,8 @@ impl EventLoop {
         }
     }
 
-    /// Stops the core, or returns until when it may first finish the steps of jobs. Killing one would leave its outcome unknown.
+    /// Stops the core, or returns until when it may first finish the steps of jobs. Killing one would leave its outcome
+    /// unknown.
     fn begin_stop(&mut self) -> Option<tokio::time::Instant> {
         if !self.core.wind_down_jobs() {
             self.stop_core();

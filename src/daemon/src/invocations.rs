@@ -1,5 +1,5 @@
-//! Executes the invocations that the core requests, using the `actions` module: looks up the command, passes it the fencing
-//! token and deadline, and reports the result. It also reads and writes audit records for the core.
+//! Executes the invocations that the core requests, using the `actions` module: looks up the command, passes it the
+//! fencing token and deadline, and reports the result. It also reads and writes audit records for the core.
 
 mod bmc_results;
 

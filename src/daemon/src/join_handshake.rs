@@ -117,7 +117,8 @@ pub(super) fn parse_token(text: &str) -> Result<InviteToken, Refusal> {
 }
 
 impl JoinPlan {
-    /// Plans a join through `server`, or through the addresses in the token. `own` and `addresses` describe this server.
+    /// Plans a join through `server`, or through the addresses in the token. `own` and `addresses` describe this
+    /// server.
     ///
     /// # Errors
     /// When there is no valid address to contact.

@@ -1,12 +1,12 @@
 //! Limits failed BMC logins, because BMCs lock an account after a few.
 //!
-//! - While credentials are not known to work, one invocation logs in at a time. If it is rejected, the invocations that waited for it fail
-//!   without logging in.
-//! - After a rejection, automatic logins (monitors and recorded consoles) are paused. A later command of a user still runs, and
-//!   ends the pause if it succeeds.
+//! - While credentials are not known to work, one invocation logs in at a time. If it is rejected, the invocations that
+//!   waited for it fail without logging in.
+//! - After a rejection, automatic logins (monitors and recorded consoles) are paused. A later command of a user still
+//!   runs, and ends the pause if it succeeds.
 //!
-//! The state is keyed by the BMC address and the credentials as the action receives them, not by node. So it covers inherited
-//! attributes and nodes that share a BMC, and survives a rename.
+//! The state is keyed by the BMC address and the credentials as the action receives them, not by node. So it covers
+//! inherited attributes and nodes that share a BMC, and survives a rename.
 
 use std::collections::BTreeMap;
 use std::future::pending;

@@ -253,8 +253,8 @@ pub trait Invoker: fmt::Debug + Send + Sync {
     /// Extends the time of an action or service, because the right to act for its node was renewed.
     fn extend(&self, id: InvocationId, until: Instant);
 
-    /// Extends the time of hooks that act for nodes. `until` returns the end of the right to act for a node, if there is
-    /// one.
+    /// Extends the time of hooks that act for nodes. `until` returns the end of the right to act for a node, if there
+    /// is one.
     fn extend_hooks(&self, _until: &dyn Fn(&NodeName) -> Option<Instant>) {}
 
     /// Forgets an action that has ended.
@@ -353,7 +353,8 @@ impl Host {
     }
 }
 
-/// Notes and logs when this machine lacks the address to listen on, and when it has it again. Nothing else waits for it.
+/// Notes and logs when this machine lacks the address to listen on, and when it has it again. Nothing else waits for
+/// it.
 async fn watch_address(
     address: IpAddr,
     mut is_here: bool,

@@ -1,9 +1,9 @@
 //! The memory budget that all requests share.
 //!
-//! A request passes up to three stages that can take much memory: reading its body, parsing an inventory, and planning a
-//! write. Each stage announces its allocations to an [`Allowance`]. They are granted if they fit into what the kernel
-//! reports as free, less a margin and the reservations of the other stages in progress. Whatever a request holds between
-//! two stages needs no reservation, because the kernel counts it.
+//! A request passes up to three stages that can take much memory: reading its body, parsing an inventory, and planning
+//! a write. Each stage announces its allocations to an [`Allowance`]. They are granted if they fit into what the kernel
+//! reports as free, less a margin and the reservations of the other stages in progress. Whatever a request holds
+//! between two stages needs no reservation, because the kernel counts it.
 
 mod headroom;
 
@@ -99,8 +99,8 @@ impl Drop for Reservation {
     }
 }
 
-/// Returns the free pages of the heap to the operating system. Other threads cannot allocate meanwhile, which takes some
-/// milliseconds.
+/// Returns the free pages of the heap to the operating system. Other threads cannot allocate meanwhile, which takes
+/// some milliseconds.
 ///
 /// glibc does that by itself only at the end of the heap. The plan of an import is several times as large as the values
 /// that it stores, and would stay resident between them.

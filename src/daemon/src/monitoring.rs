@@ -31,7 +31,8 @@ type Plan = BTreeMap<String, BTreeMap<NodeName, Duration>>;
 #[derive(Debug, Default)]
 pub(super) struct Monitors {
     watched: Mutex<BTreeMap<String, BTreeMap<NodeName, Watched>>>,
-    /// The nodes whose recorded consoles are paused. They keep their `console` state, although no monitor is set for it.
+    /// The nodes whose recorded consoles are paused. They keep their `console` state, although no monitor is set for
+    /// it.
     paused_consoles: Mutex<BTreeSet<NodeName>>,
 }
 
@@ -70,8 +71,8 @@ impl Monitors {
         self.change(action, node, |watched| watched.looked = Instant::now());
     }
 
-    /// Notes that a poll was skipped because logins to the BMC are paused. It is due again soon, whatever its interval, so
-    /// that corrected credentials take effect.
+    /// Notes that a poll was skipped because logins to the BMC are paused. It is due again soon, whatever its interval,
+    /// so that corrected credentials take effect.
     pub(super) fn on_paused(&self, action: &str, node: &NodeName) {
         self.change(action, node, |watched| {
             watched.looked = Instant::now();
@@ -153,8 +154,8 @@ async fn look(requests: mpsc::Sender<PendingRequest>, monitors: Arc<Monitors>, a
     }
 }
 
-/// Finds out which monitors watch which nodes of this member, and lets the states of other monitors be forgotten. Returns `None`
-/// if the daemon ends.
+/// Finds out which monitors watch which nodes of this member, and lets the states of other monitors be forgotten.
+/// Returns `None` if the daemon ends.
 async fn plan(requests: &mpsc::Sender<PendingRequest>, monitors: &Monitors) -> Option<Plan> {
     let mut plan = Plan::new();
     let Response::Actions(found) = ask(requests, Request::Actions, ANSWER_WITHIN).await? else { return Some(plan) };

@@ -40,8 +40,8 @@ struct Arguments {
     daemon: DaemonArgs,
 }
 
-/// Runs the daemon with the arguments and the environment of this process. Returns its exit code: 64 for wrong arguments, 78 for a
-/// wrong configuration, 1 if it cannot run.
+/// Runs the daemon with the arguments and the environment of this process. Returns its exit code: 64 for wrong
+/// arguments, 78 for a wrong configuration, 1 if it cannot run.
 pub fn main() -> ExitCode {
     if let Some(code) = crate::event_loop::preflight::process::main_if_child() {
         return code;
@@ -150,8 +150,8 @@ fn run(config: Config, signals: Signals) -> anyhow::Result<()> {
 fn levels_of(config: &Config) -> Targets {
     let filter = LOG_TARGETS.iter().fold(config.log.to_string(), |filter, (part, target)| filter.replace(part, target));
     let levels: Targets = filter.parse().unwrap_or_else(|_| Targets::new().with_default(LevelFilter::INFO));
-    // Every address of a family that this machine lacks would log a warning, and every change of a document would format
-    // what the document library says about it.
+    // Every address of a family that this machine lacks would log a warning, and every change of a document would
+    // format what the document library says about it.
     let quiet = ["quinn_udp", "automerge"].into_iter().filter(|target| !config.log.as_str().contains(target));
     if levels.default_level() <= Some(LevelFilter::ERROR) {
         return levels;

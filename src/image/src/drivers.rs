@@ -1,7 +1,7 @@
 //! Selects the kernel modules of the first stage.
 //!
-//! A vendor's driver lies in `updates/` or `extra/`, and depmod then lists only that copy. So drivers are selected by name, and
-//! `modules.dep` says where each is.
+//! A vendor's driver lies in `updates/` or `extra/`, and depmod then lists only that copy. So drivers are selected by
+//! name, and `modules.dep` says where each is.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,7 +80,8 @@ impl Modules {
         Ok(())
     }
 
-    /// Returns the paths of the modules for the first stage, each with those of its dependencies. `extra` names further ones.
+    /// Returns the paths of the modules for the first stage, each with those of its dependencies. `extra` names further
+    /// ones.
     pub(crate) fn for_first_stage(
         &self,
         root: &Root,

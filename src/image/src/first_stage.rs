@@ -1,5 +1,5 @@
-//! Writes the first stage: an initial RAM disk with BusyBox, the scripts in `stage/`, and the image's network drivers with their
-//! firmware.
+//! Writes the first stage: an initial RAM disk with BusyBox, the scripts in `stage/`, and the image's network drivers
+//! with their firmware.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -77,7 +77,8 @@ pub(crate) fn write(
     Ok(names)
 }
 
-/// Returns the shell variables with which `init` checks the memory and the disk, and decides whether to label the files.
+/// Returns the shell variables with which `init` checks the memory and the disk, and decides whether to label the
+/// files.
 fn facts(system: &System, image_bytes: u64) -> String {
     format!(
         "image_mib={}\nunpacked_mib={}\nis_enforcing={}\n",

@@ -1,7 +1,7 @@
 //! Turns a root file system into the files of a bootable OS profile: its kernel, a first stage and a squashfs image.
 //!
-//! The source is a directory, a tar file, an OCI layout or archive, or a registry. Nothing in it is ever executed, and it needs
-//! nothing of Collective. This crate must not know about members, nodes or the database.
+//! The source is a directory, a tar file, an OCI layout or archive, or a registry. Nothing in it is ever executed, and
+//! it needs nothing of Collective. This crate must not know about members, nodes or the database.
 
 mod architecture;
 mod decompress;

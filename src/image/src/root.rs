@@ -82,7 +82,8 @@ impl Root {
         found
     }
 
-    /// Returns the text of all `*.conf` in these directories, sorted by name. A file hides one of its name in an earlier directory.
+    /// Returns the text of all `*.conf` in these directories, sorted by name. A file hides one of its name in an
+    /// earlier directory.
     pub(crate) fn drop_ins(&self, dirs: &[&str]) -> String {
         let mut texts = BTreeMap::new();
         for dir in dirs {

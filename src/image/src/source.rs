@@ -32,7 +32,8 @@ pub(crate) struct Unpacked {
     pub(crate) with_acls: Vec<String>,
 }
 
-/// Returns the root file system of the source. A directory is used as it is, and anything else is unpacked below `work`.
+/// Returns the root file system of the source. A directory is used as it is, and anything else is unpacked below
+/// `work`.
 pub(crate) fn root_of(options: Options<'_>, work: &Path) -> Result<Unpacked, Error> {
     let (path, tag) = match LOCAL.iter().find_map(|prefix| options.source.strip_prefix(prefix)) {
         Some(rest) => rest.split_once(':').map_or((rest, None), |(path, tag)| (path, Some(tag))),

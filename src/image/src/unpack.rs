@@ -207,8 +207,8 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Copies what is read while there is a record. The tar crate takes a line feed in a binary attribute for the end of that
-/// attribute, so these are parsed from the raw headers.
+/// Copies what is read while there is a record. The tar crate takes a line feed in a binary attribute for the end of
+/// that attribute, so these are parsed from the raw headers.
 struct Recorder<'a> {
     input: &'a mut dyn Read,
     record: &'a RefCell<Option<Vec<u8>>>,

@@ -6,7 +6,8 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-/// Removes its argument once its input is closed. A program that the import had started may still write there for a moment.
+/// Removes its argument once its input is closed. A program that the import had started may still write there for a
+/// moment.
 const CLEANER: &str = r#"trap '' HUP INT TERM; read -r _; for _ in 1 2 3; do rm -rf -- "$1" && break; sleep 1; done"#;
 
 /// The directory. Only its owner can enter it.

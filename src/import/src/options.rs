@@ -119,7 +119,8 @@ pub enum FileFormat {
 }
 
 impl Reading {
-    /// Returns whether the document comes from a backup. The database has accepted all that is in it, whatever its size.
+    /// Returns whether the document comes from a backup. The database has accepted all that is in it, whatever its
+    /// size.
     pub fn is_restore(&self) -> bool {
         self.replace != Replace::Nothing && self.format == Some(FileFormat::Confluent)
     }

@@ -34,8 +34,8 @@ fn is_discovered(name: &str) -> bool {
 }
 
 impl Inventory {
-    /// With [`Self::regroup`], removes the memberships and clears the own values within the scope that the inventory does
-    /// not give to its nodes and groups. Secrets stay, because files often omit them.
+    /// With [`Self::regroup`], removes the memberships and clears the own values within the scope that the inventory
+    /// does not give to its nodes and groups. Secrets stay, because files often omit them.
     pub fn clear_what_left(&mut self, source: &impl Source) {
         if !self.regroup {
             return;

@@ -53,7 +53,8 @@ impl Inventory {
         self.scope.attributes.iter().any(|name| identity::is_identifying(name))
     }
 
-    /// Returns the stored nodes that the inventory gives the identity of another stored node, as when its rows have shifted.
+    /// Returns the stored nodes that the inventory gives the identity of another stored node, as when its rows have
+    /// shifted.
     pub fn moved_identities(&self, source: &impl Source) -> Vec<Rename> {
         if !self.has_identities() {
             return Vec::new();

@@ -14,8 +14,8 @@ pub struct UserRole {
 impl UserRole {
     /// Returns the warnings about users who may get more rights here than they had in Confluent.
     ///
-    /// In Confluent only one role applies: the user's own, or else that of one group. Here rights add up. A dump does not
-    /// say who is in which group.
+    /// In Confluent only one role applies: the user's own, or else that of one group. Here rights add up. A dump does
+    /// not say who is in which group.
     pub fn warnings(roles: &[Self]) -> Vec<String> {
         let groups: Vec<_> = roles.iter().filter(|role| role.is_group && role.rank().is_some()).collect();
         let mut warnings = Vec::new();

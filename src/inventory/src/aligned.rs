@@ -4,8 +4,8 @@ use super::grid::Line;
 
 /// Splits lines, of which the first is the header, into cells; none if they have no columns in common.
 ///
-/// Columns end where the lines are blank. Where the lines are not aligned, each word is a cell, if a line has as many as
-/// the header.
+/// Columns end where the lines are blank. Where the lines are not aligned, each word is a cell, if a line has as many
+/// as the header.
 pub(super) fn split(lines: &[(usize, &str)]) -> Option<Vec<Line>> {
     let ((_, header), rows) = lines.split_first().filter(|(_, rows)| !rows.is_empty())?;
     let words = |line: &str| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>();

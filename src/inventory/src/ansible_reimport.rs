@@ -75,7 +75,8 @@ pub(super) fn read_hosts(
     Ok(())
 }
 
-/// Reads the variables of one host. `ours` has its own attributes as they were typed, if the variables do not show them.
+/// Reads the variables of one host. `ours` has its own attributes as they were typed, if the variables do not show
+/// them.
 fn read_host(
     node: &NodeName,
     ours: &BTreeMap<&str, String>,

@@ -37,7 +37,8 @@ pub(super) struct InventoryBuilder {
     pub(super) plan: Inventory,
     /// Whether this is an export of a collective. There a secret has the name of one.
     pub(super) is_export: bool,
-    /// Whether `all` is a group like any other, as in Confluent and here. In most formats, it is the group of all nodes.
+    /// Whether `all` is a group like any other, as in Confluent and here. In most formats, it is the group of all
+    /// nodes.
     pub(super) has_own_all: bool,
     /// How often nodes were named.
     pub(super) named: usize,
@@ -111,8 +112,8 @@ impl InventoryBuilder {
         self.report(Severity::Misfit, place, format!("skipped: {why}"));
     }
 
-    /// Checks that there is room for further values with that many bytes. A range multiplies the values of its row, so a
-    /// reader calls this for each of its nodes.
+    /// Checks that there is room for further values with that many bytes. A range multiplies the values of its row, so
+    /// a reader calls this for each of its nodes.
     ///
     /// # Errors
     /// [`InventoryProblem::TooMany`] beyond the limits, except in a restore; [`InventoryProblem::Memory`].
@@ -170,8 +171,8 @@ impl InventoryBuilder {
         Ok(Some(node))
     }
 
-    /// Adds a group and returns its name; none if the name is not valid. `all` becomes `everything`, unless it is a group
-    /// like any other.
+    /// Adds a group and returns its name; none if the name is not valid. `all` becomes `everything`, unless it is a
+    /// group like any other.
     pub(super) fn group(&mut self, name: &str, place: impl Display) -> Option<GroupName> {
         let name = if name == ALL && !self.has_own_all { EVERYTHING } else { name };
         let group = GroupName::new(name).map_err(|error| self.leave_out(place, naming(name, error))).ok()?;
@@ -389,7 +390,8 @@ impl InventoryBuilder {
         self.insert(owner, name, found, &value, place);
     }
 
-    /// Sets a valid value. Of several columns of a row with one attribute the first counts, and the others keep their names.
+    /// Sets a valid value. Of several columns of a row with one attribute the first counts, and the others keep their
+    /// names.
     fn insert(&mut self, owner: &Owner, name: &str, attribute: AttributeName, value: &str, place: &dyn Display) {
         if let Some((_, other)) = self.row.iter().flatten().find(|(taken, _)| *taken == attribute) {
             let message = format!("stored as a custom attribute: the column {other} already sets {attribute}");
@@ -496,8 +498,8 @@ impl InventoryBuilder {
         new
     }
 
-    /// Completes the values that are kept as secrets: a blank one hides the secret of a group, as it hid the value before,
-    /// and expressions that refer to it are reported.
+    /// Completes the values that are kept as secrets: a blank one hides the secret of a group, as it hid the value
+    /// before, and expressions that refer to it are reported.
     fn finish_secrets(&mut self) {
         let supposed: Vec<_> =
             self.plan.supposed.iter().map(|(secret, plain)| (secret.clone(), plain.clone())).collect();

@@ -78,8 +78,8 @@ fn named_separator(text: &str) -> Option<char> {
     Some(text.lines().next()?.trim().trim_matches('"').strip_prefix("sep=")?.chars().next().unwrap_or('\t'))
 }
 
-/// Splits the first lines of a text, without empty ones, rules and a count at the end. Also returns the error at which it
-/// stopped, if any.
+/// Splits the first lines of a text, without empty ones, rules and a count at the end. Also returns the error at which
+/// it stopped, if any.
 fn lines(text: &str, split: Split, most: usize) -> (Vec<Line>, Option<InventoryError>) {
     let text = without_count(text);
     match split {

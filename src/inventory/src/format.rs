@@ -190,8 +190,8 @@ fn is_mostly_hosts(text: &str) -> bool {
     lists::lines(text).filter(|(_, line)| fits(line)).count() * 2 > lists::lines(text).count()
 }
 
-/// Returns whether a text behind a node's name is a list of genders: `compute,rack=7`. In Ansible's INI, `groups=web,db`
-/// is one variable.
+/// Returns whether a text behind a node's name is a list of genders: `compute,rack=7`. In Ansible's INI,
+/// `groups=web,db` is one variable.
 fn is_list_of_genders(text: &str) -> bool {
     let items: Vec<&str> = text.split(',').collect();
     let is_value = |item: &&str| item.matches('=').count() == 1;

@@ -41,7 +41,8 @@ fn score(cells: &[String], reading: &Reading) -> usize {
     }
 }
 
-/// Returns the position of the header and its score. If nothing is known, it is the first line about as wide as the others.
+/// Returns the position of the header and its score. If nothing is known, it is the first line about as wide as the
+/// others.
 pub(super) fn header(lines: &[Line], reading: &Reading) -> Option<(usize, usize)> {
     let lines = &lines[..lines.len().min(HEADER_LINES)];
     let widths: Vec<usize> = lines.iter().map(|(_, cells)| filled(cells).count()).collect();
@@ -63,8 +64,8 @@ fn is_row(cells: &[String], below: &[String]) -> bool {
         || cells.iter().zip(below).any(is_alike)
 }
 
-/// Returns the tables among lines. Another header may follow among the rows, as in files that were joined. `word` is what
-/// messages call a line: `line`, or `sheet Racks, row`.
+/// Returns the tables among lines. Another header may follow among the rows, as in files that were joined. `word` is
+/// what messages call a line: `line`, or `sheet Racks, row`.
 ///
 /// # Errors
 /// [`InventoryError`] if the table has a column for each node.

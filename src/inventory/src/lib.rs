@@ -203,8 +203,9 @@ fn read_bytes_within(
 /// Returns the changes that an inventory makes: new nodes and groups are defined, and different values are set. Values
 /// are removed only if the inventory [replaces](Replace) them.
 ///
-/// The inventory's groups are placed before those that an existing node already has, or replace them. `known` are groups
-/// that another part of the same inventory defines. `open` returns a stored secret in clear, given its attribute.
+/// The inventory's groups are placed before those that an existing node already has, or replace them. `known` are
+/// groups that another part of the same inventory defines. `open` returns a stored secret in clear, given its
+/// attribute.
 ///
 /// # Errors
 /// [`AttributeError`] names the node or group and the attribute that cannot be changed in this way.

@@ -147,8 +147,8 @@ pub(super) fn is_attribute(line: &str) -> bool {
         && (parts.next().is_some() || line.trim_end().ends_with(':'))
 }
 
-/// Returns what `nodeattrib` printed for each attribute, with the number of its first line. The following lines of a value
-/// are printed as they are.
+/// Returns what `nodeattrib` printed for each attribute, with the number of its first line. The following lines of a
+/// value are printed as they are.
 fn printed_attributes(text: &str) -> Vec<(usize, Cow<'_, str>)> {
     let mut found: Vec<(usize, Cow<'_, str>)> = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {

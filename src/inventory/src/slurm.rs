@@ -77,8 +77,9 @@ fn included_file(line: &str) -> Option<&str> {
     rest.split_whitespace().next().filter(|file| word.eq_ignore_ascii_case("include") && !file.starts_with('#'))
 }
 
-/// Returns Slurm's configuration with the files that it includes, which `read` supplies by their names; none if the text
-/// is in another format or includes nothing. A line whose file is not supplied stays, and is reported by the import.
+/// Returns Slurm's configuration with the files that it includes, which `read` supplies by their names; none if the
+/// text is in another format or includes nothing. A line whose file is not supplied stays, and is reported by the
+/// import.
 pub fn with_includes(text: &str, read: &mut dyn FnMut(&str) -> Option<String>) -> Option<String> {
     if !text.lines().any(|line| included_file(line).is_some()) || !is_one(text) {
         return None;
@@ -321,7 +322,8 @@ pub(super) fn read_table(text: &str, builder: &mut InventoryBuilder) -> Result<(
     groups.join(builder)
 }
 
-/// Returns the entries of a text. They go on below their first line if that ends with a backslash, and in indented lines.
+/// Returns the entries of a text. They go on below their first line if that ends with a backslash, and in indented
+/// lines.
 fn entries(text: &str) -> Vec<Entry<'_>> {
     let mut entries: Vec<Entry<'_>> = Vec::new();
     let mut goes_on = false;

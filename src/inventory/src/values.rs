@@ -187,7 +187,8 @@ pub fn is_no_value(text: &str) -> bool {
     is_blank(text) || WORDS.iter().any(|word| text.eq_ignore_ascii_case(word))
 }
 
-/// Returns whether a cell is marked as blank. Words such as `none` may be values in columns with the names of attributes.
+/// Returns whether a cell is marked as blank. Words such as `none` may be values in columns with the names of
+/// attributes.
 pub(super) fn is_blank(cell: &str) -> bool {
     ["", "-", "--", "—", "n/a", "#n/a"].iter().any(|blank| cell.eq_ignore_ascii_case(blank))
 }

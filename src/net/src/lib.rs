@@ -355,8 +355,8 @@ impl Net {
         self.0.set_peers(peers, removed);
     }
 
-    /// Searches for members at these addresses, `host:port`, as long as one of them has no link. Members are identified by
-    /// their keys, so the caller need not know which member is where.
+    /// Searches for members at these addresses, `host:port`, as long as one of them has no link. Members are identified
+    /// by their keys, so the caller need not know which member is where.
     pub fn look_at(&self, places: Vec<String>) {
         if !places.is_empty() {
             self.0.spawn(dial::look_around(self.0.clone(), places));
@@ -440,8 +440,8 @@ impl Net {
     /// Dials a member in order to join.
     ///
     /// `places` are tried in turn, `host:port` or `address:port`. Data is only sent to a server that owns the key
-    /// `server`, and that server sees the certificate of `identity`. Without `server` any key is accepted, and the caller
-    /// must find out whether to trust [`JoinClient::server`].
+    /// `server`, and that server sees the certificate of `identity`. Without `server` any key is accepted, and the
+    /// caller must find out whether to trust [`JoinClient::server`].
     ///
     /// # Errors
     /// [`JoinError`] when it cannot be reached.

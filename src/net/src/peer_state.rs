@@ -176,8 +176,8 @@ impl Slot {
 }
 
 impl SlotState {
-    /// Counts a failed dial. Returns whether that is new: its reason differs from that of the last one, or the peer has been
-    /// out of reach for longer than a restart takes.
+    /// Counts a failed dial. Returns whether that is new: its reason differs from that of the last one, or the peer has
+    /// been out of reach for longer than a restart takes.
     pub(crate) fn dial_failed(&mut self, error: Option<DialError>, now: Instant) -> bool {
         self.next_dial = now + self.backoff.next();
         let Some(error) = error else { return false };

@@ -26,7 +26,8 @@ impl SourceAddresses {
         self.by_peer = peers.map(|peer| (peer, self.by_peer.get(&peer).copied().flatten())).collect();
     }
 
-    /// Records the local address at which a packet arrived. `is_valid` is only called if that changes the source address.
+    /// Records the local address at which a packet arrived. `is_valid` is only called if that changes the source
+    /// address.
     ///
     /// A peer sends heartbeats to all addresses of this member, so they do not replace a known source address.
     pub(super) fn on_packet(
@@ -44,8 +45,8 @@ impl SourceAddresses {
         }
     }
 
-    /// Returns the source address for a packet, or none to let the kernel choose. `requested` is QUIC's choice, which it only
-    /// makes for connections that it has accepted.
+    /// Returns the source address for a packet, or none to let the kernel choose. `requested` is QUIC's choice, which
+    /// it only makes for connections that it has accepted.
     pub(super) fn select(&mut self, to: SocketAddr, requested: Option<IpAddr>, now: Duration) -> Option<IpAddr> {
         if now >= self.presence_expires {
             self.is_present.clear();

@@ -186,8 +186,8 @@ pub enum Match {
 pub struct IdentityIndex(BTreeMap<Key, Vec<NodeName>>);
 
 impl IdentityIndex {
-    /// Indexes the effective values of all nodes. A switch that is a node is also found by its addresses, because a DHCP
-    /// relay often sends only one of those.
+    /// Indexes the effective values of all nodes. A switch that is a node is also found by its addresses, because a
+    /// DHCP relay often sends only one of those.
     pub fn of(source: &impl Source) -> Self {
         let resolver = Resolver::new(source);
         let mut index = Self::default();

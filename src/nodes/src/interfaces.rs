@@ -1,8 +1,8 @@
-//! The network interfaces of a node, derived from its attributes `net.*` and `net.NAME.*`. DHCP, discovery, templates and
-//! overlays all use this model.
+//! The network interfaces of a node, derived from its attributes `net.*` and `net.NAME.*`. DHCP, discovery, templates
+//! and overlays all use this model.
 //!
-//! Inventories often list addresses and NICs separately. An entry with MAC addresses but without an address is therefore
-//! a *port*, and lends its MAC addresses to:
+//! Inventories often list addresses and NICs separately. An entry with MAC addresses but without an address is
+//! therefore a *port*, and lends its MAC addresses to:
 //!
 //! 1. the interfaces that list it in `interface_names`, such as a bond, or else
 //! 2. the primary interface, if that has an address but no MAC address.
@@ -319,7 +319,8 @@ fn attach_listed_ports(interfaces: &mut [Interface]) {
     }
 }
 
-/// Gives a primary interface without a MAC address those of all free ports, because any of them may be the one with a cable.
+/// Gives a primary interface without a MAC address those of all free ports, because any of them may be the one with a
+/// cable.
 fn attach_remaining_ports(interfaces: &mut [Interface]) {
     let Some(owner) = primary(interfaces) else { return };
     if !interfaces[owner].hwaddrs.is_empty() {
@@ -345,8 +346,8 @@ fn attach(interfaces: &mut [Interface], port: usize, owner: usize) {
     interfaces[port].port_of.get_or_insert(name);
 }
 
-/// Gives the node's name to one interface, and a name with a suffix to each other one that has none. The node's name goes
-/// to the interface that lists it, or else to the one at which the members log in, and to that of its BMC last.
+/// Gives the node's name to one interface, and a name with a suffix to each other one that has none. The node's name
+/// goes to the interface that lists it, or else to the one at which the members log in, and to that of its BMC last.
 fn assign_names(node: &str, interfaces: &mut [Interface]) {
     let rank = |interface: &Interface| {
         let lists_name = interface.hostnames.iter().any(|name| name == node);

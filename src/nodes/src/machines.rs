@@ -28,8 +28,8 @@ pub fn is_machine(source: &impl Source, node: &NodeName) -> bool {
     !has_service || (has_default_bmc && !has_virtual_ip)
 }
 
-/// Returns the nodes to skip among those that a noderange has selected: they are not machines, and it does not name them.
-/// If it selects no machine at all, it can only mean these nodes, so none is skipped.
+/// Returns the nodes to skip among those that a noderange has selected: they are not machines, and it does not name
+/// them. If it selects no machine at all, it can only mean these nodes, so none is skipped.
 pub fn skipped(source: &impl Source, noderange: &str, selected: &[NodeName]) -> BTreeSet<NodeName> {
     // Resolving the inheritance of every node would be slow, and few have a service.
     let is_service = |(name, _): (&str, &str)| name.starts_with(SERVICE);
@@ -58,7 +58,8 @@ pub fn without_skipped(source: &impl Source, noderange: &str, mut selected: Vec<
     selected
 }
 
-/// Returns whether a node ignores the attribute of a monitor: it is not a machine, and the value is meant for all nodes.
+/// Returns whether a node ignores the attribute of a monitor: it is not a machine, and the value is meant for all
+/// nodes.
 pub fn ignores_monitor(source: &impl Source, node: &NodeName, attribute: &str) -> bool {
     effective(source, node, attribute).is_some_and(|found| is_for_all_nodes(&found)) && !is_machine(source, node)
 }

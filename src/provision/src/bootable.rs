@@ -44,8 +44,8 @@ pub fn check(
     Err(Refusal::new(ErrorCode::BadData, message, format!("collective node show {first}")))
 }
 
-/// Returns why a node would not boot from these services by PXE. These are no reasons to refuse a deployment, because another
-/// DHCP server may know the node and provide its loader.
+/// Returns why a node would not boot from these services by PXE. These are no reasons to refuse a deployment, because
+/// another DHCP server may know the node and provide its loader.
 pub fn pxe_warnings(node: &str, attributes: &BTreeMap<String, String>, services: &[&Status]) -> Vec<String> {
     let mut warnings = Vec::new();
     let found = links(node, attributes.iter().map(|(name, value)| (name.as_str(), value.as_str())), &mut Vec::new());

@@ -3,8 +3,8 @@
 //! The daemon runs these [preflight] checks for every client. The command line uses their parts to show and test a
 //! profile, and the boot service renders with the same [templates] engine.
 //!
-//! This crate must never change anything, and sees the collective only through a [`Session`] with the rights of one user.
-//! It is not part of the library's public API.
+//! This crate must never change anything, and sees the collective only through a [`Session`] with the rights of one
+//! user. It is not part of the library's public API.
 
 pub mod availability;
 pub mod bootable;

@@ -1,7 +1,7 @@
 //! The child process in which the daemon runs a [`Preflight`].
 //!
-//! The template engine cannot be interrupted, and the settings of many nodes take much memory. Both end with this process.
-//! It exchanges lines of JSON with the daemon, on its standard input and output:
+//! The template engine cannot be interrupted, and the settings of many nodes take much memory. Both end with this
+//! process. It exchanges lines of JSON with the daemon, on its standard input and output:
 //!
 //! ```text
 //! daemon: Preflight      worker: Message::Query

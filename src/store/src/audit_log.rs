@@ -16,7 +16,8 @@ use super::dir::{self, Make};
 const DIRECTORY: &str = "receipts";
 /// The directory for the lines about attributes that were set. A busy client must not push the other lines out.
 const VALUES_DIRECTORY: &str = "receipts-values";
-/// The directory for the lines that others wrote before this member joined, and the file in it that names their collective.
+/// The directory for the lines that others wrote before this member joined, and the file in it that names their
+/// collective.
 const COPIED_DIRECTORY: (&str, &str) = ("receipts-copied", "collective");
 /// The end of the files' names. Before it stands a number, which rises.
 const ENDING: &str = ".jsonl";
@@ -190,8 +191,8 @@ impl Series {
         Ok(files)
     }
 
-    /// Deletes the oldest of these files while there is too much, or they are too old. What cannot be deleted stays until
-    /// the next time.
+    /// Deletes the oldest of these files while there is too much, or they are too old. What cannot be deleted stays
+    /// until the next time.
     fn drop_old(&self, files: Vec<(u64, PathBuf)>) {
         let sizes: Vec<_> = files.iter().map(|(_, path)| path.metadata().map_or(0, |found| found.len())).collect();
         let mut total: u64 = sizes.iter().sum();
@@ -226,8 +227,8 @@ fn first_time(path: &Path) -> Option<u64> {
     lines.find_map(|line| serde_json::from_slice::<AuditRecord>(&line).ok()).map(|line| line.at_ms())
 }
 
-/// Returns whether a file was last written well before a time, so that neither it nor older files are wanted. The clock of
-/// the member that wrote a line may be ahead of this one.
+/// Returns whether a file was last written well before a time, so that neither it nor older files are wanted. The clock
+/// of the member that wrote a line may be ahead of this one.
 fn is_older(path: &Path, since_ms: u64) -> bool {
     let since = SystemTime::UNIX_EPOCH + Duration::from_millis(since_ms.saturating_sub(CLOCKS_APART_MS));
     path.metadata().and_then(|found| found.modified()).is_ok_and(|written| written < since)

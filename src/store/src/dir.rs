@@ -87,8 +87,9 @@ impl From<DirError> for io::Error {
     }
 }
 
-/// Describes how a file or directory and its user can be made to match. Nobody who runs this by mistake is advised to take over
-/// the daemon's directory, because the daemon could not start again afterwards. Only what root left in it is given back.
+/// Describes how a file or directory and its user can be made to match. Nobody who runs this by mistake is advised to
+/// take over the daemon's directory, because the daemon could not start again afterwards. Only what root left in it is
+/// given back.
 fn give_to(path: &Path, owner: u32, uid: u32) -> String {
     match (owner, uid) {
         (_, 0) => format!("run this as that user: sudo -u '#{owner}' collectived, or systemctl start collectived"),

@@ -126,8 +126,8 @@ impl History {
         self.dir.join(format!("{shard:02}-{number:08}{ENDING}"))
     }
 
-    /// Returns the blocks in a document's next file after the one with a number, the oldest first, and that file's number if
-    /// it is not the last.
+    /// Returns the blocks in a document's next file after the one with a number, the oldest first, and that file's
+    /// number if it is not the last.
     ///
     /// # Errors
     /// When the file cannot be read.
@@ -232,8 +232,8 @@ impl History {
         missing == 0
     }
 
-    /// Deletes the oldest of these files while there is too much, or they are too old. What cannot be deleted stays until
-    /// the next time.
+    /// Deletes the oldest of these files while there is too much, or they are too old. What cannot be deleted stays
+    /// until the next time.
     fn drop_old(&self, files: Vec<HistoryFile>) {
         let aged = by_age(files);
         let mut total: u64 = aged.iter().map(|file| file.bytes).sum();

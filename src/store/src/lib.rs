@@ -56,7 +56,8 @@ pub const SETTING_KEY_BYTES_MAX: usize = 255;
 pub const ME: &str = "me";
 /// The setting that marks documents as lost, so that other members must supply them again. Empty once they have.
 pub const REFILLING: &str = "refilling";
-/// The setting that marks documents in format 2. It raises the version of the file, so that releases before 0.4 refuse it.
+/// The setting that marks documents in format 2. It raises the version of the file, so that releases before 0.4 refuse
+/// it.
 pub const DOCUMENT_FORMAT: &str = "document-format";
 
 /// The actor of an Automerge change: drawn at random at each start of a daemon.
@@ -106,7 +107,8 @@ pub enum StoredRecord {
         /// For each actor, its last change that the document contains. All of its changes up to that one are deleted.
         covers: Vec<(Actor, u64)>,
     },
-    /// Changes that the database need not have any more, for the [`History`]. They are stored before the rest of the group.
+    /// Changes that the database need not have any more, for the [`History`]. They are stored before the rest of the
+    /// group.
     Past {
         /// The document.
         shard: u8,

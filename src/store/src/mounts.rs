@@ -75,7 +75,8 @@ impl<'a> Mount<'a> {
 
 /// Returns whether the mount table has a mount at a directory, other than a bind mount of the directory onto itself.
 ///
-/// systemd's sandbox makes such a bind mount for `StateDirectory=` and `ReadWritePaths=`, even if the file system is missing.
+/// systemd's sandbox makes such a bind mount for `StateDirectory=` and `ReadWritePaths=`, even if the file system is
+/// missing.
 fn has_mount(mountinfo: &str, dir: &Path) -> bool {
     let mounts: Vec<_> = mountinfo.lines().filter_map(Mount::parse).collect();
     mounts.iter().filter(|mount| mount.mount_point == dir).any(|mount| {

@@ -498,7 +498,8 @@ impl RedbStore {
         self.perform(&[Operation::Put { key: key.to_vec(), value: value.to_vec() }])
     }
 
-    /// Adds changes to the history, before they are deleted from the database. A crash in between only repeats them there.
+    /// Adds changes to the history, before they are deleted from the database. A crash in between only repeats them
+    /// there.
     ///
     /// On a disk that is almost full, the history is evicted first.
     fn append_history(&mut self, records: &[StoredRecord]) -> Result<(), StoreError> {

@@ -47,8 +47,8 @@ impl Remains {
             (Ok(before), Err(_)) => before,
             (Err(_), Err(reason)) => return Err(StoreError::Damaged { path, reason, known: None }),
         };
-        // The latest changes may be in the journal only. Nothing else is taken from there, because the database may have a
-        // later record.
+        // The latest changes may be in the journal only. Nothing else is taken from there, because the database may
+        // have a later record.
         for operation in journal::latest(&Directory(dir.to_owned())).unwrap_or_default() {
             if let Operation::Put { key, value } = operation
                 && format::is_change(&key)

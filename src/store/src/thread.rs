@@ -87,8 +87,8 @@ impl Saver for StoreThread {
 /// Commits until nobody can submit any more. Groups that arrive during a commit are committed together next. Higher
 /// load therefore means larger transactions, not longer waits.
 ///
-/// Once a full disk refuses a group, later changes of documents are refused until that group comes again: they must not be
-/// durable without the earlier ones. Promises and votes go on, because there is room for them.
+/// Once a full disk refuses a group, later changes of documents are refused until that group comes again: they must not
+/// be durable without the earlier ones. Promises and votes go on, because there is room for them.
 fn serve(store: &mut dyn Store, queue: &Receiver<Group>, report: &mut impl FnMut(Report)) {
     let mut refused: Option<(u64, StoreError)> = None;
     while let Some(first) = next_group(store, queue) {

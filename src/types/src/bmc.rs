@@ -19,7 +19,8 @@ pub const RECORD_SEPARATOR: char = '\u{1e}';
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum ExitStatus {
-    /// The BMC refused the command, or the node did not follow it. Earlier parts of the operation may have had an effect.
+    /// The BMC refused the command, or the node did not follow it. Earlier parts of the operation may have had an
+    /// effect.
     Refused = 1,
     /// The arguments or the environment are invalid.
     Usage = 64,

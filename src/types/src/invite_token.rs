@@ -248,8 +248,8 @@ impl Reader<'_> {
 
 /// Returns the value with which the member that has the key `server` shows that it knows an invitation.
 ///
-/// The public half of the invitation is the key of this hash. Only members and the holder of the token have it: it is in
-/// no message of a join, and no signature reveals it.
+/// The public half of the invitation is the key of this hash. Only members and the holder of the token have it: it is
+/// in no message of a join, and no signature reveals it.
 pub fn voucher(public: &[u8; 32], cluster: ClusterId, invite: InviteId, server: Fingerprint) -> [u8; 32] {
     const VOUCHER: &[u8] = b"collective-voucher/1";
     // Every part has a fixed length, so they need no separators.

@@ -111,11 +111,11 @@ impl ManagerRecord {
     /// The node attribute that holds the record.
     pub const ATTRIBUTE: &str = "!manager";
 
-    /// Returns the record of a node that nobody has managed yet, though its name was in use before. The next token will be
-    /// higher than that one.
+    /// Returns the record of a node that nobody has managed yet, though its name was in use before. The next token will
+    /// be higher than that one.
     ///
-    /// It names a member that does not exist, because every release must be able to read it. If there is one of that name,
-    /// it merely counts as the last manager.
+    /// It names a member that does not exist, because every release must be able to read it. If there is one of that
+    /// name, it merely counts as the last manager.
     pub fn of_nobody(token: FencingToken) -> Self {
         let value = MemberName::new("nobody").expect("a valid name");
         Self { value, by: By::Auto, token, despite: None, to: None }

@@ -29,8 +29,8 @@ impl Allowance {
     }
 }
 
-/// Counts some punctuation outside the strings of a JSON text, valid or not. That bounds the number of its values before they
-/// are parsed.
+/// Counts some punctuation outside the strings of a JSON text, valid or not. That bounds the number of its values
+/// before they are parsed.
 pub fn count_unquoted(text: &[u8], signs: &[u8]) -> usize {
     let mut count = 0;
     let mut is_quoted = false;

@@ -1,4 +1,5 @@
-//! Validated name types for members, nodes, groups, sites and attributes, and their natural sort order (`n2` before `n10`).
+//! Validated name types for members, nodes, groups, sites and attributes, and their natural sort order (`n2` before
+//! `n10`).
 
 use std::cmp::Ordering;
 use std::fmt;

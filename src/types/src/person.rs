@@ -16,8 +16,8 @@ pub struct Person {
     pub aliases: Vec<String>,
 }
 
-/// Returns who owns the reservations that `user@member` makes: the user, on whatever member. Root is nobody in particular,
-/// so it is another owner on each member.
+/// Returns who owns the reservations that `user@member` makes: the user, on whatever member. Root is nobody in
+/// particular, so it is another owner on each member.
 pub fn owner_of(by: &str) -> &str {
     match by.rsplit_once('@') {
         Some((user, _)) if user != "root" => user,

@@ -1,7 +1,8 @@
-//! Takes small roots with the layouts of other distributions through the import, the overlay, the last step of `--disk` and a sync.
+//! Takes small roots with the layouts of other distributions through the import, the overlay, the last step of `--disk`
+//! and a sync.
 //!
-//! None of their packages is involved: the paths are those of their packaging, and the programs are this machine's, mounted below
-//! the root's own `/usr`. The member's `ssh` runs its script in that root.
+//! None of their packages is involved: the paths are those of their packaging, and the programs are this machine's,
+//! mounted below the root's own `/usr`. The member's `ssh` runs its script in that root.
 
 use std::os::unix::fs::PermissionsExt;
 
@@ -14,7 +15,8 @@ const INCLUDE: &str = "Include /etc/ssh/sshd_config.d/*.conf\nMaxAuthTries 7\n";
 const ZSTD_MODULES: &str = "squashfs.ko.zst:\noverlay.ko.zst:\nloop.ko.zst:\n";
 /// Stands for a program that writes a disk.
 const STUB: &str = "#!/bin/sh\n";
-/// Runs a command in the node's root, which is also the target of `--disk`. The units and tools of this machine must not show.
+/// Runs a command in the node's root, which is also the target of `--disk`. The units and tools of this machine must
+/// not show.
 const ENTER: &str = r#"exec unshare --mount sh -ec 'root=$0
 mkdir -p "$root.upper" "$root.work" "$root.own" "$root/dev" "$root/run/sshd"
 mount --bind "$root/usr" "$root.own"
@@ -211,7 +213,8 @@ fn rhel_9() {
 
 #[test]
 fn rhel_10_without_selinux_tools() {
-    // Its grub2-common has the same hook for kernels. The configuration is that of selinux-policy, without the policy itself.
+    // Its grub2-common has the same hook for kernels. The configuration is that of selinux-policy, without the policy
+    // itself.
     let mut family = rhel(["6.12.0-55.12.1.el10_0.x86_64", "6.12.0-55.9.1.el10_0.x86_64"], INCLUDE);
     family.files.push(("etc/selinux/config", "SELINUX=enforcing\nSELINUXTYPE=targeted\n"));
     family.boots_from_its_disk();

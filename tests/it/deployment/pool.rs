@@ -37,7 +37,8 @@ impl Relay {
         self.0.send_to(&packet, (SERVER, 67)).expect("the address is local");
     }
 
-    /// Repeats a discovery until it gets an offer, and returns the last byte of that address. No reply may be for `silent`.
+    /// Repeats a discovery until it gets an offer, and returns the last byte of that address. No reply may be for
+    /// `silent`.
     fn offer(&self, machine: u8, options: &[u8], silent: u8) -> u8 {
         wait_for("an address is offered", PATIENCE, || {
             self.send(machine, DISCOVER, options);

@@ -1,4 +1,5 @@
-//! A seeded property test: a user with rights for one rack issues random commands, and affects nothing outside that rack.
+//! A seeded property test: a user with rights for one rack issues random commands, and affects nothing outside that
+//! rack.
 //!
 //! The properties are checked against the output of the programs alone. `RIGHTS_SEED` selects another sequence.
 

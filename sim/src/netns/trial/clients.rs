@@ -120,7 +120,8 @@ impl Clients {
         }
     }
 
-    /// Adds and ends sites for `window`. After every second request, a member that proposes one of its rosters is killed.
+    /// Adds and ends sites for `window`. After every second request, a member that proposes one of its rosters is
+    /// killed.
     pub(super) async fn change_sites(&self, mix: Mix, window: Duration) -> anyhow::Result<()> {
         let (end, members) = (Instant::now() + window, self.members.count());
         for turn in 0.. {
@@ -133,7 +134,8 @@ impl Clients {
                 break;
             }
             let at = draw(0, 0, members as u64 - 1) as usize;
-            // The first roster is proposed at once by the member that is asked, and the second by the site after two waits.
+            // The first roster is proposed at once by the member that is asked, and the second by the site after two
+            // waits.
             let (victim, after_ms) = match draw(1, 0, 5) {
                 0 => (Some(at), draw(2, 0, 60)),
                 1 => (Some(at), draw(2, 60, 4_000)),
@@ -221,8 +223,8 @@ impl Clients {
         Ok(())
     }
 
-    /// Changes a node through the first member, and then through the second one, which misses the network until a moment
-    /// after it was asked. The first one may be killed after its answer.
+    /// Changes a node through the first member, and then through the second one, which misses the network until a
+    /// moment after it was asked. The first one may be killed after its answer.
     async fn change_twice(
         &self,
         id: u64,

@@ -23,8 +23,8 @@ const WITHIN: Duration = Duration::from_secs(5);
 const JOINS_WITHIN: Duration = Duration::from_secs(30);
 /// How long nothing may change before members count as settled: a lease, in which late writes arrive.
 const SETTLED_FOR: Duration = Duration::from_secs(2);
-/// How many writes members acknowledge before the next fault comes, and for how long it waits at most. On a busy machine they
-/// would otherwise never get that far.
+/// How many writes members acknowledge before the next fault comes, and for how long it waits at most. On a busy
+/// machine they would otherwise never get that far.
 const WORK_AGAIN: u64 = 10;
 const WORK_AGAIN_WITHIN: Duration = Duration::from_secs(8);
 const LOOK: Duration = Duration::from_millis(100);
@@ -93,7 +93,8 @@ impl Members {
         request.send(Client::connect(&socket).await?, within).await
     }
 
-    /// Sends a request as a new client. Without a response, tells whether the member may have executed it, or still may.
+    /// Sends a request as a new client. Without a response, tells whether the member may have executed it, or still
+    /// may.
     pub(super) async fn exchange(&self, at: usize, request: ClientRequest, within: Duration) -> Answer {
         match self.send(at, request, within).await {
             Ok(response) => Answer::Response(Box::new(response)),

@@ -91,7 +91,8 @@ impl Rounds {
         Ok(timeout(RECOVERED_WITHIN, prepare).await.unwrap_or_else(late))
     }
 
-    /// Lets clients work while faults happen. All faults have ended when this returns, and each client has its last answer.
+    /// Lets clients work while faults happen. All faults have ended when this returns, and each client has its last
+    /// answer.
     async fn work(&self, mix: Mix, window: Duration) -> anyhow::Result<()> {
         let mut clients = JoinSet::new();
         for at in 0..self.members.count() {

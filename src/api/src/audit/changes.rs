@@ -85,7 +85,8 @@ impl ChangeLine {
 
     /// Returns what a roster changes of the one before it, with the same ids on every member.
     ///
-    /// A member that has missed rosters gets no lines: it does not know when things happened, and others have noted them.
+    /// A member that has missed rosters gets no lines: it does not know when things happened, and others have noted
+    /// them.
     pub fn of_roster(before: &Roster, after: &Roster) -> Vec<Self> {
         if (after.cluster, after.previous) != (before.cluster, before.hash()) {
             return Vec::new();

@@ -82,7 +82,8 @@ enum OwnValue {
 type OwnValues = BTreeMap<String, OwnValue>;
 
 impl ResourceEdit {
-    /// Returns the changes of a PUT. They are the difference to `current`, so they are valid only while that is unchanged.
+    /// Returns the changes of a PUT. They are the difference to `current`, so they are valid only while that is
+    /// unchanged.
     ///
     /// # Errors
     /// A refusal if an attribute name or the type of a value is invalid.
@@ -96,7 +97,8 @@ impl ResourceEdit {
         AttributeChanges::of(wanted)
     }
 
-    /// Returns the changes of a PATCH. They include values that are set already, so concurrent writes cannot outdate them.
+    /// Returns the changes of a PATCH. They include values that are set already, so concurrent writes cannot outdate
+    /// them.
     ///
     /// # Errors
     /// The same as [`Self::replace`].

@@ -1,7 +1,7 @@
 //! Inventory from FRU device 0 (Field Replaceable Unit), Get System GUID and Get Device ID.
 //!
-//! The FRU commands are in IPMI 2.0, section 34. The layout of the data is in the Platform Management FRU Information Storage
-//! Definition.
+//! The FRU commands are in IPMI 2.0, section 34. The layout of the data is in the Platform Management FRU Information
+//! Storage Definition.
 
 use std::ops::Range;
 

@@ -1,4 +1,5 @@
-//! Fuzz entry points for the parsers of IPMI packets, responses and records. No input may cause a panic or an endless loop.
+//! Fuzz entry points for the parsers of IPMI packets, responses and records. No input may cause a panic or an endless
+//! loop.
 
 use super::message::{NOT_PRESENT, Owner, Reply, Request, SENSOR, Source, tag_of};
 use super::packet::{Keys, SUITES, decode, encode};

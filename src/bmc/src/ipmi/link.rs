@@ -1,4 +1,5 @@
-//! The UDP socket to a BMC, with the session keys, sequence numbers and duplicate detection. Dropping it closes the session.
+//! The UDP socket to a BMC, with the session keys, sequence numbers and duplicate detection. Dropping it closes the
+//! session.
 
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};

@@ -1,9 +1,11 @@
 //! Reads a record repository: the SDR repository or the SEL.
 //!
-//! The records form a linked list, in which each response has the ID of the next record. Most BMCs number records in equal
-//! steps, so the next IDs are predicted and requested in parallel. A prediction is used only if the list leads to it.
+//! The records form a linked list, in which each response has the ID of the next record. Most BMCs number records in
+//! equal steps, so the next IDs are predicted and requested in parallel. A prediction is used only if the list leads to
+//! it.
 //!
-//! A BMC has one reservation for all clients, and a new one cancels the previous one. So none is taken unless the BMC requires it.
+//! A BMC has one reservation for all clients, and a new one cancels the previous one. So none is taken unless the BMC
+//! requires it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;

@@ -1,4 +1,5 @@
-//! IPMI messages: encodes requests, also bridged ones for satellite controllers, and decodes responses and completion codes.
+//! IPMI messages: encodes requests, also bridged ones for satellite controllers, and decodes responses and completion
+//! codes.
 
 use super::sdr_cache::Cache;
 use crate::CommandError;

@@ -6,7 +6,8 @@
 //! | RAKP 1: user name and random number | RAKP 2: the BMC's random number and its proof of the password |
 //! | RAKP 3: the client's proof of the password | RAKP 4: the BMC's proof of the session key |
 //!
-//! Each step changes the BMC's state, so a RAKP message is never retransmitted: after a timeout, the handshake starts over.
+//! Each step changes the BMC's state, so a RAKP message is never retransmitted: after a timeout, the handshake starts
+//! over.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};

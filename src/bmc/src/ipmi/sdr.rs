@@ -1,4 +1,5 @@
-//! Parses Sensor Data Records (SDRs; IPMI 2.0, section 43): the owner, name, entity, conversion and thresholds of a sensor.
+//! Parses Sensor Data Records (SDRs; IPMI 2.0, section 43): the owner, name, entity, conversion and thresholds of a
+//! sensor.
 
 use std::time::Instant;
 

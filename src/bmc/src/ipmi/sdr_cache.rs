@@ -1,7 +1,7 @@
 //! An on-disk cache of a BMC's SDR repository, which takes twice as long to read as the sensors themselves.
 //!
-//! The file has a hexadecimal line for the repository's timestamp, one for each complete or partial record, and an end marker.
-//! It is optional: if it cannot be read or written, the records come from the BMC.
+//! The file has a hexadecimal line for the repository's timestamp, one for each complete or partial record, and an end
+//! marker. It is optional: if it cannot be read or written, the records come from the BMC.
 
 use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};

@@ -139,7 +139,8 @@ pub(super) fn describe(entry: &Entry, sensors: &[Sensor]) -> (String, Severity) 
 /// Interprets the data of an event without the rest of its record. Returns `None` if the specification does not define
 /// it.
 ///
-/// Without the kind of reading, it is a crossed limit if the data have a reading, and else a state of that kind of sensor.
+/// Without the kind of reading, it is a crossed limit if the data have a reading, and else a state of that kind of
+/// sensor.
 pub(crate) fn meaning(subject: u8, reading: Option<u8>, data: [u8; 3]) -> Option<(String, Severity)> {
     let has_reading = data[0] >> 4 == TRIGGER << 2 | TRIGGER;
     let class = Class { subject, reading: reading.unwrap_or(if has_reading { THRESHOLD } else { SPECIFIC }) };

@@ -1,7 +1,7 @@
 //! Descriptions and severities of the generic and sensor-specific event offsets (IPMI 2.0, section 42).
 //!
-//! The index in a table is the offset. The specification assigns no severities: here a failed component is critical, and one that
-//! works but needs attention is a warning.
+//! The index in a table is the offset. The specification assigns no severities: here a failed component is critical,
+//! and one that works but needs attention is a warning.
 
 use crate::model::{Severity, State};
 

@@ -68,8 +68,8 @@ pub(crate) fn relay(session: &mut Session, input: BorrowedFd<'_>, output: &mut d
     ended
 }
 
-/// Opens the console, and returns how much text a packet takes. The manager before this one may not have closed it, and if an
-/// answer is lost, this session itself has it.
+/// Opens the console, and returns how much text a packet takes. The manager before this one may not have closed it, and
+/// if an answer is lost, this session itself has it.
 fn activate(session: &mut Session) -> Result<usize, CommandError> {
     let mut answer = session.ask(APP, ACTIVATE, &WANTED)?;
     for _ in 0..ACTIVATIONS_MAX {
@@ -193,8 +193,8 @@ fn packet_of(typed: &Typed) -> Vec<u8> {
     [&[typed.number, 0, 0, 0][..], &typed.text].concat()
 }
 
-/// Prints the text of a packet. One that arrives again may have more text than before; `printed` has its number and how much
-/// of it was printed.
+/// Prints the text of a packet. One that arrives again may have more text than before; `printed` has its number and how
+/// much of it was printed.
 fn print(output: &mut dyn Write, printed: &mut (u8, usize), number: u8, text: &[u8]) -> Result<(), CommandError> {
     if printed.0 != number {
         *printed = (number, 0);

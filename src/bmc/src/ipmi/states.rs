@@ -67,7 +67,8 @@ impl Class {
         (words.to_owned(), state)
     }
 
-    /// Returns how a part is whose sensor has these bits set, and the words for them. `shows` has those that it can set.
+    /// Returns how a part is whose sensor has these bits set, and the words for them. `shows` has those that it can
+    /// set.
     pub(super) fn judge(self, bits: u16, shows: u16) -> (State, Vec<String>) {
         let good = State::Rated(Severity::Good);
         let numbers = if self.reading == THRESHOLD { 0..LIMITS.len() as u8 } else { 0..15 };

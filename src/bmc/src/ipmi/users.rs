@@ -17,7 +17,8 @@ pub(crate) fn set_password(access: &Access, user: &str, password: &str) -> Resul
     if password.len() > 20 {
         return Err(CommandError::Refused("an IPMI password has at most 20 bytes".to_owned()));
     }
-    // The 16-byte form also works with IPMI 1.5 clients, but some BMCs keep the last bytes of a longer password behind it.
+    // The 16-byte form also works with IPMI 1.5 clients, but some BMCs keep the last bytes of a longer password behind
+    // it.
     let is_short = password.len() <= 16 && user == access.user && access.password.len() <= 16;
     let (form, size) = if is_short { (0, 16) } else { (LONG_FORM, 20) };
     let session = &mut Session::open(access, access.port)?;

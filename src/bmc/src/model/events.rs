@@ -59,8 +59,8 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// Sorts events that may have come in any order. Those of one second, and those without a time, keep their neighbours:
-    /// a log that has the newest first is turned round before.
+    /// Sorts events that may have come in any order. Those of one second, and those without a time, keep their
+    /// neighbours: a log that has the newest first is turned round before.
     pub(crate) fn sort(&mut self) {
         let times: Vec<_> = self.events.iter().filter_map(|event| event.when.time()).collect();
         let steps = || times.iter().zip(times.iter().skip(1));

@@ -1,7 +1,7 @@
 //! The output lines of `sensors`, `inventory` and `firmware`, and their typed values.
 //!
-//! On request, a line is followed by the record separator of RFC 7464 and its value in JSON. The BMC's texts are printed
-//! without control characters, so none of them can pass for a value.
+//! On request, a line is followed by the record separator of RFC 7464 and its value in JSON. The BMC's texts are
+//! printed without control characters, so none of them can pass for a value.
 
 use std::fmt::Write as _;
 

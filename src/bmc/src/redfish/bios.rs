@@ -87,7 +87,8 @@ impl Bios {
         Ok(!open.any(|task| task.name().to_ascii_lowercase().contains("bios")))
     }
 
-    /// Returns a value in the type and spelling that the BMC takes. The error ends a sentence that begins with the name.
+    /// Returns a value in the type and spelling that the BMC takes. The error ends a sentence that begins with the
+    /// name.
     pub(crate) fn typed_value(&self, name: &str, text: &str, registry: Option<&Registry>) -> Result<Value, String> {
         let attributes = &self.resource["Attributes"];
         let inline =

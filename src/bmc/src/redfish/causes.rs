@@ -1,4 +1,5 @@
-//! Searches further components for faults: PCIe cards, NICs, batteries, vendor-specific storage, and empty bays marked as bad.
+//! Searches further components for faults: PCIe cards, NICs, batteries, vendor-specific storage, and empty bays marked
+//! as bad.
 
 use super::document::{Document, Fields as _};
 use super::family::System;
@@ -63,8 +64,8 @@ fn members<'a>(tree: &'a Tree, owners: &[Document<'a>], places: &[&str]) -> Vec<
     found
 }
 
-/// Returns whether a fault is among the usual parts already. Without serial numbers, two descriptions of one drive, fan or
-/// supply may have nothing in common but their kind.
+/// Returns whether a fault is among the usual parts already. Without serial numbers, two descriptions of one drive, fan
+/// or supply may have nothing in common but their kind.
 pub(super) fn is_reported(usual: &[Part], fault: &Part) -> bool {
     usual.iter().filter(|part| part.severity() >= fault.severity()).any(|part| match (&part.serial, &fault.serial) {
         (Some(one), Some(other)) => one == other,

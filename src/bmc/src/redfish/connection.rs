@@ -1,7 +1,7 @@
 //! A TLS connection to a BMC whose certificate is pinned by its fingerprint.
 //!
-//! BMC certificates are self-signed, so no CA can validate them. Nothing is sent before the fingerprint matches, because whoever
-//! answers at the address would otherwise receive the password.
+//! BMC certificates are self-signed, so no CA can validate them. Nothing is sent before the fingerprint matches,
+//! because whoever answers at the address would otherwise receive the password.
 
 use std::io::{self, BufReader, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs as _};
@@ -96,8 +96,8 @@ impl Connection {
     pub(super) fn exchange(&mut self, request: &[u8], timeout: Duration) -> io::Result<Answer> {
         let tls = self.stream.get_mut();
         tls.sock.until = Instant::now() + timeout;
-        // Everything that is waiting in the system when this process dies must die with it: the next manager may already act
-        // when a cut cable is mended.
+        // Everything that is waiting in the system when this process dies must die with it: the next manager may
+        // already act when a cut cable is mended.
         rustix::net::sockopt::set_socket_linger(&tls.sock.socket, Some(Duration::ZERO))?;
         tls.write_all(request)?;
         tls.flush()?;
@@ -117,8 +117,8 @@ pub(super) fn fingerprint(certificate: &[u8]) -> String {
     HEXLOWER.encode(digest(&SHA256, certificate).as_ref())
 }
 
-/// Compares a certificate with a fingerprint as people write it: `12ab...`, `12:AB:...`, in Base64, or after `sha512$` as
-/// Confluent does.
+/// Compares a certificate with a fingerprint as people write it: `12ab...`, `12:AB:...`, in Base64, or after `sha512$`
+/// as Confluent does.
 fn is_pin_of(pin: &str, certificate: &[u8]) -> bool {
     let pin = pin.rsplit('$').next().unwrap_or_default().trim();
     let digits = pin.replace(':', "").to_ascii_lowercase();

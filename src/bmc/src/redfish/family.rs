@@ -1,7 +1,7 @@
 //! Decides which systems, chassis and managers belong to a node.
 //!
-//! BMCs link them from the system, to the system, or not at all. Whatever cannot be assigned to a node is shown for all nodes of
-//! the BMC, or reported as not read.
+//! BMCs link them from the system, to the system, or not at all. Whatever cannot be assigned to a node is shown for all
+//! nodes of the BMC, or reported as not read.
 
 use serde_json::Value;
 
@@ -90,7 +90,8 @@ pub(super) fn is_small(chassis: Document<'_>) -> bool {
     matches!(chassis.text("/ChassisType"), Some("Card" | "Component" | "Module" | "Cartridge" | "StorageEnclosure"))
 }
 
-/// Returns the node's chassis: its own housing first, and last those of its boards and those shared with its neighbours.
+/// Returns the node's chassis: its own housing first, and last those of its boards and those shared with its
+/// neighbours.
 pub(super) fn chassis<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Document<'a>> {
     let links = system.document.json.links("/Links/Chassis");
     let (all, gaps) = tree.apart(|| {

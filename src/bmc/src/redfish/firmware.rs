@@ -1,7 +1,7 @@
 //! Lists firmware versions from `UpdateService/FirmwareInventory`.
 //!
-//! The names and their order do not depend on the versions or on the slot of the node, so that identical nodes print identical
-//! lines.
+//! The names and their order do not depend on the versions or on the slot of the node, so that identical nodes print
+//! identical lines.
 
 mod roles;
 

@@ -1,4 +1,5 @@
-//! Fuzz entry points for HTTP responses, Redfish resources and certificates. No input may cause a panic or an endless loop.
+//! Fuzz entry points for HTTP responses, Redfish resources and certificates. No input may cause a panic or an endless
+//! loop.
 
 use std::collections::BTreeMap;
 
@@ -44,8 +45,8 @@ pub fn redfish_certificate(bytes: &[u8]) {
 
 /// Takes the bytes for all documents of a service.
 ///
-/// Most changes to JSON only break its syntax. So here a line `@PATH` begins a document, and each other line has the place of a
-/// field and its value, such as `/Fans/0/Reading 900`.
+/// Most changes to JSON only break its syntax. So here a line `@PATH` begins a document, and each other line has the
+/// place of a field and its value, such as `/Fans/0/Reading 900`.
 pub fn redfish_documents(bytes: &[u8]) {
     let documents = documents(&String::from_utf8_lossy(bytes));
     let fetch = |path: &str| {

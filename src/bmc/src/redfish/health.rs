@@ -1,7 +1,7 @@
 //! Determines the health of a node, and the components that cause a bad status.
 //!
-//! The system's `HealthRollup` is not enough: many BMCs report `OK` with a failed drive or power supply, and a bad rollup names no
-//! component.
+//! The system's `HealthRollup` is not enough: many BMCs report `OK` with a failed drive or power supply, and a bad
+//! rollup names no component.
 
 use serde_json::Value;
 

@@ -244,7 +244,8 @@ fn macs<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Mac> {
     if system.document.path.is_empty() {
         return macs;
     }
-    // Newer services have them only at the cards, and others have some only there: virtual ones, or those of InfiniBand cards.
+    // Newer services have them only at the cards, and others have some only there: virtual ones, or those of InfiniBand
+    // cards.
     let of_cards = || macs_of_cards(tree, system);
     macs.extend(if macs.is_empty() { of_cards() } else { tree.if_time("the addresses of network cards", of_cards) });
     // A virtual card may repeat the address of the link to the BMC.

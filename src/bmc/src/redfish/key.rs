@@ -1,7 +1,7 @@
 //! A TLS certificate verifier that checks only the handshake signature.
 //!
-//! The pinned fingerprint decides whether the certificate is trusted, so its version, validity, names and extensions are ignored.
-//! Only the public key is parsed, because standard X.509 libraries reject many factory certificates.
+//! The pinned fingerprint decides whether the certificate is trusted, so its version, validity, names and extensions
+//! are ignored. Only the public key is parsed, because standard X.509 libraries reject many factory certificates.
 
 use ring::signature::{
     RSA_PKCS1_1024_8192_SHA256_FOR_LEGACY_USE_ONLY, RSA_PKCS1_1024_8192_SHA512_FOR_LEGACY_USE_ONLY, UnparsedPublicKey,

@@ -76,7 +76,8 @@ pub(super) fn best<'a>(tree: &'a Tree, system: System<'a>) -> Option<Document<'a
             }
             return if entries.is_empty() { spare.or(Some(log)) } else { Some(log) };
         }
-        // Many keep a SEL only for IPMI's sake: it is empty, or has no words. Any other log that is empty has been cleared.
+        // Many keep a SEL only for IPMI's sake: it is empty, or has no words. Any other log that is empty has been
+        // cleared.
         if !entries.is_empty() && !entries.iter().any(sentence::is_mute) {
             return tree.settled(|| tree.apart(|| superset(tree, &logs, path, entries)).0.unwrap_or(log));
         }
@@ -86,7 +87,8 @@ pub(super) fn best<'a>(tree: &'a Tree, system: System<'a>) -> Option<Document<'a
     spare
 }
 
-/// Returns the log beside a SEL that has the same entries. On OpenBMC, the SEL is only the part of it that IPMI can express.
+/// Returns the log beside a SEL that has the same entries. On OpenBMC, the SEL is only the part of it that IPMI can
+/// express.
 fn superset<'a>(tree: &'a Tree, logs: &[&'a str], sel: &str, entries: &[Value]) -> Option<Document<'a>> {
     let parent = |log: &str| bare(log).rsplit_once('/').map(|(parent, _)| parent.to_owned());
     let sibling = logs.iter().find(|log| !is_sel(log) && parent(log) == parent(sel))?;

@@ -1,7 +1,7 @@
 //! Adapts the number of concurrent requests to a BMC.
 //!
-//! It starts low, and grows only while many resources are pending and the latency stays flat. It shrinks when the latency rises,
-//! and stays at one after the BMC has rejected or dropped a request.
+//! It starts low, and grows only while many resources are pending and the latency stays flat. It shrinks when the
+//! latency rises, and stays at one after the BMC has rejected or dropped a request.
 
 use std::time::Duration;
 

@@ -78,7 +78,8 @@ pub(super) fn read(kind: Kind, json: &Value, unnamed: &str) -> Part {
 
 pub(super) const INPUT_LOST: &str = "input lost";
 
-/// Adds that the input of a supply is not right, unless nobody expects it to work. If it is called well, that is a warning.
+/// Adds that the input of a supply is not right, unless nobody expects it to work. If it is called well, that is a
+/// warning.
 pub(super) fn with_bad_input(mut supply: Part, json: &Value, words: &str, severity: Severity) -> Part {
     supply.state = match supply.state {
         State::Absent | State::NotInUse | State::Unreadable => return supply,
@@ -147,7 +148,8 @@ pub(super) fn read_member(kind: Kind, json: &Value) -> Part {
     part
 }
 
-/// Adds the first reading that there is, with its limits. The unit is the one that the sensor names, or else the usual one.
+/// Adds the first reading that there is, with its limits. The unit is the one that the sensor names, or else the usual
+/// one.
 pub(super) fn measured(part: Part, json: &Value, readings: &[&str], usual: &str) -> Part {
     let named = json.text("/ReadingUnits").or(json.text("/Units"));
     let implied = if usual.is_empty() { json.text("/ReadingType").unwrap_or_default() } else { usual };
@@ -178,7 +180,8 @@ pub(super) fn measured(part: Part, json: &Value, readings: &[&str], usual: &str)
     let reading = readings.iter().find_map(|place| json.number(place));
     // HPE reports 0 for a temperature sensor without power.
     let reading = reading.filter(|reading| *reading != 0.0 || unit != "degrees C" || !json.is_made_by("hp"));
-    // A voltage may be only good or bad, and a supply may have no meter. But this one should have a number, so its `OK` says nothing.
+    // A voltage may be only good or bad, and a supply may have no meter. But this one should have a number, so its `OK`
+    // says nothing.
     let is_mute = reading.is_none() && matches!(unit, "degrees C" | "RPM" | "%" | "Pa");
     let state = if is_mute && part.kind == Kind::Sensor && part.state == State::Rated(Severity::Good) {
         State::Unrated

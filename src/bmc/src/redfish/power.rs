@@ -13,8 +13,8 @@ use crate::{CommandError, printable};
 /// The reset types that restart a running node.
 const RESETS: [&str; 2] = ["ForceRestart", "PowerCycle"];
 
-/// Returns the kinds of reset for what is wanted, the best first. Shutting down never forces the machine: the button is only
-/// pressed for a moment, which its operating system may ignore.
+/// Returns the kinds of reset for what is wanted, the best first. Shutting down never forces the machine: the button is
+/// only pressed for a moment, which its operating system may ignore.
 const fn kinds_for(power: Power) -> &'static [&'static str] {
     match power {
         Power::On => &["On", "ForceOn"],
@@ -78,7 +78,8 @@ pub(super) fn switch(machine: &mut Machine<'_>, power: Power) -> Result<(), Comm
     let timeouts = machine.service.access.timeouts;
     loop {
         let reply = machine.service.post(&target, &body)?;
-        // The caller repeats these two. A reset must not arrive twice, and such a reply does not show that it had no effect.
+        // The caller repeats these two. A reset must not arrive twice, and such a reply does not show that it had no
+        // effect.
         if let Reply::Refused { status: 408 | 429 | 500 | 502..=504, reason } = &reply
             && matches!(power, Power::On | Power::Off)
         {

@@ -1,7 +1,7 @@
 //! `bmc record`: saves the documents of a BMC by their paths, so that a fault can be reproduced without the hardware.
 //!
-//! Only the texts of known properties are kept. In those, secrets and identifiers are replaced, too. Equal values get equal
-//! replacements, so links still work.
+//! Only the texts of known properties are kept. In those, secrets and identifiers are replaced, too. Equal values get
+//! equal replacements, so links still work.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;

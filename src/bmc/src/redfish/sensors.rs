@@ -285,8 +285,8 @@ fn add_further<'a>(tree: &'a Tree, link: &'a str, parts: &mut Vec<Part>) {
     merge(parts, further);
 }
 
-/// Gives entries of the lists that have 0 or no reading that of their own document. Its name lacks what is measured, which its
-/// `Id` has: `12V Voltage Input` is `12V` in `Regulator3InputVoltage`.
+/// Gives entries of the lists that have 0 or no reading that of their own document. Its name lacks what is measured,
+/// which its `Id` has: `12V Voltage Input` is `12V` in `Regulator3InputVoltage`.
 fn fill_blanks(parts: &mut [Part], newer: &[Part]) {
     let is_blank = |part: &Part| part.kind == Kind::Sensor && part.value().is_none_or(|value| value == 0.0);
     let mut readings = BTreeMap::<_, Vec<_>>::new();
@@ -315,7 +315,8 @@ fn by_name(parts: &[Part]) -> BTreeMap<String, Vec<usize>> {
     positions
 }
 
-/// Returns whether two sensors are different ones, whatever their names: some call them after the part that they sit on.
+/// Returns whether two sensors are different ones, whatever their names: some call them after the part that they sit
+/// on.
 fn measure_other_things(one: &Part, other: &Part) -> bool {
     let is_known = |part: &Part| part.kind == Kind::Sensor && part.quantity() != Quantity::Other;
     is_known(one) && is_known(other) && one.quantity() != other.quantity()

@@ -82,7 +82,8 @@ fn sensor_of(entry: &Value) -> Option<String> {
     (!words.is_empty()).then(|| words.join(" "))
 }
 
-/// Returns what the three bytes of an IPMI event mean, such as `0x07FFFF`. A fourth before them has the kind of reading.
+/// Returns what the three bytes of an IPMI event mean, such as `0x07FFFF`. A fourth before them has the kind of
+/// reading.
 fn meaning(entry: &Value) -> Option<(String, Severity)> {
     // Other codes belong to other kinds of readings.
     if !matches!(entry.text("/EntryCode"), Some("Assert" | "Deassert")) {
@@ -116,8 +117,8 @@ fn from_fields(entry: &Value, meaning: Option<&str>) -> String {
     sensor.map_or_else(|| details.clone(), |sensor| format!("{sensor}: {details}"))
 }
 
-/// Shortens a message that lists all fields of an IPMI record, as in `Sensor_Type : Fan, Event_Type : ...`. Also returns
-/// whether it reports the end of a fault.
+/// Shortens a message that lists all fields of an IPMI record, as in `Sensor_Type : Fan, Event_Type : ...`. Also
+/// returns whether it reports the end of a fault.
 fn from_record(message: &str) -> Option<(String, bool)> {
     let field = |name: &str| message.split(", ").find_map(|field| field.strip_prefix(name)?.strip_prefix(" : "));
     let field = |name| field(name).map(|value| value.trim_end_matches(','));

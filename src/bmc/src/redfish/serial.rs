@@ -7,8 +7,8 @@ use super::{Machine, family};
 use crate::ssh::Endpoint;
 use crate::{Access, CommandError};
 
-/// How to reach the console on BMCs that advertise SSH without saying more: the vendor, the port if it is not that of the
-/// BMC's own shell, and the command.
+/// How to reach the console on BMCs that advertise SSH without saying more: the vendor, the port if it is not that of
+/// the BMC's own shell, and the command.
 const VENDORS: [(&str, Option<u16>, Option<&str>); 5] = [
     ("dell", None, Some("console com2")),
     ("hp", None, Some("vsp")),

@@ -1,4 +1,5 @@
-//! Sends requests to a Redfish service: authentication and sessions, redirects, ETags, tasks, retries and parallel reads.
+//! Sends requests to a Redfish service: authentication and sessions, redirects, ETags, tasks, retries and parallel
+//! reads.
 
 mod brief;
 mod single;
@@ -140,7 +141,8 @@ pub(super) struct Service<'a> {
     is_negotiated: bool,
     /// The scheme that is known to work with this BMC.
     scheme: Option<Scheme>,
-    /// Whether the credentials were rejected. Nothing is sent afterwards, because every attempt counts towards a lockout.
+    /// Whether the credentials were rejected. Nothing is sent afterwards, because every attempt counts towards a
+    /// lockout.
     is_rejected: bool,
     /// The path of the account, if the BMC demands that its password is changed first.
     pub(super) expired_account: Option<String>,
@@ -223,8 +225,8 @@ impl<'a> Service<'a> {
         has_time
     }
 
-    /// Returns how long the next answer of [`Self::read_some`] may take. What was read by then is printed, before the action
-    /// is ended.
+    /// Returns how long the next answer of [`Self::read_some`] may take. What was read by then is printed, before the
+    /// action is ended.
     fn time_left(&self) -> Duration {
         let timeouts = self.access.timeouts;
         timeouts.reading.saturating_sub(self.began.elapsed()).min(timeouts.answer)
@@ -387,7 +389,8 @@ impl<'a> Service<'a> {
         }
     }
 
-    /// Watches the task that a change has begun. Its failure is an error and no refusal: part of the change may be done.
+    /// Watches the task that a change has begun. Its failure is an error and no refusal: part of the change may be
+    /// done.
     fn follow(&mut self, mut answer: Answer) -> Result<Reply, CommandError> {
         let json = |answer: &Answer| serde_json::from_slice::<Value>(&answer.body).unwrap_or_default();
         let task = json(&answer);
@@ -444,8 +447,8 @@ impl<'a> Service<'a> {
         Err(CommandError::Refused("the BMC sent too many redirects".to_owned()).into())
     }
 
-    /// Sends a request with credentials. A wrong password costs one failed login, except on a service that advertises neither
-    /// scheme and has never accepted a login from this host.
+    /// Sends a request with credentials. A wrong password costs one failed login, except on a service that advertises
+    /// neither scheme and has never accepted a login from this host.
     fn authenticated(&mut self, path: &str, call: Call<'_>, timeout: Duration) -> Result<Answer, Trouble> {
         let access = self.access;
         if !self.is_negotiated {

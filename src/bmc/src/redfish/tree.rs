@@ -1,8 +1,8 @@
 //! A cache of Redfish resources that fetches on demand.
 //!
-//! A reader is a plain function of the cache. It looks resources up as if all were present, and gets `None` for the others.
-//! [`Tree::gather`] fetches those in parallel and runs the reader again, until nothing is missing. So each resource is fetched
-//! once, and readers do no I/O.
+//! A reader is a plain function of the cache. It looks resources up as if all were present, and gets `None` for the
+//! others. [`Tree::gather`] fetches those in parallel and runs the reader again, until nothing is missing. So each
+//! resource is fetched once, and readers do no I/O.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -343,8 +343,8 @@ fn expansion(root: &Value) -> Option<&'static str> {
     }
 }
 
-/// Returns whether a member of a list is more than a link with a label. Some services drop the names when they expand a list:
-/// such a member is read by itself.
+/// Returns whether a member of a list is more than a link with a label. Some services drop the names when they expand a
+/// list: such a member is read by itself.
 fn is_whole(member: &Value) -> bool {
     const LABELS: [&str; 4] = ["Id", "Name", "MemberId", "Description"];
     let mut fields = member.as_object().into_iter().flat_map(|fields| fields.keys());

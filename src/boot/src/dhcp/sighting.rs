@@ -34,7 +34,8 @@ impl Request<'_> {
         }
     }
 
-    /// Returns the switch and port that a relay added. The switch is its name if the relay gives one, or else an address.
+    /// Returns the switch and port that a relay added. The switch is its name if the relay gives one, or else an
+    /// address.
     fn switch_port(&self) -> Option<(String, String)> {
         let circuit = match self.sub_option(code::RELAY_AGENT, subcode::CIRCUIT_ID)? {
             // The default of many switches: type, length, VLAN, module and port.

@@ -1,7 +1,8 @@
 //! `GET /boot`: the script that tells iPXE, or GRUB with Secure Boot, what to boot.
 //!
 //! An installer's script cannot be served from this process's own data. The daemon hands out its template only for a
-//! ticket whose start a majority has stored, and only after a read barrier has shown that the deployment is still armed.
+//! ticket whose start a majority has stored, and only after a read barrier has shown that the deployment is still
+//! armed.
 
 use std::io::BufReader;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -70,7 +71,8 @@ pub(crate) fn grub_script(service: &Service, client: BootClient, server: SocketA
     }
 }
 
-/// Returns the configuration that GRUB loads first. It asks each member until one answers, and like DHCP decides nothing.
+/// Returns the configuration that GRUB loads first. It asks each member until one answers, and like DHCP decides
+/// nothing.
 pub(crate) fn grub_config(service: &Service, client: Ipv4Addr) -> String {
     let mut servers = servers_for(service, client);
     let me = read(&service.catalog).as_ref().map(|catalog| catalog.member.clone());
@@ -185,8 +187,8 @@ fn new_ticket(id: &str) -> Result<TokenText, Refusal> {
     Ok(TokenText(format!("{id}{}", HEXLOWER.encode(&random.expose()))))
 }
 
-/// Renders the boot script. An installer gets it only if its other templates render too, because it may erase the disk before it
-/// fetches them.
+/// Renders the boot script. An installer gets it only if its other templates render too, because it may erase the disk
+/// before it fetches them.
 fn render(
     request: &NodeRequest<'_>,
     node: &BootNode,

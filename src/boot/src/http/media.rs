@@ -1,5 +1,5 @@
-//! `GET /media/NODE.iso`: a CD image for a network without DHCP. It configures the node's address and leads to `/boot`, so
-//! like DHCP it never decides what boots.
+//! `GET /media/NODE.iso`: a CD image for a network without DHCP. It configures the node's address and leads to `/boot`,
+//! so like DHCP it never decides what boots.
 
 use std::io::{self, Read};
 use std::net::Ipv4Addr;

@@ -1,4 +1,5 @@
-//! HTTPS for BMCs that attach virtual media by no other protocol. It shares the port with HTTP, and serves only those images.
+//! HTTPS for BMCs that attach virtual media by no other protocol. It shares the port with HTTP, and serves only those
+//! images.
 
 use std::io::{self, BufReader};
 use std::net::TcpStream;

@@ -1,4 +1,5 @@
-//! The built-in overlay: host name, hosts, networks, name servers, time servers, SSH, and the target that awaits the secrets.
+//! The built-in overlay: host name, hosts, networks, name servers, time servers, SSH, and the target that awaits the
+//! secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};

@@ -1,4 +1,5 @@
-//! Scratch and swap partitions: reads the attributes `disk.NAME.*`, and generates the service that provides them at each boot.
+//! Scratch and swap partitions: reads the attributes `disk.NAME.*`, and generates the service that provides them at
+//! each boot.
 
 use std::collections::BTreeSet;
 

@@ -144,7 +144,8 @@ impl<'a> Plan<'a> {
         })
     }
 
-    /// Returns the MAC addresses of the Ethernet NICs that carry an interface; none unless it finds all of them that way.
+    /// Returns the MAC addresses of the Ethernet NICs that carry an interface; none unless it finds all of them that
+    /// way.
     pub(crate) fn hwaddrs_of(&self, link: &Link) -> Option<Vec<String>> {
         let mut device = self.devices.iter().find(|device| device.links.contains(&link))?;
         while let Kind::Vlan(_, base) = device.kind {
@@ -247,7 +248,8 @@ impl<'a> Plan<'a> {
         let kind =
             if link.infiniband.is_some() { self.infiniband_port(link) } else { self.ethernet_nic(link, is_main) };
         let Some(kind) = kind else {
-            // Without NICs of its own, a VLAN or partition is on the first device of its type, which for Ethernet is the main one.
+            // Without NICs of its own, a VLAN or partition is on the first device of its type, which for Ethernet is
+            // the main one.
             let first = self.devices.iter().position(|device| device.is_infiniband() == link.infiniband.is_some());
             return if is_child(link) { first } else { None };
         };
@@ -366,7 +368,8 @@ impl<'a> Plan<'a> {
         self.problems.push(format!("{}: {why}", second.interface.attribute("ipv4_gateway")));
     }
 
-    /// The RHEL family and Ubuntu rename ib0 after its PCI slot, and systemd-networkd cannot match a part of an address.
+    /// The RHEL family and Ubuntu rename ib0 after its PCI slot, and systemd-networkd cannot match a part of an
+    /// address.
     fn udev_rules(&self) -> String {
         let port = r#"SUBSYSTEM=="net", ACTION!="remove", ATTR{type}=="32", TEST!="parent""#;
         let mut rules = String::new();

@@ -143,7 +143,8 @@ fn split<'a>(word: &'a str, letter: char, name: &str) -> Option<(&'a str, &'a st
     word.strip_prefix('-')?.split_once(letter).filter(|(before, _)| before.chars().all(|flag| FLAGS.contains(&flag)))
 }
 
-/// Returns whether an option is meant as the one that `collective` has by that spelling, to judge by the value after it.
+/// Returns whether an option is meant as the one that `collective` has by that spelling, to judge by the value after
+/// it.
 fn is_ours(word: &str, letter: char, name: &str, value: &str) -> bool {
     match letter {
         // Confluent takes plain seconds, and the global option needs a unit.

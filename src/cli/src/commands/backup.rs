@@ -33,7 +33,8 @@ pub(crate) use self::restore::{RestoreArgs, restore};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::output_file::{missing_folder, refuse_replacement, write_file};
 
-/// How long saving all documents may take. The longest history takes half a minute, and on a busy member several times as long.
+/// How long saving all documents may take. The longest history takes half a minute, and on a busy member several times
+/// as long.
 const SAVED_WITHIN: Duration = Duration::from_secs(600);
 /// The `schema` value of `backup.json`.
 const SCHEMA: &str = "collective.backup/1";

@@ -314,7 +314,8 @@ impl Visit<'_> {
 
     /// Waits until another member manages the node, or none does.
     ///
-    /// A manager that still answers ends the session itself when it loses the node. So this polls only while an answer is overdue.
+    /// A manager that still answers ends the session itself when it loses the node. So this polls only while an answer
+    /// is overdue.
     async fn moves_from(&self, manager: &MemberName) -> Refusal {
         let request = Request::Managers { nodes: Some(self.node.to_string()), why: false };
         loop {
@@ -472,8 +473,8 @@ impl Visit<'_> {
         Ok(())
     }
 
-    /// Sends text once the console is open, and returns the user with write access if it is another one. Unsent text is lost, as on a
-    /// line that is cut.
+    /// Sends text once the console is open, and returns the user with write access if it is another one. Unsent text is
+    /// lost, as on a line that is cut.
     async fn send(&self, client: &mut Option<Client>, text: String) -> Option<String> {
         while self.place.borrow().session.is_none() {
             sleep(Duration::from_millis(20)).await;

@@ -641,7 +641,8 @@ fn words(line: &str) -> (&str, &str) {
     line.split_once('\t').unwrap_or((line, ""))
 }
 
-/// Returns what follows from an interrupt without a job: the daemon cancels the action as soon as the connection is closed.
+/// Returns what follows from an interrupt without a job: the daemon cancels the action as soon as the connection is
+/// closed.
 fn interrupted_message(cx: &Context<'_, '_>, action: &str) -> String {
     let log = cx.hint("to see what was done: collective log --since 1h");
     format!(

@@ -9,7 +9,8 @@ use collective_types::name::NodeName;
 
 use crate::action_results::ActionResults;
 
-/// The approximate maximum size of a part in bytes. One more line of output may exceed it, and frames have room for that.
+/// The approximate maximum size of a part in bytes. One more line of output may exceed it, and frames have room for
+/// that.
 const PART_BYTES_MAX: usize = 256 << 10;
 
 /// Maximum size of a result in bytes, without its output.

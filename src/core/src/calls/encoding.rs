@@ -26,7 +26,8 @@ const READ_LOG: &str = "--log";
 const STOP: &str = "--stop";
 /// The argument of [`HAND_OVER`], after the next manager, that waits for the actions under way.
 const WHEN_IDLE: &str = "when-idle";
-/// How many bytes of names a question about audit records may have. Frames are bounded, and the asker can pick them itself.
+/// How many bytes of names a question about audit records may have. Frames are bounded, and the asker can pick them
+/// itself.
 const NAMES_BYTES_MAX: usize = 512 << 10;
 
 /// A task for the managers of some nodes.

@@ -120,7 +120,8 @@ impl MemberQueries {
         }
     }
 
-    /// Fails the queries to a member whose link was lost. A ping keeps waiting: it reports whether a response arrives in time.
+    /// Fails the queries to a member whose link was lost. A ping keeps waiting: it reports whether a response arrives
+    /// in time.
     pub(crate) fn lose_calls(&mut self, cx: &mut Context, member: MemberId) {
         self.unsent.forget(member, None);
         self.give_up(cx, |open, asked, name| {

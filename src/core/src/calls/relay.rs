@@ -5,8 +5,8 @@
 //!          <── Return ───   no link to the callee: the caller tries the next voter
 //!          <── Lost ─────   the link has failed: both ends treat that like the loss of their own link
 //! ```
-//! Only voters and the members of the caller's site are tried. Two members with the same quorum each reach a majority of
-//! those, so one is linked to both.
+//! Only voters and the members of the caller's site are tried. Two members with the same quorum each reach a majority
+//! of those, so one is linked to both.
 
 use collective_protocols::liveness::Liveness;
 use collective_protocols::message::{CallFrame, Message, Relay};

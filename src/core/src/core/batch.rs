@@ -88,8 +88,8 @@ impl Core {
                 _ => self.update_values(),
             }
             self.spoil_effects();
-            // While nodes wait for their review, each batch makes new claims, which go to this member's own voter, too. The
-            // core wakes at once for the next batch, and nothing else waits for all of them.
+            // While nodes wait for their review, each batch makes new claims, which go to this member's own voter, too.
+            // The core wakes at once for the next batch, and nothing else waits for all of them.
             if self.cx.out.to_self.is_empty() || (self.view().may_manage() && self.ownership.is_behind()) {
                 break;
             }

@@ -23,7 +23,8 @@ impl Core {
         self.cx.out.take()
     }
 
-    /// Sets the machines that all members have discovered. Users cannot give their own nodes those that match other nodes.
+    /// Sets the machines that all members have discovered. Users cannot give their own nodes those that match other
+    /// nodes.
     pub fn set_discovered(&mut self, machines: Vec<DiscoveredMachine>) {
         self.cx.discovered = machines.into();
     }

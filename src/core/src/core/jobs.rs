@@ -131,7 +131,8 @@ impl Driver {
             && !self.pending.values().any(|pending| matches!(pending, Pending::Clear(_)))
     }
 
-    /// Returns whether it has nothing left to do. One that leaves first stores the results of the actions that run here.
+    /// Returns whether it has nothing left to do. One that leaves first stores the results of the actions that run
+    /// here.
     fn is_finished(&self, cx: &Context, actions: &Actions) -> bool {
         self.rollout.is_at_rest()
             || (self.has_handed_over() && !actions.has_unfinished_steps() && cx.out.job_results.is_empty())
@@ -155,8 +156,8 @@ impl Core {
         self.resign_jobs();
     }
 
-    /// Starts no further step of a job, because this member is about to stop. Returns whether a stop at this moment could
-    /// leave the outcome of a step unknown.
+    /// Starts no further step of a job, because this member is about to stop. Returns whether a stop at this moment
+    /// could leave the outcome of a step unknown.
     #[doc(hidden)]
     pub fn wind_down_jobs(&mut self) -> bool {
         self.jobs.is_winding_down = true;

@@ -148,7 +148,8 @@ impl Core {
         }
     }
 
-    /// R9: if others have seen a later run of this member, its disk is an old copy. Its vote does not count from then on.
+    /// R9: if others have seen a later run of this member, its disk is an old copy. Its vote does not count from then
+    /// on.
     ///
     /// Its counters jump beyond all that it may have sent. Otherwise other members would reject all its messages as
     /// outdated.

@@ -105,7 +105,8 @@ impl Core {
     }
 }
 
-/// Returns until when the derived state stays valid if only leases are renewed and values are written; `due` at the latest.
+/// Returns until when the derived state stays valid if only leases are renewed and values are written; `due` at the
+/// latest.
 ///
 /// Any other work depends on leases and documents at every step, so nothing stays valid while there is any. Periodic
 /// checks limit the time as well; they run with the first event after they are due.

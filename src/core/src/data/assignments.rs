@@ -1,8 +1,10 @@
-//! Reads the state of a node's assignment: whether the member in `collective.manager` has managed it since that was set.
+//! Reads the state of a node's assignment: whether the member in `collective.manager` has managed it since that was
+//! set.
 //!
-//! Each command that sets the attribute stores its own label beside it, under [`ASSIGNMENT`]. The assigned member copies
-//! the label to the node, under [`ASSIGNMENT_MET`], once it manages that. Until then the assignment is *pending*, and no
-//! failover overrules it. The two keys have different writers, so a concurrent failover cannot hide an assignment.
+//! Each command that sets the attribute stores its own label beside it, under [`ASSIGNMENT`]. The assigned member
+//! copies the label to the node, under [`ASSIGNMENT_MET`], once it manages that. Until then the assignment is
+//! *pending*, and no failover overrules it. The two keys have different writers, so a concurrent failover cannot hide
+//! an assignment.
 
 use collective_db::{Entity, Values};
 use collective_nodes::attributes::{Origin, effective};

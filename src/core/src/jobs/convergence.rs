@@ -4,8 +4,8 @@
 //!   screen ─> compare ─> before ─> send ─┬──────────> decide ─┬─> reboot ──────┬─> verify ─> check ─> after
 //!      └─────────┴─> done, if it conforms └─ lost ─> watch ─┘ └─> restart BMC ─┘
 //! ```
-//! Without a reboot, `check` follows `send`. Only sending firmware cannot be repeated. `rollout/inspections.rs` chooses the
-//! path of each node.
+//! Without a reboot, `check` follows `send`. Only sending firmware cannot be repeated. `rollout/inspections.rs` chooses
+//! the path of each node.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! A job has a node to itself from its first step to its last. The stored progress is the reservation, so none can leak.
+//! A job has a node to itself from its first step to its last. The stored progress is the reservation, so none can
+//! leak.
 
 use std::collections::BTreeMap;
 

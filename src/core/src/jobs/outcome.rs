@@ -23,8 +23,8 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
-    /// Interprets the result of a step's action, or the answer to the question for it. `token` is that of the node's manager
-    /// before the attempt was sent.
+    /// Interprets the result of a step's action, or the answer to the question for it. `token` is that of the node's
+    /// manager before the attempt was sent.
     pub(crate) fn of_action(step: usize, result: &ActionResult, token: Option<&str>) -> Self {
         let unknown = |message: &str| Self::Unknown(Failure::new(step, ErrorCode::Indeterminate, message));
         let Some(error) = &result.error else {

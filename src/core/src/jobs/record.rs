@@ -11,7 +11,8 @@
 //! | `!job/progress/N` | the [`Progress`] of [`PAGE_NODES`] nodes | the lease holder |
 //! | `!job/status` | [`Status`] | the lease holder |
 //!
-//! An unconfirmed write of a former holder may arrive late. The last three therefore carry a term, and the highest counts.
+//! An unconfirmed write of a former holder may arrive late. The last three therefore carry a term, and the highest
+//! counts.
 //!
 //! A job with steps that release 0.5 does not know has its definition under `!job/2`, so that no such member drives it.
 //! `!job/3` does the same for release 0.6.
@@ -61,7 +62,8 @@ pub(crate) struct Definition {
     #[serde(serialize_with = "write_member", deserialize_with = "read_member")]
     pub(crate) origin: MemberId,
     pub(crate) submitted_ms: u64,
-    /// The logical time of the submission. A node that was defined later is another machine, even if it has the same ID.
+    /// The logical time of the submission. A node that was defined later is another machine, even if it has the same
+    /// ID.
     pub(crate) logical_time: u64,
     /// The generation of the roster. A recovery may have lost progress.
     pub(crate) generation: u64,
@@ -133,7 +135,8 @@ pub(crate) struct Target(pub(crate) NodeName, pub(crate) Option<Vec<String>>);
 pub(crate) struct Order {
     /// Increases with each order.
     pub(crate) term: u64,
-    /// All that a driver of release 0.5 reads. With `selected`, it is a pause, so that such a driver repeats no other node.
+    /// All that a driver of release 0.5 reads. With `selected`, it is a pause, so that such a driver repeats no other
+    /// node.
     pub(crate) order: JobOrder,
     pub(crate) user: String,
     /// For a cancellation: whether the nodes in progress end, too.
@@ -391,8 +394,8 @@ struct Page {
     nodes: Vec<Progress>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     facts: Vec<NodeFacts>,
-    /// The nodes that are leaving the job, by their places. A driver of release 0.6 would take their `after` for the end of a
-    /// successful operation, so `nodes` has them as failed.
+    /// The nodes that are leaving the job, by their places. A driver of release 0.6 would take their `after` for the
+    /// end of a successful operation, so `nodes` has them as failed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     exits: BTreeMap<usize, Progress>,
 }
@@ -567,7 +570,8 @@ impl StoredJob {
         Self { name, definition, status, order: None }
     }
 
-    /// Reads a job. Returns none if it is deleted, incomplete, or of a later release with options that this one does not know.
+    /// Reads a job. Returns none if it is deleted, incomplete, or of a later release with options that this one does
+    /// not know.
     ///
     /// `generation` is that of the current roster.
     pub(crate) fn read(values: &Values, name: JobName, generation: u64) -> Option<Self> {

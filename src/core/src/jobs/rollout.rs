@@ -1,14 +1,14 @@
-//! Decides which nodes of a job begin, and which tasks are due. It is a pure state machine: the time, orders and outcomes
-//! go in, and changes to store and tasks to perform come out.
+//! Decides which nodes of a job begin, and which tasks are due. It is a pure state machine: the time, orders and
+//! outcomes go in, and changes to store and tasks to perform come out.
 //!
 //! ```text
 //!   waiting ─> step is recorded ─> stored on a quorum ─> cleared ─> started ─┬─ succeeded ─> next step, or done
 //!      ^             ^                                                       ├─ failed
 //!      └─ stopped ───┴──────────── not started, or safe to repeat ───────────┴─ lost ─> ask the manager ─> unknown
 //! ```
-//! A new driver treats every recorded step as lost. So no step that is unsafe to repeat runs twice, and a node counts as
-//! in progress for as long as its action may run. A node has *begun* only once its operation has started; until then, a job
-//! that stops takes it back (`exits.rs`).
+//! A new driver treats every recorded step as lost. So no step that is unsafe to repeat runs twice, and a node counts
+//! as in progress for as long as its action may run. A node has *begun* only once its operation has started; until
+//! then, a job that stops takes it back (`exits.rs`).
 
 mod canaries;
 mod exits;
@@ -33,8 +33,8 @@ use super::record::{
 };
 use super::steps::{BootSource, Role, Step};
 
-/// How many nodes may be at a step other than a wait for their boot, and how many tasks are returned at a time. It bounds the
-/// work per event, and the number of nodes that a failure can leave unknown.
+/// How many nodes may be at a step other than a wait for their boot, and how many tasks are returned at a time. It
+/// bounds the work per event, and the number of nodes that a failure can leave unknown.
 pub(crate) const BUSY_MAX: usize = 500;
 /// The pause before a blocked step or a question is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -291,8 +291,8 @@ impl Rollout {
         !self.changed_pages.is_empty() || self.stored.as_ref() != Some(&self.status)
     }
 
-    /// Returns what to store next; none while a write is in progress. `attempt` is a number that no other write has had, and
-    /// `token_of` returns the fencing token of a node's manager.
+    /// Returns what to store next; none while a write is in progress. `attempt` is a number that no other write has
+    /// had, and `token_of` returns the fencing token of a node's manager.
     pub(crate) fn take_changes(
         &mut self,
         attempt: u64,
@@ -333,7 +333,8 @@ impl Rollout {
         if !is_confirmed {
             self.changed_pages.extend(pages);
             self.unstored.append(&mut self.storing);
-            // The write may have arrived all the same, so it must be replaced even if the status returns to the former one.
+            // The write may have arrived all the same, so it must be replaced even if the status returns to the former
+            // one.
             self.stored = None;
             return;
         }
@@ -457,7 +458,8 @@ impl Rollout {
 
     /// Counts a node that is going to end without success, and pauses the job if that reaches a limit.
     fn count_failure(&mut self, node: usize, progress: &Progress) {
-        // An unknown outcome says nothing about the change that is rolled out, but it may leave the node drained or down.
+        // An unknown outcome says nothing about the change that is rolled out, but it may leave the node drained or
+        // down.
         let is_out_of_service = |step: &Step| step.is_wait() || step.follows_operation() || step.is_before();
         let is_failure = match progress {
             Progress::Unknown(_) => self.steps.iter().any(is_out_of_service),
@@ -507,8 +509,8 @@ impl Rollout {
     }
 }
 
-/// Returns whether a node has ended in a job with `before` and `after`, without completing the latter. A `before` that has
-/// failed may have done half of its work.
+/// Returns whether a node has ended in a job with `before` and `after`, without completing the latter. A `before` that
+/// has failed may have done half of its work.
 pub(crate) fn is_left_behind(steps: &[Step], progress: &Progress, facts: &NodeFacts) -> bool {
     let has_pair = steps.iter().any(Step::is_before) && matches!(steps.last(), Some(Step::Run(Role::After, _)));
     match progress {

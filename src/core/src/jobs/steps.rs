@@ -82,8 +82,8 @@ pub(crate) enum Role {
     After,
 }
 
-/// How the operation of a job becomes steps. It is stored, because progress refers to steps by their numbers. The default is
-/// that of release 0.5.
+/// How the operation of a job becomes steps. It is stored, because progress refers to steps by their numbers. The
+/// default is that of release 0.5.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Layout {
@@ -275,7 +275,8 @@ impl Step {
         matches!(self, Self::Install(_) | Self::AwaitBoot { .. })
     }
 
-    /// Returns whether the owner's rights are checked first. Queries need no check, and a power cycle is always completed.
+    /// Returns whether the owner's rights are checked first. Queries need no check, and a power cycle is always
+    /// completed.
     pub(crate) fn needs_clearance(&self) -> bool {
         self.is_arming() || (self.is_action() && !self.completes_reboot())
     }
@@ -284,8 +285,8 @@ impl Step {
         matches!(self, Self::Run(Role::PowerOn, _))
     }
 
-    /// Returns whether it does no harm to run it again, because it only reads or only ensures a state. `declared` are the
-    /// custom actions that say so of themselves.
+    /// Returns whether it does no harm to run it again, because it only reads or only ensures a state. `declared` are
+    /// the custom actions that say so of themselves.
     pub(crate) fn is_repeatable(&self, declared: &BTreeSet<String>) -> bool {
         match self {
             Self::Arm(_) | Self::Assign | Self::Install(_) | Self::NoteBoot(_) | Self::AwaitBoot { .. } => true,
@@ -295,7 +296,8 @@ impl Step {
         }
     }
 
-    /// Returns whether the node may be off if the step is interrupted. A BMC without a reset is powered off and on instead.
+    /// Returns whether the node may be off if the step is interrupted. A BMC without a reset is powered off and on
+    /// instead.
     pub(crate) fn may_leave_off(&self) -> bool {
         self.is_first_half() || self.operation().is_some_and(Operation::is_restart)
     }

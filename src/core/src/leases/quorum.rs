@@ -62,8 +62,8 @@ impl Leases {
         is_starting && self.is_live(cx, peers, id) && !self.has_old_disk(cx, peers, id)
     }
 
-    /// Returns whether quorum is missing only because this member has just started: all voters are there, and a voter grants
-    /// nothing at first (R6).
+    /// Returns whether quorum is missing only because this member has just started: all voters are there, and a voter
+    /// grants nothing at first (R6).
     pub(crate) fn is_starting(&self, cx: &Context, peers: &Peers) -> bool {
         let first_votes = self.voter.quiet_until() + cx.roster.timing.lease();
         cx.now.boot < first_votes && cx.roster.voters().iter().all(|id| self.is_live(cx, peers, *id))

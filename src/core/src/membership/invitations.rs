@@ -205,8 +205,9 @@ fn update(invites: &mut Invites, cx: &Context, data: &Data) {
     ids.into_iter().for_each(|id| invites.consumed(id, cx.roster.uses(id)));
 }
 
-/// Returns the addresses for a token, which has room for two: this member's first, then that of a member which admits the joiner
-/// while this one is down. If this member has a second network, the other address lies there, so either network will do.
+/// Returns the addresses for a token, which has room for two: this member's first, then that of a member which admits
+/// the joiner while this one is down. If this member has a second network, the other address lies there, so either
+/// network will do.
 fn for_token(cx: &Context, peers: &Peers, joiner: &MemberName) -> Vec<SocketAddr> {
     let others = cx.roster.members().filter(|member| member.id != cx.me && member.name != *joiner);
     let alive = others.filter(|member| peers.state_of(member.id) == Some(Liveness::Alive));

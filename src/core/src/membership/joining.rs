@@ -248,7 +248,8 @@ impl Membership {
         } else {
             cx.roster.clone()
         };
-        // The roster counts, not the outcome: the change of a retry fails if the joiner's earlier attempt was decided first.
+        // The roster counts, not the outcome: the change of a retry fails if the joiner's earlier attempt was decided
+        // first.
         if let Some(member) = key.and_then(|key| invite::enrolled(&roster, spent, key)) {
             self.welcome_to(cx, peers, id, member, &roster);
             return;

@@ -1,7 +1,7 @@
 //! Completes the joint phase of this member's site (R20).
 //!
-//! Only its members have grants from both quorums, so only they can tell when the older ones have expired. Any of them may
-//! propose the next roster, so the phase ends even if the member that began it has failed.
+//! Only its members have grants from both quorums, so only they can tell when the older ones have expired. Any of them
+//! may propose the next roster, so the phase ends even if the member that began it has failed.
 
 use collective_api::EventKind;
 use collective_protocols::epoch::may_propose;

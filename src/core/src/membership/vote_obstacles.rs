@@ -43,7 +43,8 @@ pub(crate) fn resulting_voters(policy: VoterPolicy, slots: &[Slot], reach: &Reac
     slots.iter().filter(|slot| slot.status == Status::Voter).map(|slot| slot.id).collect()
 }
 
-/// Returns why no learner may be promoted now. The result of all steps counts: two new votes may help where one does not.
+/// Returns why no learner may be promoted now. The result of all steps counts: two new votes may help where one does
+/// not.
 pub(crate) fn obstacle_to_promotion(policy: VoterPolicy, slots: &[Slot], now: &Reach) -> Option<VoteObstacle> {
     if !now.all_votes().is_held() || (now.failed.is_empty() && now.unreached.is_empty()) {
         return None;

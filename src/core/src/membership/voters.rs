@@ -125,8 +125,8 @@ impl Membership {
         self.update_changes(cx, peers, leases, data);
     }
 
-    /// Returns whether a member has yet to report if it reaches the learners of this roster. Gossip is only advisory, so
-    /// it delays a promotion by at most one lease.
+    /// Returns whether a member has yet to report if it reaches the learners of this roster. Gossip is only advisory,
+    /// so it delays a promotion by at most one lease.
     fn awaits_link_reports(&mut self, cx: &Context, peers: &Peers, leases: &Leases) -> bool {
         let since = match self.voter_set.promotion_due {
             Some((version, since)) if version == cx.roster.version => since,

@@ -203,8 +203,8 @@ impl Actions {
         self.unsent.forget(from, Some(id));
     }
 
-    /// Ends a batch, and returns whether there was one. No further node begins, and running actions are killed unless they
-    /// must finish.
+    /// Ends a batch, and returns whether there was one. No further node begins, and running actions are killed unless
+    /// they must finish.
     fn stop_batch(&mut self, cx: &mut Context, asker: &Asker) -> bool {
         let found = self.batches.iter().find(|(_, batch)| batch.asker == *asker).map(|(key, _)| *key);
         if let Some(key) = found {
@@ -232,8 +232,8 @@ impl Actions {
         }
     }
 
-    /// Returns whether an invocation is a BMC operation that changes its node. These are short, and half a power cycle would leave the
-    /// node off.
+    /// Returns whether an invocation is a BMC operation that changes its node. These are short, and half a power cycle
+    /// would leave the node off.
     fn must_finish(&self, id: InvocationId) -> bool {
         self.begun.contains_key(&id)
             && self.invocations.get(&id).is_some_and(|invocation| invocation.weight == Weight::Light)
@@ -259,8 +259,8 @@ impl Actions {
         }
     }
 
-    /// Closes the nodes of a batch that wait here, for this reason. Actions that have begun go on: how long they may run is up
-    /// to their own timeout, and half a firmware update does harm.
+    /// Closes the nodes of a batch that wait here, for this reason. Actions that have begun go on: how long they may
+    /// run is up to their own timeout, and half a firmware update does harm.
     fn begin_no_more(&mut self, cx: &mut Context, key: u64, why: &Refusal) {
         self.invocations_of(key).into_iter().for_each(|id| cx.out.push(Effect::Withdraw { id }));
         let Some(batch) = self.batches.get_mut(&key) else { return };

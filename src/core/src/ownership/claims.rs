@@ -135,8 +135,8 @@ impl Claims {
     }
 }
 
-/// Returns how many claims of this member may wait for the voters' answers. A voter examines requests in the order in which
-/// they come. If all members claimed all their nodes at once, a busy voter would renew their leases too late.
+/// Returns how many claims of this member may wait for the voters' answers. A voter examines requests in the order in
+/// which they come. If all members claimed all their nodes at once, a busy voter would renew their leases too late.
 pub(super) fn claims_at_once(cx: &Context) -> usize {
     (CLAIMS_OF_ALL / cx.roster.len().max(1)).max(CLAIMS_OF_ONE)
 }
@@ -350,8 +350,8 @@ impl Ownership {
         self.claims.insert(node.clone(), ClaimState::Waiting { since: now, at });
     }
 
-    /// Returns when the records of confirmed claims are written. Each write costs one change in every document, so they wait
-    /// while other nodes are being reviewed, and a moment for claims that are under way.
+    /// Returns when the records of confirmed claims are written. Each write costs one change in every document, so they
+    /// wait while other nodes are being reviewed, and a moment for claims that are under way.
     pub(super) fn records_due(&self, cx: &Context) -> Option<Instant> {
         let now = cx.now.boot;
         match self.confirmed.len() {

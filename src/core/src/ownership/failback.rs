@@ -84,8 +84,8 @@ impl FailBacks {
         self.changed_at = now;
     }
 
-    /// Returns whether a member was elected to manage a node at its last review, and still is if the node's record names
-    /// it without a condition.
+    /// Returns whether a member was elected to manage a node at its last review, and still is if the node's record
+    /// names it without a condition.
     pub(crate) fn expects(&self, node: &NodeName, manager: &MemberName) -> bool {
         self.places.manager(node) == Some(manager) && !self.overruled.contains(node)
     }

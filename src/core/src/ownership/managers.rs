@@ -27,8 +27,8 @@ pub(crate) struct KnownManagers {
 }
 
 impl KnownManagers {
-    /// Puts the nodes in order, which [`Self::manager_of`] relies on. That takes long for a hundred thousand nodes, so it
-    /// is not done while the core waits.
+    /// Puts the nodes in order, which [`Self::manager_of`] relies on. That takes long for a hundred thousand nodes, so
+    /// it is not done while the core waits.
     pub(crate) fn sort(&mut self) {
         // The nodes of each member are in order already, and the stable sort only merges such runs.
         self.claimed.sort();

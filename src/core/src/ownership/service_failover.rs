@@ -1,9 +1,10 @@
-//! Moves a node to another candidate when one of its services keeps failing on its manager, or when its manager cannot reach
-//! its BMC.
+//! Moves a node to another candidate when one of its services keeps failing on its manager, or when its manager cannot
+//! reach its BMC.
 //!
-//! The manager hands the node over through its manager record, as for a fail-back, so members of every release elect the same
-//! successor, and the services stop before they start there. In the same write, it adds itself to the node's failure history.
-//! Later managers skip the members in that history for an exponential backoff, so a service that fails everywhere does not flap.
+//! The manager hands the node over through its manager record, as for a fail-back, so members of every release elect
+//! the same successor, and the services stop before they start there. In the same write, it adds itself to the node's
+//! failure history. Later managers skip the members in that history for an exponential backoff, so a service that fails
+//! everywhere does not flap.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -101,7 +101,8 @@ impl NodeServices {
         }
     }
 
-    /// Returns whether a service that has ended is due for a failover. That is unsafe while one may still be running here.
+    /// Returns whether a service that has ended is due for a failover. That is unsafe while one may still be running
+    /// here.
     fn needs_failover(&self, name: &str) -> bool {
         self.unstopped.is_empty() && self.failures.get(name).is_some_and(|failures| *failures >= FAILURES_MAX)
     }
@@ -400,8 +401,8 @@ impl Ownership {
     }
 }
 
-/// Returns whether the manager just before the one with this token has stopped all services. Terms rise with each manager, so
-/// none can have been between the two.
+/// Returns whether the manager just before the one with this token has stopped all services. Terms rise with each
+/// manager, so none can have been between the two.
 fn has_stopped_before(data: &Data, node: &NodeName, token: FencingToken) -> bool {
     let term =
         data.documents.get(&Entity::Node(node.clone()), SERVICES_STOPPED).and_then(|term| term.parse::<u64>().ok());

@@ -20,8 +20,8 @@ use crate::peers::Peers;
 
 /// The number of heartbeat intervals for which a member counts as reachable on a network.
 const REACHABLE_HEARTBEATS: u32 = 2;
-/// After so many, it counts as silent. In between it counts as neither: members send their signs at different moments, and
-/// a dead switch must not look like the cable of the one that is missed first.
+/// After so many, it counts as silent. In between it counts as neither: members send their signs at different moments,
+/// and a dead switch must not look like the cable of the one that is missed first.
 const SILENT_HEARTBEATS: u32 = 4;
 /// The prefix that the addresses of one host on one IPv6 network share. It sends from only one of them.
 const IPV6_NETWORK_BITS: u8 = 64;
@@ -76,7 +76,8 @@ impl Networks {
         self.own_with(address).unwrap_or_else(|| Subnet::of(address, IPV6_NETWORK_BITS))
     }
 
-    /// Returns whether anything is known about the silence of a member at an address, and if so, whether it is an outage.
+    /// Returns whether anything is known about the silence of a member at an address, and if so, whether it is an
+    /// outage.
     pub(crate) fn is_down(&self, id: MemberId, address: SocketAddr) -> Option<bool> {
         let subnet = self.subnet_of(address.ip());
         let presence = self.expected.get(&subnet)?.get(&id)?;

@@ -1,8 +1,8 @@
 //! Reads the stored state of OS deployment, and decides from it what a node may boot.
 //!
-//! [`DeploymentRecord`] is written when a deployment is armed and when it ends, and [`ProgressRecord`] while its installer
-//! runs. So a late write about a start or a note can never arm a deployment again. A [`BootRecord`] follows the OS itself, and
-//! arms nothing.
+//! [`DeploymentRecord`] is written when a deployment is armed and when it ends, and [`ProgressRecord`] while its
+//! installer runs. So a late write about a start or a note can never arm a deployment again. A [`BootRecord`] follows
+//! the OS itself, and arms nothing.
 
 pub(crate) mod consent;
 pub(crate) mod evidence;
@@ -250,8 +250,9 @@ fn why_withdrawn(source: &impl Source, node: &NodeName, record: &DeploymentRecor
     None
 }
 
-/// Adds the removal of each armed deployment that these puts withdraw: they lock its node, or change its pending profile, its
-/// machine or its disks. Otherwise an undo, import or restore that brought the old attributes back would arm it again.
+/// Adds the removal of each armed deployment that these puts withdraw: they lock its node, or change its pending
+/// profile, its machine or its disks. Otherwise an undo, import or restore that brought the old attributes back would
+/// arm it again.
 ///
 /// Returns a warning about the nodes whose machine or disks change.
 pub(crate) fn disarm_withdrawn(data: BootData<'_>, puts: &mut Vec<Put>) -> Option<String> {
@@ -297,8 +298,8 @@ pub(crate) fn disarm_withdrawn(data: BootData<'_>, puts: &mut Vec<Put>) -> Optio
     })
 }
 
-/// Removes the puts of an undo or restore that would contradict the deployment of a node, which neither brings back. Returns
-/// the nodes that would have looked armed.
+/// Removes the puts of an undo or restore that would contradict the deployment of a node, which neither brings back.
+/// Returns the nodes that would have looked armed.
 pub(crate) fn keep_deployments(data: BootData<'_>, puts: &mut Vec<Put>) -> Vec<NodeName> {
     let is_armed = |word: &str| [Phase::Waiting, Phase::Installing, Phase::Booting].map(Phase::word).contains(&word);
     let (mut seemingly_armed, mut withdrawn) = (BTreeSet::new(), BTreeSet::new());
@@ -334,8 +335,8 @@ pub(crate) fn has_lock(source: &impl Source, node: &NodeName, word: &str) -> boo
     value_of(source, node, LOCK).split(',').any(|found| found.trim() == word)
 }
 
-/// Returns whether a node gets its secrets after boots that the collective has not started. An expression does not count, because
-/// users could change its inputs.
+/// Returns whether a node gets its secrets after boots that the collective has not started. An expression does not
+/// count, because users could change its inputs.
 pub(crate) fn trusts_every_boot(source: &impl Source, node: &NodeName) -> bool {
     effective(source, node, API_ARMED).is_some_and(|found| found.value == "continuous")
 }

@@ -166,7 +166,8 @@ fn boot_hwaddr_attribute(values: &Values, interfaces: &[Interface]) -> String {
     }
 }
 
-/// Returns whether a stored pin may be that of a certificate. One in another hash function cannot be compared, and stays.
+/// Returns whether a stored pin may be that of a certificate. One in another hash function cannot be compared, and
+/// stays.
 fn may_be_fingerprint(pin: &str, fingerprint: &str) -> bool {
     let digits = pin.rsplit('$').next().unwrap_or_default().replace(':', "");
     !digits.is_empty() && (digits.len() != FINGERPRINT_DIGITS || digits.eq_ignore_ascii_case(fingerprint))
@@ -241,8 +242,8 @@ impl Stored {
             || self.values.rows().any(|(_, row)| row.get(POLICY).is_some())
     }
 
-    /// Returns the adoption of a matched machine if the policy of its node allows that without a command. A node that has
-    /// a BMC address keeps it.
+    /// Returns the adoption of a matched machine if the policy of its node allows that without a command. A node that
+    /// has a BMC address keeps it.
     pub fn automatic_adoption(&self, machine: &DiscoveredMachine) -> Option<Adoption> {
         let adoption = machine.pending_adoption()?;
         let text = |attribute| effective(&self.values, &adoption.node, attribute).map_or("", |found| found.value);

@@ -32,8 +32,8 @@ impl CoreView<'_> {
         settings.filter_map(|(name, value)| Some((name.strip_prefix(HOOK_PREFIX)?, value))).collect()
     }
 
-    /// Returns whether this member runs the hooks for what it learned at `since` about another one; none if that is not known
-    /// yet.
+    /// Returns whether this member runs the hooks for what it learned at `since` about another one; none if that is not
+    /// known yet.
     ///
     /// Among the live members that have the same hooks, the first by name runs them. A member that failed at the same
     /// time still seems alive, so a message from it must arrive after the event.

@@ -1,8 +1,9 @@
 //! Recognizes plain writes, which need no lock, and decides on their responses.
 //!
-//! A write is *plain* if it sets or clears a few values of one named node, and no other value, check or right of its user
-//! depends on those. Its effect does not depend on what is stored, so logical times alone order it (R18). A write to several
-//! nodes is not plain: it arrives one document at a time, so a command that holds the lock could read half of it.
+//! A write is *plain* if it sets or clears a few values of one named node, and no other value, check or right of its
+//! user depends on those. Its effect does not depend on what is stored, so logical times alone order it (R18). A write
+//! to several nodes is not plain: it arrives one document at a time, so a command that holds the lock could read half
+//! of it.
 //!
 //! While no other member writes, a plain write is sent together with its read barrier, which saves a round trip. The
 //! barrier then shows whether the write has the same effect as if it had waited.
@@ -61,7 +62,8 @@ impl CoreView<'_> {
         names.iter().map(|name| NodeName::new(name).ok()).collect()
     }
 
-    /// Returns whether a user's request is a plain write. The core checks the rights for such a write behind the read barrier.
+    /// Returns whether a user's request is a plain write. The core checks the rights for such a write behind the read
+    /// barrier.
     pub fn is_plain_write(&self, person: &Person, request: &Request) -> bool {
         self.plain_write(Some(person), request).is_some()
     }
@@ -100,7 +102,8 @@ impl CoreView<'_> {
         Some(PlainWrite { node, id, named_at, attributes })
     }
 
-    /// Returns whether the node of a plain write has lost its name since the write was planned, even if it has it again.
+    /// Returns whether the node of a plain write has lost its name since the write was planned, even if it has it
+    /// again.
     pub(crate) fn missed_rename(&self, write: &PlainWrite) -> bool {
         let values = self.data.documents.values();
         let exists = values.node_name(&write.id).is_some();
@@ -124,8 +127,8 @@ impl CoreView<'_> {
             && (!cx.links.contains_key(&id) || ((cx.is_voter() || cx.roster.voters().contains(&id)) && is_overdue()))
     }
 
-    /// Returns the response to a confirmed plain write, given what the read barrier has brought since. A concurrent value
-    /// with a logical time up to `doubtful_until` may be that of a command which must come first.
+    /// Returns the response to a confirmed plain write, given what the read barrier has brought since. A concurrent
+    /// value with a logical time up to `doubtful_until` may be that of a command which must come first.
     pub(crate) fn judge(
         &self,
         write: &PlainWrite,

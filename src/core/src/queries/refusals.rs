@@ -79,8 +79,8 @@ impl CoreView<'_> {
         Ok(())
     }
 
-    /// Checks that a majority of the voters may confirm a write. Unlike for nodes that wait for a manager, members that were
-    /// not heard yet count as able to: quorum is checked elsewhere.
+    /// Checks that a majority of the voters may confirm a write. Unlike for nodes that wait for a manager, members that
+    /// were not heard yet count as able to: quorum is checked elsewhere.
     ///
     /// # Errors
     /// A refusal when too many voters have a full disk.

@@ -12,8 +12,8 @@ use super::Invocation;
 pub enum Queue {
     /// Calls that change something. They must not overtake each other.
     Changes,
-    /// Graceful shutdowns, which wait up to a minute for an operating system. Each also holds the queue of changes, but only
-    /// until its command is sent, so that a forced operation does not wait for it.
+    /// Graceful shutdowns, which wait up to a minute for an operating system. Each also holds the queue of changes, but
+    /// only until its command is sent, so that a forced operation does not wait for it.
     Shutdowns,
     /// Questions with one short answer, such as whether the machine is on.
     Questions,

@@ -1,4 +1,5 @@
-//! Computes when a running invocation receives SIGTERM and when it is killed, from its deadline, its timeout and the clock.
+//! Computes when a running invocation receives SIGTERM and when it is killed, from its deadline, its timeout and the
+//! clock.
 
 use std::time::Duration;
 
@@ -7,7 +8,8 @@ use rustix::process::Signal;
 
 use super::Stop;
 
-/// How long before the deadline an invocation receives SIGTERM. Well below the time that a renewal adds to the shortest lease.
+/// How long before the deadline an invocation receives SIGTERM. Well below the time that a renewal adds to the shortest
+/// lease.
 pub const TERM_BEFORE: Duration = Duration::from_millis(400);
 /// How long before the deadline the remaining processes of an invocation are killed.
 pub const KILL_BEFORE: Duration = Duration::from_millis(100);

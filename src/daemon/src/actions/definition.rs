@@ -1,5 +1,5 @@
-//! Loads action definitions, and prepares the invocation that runs one on a node. An action is a command that an administrator
-//! defines for nodes, in one TOML file each.
+//! Loads action definitions, and prepares the invocation that runs one on a node. An action is a command that an
+//! administrator defines for nodes, in one TOML file each.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -204,8 +204,8 @@ pub struct Actions {
 }
 
 impl Actions {
-    /// Reads every `NAME.toml` in a directory. It replaces a definition of the same name that all members share, and that
-    /// one a shipped action. A file that cannot be used is recorded as a problem and does not affect the others.
+    /// Reads every `NAME.toml` in a directory. It replaces a definition of the same name that all members share, and
+    /// that one a shipped action. A file that cannot be used is recorded as a problem and does not affect the others.
     pub fn load(dir: &Path, shared: &Definitions) -> Self {
         let shipped = shipped::all().map(|action| (action.name.clone(), action.clone()));
         let mut loaded = Self { actions: shipped.collect(), problems: Vec::new() };

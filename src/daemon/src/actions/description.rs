@@ -40,8 +40,8 @@ pub(crate) fn describe(
     }
 }
 
-/// Refuses a call of the built-in `shell` that lacks its user or the quotes around its command. The number of arguments does not
-/// show that: the words of the command would pass as the user and the connect timeout.
+/// Refuses a call of the built-in `shell` that lacks its user or the quotes around its command. The number of arguments
+/// does not show that: the words of the command would pass as the user and the connect timeout.
 fn shell_problem(arguments: &[String]) -> Option<Refusal> {
     let is_valid = match arguments {
         [_user, command] => !command.starts_with('-'),

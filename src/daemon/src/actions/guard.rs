@@ -1,9 +1,9 @@
 //! The guard: a watchdog process that kills invocations and stops services when the daemon cannot.
 //!
-//! A daemon that is killed or suspended in the middle of an invocation cannot enforce the invocation's deadline, but the node fails
-//! over to another member when the lease expires. So a second process watches the invocations too. The daemon writes the
-//! running invocations and their deadlines to the guard's standard input. The guard kills an invocation at its deadline, and all invocations
-//! when that pipe closes. It stops services under the same conditions.
+//! A daemon that is killed or suspended in the middle of an invocation cannot enforce the invocation's deadline, but
+//! the node fails over to another member when the lease expires. So a second process watches the invocations too. The
+//! daemon writes the running invocations and their deadlines to the guard's standard input. The guard kills an
+//! invocation at its deadline, and all invocations when that pipe closes. It stops services under the same conditions.
 //!
 //! ```text
 //! until ID DEADLINE GROUP    ID may run until DEADLINE (CLOCK_BOOTTIME, nanoseconds); GROUP is 0 until ID has started
@@ -167,7 +167,8 @@ struct Charges {
     services: BTreeMap<PathBuf, Instant>,
 }
 
-/// Watches the invocations of the daemon with that process id, which are read from standard input, until the input ends.
+/// Watches the invocations of the daemon with that process id, which are read from standard input, until the input
+/// ends.
 ///
 /// This is the main function of a guard process. At the end of the input, it kills everything that the daemon started.
 pub fn keep_watch(daemon: u32) {
@@ -219,12 +220,13 @@ pub fn keep_watch(daemon: u32) {
     stopping.into_iter().for_each(|thread| drop(thread.join()));
 }
 
-/// Kills the process groups of invocations, and then the processes that left them. That search is slow, so one serves all invocations.
+/// Kills the process groups of invocations, and then the processes that left them. That search is slow, so one serves
+/// all invocations.
 fn kill(invocations: impl Iterator<Item = (String, Watched)>) {
     let mut ids = Vec::new();
     for (id, invocation) in invocations {
-        // The kernel may have reused the id of a group that has ended. The group is still the invocation's if its first process
-        // carries the invocation's mark.
+        // The kernel may have reused the id of a group that has ended. The group is still the invocation's if its first
+        // process carries the invocation's mark.
         if let Some(group) = invocation.group.filter(|group| orphans::is_marked(*group, &id)) {
             let _ = kill_process_group(group, Signal::KILL);
         }

@@ -1,4 +1,5 @@
-//! How a service hook asks for periodic health checks: with a comment near its beginning. Other hooks never get the verb `check`.
+//! How a service hook asks for periodic health checks: with a comment near its beginning. Other hooks never get the
+//! verb `check`.
 
 use std::time::Duration;
 

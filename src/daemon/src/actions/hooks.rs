@@ -1,5 +1,5 @@
-//! Discovers hooks and builds their invocations. A hook is an executable in the hook directory, or a script shared by all
-//! members, that runs in response to an event.
+//! Discovers hooks and builds their invocations. A hook is an executable in the hook directory, or a script shared by
+//! all members, that runs in response to an event.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -36,8 +36,8 @@ impl Mask {
         self.patterns.iter().map(Vec::len).max().unwrap_or(0)
     }
 
-    /// Masks the bytes of `text` from `start` to `end`; those around them are context. Returns the result and the position
-    /// up to which it covers the text, which is behind `end` if a secret crosses that.
+    /// Masks the bytes of `text` from `start` to `end`; those around them are context. Returns the result and the
+    /// position up to which it covers the text, which is behind `end` if a secret crosses that.
     pub(super) fn apply(&self, text: &[u8], start: usize, end: usize) -> (Vec<u8>, usize) {
         if self.patterns.is_empty() {
             return (text[start..end].to_vec(), end);
@@ -101,8 +101,8 @@ fn percent_encoded(text: &str) -> String {
     encoded
 }
 
-/// Returns the characters that a secret determines within a longer base64 text, such as an `Authorization: Basic` header.
-/// They depend on its offset modulo 3.
+/// Returns the characters that a secret determines within a longer base64 text, such as an `Authorization: Basic`
+/// header. They depend on its offset modulo 3.
 fn in_base64(secret: &str) -> Vec<String> {
     if secret.len() < ANYWHERE_FROM_BYTES {
         return Vec::new();
@@ -116,8 +116,8 @@ fn in_base64(secret: &str) -> Vec<String> {
 
 /// Reads the output of a console, which has no lines, and masks it.
 ///
-/// The last bytes always wait for more output or for a pause. If only the start of a secret waited, the delay of the echo
-/// would let a typist guess the secret letter by letter.
+/// The last bytes always wait for more output or for a pause. If only the start of a secret waited, the delay of the
+/// echo would let a typist guess the secret letter by letter.
 pub(crate) struct MaskedReader<R> {
     reader: R,
     mask: Mask,

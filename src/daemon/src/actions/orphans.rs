@@ -22,14 +22,14 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 /// The invocations that the next search covers. Each receives the number of its processes that were killed.
 static WAITING: Mutex<Vec<(String, oneshot::Sender<usize>)>> = Mutex::new(Vec::new());
-/// The marks that the last search found on processes of other invocations, so that it reads those of open consoles only once. The key
-/// is the process ID and the inode number in /proc, which changes when the ID is reused.
+/// The marks that the last search found on processes of other invocations, so that it reads those of open consoles only
+/// once. The key is the process ID and the inode number in /proc, which changes when the ID is reused.
 static MARKS: Mutex<BTreeMap<(i32, u64), String>> = Mutex::new(BTreeMap::new());
 /// Lets one search run at a time. Holds when the last one ended.
 static LAST_SEARCH: tokio::sync::Mutex<Option<Instant>> = tokio::sync::Mutex::const_new(None);
 
-/// Kills every process that carries the mark of invocation `id`, and returns how many there were. One search serves all invocations
-/// that wait for it.
+/// Kills every process that carries the mark of invocation `id`, and returns how many there were. One search serves all
+/// invocations that wait for it.
 ///
 /// A killed process that still exists has no environment any more, so only processes that may still run are counted. A
 /// process that both clears its environment and leaves its group is not found. Only the service manager's control group
@@ -71,8 +71,8 @@ pub(super) fn kill_marked(ids: &[String]) -> Vec<usize> {
     counts
 }
 
-/// Kills every process that an invocation of the daemon with that process id started. Invocation ids begin with the daemon's process
-/// id.
+/// Kills every process that an invocation of the daemon with that process id started. Invocation ids begin with the
+/// daemon's process id.
 pub(super) fn kill_marked_by(daemon: u32) -> usize {
     let prefix = format!("{daemon}-");
     processes().filter(|(pid, _)| kill_if(*pid, |mark| mark.starts_with(&prefix))).count()

@@ -28,7 +28,8 @@ pub(super) fn executable(path: &Path) -> Result<PathBuf, UnsafeFile> {
     }
 }
 
-/// Finds a program and checks it. A name without a directory is looked up in the daemon's PATH, and then beside the daemon.
+/// Finds a program and checks it. A name without a directory is looked up in the daemon's PATH, and then beside the
+/// daemon.
 pub(crate) fn program(name: &str) -> Result<String, UnsafeFile> {
     let path = if name.contains('/') {
         PathBuf::from(name)

@@ -1,4 +1,5 @@
-//! Supervises the process of one invocation from start to exit: its process group, its input and output, and its deadline.
+//! Supervises the process of one invocation from start to exit: its process group, its input and output, and its
+//! deadline.
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -30,22 +31,23 @@ const BUSY_TRIES: u32 = 50;
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
 /// How long to wait for remaining output after all processes of the invocation were killed.
 const DRAIN: Duration = Duration::from_millis(200);
-/// How much lower the priority of an invocation is than that of the daemon, as `nice` counts. A daemon without processor time
-/// loses its leases, and with them the right to run the invocation.
+/// How much lower the priority of an invocation is than that of the daemon, as `nice` counts. A daemon without
+/// processor time loses its leases, and with them the right to run the invocation.
 const NICER: i32 = 5;
 /// How long a start takes at most on a machine with processor time to spare, and the longest pause after a slower one.
 const QUICK_START: Duration = Duration::from_millis(3);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// How often the invocation of a console checks whether the machine was suspended. Thousands may be open, and the guard kills them
-/// in time after a suspend.
+/// How often the invocation of a console checks whether the machine was suspended. Thousands may be open, and the guard
+/// kills them in time after a suspend.
 const CONSOLE_TICK: Duration = Duration::from_secs(1);
 /// The pause between two searches for processes that left the group.
 const SWEEP_PAUSE: Duration = Duration::from_millis(5);
 
 /// Runs an invocation to its end. None of its processes is left when this returns, unless the outcome says so.
 ///
-/// The invocation ends with its first process. Background processes would outlive the deadline, so they are killed. Dropping
-/// the future kills the group. `permit` keeps the next invocation from starting, and is returned when the machine bears that.
+/// The invocation ends with its first process. Background processes would outlive the deadline, so they are killed.
+/// Dropping the future kills the group. `permit` keeps the next invocation from starting, and is returned when the
+/// machine bears that.
 pub(super) async fn supervise(
     invocation: Invocation,
     control: &mut watch::Receiver<Control>,
@@ -59,8 +61,9 @@ pub(super) async fn supervise(
     }
     let id = invocation_id();
     let watch = Watch { guard, id: &id };
-    // The guard receives every invocation before it starts, so that no invocation runs unwatched. It needs the present deadline: the
-    // one from before the invocation waited may have passed, and then the guard would kill the invocation.
+    // The guard receives every invocation before it starts, so that no invocation runs unwatched. It needs the present
+    // deadline: the one from before the invocation waited may have passed, and then the guard would kill the
+    // invocation.
     if let Err(error) = watch.until(None, current.deadline) {
         return Outcome::not_started(format!("cannot start the watchdog process: {error}"), None);
     }
@@ -82,8 +85,8 @@ pub(super) async fn supervise(
     }
 }
 
-/// Returns the permit to start after a pause. A start takes long on a machine whose processors are busy, and the next one then
-/// waits even longer: more processes would only keep the daemon from renewing its leases.
+/// Returns the permit to start after a pause. A start takes long on a machine whose processors are busy, and the next
+/// one then waits even longer: more processes would only keep the daemon from renewing its leases.
 fn return_later(permit: Option<OwnedSemaphorePermit>, start_took: Duration) {
     if let Some(permit) = permit
         && start_took > QUICK_START

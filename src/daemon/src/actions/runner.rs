@@ -1,4 +1,5 @@
-//! The invocation runner: limits how many invocations run concurrently, and extends their deadlines when the lease is renewed.
+//! The invocation runner: limits how many invocations run concurrently, and extends their deadlines when the lease is
+//! renewed.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -24,7 +25,8 @@ const BMC_CALLS_PER_SLOT: u32 = 4;
 /// The line that `bmc` is asked to print on standard error while it only waits for a node to shut down.
 const WAIT_NOTICE: &str = "--waiting--";
 
-/// How often a queued invocation checks whether it may still run. The interval is long because many invocations can be queued.
+/// How often a queued invocation checks whether it may still run. The interval is long because many invocations can be
+/// queued.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
 /// The invocation was refused because too many are queued already. Nothing was started.
@@ -51,8 +53,8 @@ struct Inner {
     jobs_max: usize,
     next: AtomicU64,
     guard: Option<Arc<Guard>>,
-    /// The control state of each invocation, by its node and number. A node may lose its manager while thousands of invocations are
-    /// queued, so its invocations must be found quickly.
+    /// The control state of each invocation, by its node and number. A node may lose its manager while thousands of
+    /// invocations are queued, so its invocations must be found quickly.
     invocations: Mutex<BTreeMap<InvocationKey, watch::Sender<Control>>>,
 }
 
@@ -86,7 +88,8 @@ impl Runner {
         Self::with_guard(concurrent, queued, None)
     }
 
-    /// Creates a runner whose invocations a guard process also watches: `program` with [`GUARD_FLAG`](super::GUARD_FLAG).
+    /// Creates a runner whose invocations a guard process also watches: `program` with
+    /// [`GUARD_FLAG`](super::GUARD_FLAG).
     pub fn guarded(concurrent: usize, queued: usize, program: &Path) -> Self {
         Self::with_guard(concurrent, queued, Some(Arc::new(Guard::new(program))))
     }
@@ -111,8 +114,8 @@ impl Runner {
         }))
     }
 
-    /// Runs an invocation when its turn comes, and returns when none of its processes is left. Output lines are passed to
-    /// `on_line`, which must not block.
+    /// Runs an invocation when its turn comes, and returns when none of its processes is left. Output lines are passed
+    /// to `on_line`, which must not block.
     ///
     /// An invocation whose deadline comes before its turn is never started. Dropping the future kills the invocation.
     ///
@@ -137,7 +140,8 @@ impl Runner {
         self.run_when(invocation, async {}, withdrawn, unwanted, on_line).await
     }
 
-    /// Runs an invocation as [`Self::run_unless`] does, but not before `ready` completes. That is awaited once it has its device.
+    /// Runs an invocation as [`Self::run_unless`] does, but not before `ready` completes. That is awaited once it has
+    /// its device.
     pub(crate) async fn run_when(
         &self,
         mut invocation: Invocation,
@@ -193,8 +197,8 @@ impl Runner {
         self.control(Some(node), |control| extend(control, deadline))
     }
 
-    /// Stops all invocations of a node that this member does not manage any more, and returns their number. Running invocations receive
-    /// SIGTERM and are killed at once. Queued invocations are never started.
+    /// Stops all invocations of a node that this member does not manage any more, and returns their number. Running
+    /// invocations receive SIGTERM and are killed at once. Queued invocations are never started.
     pub fn cancel(&self, node: &NodeName) -> usize {
         self.control(Some(node), |control| control.cancel(Duration::ZERO))
     }

@@ -1,5 +1,5 @@
-//! Runs the hooks of services: `start` and `check` while the member may act for the node, and `stop` when that ends or one
-//! of them fails.
+//! Runs the hooks of services: `start` and `check` while the member may act for the node, and `stop` when that ends or
+//! one of them fails.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

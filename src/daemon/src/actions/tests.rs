@@ -21,7 +21,8 @@ fn timed_out(outcome: &Outcome) -> bool {
     matches!(outcome.stopped, Some(Stop::Deadline | Stop::Timeout))
 }
 
-/// Creates an invocation that runs /bin/sh. The shell is the command under test; invocations themselves run without one.
+/// Creates an invocation that runs /bin/sh. The shell is the command under test; invocations themselves run without
+/// one.
 fn shell(script: &str, arguments: &[&str], deadline: Instant) -> Invocation {
     let mut argv: Vec<_> = ["/bin/sh", "-c", script, "sh"].map(str::to_owned).to_vec();
     argv.extend(arguments.iter().map(|&argument| argument.to_owned()));

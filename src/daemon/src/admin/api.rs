@@ -96,8 +96,8 @@ impl Api {
         })
     }
 
-    /// Returns the sequence number of the latest event, or `None` if the daemon does not answer. It is cached, so that a
-    /// thousand idle event streams cost the daemon's loop no more than a few.
+    /// Returns the sequence number of the latest event, or `None` if the daemon does not answer. It is cached, so that
+    /// a thousand idle event streams cost the daemon's loop no more than a few.
     pub(super) async fn latest_event(&self, within: Duration) -> Option<u64> {
         let mut latest = self.latest_event.lock().await;
         if latest.read_at.is_none_or(|at| at.elapsed() >= LATEST_EVENT_TTL) {
@@ -126,8 +126,8 @@ impl Api {
         }
     }
 
-    /// Returns the person whose rights limit a client; none for an administrator. A token takes the place of the socket's
-    /// access.
+    /// Returns the person whose rights limit a client; none for an administrator. A token takes the place of the
+    /// socket's access.
     async fn limits_of(&self, caller: &Caller) -> Result<Option<Arc<Person>>, Refusal> {
         match (&caller.bearer, caller.token_user()) {
             (Some(bearer), _) if bearer.token.administrator => Ok(None),

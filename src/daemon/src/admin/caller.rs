@@ -80,7 +80,8 @@ impl Process {
         process
     }
 
-    /// Logs a request that sets attributes: the first one at once, and those that follow once a second with their number.
+    /// Logs a request that sets attributes: the first one at once, and those that follow once a second with their
+    /// number.
     fn log_write(self: &Arc<Self>) {
         if let Some(untold) = self.untold().as_mut() {
             return *untold += 1;

@@ -1,7 +1,7 @@
 //! The web dashboard (`GET /`): a single read-only page for a wall screen or a phone. It works without JavaScript.
 //!
-//! Anyone who can reach the address may read it, so it contains no user names, and no attributes except the locations of
-//! nodes and the notes of those that a search finds.
+//! Anyone who can reach the address may read it, so it contains no user names, and no attributes except the locations
+//! of nodes and the notes of those that a search finds.
 
 mod activity;
 mod alerts;

@@ -50,8 +50,8 @@ enum Next {
     Other,
 }
 
-/// Serves the plain requests of a client on the thread of `runtime`. Returns the connection once another request comes, with
-/// that one still to be read; none if it has ended.
+/// Serves the plain requests of a client on the thread of `runtime`. Returns the connection once another request comes,
+/// with that one still to be read; none if it has ended.
 pub(super) async fn serve(
     mut stream: UnixStream,
     api: Api,

@@ -1,10 +1,11 @@
 //! Limits on connections to the local API.
 //!
-//! Every connection occupies one slot of one [`Kind`], and each kind has its own limit. Streams and idle connections therefore
-//! never use up the capacity for requests. A connection starts as [`Kind::Request`] and changes its kind when its purpose is known.
+//! Every connection occupies one slot of one [`Kind`], and each kind has its own limit. Streams and idle connections
+//! therefore never use up the capacity for requests. A connection starts as [`Kind::Request`] and changes its kind when
+//! its purpose is known.
 //!
-//! All connections and console sessions also share the file descriptors of the process. When those run short, streams are
-//! refused first, and requests on the admin socket last.
+//! All connections and console sessions also share the file descriptors of the process. When those run short, streams
+//! are refused first, and requests on the admin socket last.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -26,7 +27,8 @@ const OPEN_FILES_SET_ASIDE: u64 = 4_096;
 /// File descriptors of a console session: a socket pair, a pipe, two process handles and the log.
 const FILES_PER_CONSOLE: u64 = 6;
 
-/// File descriptors that connections and console sessions have reserved. The limit applies to the process, so this does, too.
+/// File descriptors that connections and console sessions have reserved. The limit applies to the process, so this
+/// does, too.
 static FILES_RESERVED: AtomicU64 = AtomicU64::new(0);
 
 /// Raises the soft limit on open files, which is usually 1,024 in a shell, as far as the hard limit allows.
@@ -182,7 +184,8 @@ impl Limits {
         Ok(Arc::new(Connection { requests, state: Mutex::new(ConnectionState { slot, permit: None }) }))
     }
 
-    /// Returns a slot for a connection that only receives an error. If none is free, the oldest such connection gives up its own.
+    /// Returns a slot for a connection that only receives an error. If none is free, the oldest such connection gives
+    /// up its own.
     pub(super) async fn slot_for_refusal(&self, peer: Peer) -> Option<Slot> {
         if let Ok(slot) = self.occupy(peer, Kind::Refused) {
             return Some(slot);

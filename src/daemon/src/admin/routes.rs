@@ -311,7 +311,8 @@ async fn read_request(mut body: Body, uri: Uri, limit: u64) -> Result<ParsedRequ
     })
 }
 
-/// Reads the JSON object in the body of a resource, within the limits of an ordinary request. An error shows the `example`.
+/// Reads the JSON object in the body of a resource, within the limits of an ordinary request. An error shows the
+/// `example`.
 pub(super) async fn read_json<T: DeserializeOwned>(mut body: Body, example: &str) -> Result<T, Refusal> {
     let invalid = |cause: String| {
         let hint = format!("a valid body is {example}; for all keys: GET /v1/openapi.json");

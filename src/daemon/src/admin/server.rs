@@ -166,7 +166,8 @@ async fn serve_socket(listener: io::Result<Listener>, router: Router, limits: &L
             Ok(()) => {
                 pause = Duration::from_millis(10);
                 while connections.try_join_next().is_some() {}
-                // Clients that were accepted go first, so that a burst waits in the kernel's queue instead of being refused.
+                // Clients that were accepted go first, so that a burst waits in the kernel's queue instead of being
+                // refused.
                 tokio::task::yield_now().await;
             }
             Err(error) => {
@@ -179,9 +180,11 @@ async fn serve_socket(listener: io::Result<Listener>, router: Router, limits: &L
     }
 }
 
-/// Sends an error to a client that exceeds a limit, without processing its request. `Retry-After` says that it is safe to repeat.
+/// Sends an error to a client that exceeds a limit, without processing its request. `Retry-After` says that it is safe
+/// to repeat.
 ///
-/// Most clients do not read the response if sending fails. So the connection stays open for a moment, until a newer one needs its slot.
+/// Most clients do not read the response if sending fails. So the connection stays open for a moment, until a newer one
+/// needs its slot.
 async fn refuse(mut stream: Box<dyn Stream>, refusal: Refusal, limits: Limits, peer: Peer) {
     let response = fast_path::as_http(&refusal.into(), "connection: close\r\nretry-after: 1\r\n");
     let slot = limits.slot_for_refusal(peer).await;

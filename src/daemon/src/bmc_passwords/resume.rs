@@ -16,7 +16,8 @@ use crate::monitoring::{ANSWER_WITHIN, own_nodes};
 
 /// How often to check for interrupted changes, and the first delay after a failed attempt.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// The delay doubles up to this. If the BMC rejects both passwords, it doubles from here on, so that the account is not locked.
+/// The delay doubles up to this. If the BMC rejects both passwords, it doubles from here on, so that the account is not
+/// locked.
 const LONG_DELAY: Duration = Duration::from_secs(30 * 60);
 /// How long one round of attempts may take.
 const ROUND_WITHIN: Duration = Duration::from_secs(600);

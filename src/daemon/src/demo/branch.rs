@@ -60,6 +60,7 @@ pub(super) async fn merge(member: &DemoMember) -> Outcome {
 }
 
 pub(super) async fn end(member: &DemoMember) -> Outcome {
-    // The failure detector may report a short partition only after it has healed, and then the site is briefly unreachable again.
+    // The failure detector may report a short partition only after it has healed, and then the site is briefly
+    // unreachable again.
     until(async || change(member, Request::EndSite { site: north()?, is_gone: false, dry_run: false }).await).await
 }

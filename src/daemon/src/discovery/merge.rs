@@ -5,8 +5,8 @@ use std::net::IpAddr;
 
 use collective_api::DiscoveredMachine;
 
-/// Merges sightings with the same MAC address. One without, from a scan through a router, joins the only device that has
-/// its IP address, unless their certificates differ: sites may use the same addresses.
+/// Merges sightings with the same MAC address. One without, from a scan through a router, joins the only device that
+/// has its IP address, unless their certificates differ: sites may use the same addresses.
 pub(crate) fn merge(mut all: Vec<DiscoveredMachine>) -> Vec<DiscoveredMachine> {
     all.sort_by_key(|machine| (machine.sighting.hwaddr.is_empty(), std::cmp::Reverse(machine.age_ms)));
     let mut merged: Vec<DiscoveredMachine> = Vec::new();

@@ -174,8 +174,8 @@ async fn find(
 
 /// Picks the addresses to publish: the advertised ones that others can use, or else those of this machine.
 fn choose(advertised: Vec<SocketAddr>, own: &[SocketAddr], listen: SocketAddr, wants_loopback: bool) -> ReachableAt {
-    // If this member listens on loopback only, all members are on this machine. One that listens everywhere has no other
-    // address while its network is down.
+    // If this member listens on loopback only, all members are on this machine. One that listens everywhere has no
+    // other address while its network is down.
     let is_alone = listen.ip().to_canonical().is_loopback();
     let problem = |address: &SocketAddr| {
         let is_served = listen.ip().is_unspecified() && (listen.is_ipv6() || address.is_ipv4());

@@ -19,8 +19,8 @@ const BUSY: Duration = Duration::from_millis(100);
 /// For how long, and how often, the loop takes in more before the batch ends. Leases may wait meanwhile.
 const TAKING_FOR: Duration = Duration::from_millis(5);
 const TAKINGS_MAX: usize = 256;
-/// How many groups of writes may be on their way to the disk. Further writes could not be saved earlier, so they wait and
-/// form the next group.
+/// How many groups of writes may be on their way to the disk. Further writes could not be saved earlier, so they wait
+/// and form the next group.
 const GROUPS_AHEAD: usize = 2;
 /// How long they wait at most. A disk may hang, and a write must not begin long after its client has given up.
 const HELD_FOR: Duration = Duration::from_millis(20);
@@ -46,7 +46,8 @@ impl Batching {
 }
 
 impl EventLoop {
-    /// Passes an event to the core. Its effects follow at once, or with [`Self::complete_batch`] if it may share a batch.
+    /// Passes an event to the core. Its effects follow at once, or with [`Self::complete_batch`] if it may share a
+    /// batch.
     pub(super) fn handle(&mut self, event: Event) {
         let is_alone = !self.core.view().may_share_batch(&event);
         if is_alone {
@@ -69,7 +70,8 @@ impl EventLoop {
 
     /// Adds what waits already to the open batch, and ends it. No batch stays open while other tasks run.
     ///
-    /// Documents that wait follow each request. A client that always has the next one ready would keep them waiting for good.
+    /// Documents that wait follow each request. A client that always has the next one ready would keep them waiting for
+    /// good.
     pub(super) fn complete_batch(&mut self, requests: &mut mpsc::Receiver<PendingRequest>, was_asked: bool) {
         let may_write = self.may_write();
         if self.batching.open.is_none() && !may_write && (!was_asked || self.bulk.is_empty()) {

@@ -107,8 +107,8 @@ impl EventLoop {
             }
             NetEvent::Unreachable { peer, error, lasts } => {
                 if let Some(member) = self.core.view().roster().by_fingerprint(peer) {
-                    // A member that restarts is back in a moment, and one that was stopped does not answer. One that was
-                    // admitted a moment ago still answers with its previous key.
+                    // A member that restarts is back in a moment, and one that was stopped does not answer. One that
+                    // was admitted a moment ago still answers with its previous key.
                     let was_stopped = self.core.view().believes(member.id) == Some(Liveness::Left);
                     if !lasts || was_stopped || self.core.view().settles_in(member.id) {
                         tracing::debug!("{} is not reachable yet: {}", member.name, error.reason);
@@ -165,7 +165,8 @@ impl EventLoop {
     /// Restarts gossip once it has a new incarnation.
     pub(super) async fn start_gossip_again(&mut self) {
         let generation = self.core.view().incarnation();
-        // Others take the gossip of a member with an old disk for that of an earlier run, until it has a later incarnation.
+        // Others take the gossip of a member with an old disk for that of an earlier run, until it has a later
+        // incarnation.
         let is_due = self.gossip_kit.is_due || self.core.view().has_old_disk();
         if !is_due || generation <= self.gossip_kit.config.generation {
             return;

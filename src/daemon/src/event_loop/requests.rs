@@ -36,8 +36,8 @@ const ASK_AGAIN: Duration = Duration::from_millis(20);
 static LARGE_QUERY: Semaphore = Semaphore::const_new(1);
 /// Limits how many noderanges are resolved at a time. Any user can send one that takes long.
 static RESOLVERS: Semaphore = Semaphore::const_new(4);
-/// Limit how many large imports are read, and how many dry runs of imports are planned, at a time. More would starve the
-/// event loop, or take the place of the resolvers that actions need.
+/// Limit how many large imports are read, and how many dry runs of imports are planned, at a time. More would starve
+/// the event loop, or take the place of the resolvers that actions need.
 static IMPORT_READERS: Semaphore = Semaphore::const_new(2);
 static IMPORT_PLANNERS: Semaphore = Semaphore::const_new(2);
 /// The size from which the document of an import waits for its turn.

@@ -41,7 +41,8 @@ impl EventLoop {
         }
     }
 
-    /// Passes a request on if the rights that are known here allow it. Otherwise the barrier may still bring a new right.
+    /// Passes a request on if the rights that are known here allow it. Otherwise the barrier may still bring a new
+    /// right.
     fn check_rights_early(&self, asked: PendingRequest) {
         let (stored, to_loop) = (self.core.view().stored(), self.to_loop.clone());
         let gatherer = self.gatherer_for(&asked);

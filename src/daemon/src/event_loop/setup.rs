@@ -13,8 +13,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(15);
 /// How long polls must go on before they count. Some commands send the same request once.
 const POLLING_MIN: Duration = Duration::from_secs(2);
 
-/// Detects the boot service, a separate process that polls the daemon several times a second. The daemon's configuration
-/// cannot tell: the service is enabled without a restart of the daemon, and it may have failed.
+/// Detects the boot service, a separate process that polls the daemon several times a second. The daemon's
+/// configuration cannot tell: the service is enabled without a restart of the daemon, and it may have failed.
 #[derive(Debug, Default)]
 pub(super) struct BootPolls {
     /// The first and the last poll since the latest silence. The start of the daemon counts as one.

@@ -21,8 +21,8 @@ pub(super) struct Bound {
     pub(super) early: bool,
 }
 
-/// Binds the configured address. For port 0, that is the port of the last start if it is still free: members that restart
-/// together know each other only there.
+/// Binds the configured address. For port 0, that is the port of the last start if it is still free: members that
+/// restart together know each other only there.
 ///
 /// # Errors
 /// As [`listen`].

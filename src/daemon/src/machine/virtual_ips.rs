@@ -1,4 +1,5 @@
-//! Recognises the virtual IPs on this machine. They move to other members, so none may be advertised as this member's address.
+//! Recognises the virtual IPs on this machine. They move to other members, so none may be advertised as this member's
+//! address.
 //!
 //! The service hook `address` marks them with a metric, which only rtnetlink(7) reports.
 

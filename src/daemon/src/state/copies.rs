@@ -1,6 +1,8 @@
-//! Notices that the state directory is a copy, such as one from a backup. Its jobs may have advanced since it was taken.
+//! Notices that the state directory is a copy, such as one from a backup. Its jobs may have advanced since it was
+//! taken.
 //!
-//! A file records its own time of creation, which no copy preserves. A snapshot of the whole file system is not noticed.
+//! A file records its own time of creation, which no copy preserves. A snapshot of the whole file system is not
+//! noticed.
 
 use std::fs::{File, Metadata};
 use std::io::{self, Read, Seek, Write};

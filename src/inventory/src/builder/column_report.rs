@@ -106,7 +106,8 @@ impl InventoryBuilder {
         }
     }
 
-    /// Makes a group of a value, if the user groups by its column or attribute. A number gets that word in front: `rack7`.
+    /// Makes a group of a value, if the user groups by its column or attribute. A number gets that word in front:
+    /// `rack7`.
     pub(super) fn group_by(&mut self, owner: &Owner, name: &str, to: &str, value: &str) {
         let is_meant = |word: &String| is_called(name, word) || to == word || to.rsplit('.').next() == Some(word);
         let (Owner::Node(node), Some(at)) = (owner, self.reading.group_by.iter().position(is_meant)) else { return };

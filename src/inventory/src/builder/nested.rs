@@ -81,8 +81,9 @@ impl InventoryBuilder {
         }
     }
 
-    /// Returns a value as compact JSON, unless nothing is left of it without its secrets. These are stored by themselves;
-    /// `found` has their names so far. `at` ends with whether the whole value becomes a secret: then they stay in it.
+    /// Returns a value as compact JSON, unless nothing is left of it without its secrets. These are stored by
+    /// themselves; `found` has their names so far. `at` ends with whether the whole value becomes a secret: then they
+    /// stay in it.
     fn json(
         &mut self,
         at: (&Owner, &dyn Display, bool),

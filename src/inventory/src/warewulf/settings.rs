@@ -1,4 +1,5 @@
-//! Translates how a Warewulf node boots into attributes: kernel arguments, overlays, interface types, name servers and disks.
+//! Translates how a Warewulf node boots into attributes: kernel arguments, overlays, interface types, name servers and
+//! disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -27,8 +27,8 @@ fn shown(number: f64) -> String {
     format!("{number:.14e}").parse().unwrap_or(number).to_string()
 }
 
-/// Formats a number with fixed decimals, as a percentage, or with text around it: `0.00`, `50%`, `"R"00`. None for other
-/// formats.
+/// Formats a number with fixed decimals, as a percentage, or with text around it: `0.00`, `50%`, `"R"00`. None for
+/// other formats.
 fn decimals(number: f64, format: Option<&str>) -> Option<String> {
     let format = format?.split(';').next()?;
     let (mut before, mut digits, mut behind) = (String::new(), String::new(), String::new());

@@ -1,5 +1,5 @@
-//! Scans an OpenDocument spreadsheet for what the library omits: merged cells, the leading zeros of numbers, and its size
-//! once repeated rows and cells are expanded, which the library does when it opens the file.
+//! Scans an OpenDocument spreadsheet for what the library omits: merged cells, the leading zeros of numbers, and its
+//! size once repeated rows and cells are expanded, which the library does when it opens the file.
 
 use std::collections::BTreeMap;
 use std::io::{BufReader, Cursor};
@@ -51,8 +51,8 @@ struct Scan {
     stored: usize,
 }
 
-/// Reads the sheets in order; none of another kind of file. Also returns the bytes that the library will allocate for them.
-/// The error describes a limit that the file exceeds.
+/// Reads the sheets in order; none of another kind of file. Also returns the bytes that the library will allocate for
+/// them. The error describes a limit that the file exceeds.
 pub(super) fn read(bytes: &[u8]) -> Result<(Vec<OdsSheet>, usize), String> {
     let Ok(mut archive) = zip::ZipArchive::new(Cursor::new(bytes)) else { return Ok((Vec::new(), 0)) };
     let Some(index) = (0..archive.len()).find(|index| {

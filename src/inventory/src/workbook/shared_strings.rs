@@ -123,7 +123,8 @@ mod tests {
         [&kind.to_le_bytes()[..], &(data.len() as u16).to_le_bytes(), data].concat()
     }
 
-    /// Returns a workbook whose sheets are all the same cells, which refer to the second string. That has 16,384 characters.
+    /// Returns a workbook whose sheets are all the same cells, which refer to the second string. That has 16,384
+    /// characters.
     fn workbook(sheets: usize, cells: usize) -> Vec<u8> {
         let table = [&[0; 8][..], &[1, 0, 8, 1, 0, b'a', 0, 0, 0, 0], &[0, 0x40, 0], &[b'x'; 8_192]].concat();
         let table = [record(STRING_TABLE, &table), record(CONTINUE, &[1; 1 + 2 * 8_192])].concat();

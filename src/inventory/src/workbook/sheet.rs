@@ -1,4 +1,5 @@
-//! Reads the filled cells of a sheet, within limits. A file stores only those, and the rectangle around them may be huge.
+//! Reads the filled cells of a sheet, within limits. A file stores only those, and the rectangle around them may be
+//! huge.
 
 use std::collections::BTreeMap;
 use std::io::Cursor;
@@ -71,8 +72,8 @@ pub(super) fn too_many_cells(extent: &str) -> String {
 pub(super) struct FilledCells(Vec<(Position, String)>);
 
 impl FilledCells {
-    /// Reads a sheet. `padded` are the numbers that are displayed with leading zeros, for files whose cells come without
-    /// number formats.
+    /// Reads a sheet. `padded` are the numbers that are displayed with leading zeros, for files whose cells come
+    /// without number formats.
     pub(super) fn read(
         workbook: &mut Sheets<Cursor<&[u8]>>,
         name: &str,

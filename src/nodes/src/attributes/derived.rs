@@ -216,8 +216,8 @@ impl<'d, 'a> Derivation<'d, 'a> {
     }
 }
 
-/// Returns a computed value if the attribute accepts it. The numbers of an address lose the zeros in front: `10.0.1.{custom.place}`
-/// is 10.0.1.3 if that attribute is 03.
+/// Returns a computed value if the attribute accepts it. The numbers of an address lose the zeros in front:
+/// `10.0.1.{custom.place}` is 10.0.1.3 if that attribute is 03.
 fn fitting(attribute: &str, value: String) -> Result<String, Failure> {
     let Some(values) = schema::definition(attribute).map(|found| found.values) else { return Ok(value) };
     let is_of_addresses = matches!(values, Values::Address | Values::Addresses);

@@ -17,8 +17,8 @@ use crate::schema;
 
 /// How many nodes' values are read from memory before they are used.
 const AT_ONCE: usize = 512;
-/// How often a dynamic group may be left out of another one. Each time, groups are evaluated again, and the number of ways
-/// in which they can include each other grows factorially.
+/// How often a dynamic group may be left out of another one. Each time, groups are evaluated again, and the number of
+/// ways in which they can include each other grows factorially.
 const SKIPS_MAX: usize = 1_000;
 
 /// The nodes and groups that a noderange can select.
@@ -173,7 +173,8 @@ impl<'a, S: Source> Nodes<'a, S> {
         Ok(nodes)
     }
 
-    /// Returns the nodes that are in dynamic groups, with these groups, as far as they matter for a comparison of groups.
+    /// Returns the nodes that are in dynamic groups, with these groups, as far as they matter for a comparison of
+    /// groups.
     fn in_dynamic_groups(&self, comparison: &Comparison) -> Result<BTreeMap<u32, Vec<&'a str>>, NoderangeProblem> {
         let mut found: BTreeMap<u32, Vec<&'a str>> = BTreeMap::new();
         for group in self.source.groups() {
@@ -187,7 +188,8 @@ impl<'a, S: Source> Nodes<'a, S> {
             match self.dynamic_nodes(group, text) {
                 Ok(nodes) => nodes.into_iter().for_each(|place| found.entry(place).or_default().push(name)),
                 Err(problem) if comparison.is_exact() => return Err(problem),
-                // Nobody named this group: its problem does not matter, nor that it may follow the one under evaluation.
+                // Nobody named this group: its problem does not matter, nor that it may follow the one under
+                // evaluation.
                 Err(_) => self.skip()?,
             }
         }
@@ -204,8 +206,8 @@ impl<'a, S: Source> Nodes<'a, S> {
         if self.skips.get() > SKIPS_MAX { Err(NoderangeProblem::Entangled) } else { Ok(()) }
     }
 
-    /// Returns the nodes that a noderange selects, in its order. The names are those in memory: making a hundred thousand
-    /// new ones takes longer than everything else.
+    /// Returns the nodes that a noderange selects, in its order. The names are those in memory: making a hundred
+    /// thousand new ones takes longer than everything else.
     ///
     /// # Errors
     /// The same as [`noderange::expand`].

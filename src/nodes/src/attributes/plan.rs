@@ -343,8 +343,8 @@ impl<'a, S: Source> Draft<'a, S> {
         }
     }
 
-    /// Removes a node or group, and clears its attributes so that a new one with the same name does not get them. Only the
-    /// record of a node's manager stays, whatever is planned here.
+    /// Removes a node or group, and clears its attributes so that a new one with the same name does not get them. Only
+    /// the record of a node's manager stays, whatever is planned here.
     fn remove(&mut self, entity: &Owner) {
         for (name, _) in entity.all_own(self.source) {
             self.put(entity, name, None);

@@ -7,7 +7,8 @@ use super::Interface;
 /// The attribute with the DNS domain of a node.
 pub const DOMAIN: &str = "dns.domain";
 
-/// Returns the names of one address as `/etc/hosts` lists them: the first in the node's domain, and then all as they are.
+/// Returns the names of one address as `/etc/hosts` lists them: the first in the node's domain, and then all as they
+/// are.
 pub fn with_domain(names: &[String], domain: &str) -> Vec<String> {
     let mut all = Vec::new();
     if let Some(first) = names.first()

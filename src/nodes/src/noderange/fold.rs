@@ -7,8 +7,8 @@ use super::name_ranges::{DIGITS_MAX, split_numbers};
 /// Returns the short noderange for these names: `n[1:3,5],r1u[01:10]`.
 ///
 /// Names are sorted in natural order. They are combined as long as only one and the same number differs. A bracket
-/// never combines two numbers, so that the result is easy to read. Confluent's `Bracketer` does the same, but splits the
-/// first name off each rack: `r2n1,r2n[2:40]`. Here three or more names in a row stay together.
+/// never combines two numbers, so that the result is easy to read. Confluent's `Bracketer` does the same, but splits
+/// the first name off each rack: `r2n1,r2n[2:40]`. Here three or more names in a row stay together.
 pub fn fold<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     runs(names, 3).join(",")
 }
@@ -48,7 +48,8 @@ pub fn fold_blocks<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     parts.join(",")
 }
 
-/// Returns a noderange in the notation of messages and reports: `n[1:3]` becomes `n[1-3]`, which selects the same nodes.
+/// Returns a noderange in the notation of messages and reports: `n[1:3]` becomes `n[1-3]`, which selects the same
+/// nodes.
 ///
 /// A noderange with a comparison or a regular expression is returned unchanged, because a colon is literal there.
 pub fn with_dashes(range: &str) -> String {
@@ -98,8 +99,8 @@ fn runs<'a>(names: impl IntoIterator<Item = &'a str>, least: usize) -> Vec<Strin
     folded
 }
 
-/// Adds the rows of names that differ in the number `back` places before their last one, and those between the rows by an
-/// earlier number.
+/// Adds the rows of names that differ in the number `back` places before their last one, and those between the rows by
+/// an earlier number.
 fn add_rows(names: &[Named<'_>], back: usize, least: usize, folded: &mut Vec<String>) {
     if names.len() < least || names.iter().flat_map(|(_, shape)| shape).all(|shape| shape.numbers.len() <= back) {
         return add_runs(names, folded);
@@ -196,7 +197,8 @@ impl<'a> Shape<'a> {
         (!numbers.is_empty()).then_some(Self { texts, numbers })
     }
 
-    /// Returns whether the next name differs only in the number `back` places before the last, and fits into its bracket.
+    /// Returns whether the next name differs only in the number `back` places before the last, and fits into its
+    /// bracket.
     fn is_followed_by(&self, next: &Self, back: usize) -> bool {
         let mut pairs = self.numbers.iter().zip(&next.numbers).rev().enumerate();
         self.numbers.len() == next.numbers.len()

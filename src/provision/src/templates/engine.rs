@@ -42,8 +42,8 @@ pub fn render(
 
 /// Runs work on templates within the limits of time and memory. `name` names them in errors.
 ///
-/// The engine cannot be interrupted. It runs on a thread that is abandoned at a limit, so the process must exit after an
-/// error.
+/// The engine cannot be interrupted. It runs on a thread that is abandoned at a limit, so the process must exit after
+/// an error.
 pub(super) fn within_limits<T: Send + 'static>(
     name: &str,
     within: Duration,
@@ -86,7 +86,8 @@ impl Engine {
         environment.set_syntax(syntax.expect("the delimiters are the usual ones"));
         environment.set_undefined_behavior(UndefinedBehavior::SemiStrict);
         environment.set_auto_escape_callback(|_| AutoEscape::None);
-        // It makes errors name the undefined variable. They also get the values, so only `refusal_of` may describe them.
+        // It makes errors name the undefined variable. They also get the values, so only `refusal_of` may describe
+        // them.
         environment.set_debug(true);
         let skipped = Arc::new(Mutex::new(BTreeSet::new()));
         let seen = Arc::clone(&skipped);
@@ -127,7 +128,8 @@ impl Engine {
     }
 }
 
-/// The filter that makes `/dev/sda` of `sda`, and leaves a path such as `/dev/disk/by-path/pci-0000:00:17.0-ata-1` as it is.
+/// The filter that makes `/dev/sda` of `sda`, and leaves a path such as `/dev/disk/by-path/pci-0000:00:17.0-ata-1` as
+/// it is.
 fn device(name: &str) -> Result<String, Error> {
     let name = name.trim().trim_start_matches("/dev/");
     let is_path = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/:._-+@".contains(&byte));

@@ -4,8 +4,8 @@
 //!   (collective) ─> Adding ─(wait, move the data)─> Active ─> Ending ─(wait, move the data)─> (collective)
 //!          ^──────────┘                               ^─────────┘
 //! ```
-//! `Adding` and `Ending` are the joint phases, in which a node needs both quorums. A site is changed by ending it and adding
-//! its successor in the same epoch.
+//! `Adding` and `Ending` are the joint phases, in which a node needs both quorums. A site is changed by ending it and
+//! adding its successor in the same epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -233,7 +233,8 @@ impl Roster {
         Ok(())
     }
 
-    /// Completes the end of a site that is being changed. Its successor needs the collective's quorum, as a plain end would.
+    /// Completes the end of a site that is being changed. Its successor needs the collective's quorum, as a plain end
+    /// would.
     pub(super) fn replace_site(&mut self, name: &SiteName) {
         let next = self.next_site.take().map(|next| Site { phase: SitePhase::Adding, ..*next });
         self.sites.set(name, next.filter(|next| !next.members.is_empty()));

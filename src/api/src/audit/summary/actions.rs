@@ -64,7 +64,8 @@ pub(super) fn lines(records: &[AuditRecord], silent: &[MemberName], details: boo
     for (_, _, line) in begun {
         let AuditRecord::Begun { id, at_ms, user, member, manager, action, arguments, nodes } = line else { continue };
         let same = (user, member, action, arguments);
-        // A node that comes again belongs to another command. So does one that a later line names: its last line must be last.
+        // A node that comes again belongs to another command. So does one that a later line names: its last line must
+        // be last.
         let goes_on = |place: &usize| {
             let command = &commands[*place];
             *at_ms <= command.until_ms.saturating_add(LATE_MS)

@@ -166,7 +166,8 @@ impl Change<'_> {
     }
 }
 
-/// Returns the command that undoes a change. An undo of a BMC password change is refused: the BMC would keep the new one.
+/// Returns the command that undoes a change. An undo of a BMC password change is refused: the BMC would keep the new
+/// one.
 fn undo_command(line: &ChangeLine) -> Option<&String> {
     if line.command == bmc_password::ACTION { None } else { line.undo.as_ref() }
 }

@@ -89,7 +89,8 @@ pub(super) struct UpdateTask {
 }
 
 impl UpdateTask {
-    /// Finds the task in the answer that has accepted an update. A task monitor comes last, because reading one may delete it.
+    /// Finds the task in the answer that has accepted an update. A task monitor comes last, because reading one may
+    /// delete it.
     pub(super) fn named_in(answer: &Answer) -> Option<Self> {
         let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         let own = Activity::from_task(&body).and_then(|_| body.text("/@odata.id")).map(str::to_owned);

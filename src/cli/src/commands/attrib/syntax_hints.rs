@@ -86,7 +86,8 @@ fn is_attribute(name: &str) -> bool {
     schema::is_known(schema::resolve(name))
 }
 
-/// Returns whether a word in the place of a name is rather a value than an attribute, a misspelled one or an assignment.
+/// Returns whether a word in the place of a name is rather a value than an attribute, a misspelled one or an
+/// assignment.
 fn is_value(word: &str) -> bool {
     if word.contains('=') {
         return word == "=";

@@ -93,7 +93,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
         };
         let answer = if step == 0 { begin(cx, args, &plan, &request) } else { cx.request(&request, HISTORY_TIMEOUT) };
         let response = match (answer, request) {
-            // A definition names secrets and addresses. If the daemon takes them from the history, that needs no right to them.
+            // A definition names secrets and addresses. If the daemon takes them from the history, that needs no right
+            // to them.
             (Err(Failure::Refused(refusal)), Request::DefineNodes { nodes, .. })
                 if refusal.code == ErrorCode::Permission =>
             {
@@ -121,7 +122,8 @@ fn fetch_plan(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<UndoPlan, Fai
     cx.call(call::PlanUndo { target, names, change: args.change.clone() }, HISTORY_TIMEOUT)
 }
 
-/// Sends the first request of a plan. If other commands came in between, it is repeated only while the plan stays the same.
+/// Sends the first request of a plan. If other commands came in between, it is repeated only while the plan stays the
+/// same.
 fn begin(cx: &mut Context<'_, '_>, args: &UndoArgs, plan: &UndoPlan, request: &Request) -> Result<Response, Failure> {
     let mut answer = cx.request_if(plan.precondition.as_deref(), request, HISTORY_TIMEOUT);
     for _ in 0..RETRIES_MAX {

@@ -30,7 +30,8 @@ use crate::prompts::{Question, is_interactive};
 use crate::text::Text;
 use crate::timeouts::MANY_TIMEOUT;
 
-/// How long restoring nodes and groups may take. The time grows with the database, so this is the most that the daemon allows.
+/// How long restoring nodes and groups may take. The time grows with the database, so this is the most that the daemon
+/// allows.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// How many bytes of settings one request has at most, as JSON. The daemon takes a megabyte.
 const SETTINGS_BYTES_MAX: usize = 1_000_000;
@@ -91,7 +92,8 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
     settings.map(|()| 0)
 }
 
-/// Shows what a restore would set back, and asks. A new collective has nothing to lose, and one node was named on purpose.
+/// Shows what a restore would set back, and asks. A new collective has nothing to lose, and one node was named on
+/// purpose.
 fn ask_first(cx: &mut Context<'_, '_>, backup: &Backup, noderange: Option<&str>, here: &Status) -> Result<(), Failure> {
     let preview = |cx: &mut Context<'_, '_>| {
         let (would, settings) = send(cx, backup, noderange, here, true)?;
@@ -213,8 +215,8 @@ fn import_of(fleet: &Fleet, noderange: Option<&str>, dry_run: bool) -> Request {
     Request::Import(Import { format, document, dry_run })
 }
 
-/// Returns the own attributes of all nodes and groups, as they were typed. Secrets are decrypted if there is a key. The others
-/// stay sealed, for the collective that sealed them.
+/// Returns the own attributes of all nodes and groups, as they were typed. Secrets are decrypted if there is a key. The
+/// others stay sealed, for the collective that sealed them.
 fn fleet_of(values: &Values, keys: &Keyring) -> Fleet {
     let readable = |name: &str, value: &str| keys.open(name, value).unwrap_or_else(|| value.to_owned());
     let own = |entity: &Entity| -> BTreeMap<String, String> {

@@ -136,8 +136,8 @@ fn wait_for_final_addresses(cx: &mut Context<'_, '_>, machines: &[Adoption]) -> 
     Ok(())
 }
 
-/// Changes the passwords of the verified BMCs. Another login to the others could lock an account, or change the password
-/// of the wrong machine.
+/// Changes the passwords of the verified BMCs. Another login to the others could lock an account, or change the
+/// password of the wrong machine.
 fn change_passwords(
     cx: &mut Context<'_, '_>,
     adopted: &BTreeSet<String>,

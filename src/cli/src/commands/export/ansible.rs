@@ -63,8 +63,8 @@ impl Names {
     }
 }
 
-/// Creates an Ansible inventory. With `exact_names`, groups and variables have the names that they have here, which Ansible
-/// reports or refuses.
+/// Creates an Ansible inventory. With `exact_names`, groups and variables have the names that they have here, which
+/// Ansible reports or refuses.
 pub(crate) fn ansible(fleet: &Fleet, exact_names: bool) -> String {
     let mut inventory = inventory(fleet);
     let (mut groups, mut variables) =
@@ -84,7 +84,8 @@ pub(crate) fn ansible(fleet: &Fleet, exact_names: bool) -> String {
     pretty(&inventory)
 }
 
-/// Marks every string that Ansible could execute as a template. Other strings stay plain, for other readers of the file.
+/// Marks every string that Ansible could execute as a template. Other strings stay plain, for other readers of the
+/// file.
 fn mark_unsafe(value: &mut Json) {
     match value {
         Json::String(text) if may_be_template(text) => *value = json!({"__ansible_unsafe": text}),
@@ -95,7 +96,8 @@ fn mark_unsafe(value: &mut Json) {
 }
 
 /// Returns whether a text is a template, or can become one: `#jinja2:` selects other delimiters, a brace at the end can
-/// be joined to the next value, and backslash escapes can hide braces until a playbook parses the value as JSON or YAML.
+/// be joined to the next value, and backslash escapes can hide braces until a playbook parses the value as JSON or
+/// YAML.
 fn may_be_template(text: &str) -> bool {
     ["{{", "{%", "{#", "#jinja2:", "\\"].iter().any(|marker| text.contains(marker)) || text.ends_with('{')
 }

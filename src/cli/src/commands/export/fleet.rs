@@ -1,4 +1,5 @@
-//! Reads the nodes and groups of an export from the daemon, in a number of requests that does not depend on how many there are.
+//! Reads the nodes and groups of an export from the daemon, in a number of requests that does not depend on how many
+//! there are.
 
 use std::collections::BTreeMap;
 

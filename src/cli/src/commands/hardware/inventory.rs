@@ -1,4 +1,5 @@
-//! `collective inventory`: prints the hardware inventory of nodes, as lines, as typed values or in Confluent's JSON format.
+//! `collective inventory`: prints the hardware inventory of nodes, as lines, as typed values or in Confluent's JSON
+//! format.
 
 use std::collections::BTreeMap;
 

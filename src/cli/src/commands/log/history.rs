@@ -66,8 +66,8 @@ pub(super) fn complete(
     lines.sort_by_key(|line| line.at_ms);
 }
 
-/// Returns whether a line of the log stands for a change of the history. A folded line has no label, and one of a member that
-/// was renamed since has another name.
+/// Returns whether a line of the log stands for a change of the history. A folded line has no label, and one of a
+/// member that was renamed since has another name.
 fn covers(known: &LogLine, change: &LogLine) -> bool {
     let time = known.at_ms.saturating_sub(NEAR_MS)..=known.at_ms + known.after_ms + NEAR_MS;
     let is_alike = (known.kind, &known.user, &known.command) == (LineKind::Change, &change.user, &change.command);

@@ -69,7 +69,8 @@ pub(super) fn fitted(sections: &[Section], columns: usize, reserved: usize) -> S
     Text::of_lines(lines.map(|line| shorten(&shown(&line), columns)))
 }
 
-/// Shortens a line: first the padding of its columns, then its end. It ends after a word, so that no name looks like another.
+/// Shortens a line: first the padding of its columns, then its end. It ends after a word, so that no name looks like
+/// another.
 fn shorten(line: &str, columns: usize) -> String {
     if line.chars().count() <= columns {
         return line.to_owned();

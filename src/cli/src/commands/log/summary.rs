@@ -227,8 +227,8 @@ fn records(title: &str, lines: &[LogLine], table: Table<'_>) -> Section {
     Section { is_chronological: true, digest: digest.join(", "), ..list(title, lines) }
 }
 
-/// Returns a line that names the nodes of a partial failure, and has no undo command. By the end of a shift, later changes
-/// would make many of those fail.
+/// Returns a line that names the nodes of a partial failure, and has no undo command. By the end of a shift, later
+/// changes would make many of those fail.
 fn for_summary(line: &LogLine, table: Table<'_>) -> LogLine {
     let mut line = LogLine { undo: None, ..line.clone() };
     for detail in &mut line.details {

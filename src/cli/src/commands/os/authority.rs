@@ -140,7 +140,8 @@ pub(super) fn create_common_secret(
     set_unless_present(cx, name, &[format!("{name}={}", generate()?)])
 }
 
-/// Makes assignments to the group `everything` unless it has an attribute, so that of two such commands only one succeeds.
+/// Makes assignments to the group `everything` unless it has an attribute, so that of two such commands only one
+/// succeeds.
 fn set_unless_present(cx: &mut Context<'_, '_>, name: &str, assignments: &[String]) -> Result<bool, Failure> {
     let set = |conditions| call::SetAttributesIf {
         conditions,

@@ -1,5 +1,5 @@
-//! Publishes a version of a profile: stages it, uploads its files, waits for their replication, and only then switches to it.
-//! Until that last step, nodes boot the version that they booted before.
+//! Publishes a version of a profile: stages it, uploads its files, waits for their replication, and only then switches
+//! to it. Until that last step, nodes boot the version that they booted before.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -1,7 +1,7 @@
 //! `collective os test`: rehearses the boot of an image in a local QEMU machine.
 //!
-//! It uses the image's own kernel, first stage and kernel arguments, the node's overlay, and the script of a real `os sync`. It
-//! reads no secret, stores nothing, and reaches no node.
+//! It uses the image's own kernel, first stage and kernel arguments, the node's overlay, and the script of a real
+//! `os sync`. It reads no secret, stores nothing, and reaches no node.
 
 mod qemu;
 mod steps;
@@ -212,7 +212,8 @@ impl Rehearsal {
         Ok(Some(log_path))
     }
 
-    /// Copies the files of the image to a directory, and returns its architecture. Fails early without an emulator for that.
+    /// Copies the files of the image to a directory, and returns its architecture. Fails early without an emulator for
+    /// that.
     fn download(&self, cx: &mut Context<'_, '_>, dir: &Path) -> Result<Architecture, Failure> {
         let profile = &self.preview.profile;
         fetch_large(cx, profile, "linux", dir)?;

@@ -51,8 +51,8 @@ impl Run {
         Ok(self.with_left_out(ran))
     }
 
-    /// Sends the requests, with an optional pause after each batch. The pause starts when the batch has ended: a node may
-    /// be switched at any moment of its action.
+    /// Sends the requests, with an optional pause after each batch. The pause starts when the batch has ended: a node
+    /// may be switched at any moment of its action.
     fn send_in_groups(
         &mut self,
         cx: &mut Context<'_, '_>,

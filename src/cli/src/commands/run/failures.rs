@@ -75,8 +75,8 @@ fn was_not_sent(result: &ActionResult) -> bool {
     result.status.is_none_or(|code| ExitStatus::from_code(code).is_some_and(ExitStatus::is_not_sent))
 }
 
-/// Returns the last words about an action that changes machines: which ones are left, and how to go on with exactly those.
-/// `typed` is the command line, with `range` as its noderange.
+/// Returns the last words about an action that changes machines: which ones are left, and how to go on with exactly
+/// those. `typed` is the command line, with `range` as its noderange.
 pub(super) fn what_is_left(ran: &Ran, action: &str, typed: &[String], range: &str) -> Vec<String> {
     let failed = ran.results.iter().filter(|result| trouble(result).is_some());
     let (doubtful, failed): (Vec<_>, Vec<_>) = failed.partition(|result| is_in_doubt(result));

@@ -1,4 +1,5 @@
-//! Submits a command as a stored job, and collects its results while the command stays attached. The members do the work.
+//! Submits a command as a stored job, and collects its results while the command stays attached. The members do the
+//! work.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;

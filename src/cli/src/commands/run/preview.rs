@@ -88,8 +88,8 @@ impl Preview {
         })
     }
 
-    /// Returns whether the names still mean the same machines in the same places. With `anyway`, no reservation may have
-    /// come since, either.
+    /// Returns whether the names still mean the same machines in the same places. With `anyway`, no reservation may
+    /// have come since, either.
     pub(super) fn still_holds(&self, cx: &mut Context<'_, '_>, anyway: bool) -> Result<bool, Failure> {
         let range = failover::fold(&self.nodes);
         let now = expand(cx, &range)?;

@@ -33,7 +33,8 @@ pub(crate) struct RolloutOptions {
     /// Begin with N nodes, and pause unless all of them succeed
     #[arg(long, value_name = "N")]
     pub(super) canary: Option<NonZeroUsize>,
-    /// Pause once N nodes have failed [default: no limit; 1 with --before, --check or --after, or when waiting for boots]
+    /// Pause once N nodes have failed [default: no limit; 1 with --before, --check or --after, or when waiting for
+    /// boots]
     #[arg(long, value_name = "N")]
     max_failures: Option<usize>,
     /// Run this action first on each node; quote it with its arguments

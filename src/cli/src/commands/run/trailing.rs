@@ -14,7 +14,8 @@ const OWN_OPTIONS: [&str; 5] = [DRY_RUN, "--at-once", "--canary", "--max-failure
 /// Before such an option, it passes the option on.
 const PASS_ON: &str = "--";
 
-/// Checks the last words of a command line for these options. Returns false if help was printed and nothing is left to do.
+/// Checks the last words of a command line for these options. Returns false if help was printed and nothing is left to
+/// do.
 pub(crate) fn may_be_sent(cx: &mut Context<'_, '_>, command: &str, words: &[String]) -> Result<bool, Failure> {
     let typed = cx.typed.clone();
     let is_asked = |option: &str| is_trailing(option, &typed, words);

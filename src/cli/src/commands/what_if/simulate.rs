@@ -149,8 +149,8 @@ fn with_site_hint(model: &Model, failure: Failure) -> Failure {
     }
 }
 
-/// Simulates a scenario, and prints its outages. The exit code is 1 if there are any, unless the simulator has one of its
-/// own.
+/// Simulates a scenario, and prints its outages. The exit code is 1 if there are any, unless the simulator has one of
+/// its own.
 fn forecast(cx: &mut Context<'_, '_>, model: &Model, scenario: &str, args: &WhatIfArgs) -> Result<u8, Failure> {
     let file = args.simulate.as_deref().unwrap_or(Path::new("--cut"));
     let output = play(scenario, file, "json")?;

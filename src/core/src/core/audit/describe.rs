@@ -17,8 +17,8 @@ const TEXT_CHARS_MAX: usize = 200;
 /// How many arguments are kept.
 const ARGUMENTS_MAX: usize = 30;
 
-/// Returns what a request is about, and those of its arguments that the user's command does not name. `me` is the member that
-/// was asked.
+/// Returns what a request is about, and those of its arguments that the user's command does not name. `me` is the
+/// member that was asked.
 #[deny(clippy::wildcard_enum_match_arm, reason = "a new request must say what the audit log shows of it")]
 pub(super) fn of(request: &Request, me: &MemberName, command: &str) -> (String, Vec<String>) {
     let beyond_command = |words: &str| {

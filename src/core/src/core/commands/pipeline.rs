@@ -286,7 +286,8 @@ impl Core {
             return self.cx.reply(id, refusal);
         }
         let Some(check) = check else { return self.cx.reply(id, Response::Done(done)) };
-        // A slow write may have missed a rename. A command with a lock may have missed it, and yet have a later logical time.
+        // A slow write may have missed a rename. A command with a lock may have missed it, and yet have a later logical
+        // time.
         let is_slow = self.cx.clock.read(self.cx.now.boot) >= command.arrived.plus(self.cx.backdating() / 2);
         let needs_barrier = is_slow || self.view().missed_rename(&check.write);
         let barrier = if needs_barrier { Some(self.data.barrier.begin()) } else { check.barrier };
@@ -309,7 +310,8 @@ impl Core {
 /// A plain write that is ready to begin.
 struct PlainPlan {
     prepared: PreparedWrite,
-    /// If it changes nothing, the changes that must be confirmed in its place: the values may exist on this member alone.
+    /// If it changes nothing, the changes that must be confirmed in its place: the values may exist on this member
+    /// alone.
     read: Vec<ChangeId>,
 }
 

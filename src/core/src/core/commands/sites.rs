@@ -129,7 +129,8 @@ impl Core {
         Ok(None)
     }
 
-    /// Takes a member that is to be removed out of its site, and then serves the request again. Returns false if it has none.
+    /// Takes a member that is to be removed out of its site, and then serves the request again. Returns false if it has
+    /// none.
     pub(super) fn leave_site_first(
         &mut self,
         id: RequestId,

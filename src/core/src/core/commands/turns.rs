@@ -361,7 +361,8 @@ impl CoreView<'_> {
         let is_only_of_sites = !entry.owners.collective
             && !locks.names.is_empty()
             && locks.are_sites_active(&cx.roster)
-            // A refused member may still be linked to others, and changes the nodes of sites under the collective's locks.
+            // A refused member may still be linked to others, and changes the nodes of sites under the collective's
+            // locks.
             && cx.incompatible.is_empty();
         if OWNER_LOCKS.forbids(is_only_of_sites) {
             locks.is_at_site = locks.names == own_site.as_slice() && leases.can_lock_at_site(cx, peers);

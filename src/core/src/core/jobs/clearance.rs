@@ -1,7 +1,8 @@
 //! Clears nodes and steps before they start: the owner still has the rights, no other job has the node, and the job's
 //! profile and actions are unchanged. The read barrier of the check also brings the latest order (R14).
 //!
-//! The first step is cleared again after it is stored. Of two jobs that store the same node, at least one thus sees the other.
+//! The first step is cleared again after it is stored. Of two jobs that store the same node, at least one thus sees the
+//! other.
 
 use std::collections::BTreeMap;
 

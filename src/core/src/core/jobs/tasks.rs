@@ -1,5 +1,5 @@
-//! Carries out the tasks of a job with the requests that a client would send, in the name of the job's owner. So the steps
-//! are routed, audited and blocked by reservations like any other action or deployment.
+//! Carries out the tasks of a job with the requests that a client would send, in the name of the job's owner. So the
+//! steps are routed, audited and blocked by reservations like any other action or deployment.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

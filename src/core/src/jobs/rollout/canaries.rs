@@ -49,15 +49,16 @@ impl Rollout {
         }
     }
 
-    /// Returns whether only retried nodes may begin. No other node replaces a failed canary unless a person resumes the job.
+    /// Returns whether only retried nodes may begin. No other node replaces a failed canary unless a person resumes the
+    /// job.
     pub(super) const fn awaits_retried_canaries(&self) -> bool {
         self.status.is_retrying
             && self.missing_canaries() > 0
             && self.status.counts.failed + self.status.counts.unknown > 0
     }
 
-    /// Returns whether a node must wait before its reboot. Canaries that could give no evidence have let it begin, but it can,
-    /// so the gate applies once more among the nodes like it.
+    /// Returns whether a node must wait before its reboot. Canaries that could give no evidence have let it begin, but
+    /// it can, so the gate applies once more among the nodes like it.
     pub(super) fn awaits_verified_canary(&mut self, node: usize, step: usize) -> bool {
         let missing = self.canary.saturating_sub(self.successes.verified);
         let is_reboot = self.steps[step].may_leave_off() && !matches!(self.steps[step], Step::Run(Role::After, _));

@@ -26,7 +26,8 @@ impl Rollout {
         })
     }
 
-    /// Returns whether the operation is known to have begun on a node, so that the node finishes although its job stops.
+    /// Returns whether the operation is known to have begun on a node, so that the node finishes although its job
+    /// stops.
     pub(crate) fn has_begun(&self, node: usize) -> bool {
         self.running_step(node).is_some_and(|running| {
             let has_run = running.was_tried && !running.is_doubtful && self.steps[running.step].is_change();
@@ -97,8 +98,8 @@ impl Rollout {
         self.exit(node, progress, is_drained, now);
     }
 
-    /// Leaves out a node that is reserved, or that a newer order has taken. That says nothing about the change, so it does not
-    /// count towards the failure limit. `may_return` is false for a node that must stay out of service.
+    /// Leaves out a node that is reserved, or that a newer order has taken. That says nothing about the change, so it
+    /// does not count towards the failure limit. `may_return` is false for a node that must stay out of service.
     pub(crate) fn skip(&mut self, node: usize, failure: Failure, may_return: bool, now: Now) {
         let is_drained = self.running_step(node).is_some_and(|running| self.is_only_drained(running));
         // A canary that may have got the change has no result now, and no other node may take its place unasked.

@@ -54,8 +54,8 @@ impl Rollout {
         Some(self.unscreened.iter().take(SCREENED_MAX.saturating_sub(in_progress)).copied().collect())
     }
 
-    /// Returns the next waiting nodes. One on which the change is staged already would not try this job's file, so it is
-    /// a canary only if no other is left.
+    /// Returns the next waiting nodes. One on which the change is staged already would not try this job's file, so it
+    /// is a canary only if no other is left.
     pub(super) fn next_waiting(&self, room: usize) -> Vec<usize> {
         let waiting = self.waiting.iter().copied();
         if self.converges() && self.successes.changed < self.canary {

@@ -7,7 +7,8 @@ use super::{RETRY_PAUSE, Rollout, Task, TaskKind};
 use crate::jobs::record::{Failure, Order, Progress, one_line};
 use crate::jobs::steps::{Role, Step};
 
-/// For how many leases the acknowledgement of an order waits for managers. One that is silent for longer has lost its nodes.
+/// For how many leases the acknowledgement of an order waits for managers. One that is silent for longer has lost its
+/// nodes.
 const ACKNOWLEDGE_LEASES: u32 = 4;
 
 impl Rollout {
@@ -101,7 +102,8 @@ impl Rollout {
         }
     }
 
-    /// Pauses a job whose stored progress may be an old copy. Only a cancellation counts of the order that was pending then.
+    /// Pauses a job whose stored progress may be an old copy. Only a cancellation counts of the order that was pending
+    /// then.
     pub(crate) fn on_progress_lost(&mut self, reason: &str, pending: Option<&Order>, now: Now) {
         for node in std::mem::take(&mut self.running).into_keys() {
             let step =
@@ -150,8 +152,8 @@ impl Rollout {
         tasks
     }
 
-    /// Handles a manager's answer to a withdrawal: whether the action had started, or none if no manager was reached. The
-    /// outcome of the attempt follows in either case.
+    /// Handles a manager's answer to a withdrawal: whether the action had started, or none if no manager was reached.
+    /// The outcome of the attempt follows in either case.
     pub(crate) fn on_withdrawn(&mut self, task: Task, had_started: Option<bool>, now: Instant) {
         if self.task(task.node, task.kind) != Some(task) {
             return;

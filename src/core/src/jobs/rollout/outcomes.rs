@@ -23,7 +23,8 @@ const BUSY_WITHIN: Duration = Duration::from_secs(3_600);
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// A shutdown that fails sooner than this was rejected. One that fails later has waited for the OS.
 const SHUTDOWN_WAITS: Duration = Duration::from_secs(45);
-/// How long the old system may still run after a BMC has accepted a reset, if the node offers no evidence of a new boot.
+/// How long the old system may still run after a BMC has accepted a reset, if the node offers no evidence of a new
+/// boot.
 pub(crate) const RESET_WITHIN: Duration = Duration::from_secs(20);
 /// The same for a BMC that reports boot progress. Some never update it, so the wait ends all the same.
 const BOOT_PROGRESS_WITHIN: Duration = Duration::from_secs(120);
@@ -286,7 +287,8 @@ fn was_interrupted(failure: &Failure) -> bool {
     matches!(failure.code, Some(ErrorCode::Indeterminate | ErrorCode::TimedOut))
 }
 
-/// Returns whether the BMC may still be installing firmware: the action has lost sight of it, has timed out, or was killed.
+/// Returns whether the BMC may still be installing firmware: the action has lost sight of it, has timed out, or was
+/// killed.
 fn may_go_on(failure: &Failure) -> bool {
     failure.status == Some(ExitStatus::Unanswered as i32)
         || matches!(failure.code, Some(ErrorCode::TimedOut | ErrorCode::Failure))

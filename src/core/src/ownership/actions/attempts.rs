@@ -1,7 +1,7 @@
 //! Remembers the outcomes of job steps on this manager, so that a driver can query a result that it has lost.
 //!
-//! The question is routed like an action, and answered once the step runs no longer. From then on the attempt cannot start
-//! here, even if its request is still on its way. Nothing is stored on disk, so a new manager knows no outcome.
+//! The question is routed like an action, and answered once the step runs no longer. From then on the attempt cannot
+//! start here, even if its request is still on its way. Nothing is stored on disk, so a new manager knows no outcome.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -103,7 +103,8 @@ impl Actions {
         }
     }
 
-    /// Closes an attempt, and returns the answer for the driver. That to a withdrawal has a status if the attempt has started.
+    /// Closes an attempt, and returns the answer for the driver. That to a withdrawal has a status if the attempt has
+    /// started.
     fn close_attempt(
         &mut self,
         cx: &Context,

@@ -146,7 +146,8 @@ impl Actions {
         }
     }
 
-    /// Returns whether the actions of a batch may begin, as far as audit records are concerned. Does the next step towards that.
+    /// Returns whether the actions of a batch may begin, as far as audit records are concerned. Does the next step
+    /// towards that.
     pub(super) fn has_audit_record(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) -> bool {
         let Some(batch) = self.batches.get_mut(&key) else { return false };
         if batch.queue.is_empty() && !batch.unlisted.is_empty() {
@@ -307,8 +308,8 @@ impl Actions {
         self.ends.extend(serde_json::to_string(&line).ok());
     }
 
-    /// Writes down how actions ended, here and on the voters that answer. Nobody waits for that. While many follow, they
-    /// travel together; but not after a request was answered, whose user may read the log next.
+    /// Writes down how actions ended, here and on the voters that answer. Nobody waits for that. While many follow,
+    /// they travel together; but not after a request was answered, whose user may read the log next.
     pub(super) fn write_ends(&mut self, cx: &mut Context, has_answered: bool) {
         if self.ends.is_empty() {
             return;

@@ -41,7 +41,8 @@ impl PartialResults {
 }
 
 impl Batch {
-    /// Returns when the next results are sent to the member that waits for them; none if they are the last or there are none.
+    /// Returns when the next results are sent to the member that waits for them; none if they are the last or there are
+    /// none.
     fn early_due(&self) -> Option<Instant> {
         let is_wanted = matches!(self.asker, Asker::Call(..)) && self.early.is_awaited;
         (is_wanted && !self.results.is_empty() && !self.open.is_empty()).then_some(self.early.at)

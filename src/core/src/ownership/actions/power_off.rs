@@ -1,7 +1,7 @@
 //! Delays a power-off until a quorum has stored that its nodes are withdrawn from older jobs.
 //!
-//! Otherwise the failure of this manager could let such a job power a fenced node on again. The core makes the write, and
-//! without a job on these nodes there is none.
+//! Otherwise the failure of this manager could let such a job power a fenced node on again. The core makes the write,
+//! and without a job on these nodes there is none.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Blocks an action that would change a node while another such action runs on it, a job has it in progress, or it is reserved.
+//! Blocks an action that would change a node while another such action runs on it, a job has it in progress, or it is
+//! reserved.
 //!
 //! Only the manager knows the running actions. That is sufficient, because no action outlives the claim on its node
 //! (R5).
@@ -60,8 +61,8 @@ impl Batch {
         self.by.attempt.is_none() && self.operation() == Some(Operation::Power(PowerCommand::Off))
     }
 
-    /// Returns whether the jobs on its nodes concern it. Drivers see to that for their own steps, and a node that a job has
-    /// booted needs its secrets.
+    /// Returns whether the jobs on its nodes concern it. Drivers see to that for their own steps, and a node that a job
+    /// has booted needs its secrets.
     fn may_disturb_jobs(&self) -> bool {
         let is_sync = self.operation() == Some(Operation::Sync);
         self.by.attempt.is_none() && !is_sync && !self.is_console()

@@ -262,8 +262,8 @@ impl Actions {
         }
     }
 
-    /// Ends the calls from and to a member whose link was lost, because it was stopped or for another reason: no response can
-    /// arrive.
+    /// Ends the calls from and to a member whose link was lost, because it was stopped or for another reason: no
+    /// response can arrive.
     pub(crate) fn lose_calls(&mut self, cx: &mut Context, member: MemberId, was_stopped: bool) {
         self.unsent.forget(member, None);
         self.permissions.give_up(|call| call.member == member);
@@ -282,7 +282,8 @@ impl Actions {
         }
     }
 
-    /// Ends the calls to members that have been silent for a lease, and have lost the nodes. Their links last much longer.
+    /// Ends the calls to members that have been silent for a lease, and have lost the nodes. Their links last much
+    /// longer.
     pub(super) fn lose_silent_managers(&mut self, cx: &Context, inputs: ActionInputs<'_>) {
         let is_lost = |call: &Call<RemoteBatch>| {
             // After a one-way partition, a member still sends packets, but answers no lease requests.

@@ -43,7 +43,8 @@ impl Actions {
         self.batches.values().any(|batch| batch.number == Some(number) && batch.by.user.as_deref() != user)
     }
 
-    /// Returns one line for each action under way: those that run here, and those on other members whose requester waits here.
+    /// Returns one line for each action under way: those that run here, and those on other members whose requester
+    /// waits here.
     pub(crate) fn running(&self, cx: &Context) -> ActionResult {
         let mut running: BTreeMap<&str, BTreeSet<&NodeName>> = BTreeMap::new();
         for batch in self.batches.values().filter(|batch| batch.lane != Lane::Monitors) {

@@ -4,8 +4,8 @@
 //!   no login ─> this member and some standbys ping the BMC ─┬─ only a standby reaches it ─> hand over, and run it there
 //!                                                           └─ otherwise ─> the failure, with what was found
 //! ```
-//! A ping needs no login and changes nothing, so it needs no claim. This member pings too, because the BMC may only have been
-//! restarting. The move is a [failover](crate::ownership::service_failover), whose backoff prevents flapping.
+//! A ping needs no login and changes nothing, so it needs no claim. This member pings too, because the BMC may only
+//! have been restarting. The move is a [failover](crate::ownership::service_failover), whose backoff prevents flapping.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,7 +35,8 @@ const PING_WITHIN: Duration = Duration::from_secs(6);
 /// The exit status of a ping without an answer.
 const NO_ANSWER: i32 = 69;
 
-/// The invocations whose results wait for a second opinion. They keep their slots meanwhile, which limits the number of pings.
+/// The invocations whose results wait for a second opinion. They keep their slots meanwhile, which limits the number of
+/// pings.
 #[derive(Debug, Default)]
 pub(super) struct SecondOpinions {
     inquiries: BTreeMap<InvocationId, Inquiry>,
@@ -163,7 +164,8 @@ impl Actions {
         }
     }
 
-    /// Lets this member and some standbys ping the BMC of an invocation. Returns who was asked; nobody if there is no standby.
+    /// Lets this member and some standbys ping the BMC of an invocation. Returns who was asked; nobody if there is no
+    /// standby.
     fn ask_standbys(
         &mut self,
         cx: &mut Context,

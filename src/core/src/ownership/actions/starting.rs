@@ -254,7 +254,8 @@ impl Actions {
         cx.out.push(Effect::Run { id, job: invocation, until });
     }
 
-    /// Asks the member on which the user waits whether the action may begin on these nodes, unless a question is under way.
+    /// Asks the member on which the user waits whether the action may begin on these nodes, unless a question is under
+    /// way.
     fn ask_permission(&mut self, cx: &mut Context, key: u64, nodes: Vec<NodeName>) {
         if let Some(Batch { asker: Asker::Call(from, call), permission: permission @ Permission::Given(_), .. }) =
             self.batches.get_mut(&key)

@@ -100,7 +100,8 @@ impl<'a> BootData<'a> {
         (!is_overruled).then_some(found)
     }
 
-    /// Returns the newest versions of the profile and the actions of a job, and of the images and overlays with these names.
+    /// Returns the newest versions of the profile and the actions of a job, and of the images and overlays with these
+    /// names.
     pub(crate) fn versions_for<'n>(self, spec: &JobSpec, parts: impl Iterator<Item = &'n String>) -> Versions {
         let profile = spec.deploy.as_ref().and_then(|deployment| self.profile(&deployment.profile));
         let parts = parts.filter_map(|name| Some((name.clone(), self.profile(name)?.version()))).collect();

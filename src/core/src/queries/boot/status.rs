@@ -44,8 +44,8 @@ impl BootData<'_> {
         Some(found)
     }
 
-    /// Returns whether the collective has started a boot of the node that may still be in progress. The right `edit` can set
-    /// the node's timeout, so that does not count here.
+    /// Returns whether the collective has started a boot of the node that may still be in progress. The right `edit`
+    /// can set the node's timeout, so that does not count here.
     pub(crate) fn is_boot_expected(self, node: &NodeName) -> bool {
         self.boot_started_ms(node).is_some_and(|started| self.now.0 < started.saturating_add(millis(BOOT_WITHIN)))
     }

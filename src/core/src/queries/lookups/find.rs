@@ -8,7 +8,8 @@ use collective_types::name::NodeName;
 use super::snapshot::{Chosen, ReadSnapshot};
 
 impl ReadSnapshot {
-    /// Returns the nodes that match a [`Request::FindNodes`](collective_api::Request::FindNodes). Secrets are not searched.
+    /// Returns the nodes that match a [`Request::FindNodes`](collective_api::Request::FindNodes). Secrets are not
+    /// searched.
     pub(super) fn find_nodes(&self, text: &str, chosen: &Chosen, partial: bool) -> Vec<NodeName> {
         let key = SearchKey::of(text);
         let prefilter = Prefilter::new(&key);

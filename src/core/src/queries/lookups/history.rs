@@ -124,7 +124,8 @@ pub(super) fn full_label(change: ChangeId) -> String {
 }
 
 impl EntityHistory {
-    /// Finds what was written to a node or group, also under the names that it had before. `now` are the current values.
+    /// Finds what was written to a node or group, also under the names that it had before. `now` are the current
+    /// values.
     ///
     /// # Errors
     /// A refusal if the target is not a group or a single node, or if nothing was ever written to it.
@@ -198,8 +199,8 @@ impl EntityHistory {
         history
     }
 
-    /// Joins what was written under each name. The values that a renaming moved are omitted, because nobody set them then,
-    /// and so is what belongs to others that had one of the names.
+    /// Joins what was written under each name. The values that a renaming moved are omitted, because nobody set them
+    /// then, and so is what belongs to others that had one of the names.
     fn join(entity: &Entity, mut names: BTreeMap<Entity, Self>) -> Self {
         let mut name = entity.clone();
         let mut parts: Vec<Vec<Entry>> = Vec::new();

@@ -47,7 +47,8 @@ impl ReadSnapshot {
         nodes.iter().any(|node| self.standing_for(node) != Standing::Seated)
     }
 
-    /// Like [`Self::is_stale_for`], for a noderange and its nodes. A group or condition may select more at a site by now.
+    /// Like [`Self::is_stale_for`], for a noderange and its nodes. A group or condition may select more at a site by
+    /// now.
     pub(super) fn is_selection_stale(&self, range: Option<&str>, nodes: &[NodeName]) -> bool {
         let is_fixed =
             self.sites.unreachable.is_empty() || range.is_some_and(|it| spelt_out(&self.values, it).is_some());

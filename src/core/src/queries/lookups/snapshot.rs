@@ -63,8 +63,8 @@ pub struct ReadSnapshot {
 }
 
 impl ReadSnapshot {
-    /// Returns whether answering a request takes no longer than handing it to another thread: it names one node and a few
-    /// attributes. Any noderange may take long, however few nodes there are.
+    /// Returns whether answering a request takes no longer than handing it to another thread: it names one node and a
+    /// few attributes. Any noderange may take long, however few nodes there are.
     pub fn is_quick(&self, request: &Request) -> bool {
         let is_node = |name| NodeName::new(name).is_ok_and(|node| self.values.entity(&Entity::Node(node)).is_some());
         match request {
@@ -87,7 +87,8 @@ impl ReadSnapshot {
         }
     }
 
-    /// Answers the request for which [`CoreView::snapshot_for`](crate::view::CoreView::snapshot_for) took this snapshot.
+    /// Answers the request for which [`CoreView::snapshot_for`](crate::view::CoreView::snapshot_for) took this
+    /// snapshot.
     pub fn answer(self, request: &Request) -> Response {
         self.answer_in_parts(request).whole()
     }

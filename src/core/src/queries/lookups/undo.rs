@@ -185,7 +185,8 @@ impl Undo<'_> {
         let entries: Vec<_> = entries.collect();
         let reverted = Reverted::find(&entries, &|_| false);
         let is_there = is_everything || self.now.entity(entity).is_some();
-        // A member that had missed a removal may have written after it. That was refused, and nobody ever saw the value.
+        // A member that had missed a removal may have written after it. That was refused, and nobody ever saw the
+        // value.
         let removal = entries.iter().map(|entry| &entry.writing).rfind(|it| it.attribute == PRESENT && it.is_in_force);
         let removal = removal.filter(|it| !is_there && it.value.is_none() && !reverted.has(it)).map(|it| it.change);
         let wanted = match removal {

@@ -1,5 +1,5 @@
-//! Keeps a restore, undo or import from replacing credentials that machines depend on: BMC passwords that `bmcpassword` has
-//! rotated, and SSH certificate authorities. The review warns about any other change of these two.
+//! Keeps a restore, undo or import from replacing credentials that machines depend on: BMC passwords that `bmcpassword`
+//! has rotated, and SSH certificate authorities. The review warns about any other change of these two.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,8 +63,8 @@ impl Planner {
         Some(Rotation { bmc: value_of(&self.values, node, CONTROLLER), values: values.collect() })
     }
 
-    /// Returns the puts that remember the credentials of the nodes and groups that a plan removes. Their machines still have
-    /// the password and trust the authority.
+    /// Returns the puts that remember the credentials of the nodes and groups that a plan removes. Their machines still
+    /// have the password and trust the authority.
     pub(super) fn remember_credentials(&self, puts: &[Put]) -> Vec<Put> {
         let mut remembered = Vec::new();
         for Put { entity, .. } in puts.iter().filter(|put| &*put.attribute == PRESENT && put.value.is_none()) {
@@ -137,7 +137,8 @@ impl Planner {
         let mut kept = BTreeSet::new();
         for (node, change_time) in written_passwords(&plan.puts) {
             let Some(rotation) = self.rotation(node) else { continue };
-            // A restore writes every difference, so its backup has the same rotation and may repair a mistyped password.
+            // A restore writes every difference, so its backup has the same rotation and may repair a mistyped
+            // password.
             let unwritten = if replay == Replay::Restore { rotation.get(CHANGED) } else { None };
             if rotation.is_later_than(change_time.map_or(unwritten, |put| put.value.as_deref())) {
                 kept.insert(node.clone());

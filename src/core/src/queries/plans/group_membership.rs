@@ -37,8 +37,8 @@ impl Planner {
         }));
     }
 
-    /// Removes nodes from the groups that are defined again. Another member may have put them into the old group while it
-    /// was being removed. An undo brings back the old group itself, which keeps those nodes.
+    /// Removes nodes from the groups that are defined again. Another member may have put them into the old group while
+    /// it was being removed. An undo brings back the old group itself, which keeps those nodes.
     pub(super) fn empty_new_groups(&self, puts: &mut Vec<Put>) {
         if self.is_undo() {
             return;

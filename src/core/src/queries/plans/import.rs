@@ -271,8 +271,9 @@ impl Planner {
         Ok(puts)
     }
 
-    /// Returns the first records of restored nodes that were never managed here. Another collective may have managed them,
-    /// with fencing tokens that nobody remembers. The new ones start from the present time, as after a recovery (R11).
+    /// Returns the first records of restored nodes that were never managed here. Another collective may have managed
+    /// them, with fencing tokens that nobody remembers. The new ones start from the present time, as after a recovery
+    /// (R11).
     fn records_of_restored(&self, puts: &[Put]) -> Vec<Put> {
         let first = FencingToken { generation: self.now.0 / 1_000, ..FencingToken::default() };
         let record = |node: &Entity| {

@@ -13,8 +13,8 @@ use crate::queries::planner::Planner;
 use crate::queries::rights::needs::has_right;
 
 impl Planner {
-    /// Extends the scope of an inventory by that of earlier imports of its file. Returns the put that remembers the scope
-    /// for the next import.
+    /// Extends the scope of an inventory by that of earlier imports of its file. Returns the put that remembers the
+    /// scope for the next import.
     pub(super) fn extend_scope(&self, inventory: &mut Inventory) -> Option<Put> {
         let hash = digest(&SHA256, inventory.file.as_ref()?.as_bytes());
         let name = format!("{IMPORT_PREFIX}{}", HEXLOWER.encode(&hash.as_ref()[..8]));

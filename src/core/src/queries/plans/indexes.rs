@@ -115,7 +115,8 @@ impl Planner {
         Ok(())
     }
 
-    /// Returns whether a write concerns the numbers while numbering is on. It turns numbering on if the write asks for that.
+    /// Returns whether a write concerns the numbers while numbering is on. It turns numbering on if the write asks for
+    /// that.
     fn needs_numbers(&self, plan: &mut PlannedWrite) -> bool {
         let everything = Entity::Group(GroupName::new(EVERYTHING).expect("the name of that group is valid"));
         let assigned = plan.puts.iter().rfind(|put| &*put.attribute == INDEX && put.entity == everything);

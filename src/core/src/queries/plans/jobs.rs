@@ -283,7 +283,8 @@ impl Planner {
         }
     }
 
-    /// Refuses to remove nodes that a job is rebooting or updating. A removal ends the action, and nobody could finish its work.
+    /// Refuses to remove nodes that a job is rebooting or updating. A removal ends the action, and nobody could finish
+    /// its work.
     pub(super) fn refuse_rebooting(&self, nodes: &[NodeName]) -> Result<(), Refusal> {
         let generation = self.roster.version.generation;
         let jobs = JobName::all(&self.values).filter_map(|name| StoredJob::read(&self.values, name, generation));

@@ -23,8 +23,8 @@ pub(crate) fn temporary_leases(values: &Values) -> impl Iterator<Item = Temporar
     stored.filter_map(|(_, json)| serde_json::from_str(json).ok()).collect::<Vec<_>>().into_iter()
 }
 
-/// Returns an endless reservation for each address in these pools that an attribute names: that of an interface, a BMC, a
-/// virtual IP, a gateway or a server. They are derived and never stored, so they end with the attribute.
+/// Returns an endless reservation for each address in these pools that an attribute names: that of an interface, a BMC,
+/// a virtual IP, a gateway or a server. They are derived and never stored, so they end with the attribute.
 pub(crate) fn inventory_reservations(values: &Values, pools: &[[Ipv4Addr; 2]]) -> Vec<TemporaryLease> {
     if pools.is_empty() {
         return Vec::new();

@@ -60,8 +60,8 @@ impl CoreView<'_> {
 }
 
 impl Planner {
-    /// Returns the step that queues a command for the locks that it is likely to need. This snapshot may be outdated, so
-    /// the plan under those locks decides.
+    /// Returns the step that queues a command for the locks that it is likely to need. This snapshot may be outdated,
+    /// so the plan under those locks decides.
     pub(crate) fn route(&self, subject: Subject) -> Plan {
         let owners = match &subject {
             Subject::Request(request) => {
@@ -284,7 +284,8 @@ impl Planner {
         }
     }
 
-    /// Makes a revocation wait for all sites, and fail if some are unreachable: it is only done when it is in effect there.
+    /// Makes a revocation wait for all sites, and fail if some are unreachable: it is only done when it is in effect
+    /// there.
     pub(crate) fn await_sites(&self, write: &mut PreparedWrite) {
         let sites = self.roster.sites().iter().map(|site| &site.name);
         write.awaited_sites = sites.filter(|name| !self.sites.unreachable.contains_key(*name)).cloned().collect();
@@ -295,7 +296,8 @@ impl Planner {
         });
     }
 
-    /// Returns the error for a request that could not be planned, allowing for what the other side of a partition may have.
+    /// Returns the error for a request that could not be planned, allowing for what the other side of a partition may
+    /// have.
     pub(crate) fn qualify_refusal(&self, request: &Request, refusal: Refusal) -> Refusal {
         let Refusal { code, message, .. } = &refusal;
         if let Some(site) = &self.sites.alone_at {

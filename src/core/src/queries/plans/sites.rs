@@ -133,7 +133,8 @@ impl Planner {
         Ok(nodes)
     }
 
-    /// Refuses an undefined name that resembles a group, because the site would silently own none of that group's nodes.
+    /// Refuses an undefined name that resembles a group, because the site would silently own none of that group's
+    /// nodes.
     fn refuse_mistyped_group(&self, name: &str) -> Result<(), Refusal> {
         let groups: Vec<_> = self.values.groups().map(ToString::to_string).collect();
         let Some(group) = collective_nodes::schema::nearest_name(name, groups.iter().map(String::as_str)) else {
@@ -142,7 +143,8 @@ impl Planner {
         Err(unknown_name(name, group))
     }
 
-    /// Refuses an undefined name that is numbered like a group and unlike any node, such as `rack2` beside the group `rack1`.
+    /// Refuses an undefined name that is numbered like a group and unlike any node, such as `rack2` beside the group
+    /// `rack1`.
     fn refuse_missing_group(&self, names: &[String]) -> Result<(), Refusal> {
         let groups: BTreeSet<_> = self.values.groups().map(GroupName::as_str).collect();
         let mut series: BTreeMap<_, _> = groups.iter().filter_map(|group| Some((series_of(group)?, *group))).collect();

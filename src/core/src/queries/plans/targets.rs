@@ -65,8 +65,8 @@ impl Planner {
         Ok(machines::without_skipped(&self.values, expression, self.some_nodes(expression)?))
     }
 
-    /// Returns the nodes and groups that a noderange names, also those that are gone. If there are such, it also returns
-    /// what other commands would say.
+    /// Returns the nodes and groups that a noderange names, also those that are gone. If there are such, it also
+    /// returns what other commands would say.
     pub(crate) fn names_in_log(&self, expression: &str) -> Result<(BTreeSet<String>, Option<Refusal>), Refusal> {
         let parsed = noderange::parse(expression).map_err(|error| refuse_range(&error))?;
         let universe = attributes::Nodes::new(&self.values);

@@ -201,7 +201,8 @@ fn use_by_pool(
     Some(format!("the {usage} of {} is in the pool {first}-{last}", usage.node))
 }
 
-/// Returns whether an address of the host is, among the addresses of one node, both that of the host and that of its BMC.
+/// Returns whether an address of the host is, among the addresses of one node, both that of the host and that of its
+/// BMC.
 fn shares_address_with_bmc(usage: &Usage<'_>, all: &[Usage<'_>]) -> bool {
     let is_of_bmc = |it: &Usage<'_>| it.role == Role::Bmc || it.attribute.split('.').nth(1) == Some(BMC);
     if usage.role != Role::Interface || is_of_bmc(usage) {
@@ -212,8 +213,8 @@ fn shares_address_with_bmc(usage: &Usage<'_>, all: &[Usage<'_>]) -> bool {
     same().any(is_of_bmc) && !same().all(is_of_bmc)
 }
 
-/// Describes the addresses that change although the write does not assign them: they are computed from a name or another
-/// attribute, or inherited from another group than before.
+/// Describes the addresses that change although the write does not assign them: they are computed from a name or
+/// another attribute, or inherited from another group than before.
 fn side_effects(effect: &Effect<'_>, nodes: &[&AffectedNode]) -> Vec<String> {
     let (before, after) = (Resolver::new(effect.before), Resolver::new(&effect.after));
     let is_address = |name: &str| Role::of(name).is_some_and(|role| role != Role::VirtualIp);

@@ -119,8 +119,8 @@ impl Planner {
         Ok(PlannedWrite { puts, message, notes, ..PlannedWrite::default() })
     }
 
-    /// Returns what gives Confluent's users and groups the rights of their roles, and a note on each. Those that have or had
-    /// rights here are left as they are.
+    /// Returns what gives Confluent's users and groups the rights of their roles, and a note on each. Those that have
+    /// or had rights here are left as they are.
     pub(crate) fn plan_roles(&self, roles: &[UserRole]) -> (Vec<Put>, Vec<String>) {
         let known: BTreeSet<_> = stored(&self.values).map(|(to, ..)| to).collect();
         let (mut puts, mut notes) = (Vec::new(), Vec::new());

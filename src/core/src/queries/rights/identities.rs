@@ -1,5 +1,5 @@
-//! Ensures that a user with `edit` for some nodes takes nothing by which discovery recognizes the machine of another node: a
-//! switch port, serial number or UUID of that node, or any key of a discovered machine that matches it.
+//! Ensures that a user with `edit` for some nodes takes nothing by which discovery recognizes the machine of another
+//! node: a switch port, serial number or UUID of that node, or any key of a discovered machine that matches it.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;

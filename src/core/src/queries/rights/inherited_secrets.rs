@@ -1,5 +1,5 @@
-//! Ensures that a user without the right `secrets` gives no node the password hashes or the SSH certificate authority of other
-//! users' nodes. An installer receives the hashes of its node, and `shell` logs in with its authority.
+//! Ensures that a user without the right `secrets` gives no node the password hashes or the SSH certificate authority
+//! of other users' nodes. An installer receives the hashes of its node, and `shell` logs in with its authority.
 
 use std::collections::BTreeSet;
 
@@ -15,8 +15,8 @@ pub(super) fn is_for_installations(attribute: &str) -> bool {
     attribute.starts_with("crypted.") || [SSH_AUTHORITY, OLD_SSH_AUTHORITY, OVERLAY_KEY].contains(&attribute)
 }
 
-/// Checks that each such secret which a node begins to inherit is the user's already: it comes from `everything` or from a
-/// group of their right, or a node of that right has it.
+/// Checks that each such secret which a node begins to inherit is the user's already: it comes from `everything` or
+/// from a group of their right, or a node of that right has it.
 pub(super) fn check(
     held: &Held<'_>,
     effect: &Effect<'_>,

@@ -12,7 +12,8 @@ use crate::queries::boot::value_of;
 
 const KERNEL_ARGUMENTS: &str = "custom.kernelargs";
 
-/// Checks the arguments that a node gains, however they are inherited or computed. Those that a group has already are allowed.
+/// Checks the arguments that a node gains, however they are inherited or computed. Those that a group has already are
+/// allowed.
 pub(super) fn check(held: &Held<'_>, effect: &Effect<'_>) -> Result<(), Refusal> {
     if held.has_everywhere(&Right::Programs) {
         return Ok(());

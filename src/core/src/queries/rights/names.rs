@@ -1,4 +1,5 @@
-//! Ensures that a user who may edit only some nodes changes neither what a noderange nor what a host name means for others.
+//! Ensures that a user who may edit only some nodes changes neither what a noderange nor what a host name means for
+//! others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,7 +84,8 @@ fn check_domains(held: &Held<'_>, effect: &Effect<'_>, gained: &BTreeMap<String,
     Ok(())
 }
 
-/// Returns whether a node inherits a domain that an administrator has set for the user's nodes, of which it may be the first.
+/// Returns whether a node inherits a domain that an administrator has set for the user's nodes, of which it may be the
+/// first.
 fn has_given_domain(held: &Held<'_>, effect: &Effect<'_>, node: &NodeName, domain: &str) -> bool {
     let Some(found) = effective(&effect.after, node, DOMAIN) else { return false };
     let Origin::Group(group) = &found.from else { return false };

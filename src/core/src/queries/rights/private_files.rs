@@ -1,7 +1,7 @@
 //! Ensures that a user without the right `secrets` gives no node the private overlay files of other users' images.
 //!
-//! A node may have the private files of what an administrator has given it, and its users may pass that on to their other
-//! nodes. [`Access`] stores the two cases in which the attributes of a node do not show this.
+//! A node may have the private files of what an administrator has given it, and its users may pass that on to their
+//! other nodes. [`Access`] stores the two cases in which the attributes of a node do not show this.
 
 use std::collections::BTreeSet;
 
@@ -216,7 +216,8 @@ pub(super) fn check(held: &Held<'_>, values: &Values, right: &Right, profile: &s
     )
 }
 
-/// The database has only the hash of an image's overlay. But the key exists only once some overlay has had a private file.
+/// The database has only the hash of an image's overlay. But the key exists only once some overlay has had a private
+/// file.
 fn may_have_private_files(values: &Values, profile: &str) -> bool {
     // A profile depends on neither the generation nor the time.
     let data = BootData { values, generation: 0, now: WallTime(0) };

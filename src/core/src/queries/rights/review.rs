@@ -1,5 +1,5 @@
-//! Reviews a write by its effect: compares the effective values of the affected nodes before and after it, decides which
-//! rights that needs, and warns about addresses. It does not matter which command planned the write.
+//! Reviews a write by its effect: compares the effective values of the affected nodes before and after it, decides
+//! which rights that needs, and warns about addresses. It does not matter which command planned the write.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -82,7 +82,8 @@ pub(crate) struct Review {
 /// Reviews a write. Every write must pass it, also in a dry run.
 ///
 /// The time is linear in the affected nodes. All nodes are scanned only if a group is written, or if the user's
-/// rights are limited to a noderange and the write changes an address or concerns a node that it does not name directly.
+/// rights are limited to a noderange and the write changes an address or concerns a node that it does not name
+/// directly.
 ///
 /// # Errors
 /// A refusal that names the missing right.
@@ -157,7 +158,8 @@ fn replaced_credentials(effect: &Effect<'_>, keyring: &Keyring) -> Vec<String> {
     warnings
 }
 
-/// Returns a warning for each right that a rename extends to more nodes, because a noderange selects or excludes by name.
+/// Returns a warning for each right that a rename extends to more nodes, because a noderange selects or excludes by
+/// name.
 fn widened_rights(effect: &Effect<'_>) -> Vec<String> {
     if effect.old_names.is_empty() {
         return Vec::new();
@@ -188,8 +190,8 @@ fn widened_rights(effect: &Effect<'_>) -> Vec<String> {
     warnings
 }
 
-/// Returns whether writing these attributes of a node may change its groups, addresses, leases, secrets or programs. The
-/// review of such a write depends on other nodes, so it stays valid only if no other such write is concurrent.
+/// Returns whether writing these attributes of a node may change its groups, addresses, leases, secrets or programs.
+/// The review of such a write depends on other nodes, so it stays valid only if no other such write is concurrent.
 ///
 /// The names decide, unless an expression of the node computes such a value from one of the attributes.
 pub(crate) fn needs_full_review<'a>(

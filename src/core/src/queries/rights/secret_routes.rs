@@ -1,12 +1,13 @@
-//! Ensures that a user without the right `secrets` gives no secret a new destination. Whoever answers at the address of a
-//! node learns the secrets that actions send there.
+//! Ensures that a user without the right `secrets` gives no secret a new destination. Whoever answers at the address of
+//! a node learns the secrets that actions send there.
 //!
-//! A *route* is one secret of a node with one address to which it may be sent. After a write, each route must be one of:
+//! A *route* is one secret of a node with one address to which it may be sent. After a write, each route must be one
+//! of:
 //!
 //! 1. A route that the node had before the write, or when it was removed.
 //! 2. For a new or renamed node, the route of an inherited secret that is computed from the name alone and leads to an
-//!    unused address. Somebody with `secrets` must have approved that expression for that secret: both are in a group of the user's nodes, or
-//!    another of the user's nodes has both.
+//!    unused address. Somebody with `secrets` must have approved that expression for that secret: both are in a group
+//!    of the user's nodes, or another of the user's nodes has both.
 //!
 //! Because of the second rule, the routes of a group are protected even while it has no nodes.
 

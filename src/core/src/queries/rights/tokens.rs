@@ -3,8 +3,8 @@
 //! A token is a setting with one line of JSON, followed by a line `RIGHT<tab>NODERANGE` for each right. Its secret has
 //! 256 random bits, so a plain SHA-256 hash protects it.
 //!
-//! Reservations, jobs and child tokens belong to the user name of a token. A token that reuses a name gets a random ID as part
-//! of its user name, so it inherits none of them.
+//! Reservations, jobs and child tokens belong to the user name of a token. A token that reuses a name gets a random ID
+//! as part of its user name, so it inherits none of them.
 
 use std::str::Lines;
 

@@ -28,8 +28,8 @@ struct Location {
 }
 
 impl Location {
-    /// Returns how remote the member is from the other voters: whether it shares no nodes with them, whether it shares no
-    /// subnet, and whether it is behind a WAN link.
+    /// Returns how remote the member is from the other voters: whether it shares no nodes with them, whether it shares
+    /// no subnet, and whether it is behind a WAN link.
     fn remoteness(&self, voters: &[Self], me: MemberId) -> [bool; 3] {
         let others = || voters.iter().filter(|other| other.id != self.id);
         let is_far = |location: &Self| location.rtt_us.is_some_and(|rtt| rtt >= WAN_RTT_US);

@@ -417,8 +417,8 @@ impl CoreView<'_> {
         lately.filter(|event| event.kind == EventKind::ResyncStart && event.member.as_ref() == Some(name)).count()
     }
 
-    /// Returns the finding for a member that is down or was stopped. Without quorum, the hint names no command that needs
-    /// it.
+    /// Returns the finding for a member that is down or was stopped. Without quorum, the hint names no command that
+    /// needs it.
     fn silence(&self, member: &MemberStatus, votes: Votes) -> Option<Health> {
         let name = &member.name;
         // A refused member has a finding of its own, and starting it would not help.

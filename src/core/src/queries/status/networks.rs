@@ -13,7 +13,8 @@ use super::health::{WARNING, finding};
 use crate::peers::networks::Outage;
 use crate::view::CoreView;
 
-/// Maximum number of nodes whose BMC addresses are checked. The cost of a status request must not grow with the database.
+/// Maximum number of nodes whose BMC addresses are checked. The cost of a status request must not grow with the
+/// database.
 const CONTROLLERS_LOOKED_AT: usize = 500;
 
 impl CoreView<'_> {

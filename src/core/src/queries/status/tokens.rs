@@ -38,8 +38,8 @@ pub(super) fn findings(tokens: &[Lifetime], now: WallTime) -> Vec<Health> {
     findings
 }
 
-/// Returns whether a token was created for at most a day, and so is meant to expire. The time of creation is rounded down to
-/// the second.
+/// Returns whether a token was created for at most a day, and so is meant to expire. The time of creation is rounded
+/// down to the second.
 fn is_temporary(token: &Lifetime) -> bool {
     token.expires_ms.saturating_sub(token.created_ms) <= DAY_MS + 1_000
 }

@@ -36,8 +36,8 @@ impl CoreView<'_> {
         electorate.available().filter_map(|name| Some(electorate.candidate(name)?.id)).collect()
     }
 
-    /// Returns how many servers may fail besides those that are `lost`, which leave these votes, and how many nodes lose
-    /// their last manager with those. None without quorum, and until all nodes were elected.
+    /// Returns how many servers may fail besides those that are `lost`, which leave these votes, and how many nodes
+    /// lose their last manager with those. None without quorum, and until all nodes were elected.
     pub(super) fn tolerance(&self, votes: Votes, lost: &BTreeSet<MemberId>) -> Option<(Tolerance, usize)> {
         let cover = self.ownership.cover()?;
         if !(self.elects() && votes.quorate) || cover.nodes() != self.data.documents.nodes().count() {

@@ -141,7 +141,8 @@ pub(super) fn panel(alerts: &[Alert]) -> Markup {
     }
 }
 
-/// Shows the commands in a hint as something to copy. Each begins a clause or follows a colon, and ends with the clause.
+/// Shows the commands in a hint as something to copy. Each begins a clause or follows a colon, and ends with the
+/// clause.
 fn hint(text: &str) -> Markup {
     html! {
         @for (number, clause) in text.split("; ").enumerate() {

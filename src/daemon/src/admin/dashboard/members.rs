@@ -30,7 +30,8 @@ pub(super) fn panel(status: &Status, view: &View) -> Markup {
                     th .name title=(member.name) { (member.name) }
                     td .state.(tone.class()) { (word) }
                     td { (member.vote()) }
-                    // A member that is not reachable may manage any number of nodes, unless this one has taken them over.
+                    // A member that is not reachable may manage any number of nodes, unless this one has taken them
+                    // over.
                     @let is_unknown = tone == Tone::Unknown || (tone == Tone::Critical && !status.quorum.quorate);
                     td .number { @if is_unknown { "?" } @else { (number(member.manages)) } }
                 }

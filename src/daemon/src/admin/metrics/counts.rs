@@ -122,7 +122,8 @@ impl Counts {
         self.count_action(action, 0, 1);
     }
 
-    /// Exports the counters of an action before it first runs. Prometheus sees no increase in the first sample of a series.
+    /// Exports the counters of an action before it first runs. Prometheus sees no increase in the first sample of a
+    /// series.
     pub fn action_defined(&self, action: &str) {
         self.count_action(action, 0, 0);
     }

@@ -121,7 +121,8 @@ impl Address {
         )
     }
 
-    /// Returns the error in place of a 404 or 412 that may be wrong, because the other side of a partition may have written.
+    /// Returns the error in place of a 404 or 412 that may be wrong, because the other side of a partition may have
+    /// written.
     fn unknown_state(&self) -> Refusal {
         let message = format!("the current state of {} is unknown: a site is partitioned", self.owner);
         Refusal::new(ErrorCode::NoQuorum, message, "for details: collective site list")

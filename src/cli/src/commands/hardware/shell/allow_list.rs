@@ -1,7 +1,8 @@
 //! Decides whether a shell command only treats its arguments as data.
 //!
 //! Quotes protect a value from the login shell, but not from a program that interprets it again: another shell, `awk`,
-//! `find -exec`, or a script that is written and then run. No list of those is complete, so this is a list of the others.
+//! `find -exec`, or a script that is written and then run. No list of those is complete, so this is a list of the
+//! others.
 
 /// Programs and builtins that never run an argument or their input as code.
 const DATA_PROGRAMS: [&str; 40] = [
@@ -106,7 +107,8 @@ fn words_of(command: &str) -> Vec<&str> {
     command.split([' ', '\t']).filter(|word| !word.is_empty()).skip_while(|word| *word == "sudo").collect()
 }
 
-/// Returns whether a format of `printf` is fixed and has only `%s`. Some shells evaluate the arguments of `-v` and `%d`.
+/// Returns whether a format of `printf` is fixed and has only `%s`. Some shells evaluate the arguments of `-v` and
+/// `%d`.
 fn prints_only_strings(format: &str) -> bool {
     !format.starts_with('-')
         && !format.replace("%%", "").replace("%s", "").contains(['%', '$', '*', '?', '[', '{', VALUE])

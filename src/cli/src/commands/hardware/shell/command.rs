@@ -1,7 +1,8 @@
 //! Substitutes attribute expressions such as `{location.rack}` into a shell command, without allowing shell injection.
 //!
-//! Braces are left to the shell and its programs unless they contain an expression about the node. A value that is a plain
-//! word may stand anywhere. Any other is quoted, and only accepted if all programs of the command are on the allow-list.
+//! Braces are left to the shell and its programs unless they contain an expression about the node. A value that is a
+//! plain word may stand anywhere. Any other is quoted, and only accepted if all programs of the command are on the
+//! allow-list.
 
 use std::borrow::Cow;
 

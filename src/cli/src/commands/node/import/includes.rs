@@ -5,8 +5,8 @@ use std::path::Path;
 
 use super::IMPORT_BYTES_MAX;
 
-/// Returns the contents of a file with those that it includes. Only files in or below its directory are read, so that an
-/// inventory from elsewhere cannot name any file of the user.
+/// Returns the contents of a file with those that it includes. Only files in or below its directory are read, so that
+/// an inventory from elsewhere cannot name any file of the user.
 pub(super) fn resolve(file: &Path, contents: Vec<u8>) -> Vec<u8> {
     let (Ok(text), Ok(file)) = (str::from_utf8(&contents), file.canonicalize()) else { return contents };
     if !file.is_file() {

@@ -23,7 +23,8 @@ pub(crate) fn shorten(cx: &Context<'_, '_>, changes: &mut Vec<String>) {
     }
 }
 
-/// Sums up lines such as `node n1: created` and `node n1: id.serial=J3`: what is created, changed and removed, and which values.
+/// Sums up lines such as `node n1: created` and `node n1: id.serial=J3`: what is created, changed and removed, and
+/// which values.
 pub(crate) fn summary(changes: &[String]) -> Vec<String> {
     let (mut fates, mut values) = (BTreeMap::new(), BTreeMap::<&str, usize>::new());
     for ChangeLine { subject, change } in changes.iter().filter_map(|line| ChangeLine::parse(line)) {

@@ -1,7 +1,7 @@
 //! Runs QEMU for a rehearsal, and carries the connections of its guest to the server of that boot.
 //!
-//! The guest is in a user-mode network that reaches nothing else. For each connection to the server's address, QEMU starts this
-//! program as `os relay`.
+//! The guest is in a user-mode network that reaches nothing else. For each connection to the server's address, QEMU
+//! starts this program as `os relay`.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};

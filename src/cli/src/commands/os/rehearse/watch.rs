@@ -12,7 +12,8 @@ use super::super::push::{Keys, run_script};
 use super::steps::{Step, Steps};
 use crate::context::{Context, Failure};
 
-/// The first stage prints this before the cause of a failure. Without a network, it cannot report that in any other way.
+/// The first stage prints this before the cause of a failure. Without a network, it cannot report that in any other
+/// way.
 const FAILURE_MARK: &str = "collective: FAILED: ";
 const OS_MARK: &str = "collective: starting the OS";
 const OVERLAY_MARK: &str = "collective: applying the overlay";

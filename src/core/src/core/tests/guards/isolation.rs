@@ -1,4 +1,5 @@
-//! The rule for tenants: whatever a token for rack1 requests, rack2 observes no change, and rack1 gets none of its secrets.
+//! The rule for tenants: whatever a token for rack1 requests, rack2 observes no change, and rack1 gets none of its
+//! secrets.
 //!
 //! The requests are drawn from the schema of [`Request`], so a new kind of request is covered without a change here.
 

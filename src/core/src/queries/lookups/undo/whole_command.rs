@@ -159,7 +159,8 @@ impl Undo<'_> {
         Ok(takeback)
     }
 
-    /// Adds what undoes a command on one node or group, given what was written to it since. Returns what is left as it is.
+    /// Adds what undoes a command on one node or group, given what was written to it since. Returns what is left as it
+    /// is.
     fn take_back(
         &self,
         takeback: &mut CommandUndo,

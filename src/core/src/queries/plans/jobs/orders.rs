@@ -67,7 +67,8 @@ impl Planner {
                     let hint = "add it again: collective action add FILE".to_owned();
                     return Err(Refusal { hint, ..refuse(&format!("the action {removed} was removed")) });
                 }
-                // The check would pass for a version that the node does not have. A second installation needs a new job.
+                // The check would pass for a version that the node does not have. A second installation needs a new
+                // job.
                 let is_diskless = job.definition.spec.deploy.as_ref().is_some_and(|it| it.persistent);
                 order.starts_over = replacement.is_operation && (is_diskless || job.definition.layout.assigns_overlays);
                 order.versions = Some(present);
@@ -106,7 +107,8 @@ impl Planner {
         Ok(puts)
     }
 
-    /// Returns the numbers of the nodes in a noderange that have not succeeded, or without one those with an unknown outcome.
+    /// Returns the numbers of the nodes in a noderange that have not succeeded, or without one those with an unknown
+    /// outcome.
     fn select_for_retry(&self, job: &StoredJob, range: Option<&str>) -> Result<Vec<usize>, Refusal> {
         let named = range.map(|range| self.some_nodes(range)).transpose()?;
         let ids: Option<BTreeSet<_>> =

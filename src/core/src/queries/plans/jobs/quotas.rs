@@ -1,4 +1,5 @@
-//! Limits the stored jobs of each user, so that nobody can keep others from submitting a job or make them lose one early.
+//! Limits the stored jobs of each user, so that nobody can keep others from submitting a job or make them lose one
+//! early.
 
 use std::cmp::Reverse;
 
@@ -28,8 +29,8 @@ const RECENT_MS: u64 = 24 * 3_600_000;
 const BYTES_MAX: usize = 8 << 20;
 /// The same for an administrator.
 const ADMINISTRATOR_BYTES_MAX: usize = 32 << 20;
-/// For how long a job counts against that size even if it has finished. Otherwise a user could make the members replicate
-/// large jobs without a pause, by cancelling each at once.
+/// For how long a job counts against that size even if it has finished. Otherwise a user could make the members
+/// replicate large jobs without a pause, by cancelling each at once.
 const CHARGED_MINUTES: u64 = 10;
 
 /// A finished job that this submission may delete.
