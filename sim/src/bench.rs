@@ -35,7 +35,8 @@ pub(crate) fn bench(sizes: &[usize], window: u64, gossips: bool) -> Result<(), S
         before = Some((*all, measure(*all, *all, window, gossips, before.filter(|(members, _)| members < all))?));
     }
     println!(
-        "bytes: of the core's own frames (leases, probes, comparisons); gossip: bytes of chitchat's; QUIC and IP come on top"
+        "bytes: of the core's own frames (leases, probes, comparisons); gossip: bytes of chitchat's; \
+         QUIC and IP come on top"
     );
     Ok(())
 }

@@ -98,7 +98,8 @@ fn daemon_in(directory: Option<&Path>, this: &Path) -> anyhow::Result<PathBuf> {
     let daemon = directory.join("collectived");
     if !daemon.is_file() {
         bail!(
-            "there is no collectived in {}: build it with `cargo build --bin collectived`, or name its directory with --bin-dir",
+            "there is no collectived in {}: build it with `cargo build --bin collectived`, \
+             or name its directory with --bin-dir",
             directory.display()
         );
     }

@@ -105,7 +105,8 @@ fn a_change_that_another_one_has_overtaken_writes_nothing() {
     let member = shared_bmc();
     let overtake = |nodes: &str, year: u32| {
         format!(
-            "collective attrib {nodes} bmcpass=hush-{year} hardwaremanagement.passwordchanged={year}-01-01T00:00:00.000Z"
+            "collective attrib {nodes} bmcpass=hush-{year} \
+             hardwaremanagement.passwordchanged={year}-01-01T00:00:00.000Z"
         )
     };
     let later_change = format!("collective attrib n[1-2] {NEXT}=hush-later");

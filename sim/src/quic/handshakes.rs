@@ -38,7 +38,8 @@ pub(crate) struct HandshakeTest {
 pub(crate) const ALL: &[HandshakeTest] = &[
     HandshakeTest {
         name: "handshake-under-loss",
-        about: "Two networks link up though three of ten datagrams are lost, and every frame of a stream arrives in order.",
+        about: "Two networks link up though three of ten datagrams are lost, \
+            and every frame of a stream arrives in order.",
         members: 2,
         play: |runner| Box::pin(handshake_under_loss(runner)),
     },
@@ -62,7 +63,8 @@ pub(crate) const ALL: &[HandshakeTest] = &[
     },
     HandshakeTest {
         name: "small-mtu",
-        about: "A path that takes no more than 1,250 bytes, found out half way: the link stays, and large frames arrive.",
+        about: "A path that takes no more than 1,250 bytes, found out half way: the link stays, \
+            and large frames arrive.",
         members: 2,
         play: |runner| Box::pin(small_mtu(runner)),
     },

@@ -34,7 +34,8 @@ const SUBJECTS: [(&str, &str); 7] = [
     ("Status and logs", "status check log jobs monitor wait"),
     (
         "Node control",
-        "power console health sensors eventlog inventory bios firmware setboot identify media bmcreset bmcpassword alive shell ssh reserve release run",
+        "power console health sensors eventlog inventory bios firmware setboot identify media bmcreset bmcpassword \
+         alive shell ssh reserve release run",
     ),
     ("Discovery and OS deployment", "discover deploy os"),
     ("Inventory", "attrib node group import undo backup restore"),

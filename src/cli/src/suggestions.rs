@@ -11,32 +11,44 @@ const WORDS: &[(&str, &str, &str)] = &[
     (",node", "reboot,restart,reset", "to reboot nodes: collective power NODES reboot"),
     (",node", "on,poweron,boot", "to power nodes on: collective power NODES on"),
     (",node", "off,poweroff,shutdown", "to power nodes off: collective power NODES shutdown, or off"),
-    (",node", "start,stop", "for nodes: collective power NODES on, or shutdown; for the daemon: systemctl $WORD collectived"),
+    (",node", "start,stop", "for nodes: collective power NODES on, or shutdown; for the daemon: \
+        systemctl $WORD collectived"),
     (",node,os", "install,provision,reinstall,nodeset,rinstall", "to install an OS: collective deploy NODES PROFILE"),
     (",node", "set,edit,update,modify,label,annotate,chdef", "to set attributes: collective attrib NODES NAME=VALUE"),
     (",node", "get,lsdef", "to list nodes: collective node list; to read attributes: collective attrib NODES [NAME]"),
     (",node", "exec,pdsh,xdsh", "to run a command on nodes: collective shell NODES COMMAND"),
-    (",node", "history,logs,audit", "for the audit log: collective log; for a node's values: collective attrib history NODE"),
+    (",node", "history,logs,audit", "for the audit log: collective log; for a node's values: \
+        collective attrib history NODE"),
     (",node", "info,describe,inspect", "for a node: collective node show NODE; for the collective: collective status"),
-    (",node", "cordon,standby,maintenance", "for a member: collective member drain MEMBER; for nodes: collective reserve NODES --for 2h REASON"),
+    (",node", "cordon,standby,maintenance", "for a member: collective member drain MEMBER; for nodes: \
+        collective reserve NODES --for 2h REASON"),
     ("", "list,ls,nodels", "to list nodes: collective node list; members: collective member list"),
-    ("", "add,create,define,new,mkdef", "to add nodes: collective node define NAMES; a member: collective member invite NAME"),
+    ("", "add,create,define,new,mkdef", "to add nodes: collective node define NAMES; a member: \
+        collective member invite NAME"),
     ("", "remove,rm,rmdef", "to remove nodes: collective node remove NODES; a member: collective member delete MEMBER"),
-    ("", "simulate,simulator,simulation,sim", "for your collective: collective what-if; for any design, use the program collective-sim"),
+    ("", "simulate,simulator,simulation,sim", "for your collective: collective what-if; for any design, \
+        use the program collective-sim"),
     ("", "search", "to find a node: collective node find TEXT"),
     ("", "apply,load", "to define nodes from a file: collective import FILE"),
-    ("", "rollback,revert,redo", "to undo a change: collective undo --change ID; for an image: collective os rollback PROFILE"),
+    ("", "rollback,revert,redo", "to undo a change: collective undo --change ID; for an image: \
+        collective os rollback PROFILE"),
     ("", "unreserve", "to end a reservation: collective release NODES"),
-    ("", "secret,secrets,password", "secrets are attributes: collective attrib NODES -p bmcpass; to read one, use --reveal"),
+    ("", "secret,secrets,password", "secrets are attributes: collective attrib NODES -p bmcpass; to read one, \
+        use --reveal"),
     ("", "version", "for the version: collective --version"),
-    ("", "profile,profiles,image,images,osdeploy,copycds", "to list the OS profiles: collective os list; to add one: collective os import, or os add"),
+    ("", "profile,profiles,image,images,osdeploy,copycds", "to list the OS profiles: collective os list; to add one: \
+        collective os import, or os add"),
     ("", "user,users,auth", "to list who may do what: collective rights list"),
     ("", "login", "for remote access, set COLLECTIVE_API_TOKEN and use --host; see: collective help environment"),
-    ("", "cluster,server,servers,endpoint", "to list the members: collective member list; to check them: collective check"),
+    ("", "cluster,server,servers,endpoint", "to list the members: collective member list; to check them: \
+        collective check"),
     ("", "settings", "to show the configuration: collective config show"),
-    ("", "service,services,vip,resource", "services and virtual IPs are attributes: collective attrib NODE collective.service.HOOK=VALUE"),
-    ("", "rollout", "a rollout is a command with --at-once or --canary, such as power or deploy; to list them: collective jobs"),
-    ("", "chassis,ipmi,ipmitool,bmc", "for the power: collective power NODES [OPERATION]; for the other BMC commands: collective help all"),
+    ("", "service,services,vip,resource", "services and virtual IPs are attributes: collective attrib NODE \
+        collective.service.HOOK=VALUE"),
+    ("", "rollout", "a rollout is a command with --at-once or --canary, such as power or deploy; to list them: \
+        collective jobs"),
+    ("", "chassis,ipmi,ipmitool,bmc", "for the power: collective power NODES [OPERATION]; for the other BMC commands: \
+        collective help all"),
     ("", "bootdev,rsetboot", "for the boot device: collective setboot NODES [DEVICE]"),
     ("", "led,locate,rbeacon", "for the identify LED: collective identify NODES on"),
     ("", "sdr,rvitals", "to read the sensors: collective sensors NODES"),
@@ -44,7 +56,8 @@ const WORDS: &[(&str, &str, &str)] = &[
     ("", "sel,reventlog", "for the BMC event log: collective eventlog NODES"),
     ("", "sol,rcons", "for the serial console: collective console NODE"),
     ("", "rflash", "to update firmware: collective firmware NODES update FILE"),
-    ("", "nodeapply", "to update the files of running nodes: collective os sync NODES; to run a script: collective shell NODES COMMAND"),
+    ("", "nodeapply", "to update the files of running nodes: collective os sync NODES; to run a script: \
+        collective shell NODES COMMAND"),
     ("", "confluent2hosts,confluent2dnsmasq,confluent2ansible,confluent2xcat,confluent2lxca", "to write the inventory for another tool: collective help node export"),
     ("", "nodel2traceroute", "for the switch port of a node: collective node show NODE"),
     ("", "rspconfig,dir2img,nodereseat,nodestorage,nodelicense,nodersync", "this is not built in, but an action can run another tool: collective help actions"),
@@ -52,7 +65,8 @@ const WORDS: &[(&str, &str, &str)] = &[
     ("node,os", "ssh,power,console,health,sensors,deploy,attrib,reserve,move", "it is a command of its own: collective $WORD NODES"),
     ("action", "run", "to run an action: collective run NODES ACTION"),
     ("node", "status", "for the last known states: collective node list -l; to query the BMCs: collective power NODES"),
-    ("group", "show,get,info,set,edit", "for its attributes: collective attrib --group GROUP; for its nodes: collective node list GROUP"),
+    ("group", "show,get,info,set,edit", "for its attributes: collective attrib --group GROUP; for its nodes: \
+        collective node list GROUP"),
     ("member", "stop,kill,shutdown,halt,pause,disable,abort,cancel", "to move its nodes away: collective member drain MEMBER; to stop it, run on that server: systemctl stop collectived"),
     ("member", "start,restart", "run on that server: systemctl $WORD collectived"),
     ("member", "replace,rejoin,reinvite", "invite the server under its old name: collective member invite NAME"),
@@ -62,7 +76,8 @@ const WORDS: &[(&str, &str, &str)] = &[
     ("os", "disable", "remove /etc/collective/conf.d/boot.toml, then: systemctl stop collective-boot"),
     ("config", "set,edit,reload", "edit /etc/collective/collective.toml, then restart collectived"),
     ("power", "restart", "use reboot (clean), reset (immediate) or cycle (off, then on)"),
-    ("power", "pdu_on,pdu_off,pdu_status", "the built-in action only uses BMCs; a PDU needs a custom action: collective help actions"),
+    ("power", "pdu_on,pdu_off,pdu_status", "the built-in action only uses BMCs; a PDU needs a custom action: \
+        collective help actions"),
     ("eventlog,setboot", "list,show,get,status,stat", "to show it, omit $WORD"),
     ("identify", "show,get,status,stat", "the LED can only be set, not read"),
     ("rights grant,rights revoke,token create", "power,reboot", "the right to control power is called switch"),
@@ -128,9 +143,12 @@ const FILLERS: &str = "to,as,set,create,save,chassis,node,nodes";
 /// Commands after which people put an argument that they do not take there, and the hint.
 #[rustfmt::skip]
 const EXTRA_ARGUMENTS: &[(&str, &str)] = &[
-    ("status,show", "it describes the collective; for a node: collective node show NODE; for a member's view: collective @MEMBER status"),
-    ("check", "it checks the collective; for nodes: collective health NODES; for a member's view: collective @MEMBER check"),
-    ("events", "for the BMC event log of nodes: collective eventlog NODES; for a member's events: collective @MEMBER events"),
+    ("status,show", "it describes the collective; for a node: collective node show NODE; for a member's view: \
+        collective @MEMBER status"),
+    ("check", "it checks the collective; for nodes: collective health NODES; for a member's view: \
+        collective @MEMBER check"),
+    ("events", "for the BMC event log of nodes: collective eventlog NODES; for a member's events: \
+        collective @MEMBER events"),
     ("leave", "run it on $WORD itself; if that is gone for good: collective member delete $WORD"),
     ("voters", "to change their number: collective member voters --ideal N"),
     ("move", "the member is an option: collective move NODES --to MEMBER"),
@@ -148,12 +166,15 @@ const MISSING_ARGUMENTS: &[(&str, &str)] = &[
     ("undo,attrib undo", "name a node, --group GROUP or --change ID; for recent changes and their IDs: collective log"),
     ("wait", "name a condition, as in: collective wait --quorum"),
     ("health", "name nodes, or everything for all of them; for the collective itself: collective check"),
-    ("bmcpassword", "give the nodes, separated by commas, and then either nothing for random passwords, or both USER and PASSWORD"),
+    ("bmcpassword", "give the nodes, separated by commas, and then either nothing for random passwords, \
+        or both USER and PASSWORD"),
     ("reserve", "a reservation needs a duration and a reason, as in: collective reserve n1 --for 2h 'disk repair'"),
     ("attrib", "to read: collective attrib NODES [NAME]; to set: collective attrib NODES NAME=VALUE"),
-    ("run", "give the nodes and an action, as in: collective run n1 alive; to list the actions: collective action list"),
+    ("run", "give the nodes and an action, as in: collective run n1 alive; to list the actions: \
+        collective action list"),
     ("recover", "only if quorum is lost for good, name the members that remain, as in --keep mgt1"),
-    ("site change", "give the complete new list with either option or both, as in: collective site change SITE --nodes 'n[1-9]'"),
+    ("site change", "give the complete new list with either option or both, as in: \
+        collective site change SITE --nodes 'n[1-9]'"),
 ];
 
 /// Commands that take rights, and what people put among these.

@@ -173,7 +173,8 @@ fn tell_name(config: &Config, state: &State) {
     let made = HostName::of_this_machine();
     let me = state.kept.roster.as_ref().zip(state.kept.me).and_then(|(roster, me)| roster.member(me));
     if config.name.is_none() && made.is_changed() && me.is_some_and(|me| me.name == made.name) {
-        tracing::info!(host = made.host, name = %made.name, "the host name is not a valid member name; using one derived from it");
+        tracing::info!(host = made.host, name = %made.name, "the host name is not a valid member name; using one \
+            derived from it");
     }
 }
 

@@ -369,7 +369,8 @@ async fn watch_address(
         if is_here {
             tracing::info!(%address, "the listen address is now available");
         } else {
-            tracing::warn!(%address, "the listen address is not available on this host; other members cannot reach this one");
+            tracing::warn!(%address, "the listen address is not available on this host; \
+                other members cannot reach this one");
         }
     };
     if !is_here {

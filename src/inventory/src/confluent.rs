@@ -209,7 +209,8 @@ mod tests {
                 "group everything: dns.domain=example.org",
                 "group odd: noderange=n1",
                 "group rack1: hardwaremanagement.manager=10.0.0.{n1+100} location.rack=r1",
-                "node n1 [rack1]: custom.broken={n3} custom.python=1 custom.typed={{n1}} custom.upper={node.upper()} id.index=1 net.pxe.bootable=true",
+                "node n1 [rack1]: custom.broken={n3} custom.python=1 custom.typed={{n1}} custom.upper={node.upper()} \
+                 id.index=1 net.pxe.bootable=true",
                 "node n2 [rack1]: hardwaremanagement.manager=192.0.2.2",
             ]
         );

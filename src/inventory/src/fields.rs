@@ -79,7 +79,8 @@ const WORDS: &[(&str, &str)] = &[
     // Words that only give an index or a position within an object.
     (
         "",
-        "primary main internal default boot pxe nic interface interfaces networkdevices devicetype hardware bios smbios",
+        "primary main internal default boot pxe nic interface interfaces networkdevices devicetype hardware bios \
+         smbios",
     ),
     ("", "driver info details data properties parameters attributes metadata spec status labels nics tags"),
     ("", "information attrs vars variables facts dmi"),
@@ -106,7 +107,8 @@ const MEANINGS: &[(&str, &str)] = &[
     ("net.vlan_id", "vlan, vlan id"),
     (
         CONTROLLER,
-        "controller, controller ip, controller host, controller host name, management ip, power ip, power management ip",
+        "controller, controller ip, controller host, controller host name, management ip, power ip, \
+         power management ip",
     ),
     ("hardwaremanagement.deviceid", "controller systemid, management systemid"),
     ("net.bmc.hwaddr", "controller mac, controller mac ip"),

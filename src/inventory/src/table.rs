@@ -323,9 +323,8 @@ mod tests {
         let table = "name,iLO,bmc,iDRAC,iDRAC password,ilo_pass\nn1,10.0.0.1,10.0.0.2,10.0.0.2,a,b\n";
         assert_eq!(
             read(table),
-            [
-                "node n1: custom.iLO=10.0.0.1 custom.nodesecret.ilo_pass=b hardwaremanagement.manager=10.0.0.2 secret.hardwaremanagementpassword=a"
-            ]
+            ["node n1: custom.iLO=10.0.0.1 custom.nodesecret.ilo_pass=b hardwaremanagement.manager=10.0.0.2 \
+                 secret.hardwaremanagementpassword=a"]
         );
         let found = told(table);
         let other = "the column bmc already sets hardwaremanagement.manager";

@@ -226,7 +226,9 @@ mod tests {
             [
                 "group compute:",
                 "group rack1: hardwaremanagement.manager=10.0.0.{n1} location.rack=r1",
-                "node n1 [compute,rack1]: custom.arch=x86_64 custom.macs=02:00:00:00:01:01!n1|02:00:00:00:01:02!n1-ib hardwaremanagement.manager=192.0.2.101 net.hwaddr=02:00:00:00:01:01 net.ipv4_address=192.0.2.1 secret.hardwaremanagementpassword=hush",
+                "node n1 [compute,rack1]: custom.arch=x86_64 custom.macs=02:00:00:00:01:01!n1|02:00:00:00:01:02!n1-ib \
+                 hardwaremanagement.manager=192.0.2.101 net.hwaddr=02:00:00:00:01:01 net.ipv4_address=192.0.2.1 \
+                 secret.hardwaremanagementpassword=hush",
             ]
         );
         assert_eq!(read("Object name: n1\n    bmc=192.0.2.1\n"), ["node n1: hardwaremanagement.manager=192.0.2.1"]);
@@ -278,7 +280,8 @@ mod tests {
             [
                 "group compute: hardwaremanagement.manager=10.0.0.{n1} secret.hardwaremanagementpassword=hush",
                 "group everything: secret.hardwaremanagementuser=admin",
-                "node n1 [compute]: custom.macs=02:00:00:00:00:01!n1|02:00:00:00:00:02!n1-ib net.hwaddr=02:00:00:00:00:01",
+                "node n1 [compute]: custom.macs=02:00:00:00:00:01!n1|02:00:00:00:00:02!n1-ib \
+                 net.hwaddr=02:00:00:00:00:01",
             ]
         );
         let warnings = told(&text);

@@ -35,7 +35,8 @@ const SIMPLE_RULE: &str =
     "it must be 1 to 63 letters, digits, dots, dashes or underscores and start with a letter or digit";
 const NODE_RULE: &str =
     "it must be 1 to 253 letters, digits, dots, dashes or underscores and start with a letter or digit";
-const ATTRIBUTE_RULE: &str = "it must be words of letters, digits, dashes and underscores joined by dots, such as custom.owner, at most 128 bytes";
+const ATTRIBUTE_RULE: &str = "it must be words of letters, digits, dashes and underscores joined by dots, \
+    such as custom.owner, at most 128 bytes";
 
 fn is_simple(text: &str) -> bool {
     text.len() <= NAME_BYTES_MAX && is_node(text)

@@ -27,7 +27,8 @@ const SETUP: [&str; 15] = [
     "group define watched collective.monitor.fans=1h",
     "group define retired",
     "node define n[1-3] groups=rack1",
-    "node define n4 groups=rack1 bmc=10.0.9.{custom.slot} custom.slot=4 net.ipv4_address=10.1.0.4 secret.adminpassword=hush-n4",
+    "node define n4 groups=rack1 bmc=10.0.9.{custom.slot} custom.slot=4 net.ipv4_address=10.1.0.4 \
+     secret.adminpassword=hush-n4",
     "node define n[11-12] groups=rack2 net.ipv4_address=10.2.0.{n1} net.hwaddr=52:54:00:00:00:{n1} info.note=private-1",
     "node define v20 groups=vault,watched bmc=10.0.8.20",
     "node define m5,m6 groups=retired info.note=private-2",

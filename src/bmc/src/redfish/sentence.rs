@@ -148,7 +148,8 @@ mod tests {
 
     #[test]
     fn an_event_without_a_message_is_described_from_its_fields() {
-        let record = "Event_Data_2 : 255, Sensor_Number : 9, Event_Dir : Deassertion event, Event_Type : Slow, Sensor_Type : Fan, ";
+        let record = "Event_Data_2 : 255, Sensor_Number : 9, Event_Dir : Deassertion event, Event_Type : Slow, \
+            Sensor_Type : Fan, ";
         for (entry, said) in [
             (json!({ "Message": "Dead", "SensorType": "Fan" }), "Dead"),
             (

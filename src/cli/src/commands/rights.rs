@@ -164,7 +164,8 @@ fn if_unknown(grantee: &Grantee) -> Option<String> {
                 "create it with groupadd".to_owned()
             };
             Some(format!(
-                "! granted, but this host has no group {name}; {remedy}; to take it back: collective rights revoke {name}"
+                "! granted, but this host has no group {name}; {remedy}; to take it back: \
+                 collective rights revoke {name}"
             ))
         }
     }

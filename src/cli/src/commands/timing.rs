@@ -111,7 +111,8 @@ pub(crate) fn warn_if_differs(
 ) -> Result<(), Failure> {
     match in_force {
         Some(in_force) if in_force != configured => cx.note(&format!(
-            "! {origin} sets profile {configured}, but the collective uses {in_force}; to change it: collective member timing {configured}"
+            "! {origin} sets profile {configured}, but the collective uses {in_force}; to change it: \
+             collective member timing {configured}"
         )),
         _ => Ok(()),
     }

@@ -63,7 +63,8 @@ impl Core {
         self.follow_renamings();
         if self.cx.roster.member(self.cx.me).is_none() {
             let notice = format!(
-                "this member was taken off the roster in epoch {}; its data stays readable with --stale; to rejoin, run `collective invite {}` on a member and `collective join` here",
+                "this member was taken off the roster in epoch {}; its data stays readable with --stale; to rejoin, \
+                 run `collective invite {}` on a member and `collective join` here",
                 self.cx.roster.version.epoch,
                 self.cx.name.as_ref().map_or("NAME", |name| name.as_str()),
             );
@@ -128,7 +129,8 @@ impl Core {
 
 fn notice_of_leave(name: &MemberName) -> String {
     format!(
-        "this member has left the collective; its data stays readable with --stale; to rejoin, run `collective invite {name}` on a member and `collective join` here"
+        "this member has left the collective; its data stays readable with --stale; to rejoin, \
+         run `collective invite {name}` on a member and `collective join` here"
     )
 }
 

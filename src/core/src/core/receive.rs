@@ -210,7 +210,8 @@ fn incompatibility(cx: &Context, id: MemberId, hello: &Hello) -> Option<String> 
     let name = cx.name_of(id);
     if !hello.speaks_ours() || hello.cluster != cx.roster.cluster {
         return Some(format!(
-            "{name} runs {} and speaks wire versions {} to {}, this member speaks {} to {}; bring both to the same version",
+            "{name} runs {} and speaks wire versions {} to {}, this member speaks {} to {}; \
+             bring both to the same version",
             hello.software, hello.wire_min, hello.wire_max, WIRE_MIN, WIRE_MAX
         ));
     }

@@ -94,7 +94,8 @@ impl UnreachableSite {
         let since = self.silent_for.map(|silent| format!(" for {}", age(millis(silent)))).unwrap_or_default();
         let hint = if self.is_alive {
             format!(
-                "run the command on a member that has a link to {name}: there, `collective site list` shows it as connected"
+                "run the command on a member that has a link to {name}: there, \
+                 `collective site list` shows it as connected"
             )
         } else {
             format!("wait until {name} reconnects, or control and edit its nodes on one of its members")

@@ -159,7 +159,10 @@ impl CoreView<'_> {
         if member.is_voter() {
             let has_old_disk = self.leases.has_old_disk(self.cx, self.peers, *id);
             return has_old_disk.then(|| {
-                format!("the vote of {name} does not count because it runs from an old copy of its disk: collective invite {name}")
+                format!(
+                    "the vote of {name} does not count because it runs from an old copy of its disk: \
+                    collective invite {name}"
+                )
             });
         }
         Some(format!("{name} has no vote because {}", self.why_no_vote(member)))

@@ -42,7 +42,8 @@ use super::caller::Caller;
 use super::routes::answer;
 
 /// The Content Security Policy, which lets the dashboard load only its own files.
-const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
+const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; form-action 'self'; \
+    base-uri 'none'; frame-ancestors 'none'";
 /// How long the page waits for the nodes if it has no recent copy. The script gives up after four seconds.
 const NODES_WITHIN: Duration = Duration::from_secs(3);
 

@@ -383,7 +383,8 @@ fn invalid_request(cause: impl Display) -> Refusal {
         |name| format!("invalid request: there is none named {name}"),
     );
     let hint = format!(
-        "POST /v1/requests expects a JSON document such as {EXAMPLE}; for all requests and their keys: GET /v1/openapi.json"
+        "POST /v1/requests expects a JSON document such as {EXAMPLE}; for all requests and their keys: \
+         GET /v1/openapi.json"
     );
     Refusal::new(ErrorCode::Usage, message, hint)
 }

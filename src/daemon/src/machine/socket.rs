@@ -39,7 +39,8 @@ fn listen_as_before(address: SocketAddr, state_dir: &Path) -> anyhow::Result<Bou
     let port = bound.socket.local_addr()?.port();
     let opened = std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&file);
     if let Err(error) = opened.and_then(|mut file| writeln!(file, "{port}").and_then(|()| file.sync_all())) {
-        tracing::warn!(%error, file = %file.display(), "cannot save the port number; the next start will use another port");
+        tracing::warn!(%error, file = %file.display(), "cannot save the port number; the next start will use another \
+            port");
     }
     Ok(bound)
 }

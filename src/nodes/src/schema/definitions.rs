@@ -32,12 +32,14 @@ macro_rules! attributes {
 
 attributes! {
     Management: any("collective.manager", "Preferred manager of the node"),
-    Management: any("collective.managercandidates", "Members that may manage the node after a failover, in noderange syntax"),
+    Management: any("collective.managercandidates", "Members that may manage the node after a failover, \
+        in noderange syntax"),
     Management: one_of("collective.managerpolicy", &["spread", "ordered"], "How a candidate is chosen: spread evenly, or in the listed order"),
     Management: one_of("collective.failback", &["none", "prefer", "balance"], "Automatic failback: move the node back to its preferred manager, or keep the nodes balanced"),
     Management: Definition { name: SINGLE_MANAGER, about: "Whether the node is allowed to have no standby manager", values: Values::Boolean },
     Management: Definition { name: "collective.monitor.NAME", about: "Interval at which the manager polls the node with the action NAME", values: Values::Interval },
-    Management: any("collective.service.NAME", "Value for the hook service.d/NAME, which runs a service such as a virtual IP on the node's manager"),
+    Management: any("collective.service.NAME", "Value for the hook service.d/NAME, which runs a service such as a \
+        virtual IP on the node's manager"),
     Management: Definition { name: SERVICE_TIMEOUT, about: "How long a new manager waits for the services of a lost manager to stop; default: half a lease", values: Values::Time },
     Management: any("bios.NAME", "Desired value of the BIOS setting NAME; collective bios --apply sets it"),
     Management: one_of("console.logging", &["full", "memory", "interactive", "none"], "Console logging mode"),
@@ -48,9 +50,11 @@ attributes! {
     Management: one_of("deployment.apiarmed", &["once", "continuous"], "Deployment: with continuous, a diskless node also gets its secrets after an unattended reboot"),
     Information: address("deployment.client_ip", "Deployment: IP address from which the node deploys"),
     None: one_of("deployment.encryptboot", &["tpm2", "tpm2:*", "none"], "Deployment: encryption method for the boot volume"),
-    Management: any("deployment.ignoreunits", "Deployment: failed units that do not stop a rollout, separated by commas, or all"),
+    Management: any("deployment.ignoreunits", "Deployment: failed units that do not stop a rollout, \
+        separated by commas, or all"),
     Management: some_of("deployment.lock", &["autolock", "locked", "unlocked"], "Deployment: blocks new deployments, immediately (locked) or after the current one (autolock)"),
-    Image: any("deployment.overlays", "Deployment: named overlays for the image, separated by commas; a later one takes precedence"),
+    Image: any("deployment.overlays", "Deployment: named overlays for the image, separated by commas; \
+        a later one takes precedence"),
     Management: any("deployment.pendingprofile", "Deployment: profile for the next network boot (PXE)"),
     Management: any("deployment.profile", "Deployment: last deployed profile"),
     None: any("deployment.sealedapikey", "Deployment: the node's API key, sealed to its TPM"),
@@ -59,14 +63,17 @@ attributes! {
     Information: any("deployment.state", "Deployment: last state reported by the profile"),
     Information: any("deployment.state_detail", "Deployment: details of the last reported state"),
     Information: any("deployment.state_last_updated", "Deployment: time of the last state report"),
-    Boot: any("deployment.storage", "Deployment: target disk, by name or by a path such as /dev/disk/by-id/ID; two of them, separated by a comma, make a mirror"),
+    Boot: any("deployment.storage", "Deployment: target disk, by name or by a path such as /dev/disk/by-id/ID; \
+        two of them, separated by a comma, make a mirror"),
     Management: Definition { name: "deployment.timeout", about: "Deployment: how long each state of a boot or installation may last", values: Values::Time },
     None: some_of("deployment.useinsecureprotocols", &["always", "firmware", "never"], "Deployment: boot phases that may use TFTP and plain HTTP"),
-    Management: any("deployment.wipedisks", "Deployment: disks that --wipe erases, separated by commas; default: local, for all local disks"),
+    Management: any("deployment.wipedisks", "Deployment: disks that --wipe erases, separated by commas; default: \
+        local, for all local disks"),
     None: any("discovery.nodeconfig", "Discovery: settings to apply to a discovered node"),
     None: Definition { name: "discovery.passwordrules", about: "Discovery: password rules for a discovered BMC", values: Values::Keys(&["expiration", "loginfailures", "complexity", "reuse"]) },
     Management: some_of("discovery.policy", &["manual", "permissive", "pxe", "open", "verified"], "Automatic adoption of a matching machine: pxe for its boot NIC, permissive or open for its BMC too; default: manual"),
-    Image: any("disk.NAME.device", "Disk for the scratch or swap partition NAME, by name or by a path such as /dev/disk/by-id/ID"),
+    Image: any("disk.NAME.device", "Disk for the scratch or swap partition NAME, by name or by a path such as \
+        /dev/disk/by-id/ID"),
     Image: one_of("disk.NAME.format", &["ext4", "xfs", "swap"], "File system of that partition; default: ext4"),
     Image: any("disk.NAME.mount", "Mount point of that partition"),
     Image: any("disk.NAME.options", "Mount options of that partition, such as nosuid,nodev"),
@@ -77,15 +84,19 @@ attributes! {
     Information: any("enclosure.bay", "Bay in the enclosure"),
     Information: any("enclosure.extends", "Next enclosure manager towards the uplink"),
     Information: any("enclosure.manager", "Manager of the node's enclosure"),
-    Management: any("firmware.NAME", "Baseline version of the firmware component NAME, which the monitor firmware-drift compares"),
+    Management: any("firmware.NAME", "Baseline version of the firmware component NAME, \
+        which the monitor firmware-drift compares"),
     Management: Definition { name: "groups", about: "Groups of the node, in order of precedence; everything is always last", values: Values::Groups },
     Management: any("hardwaremanagement.deviceid", "ID of the device on its hardware manager"),
-    Management: address("hardwaremanagement.manager", "BMC address, with an optional prefix length or port, or BMC URL"),
-    None: any("hardwaremanagement.manager_tls_name", "Name in the BMC's TLS certificate, if it differs from the address"),
+    Management: address("hardwaremanagement.manager", "BMC address, with an optional prefix length or port, \
+        or BMC URL"),
+    None: any("hardwaremanagement.manager_tls_name", "Name in the BMC's TLS certificate, if it differs from the \
+        address"),
     Management: any("hardwaremanagement.method", "BMC protocol; default: ipmi"),
     Information: any(bmc_password::CHANGED, "When bmcpassword last changed the BMC's password"),
     Management: any(bmc_password::PENDING, "True while a password change by bmcpassword is incomplete"),
-    Management: any("hardwaremanagement.port", "TCP or UDP port of the BMC if a number; otherwise its physical network port, such as dedicated"),
+    Management: any("hardwaremanagement.port", "TCP or UDP port of the BMC if a number; otherwise its physical network \
+        port, such as dedicated"),
     Information: any("hardwaremanagement.type", "Device type, for hardware managers that distinguish types"),
     None: any("hardwaremanagement.vlan", "VLAN ID of the BMC"),
     Management: one_of("id.architecture", &["x86_64", "aarch64"], "CPU architecture, which an image must have"),
@@ -101,7 +112,8 @@ attributes! {
     Information: any("location.u", "Position in the rack, in rack units"),
     Boot: Definition { name: "net.bootable", about: "Whether the interface is used for network boot", values: Values::Boolean },
     None: any("net.connection_name", "Name of the connection or team"),
-    Image: any("net.extra_settings", "Additional connection settings, as KEY=VALUE separated by semicolons; only ipv4.routes and ipv6.routes are applied"),
+    Image: any("net.extra_settings", "Additional connection settings, as KEY=VALUE separated by semicolons; \
+        only ipv4.routes and ipv6.routes are applied"),
     Boot: any("net.hostname", "Host names of the node on this network"),
     Boot: any("net.hwaddr", "MAC address, or InfiniBand port GUID"),
     Image: one_of("net.infiniband_mode", &["datagram", "connected"], "IPoIB mode; default: connected for an MTU above 4092"),
@@ -117,7 +129,8 @@ attributes! {
     Management: any("net.switch", "Switch to which the interface is connected"),
     Management: any("net.switchport", "Port on that switch"),
     Image: one_of("net.team_mode", &["lacp", "loadbalance", "roundrobin", "activebackup", "none"], "Teaming (bonding) mode"),
-    Image: one_of("net.type", &["ethernet", "infiniband"], "Link type; default: by the hardware address, or else by the name"),
+    Image: one_of("net.type", &["ethernet", "infiniband"], "Link type; default: by the hardware address, or else by \
+        the name"),
     Image: any("net.vlan_id", "VLAN ID, or InfiniBand partition key in hexadecimal"),
     Boot: Definition { name: "ntp.servers", about: "NTP servers", values: Values::Addresses },
     Information: any("power.outlet", "PDU outlet that powers the node"),
@@ -136,11 +149,14 @@ attributes! {
     Management: any("secret.ipmikg", "IPMI key K_G, if the BMC uses one"),
     None: any("secret.selfapiarmtoken", "One-time token with which the node requests its API key"),
     None: any("secret.snmpcommunity", "SNMP community string"),
-    Management: any("secret.oldsshauthority", "The SSH certificate authority before the last rotation, with which members still log in"),
+    Management: any("secret.oldsshauthority", "The SSH certificate authority before the last rotation, \
+        with which members still log in"),
     Management: any("secret.overlaykey", "The key that encrypts the private files of overlays"),
-    Boot: any("secret.sshauthority", "The private key of the SSH certificate authority that the node trusts, in OpenSSH's format"),
+    Boot: any("secret.sshauthority", "The private key of the SSH certificate authority that the node trusts, \
+        in OpenSSH's format"),
     None: any("snmp.privacyprotocol", "SNMPv3 privacy protocol"),
-    Image: any("ssh.trustnodes", "Nodes whose users, except root, may log in to this node over SSH without a key, as a noderange"),
+    Image: any("ssh.trustnodes", "Nodes whose users, except root, may log in to this node over SSH without a key, \
+        as a noderange"),
     None: any("trusted.subnets", "Remote subnets that are trusted like local ones"),
     Information: one_of("type", &["server", "switch", "rackmount", "dense", "enclosure"], "Node type; default: server"),
 }

@@ -69,7 +69,8 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
         return Err(refuse(ErrorCode::BadData, format!("there is no file {path}"), hint));
     }
     let backup = Backup::read(&cx.read_bytes(&args.file, DATABASE_BYTES_MAX)?).map_err(|what| {
-        let hint = "nothing was changed; name an uncompressed file of `collective backup`, or for an inventory: collective import FILE";
+        let hint = "nothing was changed; name an uncompressed file of `collective backup`, or for an inventory: \
+            collective import FILE";
         refuse(ErrorCode::BadData, format!("{path}: {what}"), hint)
     })?;
     let stale = if backup.about.stale { ", possibly without the latest writes" } else { "" };

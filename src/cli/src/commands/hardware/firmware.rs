@@ -65,7 +65,8 @@ pub(crate) fn firmware(cx: &mut Context<'_, '_>, mut args: FirmwareArgs) -> Resu
             list(cx, args.options, &args.noderange)
         }
         _ => {
-            let hint = "to list versions: collective firmware NODES | grep NAME; to update: collective firmware NODES update FILE";
+            let hint = "to list versions: collective firmware NODES | grep NAME; to update: \
+                collective firmware NODES update FILE";
             Err(refuse(ErrorCode::Usage, "expected only a noderange, or `update` and one file", hint))
         }
     }

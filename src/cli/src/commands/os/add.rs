@@ -85,7 +85,8 @@ fn read_directory(args: &AddArgs) -> Result<(Manifest, OsProfile), Failure> {
     }
     let profile = manifest.profile(&args.dir, name).map_err(invalid)?;
     check_syntax(&profile.templates).map_err(|error| {
-        let hint = "put other braces between {% raw %} and {% endraw %}, or list the file in profile.toml: verbatim = [\"FILE\"]";
+        let hint = "put other braces between {% raw %} and {% endraw %}, or list the file in profile.toml: \
+            verbatim = [\"FILE\"]";
         refuse(ErrorCode::BadData, error, hint)
     })?;
     Ok((manifest, profile))

@@ -392,7 +392,8 @@ fn next_step(job: &JobReport, abort: Option<&Abort>) -> Option<String> {
     let (id, reason) = (&job.id, job.reason.as_deref().unwrap_or_default());
     match (abort, job.state) {
         (Some(Abort::Lost(_)), _) => Some(format!(
-            "job {id} finishes the nodes that have begun, and then pauses; check on another member: collective jobs show {id}"
+            "job {id} finishes the nodes that have begun, and then pauses; check on another member: \
+             collective jobs show {id}"
         )),
         (None, JobState::Paused) => Some(format!("job {id} is paused: {reason}; {}", way_forward(job))),
         (None, JobState::Cancelled) => Some(format!("job {id} was {reason}")),

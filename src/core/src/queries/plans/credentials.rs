@@ -264,7 +264,8 @@ fn is_definition(put: &Put) -> bool {
 
 fn lost_note(nodes: &[NodeName]) -> String {
     format!(
-        "! the BMC password that bmcpassword had set on the removed {} is not brought back; for that, undo the removal instead",
+        "! the BMC password that bmcpassword had set on the removed {} is not brought back; for that, \
+         undo the removal instead",
         some_of(nodes)
     )
 }

@@ -17,13 +17,15 @@ pub(super) fn found(found: &Result<Found, String>) -> Markup {
         @match &found.nodes[..] {
             [] => {
                 h2 { "Not found" }
-                p { "No node has " strong { (found.text) } " as its name, group, rack, IP address, MAC address or serial number." }
+                p { "No node has " strong { (found.text) } " as its name, group, rack, IP address, MAC address or \
+                    serial number." }
             }
             [node] => { h2 { (node.status.node) } (one(node, found.stale)) }
             _ => { h2 { (node_count(found.count)) } (several(found)) }
         }
         @if !found.by.is_empty() && !found.nodes.is_empty() { p .note { "Found by " (found.by) "." } }
-        @if found.stale { p .note { (Tone::Warning.icon()) "These details may be outdated: this member has no quorum, or cannot reach the site." } }
+        @if found.stale { p .note { (Tone::Warning.icon()) "These details may be outdated: this member has no quorum, \
+            or cannot reach the site." } }
     }
 }
 

@@ -53,7 +53,8 @@ pub(super) fn all(overview: &Overview) -> Markup {
                 }
             }
         }
-        @if omitted > 0 { p .note { (number(omitted)) " more racks are not shown. Racks with problems are shown first." } }
+        @if omitted > 0 { p .note { (number(omitted)) " more racks are not shown. Racks with problems are shown \
+            first." } }
         @if nodes > 0 && overview.racks.iter().all(|rack| rack.name.is_empty()) {
             p .note { "To draw racks, set " code { "location.rack" } " and " code { "location.u" } "." }
         }
@@ -161,7 +162,8 @@ fn elevation(rack: &Rack, tally: &Tally, top: u8) -> Markup {
                 }
             }
             @if !unplaced.is_empty() { div .unplaced { @for node in unplaced { (cell(node)) } } }
-            @if omitted > 0 { p .note { (number(omitted)) " more nodes are not shown. Nodes with problems are shown first." } }
+            @if omitted > 0 { p .note { (number(omitted)) " more nodes are not shown. Nodes with problems are shown \
+                first." } }
         }
     }
 }

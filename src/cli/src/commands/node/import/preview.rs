@@ -76,7 +76,9 @@ pub(super) fn reading(file: &str, inventory: &Inventory, is_whole: bool) -> Vec<
     lines.extend(guesses.iter().take(most(GUESSES_MAX)).map(|guess| format!("guessed: {guess}")));
     if !guesses.is_empty() {
         lines.push(
-            "if a guess is wrong, change the mapping: --column 'NAME=node', 'NAME=ATTRIBUTE', or 'NAME=' to skip a column".to_owned(),
+            "if a guess is wrong, change the mapping: --column 'NAME=node', 'NAME=ATTRIBUTE', \
+             or 'NAME=' to skip a column"
+                .to_owned(),
         );
     }
     lines

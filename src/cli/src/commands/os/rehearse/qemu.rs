@@ -99,7 +99,8 @@ fn arguments(options: &Options<'_>) -> Vec<String> {
         Architecture::X86_64 => "-accel tcg -cpu max",
         Architecture::Aarch64 => "-accel tcg -cpu max,pauth=off",
     };
-    let fixed = "-nodefaults -no-user-config -display none -no-reboot -serial stdio -device virtio-rng-pci -kernel linux -initrd initrd";
+    let fixed = "-nodefaults -no-user-config -display none -no-reboot -serial stdio -device virtio-rng-pci -kernel \
+        linux -initrd initrd";
     let mut words: Vec<_> = fixed.split(' ').chain(processor.split(' ')).map(str::to_owned).collect();
     let mut add = |option: &str, value: String| words.extend([option.to_owned(), value]);
     add("-machine", board.to_owned());

@@ -107,7 +107,8 @@ fn two_tenants() -> (Bench, String) {
         "set-group everything secret.overlaykey=00",
         "set n[1-4] net.ipv4_address=10.0.0.{n1} net.hwaddr=02:00:00:00:00:0{n1}",
         "set n3 net.ib0.ipv4_address=10.1.0.3",
-        "set-group rack2 dns.domain=b.example deployment.profile=finance deployment.overlays=payroll custom.nodesecret.key=2",
+        "set-group rack2 dns.domain=b.example deployment.profile=finance deployment.overlays=payroll \
+         custom.nodesecret.key=2",
         "grant user:bob switch rack2",
     ]);
     let created = bench.ask(ADMIN, "create-token tenant edit,deploy,run:shell rack1");

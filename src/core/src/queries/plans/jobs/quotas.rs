@@ -100,7 +100,8 @@ impl Planner {
         }
         if own_unfinished >= UNFINISHED_MAX || all_unfinished >= ALL_UNFINISHED_MAX + reserve {
             let message = format!(
-                "too many running and paused jobs: the limit is {UNFINISHED_MAX} per user, and {ALL_UNFINISHED_MAX} in total"
+                "too many running and paused jobs: the limit is {UNFINISHED_MAX} per user, \
+                 and {ALL_UNFINISHED_MAX} in total"
             );
             return Err(Refusal::new(
                 ErrorCode::TryAgain,

@@ -97,7 +97,8 @@ impl Planner {
         let awaits_boot = steps.iter().any(|step| matches!(step, Step::AwaitBoot { .. }));
         if awaits_boot && self.others.has_older_release {
             notes.push(format!(
-                "{WARNING_PREFIX}a member of release 0.5 cannot ask its nodes for their new boot; upgrade or drain it first"
+                "{WARNING_PREFIX}a member of release 0.5 cannot ask its nodes for their new boot; \
+                 upgrade or drain it first"
             ));
         }
         let has_check = steps.iter().any(|step| matches!(step, Step::Run(Role::Check(_), _)));
