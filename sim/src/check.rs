@@ -67,6 +67,14 @@ pub(crate) enum Rule {
     StopMeansStop,
     /// I24: a node that is done has completed its reboot, and runs the version of its job.
     DoneRunsVersion,
+    /// I25: a staged bad revision runs on no more machines than its canaries.
+    StagedStays,
+    /// I26: a disk is erased only under a consent that is still valid.
+    ConsentHolds,
+    /// I27: a machine that the newest order has powered off stays off.
+    OffStaysOff,
+    /// I28: after a rollback, every machine boots a revision that has been good.
+    RollbackIsGood,
     /// An incarnation is durable before other members see it, and is never used twice.
     Incarnation,
     /// A time limit set by the scenario.
@@ -107,6 +115,10 @@ impl Rule {
             Self::MachinesDown => ("I21 machines down", 2),
             Self::CanariesOnly => ("I22 canaries only", 2),
             Self::StopMeansStop => ("I23 stop means stop", 2),
+            Self::StagedStays => ("I25 staged stays", 2),
+            Self::ConsentHolds => ("I26 consent holds", 2),
+            Self::OffStaysOff => ("I27 off stays off", 2),
+            Self::RollbackIsGood => ("I28 rollback is good", 2),
             Self::DoneRunsVersion => ("I24 done runs version", 2),
             Self::Incarnation => ("incarnation", 2),
             Self::BoundedTime => ("bounded time", 3),

@@ -204,6 +204,13 @@ impl Machine {
         self.own_reboot_at = Some(time);
     }
 
+    /// Reboots it at once, if its last boot has ended.
+    pub(crate) fn crash(&mut self) {
+        if matches!(self.state, State::Running | State::Hung) {
+            self.enter(State::Starting);
+        }
+    }
+
     /// Makes the changes that are due.
     pub(crate) fn advance(&mut self, time: u64) {
         if let Some((_, state)) = self.pending.take_if(|(at, _)| *at <= time) {

@@ -134,6 +134,7 @@ const DIRECTED: &[(&str, &str)] = &scenarios! { "planted":
     "deleted-while-away" "old-disk" "two-machines" "rush" "returning" "overtaken" "shortened-lease" "released-unseen"
     "site-manager-away" "site-cancelled" "site-behind" "site-two-writers" "name-overruled" "name-used-twice"
     "renamed-unheard" "write-under-old-name" "deployed-before-recovery" "deployed-unconfirmed" "job-failovers" "rollouts"
+    "operators"
 };
 
 /// Scenarios with concurrent commands of all kinds.
@@ -222,6 +223,10 @@ const TABLE: &[Find] = &[
     Find::new(PlantedBug::BootNotAwaited, "rollouts", 0..10, 1),
     Find::new(PlantedBug::VersionSpreads, "rollouts", 0..10, 2),
     Find::new(PlantedBug::QueuedNodesGoOn, "rollouts", 0..10, 2),
+    Find::new(PlantedBug::StagedIsDefault, "operators", 0..20, 0),
+    Find::new(PlantedBug::ConsentIsInherited, "operators", 0..20, 0),
+    Find::new(PlantedBug::OlderJobPowersOn, "operators", 0..20, 0),
+    Find::new(PlantedBug::RollbackToPrevious, "operators", 0..20, 0),
     Find::new(PlantedBug::JobChangesVersion, "rollouts", 0..10, 5),
     Find::new(PlantedBug::NoTurns, "two-networks", 0..15, 0),
 ];

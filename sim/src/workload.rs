@@ -44,7 +44,7 @@ impl Turn {
         let (name, candidates) = &nodes[node];
         let request = match if load.moves { draw(2) % 20 } else { 19 } {
             0 | 1 => {
-                let to = named(candidates[draw(3) % candidates.len()])?;
+                let to = named(candidates[draw(3).checked_rem(candidates.len())?])?;
                 Request::Move { nodes: name.to_string(), to, dry_run: false }
             }
             2 => {
@@ -146,6 +146,9 @@ pub(crate) struct Load {
     /// The mean time between two rollouts to machines that have a state; zero for none.
     #[serde(rename = "rollouts-every", with = "As::<Ms>")]
     pub(crate) rollouts_every_ms: u64,
+    /// The mean time between the starts of operators, each of whom gives random orders until the end; 0 for none.
+    #[serde(rename = "operators-every", with = "As::<Ms>")]
+    pub(crate) operators_every_ms: u64,
     /// The mean time between two actions on nodes; zero for no actions.
     #[serde(rename = "actions-every", with = "As::<Ms>")]
     pub(crate) actions_every_ms: u64,
@@ -170,6 +173,7 @@ impl Default for Load {
             deployments_every_ms: 0,
             jobs_every_ms: 0,
             rollouts_every_ms: 0,
+            operators_every_ms: 0,
             actions_every_ms: 0,
             clients_every_ms: 0,
             commands_every_ms: 0,

@@ -7,6 +7,7 @@
 
 mod boots;
 mod fleet;
+mod operator;
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
@@ -206,6 +207,14 @@ impl Run {
         self.fleets.values().any(|fleet| fleet.machines.contains_key(node))
     }
 
+    /// Returns whether an operator is powering a node off, which does not wait for the step of a job.
+    pub(super) fn is_being_fenced(&self, node: &NodeName) -> bool {
+        self.fleets
+            .values()
+            .filter_map(|fleet| fleet.ledger.as_ref())
+            .any(|ledger| ledger.fencing.as_ref() == Some(node))
+    }
+
     /// Carries out an action that starts now. Returns none if the node is no machine, or if an invariant is violated.
     pub(super) fn execute_on_machine(&mut self, time: u64, node: &NodeName, command: Command) -> Option<Reply> {
         let verdict = self.fleets.values_mut().find_map(|fleet| fleet.execute(time, node, command))?;
@@ -216,6 +225,7 @@ impl Run {
 impl<P: Platform> Runner<P> {
     /// Starts rollouts at random times until `end`, each on machines of its own.
     pub(super) fn start_rollouts(&self, load: Load, end: u64) {
+        self.start_operators(load, end);
         if load.rollouts_every_ms == 0 {
             return;
         }

@@ -12,15 +12,15 @@ use crate::runner::{Platform, Runner, View, WITHIN};
 /// How often the machines advance.
 const TICK: Duration = Duration::from_millis(100);
 /// The pause before a machine tries the next member.
-const RETRY_AFTER: Duration = Duration::from_millis(500);
+pub(super) const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// One boot of a machine. It ends early when the machine is reset or powered off.
 #[derive(Clone, Debug)]
-struct Boot {
-    turn: u64,
-    node: NodeName,
-    address: Ipv4Addr,
-    number: u64,
+pub(super) struct Boot {
+    pub(super) turn: u64,
+    pub(super) node: NodeName,
+    pub(super) address: Ipv4Addr,
+    pub(super) number: u64,
 }
 
 /// Returns the address of the machine with this index in a rollout.
@@ -65,14 +65,14 @@ impl<P: Platform> Runner<P> {
     }
 
     /// Works on the machine of a boot. Returns none if that boot is over.
-    fn during<T>(&self, boot: &Boot, work: impl FnOnce(&mut Machine) -> T) -> Option<T> {
+    pub(super) fn during<T>(&self, boot: &Boot, work: impl FnOnce(&mut Machine) -> T) -> Option<T> {
         let mut state = self.lock();
         let machine = state.fleets.get_mut(&boot.turn)?.machines.get_mut(&boot.node)?;
         let is_current = machine.boot == boot.number && !matches!(machine.state, State::Stopping | State::Off);
         is_current.then(|| work(machine))
     }
 
-    async fn spend(&self, boot: &Boot, least_ms: u64, most_ms: u64) -> Option<()> {
+    pub(super) async fn spend(&self, boot: &Boot, least_ms: u64, most_ms: u64) -> Option<()> {
         let takes = self.during(boot, |machine| machine.draw_time(least_ms, most_ms))?;
         self.sleep(Duration::from_nanos(takes)).await;
         Some(())
@@ -80,6 +80,9 @@ impl<P: Platform> Runner<P> {
 
     async fn boot_machine(&self, boot: &Boot) -> Option<()> {
         self.spend(boot, 300, 2_000).await?;
+        if self.lock().fleets.get(&boot.turn)?.ledger.is_some() {
+            return self.boot_for_operator(boot).await;
+        }
         let (version, is_recorded) = if self.during(boot, |machine| machine.boots_from_network)? {
             self.load_from_network(boot).await?
         } else {
@@ -136,25 +139,25 @@ impl<P: Platform> Runner<P> {
     }
 
     /// Sends a request to one member after the other, until one acknowledges it or the boot is over.
-    async fn send_during(&self, boot: &Boot, request: &Request) -> Option<()> {
+    pub(super) async fn send_during(&self, boot: &Boot, request: &Request) -> Option<()> {
         while !matches!(self.request(self.draw_member(boot)?, request.clone(), WITHIN).await, Some(Response::Done(_))) {
             self.sleep(RETRY_AFTER).await;
         }
         Some(())
     }
 
-    fn draw_member(&self, boot: &Boot) -> Option<usize> {
+    pub(super) fn draw_member(&self, boot: &Boot) -> Option<usize> {
         let members = self.lock().members();
         self.during(boot, |machine| machine.draw(members as u64) as usize)
     }
 }
 
 impl Boot {
-    fn ticket(&self) -> TokenText {
+    pub(super) fn ticket(&self) -> TokenText {
         TokenText(format!("{}-{}", self.node, self.number))
     }
 
-    fn start_request(&self, version: &str) -> Request {
+    pub(super) fn start_request(&self, version: &str) -> Request {
         Request::StartBoot {
             node: self.node.clone(),
             client: BootClient { address: self.address, hwaddr: None },

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use collective_types::name::NodeName;
 
+use super::operator::Ledger;
 use crate::check::Rule;
 use crate::machine::{Command, Machine, Reply};
 
 /// A rule that is violated, and how.
-type Verdict<T = ()> = Result<T, (Rule, String)>;
+pub(super) type Verdict<T = ()> = Result<T, (Rule, String)>;
 
 /// The machines of one job, and what was asked of it.
 #[derive(Clone, Debug, Default)]
@@ -25,12 +26,17 @@ pub(crate) struct Fleet {
     pub(super) version: Option<String>,
     /// Whether a pause or cancellation is acknowledged, and nobody has asked to resume since.
     pub(super) is_stopped: bool,
+    /// Set if an operator gives orders for these machines, in place of one job.
+    pub(super) ledger: Option<Ledger>,
 }
 
 impl Fleet {
     /// I23: carries out an action that starts now on one of the machines.
     pub(super) fn execute(&mut self, time: u64, node: &NodeName, command: Command) -> Option<Verdict<Reply>> {
         let machine = self.machines.get_mut(node)?;
+        if let Some(Err(violation)) = self.ledger.as_ref().map(|ledger| ledger.on_command(node, command)) {
+            return Some(Err(violation));
+        }
         if self.is_stopped && !machine.is_touched && machine.is_changed_by(command) {
             let what = format!("{command:?} is the first change of {node}, although its job was stopped");
             return Some(Err((Rule::StopMeansStop, what)));

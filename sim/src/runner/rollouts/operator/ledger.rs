@@ -1,0 +1,182 @@
+//! What an operator has ordered, and the invariants that follow from it for the machines.
+//!
+//! - I25: a staged bad image or overlay runs on no more machines than its canaries, unless their failure was skipped.
+//! - I26: a disk is erased only under a consent that is still valid.
+//! - I27: a machine that the newest order has powered off stays off.
+//! - I28: after a rollback, every machine boots a revision that has been good.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use collective_api::{BOOT_SCRIPT, IMAGE_FILE, OVERLAY_FILE, OsProfile, ProfileFile, ProfileKind};
+use collective_types::name::NodeName;
+
+use crate::check::Rule;
+use crate::machine::Command;
+use crate::runner::rollouts::fleet::Verdict;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Flaw {
+    Hangs,
+    FailsUnit,
+}
+
+/// An image or an overlay.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Part {
+    pub(super) number: u64,
+    pub(super) flaw: Option<Flaw>,
+}
+
+/// An image with an overlay.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Build {
+    pub(super) image: Part,
+    pub(super) overlay: Part,
+}
+
+impl Build {
+    /// Returns its bad parts.
+    pub(super) fn flaws(self) -> impl Iterator<Item = Part> {
+        [self.image, self.overlay].into_iter().filter(|part| part.flaw.is_some())
+    }
+}
+
+/// How far a staged bad part may spread, and how far it has.
+#[derive(Clone, Debug, Default)]
+struct Exposure {
+    allowed: usize,
+    /// The numbers of the jobs whose canaries are counted.
+    jobs: BTreeSet<usize>,
+    machines: BTreeSet<NodeName>,
+}
+
+/// The orders of one operator. A permission is entered before its order is sent, and a prohibition once it is acknowledged.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Ledger {
+    /// By the names of their versions.
+    builds: BTreeMap<String, Build>,
+    /// Those that have come up on a machine without a failed unit.
+    good: BTreeSet<Build>,
+    staged: BTreeMap<Part, Exposure>,
+    /// Each machine whose disk may be erased, with the number of the job that may do so.
+    consents: BTreeSet<(NodeName, usize)>,
+    powered_off: BTreeSet<NodeName>,
+    /// The machine whose power-off is under way. That may interrupt the step of a job.
+    pub(crate) fencing: Option<NodeName>,
+    /// The number of the last rollback, unless a version was published since.
+    pub(super) rollback: Option<usize>,
+    /// Whether the play has ended, possibly with an order of unknown outcome.
+    pub(super) is_closed: bool,
+}
+
+impl Ledger {
+    /// Enters a new version, and returns its profile.
+    pub(super) fn on_published(&mut self, build: Build, name: &str) -> OsProfile {
+        let file = |part: Part| ProfileFile { sha256: format!("{:08x}", part.number).repeat(8), bytes: 1 };
+        let files = [(IMAGE_FILE.to_owned(), file(build.image)), (OVERLAY_FILE.to_owned(), file(build.overlay))].into();
+        let templates = [(BOOT_SCRIPT.to_owned(), "boot".to_owned())].into();
+        let profile = OsProfile { name: name.to_owned(), kind: ProfileKind::Diskless, files, templates };
+        self.builds.insert(profile.version(), build);
+        self.rollback = None;
+        profile
+    }
+
+    pub(super) fn build_of(&self, version: &str) -> Build {
+        self.builds[version]
+    }
+
+    pub(super) fn on_staged(&mut self, part: Part) {
+        self.staged.insert(part, Exposure::default());
+    }
+
+    pub(super) fn on_released(&mut self, part: Part) {
+        self.staged.remove(&part);
+    }
+
+    /// Lets the canaries of a job get a build, once for each job.
+    pub(super) fn allow_canaries(&mut self, build: Build, job: usize, canaries: usize) {
+        for part in build.flaws() {
+            if let Some(exposure) = self.staged.get_mut(&part)
+                && exposure.jobs.insert(job)
+            {
+                exposure.allowed += canaries;
+            }
+        }
+    }
+
+    /// Lets further canaries take the place of those that have failed.
+    pub(super) fn skip_failures(&mut self, build: Build, canaries: usize) {
+        for part in build.flaws() {
+            self.staged.entry(part).and_modify(|exposure| exposure.allowed += canaries);
+        }
+    }
+
+    pub(super) fn on_rolled_back(&mut self) {
+        self.rollback = Some(self.builds.len());
+    }
+
+    /// I25, I28: checks what a machine has loaded. `rollback` is the one that was in effect when the machine asked.
+    pub(super) fn on_loaded(&mut self, node: &NodeName, build: Build, rollback: Option<usize>) -> Verdict {
+        if rollback.is_some() && rollback == self.rollback && !self.good.contains(&build) {
+            return self.violation(Rule::RollbackIsGood, format!("after a rollback, {node} boots {build:?}"));
+        }
+        for part in build.flaws() {
+            let Some(Exposure { allowed, machines, .. }) = self.staged.get_mut(&part) else { continue };
+            machines.insert(node.clone());
+            if machines.len() > *allowed {
+                let what = format!("the staged {part:?} has reached {node}, beyond its {allowed} canaries");
+                return self.violation(Rule::StagedStays, what);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn on_came_up(&mut self, build: Build) {
+        if build.flaws().next().is_none() {
+            self.good.insert(build);
+        }
+    }
+
+    pub(super) fn consent(&mut self, node: &NodeName, job: usize) {
+        self.consents.insert((node.clone(), job));
+    }
+
+    /// Ends the consent that one job has for a machine, or that of all jobs.
+    pub(super) fn end_consent(&mut self, node: &NodeName, job: Option<usize>) {
+        self.consents.retain(|(other, number)| other != node || job.is_some_and(|job| job != *number));
+    }
+
+    pub(super) fn has_consent(&self, node: &NodeName) -> bool {
+        self.consents.iter().any(|(other, _)| other == node)
+    }
+
+    /// I26: checks an installer that has started. `had_consent` is from the time when the machine asked for it.
+    pub(super) fn on_erased(&self, node: &NodeName, had_consent: bool) -> Verdict {
+        if had_consent || self.has_consent(node) {
+            return Ok(());
+        }
+        self.violation(Rule::ConsentHolds, format!("the disk of {node} is erased without a valid consent"))
+    }
+
+    pub(super) fn on_wanted_on(&mut self, node: &NodeName) {
+        self.powered_off.remove(node);
+    }
+
+    /// I27: enters a power-off that has succeeded.
+    pub(super) fn on_powered_off(&mut self, node: &NodeName, is_still_off: bool) -> Verdict {
+        self.powered_off.insert(node.clone());
+        if is_still_off { Ok(()) } else { self.on_command(node, Command::On) }
+    }
+
+    /// I27: checks an action that starts on a machine.
+    pub(crate) fn on_command(&self, node: &NodeName, command: Command) -> Verdict {
+        if self.powered_off.contains(node) && matches!(command, Command::On | Command::Cycle | Command::Boot) {
+            return self.violation(Rule::OffStaysOff, format!("an older job powers {node} on after its power-off"));
+        }
+        Ok(())
+    }
+
+    fn violation(&self, rule: Rule, what: String) -> Verdict {
+        if self.is_closed { Ok(()) } else { Err((rule, what)) }
+    }
+}
