@@ -7,7 +7,9 @@ mod assignments;
 mod deployments;
 mod effects;
 mod isolation;
+mod orders;
 mod repetition;
+mod revisions;
 mod rights;
 mod sites;
 mod tenants;
@@ -44,13 +46,15 @@ struct Bench {
     requests: u64,
     runs: u8,
     replies: Vec<Response>,
+    /// The actions that have started and have no result yet.
+    invocations: Vec<(InvocationId, crate::event::Invocation)>,
 }
 
 impl Bench {
     fn new() -> Self {
         let Lone { core, now, .. } = Lone::start();
         let now = Now { boot: now, wall: WallTime(1_800_000_000_000) };
-        Self { core, now, requests: 0, runs: 1, replies: Vec::new() }
+        Self { core, now, requests: 0, runs: 1, replies: Vec::new(), invocations: Vec::new() }
     }
 
     /// Starts with n1 and n2 in rack1, and n3 and n4 in rack2.
@@ -91,6 +95,7 @@ impl Bench {
                 match effect {
                     Effect::Save { ticket, .. } => events.push_back(Event::Saved { tickets: vec![ticket] }),
                     Effect::Plan { id, job } => events.extend(job.run().map(|plan| Event::Planned { id, plan })),
+                    Effect::Run { id, job, .. } => self.invocations.push((id, job)),
                     Effect::Reply { response, .. } => self.replies.push(response),
                     _ => {}
                 }

@@ -8,7 +8,7 @@ use super::*;
 const BAD_TICKET: Outcome = Some(ErrorCode::ProofFailed);
 
 /// Starts with two racks whose nodes have addresses, the installer `os` and the diskless profile `live`.
-fn deployable() -> Bench {
+pub(super) fn deployable() -> Bench {
     let mut bench = Bench::with_racks();
     bench.prepare(&[
         "set-group everything collective.managercandidates=mgt1",
@@ -62,6 +62,7 @@ impl Bench {
             requests: 1_000 * u64::from(run),
             runs: run,
             replies: Vec::new(),
+            invocations: Vec::new(),
         }
     }
 
@@ -431,4 +432,27 @@ fn an_unfinished_rollout_keeps_only_its_own_nodes_on_their_version() {
         r#"submit-job {"job":{"nodes":"n1,n2","deploy":{"profile":"live"},"canary":1}}"#,
     ]);
     assert_eq!(["n2", "n3"].map(|name| bench.boots(name)), ["LIVE", "V2"]);
+}
+
+#[test]
+fn another_machine_or_disk_ends_a_consent_for_good() {
+    for change in ["net.hwaddr=02:00:00:00:00:99", "id.serial=other", "deployment.storage=sdb"] {
+        let mut bench = deployable();
+        let confirmed = "set n1 id.serial=first deployment.storage=sda net.hwaddr=02:00:00:00:00:01";
+        bench.prepare(&[confirmed, "deploy n1 os", "set n1 net.mtu=9000 id.uuid=3f2a9c01-0000-4000-8000-000000000001"]);
+        assert_eq!(bench.state("n1"), "waiting");
+        bench.prepare(&[&format!("set n1 {change}"), confirmed]);
+        bench.assert_disarmed();
+    }
+}
+
+#[test]
+fn a_machine_that_was_replaced_concurrently_is_not_erased() {
+    let bench = deployable();
+    let (mut partitioned, mut bench) = (bench.fork(2), bench.fork(3));
+    partitioned.prepare(&["deploy n1 os"]);
+    bench.prepare(&["set n1 net.hwaddr=02:00:00:00:00:99"]);
+    bench.receive_from(&partitioned);
+    bench.prepare(&["start n1 t1"]);
+    bench.assert_disarmed();
 }

@@ -205,3 +205,10 @@ fn the_timeout_of_a_node_does_not_extend_the_trust_in_its_boot() {
         assert_eq!(bench.value(name, collective_db::internal_keys::TRUSTED_HOST_KEY).is_some(), is_trusted, "{name}");
     }
 }
+
+#[test]
+fn a_node_that_the_trust_list_of_another_rack_names_keeps_its_name() {
+    let mut bench = tenants();
+    bench.prepare(&["set-group rack2 ssh.trustnodes=rack2,n1"]);
+    bench.expect("ann", &[("rename n1 n8", DENIED), ("remove n1", DENIED), ("rename n2 n9", OK)]);
+}

@@ -1,0 +1,272 @@
+//! Jobs with real steps: the evidence that they need, and the newer orders that overrule them.
+
+use collective_api::ActionResult;
+
+use super::revisions::{ADD, MUNGE, STAGE, image, running};
+use super::*;
+use crate::event::Work;
+
+/// The beginning of an action's line, and its exit status or error.
+type Mishap<'a> = (&'a str, Result<i32, ErrorCode>);
+
+impl Bench {
+    /// Lets three seconds pass, in which all actions succeed. Returns them as lines such as `n1 power on`.
+    pub(super) fn work(&mut self) -> Vec<String> {
+        self.work_with(&[])
+    }
+
+    /// Like [`Self::work`], except for some actions.
+    pub(super) fn work_with(&mut self, mishaps: &[Mishap<'_>]) -> Vec<String> {
+        let mut lines = Vec::new();
+        for _ in 0..150 {
+            self.now.wall.0 += 20;
+            self.wake_after(Duration::from_millis(20));
+            for (id, invocation) in std::mem::take(&mut self.invocations) {
+                let mut outcome =
+                    Ok(i32::from(matches!(&invocation.work, Work::Classify { action, .. } if action != "boot-id")));
+                if let Work::Run { action, arguments } = &invocation.work {
+                    let line = format!("{} {action} {}", invocation.node, arguments.join(" "));
+                    outcome = mishaps.iter().find(|(start, _)| line.starts_with(start)).map_or(outcome, |it| it.1);
+                    lines.push(line.trim_end().to_owned());
+                }
+                let result = ActionResult {
+                    status: outcome.ok(),
+                    error: outcome.err().map(|code| Refusal::new(code, "lost", "")),
+                    token: Some(invocation.token),
+                    ..ActionResult::new(invocation.node, None)
+                };
+                self.handle(Event::JobDone { id, result });
+            }
+        }
+        lines
+    }
+
+    /// Submits a job, and returns its ID.
+    pub(super) fn submit(&mut self, job: Value) -> String {
+        let submitted = self.ask(ADMIN, &format!("submit-job {}", Value::from_iter([("job", job)])));
+        submitted["jobs"][0]["id"].as_str().expect("an ID").to_owned()
+    }
+
+    /// Deploys a profile to n1 to n3, up to the reboot of the canary.
+    pub(super) fn roll_out(&mut self, profile: &str) -> String {
+        let job = self.submit(json!({"nodes": "n[1-3]", "deploy": {"profile": profile}, "canary": 1}));
+        self.work();
+        job
+    }
+
+    fn reboot(&mut self, nodes: &str) -> String {
+        self.submit(json!({"nodes": nodes, "run": {"action": "power", "arguments": ["reboot"]}, "canary": 1}))
+    }
+
+    /// Gives an order, and returns the actions that follow.
+    pub(super) fn control(&mut self, job: &str, order: &str) -> Vec<String> {
+        self.prepare(&[&control(job, order)]);
+        self.work()
+    }
+
+    /// Returns the state of each node of a job, once it has done what it can.
+    fn node_states(&mut self, job: &str) -> String {
+        self.work();
+        let found = self.ask(ADMIN, &format!(r#"jobs {{"job":"{job}","nodes":true}}"#));
+        let nodes = found["jobs"][0]["nodes"].as_array().expect("nodes");
+        Vec::from_iter(nodes.iter().filter_map(|node| node["state"].as_str())).join(" ")
+    }
+
+    /// Powers a node off, and returns the response.
+    fn power_off(&mut self, name: &str) -> String {
+        self.requests += 1;
+        let request = request(&format!("run {name} power off"));
+        let id = RequestId(self.requests);
+        self.handle(Event::Request { id, request, requester: None, within_ms: 10_000, entropy: Box::new([0; 40]) });
+        self.work();
+        format!("{:?}", self.replies.remove(0))
+    }
+}
+
+fn control(job: &str, order: &str) -> String {
+    format!("control-job {}", json!({"job": job, "order": order}))
+}
+
+#[test]
+fn newly_failed_units_fail_a_canary_at_every_attempt_until_they_are_accepted() {
+    let mut bench = running();
+    bench.prepare(&[&image(STAGE, 2, 1)]);
+    let mut job = String::new();
+    for _ in 0..2 {
+        job = bench.roll_out("compute");
+        bench.boot("n1", MUNGE);
+        assert_eq!(bench.node_states(&job), "failed waiting waiting");
+    }
+    assert_eq!(bench.ask(ADMIN, r#"profile-settings {"nodes":"n1"}"#)["nodes"][0]["log"], "munge.service: no key");
+    bench.prepare(&["set n1 deployment.ignoreunits=munge"]);
+    bench.control(&job, "retry");
+    bench.boot("n1", MUNGE);
+    assert_eq!(bench.node_states(&job), "done running running");
+}
+
+#[test]
+fn a_canary_that_has_got_the_bad_revision_ahead_of_its_rollout_still_fails() {
+    for request in [ADD, STAGE] {
+        let mut bench = running();
+        bench.prepare(&[&image(request, 2, 1), "deploy n1 compute"]);
+        bench.boot("n1", MUNGE);
+        let job = bench.roll_out("compute");
+        bench.boot("n1", MUNGE);
+        assert_eq!(bench.node_states(&job), "failed waiting waiting", "{request}");
+    }
+}
+
+#[test]
+fn a_unit_that_had_failed_before_stops_no_rollout() {
+    let mut bench = running();
+    bench.boot("n1", MUNGE);
+    bench.prepare(&[&image(STAGE, 2, 1)]);
+    let job = bench.roll_out("compute");
+    bench.boot("n1", MUNGE);
+    assert_eq!(bench.node_states(&job), "done running running");
+}
+
+#[test]
+fn the_retry_of_a_reboot_does_not_take_its_own_damage_for_old() {
+    let mut bench = running();
+    let job = bench.reboot("n[1-2]");
+    bench.work();
+    for _ in 0..2 {
+        bench.boot("n1", MUNGE);
+        assert_eq!(bench.node_states(&job), "failed waiting");
+        bench.control(&job, "retry");
+    }
+}
+
+#[test]
+fn a_rebooted_node_without_secrets_is_not_up() {
+    // The start of a boot trusts one key, so the second boot gets no secrets.
+    for (boots, expected) in [(1, "done"), (2, "failed")] {
+        let mut bench = running();
+        let job = bench.reboot("n1");
+        bench.work();
+        let mut ticket = String::new();
+        for _ in 0..boots {
+            ticket = bench.begin_boot("n1");
+            bench.prepare(&[&format!("report n1 {ticket} host-key ssh-ed25519 {ticket}")]);
+        }
+        bench.prepare(&[&format!("report n1 {ticket} running")]);
+        assert_eq!(bench.node_states(&job), expected);
+    }
+}
+
+#[test]
+fn a_failover_does_not_make_a_job_do_without_the_old_boot_id() {
+    for code in [ErrorCode::Indeterminate, ErrorCode::TryAgain] {
+        let mut bench = running();
+        bench.reboot("n4");
+        let actions = bench.work_with(&[("n4 boot-id", Err(code))]);
+        assert!(actions.len() > 1 && actions.iter().all(|line| line == "n4 boot-id"), "{actions:?}");
+    }
+    let mut bench = running();
+    bench.reboot("n4");
+    assert_eq!(bench.work_with(&[("n4 boot-id", Ok(255))])[1], "n4 power shutdown");
+}
+
+#[test]
+fn of_two_jobs_that_take_a_node_at_the_same_moment_one_gives_way() {
+    let mut bench = running();
+    // The third job keeps both waiting, and after a restart both are admitted from the same data.
+    let holder = bench.reboot("n1");
+    bench.work();
+    let jobs = [bench.reboot("n1"), bench.reboot("n1")];
+    let holder = crate::jobs::record::JobName::new(&holder, None);
+    let removal = holder.put_removal(bench.core.view().documents().values());
+    bench.core.data.write_in_background(&mut bench.core.cx, removal);
+    bench.wake_after(Duration::ZERO);
+    bench.restart_in(roster_of_one());
+    let mut states = jobs.map(|job| bench.node_states(&job));
+    states.sort();
+    assert_eq!(states, ["running", "waiting"]);
+}
+
+#[test]
+fn a_power_off_outlasts_an_older_job_until_a_retry_names_the_node() {
+    let mut bench = running();
+    let job = bench.reboot("n[1-3]");
+    assert!(bench.power_off("n3").contains(&job));
+    bench.prepare(&["rename n3 n9"]);
+    bench.restart_in(roster_of_one());
+    bench.boot("n1", "");
+    assert_eq!(bench.work(), ["n2 power shutdown", "n2 power on"]);
+    assert_eq!(bench.control(&job, "retry"), [""; 0]);
+    bench.prepare(&[&format!(r#"retry-job-nodes {{"job":"{job}","nodes":"n9"}}"#)]);
+    assert_eq!(bench.work(), ["n9 power shutdown", "n9 power on"]);
+}
+
+#[test]
+fn a_power_off_that_is_refused_withdraws_nothing() {
+    let mut bench = running();
+    let job = bench.reboot("n[1-3]");
+    bench.prepare(&["reserve n3"]);
+    bench.power_off("n[2-3]");
+    bench.boot("n1", "");
+    assert_eq!(bench.node_states(&job), "done failed running");
+}
+
+#[test]
+fn an_installation_spares_a_waiting_node_that_was_deployed_replaced_or_removed() {
+    for (change, expected) in [
+        ("set n3 custom.note=1", "running"),
+        ("deploy n3 live", "failed"),
+        ("set n3 net.hwaddr=02:00:00:00:00:99", "failed"),
+        ("set-group rack2 deployment.storage=sdb", "failed"),
+        ("remove n3", "done"),
+    ] {
+        let mut bench = running();
+        let job = bench.roll_out("os");
+        bench.prepare(&[change, "start n1 t1", "report n1 t1 done"]);
+        assert_eq!(bench.node_states(&job), format!("done running {expected}"), "{change}");
+        bench.expect(ADMIN, &[("start n3 t3", if expected == "running" { OK } else { NOT_FOUND })]);
+    }
+}
+
+#[test]
+fn a_consent_ends_with_the_failure_of_its_node_or_the_cancellation_of_its_job() {
+    let mut bench = running();
+    let job = bench.submit(json!({"nodes": "n[1-4]", "deploy": {"profile": "os"}}));
+    let lost = Err(ErrorCode::Indeterminate);
+    bench.work_with(&[("n1 setboot", Ok(1)), ("n2 power boot", lost), ("n3 power boot", lost)]);
+    assert_eq!(bench.node_states(&job), "failed unknown unknown done");
+    bench.expect(ADMIN, &[("start n1 t1", NOT_FOUND), ("start n3 t3", OK)]);
+    bench.control(&job, "cancel");
+    bench.expect(ADMIN, &[("start n2 t2", NOT_FOUND), ("start n4 t4", OK), ("boot-settings n4 t4", OK)]);
+    bench.expect(ADMIN, &[("start n3 again", OK), ("boot-settings n3 again", Some(ErrorCode::ProofFailed))]);
+}
+
+#[test]
+fn a_job_disarms_no_deployment_but_its_own() {
+    let mut bench = running();
+    let job = bench.roll_out("compute");
+    bench.prepare(&["deploy n1 os anyway"]);
+    assert_eq!(bench.node_states(&job), "failed waiting waiting");
+    bench.prepare(&["start n1 t1", "boot-settings n1 t1"]);
+}
+
+#[test]
+fn a_new_overlay_pauses_a_rollout_whose_canary_has_not_tested_it() {
+    let mut bench = running();
+    let job = bench.roll_out("compute");
+    bench.prepare(&[&image(STAGE, 1, 2)]);
+    bench.boot("n1", "");
+    assert_eq!(bench.node_states(&job), "done waiting waiting");
+}
+
+#[test]
+fn whoever_could_start_a_job_can_pause_it() {
+    let mut bench = running();
+    bench.prepare(&["grant user:ann deploy rack1", "grant user:bob deploy rack1,rack2", "grant user:eve look"]);
+    let job = bench.roll_out("compute");
+    let show = format!(r#"jobs {{"job":"{job}"}}"#);
+    for user in ["ann", "eve"] {
+        bench.expect(user, &[(&control(&job, "pause"), DENIED)]);
+    }
+    assert_eq!(bench.ask("ann", &show)["jobs"], json!([]));
+    bench.expect("bob", &[(&control(&job, "pause"), OK), (&control(&job, "resume"), DENIED)]);
+    assert_eq!(bench.ask("bob", &show)["jobs"][0]["id"], job);
+}

@@ -1,0 +1,302 @@
+//! Which revision a node is assigned after imports, rollouts and rollbacks, and whose private files it may get.
+
+use collective_api::revision::Revision;
+use collective_protocols::facts::Facts;
+
+use super::deployments::deployable;
+use super::*;
+
+pub(super) const ADD: &str = "add-profile";
+pub(super) const STAGE: &str = "add-profile-for-deployment";
+const ROLL_BACK: &str = r#"roll-back-profile {"profile":"compute"}"#;
+pub(super) const MUNGE: &str = "failed units: munge.service\nmunge.service: no key";
+
+fn file(digit: u8) -> Value {
+    json!({"sha256": digit.to_string().repeat(64), "bytes": 1})
+}
+
+/// Returns the request that publishes a system of the image `compute` with an overlay.
+pub(super) fn image(request: &str, system: u8, overlay: u8) -> String {
+    let files = json!({"collective-rootfs": file(system), "collective-overlay": file(overlay)});
+    let profile = json!({"name": "compute", "kind": "diskless", "files": files, "templates": {"boot.ipxe": "wipe"}});
+    format!("{request} {}", json!({ "profile": profile }))
+}
+
+/// Returns the request that publishes a version of the named overlay `slurm`. Version 9 has private files.
+fn slurm(request: &str, version: u8) -> String {
+    let files = json!({"collective-overlay": file(version)});
+    let mut profile = json!({"name": "slurm", "kind": "diskless", "files": files, "templates": {"boot.ipxe": ""}});
+    if version == 9 {
+        profile["templates"]["has-private-files"] = json!("");
+    }
+    format!("{request} {}", json!({ "profile": profile }))
+}
+
+/// Starts with n1 to n3 running the first versions of `compute`, of its overlay and of `slurm`.
+pub(super) fn running() -> Bench {
+    let mut bench = deployable();
+    bench.prepare(&[
+        &image(ADD, 1, 1),
+        &slurm(ADD, 1),
+        "set n[1-3] deployment.overlays=slurm",
+        "deploy n[1-3] compute",
+    ]);
+    bench.boot_all();
+    bench
+}
+
+impl Bench {
+    /// Returns the digits of the system, the overlay and `slurm` that a node gets at its next boot.
+    pub(super) fn served(&mut self, name: &str) -> String {
+        let found = self.ask(ADMIN, &format!("boot-settings {name}"));
+        let digit = |file: &str| &found["profile"]["files"][file]["sha256"].as_str().expect("a hash")[..1];
+        let revision = found["attributes"]["deployment.revision"].as_str().and_then(Revision::parse);
+        let named = revision.and_then(|revision| revision.overlays["slurm"].chars().last());
+        format!("{}{}{}", digit("collective-rootfs"), digit("collective-overlay"), String::from_iter(named))
+    }
+
+    pub(super) fn all_served(&mut self) -> [String; 3] {
+        ["n1", "n2", "n3"].map(|name| self.served(name))
+    }
+
+    /// Begins a boot, and returns its ticket.
+    pub(super) fn begin_boot(&mut self, name: &str) -> String {
+        let ticket = format!("t{}", self.requests);
+        let client = json!({"address": format!("10.0.0.{}", &name[1..]), "hwaddr": null});
+        self.prepare(&[&format!("start-boot {}", json!({"node": name, "client": client, "ticket": ticket}))]);
+        ticket
+    }
+
+    /// Boots a node, which reports these units.
+    pub(super) fn boot(&mut self, name: &str, units: &str) {
+        let ticket = self.begin_boot(name);
+        self.prepare(&[
+            &format!("report {name} {ticket} progress {units}"),
+            &format!("report {name} {ticket} running"),
+        ]);
+    }
+
+    fn boot_all(&mut self) {
+        for name in ["n1", "n2", "n3"] {
+            self.boot(name, "");
+        }
+    }
+
+    fn revision(&mut self, name: &str, key: &str) -> String {
+        let found = self.ask(ADMIN, &format!(r#"revisions {{"nodes":"{name}"}}"#));
+        found["nodes"][0]["attributes"][key]["value"].as_str().unwrap_or_default().to_owned()
+    }
+
+    fn sync(&mut self, name: &str) {
+        let revision = self.revision(name, "sync");
+        self.prepare(&[&format!("record-sync {}", json!({"node": name, "revision": revision}))]);
+    }
+}
+
+#[test]
+fn staged_overlays_reach_a_node_only_with_its_deployment() {
+    let mut bench = running();
+    bench.prepare(&[&image(STAGE, 1, 2), &slurm(STAGE, 2), "deploy n[1-2] compute", "cancel n2"]);
+    assert_eq!(bench.all_served(), ["122", "111", "111"]);
+    for name in ["n1", "n2", "n3"] {
+        assert_eq!(bench.revision(name, "sync"), bench.revision(name, "good"), "{name} has not booted them");
+    }
+}
+
+#[test]
+fn a_new_overlay_releases_no_staged_image_and_reaches_the_nodes_that_have_it() {
+    let mut bench = running();
+    bench.prepare(&[&image(STAGE, 2, 1), "deploy n1 compute", &image(ADD, 2, 2)]);
+    assert_eq!(bench.all_served(), ["221", "111", "111"]);
+    bench.prepare(&[&image(ADD, 3, 2), &image(STAGE, 2, 2)]);
+    assert_eq!(bench.all_served(), ["321"; 3]);
+}
+
+#[test]
+fn a_staged_version_becomes_the_default_when_its_last_node_succeeds() {
+    for (units, expected) in [("", "21"), (MUNGE, "11")] {
+        let mut bench = running();
+        bench.prepare(&[&image(STAGE, 2, 1), "deploy n[1-3] compute"]);
+        bench.boot("n1", "");
+        bench.boot("n2", units);
+        bench.boot("n3", "");
+        bench.prepare(&["set n4 deployment.profile=compute"]);
+        assert_eq!(bench.served("n4"), expected);
+    }
+}
+
+#[test]
+fn a_rollback_returns_to_the_last_combination_that_worked() {
+    for request in [ADD, STAGE] {
+        for changes in [
+            vec![image(request, 2, 2)],
+            vec![image(request, 1, 2)],
+            vec![image(request, 2, 1), image(request, 2, 2), image(request, 3, 2)],
+            vec![image(request, 2, 1), slurm(request, 2)],
+            vec![slurm(request, 2)],
+        ] {
+            let mut bench = running();
+            for change in &changes {
+                bench.prepare(&[change, "deploy n1 compute"]);
+                bench.boot("n1", MUNGE);
+            }
+            bench.prepare(&[ROLL_BACK, "deploy n1 compute"]);
+            assert_eq!(bench.all_served(), ["111"; 3], "{changes:?}");
+            bench.expect(ADMIN, &[(ROLL_BACK, NOT_FOUND)]);
+        }
+    }
+}
+
+#[test]
+fn a_rollback_after_a_complete_rollout_brings_back_the_overlays_of_the_last_sync() {
+    let mut bench = running();
+    bench.prepare(&[&image(ADD, 1, 2)]);
+    bench.sync("n1");
+    bench.prepare(&[&image(STAGE, 2, 2), &slurm(STAGE, 2), "deploy n[1-3] compute"]);
+    bench.boot_all();
+    bench.prepare(&[ROLL_BACK]);
+    assert_eq!(bench.all_served(), ["121"; 3]);
+}
+
+#[test]
+fn a_rollback_to_an_earlier_staged_version_leaves_that_staged() {
+    let mut bench = running();
+    bench.prepare(&[&image(STAGE, 2, 1), "deploy n[1-2] compute"]);
+    bench.boot_all();
+    bench.prepare(&[&image(STAGE, 3, 1), "deploy n1 compute", ROLL_BACK]);
+    assert_eq!(bench.all_served(), ["211", "211", "111"]);
+    bench.prepare(&[ROLL_BACK]);
+    assert_eq!(bench.all_served(), ["111"; 3]);
+}
+
+#[test]
+fn a_rollout_holds_the_nodes_that_it_has_not_reached_until_a_newer_order() {
+    let mut bench = running();
+    bench.prepare(&[&image(ADD, 2, 1)]);
+    let job = bench.roll_out("compute");
+    bench.boot("n1", MUNGE);
+    bench.work();
+    bench.prepare(&["deploy n2 compute"]);
+    let imported = bench.ask(ADMIN, &image(ADD, 3, 1));
+    assert!(imported["notes"].to_string().contains(&format!("job {job} keeps n3")), "{imported}");
+    assert_eq!(bench.all_served(), ["311", "311", "111"]);
+    bench.control(&job, "cancel");
+    assert_eq!(bench.served("n3"), "311");
+}
+
+#[test]
+fn neither_a_cancellation_nor_a_new_overlay_spreads_the_image_of_a_failed_rollout() {
+    let mut bench = running();
+    bench.prepare(&[&image(ADD, 2, 1)]);
+    let job = bench.roll_out("compute");
+    bench.boot("n1", MUNGE);
+    bench.control(&job, "cancel");
+    bench.prepare(&[&image(ADD, 2, 2)]);
+    assert_eq!(bench.all_served(), ["221", "111", "111"]);
+}
+
+#[test]
+fn a_rollout_of_a_sync_assigns_staged_overlays_but_no_staged_image() {
+    let mut bench = running();
+    bench.prepare(&[&image(STAGE, 2, 2), &slurm(STAGE, 2)]);
+    bench.submit(json!({"nodes": "n[1-3]", "run": {"action": "os-sync"}, "check": {"action": "probe"}, "canary": 1}));
+    bench.work_with(&[("n1 probe", Ok(1))]);
+    assert_eq!(bench.all_served(), ["112", "111", "111"]);
+}
+
+#[test]
+fn nothing_is_staged_that_an_older_member_would_serve_at_once() {
+    const MISMATCH: Outcome = Some(ErrorCode::VersionMismatch);
+    for (capabilities, of_image, of_overlay) in
+        [(&[][..], MISMATCH, MISMATCH), (&["can-rollouts"], OK, MISMATCH), (&["can-rollouts", "can-revisions"], OK, OK)]
+    {
+        let mut bench = running();
+        bench.restart_with_m2(Role::Nonvoting);
+        let setup = capabilities.iter().map(|key| ((*key).to_owned(), true)).collect();
+        bench.core.peers.facts.insert(MemberId([2; 16]), (Facts { setup, ..Facts::default() }, bench.now.boot));
+        let rows =
+            [(&*image(STAGE, 1, 2), of_overlay), (&*slurm(STAGE, 2), of_overlay), (&*image(STAGE, 2, 1), of_image)];
+        bench.expect(ADMIN, &rows);
+    }
+}
+
+#[test]
+fn the_records_of_release_0_6_give_each_node_the_version_that_it_had() {
+    for request in [STAGE, ADD] {
+        let mut bench = running();
+        bench.prepare(&[&image(request, 2, 1)]);
+        let job = bench.roll_out("compute");
+        bench.boot("n1", MUNGE);
+        bench.work();
+        let mut puts = vec![Put::setting("!profile-changes/compute", None)];
+        let job = crate::jobs::record::JobName::new(&job, None);
+        for name in ["n1", "n2", "n3", job.as_claim().as_str()] {
+            let entity = Entity::Node(node(name));
+            for (key, value) in bench.core.view().documents().stored_attributes(&entity) {
+                let unknown = |text: String, field: &&str| text.replace(&format!("\"{field}\""), "\"unknown\"");
+                let old = ["has_assignment", "observed", "parts"].iter().fold(value.to_owned(), unknown);
+                if key.starts_with("!revision") || old != value {
+                    let value = (!key.starts_with("!revision")).then_some(old);
+                    puts.push(Put { entity: entity.clone(), attribute: key.into(), value });
+                }
+            }
+        }
+        bench.core.data.write_in_background(&mut bench.core.cx, puts);
+        bench.work();
+        assert_eq!(bench.value("n2", "!revision-assigned"), None);
+        assert_eq!(bench.all_served(), ["211", "111", "111"], "{request}");
+        bench.prepare(&[ROLL_BACK]);
+        assert_eq!(bench.all_served(), ["111"; 3], "{request}");
+    }
+}
+
+#[test]
+fn an_image_that_cannot_select_disks_wipes_only_all_of_them() {
+    let mut bench = running();
+    bench.prepare(&["set n1 deployment.wipedisks=sda"]);
+    bench.expect(ADMIN, &[("deploy n1 compute/wipe", BAD_DATA), ("deploy n2 compute/wipe", OK), ("cancel n2", OK)]);
+    bench.prepare(&[&image(ADD, 1, 1).replace("wipe", "wipedisks"), "deploy n1 compute/wipe"]);
+}
+
+/// Starts with the tenant ann of rack1, where only rack2 has the overlay `slurm`.
+fn with_tenant() -> Bench {
+    let mut bench = running();
+    bench.prepare(&["clear rack1 deployment.overlays", "grant user:ann edit,deploy rack1"]);
+    bench
+}
+
+const ADD_KEY: &str = "set-group everything secret.overlaykey=00";
+
+#[test]
+fn an_overlay_that_a_tenant_has_taken_or_named_early_brings_no_later_private_files() {
+    let mut bench = with_tenant();
+    bench.expect("ann", &[("set n1 deployment.overlays=slurm,future", OK)]);
+    bench.prepare(&[ADD_KEY, &slurm(ADD, 9)]);
+    bench.expect("ann", &[("set n2 deployment.overlays=other", DENIED), ("set n2 deployment.overlays=slurm", OK)]);
+    assert_eq!(["n1", "n2", "n3"].map(|name| bench.revision(name, "withheld")), ["future,slurm", "slurm", ""]);
+    let allow = r#"allow-private-files {"profile":"slurm","nodes":"n2"}"#;
+    bench.expect("ann", &[(allow, DENIED)]);
+    bench.prepare(&[allow]);
+    assert_eq!(bench.revision("n2", "withheld"), "");
+}
+
+#[test]
+fn a_tenant_returns_to_what_it_was_given_unless_an_administrator_has_taken_that_away() {
+    let mut bench = with_tenant();
+    let give = "set rack1 deployment.overlays=slurm";
+    let take = "clear rack1 deployment.overlays";
+    bench.prepare(&[ADD_KEY, &slurm(ADD, 9), give]);
+    bench.expect("ann", &[(take, OK), ("deploy rack1 live", OK), ("deploy rack1 compute", OK), (give, OK)]);
+    assert_eq!(bench.revision("n1", "withheld"), "live");
+    bench.prepare(&[take, "deploy rack1 live"]);
+    bench.expect("ann", &[(give, DENIED), ("deploy rack1 compute", DENIED)]);
+}
+
+#[test]
+fn staging_and_rollbacks_need_the_right_programs() {
+    let mut bench = with_tenant();
+    bench.prepare(&["grant user:bob programs"]);
+    bench.expect("bob", &[(&image(STAGE, 2, 1), OK)]);
+    bench.expect("ann", &[(ROLL_BACK, DENIED), (r#"record-sync {"node":"n1","revision":"compute@1"}"#, DENIED)]);
+    bench.expect("bob", &[(ROLL_BACK, OK)]);
+}
