@@ -28,7 +28,7 @@ use serde::{Deserialize, Serialize};
 pub use self::builtin::{Host, TRUSTED_NODES, hosts};
 pub use self::disks::mount_obstacle;
 pub use self::inventory::{Inventory, InventoryNode, uses_inventory};
-use crate::templates::{Render, TemplateInput, Texts};
+use crate::templates::{OMITTED, Render, TemplateInput, Texts};
 
 /// The name under which a node fetches the script that applies its overlay.
 pub(crate) const SCRIPT: &str = "overlay.sh";
@@ -244,9 +244,20 @@ impl Overlay {
     /// # Errors
     /// The first error in a template, with its name.
     pub fn public_files(&self, target: &Target<'_>, render: Render) -> Result<Files, String> {
+        self.public_files_noting(target, render, &mut Vec::new())
+    }
+
+    /// Like [`Self::public_files`], and adds the nodes that the templates had to leave out to `omitted`.
+    #[doc(hidden)]
+    pub fn public_files_noting(
+        &self,
+        target: &Target<'_>,
+        render: Render,
+        omitted: &mut Vec<String>,
+    ) -> Result<Files, String> {
         let mut files = builtin::files(target, self);
         files.retain(|path, _| is_reserved(path) || !self.entries.contains_key(path));
-        files.extend(self.rendered(false, target, render)?);
+        files.extend(self.rendered(false, target, render, omitted)?);
         Ok(files)
     }
 
@@ -255,7 +266,18 @@ impl Overlay {
     /// # Errors
     /// The first error in a template, with its name.
     pub fn private_files(&self, target: &Target<'_>, render: Render) -> Result<Files, String> {
-        if self.is_sealed { Ok(Files::new()) } else { self.rendered(true, target, render) }
+        self.private_files_noting(target, render, &mut Vec::new())
+    }
+
+    /// Like [`Self::public_files_noting`], for the private files.
+    #[doc(hidden)]
+    pub fn private_files_noting(
+        &self,
+        target: &Target<'_>,
+        render: Render,
+        omitted: &mut Vec<String>,
+    ) -> Result<Files, String> {
+        if self.is_sealed { Ok(Files::new()) } else { self.rendered(true, target, render, omitted) }
     }
 
     /// Returns the public or the private templates, by the names of their files.
@@ -272,10 +294,17 @@ impl Overlay {
         templates
     }
 
-    fn rendered(&self, are_private: bool, target: &Target<'_>, render: Render) -> Result<Files, String> {
+    fn rendered(
+        &self,
+        are_private: bool,
+        target: &Target<'_>,
+        render: Render,
+        omitted: &mut Vec<String>,
+    ) -> Result<Files, String> {
         let templates = self.templates(are_private);
         let mut texts =
             if templates.is_empty() { Texts::new() } else { render(&templates, &target.input_for(&templates))? };
+        omitted.extend(texts.remove(OMITTED));
         let mut files = Files::new();
         for (path, entry) in self.entries.iter().filter(|(path, entry)| needs_ssh(path, entry) == are_private) {
             if is_reserved(path) || is_warewulf_template(path) {

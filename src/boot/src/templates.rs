@@ -14,6 +14,10 @@ use crate::overlay::Inventory;
 /// Texts by their names: templates, or the results of rendering them.
 pub type Texts = BTreeMap<String, String>;
 
+/// The entry among rendered texts that lists the other nodes which were left out, separated by commas.
+#[doc(hidden)]
+pub const OMITTED: &str = "!omitted";
+
 /// Renders templates for a node, or returns the first error with the name of its template.
 pub type Render = fn(&Texts, &TemplateInput) -> Result<Texts, String>;
 

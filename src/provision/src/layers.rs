@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use collective_api::revision::Revision;
 use collective_api::{
     ErrorCode, OVERLAY_FILE, OVERLAY_KEY, OVERLAYS, OsProfile, Refusal, Target, call, overlay_names, stored_name,
 };
@@ -19,13 +20,30 @@ pub struct Layers {
     loaded: BTreeMap<String, Overlay>,
     /// Whether one of them is not stored yet. Its private files are not encrypted, so the others must be decrypted.
     has_replacement: bool,
+    /// The names of those whose private files are left out, and of those among them that had any.
+    withheld: Vec<String>,
+    pub(crate) stripped: Vec<String>,
 }
 
 impl Layers {
     /// Returns layers in which an overlay takes the place of the stored one with this name.
     pub fn with_replacement(name: &str, overlay: Overlay) -> Self {
         let has_replacement = overlay.has_private_files() && !overlay.is_sealed();
-        Self { has_replacement, loaded: [(name.to_owned(), overlay)].into() }
+        Self { has_replacement, loaded: [(name.to_owned(), overlay)].into(), ..Self::default() }
+    }
+
+    /// Loads the named overlays of a revision.
+    pub(crate) fn from_revision(
+        session: &mut dyn Session,
+        revision: &Revision,
+        withheld: &[&str],
+    ) -> Result<Self, Refusal> {
+        let mut layers = Self { withheld: withheld.iter().map(|&name| name.to_owned()).collect(), ..Self::default() };
+        for (name, version) in &revision.overlays {
+            let profile = stored_profile(session, name, Some(version.clone()))?;
+            layers.load(session, name, &profile)?;
+        }
+        Ok(layers)
     }
 
     /// Returns the overlay of an image, combined with the named ones in a value of [`OVERLAYS`].
@@ -60,6 +78,10 @@ impl Layers {
 
     fn load(&mut self, session: &mut dyn Session, name: &str, profile: &OsProfile) -> Result<(), Refusal> {
         let mut overlay = load(session, profile)?;
+        if overlay.has_private_files() && self.withheld.iter().any(|it| it == name) {
+            overlay.entries.retain(|_, entry| !entry.is_private());
+            self.stripped.push(name.to_owned());
+        }
         if self.has_replacement {
             unseal(session, &mut overlay)?;
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use collective_api::operation::DeployMode;
+use collective_api::revision::Revision;
 use collective_api::text::shortened;
 use collective_api::{ErrorCode, IMAGE_FILE, JobDeployment, OVERLAY_FILE, OsProfile, Refusal, Request, call};
 use collective_boot::overlay::Overlay;
@@ -41,6 +42,13 @@ pub enum Preflight {
     },
     /// This version of a profile or named overlay is about to be stored.
     Version(OsProfile),
+    /// A profile or named overlay is about to return to an earlier version.
+    Rollback {
+        /// Its name.
+        profile: String,
+        /// The version, if the user has named one.
+        version: Option<String>,
+    },
 }
 
 /// How a deployment boots its nodes.
@@ -72,6 +80,9 @@ impl Preflight {
                 let profile = deployment.profile.clone();
                 Some(Self::Deployment { nodes: job.nodes.clone(), profile, boot: deployment.into() })
             }
+            Request::RollBackProfile { profile, version } if !request.is_dry_run() => {
+                Some(Self::Rollback { profile: profile.clone(), version: version.clone() })
+            }
             Request::AddProfile { profile } | Request::AddProfileForDeployment { profile } => {
                 Some(Self::Version(profile.clone()))
             }
@@ -93,6 +104,9 @@ impl Preflight {
                 let mut existing = session.nodes_of(&format!("@{EVERYTHING}"))?;
                 existing.retain(|node| nodes.contains(node));
                 check_deployment(session, &deployment.profile, &existing, deployment.into())
+            }
+            Self::Rollback { profile, version } => {
+                check_rollback(session, call::RollBackProfile { profile: profile.clone(), version: version.clone() })
             }
             Self::Version(profile) => check_version(session, profile),
         }
@@ -126,18 +140,30 @@ fn check_nodes(session: &mut dyn Session, name: &str, nodes: &str, boot: BootMet
     let record = load_record(session, &all.profile)?;
     // A wipe applies no overlay and no setting.
     if all.profile.mode() == DeployMode::Wipe {
-        check_templates(&all, "nothing was deployed")?;
+        check_templates(session, &all, "nothing was deployed")?;
         require_image(session, &all, record.as_ref())?;
     } else {
         for mut preview in all.with_overlays(session, &mut Layers::default())? {
             preview.try_unseal(session)?;
             preview.load_other_nodes(session)?;
-            check_templates(&preview, "nothing was deployed")?;
+            check_templates(session, &preview, "nothing was deployed")?;
             require_image(session, &preview, record.as_ref())?;
             warn_about_settings(session, &preview, record.as_ref(), nodes);
         }
     }
     print_warnings(session, &warnings);
+    Ok(())
+}
+
+/// Refuses to return to a version whose files no boot service has. The preview lists those versions as its changes.
+fn check_rollback(session: &mut dyn Session, rollback: call::RollBackProfile) -> Result<(), Refusal> {
+    let planned = session.call(call::Preview { question: Box::new(rollback.into()) })?;
+    for Revision { profile, version, .. } in planned.changes.iter().filter_map(|text| Revision::parse(text)) {
+        let profile = stored_profile(session, &profile, Some(version))?;
+        if !profile.files.is_empty() {
+            require_server(session, &profile, "nothing was changed")?;
+        }
+    }
     Ok(())
 }
 

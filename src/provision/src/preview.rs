@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use collective_api::revision::Revision;
 use collective_api::text::{fold_for_people, shortened};
 use collective_api::{
     BootNode, DISK_SUFFIX, ErrorCode, NodeSettings, OVERLAYS, OsProfile, ProfileKind, Refusal, call, overlay_names,
@@ -15,7 +16,7 @@ use collective_types::name::NodeName;
 use crate::Session;
 use crate::fit::{Findings, load_record};
 use crate::layers::{Layers, try_unseal};
-use crate::templates::node::check_all;
+use crate::templates::node::{Checked, check_all};
 
 /// For how many nodes a template is checked that reads all nodes, because the work grows with the square of their number.
 const INVENTORY_CHECKS_MAX: usize = 20;
@@ -53,6 +54,22 @@ impl Preview {
         let overlay =
             Layers::default().combine(session, &preview.profile, preview.nodes.first().map_or("", overlays_of))?;
         Ok(Self { overlay, ..preview })
+    }
+
+    /// Like [`Self::load`], for a revision. It leaves out the private files of the images and overlays in `withheld`, and
+    /// returns the names of those that have any.
+    pub fn load_revision(
+        session: &mut dyn Session,
+        name: &str,
+        node: &str,
+        revision: &Revision,
+        withheld: &[&str],
+    ) -> Result<(Self, Vec<String>), Refusal> {
+        let mut preview = Self::without_overlay(session, name, Some(node))?;
+        preview.profile = stored_profile(session, name, Some(revision.version.clone()))?;
+        let mut layers = Layers::from_revision(session, revision, withheld)?;
+        preview.overlay = layers.combine(session, &preview.profile, preview.nodes.first().map_or("", overlays_of))?;
+        Ok((preview, layers.stripped))
     }
 
     /// Returns one preview for each list of named overlays that the nodes have.
@@ -201,17 +218,31 @@ pub fn check_overlay(session: &mut dyn Session, name: &str, overlay: &Overlay) -
     let mut users = vec![(name.to_owned(), nodes_of_image(session, name)?)];
     let named = nodes_of_overlay(session, name)?.into_iter();
     users.extend(named.map(|(image, nodes)| (image, fold_for_people(nodes.iter().map(String::as_str)))));
+    let stored = session.call(call::Profiles)?.profiles;
     let mut layers = Layers::with_replacement(name, overlay.clone());
     for (image, nodes) in users.into_iter().filter(|(_, nodes)| !nodes.is_empty()) {
-        let all = match Preview::without_overlay(session, &image, Some(&nodes)) {
+        let mut all = match Preview::without_overlay(session, &image, Some(&nodes)) {
             Err(refusal) if refusal.code == ErrorCode::NotFound => continue,
             all => all?,
         };
+        // A node whose own list is wrong cannot boot in any case, and must not keep the overlay from the others.
+        let is_broken = |node: &mut NodeSettings| {
+            let names = overlay_names(overlays_of(node));
+            names.len() > overlay::NAMED_MAX
+                || names
+                    .iter()
+                    .any(|it| *it != name && !stored.iter().any(|known| known.name == *it && known.is_overlay()))
+        };
+        let broken: Vec<_> = all.nodes.extract_if(.., is_broken).collect();
+        if !broken.is_empty() {
+            let nodes = shortened(&fold_for_people(broken.iter().map(|node| node.node.as_str())));
+            session.note(&format!("! not checked for {nodes}, whose {OVERLAYS} names something that is no overlay"));
+        }
         // The caller compares the overlay of an image with the version of that image which it has.
         let record = if image == name { None } else { load_record(session, &all.profile)? };
         for mut preview in all.with_overlays(session, &mut layers)? {
             preview.load_other_nodes(session)?;
-            check_templates(&preview, "nothing was changed")?;
+            check_templates(session, &preview, "nothing was changed")?;
             if record.is_some() {
                 Findings::of(&preview.overlay, record.as_ref()).report(session, "nothing was changed")?;
             }
@@ -221,10 +252,10 @@ pub fn check_overlay(session: &mut dyn Session, name: &str, overlay: &Overlay) -
 }
 
 /// Refuses a profile or an overlay with a template that does not render for one of the nodes.
-pub(crate) fn check_templates(preview: &Preview, consequence: &str) -> Result<(), Refusal> {
+pub(crate) fn check_templates(session: &mut dyn Session, preview: &Preview, consequence: &str) -> Result<(), Refusal> {
     let name = &preview.profile.name;
     let inputs = preview.nodes.iter().map(|node| preview.input(node)).collect();
-    let mut errors = check_all(preview.profile.templates.clone(), inputs)?;
+    let Checked { mut errors, mut omitted } = check_all(preview.profile.templates.clone(), inputs)?;
     for are_private in [false, true] {
         let (costly, cheap): (Texts, Texts) =
             preview.overlay.templates(are_private).into_iter().partition(|(_, text)| uses_inventory(text));
@@ -233,9 +264,15 @@ pub(crate) fn check_templates(preview: &Preview, consequence: &str) -> Result<()
                 let secrets = |_: &str| are_private.then(|| HIDDEN.to_owned());
                 let nodes = preview.nodes.iter().take(limit);
                 let inputs = nodes.map(|node| preview.target(node, secrets).input_for(&templates)).collect();
-                errors.extend(check_all(templates, inputs)?);
+                let checked = check_all(templates, inputs)?;
+                errors.extend(checked.errors);
+                omitted.extend(checked.omitted);
             }
         }
+    }
+    if errors.is_empty() && !omitted.is_empty() {
+        let nodes = shortened(&fold_for_people(omitted.iter().map(String::as_str)));
+        session.note(&format!("! the overlay's list of nodes leaves out {nodes}, whose attributes break its template"));
     }
     let Some((node, error)) = errors.first() else { return Ok(()) };
     let same = fold_for_people(errors.iter().filter(|(_, other)| other == error).map(|(node, _)| node.as_str()));

@@ -2,4 +2,5 @@
 
 pub mod engine;
 pub mod node;
+mod omissions;
 pub mod values;

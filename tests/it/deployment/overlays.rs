@@ -229,3 +229,41 @@ fn the_guide_gives_a_group_its_overlays() {
     let rendered = ok(&rack.member, "os render compute n2");
     assert!(rendered.contains("NodeName=n2,n3\nkept\njoined") && rendered.contains("nvidia"), "{rendered}");
 }
+
+#[test]
+fn a_staged_overlay_reaches_only_the_nodes_of_its_rollout() {
+    let Some(rack) = Rack::start() else { return };
+    let member = &rack.member;
+    rack.add_overlay("base", &[("role", "former")]);
+    ok(member, "attrib n[1-2] deployment.overlays=base deployment.apiarmed=continuous");
+    ok(member, "deploy n[1-2] compute");
+    assert!(rack.boot(1) && rack.boot(2));
+    let dir = member.home().join("staged");
+    fs::create_dir(&dir).expect("our directory");
+    fs::write(dir.join("role"), "staged").expect("our directory");
+    ok(member, &format!("os overlay base {} --stage", dir.display()));
+
+    for (command, text) in [("os sync n1", "former"), ("os sync n1 --canary 1", "staged"), ("os sync n2", "former")] {
+        ok(member, command);
+        let sent = fs::read_to_string(member.home().join("sent")).expect("the manager has logged in");
+        assert!(rack.has_sent_secrets() && sent.contains(&data_encoding::BASE64.encode(text.as_bytes())), "{command}");
+    }
+    let nodes = &member.json(&["deploy", "--revisions"])["nodes"];
+    assert_eq!(nodes["n1"]["running"], nodes["n1"]["assigned"]);
+    assert_ne!(nodes["n1"]["running"], nodes["n1"]["good"]);
+    assert!(receives(&rack, 1, "staged") && receives(&rack, 2, "former"));
+    ok(member, "os rollback compute");
+    assert!(receives(&rack, 1, "former"));
+}
+
+#[test]
+fn a_node_that_breaks_the_template_of_another_is_left_out_and_named() {
+    let Some(rack) = Rack::start() else { return };
+    let member = &rack.member;
+    rack.add_overlay("racks", &[("list.j2", "{% for it in nodes %}{{ it.location.rack }};{% endfor %}")]);
+    ok(member, "attrib n1 deployment.overlays=racks");
+    ok(member, "deploy n1 compute");
+    assert!(receives(&rack, 1, "r7;r7;r7;"));
+    let status = ok(member, "status");
+    assert!(status.lines().any(|line| line.contains("break a template") && line.contains("n4")), "{status}");
+}

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use collective_api::{ErrorCode, OVERLAY_FILE, OVERLAYS, OsProfile, Refusal, call, overlay_names};
+use collective_api::revision::{BOOT_REVISION, OMITTED_NODES, Revision};
+use collective_api::{ErrorCode, InstallerReport, OVERLAY_FILE, OVERLAYS, OsProfile, Refusal, call, overlay_names};
 use collective_types::name::NodeName;
 
 use super::nodes::NodeRequest;
@@ -42,8 +43,17 @@ pub(super) fn script(
         follow::update(service)?;
     }
     let catalog = read(&service.catalog).as_ref().map(|catalog| catalog.profiles.clone()).unwrap_or_default();
+    let revision = attributes.get(BOOT_REVISION).and_then(|text| Revision::parse(text)).unwrap_or_default();
     for name in names {
-        let named = catalog.profiles.iter().find(|it| it.name == name && it.is_overlay());
+        let named = match revision.overlays.get(name) {
+            Some(version) => catalog
+                .versions
+                .iter()
+                .find(|it| it.profile.name == name && it.version == *version)
+                .map(|it| &it.profile),
+            // A member of release 0.6 has recorded this boot, and overlays cannot be staged while there is one.
+            None => catalog.profiles.iter().find(|it| it.name == name && it.is_overlay()),
+        };
         let missing = || NoOverlay::Invalid(format!("{OVERLAYS} names {name}, which is no overlay"));
         layers.push(stored_overlay(service, named.ok_or_else(missing)?)?);
     }
@@ -53,7 +63,20 @@ pub(super) fn script(
     let hosts = overlay::hosts(read(&service.table).nodes().map(Arc::as_ref), &catalog.servers);
     let boot_hwaddr = request.client.hwaddr.map(|hwaddr| hwaddr_text(hwaddr, ":"));
     let target = overlay::Target { input, hosts: &hosts, trusted: &trusted, inventory, boot_hwaddr };
-    let files = overlay.public_files(&target, service.options.render).map_err(NoOverlay::Invalid)?;
+    let mut omitted = Vec::new();
+    let files =
+        overlay.public_files_noting(&target, service.options.render, &mut omitted).map_err(NoOverlay::Invalid)?;
+    if !omitted.is_empty()
+        && let Some(ticket) = request.ticket
+        && let Ok(node) = request.node()
+    {
+        // The node needs its files more than the collective needs this alert.
+        let _ = request.send_report(
+            &node,
+            ticket,
+            InstallerReport::Progress(format!("{OMITTED_NODES}{}", omitted.join(","))),
+        );
+    }
     Ok(overlay::script::for_boot(&files, target.input.settings.ssh_authority.as_deref()))
 }
 

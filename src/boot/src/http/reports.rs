@@ -14,7 +14,7 @@ enum Message {
     Report(InstallerReport),
     /// An image wants its secrets, and reports later.
     WantsSecrets,
-    /// An image that has its secrets is running. The text names its failed units.
+    /// An image that has its secrets is running. The text names its failed units, and then their causes.
     Observed(String),
 }
 
@@ -24,7 +24,7 @@ pub(super) fn answer(request: &NodeRequest<'_>, name: &str, text: &str) -> Respo
         "state" => Message::Report(parse_state(text)),
         "hostkey" => Message::Report(InstallerReport::HostKey(text.to_owned())),
         "sync" => Message::WantsSecrets,
-        "observed" => Message::Observed(text.lines().next().unwrap_or_default().to_owned()),
+        "observed" => Message::Observed(text.to_owned()),
         "ticket" => return daemon.admit(|| late_ticket(request, text.trim())),
         _ => return Response::line(404, "not found"),
     };

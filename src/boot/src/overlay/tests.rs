@@ -14,7 +14,9 @@ fn rendered(overlay: &Overlay, are_private: bool) -> Files {
     let settings = collective_api::BootSettings::default();
     let input = TemplateInput { node, settings, variables: serde_json::json!({}), inventory: None };
     let target = Target { input, hosts: &[], trusted: &[], inventory: None, boot_hwaddr: None };
-    overlay.rendered(are_private, &target, |templates, _| Ok(templates.clone())).expect("the overlay renders")
+    overlay
+        .rendered(are_private, &target, |templates, _| Ok(templates.clone()), &mut Vec::new())
+        .expect("the overlay renders")
 }
 
 fn directory_with(files: &[(&str, u32, &str)]) -> tempfile::TempDir {

@@ -1,5 +1,7 @@
 //! `collective deploy`: arms the deployment of an OS profile and reboots the nodes, cancels it, or shows its progress.
 
+mod revisions;
+
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -61,9 +63,12 @@ pub(crate) struct DeployArgs {
     /// the audit log gets their serial numbers
     #[arg(long, requires = "profile", conflicts_with = "disk")]
     wipe: bool,
-    /// Print the end of the log of each failed boot or installation
+    /// Print the end of the log of each failed boot or installation, or the causes of failed units
     #[arg(long, requires = "noderange", conflicts_with_all = ["profile", "cancel", "wait"])]
     log: bool,
+    /// Show the assigned, running and last good revision of each node
+    #[arg(long, conflicts_with_all = ["profile", "cancel", "wait", "log"])]
+    revisions: bool,
     /// Only arm the deployment; do not set the boot device or reboot
     #[arg(short, long, alias = "prepareonly", requires = "profile")]
     prepare: bool,
@@ -100,6 +105,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         disk,
         wipe,
         log,
+        revisions,
         prepare,
         cancel,
         wait,
@@ -117,6 +123,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     }
     let (noderange, profile) = match (noderange, profile) {
         (Some(nodes), _) if cancel => return cx.change(&Request::CancelDeployment { nodes }, MANY_TIMEOUT),
+        (nodes, _) if revisions => return revisions::show(cx, nodes),
         (Some(nodes), _) if log => return print_logs(cx, nodes),
         (Some(noderange), Some(profile)) if disk => (noderange, DeployMode::Disk.name_for(&profile)),
         (Some(noderange), Some(profile)) if wipe => (noderange, DeployMode::Wipe.name_for(&profile)),
@@ -336,8 +343,11 @@ fn host(text: &str) -> Result<String, &'static str> {
 }
 
 fn show(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<u8, Failure> {
-    let found = cx.call(call::Deployments { nodes }, MANY_TIMEOUT)?;
+    let found = cx.call(call::Deployments { nodes: nodes.clone() }, MANY_TIMEOUT)?;
     print(cx, found)?;
+    if matches!(cx.format, Format::Table | Format::Wide) {
+        revisions::note_differences(cx, nodes)?;
+    }
     Ok(0)
 }
 
@@ -406,6 +416,12 @@ fn print_logs(cx: &mut Context<'_, '_>, nodes: String) -> Result<u8, Failure> {
 
 /// Prints the pending or deployed profile of each node, as Confluent's `nodedeploy` does.
 fn show_as_confluent(cx: &mut Context<'_, '_>, noderange: String) -> Result<u8, Failure> {
+    // A diskless profile is in the attributes from the moment of its deployment.
+    let deployments = cx.call(call::Deployments { nodes: Some(noderange.clone()) }, MANY_TIMEOUT)?.nodes;
+    let unfinished =
+        deployments.iter().filter(|it| !matches!(it.state, DeploymentState::Done | DeploymentState::Cancelled));
+    let unbooted: BTreeMap<_, _> =
+        unfinished.filter(|it| it.diskless).map(|it| (it.node.as_str(), it.profile.as_str())).collect();
     let names = ["deployment.pendingprofile", "deployment.profile"];
     let request = call::Attributes {
         target: Target::Nodes(noderange),
@@ -418,6 +434,9 @@ fn show_as_confluent(cx: &mut Context<'_, '_>, noderange: String) -> Result<u8, 
         let values = names.map(|name| node.attributes.iter().find(|(it, _)| it.as_str() == name)?.1.value.as_deref());
         text.line(match values.map(Option::unwrap_or_default) {
             ["", ""] => format!("{}: No profile pending or applied", node.node),
+            ["", profile] if unbooted.get(node.node.as_str()) == Some(&profile) => {
+                format!("{}: pending: {profile}", node.node)
+            }
             ["", profile] => format!("{}: completed: {profile}", node.node),
             [pending, _] => format!("{}: pending: {pending}", node.node),
         });

@@ -26,7 +26,7 @@ const ORDER_TIMEOUT: Duration = Duration::from_secs(30);
 #[command(after_help = "\
 `deploy`, `power reboot`, `power cycle`, and commands that change nodes with --at-once, --every or a
 rollout option are stored as jobs. If the member that drives a job fails, another one continues it.
-Pausing and cancelling withdraw the nodes on which no action has started; the others finish.
+Pausing and cancelling withdraw the nodes whose operation has not begun; the others finish.
 
 Without a subcommand, this lists the running actions and the unfinished jobs.")]
 pub(crate) struct JobsArgs {
@@ -217,7 +217,9 @@ fn await_order(cx: &mut Context<'_, '_>, id: String, order: JobOrder) -> Result<
     };
     let has_failures = job.counts.failed + job.counts.unknown > 0;
     if order == JobOrder::Cancel && has_failures && job.spec.before.is_some() && job.spec.after.is_some() {
-        cx.note(&format!("! the job does not run --after on the nodes that have not succeeded; to list them: collective jobs show {id}"))?;
+        cx.note(&format!(
+            "! the job does not run --after on nodes that it may have damaged; to list them: collective jobs show {id}"
+        ))?;
     }
     if order == JobOrder::Cancel && job.state == JobState::Failed {
         cx.note("the job had already ended; it is closed now, and cannot be retried")?;

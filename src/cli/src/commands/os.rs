@@ -57,10 +57,17 @@ pub(crate) enum OsAction {
     /// Carry one connection of the machine that `os test` runs
     #[command(hide = true)]
     Relay { port: u16 },
-    /// Return to the previous version of a profile
+    /// Return to the last version of a profile or overlay that has worked
     Rollback(rollback::RollbackArgs),
     /// Send running nodes their overlay, secrets and host certificate
     Sync(Box<sync::SyncArgs>),
+    /// Let nodes get the private files of an image or overlay that their tenant has chosen
+    Allow {
+        /// The image or overlay
+        profile: String,
+        /// The nodes
+        noderange: String,
+    },
     /// Print the public key of the SSH certificate authority, or rotate it
     Ca(authority::CaArgs),
     /// Do the work of the action os-sync for one node
@@ -92,6 +99,9 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: OsAction) -> Result<u8, Fail
         OsAction::Relay { port } => Ok(rehearse::relay(port).map(|()| 0)?),
         OsAction::Rollback(args) => rollback::run(cx, args),
         OsAction::Sync(args) => sync::run(cx, *args),
+        OsAction::Allow { profile, noderange } => {
+            cx.change(&Request::AllowPrivateFiles { profile, nodes: noderange }, MANY_TIMEOUT)
+        }
         OsAction::Ca(args) => authority::run(cx, &args),
         OsAction::Push(args) => push::run(cx, &args),
         OsAction::Flash(args) => firmware::flash(cx, &args),

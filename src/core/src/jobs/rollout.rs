@@ -281,7 +281,7 @@ impl Rollout {
             if selected.binary_search(&node).is_ok() {
                 let step = if let Progress::Retrying(step) = self.nodes[node] { step } else { 0 };
                 self.facts[node].is_canary = false;
-                self.facts[node].is_in_service = false;
+
                 self.enter(node, step, now);
             }
         }
@@ -458,6 +458,7 @@ impl Rollout {
 
     /// Counts a node that is going to end without success, and pauses the job if that reaches a limit.
     fn count_failure(&mut self, node: usize, progress: &Progress) {
+        self.facts[node].is_in_service = false;
         // An unknown outcome says nothing about the change that is rolled out, but it may leave the node drained or
         // down.
         let is_out_of_service = |step: &Step| step.is_wait() || step.follows_operation() || step.is_before();

@@ -17,7 +17,7 @@ use super::steps::Step;
 /// The order that has withdrawn a node. Of two for the same job, the greater one counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Withdrawal {
-    /// A retry that names the node takes this one back.
+    /// A retry of the node takes this one back.
     PowerOff,
     Deployment,
     Cancellation,

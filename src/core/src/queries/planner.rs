@@ -291,6 +291,7 @@ impl Planner {
     fn report_dry_run(&self, plan: PlannedWrite, is_import: bool) -> Done {
         let mut changes: Vec<_> =
             if plan.is_precaution { Vec::new() } else { plan.puts.iter().filter_map(describe).collect() };
+        changes.extend(plan.changes.iter().cloned());
         let mut message = plan.message.clone();
         // An import has its own words for this, and its internal values only remember the file.
         if changes.is_empty() && !is_import {

@@ -65,6 +65,8 @@ pub(crate) struct PlannedWrite {
     pub(crate) unreported: Vec<Put>,
     pub(crate) message: String,
     pub(crate) notes: Vec<String>,
+    /// What its preview lists, beside the attributes that change.
+    pub(crate) changes: Vec<String>,
     /// The response to send in place of the message.
     pub(crate) output: Option<Box<Response>>,
     /// The new states of nodes, which are announced once the write is confirmed.

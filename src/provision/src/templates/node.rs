@@ -3,6 +3,7 @@
 //! The template engine cannot be interrupted, so the boot service renders each template in a child process. That process
 //! exits at the limits of time and memory, and takes the engine with it.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
@@ -11,12 +12,13 @@ use std::time::Duration;
 
 use collective_api::Refusal;
 use collective_boot::overlay::{Inventory, InventoryNode};
-use collective_boot::templates::{TemplateInput, Texts};
+use collective_boot::templates::{OMITTED, TemplateInput, Texts};
 use collective_nodes::schema::CUSTOM_SECRET;
 use collective_types::name::NodeName;
 use minijinja::value::Value;
 
 use super::engine::{Engine, RENDER_TIMEOUT, within_limits};
+use super::omissions;
 use super::values::{Attributes, one_line};
 
 /// The flag with which the boot service starts itself to render templates.
@@ -77,30 +79,48 @@ pub fn render_piped(stdin: &mut dyn Read, stdout: &mut dyn Write) -> io::Result<
 
 /// Renders templates for a node in this process, which must exit after an error.
 pub fn render_here(templates: &Texts, input: &TemplateInput) -> Result<Texts, String> {
-    let (owned, variables) = (templates.clone(), variables(input));
+    let owned = templates.clone();
+    let variables = variables(input);
+    let input = input.clone();
     let rendered = within_limits(&names(templates), RENDER_TIMEOUT, move || {
         let engine = Engine::new(owned.clone())?;
-        let fill = |name: String| {
-            let text = engine.fill(&name, variables.clone())?;
-            Ok((name, String::from_utf8_lossy(&text).into_owned()))
-        };
-        owned.into_keys().map(fill).collect()
+        let mut texts = Texts::new();
+        let mut omitted = BTreeSet::new();
+        for name in owned.into_keys() {
+            let text = omissions::fill(&engine, &name, &input, &variables, &mut omitted)?;
+            texts.insert(name, String::from_utf8_lossy(&text).into_owned());
+        }
+        if !omitted.is_empty() {
+            texts.insert(OMITTED.to_owned(), Vec::from_iter(omitted).join(","));
+        }
+        Ok(texts)
     });
     rendered.map_err(|refusal| refusal.message)
 }
 
-/// Renders templates for many nodes, and returns the first error of each node that has one.
-pub fn check_all(templates: Texts, inputs: Vec<TemplateInput>) -> Result<Vec<(NodeName, String)>, Refusal> {
+/// The result of rendering templates for many nodes.
+#[derive(Debug, Default)]
+pub struct Checked {
+    /// The first error of each node that has one.
+    pub errors: Vec<(NodeName, String)>,
+    /// The other nodes that had to be left out.
+    pub omitted: BTreeSet<String>,
+}
+
+/// Renders templates for many nodes.
+pub fn check_all(templates: Texts, inputs: Vec<TemplateInput>) -> Result<Checked, Refusal> {
     let within = RENDER_TIMEOUT + CHECK_PER_NODE * inputs.len() as u32;
     within_limits(&names(&templates), within, move || {
         let engine = Engine::new(templates.clone())?;
-        let mut errors = Vec::new();
+        let Checked { mut errors, mut omitted } = Checked::default();
         for input in inputs {
             let variables = variables(&input);
-            let error = templates.keys().find_map(|name| engine.fill(name, variables.clone()).err());
+            let error = templates
+                .keys()
+                .find_map(|name| omissions::fill(&engine, name, &input, &variables, &mut omitted).err());
             errors.extend(error.map(|refusal| (input.node, refusal.message)));
         }
-        Ok(errors)
+        Ok(Checked { errors, omitted })
     })
 }
 
@@ -114,6 +134,11 @@ fn names(templates: &Texts) -> String {
 }
 
 fn variables(input: &TemplateInput) -> Value {
+    variables_with(input, input.inventory.as_deref())
+}
+
+/// Returns the variables for a node, with another inventory than its own.
+pub(super) fn variables_with(input: &TemplateInput, inventory: Option<&Inventory>) -> Value {
     let settings = &input.settings;
     // A key or a certificate needs its line breaks, and only users with the right `secrets` can set it.
     let text =
@@ -123,12 +148,12 @@ fn variables(input: &TemplateInput) -> Value {
     let (node, _) = Attributes::of_node(input.node.as_str(), &settings.groups, &candidates, values, &mut Vec::new());
     let others =
         input.variables.as_object().into_iter().flatten().map(|(name, value)| (name.as_str(), from_json(value)));
-    let inventory = input.inventory.iter().flat_map(|inventory| inventory_variables(inventory));
+    let inventory = inventory.into_iter().flat_map(inventory_variables);
     Value::from_pairs(others.chain(inventory).chain([("node", Value::from_object(node))]))
 }
 
 /// Returns `nodes` and `groups`, as the templates of `node export` see them.
-fn inventory_variables(inventory: &Inventory) -> [(&'static str, Value); 2] {
+fn inventory_variables<'a>(inventory: &Inventory) -> [(&'a str, Value); 2] {
     let mut nodes = Vec::new();
     for InventoryNode { name, groups, attributes } in &inventory.nodes {
         let values = attributes.iter().map(|(name, value)| (name.clone(), one_line(value)));

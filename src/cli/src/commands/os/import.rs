@@ -51,7 +51,7 @@ pub(crate) struct ImportArgs {
     /// Switch to the new version without waiting until the other members have its files
     #[arg(long)]
     no_wait: bool,
-    /// Let nodes boot what they last ran until the new version is deployed to them
+    /// Let nodes keep their revision until the new version is deployed to them
     #[arg(long)]
     stage: bool,
 }

@@ -47,11 +47,19 @@ pub(crate) struct OverlayArgs {
     /// Switch to the new version without waiting until the other members have its files
     #[arg(long)]
     no_wait: bool,
+    /// Let nodes keep their overlay until a deployment or a rollout of `os sync` reaches them
+    #[arg(long)]
+    stage: bool,
 }
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &OverlayArgs) -> Result<u8, Failure> {
     let name = &args.profile;
-    let publisher = Publisher::prepare(cx, name, true)?;
+    let mut publisher = Publisher::prepare(cx, name, true)?;
+    publisher.only_for_deployments = args.stage;
+    if args.stage {
+        // A member of release 0.6 would serve the overlay at once. It does not know this request.
+        cx.call(collective_api::call::Revisions { nodes: None }, crate::timeouts::MANY_TIMEOUT)?;
+    }
     let image = match stored_profile(cx, name, None) {
         Err(refusal) if refusal.code == ErrorCode::NotFound && args.create => None,
         Err(refusal) if refusal.code == ErrorCode::NotFound => {
@@ -92,7 +100,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &OverlayArgs) -> Result<u8, Fa
     } else {
         nodes_of_image(cx, name)?
     };
-    if !nodes.is_empty() {
+    if !nodes.is_empty() && !args.stage {
         cx.note(&format!("to update running nodes: collective os sync {}", shell_word(&nodes)))?;
     }
     Ok(code)

@@ -11,6 +11,7 @@ use std::process::{Command, Stdio};
 
 use clap::{Args, ValueEnum};
 use collective_api::operation::DeployMode;
+use collective_api::revision::{RUNNING, Revision, TO_SYNC, WITHHELD, entry};
 use collective_api::{ErrorCode, NODE_SECRETS, NodeSettings, OLD_SSH_AUTHORITY, SSH_AUTHORITY, Target, call};
 use collective_boot::overlay::script::{Delivery, Secrets, for_comparison, for_renewal, for_sync};
 use collective_nodes::interfaces::interfaces;
@@ -97,7 +98,8 @@ impl Access {
     }
 
     /// Returns the public and the private files that the node is to get.
-    fn files(&self, cx: &mut Context<'_, '_>, mut preview: Preview, part: Part) -> Result<Delivery, Failure> {
+    fn files(&self, cx: &mut Context<'_, '_>, image: &mut Image, part: Part) -> Result<Delivery, Failure> {
+        let Image { preview, omitted, .. } = image;
         let wrong = |error| refuse(ErrorCode::BadData, error, "");
         if self.is_trusted() {
             unseal(cx, &mut preview.overlay)?;
@@ -110,11 +112,12 @@ impl Access {
         let mut delivery = Delivery { prunes: part == Part::Prune, ..Delivery::default() };
         if part != Part::Boot {
             let target = preview.target(&self.node, |_| None);
-            delivery.public = Some(preview.overlay.public_files(&target, render_here).map_err(wrong)?);
+            delivery.public = Some(preview.overlay.public_files_noting(&target, render_here, omitted).map_err(wrong)?);
         }
         if self.is_trusted() {
             let target = preview.target(&self.node, |name| self.secrets.get(name).cloned());
-            delivery.private = Some(preview.overlay.private_files(&target, render_here).map_err(wrong)?);
+            delivery.private =
+                Some(preview.overlay.private_files_noting(&target, render_here, omitted).map_err(wrong)?);
         }
         Ok(delivery)
     }
@@ -142,9 +145,9 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &PushArgs) -> Result<u8, Failu
 }
 
 fn sync(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Keys) -> Result<String, Failure> {
-    let image = image_of(cx, &args.node)?;
+    let mut image = image_of(cx, &access.node, args.part)?;
     let is_image = image.is_some();
-    let delivery = image.map(|preview| access.files(cx, preview, args.part)).transpose()?.unwrap_or_default();
+    let delivery = image.as_mut().map(|image| access.files(cx, image, args.part)).transpose()?.unwrap_or_default();
     let mut delivered = None;
     if access.is_trusted() {
         // An installer has set the password itself, and it may have been changed since.
@@ -154,6 +157,16 @@ fn sync(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Keys)
     let notes = access.run(keys, &args.address, &for_sync(delivery, &access.public_key, delivered.as_ref()))?;
     if !notes.is_empty() {
         cx.print_text(&Text::of_lines(notes.lines()))?;
+    }
+    if let Some(Image { revision, omitted, .. }) = image
+        && args.part != Part::Boot
+    {
+        let omitted = omitted.join(",");
+        if !omitted.is_empty() {
+            cx.note(&format!("! its files leave out {omitted}, whose attributes break a template"))?;
+        }
+        let record = call::RecordSync { node: access.node.node.clone(), revision: revision.to_string(), omitted };
+        cx.call(record, crate::timeouts::MANY_TIMEOUT)?;
     }
     // A boot is complete without its secrets, and raises an alert instead.
     if is_image && !access.is_trusted() && args.part != Part::Boot {
@@ -167,30 +180,53 @@ fn sync(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Keys)
 }
 
 fn compare(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Keys) -> Result<String, Failure> {
-    let Some(preview) = image_of(cx, &args.node)? else {
+    let Some(mut image) = image_of(cx, &access.node, args.part)? else {
         return Ok("no overlay, because its last deployment is no image that it runs".to_owned());
     };
-    let delivery = access.files(cx, preview, args.part)?;
+    let delivery = access.files(cx, &mut image, args.part)?;
     let changes = access.run(keys, &args.address, &for_comparison(delivery))?;
     let changes = if changes.is_empty() { "no changes\n".to_owned() } else { changes };
     Ok(changes
         + if access.is_trusted() { "" } else { "private files are not compared, because its boot is not trusted" })
 }
 
-/// Returns the image that a node has booted; none if it runs another system.
-fn image_of(cx: &mut Context<'_, '_>, node: &str) -> Result<Option<Preview>, Failure> {
-    let found = cx.call(call::Deployments { nodes: Some(node.to_owned()) }, ANSWER_TIMEOUT)?.nodes.pop();
-    let Some(booted) = found
-        .filter(|it| it.version.is_some() && !it.is_armed() && DeployMode::from_name(&it.profile) != DeployMode::Wipe)
-    else {
+/// The overlays that a node is to get.
+struct Image {
+    preview: Preview,
+    revision: Revision,
+    /// The other nodes that its templates have left out.
+    omitted: Vec<String>,
+}
+
+/// Loads the revision that the daemon names for a node; none if the node runs no image.
+fn image_of(cx: &mut Context<'_, '_>, node: &NodeSettings, part: Part) -> Result<Option<Image>, Failure> {
+    let name = node.node.as_str();
+    let Some(found) = cx.call(call::Revisions { nodes: Some(name.to_owned()) }, ANSWER_TIMEOUT)?.nodes.pop() else {
         return Ok(None);
     };
-    match Preview::load(cx, &booted.profile, node) {
-        Ok(preview) => Ok(preview.profile.is_image().then_some(preview)),
-        // The profile of a node that was installed on its disk may have been removed.
-        Err(refusal) if refusal.code == ErrorCode::NotFound => Ok(None),
-        Err(refusal) => Err(refusal.into()),
+    let withheld: Vec<_> = entry(&found, WITHHELD).unwrap_or_default().split(',').collect();
+    let mode =
+        node.settings.attributes.get("deployment.profile").map_or(DeployMode::Boot, |it| DeployMode::from_name(it));
+    // The secrets of a boot must match the public files that it has fetched, as long as those are stored.
+    let keys = if part == Part::Boot { &[RUNNING, TO_SYNC][..] } else { &[TO_SYNC] };
+    for revision in keys.iter().filter_map(|key| Revision::parse(entry(&found, key)?)) {
+        let (preview, stripped) =
+            match Preview::load_revision(cx, &mode.name_for(&revision.profile), name, &revision, &withheld) {
+                // The profile of a node that was installed on its disk may have been removed.
+                Err(refusal) if refusal.code == ErrorCode::NotFound => continue,
+                loaded => loaded?,
+            };
+        // The boot service takes the first line of a failed action for its cause.
+        if part != Part::Boot {
+            for overlay in stripped {
+                cx.note(&format!(
+                    "! it gets no private files of {overlay} until: collective os allow {overlay} {name}"
+                ))?;
+            }
+        }
+        return Ok(preview.profile.is_image().then_some(Image { preview, revision, omitted: Vec::new() }));
     }
+    Ok(None)
 }
 
 fn reveal(cx: &mut Context<'_, '_>, node: &str) -> Result<BTreeMap<String, String>, Failure> {

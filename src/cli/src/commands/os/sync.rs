@@ -3,13 +3,17 @@
 use clap::Args;
 use collective_api::{DIFF_ACTION, Request, SYNC_ACTION};
 
-use crate::commands::run::{ActionCall, Run, RunOptions};
+use crate::commands::run::{ActionCall, RolloutOptions, Run, RunOptions};
 use crate::context::{Context, Failure};
 use crate::options::Format;
 use crate::timeouts::MANY_TIMEOUT;
 
 #[derive(Debug, Args)]
-#[command(after_help = "With --dry-run, it logs in to each node and shows which of its files would change.")]
+#[command(after_help = "\
+Each node gets the overlays of its assigned revision. With --canary, --max-failures, --before, --check
+or --after, it is first assigned the newest overlays, including staged ones.
+
+With --dry-run, it logs in to each node and shows which of its files would change.")]
 pub(crate) struct SyncArgs {
     #[command(flatten)]
     run_options: RunOptions,
@@ -21,11 +25,15 @@ pub(crate) struct SyncArgs {
     prune: bool,
     /// Nodes to update
     noderange: String,
+    #[command(flatten)]
+    rollout: RolloutOptions,
 }
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: SyncArgs) -> Result<u8, Failure> {
     let order = ActionCall::new(&args.noderange, SYNC_ACTION, [if args.prune { "prune" } else { "all" }]);
-    let Some(mut run) = Run::allow(cx, args.run_options, &order)? else { return print_changes(cx, &args.noderange) };
+    let Some(mut run) = Run::allow(cx, args.run_options.with_rollout(args.rollout), &order)? else {
+        return print_changes(cx, &args.noderange);
+    };
     if args.trust {
         let nodes = run.nodes(cx, &args.noderange)?;
         let nodes = collective_nodes::noderange::fold(nodes.iter().map(|node| node.as_str()));

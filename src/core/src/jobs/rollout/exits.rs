@@ -108,7 +108,9 @@ impl Rollout {
             return self.exit(node, Progress::Failed(failure), is_drained && may_return, now);
         }
         let message = one_line(&format!("skipped: {}", failure.message));
-        if !self.is_touched(node) && !self.facts[node].is_retried {
+        if self.is_touched(node) {
+            self.facts_mut(node).is_in_service = false;
+        } else if !self.facts[node].is_retried {
             self.facts_mut(node).is_in_service = true;
         }
         self.exit(node, Progress::Failed(Failure { message, ..failure }), is_drained && may_return, now);

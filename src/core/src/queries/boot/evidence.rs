@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::revision::Revision;
 use collective_api::{Phase, overlay_names, stored_name};
-use collective_db::internal_keys::GOOD_REVISION;
+use collective_db::internal_keys::{GOOD_REVISION, LAST_BOOT};
 use collective_nodes::attributes::Source;
 use collective_types::name::NodeName;
 use serde::{Deserialize, Serialize};
@@ -37,10 +37,10 @@ pub(crate) struct Observed {
     /// The units that had failed before this boot.
     #[serde(skip_serializing_if = "Units::is_empty")]
     pub(crate) known_units: Units,
-    /// Whether a rollout has assigned its revision, which has not been good on this node yet.
+    /// Whether its revision is staged or assigned by a rollout, and has not been good on this node yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_trial: bool,
-    /// The nodes that were left out of its overlay, with the reason.
+    /// The nodes that were left out of its overlay, separated by commas.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) omitted: String,
 }
@@ -50,7 +50,7 @@ pub(crate) struct Observed {
 pub(crate) struct GoodRevision {
     pub(crate) revision: Revision,
     #[serde(default, skip_serializing_if = "Units::is_empty")]
-    failed_units: Units,
+    pub(crate) failed_units: Units,
 }
 
 /// Returns the units that the report of an image names as failed.
@@ -91,6 +91,21 @@ impl BootRecord {
 }
 
 impl BootData<'_> {
+    /// Returns the nodes that are missing from the files of other nodes, each with the time of one such boot.
+    pub(crate) fn omitted_nodes(self) -> BTreeMap<NodeName, u64> {
+        let mut found = BTreeMap::new();
+        for node in self.values.nodes() {
+            // Every status reads all nodes, and hardly any record is worth parsing.
+            if self.values.node_attribute(node, LAST_BOOT).is_some_and(|text| text.contains("\"omitted\""))
+                && let Some(boot) = self.stored_boot(node)
+            {
+                let omitted = boot.observed().omitted;
+                found.extend(omitted.split(',').filter_map(|name| Some((NodeName::new(name).ok()?, boot.since_ms))));
+            }
+        }
+        found
+    }
+
     /// Returns the failed units of a boot, without those that the node's attribute accepts.
     pub(crate) fn failed_units(self, node: &NodeName, boot: &BootRecord) -> Units {
         let mut units = boot.observed().failed_units;

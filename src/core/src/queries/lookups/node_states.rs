@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 
+use collective_api::revision::STATE_INCOMPLETE;
 use collective_api::{
     ArmedNodes, BOOT_MONITOR, KnownState, LOGIN_PAUSED, MachineStatus, MachineSummary, Machines, NodesInState, Refusal,
     Reservation, ReservedNodes, SERVICE_STATE, STATE_AWAITED, STATE_UNTRUSTED, severity_of_state,
@@ -104,11 +105,14 @@ pub(super) struct StateReader<'a> {
     contested: Option<BTreeMap<&'a str, BTreeSet<&'a NodeName>>>,
     /// The states that failed rollouts give to nodes, until these are read.
     of_jobs: BTreeMap<NodeName, Vec<(String, StateRecord)>>,
+    /// The nodes that the templates of others had to leave out, and since when.
+    omitted: BTreeMap<NodeName, u64>,
 }
 
 impl<'a> StateReader<'a> {
     pub(super) fn new(snapshot: &'a ReadSnapshot, reads_all_nodes: bool) -> Self {
-        Self { snapshot, contested: reads_all_nodes.then(BTreeMap::new), of_jobs: snapshot.job_states() }
+        let omitted = if reads_all_nodes { snapshot.boot_data().omitted_nodes() } else { BTreeMap::new() };
+        Self { snapshot, contested: reads_all_nodes.then(BTreeMap::new), of_jobs: snapshot.job_states(), omitted }
     }
 
     /// Returns whether the scan must select an attribute.
@@ -153,6 +157,14 @@ impl<'a> StateReader<'a> {
         {
             let (state, since_ms) = (STATE_UNTRUSTED.to_owned(), boot.since_ms);
             let record = StateRecord { token: String::new(), since_ms, state, detail: String::new() };
+            known.states.push((BOOT_MONITOR.into(), Some(record)));
+        } else if let Some(since_ms) = self.omitted.remove(node) {
+            let record = StateRecord {
+                token: String::new(),
+                since_ms,
+                state: STATE_INCOMPLETE.to_owned(),
+                detail: String::new(),
+            };
             known.states.push((BOOT_MONITOR.into(), Some(record)));
         }
         let of_jobs = self.of_jobs.remove(node).into_iter().flatten();

@@ -33,6 +33,10 @@ fn describe(revisions: &Revisions<'_>, node: &NodeName) -> Option<EntityAttribut
     }
     let mut reasons = Vec::from_iter(assigned.as_ref().and_then(|assigned| revisions.explain(node, assigned)));
     reasons.extend(why_not_running(data, node, assigned.as_ref(), boot.as_ref()).map(str::to_owned));
+    let omitted = boot.as_ref().map(|boot| boot.observed().omitted).unwrap_or_default();
+    if !omitted.is_empty() {
+        reasons.push(format!("its files leave out {omitted}, whose attributes break a template"));
+    }
     let to_sync = boot.as_ref().and_then(|boot| match data.deployment(node) {
         // The assignment of a pending deployment is for the next boot.
         Some(pending) if pending.phase() == Phase::Waiting => {

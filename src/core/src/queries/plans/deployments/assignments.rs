@@ -223,7 +223,7 @@ impl Deployer<'_> {
         // A sync replaces the overlay, and never the system.
         let parts: Vec<_> = boot.version.split('.').take(1).chain(synced.version.split('.').skip(1)).collect();
         synced.version = parts.join(".");
-        let omitted = super::reports::one_line(omitted);
+        let omitted = super::reports::name_list(omitted);
         boot.observed = Some(Observed { synced: Some(synced.clone()), omitted, ..boot.observed() });
         let mut plan = plan(vec![put_json(node, LAST_BOOT, &boot)], format!("{node} runs {synced}"));
         if self.data.is_good(node, &boot) {

@@ -15,7 +15,7 @@ use collective_nodes::attributes::Source;
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
-use super::reports::{FailureReport, host_key, one_line};
+use super::reports::{FailureReport, host_key, name_list, one_line};
 use super::{Deployer, HOST_KEY, plan};
 use crate::queries::boot::evidence::{Observed, parse_failed_units};
 use crate::queries::boot::{BootRecord, DeploymentRecord, put, put_json, short_hash, trusts_every_boot};
@@ -101,17 +101,30 @@ impl Deployer<'_> {
         (self.data.stored_good_revision(node).as_ref() != Some(&good)).then(|| put_json(node, GOOD_REVISION, &good))
     }
 
-    fn new_boot(&self, node: &NodeName, profile: String, version: String, ticket: &str) -> BootRecord {
-        let assigned = self.data.revisions().assigned_for(node, &profile).unwrap_or_default();
-        let was_good = self.data.good_revision(node).is_some_and(|good| good.revision == assigned);
-        let observed = Observed {
-            is_trial: !was_good && self.data.assignment(node).is_some_and(|assignment| assignment.is_trial),
-            known_units: self.data.stored_boot(node).map(|last| last.units_known_afterwards()).unwrap_or_default(),
-            overlays: assigned.overlays,
-            ..Observed::default()
+    /// Returns what the next boot of a node is to be compared with.
+    fn observe_next_boot(&self, node: &NodeName, profile: &str) -> Observed {
+        let revisions = self.data.revisions();
+        let assigned = revisions.assigned_for(node, profile).unwrap_or_default();
+        let good = self.data.good_revision(node);
+        let last = self.data.stored_boot(node);
+        let is_staged = assigned
+            .parts()
+            .any(|(name, version)| revisions.releases(name).is_some_and(|it| it.is_staged() && it.newest == *version));
+        let is_trial = good.as_ref().is_none_or(|good| good.revision != assigned)
+            && (is_staged || self.data.assignment(node).is_some_and(|assignment| assignment.is_trial));
+        let known_units = match (last, good) {
+            // The node has got the revision ahead of its rollout, so its last boot has the damage already.
+            (Some(last), Some(good)) if is_trial && !last.observed().is_trial && last.booted_revision() == assigned => {
+                good.failed_units
+            }
+            (last, _) => last.map(|last| last.units_known_afterwards()).unwrap_or_default(),
         };
+        Observed { is_trial, known_units, overlays: assigned.overlays, ..Observed::default() }
+    }
+
+    fn new_boot(&self, node: &NodeName, profile: String, version: String, ticket: &str) -> BootRecord {
         BootRecord {
-            observed: Some(observed),
+            observed: Some(self.observe_next_boot(node, &profile)),
             follows_ms: None,
             profile,
             version,
@@ -163,7 +176,7 @@ impl Deployer<'_> {
     fn report_progress(&self, node: &NodeName, mut boot: BootRecord, text: &str) -> PlannedWrite {
         let mut observed = boot.observed();
         if let Some(omitted) = text.strip_prefix(OMITTED_NODES) {
-            boot.observed = Some(Observed { omitted: one_line(omitted), ..observed });
+            boot.observed = Some(Observed { omitted: name_list(omitted), ..observed });
             return plan(vec![put_json(node, LAST_BOOT, &boot)], format!("{node}: {}", one_line(text)));
         }
         let mut note = one_line(text);

@@ -46,3 +46,12 @@ pub(super) fn one_line(text: &str) -> String {
         .map(|c| if c.is_ascii_graphic() || c.is_alphanumeric() { c } else { ' ' })
         .collect()
 }
+
+/// Like [`one_line`], for names that are separated by commas. It drops a name that does not fit, which might look like another.
+pub(super) fn name_list(text: &str) -> String {
+    let mut list = one_line(text);
+    if list.len() < text.trim().len() {
+        list.truncate(list.rfind(',').unwrap_or_default());
+    }
+    list
+}

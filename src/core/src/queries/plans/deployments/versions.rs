@@ -301,11 +301,13 @@ impl Deployer<'_> {
                 add_former_overlays(&revisions, &change, &target, &mut overlays, &mut plan.notes);
             }
             plan.message = format!("profile {name} is back at version {target}");
+            plan.changes.push(format!("{name}@{target}"));
             change.roll_back(profile, version.is_some());
             change.finish(&revisions, &mut plan);
         }
         for (overlay, (mut change, target)) in overlays {
             plan.message += &format!("; overlay {overlay} is back at version {}", target.version());
+            plan.changes.push(format!("{overlay}@{}", target.version()));
             change.roll_back(target, false);
             change.finish(&revisions, &mut plan);
         }

@@ -85,18 +85,24 @@ impl Planner {
         let names_nodes = matches!(request, Request::RetryJobNodes { nodes: Some(_), .. });
         let mut puts = Vec::new();
         let mut armed = Vec::new();
+        let facts = job.states(&self.values).facts;
         for (number, (id, progress)) in job.nodes(&self.values).enumerate() {
             let Some(node) = self.values.node_name(&id) else { continue };
             if !matches!(progress, Progress::Failed(_) | Progress::Unknown(_)) || self.is_unreachable(node) {
                 continue;
             }
+            let is_retried = match (&order.selected, order.kind()) {
+                (Some(selected), _) => selected.nodes.binary_search(&number).is_ok(),
+                (None, JobOrder::Retry) => matches!(progress, Progress::Failed(_)),
+                (None, kind) => kind == JobOrder::RetryUnknown,
+            };
             if order.kind() == JobOrder::Cancel
                 && self.boot_data().deployment(node).is_some_and(|it| it.state.is_armed())
             {
                 // The consent ends with its job.
                 armed.push(node.clone());
-            } else if names_nodes && order.selected.as_ref().is_some_and(|it| it.nodes.binary_search(&number).is_ok()) {
-                // An order that names the node is newer than its power-off.
+            } else if is_retried && (names_nodes || !facts[number].is_in_service) {
+                // A retry is newer than the power-off. But a node that the job has only skipped must be named.
                 let marks = Marks::of(&self.values, node);
                 if marks.for_job(&job.name).any(|withdrawal| withdrawal == Withdrawal::PowerOff) {
                     puts.push(marks.put_reinstated(&job.name, node));

@@ -1,0 +1,52 @@
+//! `collective deploy --revisions`: shows the assigned, running and last good revisions of nodes.
+
+use std::collections::BTreeMap;
+
+use collective_api::revision::{ASSIGNED, LAST_GOOD, REASON, RUNNING, entry};
+use collective_api::{Attributes, call};
+use serde_json::json;
+
+use crate::context::{Context, Failure, OWN_COPY};
+use crate::format::{fold_for_people, table};
+use crate::render::shortened;
+use crate::timeouts::MANY_TIMEOUT;
+
+const KEYS: [&str; 4] = [ASSIGNED, RUNNING, LAST_GOOD, REASON];
+
+/// Returns the nodes that have the same values for [`KEYS`].
+fn grouped(found: &Attributes) -> BTreeMap<[Option<&str>; 4], String> {
+    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for node in &found.nodes {
+        groups.entry(KEYS.map(|key| entry(node, key))).or_default().push(node.node.as_str());
+    }
+    groups.into_iter().map(|(values, nodes)| (values, shortened(&fold_for_people(nodes)))).collect()
+}
+
+pub(super) fn show(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<u8, Failure> {
+    let found = cx.call(call::Revisions { nodes }, MANY_TIMEOUT)?;
+    if found.stale {
+        cx.note_stale(None, OWN_COPY)?;
+    }
+    let mut rows = Vec::new();
+    for (values, nodes) in grouped(&found) {
+        rows.push([nodes].into_iter().chain(values.map(|value| value.unwrap_or("-").to_owned())).collect());
+    }
+    let text = table(cx.header.then_some(&["NODES", "ASSIGNED", "RUNNING", "LAST GOOD", "REASON"]), rows);
+    let nodes: BTreeMap<_, _> =
+        found.nodes.iter().map(|node| (&node.node, BTreeMap::from(KEYS.map(|key| (key, entry(node, key)))))).collect();
+    cx.print_document(&json!({ "schema": "collective.revisions/1", "stale": found.stale, "nodes": nodes }), &text)?;
+    Ok(0)
+}
+
+/// Prints a note for the nodes that have booted, and whose revisions differ from each other or from the newest one.
+pub(super) fn note_differences(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<(), Failure> {
+    // A member of release 0.6 knows no revisions.
+    let Some(found) = cx.call_optional(call::Revisions { nodes }, MANY_TIMEOUT) else { return Ok(()) };
+    for (values, nodes) in grouped(&found) {
+        if let [Some(assigned), Some(running), good, Some(reason)] = values {
+            let good = good.unwrap_or("none");
+            cx.note(&format!("{nodes}: assigned {assigned}, running {running}, last good {good}: {reason}"))?;
+        }
+    }
+    Ok(())
+}
