@@ -93,6 +93,8 @@ fn a_member_with_an_old_disk_is_named_everywhere_and_joins_again() {
     three.start();
     wait_until("it is known after a restart as well", PATIENCE, || [&one, &two, &three].into_iter().all(is_named));
     assert!(two.run(&["check"]).stdout.contains("collective invite mgt3"));
+    two.ok(&["wait", "--voters", "2"]);
+    assert_eq!(two.run(&["wait", "--voters", "3", "--timeout", "1s"]).code, 124);
     let members = two.ok(&["members"]);
     assert!(members.lines().any(|line| line.starts_with("mgt3") && line.contains("old disk")), "{members}");
     three.ok(&["wait", "--quorum", "--converged"]);
