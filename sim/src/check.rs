@@ -75,6 +75,8 @@ pub(crate) enum Rule {
     OffStaysOff,
     /// I28: after a rollback, every machine boots a revision that has been good.
     RollbackIsGood,
+    /// I29: an acknowledged assignment of a manager takes effect once that member is available.
+    AssignmentTakesEffect,
     /// An incarnation is durable before other members see it, and is never used twice.
     Incarnation,
     /// A time limit set by the scenario.
@@ -120,6 +122,7 @@ impl Rule {
             Self::OffStaysOff => ("I27 off stays off", 2),
             Self::RollbackIsGood => ("I28 rollback is good", 2),
             Self::DoneRunsVersion => ("I24 done runs version", 2),
+            Self::AssignmentTakesEffect => ("I29 assignment takes effect", 4),
             Self::Incarnation => ("incarnation", 2),
             Self::BoundedTime => ("bounded time", 3),
             Self::Convergence => ("I4 convergence", 4),

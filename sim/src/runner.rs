@@ -5,6 +5,7 @@
 
 pub(crate) mod actions;
 mod admin;
+mod assignments;
 mod backup;
 mod clients;
 mod conditions;
@@ -195,7 +196,17 @@ impl<P: Platform> Runner<P> {
 
     /// Sends a request to a member. Returns `None` if it does not answer in time.
     pub(crate) async fn request(&self, member: usize, request: Request, within: Duration) -> Option<Response> {
-        self.ask(member, request.into(), within, GRACE).await
+        self.send(member, request.into(), within).await
+    }
+
+    /// Like [`Self::request`], for any client. It notes assignments of managers (I29).
+    async fn send(&self, member: usize, request: ClientRequest, within: Duration) -> Option<Response> {
+        let assignment = self.lock().assignments.on_request(&request.request);
+        let response = self.ask(member, request, within, GRACE).await;
+        if let Some(number) = assignment {
+            self.lock().assignments.on_response(number, response.as_ref());
+        }
+        response
     }
 
     /// Runs a scenario. Returns how long convergence took at the end, in nanoseconds.

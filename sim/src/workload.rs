@@ -43,7 +43,8 @@ impl Turn {
         let (at, node) = (awake[draw(0) % awake.len()], draw(1) % nodes.len());
         let (name, candidates) = &nodes[node];
         let request = match if load.moves { draw(2) % 20 } else { 19 } {
-            0 | 1 => {
+            0 => set(name.as_str(), &format!("collective.manager={}", named(candidates[draw(3) % candidates.len()])?)),
+            1 => {
                 let to = named(candidates[draw(3).checked_rem(candidates.len())?])?;
                 Request::Move { nodes: name.to_string(), to, dry_run: false }
             }

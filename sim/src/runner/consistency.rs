@@ -9,7 +9,7 @@ use collective_db::{Documents, Entity};
 use collective_types::name::NodeName;
 
 use super::run::Run;
-use super::{GRACE, Platform, Runner, View, WITHIN};
+use super::{Platform, Runner, View, WITHIN};
 use crate::check::Rule;
 use crate::client_request::ClientRequest;
 use crate::fault::MS;
@@ -125,7 +125,7 @@ impl<P: Platform> Runner<P> {
             state.life(member)
         };
         let may_be_plain_write = matches!(request.request, Request::SetAttributes { .. });
-        let response = self.ask(member, request, WITHIN, GRACE).await;
+        let response = self.send(member, request, WITHIN).await;
         let answer = {
             let state = self.lock();
             match response {

@@ -76,6 +76,7 @@ impl<P: Platform> Runner<P> {
         self.lock().note(None, Seen::Converged);
         self.check_writes(&core).await;
         self.check_truth(healed).await;
+        self.wait(QUIET_WITHIN_S, |state| !state.assignments.are_due_at(&core)).await;
         self.check_histories(&core).await;
         since.map(|since| since - healed)
     }

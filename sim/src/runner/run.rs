@@ -10,6 +10,7 @@ use collective_types::roster::Role;
 use tokio::sync::mpsc;
 
 use super::actions::{Action, Reserved};
+use super::assignments::Assignments;
 use super::jobs::TrackedJob;
 use super::joins::PendingCrash;
 use super::manager_agreement::Quiet;
@@ -106,6 +107,7 @@ pub(crate) struct Run {
     /// The number of writes that are not yet answered.
     pub(crate) unanswered: usize,
     pub(crate) checker: Checker,
+    pub(super) assignments: Assignments,
     pub(crate) quiet: Quiet,
     /// How often each observation was made.
     pub(crate) coverage: BTreeMap<&'static str, u64>,

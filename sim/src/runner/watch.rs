@@ -169,6 +169,7 @@ impl Run {
         if !std::mem::replace(&mut self.watched[at].acts_alone, true) {
             self.check_managers(time, at, now);
         }
+        self.watch_assignments(time, at, view, mine);
         self.ask_for_truth(time, at, core, now);
     }
 
