@@ -108,7 +108,7 @@ struct Gap {
     to: usize,
     /// The main cause.
     cause: Cause,
-    /// Whether another member took a node over in the usual time.
+    /// Whether a node only waited for a new claim, and no longer than usual.
     is_failover: bool,
 }
 
@@ -158,7 +158,9 @@ impl<'a> Samples<'a> {
         let mut gaps = self.gaps(|probe| probe.nodes.get(node)?.err());
         for gap in &mut gaps {
             let has_moved = manager(gap.to).is_some() && manager(gap.to) != gap.from.checked_sub(1).and_then(manager);
-            gap.is_failover = has_moved && gap.seconds() <= self.failover_s();
+            // R7: after a change of the voters, a manager with quorum may have to claim its nodes again.
+            let is_reclaimed = manager(gap.to).is_some() && gap.cause == Cause::Failover;
+            gap.is_failover = (has_moved || is_reclaimed) && gap.seconds() <= self.failover_s();
         }
         gaps
     }

@@ -227,7 +227,8 @@ fn reachable(state: &impl View, member: usize, voters: &[usize]) -> usize {
 
 fn why_unmanaged(state: &impl View, node: &NodeName, candidates: &[usize]) -> Cause {
     let mut candidates = state.candidates(node, candidates);
-    candidates.retain(|at| !state.is_awake(*at) || state.lets_manage(*at, *at));
+    // A member whose state is unknown cannot be ruled out.
+    candidates.retain(|at| state.final_of(*at).is_err() || state.lets_manage(*at, *at));
     if candidates.is_empty() {
         return Cause::NoCandidate;
     }
