@@ -26,9 +26,9 @@ pub enum ServedBy {
     /// The daemon, which has the files, the network and the processes: `event_loop/requests.rs` there.
     Daemon,
     /// A read snapshot of the data, so that no lease waits for an answer about thousands of nodes:
-    /// `queries/lookups/snapshot.rs` in the core.
+    /// `src/planner/src/lookups/snapshot.rs` in the core.
     Snapshot,
-    /// The read-only view of the core: `queries/lookups.rs` there.
+    /// The read-only view of the core: `src/planner/src/lookups.rs` there.
     View,
     /// The core, because the request changes something or waits for something: `core/commands.rs` there.
     Command(ReadBarrier),
@@ -60,7 +60,7 @@ pub enum Lock {
 /// The users who may send a request.
 #[derive(Clone, Copy)]
 pub(crate) enum Asker {
-    /// Administrators, and who has the right that `src/core/src/queries/rights/needs.rs` names.
+    /// Administrators, and who has the right that `src/planner/src/rights/needs.rs` names.
     Admin,
     /// Every user of the server, through the status socket.
     Anyone,
@@ -108,7 +108,7 @@ pub(crate) enum Effect {
 pub(crate) enum Reveals {
     /// Only what the right to send the request covers.
     Open,
-    /// Possibly more, which `src/core/src/queries/rights/read_filter.rs` removes.
+    /// Possibly more, which `src/planner/src/rights/read_filter.rs` removes.
     Filtered,
     /// Data that requires current rights. The last known rights of a member without quorum are not enough.
     Private,

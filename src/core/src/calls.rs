@@ -20,11 +20,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use collective_api::ActionResult;
+use collective_planner::action_results::ActionResults;
 use collective_protocols::message::{CallFrame, RemoteCommand, RemoteRequest, RemoteResponse};
 use collective_types::identity::MemberId;
 use collective_types::time::Instant;
 
-use crate::action_results::ActionResults;
 use crate::context::Context;
 use crate::event::{Effect, Invocation, InvocationId, RequestId, Work};
 

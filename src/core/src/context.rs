@@ -13,6 +13,7 @@ use std::time::Duration;
 use collective_api::{ActionResult, ErrorCode, EventKind, LoggedEvent, Person, Refusal, Response, StateChange};
 use collective_db::{ChangeId, LogicalClock, NewChange, Put, Requester};
 use collective_nodes::secrets::PublicKey;
+use collective_planner::refusals::unknown_member;
 use collective_protocols::epoch::EpochMessage;
 use collective_protocols::lease::Stamp;
 use collective_protocols::message::{Delivery, Message};
@@ -22,7 +23,7 @@ use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Roster;
 use collective_types::time::{Instant, Now, time_text};
 
-pub(crate) use self::scope::Scope;
+pub(crate) use crate::context::scope::Scope;
 use crate::event::{Effect, RequestId, Ticket};
 use crate::event_log::EventLog;
 use crate::life_cycle::LifeCycle;
@@ -420,9 +421,4 @@ impl Context {
     pub(crate) fn is_voter(&self) -> bool {
         self.roster.voters().contains(&self.me)
     }
-}
-
-/// Returns the name shown for an unknown member.
-pub(crate) fn unknown_member() -> MemberName {
-    MemberName::new("unknown").expect("a valid name")
 }

@@ -47,6 +47,14 @@ use std::time::Duration;
 
 use collective_api::{Ran, Response};
 use collective_db::Requester;
+pub use collective_planner::action_results::ActionResults;
+pub use collective_planner::actions::read_only::OwnCopy;
+use collective_planner::jobs::record::JobName;
+pub use collective_planner::lookups::members_of;
+pub use collective_planner::lookups::streaming::{Answer, AnswerStream};
+pub use collective_planner::placement::eligibility::RosterPlacement;
+pub use collective_planner::rights::read_filter::ReadFilter;
+pub use collective_planner::stored_values::Stored;
 use collective_protocols::epoch::{Acceptor, Proposer};
 use collective_protocols::invite::Invites;
 use collective_protocols::record::Record;
@@ -55,7 +63,6 @@ use collective_types::time::{Instant, Now};
 use rand_chacha::{ChaCha8Rng, ChaCha20Rng};
 use rand_core::{Rng, SeedableRng};
 
-pub use crate::action_results::ActionResults;
 use crate::calls::member_queries::MemberQueries;
 use crate::context::{Changed, Context, Outbox};
 use crate::core::audit::ChangeLog;
@@ -68,27 +75,22 @@ use crate::core::wake::Derived;
 use crate::data::Data;
 use crate::data::data_keys::Keys;
 use crate::event::{EVERY_HOOK, Effect, Event, InitialState, InvocationId, MachineTrouble};
-use crate::jobs::record::JobName;
 use crate::leases::Leases;
 use crate::leases::clocks::Clocks;
 use crate::life_cycle::LifeCycle;
 use crate::membership::Membership;
 use crate::membership::joining::JoinConnection;
-#[doc(hidden)]
-pub use crate::membership::restore_proof::RestoreProbe;
 use crate::ownership::Ownership;
 use crate::ownership::actions::Actions;
-pub use crate::ownership::placement::RosterPlacement;
 use crate::ownership::states::States;
 use crate::peers::Peers;
-pub use crate::queries::lookups::{Answer, AnswerStream, members_of};
-pub use crate::queries::read_only_actions::OwnCopy;
-pub use crate::queries::rights::read_filter::ReadFilter;
+pub use crate::queries::status::duplicate_addresses::AddressScan;
+use crate::view::CoreView;
+
+#[doc(hidden)]
+pub use crate::membership::restore_proof::RestoreProbe;
 #[doc(hidden)]
 pub use crate::queries::stage::JoinPermit;
-pub use crate::queries::status::duplicate_addresses::AddressScan;
-pub use crate::queries::stored_values::Stored;
-use crate::view::CoreView;
 
 /// One member as a state machine. See the module's documentation.
 #[derive(Debug)]

@@ -7,13 +7,9 @@
 //! - A member that is recovering lost data reports nothing as durable (R14); see `refill.rs`.
 //! - The store is marked as document format 2 no later than it receives a change in that format.
 
-pub(crate) mod address_cache;
 mod anti_entropy;
-pub(crate) mod assignments;
 mod compaction;
 pub(crate) mod data_keys;
-pub(crate) mod manager_records;
-pub(crate) mod node_states;
 pub(crate) mod read_barrier;
 mod refill;
 mod resync_counts;
@@ -23,12 +19,14 @@ mod sync_barrier;
 mod voter_catch_up;
 pub(crate) mod writes;
 
-use collective_nodes::addresses::{BMC_PORT, BMC_SYSTEM};
-use collective_nodes::schema::CONTROLLER;
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::EventKind;
 use collective_db::{Actor, ChangeId, Documents, Entity, JOB_PREFIX, NewChange, PRESENT, REQUESTER, Touched};
+use collective_nodes::addresses::{BMC_PORT, BMC_SYSTEM};
+use collective_nodes::schema::CONTROLLER;
+use collective_planner::attributes::address_cache::AddressCache;
+use collective_planner::placement::assignment_records::{ASSIGNMENT, ASSIGNMENT_MET};
 use collective_protocols::message::Message;
 use collective_protocols::record::Record;
 use collective_protocols::sync::{self, Acks, SyncMessage};
@@ -37,7 +35,6 @@ use collective_types::manager_record::ManagerRecord;
 use collective_types::time::Instant;
 
 use crate::context::{About, AfterSave, Context};
-use crate::data::address_cache::AddressCache;
 use crate::data::anti_entropy::Comparisons;
 use crate::data::compaction::Compaction;
 use crate::data::data_keys::Keys;
@@ -223,7 +220,7 @@ impl Data {
                     if touched.attribute == ManagerRecord::ATTRIBUTE {
                         cx.changed.records.insert(node.clone());
                     } else if (touched.attribute.starts_with('!')
-                        && ![REQUESTER, assignments::ASSIGNMENT_MET].contains(&&*touched.attribute))
+                        && ![REQUESTER, ASSIGNMENT_MET].contains(&&*touched.attribute))
                         || touched.attribute == "groups"
                         || affects_placement(&touched.attribute)
                     {
@@ -232,9 +229,7 @@ impl Data {
                 }
                 Entity::Group(_) => {
                     // Any node may inherit from the group.
-                    if [PRESENT, assignments::ASSIGNMENT].contains(&&*touched.attribute)
-                        || affects_placement(&touched.attribute)
-                    {
+                    if [PRESENT, ASSIGNMENT].contains(&&*touched.attribute) || affects_placement(&touched.attribute) {
                         cx.changed.all = true;
                     }
                 }

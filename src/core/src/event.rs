@@ -7,6 +7,9 @@ use std::net::{IpAddr, SocketAddr};
 use collective_api::{ActionResult, AuditQuery, LoggedEvent, Request, Response};
 use collective_db::{Actor, Documents, EncodedSnapshot, LogicalTime, PastChange, Requester, ShardId, SnapshotDraft};
 use collective_nodes::secrets::{self, MemberKey};
+use collective_planner::action_results::ActionResults;
+pub use collective_planner::planning::RequestId;
+use collective_planner::planning::{PlanTask, Planned};
 use collective_protocols::epoch::AcceptorState;
 use collective_protocols::facts::{Facts, PeerRecord};
 use collective_protocols::invite::{Invite, JoinAnswer, JoinHello, JoinProof};
@@ -20,9 +23,6 @@ use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::{Roster, Timing};
 use collective_types::subnet::Subnet;
 use collective_types::time::Instant;
-
-use crate::action_results::ActionResults;
-use crate::planning::{PlanTask, Planned};
 
 /// Defines numbers that identify one kind of thing each.
 macro_rules! ids {
@@ -42,8 +42,6 @@ macro_rules! ids {
 }
 
 ids! {
-    /// Identifies one administrator request; chosen by the daemon.
-    RequestId;
     /// Identifies the join stream of one joiner; chosen by the daemon.
     JoinId;
     /// Identifies one run of an action; chosen by the core.
@@ -52,20 +50,6 @@ ids! {
 
 #[doc(hidden)]
 pub use {Invocation as Job, InvocationId as JobId};
-
-impl RequestId {
-    /// The bit that marks the requests of job drivers. The daemon never counts this far.
-    const OF_JOB: u64 = 1 << 62;
-
-    /// Returns the ID of a request that the core sends to itself as the driver of a job.
-    pub(crate) const fn of_job(number: u64) -> Self {
-        Self(Self::OF_JOB | number)
-    }
-
-    pub(crate) const fn is_of_job(self) -> bool {
-        self.0 & Self::OF_JOB != 0
-    }
-}
 
 /// Identifies one save; chosen by the core. The store counts in the same numbers.
 pub type Ticket = u64;

@@ -6,7 +6,6 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
-mod action_results;
 mod calls;
 mod context;
 pub mod core;

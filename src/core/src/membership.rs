@@ -10,7 +10,6 @@ pub(crate) mod restore_proof;
 mod rotation;
 pub(crate) mod sites;
 pub(crate) mod timing;
-pub(crate) mod vote_obstacles;
 pub(crate) mod voters;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -27,11 +26,10 @@ use crate::context::{About, Context};
 use crate::data::Data;
 use crate::event::{Intent, JoinId};
 use crate::leases::Leases;
-use crate::membership::changes::Renaming;
+use crate::membership::changes::{Origin, PendingChange, Renaming};
+use crate::membership::joining::Joining;
+use crate::membership::voters::Voters;
 use crate::peers::Peers;
-use changes::{Origin, PendingChange};
-use joining::Joining;
-use voters::Voters;
 
 /// The pending roster changes, and the joins, votes and key rotations that cause them.
 #[derive(Debug)]

@@ -11,7 +11,6 @@
 
 pub(crate) mod actions;
 mod assignments;
-pub(crate) mod balance;
 pub(crate) mod candidates;
 mod claim_expiry;
 mod claims;
@@ -19,11 +18,9 @@ pub(crate) mod coverage;
 pub(crate) mod failback;
 pub(crate) mod managers;
 mod name_check;
-pub(crate) mod placement;
 mod quorum_regained;
 mod service_failover;
 mod services;
-mod shared_bmc;
 pub(crate) mod states;
 mod virtual_ips;
 
@@ -32,6 +29,8 @@ use std::time::Duration;
 
 use collective_api::Standing;
 use collective_nodes::attributes::Source;
+use collective_planner::placement::election::{Candidates, Expressions};
+use collective_planner::placement::manager_records::{lease_id, leased_node, record_of};
 use collective_types::identity::MemberId;
 use collective_types::manager_record::{FencingToken, ManagerRecord};
 use collective_types::name::NodeName;
@@ -41,8 +40,6 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::context::Context;
 use crate::data::Data;
-use crate::data::manager_records::{lease_id, leased_node, record_of};
-use crate::election::{Candidates, Expressions};
 use crate::leases::Leases;
 use crate::ownership::assignments::AssignmentWrites;
 use crate::ownership::claims::{ClaimState, Claims, claims_at_once};

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use collective_api::{Request, Standing};
 use collective_db::Documents;
+use collective_planner::placement::eligibility::RosterPlacement;
 use collective_protocols::liveness::Liveness;
 use collective_protocols::message::{Hello, Message, WIRE_MAX, WIRE_MIN};
 use collective_protocols::sync::SyncMessage;
@@ -20,7 +21,6 @@ use crate::leases::Leases;
 use crate::membership::Membership;
 use crate::ownership::Ownership;
 use crate::ownership::candidates::is_draining;
-use crate::ownership::placement::RosterPlacement;
 use crate::peers::Peers;
 use crate::peers::publish::OwnFacts;
 

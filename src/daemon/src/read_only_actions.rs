@@ -1,5 +1,5 @@
 //! Runs read-only actions on a member without quorum. The core decides for which nodes (its
-//! `queries/read_only_actions.rs`).
+//! `src/planner/src/actions/read_only.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -13,7 +13,7 @@
 //! | [`FORMAT`] | settings | `2` once the migration is complete |
 //! | [`ManagerRecord::ATTRIBUTE`](collective_types::manager_record::ManagerRecord::ATTRIBUTE) | node | the manager and its fencing token |
 //! | [`RESERVATION_PREFIX`], [`STATE_PREFIX`], [`SERVICE_FAILURES`] | node | JSON |
-//! | `!assignment`; `!assignment-met` | node, group; node | the label of a command; see `data/assignments.rs` in the core |
+//! | `!assignment`; `!assignment-met` | node, group; node | the label of a command; see `src/planner/src/placement/assignment_records.rs` in the core |
 //! | `!secret-routes` | a removed node | a digest of where its secrets were sent; see `secret_routes.rs` in the core |
 //! | `!bmc-password` | a removed node | JSON: its rotated BMC password, encrypted; see `credentials.rs` in the core |
 //! | [`ADOPTED`](collective_nodes::identity::ADOPTED) | node | marks that it has adopted a discovered machine |
@@ -22,7 +22,7 @@
 //! | [`BOOT_STARTED`], [`TRUSTED_HOST_KEY`] | node | milliseconds since 1970; a public SSH key |
 //! | `!revision-assigned`, `!revision-good`, `!erase-consent`, `!private-files` | node | JSON |
 //! | `!profile-changes/NAME` | settings | JSON |
-//! | `!job`, `!job/...` | a name that begins with [`JOB_PREFIX`](super::JOB_PREFIX) | JSON; see `jobs/record.rs` in the core |
+//! | `!job`, `!job/...` | a name that begins with [`JOB_PREFIX`](super::JOB_PREFIX) | JSON; see `src/planner/src/jobs/record.rs` in the core |
 //! | [`PROFILE_VERSION_PREFIX`], [`LEASE_PREFIX`] | settings | JSON |
 //! | `!profile-before-staging/NAME` | settings | a version of the profile |
 //! | [`PROFILE_PREFIX`], [`BOOT_SERVER_PREFIX`] | settings | JSON; addresses, separated by spaces |

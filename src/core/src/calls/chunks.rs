@@ -5,9 +5,8 @@
 //! link.
 
 use collective_api::ActionResult;
+use collective_planner::action_results::ActionResults;
 use collective_types::name::NodeName;
-
-use crate::action_results::ActionResults;
 
 /// The approximate maximum size of a part in bytes. One more line of output may exceed it, and frames have room for
 /// that.

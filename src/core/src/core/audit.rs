@@ -14,6 +14,8 @@ use std::time::Duration;
 
 use collective_api::{AuditRecord, ChangeLine, ErrorCode, JobState, Outcome, Request, Response, Target};
 use collective_db::Requester;
+use collective_planner::jobs::record::{Definition, Status};
+use collective_planner::planning::Audited;
 use collective_types::name::NodeName;
 use collective_types::time::{Instant, Now};
 
@@ -22,8 +24,6 @@ use crate::calls::encoding::keep;
 use crate::context::Context;
 use crate::core::Core;
 use crate::event::{Effect, RequestId, Work};
-use crate::jobs::record::{Definition, Status};
-use crate::planning::Audited;
 
 /// The request that clients send by the thousand.
 const SET: &str = "set-attributes";

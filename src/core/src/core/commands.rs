@@ -13,6 +13,9 @@ use collective_api::operation::Operation;
 use collective_api::{
     Done, ErrorCode, HAND_OVER_MAX, LIST_ACTIONS, Needs, ReadBarrier, Refusal, Request, Response, ServedBy, Standing,
 };
+use collective_planner::lookups::unserved;
+use collective_planner::planning::{Resolved, Subject};
+use collective_planner::refusals::refuse_change;
 use collective_protocols::invite::InviteTerms;
 use collective_types::count::count;
 use collective_types::identity::Fingerprint;
@@ -23,10 +26,8 @@ use collective_types::time::Instant;
 use crate::calls::encoding::{ActionRequest, RequestedBy, Task};
 use crate::core::Core;
 use crate::event::RequestId;
-use crate::membership::changes::{Origin, refuse_change};
+use crate::membership::changes::Origin;
 use crate::ownership::actions::ActionInputs;
-use crate::planning::{Resolved, Subject};
-use crate::queries::lookups::unserved;
 
 /// A request that may have to wait.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 //! ```text
 //!   candidate ─> lease ─> read barrier ─> driver ─> at rest, or lease lost ─> candidate
 //! ```
-//! A driver's decisions are in `jobs/rollout.rs`, and the files in `jobs/` here carry them out.
+//! A driver's decisions are in `src/planner/src/jobs/rollout.rs`, and the files in `jobs/` here carry them out.
 
 mod boots;
 mod clearance;
@@ -16,23 +16,23 @@ use std::time::Duration;
 
 use collective_api::{ActionResult, ErrorCode, JobOutput, JobState, Refusal, Standing, Wait};
 use collective_db::{Entity, LogicalTime, WriteOptions};
+use collective_planner::jobs::holds::held_nodes;
+use collective_planner::jobs::record::{Definition, JobName, Status, StoredJob, Target};
+use collective_planner::jobs::rollout::{Changes, Rollout};
+use collective_planner::jobs::withdrawals::{Withdrawal, Withdrawn};
+use collective_planner::placement::manager_records::record_by_id;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
 use collective_types::time::{Instant, WallTime};
 
-use self::tasks::Pending;
 use crate::context::{Context, Scope};
 use crate::core::Core;
-use crate::data::manager_records::record_by_id;
+use crate::core::jobs::tasks::Pending;
 use crate::data::read_barrier::Round;
 use crate::data::writes::{NewWrite, OnConfirmed, requested_by};
 use crate::event::RequestId;
-use crate::jobs::holds::held_nodes;
 use crate::jobs::lease::JobLease;
 use crate::jobs::output::OutputQueue;
-use crate::jobs::record::{Definition, JobName, Status, StoredJob, Target};
-use crate::jobs::rollout::{Changes, Rollout};
-use crate::jobs::withdrawals::{Withdrawal, Withdrawn};
 use crate::ownership::actions::Actions;
 use crate::view::CoreView;
 

@@ -1,9 +1,9 @@
 //! Routes network and storage events (messages, link changes, gossip, completed saves) to the components of the core.
 
-use crate::calls::relay::{self, Relayed};
 use std::net::SocketAddr;
 
 use collective_api::EventKind;
+use collective_planner::placement::manager_records::recorded;
 use collective_protocols::facts::{self, Facts};
 use collective_protocols::lease::{ClaimEvent, Stamp};
 use collective_protocols::liveness::Liveness;
@@ -12,10 +12,10 @@ use collective_types::identity::{Fingerprint, MemberId};
 use collective_types::release;
 
 use crate::calls::encoding::RemoteCall;
+use crate::calls::relay::{self, Relayed};
 use crate::context::{About, AfterSave, Context, Link};
 use crate::core::Core;
 use crate::data::Data;
-use crate::data::manager_records::recorded;
 use crate::event::Ticket;
 use crate::leases::Acked;
 use crate::membership::invitations::share;

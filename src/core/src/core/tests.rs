@@ -22,6 +22,8 @@ use std::time::Duration;
 use collective_api::{ActionResult, ErrorCode, ImportFormat, Request, Response, Standing, Target, Wait};
 use collective_db::{Actor, Documents, Entity, Put, SHARDS};
 use collective_nodes::secrets::MemberKey;
+use collective_planner::lookups::streaming::Answer;
+use collective_planner::placement::election;
 use collective_protocols::invite::JoinAnswer;
 use collective_protocols::lease::Stamp;
 use collective_protocols::record::Record;
@@ -33,9 +35,7 @@ use collective_types::time::{Instant, Now, WallTime};
 
 use crate::core::Core;
 use crate::data::writes::{CHUNKS_AHEAD, OnConfirmed};
-use crate::election;
 use crate::event::{Effect, Event, InitialState, InvocationId, RequestId, Ticket, Work};
-use crate::queries::lookups::Answer;
 
 /// A single member.
 struct Lone {

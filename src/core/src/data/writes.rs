@@ -26,6 +26,10 @@ use collective_api::{ErrorCode, Refusal, Response, Wait};
 use collective_db::{
     Actor, Batch, ChangeId, DocumentError, Entity, Generation, LogicalTime, NewChange, Put, ShardId, WriteOptions,
 };
+use collective_planner::placement::manager_records::{keep_newest_records, record_ahead};
+use collective_planner::planner::capacity::CHUNK_PUTS;
+use collective_planner::planning::TurnId;
+use collective_planner::refusals::refuse_write;
 use collective_protocols::message::Message;
 use collective_protocols::record::Record;
 use collective_protocols::sync::SyncMessage;
@@ -38,15 +42,11 @@ use collective_types::time::Instant;
 
 use crate::context::{Context, Scope};
 use crate::data::Data;
-use crate::data::manager_records::{keep_newest_records, record_ahead};
 use crate::data::voter_catch_up::held;
 use crate::event::{JoinId, RequestId};
 use crate::leases::Leases;
 use crate::leases::write_lock::HeldLocks;
-use crate::planning::TurnId;
 
-/// The approximate number of values that a write sets in one chunk.
-pub(crate) const CHUNK_PUTS: usize = 1_000;
 /// The maximum size of one chunk. A thousand large values would delay leases and overflow the queues of the links.
 pub(crate) const CHUNK_BYTES: usize = 512 << 10;
 /// The maximum number of unconfirmed chunks of one write, so that it never outruns the disks and the links.
@@ -523,10 +523,6 @@ fn indeterminate(cx: &Context, write: &PendingWrite) -> Refusal {
         "the change may still take effect; check `collective status`, then read the value again"
     };
     Refusal::new(ErrorCode::Indeterminate, message, hint)
-}
-
-pub(crate) fn refuse_write(error: &DocumentError) -> Refusal {
-    Refusal::new(ErrorCode::BadData, error.to_string(), "")
 }
 
 pub(crate) fn record_of_change(change: &NewChange) -> Record {

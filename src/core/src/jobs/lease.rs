@@ -7,9 +7,9 @@
 
 use std::time::Duration;
 
+use collective_planner::jobs::record::JobName;
 use collective_types::time::Instant;
 
-use super::record::JobName;
 use crate::context::Context;
 use crate::leases::Leases;
 

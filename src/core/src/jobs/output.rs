@@ -4,9 +4,8 @@
 use std::time::Duration;
 
 use collective_api::{ActionResult, JobOutput};
+use collective_planner::action_results::ActionResults;
 use collective_types::time::Instant;
-
-use crate::action_results::ActionResults;
 
 /// How long results are kept after the client has last asked.
 const KEPT_FOR: Duration = Duration::from_secs(60);

@@ -8,17 +8,17 @@
 //! only half of its members, and commands that need several locks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use collective_api::{ErrorCode, Refusal, Standing};
+use collective_api::{Refusal, Standing};
+use collective_planner::sites::{UnreachableSite, outside_site};
 use collective_protocols::epoch::Tenure;
 use collective_protocols::lease::{SharedLock, site_lock};
 use collective_protocols::message::Message;
 use collective_types::identity::{MemberId, SessionId};
-use collective_types::name::{MemberName, NodeName, SiteName};
+use collective_types::name::{NodeName, SiteName};
 use collective_types::roster::Site;
 use collective_types::safeguards::{ONLY_SITE_MANAGES, SITE_LOCK};
-use collective_types::time::{Instant, age, millis};
+use collective_types::time::Instant;
 
 use crate::context::{Context, Scope};
 use crate::leases::Leases;
@@ -66,50 +66,6 @@ impl Shared {
     fn is_held(&self, site: &Site, now: Instant) -> bool {
         let granted = site.members.iter().filter(|id| self.grants.get(id).is_some_and(|until| *until > now));
         granted.count() * 2 >= site.members.len()
-    }
-}
-
-/// A site whose quorum this member does not reach.
-#[derive(Clone, Debug)]
-pub(crate) struct UnreachableSite {
-    pub(crate) name: SiteName,
-    /// How long it has been unreachable; `None` if no missing member was reachable since this one started.
-    pub(crate) silent_for: Option<Duration>,
-    /// Whether other members still reach a quorum of it.
-    pub(crate) is_alive: bool,
-    /// A member that would complete the quorum, if its disk were not an old copy (R9).
-    pub(crate) restored: Option<MemberName>,
-}
-
-impl UnreachableSite {
-    /// Returns the refusal of a request for one of its nodes.
-    pub(crate) fn refusal(&self, node: Option<&NodeName>) -> Refusal {
-        let name = &self.name;
-        let subject =
-            node.map_or_else(|| format!("site {name}"), |node| format!("{node} belongs to site {name}, which"));
-        if let Some(member) = &self.restored {
-            let message = format!("{subject} has no quorum, because {member} runs from an old copy of its disk");
-            return Refusal::new(ErrorCode::NoQuorum, message, self.way_to_rebuild());
-        }
-        let since = self.silent_for.map(|silent| format!(" for {}", age(millis(silent)))).unwrap_or_default();
-        let hint = if self.is_alive {
-            format!(
-                "run the command on a member that has a link to {name}: there, \
-                 `collective site list` shows it as connected"
-            )
-        } else {
-            format!("wait until {name} reconnects, or control and edit its nodes on one of its members")
-        };
-        Refusal::new(ErrorCode::NoQuorum, format!("{subject} is unreachable{since}"), hint)
-    }
-
-    /// Returns the steps that repair a site whose members were restored from disk images.
-    pub(crate) fn way_to_rebuild(&self) -> String {
-        format!(
-            "on a member outside the site: collective site end {} --is-gone; then let its members join again, and add \
-             the site again",
-            self.name
-        )
     }
 }
 
@@ -298,14 +254,4 @@ fn send_to_site(cx: &mut Context, site: &SiteName, is_grant: bool, sent_at: Inst
     for member in cx.roster.sites().get(site).map(|site| site.members.clone()).unwrap_or_default() {
         cx.send(member, Message::SharedLock(message));
     }
-}
-
-/// Returns the refusal of a partitioned site for a node that it does not own.
-pub(crate) fn outside_site(node: &NodeName, site: &SiteName) -> Refusal {
-    let message = format!("{node} does not belong to site {site}, which is partitioned from the collective");
-    Refusal::new(
-        ErrorCode::NoQuorum,
-        message,
-        "run the command on a member outside the site; attributes can be read with --stale",
-    )
 }

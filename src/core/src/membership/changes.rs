@@ -10,6 +10,7 @@
 use std::time::Duration;
 
 use collective_api::{Done, ErrorCode, EventKind, Refusal, Response, Standing};
+use collective_planner::refusals::refuse_change;
 use collective_protocols::epoch::{
     Adoption, EpochMessage, NotYet, ProposeError, ProposerOut, Tenure, adopts, may_propose,
 };
@@ -466,30 +467,4 @@ impl Membership {
 /// Returns how long this member has had the quorums that a change needs.
 fn tenure_for(leases: &Leases, change: &Change) -> Tenure {
     if matches!(change, Change::CompleteSite { .. }) { leases.site.tenure } else { leases.tenure }
-}
-
-pub(crate) fn refuse_change(change: &Change, error: &RosterError) -> Refusal {
-    let code = match error {
-        RosterError::NoSuchMember | RosterError::NoSuchSite => ErrorCode::NotFound,
-        RosterError::SiteExists(_) | RosterError::NodeInSite(..) | RosterError::MemberInSite(..) => ErrorCode::Exists,
-        RosterError::SitesFull => ErrorCode::BadData,
-        RosterError::SiteChanging(_) => ErrorCode::TryAgain,
-        RosterError::InviteUsed => ErrorCode::InviteSpent,
-        RosterError::KeyInUse(_) | RosterError::NameInUse(_) | RosterError::NoChange => ErrorCode::Exists,
-        _ => ErrorCode::Failure,
-    };
-    let hint = match (change, error) {
-        (_, RosterError::LastVoter) => "make another member a voter first: collective role NAME voter",
-        (_, RosterError::SitesFull) => "select fewer nodes",
-        (_, RosterError::SiteExists(_)) => {
-            "to change its members or nodes: collective site change NAME --nodes NODERANGE"
-        }
-        (_, RosterError::NodeInSite(..) | RosterError::MemberInSite(..)) => {
-            "first take it out of that site with `collective site change`, or end the site with `collective site end`"
-        }
-        (_, RosterError::NoSuchSite | RosterError::SiteChanging(_)) => "list the sites: collective site list",
-        (Change::Add { .. }, _) => "list the invitations: collective invites",
-        _ => "list the members: collective members",
-    };
-    Refusal::new(code, error.to_string(), hint)
 }

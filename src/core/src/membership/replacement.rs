@@ -2,12 +2,12 @@
 
 use collective_db::internal_keys::{DRAIN_PREFIX, ORDERED_VOTER_PREFIX, REPLACES_PREFIX};
 use collective_db::{Entity, Put, Values};
+use collective_planner::placement::voters::VoterSettings;
 use collective_types::identity::{InviteId, MemberId};
 use collective_types::roster::{Member, Role};
 
 use crate::context::Context;
 use crate::leases::Leases;
-use crate::membership::voters::VoterSettings;
 use crate::peers::Peers;
 
 /// For how many leases a reachable member must lack quorum before it can be replaced. A start takes less.

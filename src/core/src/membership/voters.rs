@@ -3,24 +3,21 @@
 //! `elastic.rs` chooses each step. The desired number is in the settings document, where all members can read it. The
 //! leader takes one step per epoch, so R1 to R3 apply as to any other roster change.
 
-use std::time::Duration;
-
-use collective_db::internal_keys::{
-    IDEAL_VOTERS, NONVOLUNTEER_PREFIX, ORDERED_VOTER_PREFIX, REPLACE_VOTER_AFTER, STANDBY_PREFIX,
-};
-use collective_db::{Entity, Put, Values};
+use collective_db::internal_keys::{IDEAL_VOTERS, NONVOLUNTEER_PREFIX, ORDERED_VOTER_PREFIX, STANDBY_PREFIX};
+use collective_db::{Entity, Put};
+use collective_planner::placement::elastic::{self, Slot, Status, Step};
+use collective_planner::placement::vote_obstacles::obstacle_to_promotion;
+use collective_planner::placement::voters::VoterSettings;
 use collective_types::identity::MemberId;
 use collective_types::roster::{Change, Member, Role, Version};
 use collective_types::time::Instant;
 
 use crate::context::Context;
 use crate::data::Data;
-use crate::elastic::{self, Slot, Status, Step, VoterPolicy};
 use crate::event::{Intent, RequestId};
 use crate::leases::Leases;
 use crate::membership::Membership;
 use crate::membership::changes::Origin;
-use crate::membership::vote_obstacles::obstacle_to_promotion;
 use crate::peers::Peers;
 
 /// The number of voters above which a configured number is recommended.
@@ -53,36 +50,6 @@ pub(crate) struct VoteRequest {
 impl Voters {
     pub(crate) fn new(intent: Intent) -> Self {
         Self { intent, is_published: false, look_at: Instant::ZERO, promotion_due: None, requests: Vec::new() }
-    }
-}
-
-/// The shared voter settings, which all members can read.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct VoterSettings<'a>(pub(crate) &'a Values);
-
-impl VoterSettings<'_> {
-    pub(crate) fn policy(&self) -> VoterPolicy {
-        let number = |attribute| self.0.get(&Entity::Settings, attribute)?.parse::<u64>().ok();
-        VoterPolicy {
-            ideal: number(IDEAL_VOTERS).and_then(|ideal| usize::try_from(ideal).ok()).unwrap_or(0),
-            replace_after: number(REPLACE_VOTER_AFTER).map(Duration::from_secs),
-        }
-    }
-
-    pub(crate) fn is_standby(&self, id: MemberId) -> bool {
-        self.0.get(&Entity::Settings, &format!("{STANDBY_PREFIX}{id}")).is_some()
-    }
-
-    pub(crate) fn stays_out(&self, id: MemberId) -> bool {
-        self.0.get(&Entity::Settings, &format!("{NONVOLUNTEER_PREFIX}{id}")).is_some()
-    }
-
-    pub(crate) fn is_asked(&self, id: MemberId) -> bool {
-        self.0.get(&Entity::Settings, &format!("{ORDERED_VOTER_PREFIX}{id}")).is_some()
-    }
-
-    pub(crate) fn volunteers(&self, id: MemberId) -> bool {
-        !self.stays_out(id) || self.is_asked(id)
     }
 }
 

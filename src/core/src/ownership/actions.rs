@@ -16,19 +16,18 @@ mod reserved;
 mod routing;
 mod running;
 mod second_opinion;
-mod spellings;
 mod starting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_api::{ActionResult, CONSOLE_ACTION, ErrorCode, NOT_BEGUN_IN_TIME, Ran, Refusal, Response};
+use collective_planner::action_results::ActionResults;
+use collective_planner::jobs::holds::Hold;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
 use collective_types::time::Instant;
 
-pub(crate) use self::reserved::Hold;
-use crate::action_results::ActionResults;
 use crate::calls::encoding::{self, ActionRequest, RequestedBy, Task};
 use crate::calls::{self, Asker, Call, Calls, Unsent};
 use crate::context::Context;
@@ -44,7 +43,6 @@ use crate::ownership::actions::second_opinion::SecondOpinions;
 use crate::ownership::actions::starting::{Lane, Permission, Running, Weight};
 use crate::ownership::states::{Found, States};
 use crate::peers::Peers;
-pub(crate) use starting::attributes_for_invocation;
 
 /// The hint for an action that may have done part of its work.
 const SEE_HOW_FAR: &str = "before running the action again, check what it did: collective log NODERANGE";

@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 
 use collective_db::{Entity, Put, Values};
+use collective_planner::placement::assignment_records::{ASSIGNMENT_MET, AssignedManager, is_failover_over};
+use collective_planner::placement::manager_records::{put_record, record_of};
 use collective_types::manager_record::{By, FencingToken, ManagerRecord};
 use collective_types::name::{MemberName, NodeName};
 use collective_types::safeguards::ASSIGNMENT_OUTLASTS_FAILOVER;
@@ -13,8 +15,6 @@ use collective_types::time::Instant;
 
 use crate::context::Context;
 use crate::data::Data;
-use crate::data::assignments::{ASSIGNMENT_MET, AssignedManager, is_failover_over};
-use crate::data::manager_records::{put_record, record_of};
 use crate::ownership::{Ownership, add_all, take_chunk};
 
 /// The nodes for which this member has something to write because of an assignment.

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_api::{EventKind, Standing, Wait};
+use collective_planner::placement::manager_records::{leased_node, recorded, token_of};
 use collective_protocols::lease::RefusalReason;
 use collective_protocols::liveness::Liveness;
 use collective_types::manager_record::FencingToken;
@@ -21,7 +22,6 @@ use rand_core::Rng;
 
 use crate::context::{About, Context};
 use crate::data::Data;
-use crate::data::manager_records::{leased_node, recorded, token_of};
 use crate::data::writes::OnConfirmed;
 use crate::event::Effect;
 use crate::leases::Leases;

@@ -7,11 +7,10 @@ use std::sync::Arc;
 use collective_db::Values;
 use collective_nodes::attributes;
 use collective_nodes::schema::{self, CANDIDATES, MANAGER, SINGLE_MANAGER};
+use collective_planner::placement::election::{Candidates, ElectionResult, Exclusion, Home, Ranked};
+use collective_planner::placement::manager_records::record_of;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
-
-use crate::data::manager_records::record_of;
-use crate::election::{Candidates, ElectionResult, Exclusion, Home, Ranked};
 
 /// How many expansions of candidates are kept. When there are more, all are forgotten.
 const EXPRESSIONS_MAX: usize = 4_096;

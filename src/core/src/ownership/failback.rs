@@ -11,6 +11,9 @@ use std::time::Duration;
 use collective_db::{Entity, Put};
 use collective_nodes::attributes;
 use collective_nodes::schema::MANAGER;
+use collective_planner::placement::balance::{BalancePlan, Place, Places};
+use collective_planner::placement::election::{Candidates, ElectionResult, Expressions, Reason};
+use collective_planner::placement::manager_records::record_ahead;
 use collective_types::identity::MemberId;
 use collective_types::manager_record::ManagerRecord;
 use collective_types::name::{MemberName, NodeName};
@@ -18,10 +21,7 @@ use collective_types::time::Instant;
 
 use crate::context::Context;
 use crate::data::Data;
-use crate::data::manager_records::record_ahead;
-use crate::election::{Candidates, ElectionResult, Expressions, Reason};
 use crate::ownership::Ownership;
-use crate::ownership::balance::{BalancePlan, Place, Places};
 use crate::ownership::service_failover::FailureHistory;
 
 /// How long this member must have had quorum, and the next manager been available, before a node moves by itself.

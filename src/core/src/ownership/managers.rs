@@ -1,59 +1,20 @@
 //! Looks up the current manager of each node, as far as this member knows. `managers`, `run` and `status` all use it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use collective_db::{Entity, Values};
+use collective_db::Entity;
+use collective_planner::placement::manager_records::{lease_id, record_by_id};
+use collective_planner::placement::managers::{KnownManagers, RefusedClaim};
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
-use collective_types::roster::Roster;
 use collective_types::safeguards::REFUSED_ARE_KNOWN;
 use collective_types::time::Instant;
 
 use crate::context::Context;
 use crate::data::Data;
-use crate::data::manager_records::{lease_id, record_by_id, record_of};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
 use crate::peers::Peers;
-
-/// The managers of nodes at one moment.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct KnownManagers {
-    /// The IDs of the nodes that this member manages, and of those that others hold at its voter.
-    claimed: Vec<(NodeName, MemberId)>,
-    refused: BTreeMap<NodeName, RefusedClaim>,
-    /// Members whose nodes must be read from their records, because this member has no full table of claims.
-    believed: BTreeSet<MemberId>,
-}
-
-impl KnownManagers {
-    /// Puts the nodes in order, which [`Self::manager_of`] relies on. That takes long for a hundred thousand nodes, so
-    /// it is not done while the core waits.
-    pub(crate) fn sort(&mut self) {
-        // The nodes of each member are in order already, and the stable sort only merges such runs.
-        self.claimed.sort();
-    }
-
-    /// Returns the member that acts for a node.
-    pub(crate) fn manager_of(&self, roster: &Roster, values: &Values, node: &NodeName) -> Option<MemberId> {
-        let id = lease_id(values, node);
-        let refused = self.refused.get(id);
-        if let Some(claim) = refused.filter(|claim| claim.is_recorded) {
-            return Some(claim.member);
-        }
-        if let Ok(place) = self.claimed.binary_search_by(|(claimed, _)| claimed.cmp(id)) {
-            return Some(self.claimed[place].1);
-        }
-        if let Some(claim) = refused {
-            return Some(claim.member);
-        }
-        if self.believed.is_empty() {
-            return None;
-        }
-        let record = record_of(values, node)?;
-        roster.by_name(&record.value).map(|member| member.id).filter(|id| self.believed.contains(id))
-    }
-}
 
 impl Ownership {
     /// Returns the managers of all nodes, or of `only`, at one moment.
@@ -109,18 +70,6 @@ impl Ownership {
         let known = self.managers(cx, peers, leases, data, Some(node), cx.now.boot);
         known.manager_of(&cx.roster, data.documents.values(), node)
     }
-}
-
-/// A claim that this member's own voter refuses, although its member keeps it.
-///
-/// After a race the loser's voter remembers a higher term, and refuses the winner until the loser has told it that this
-/// term was never used.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct RefusedClaim {
-    /// Whether the node's record names the claim. It was written when a majority of the voters had confirmed that.
-    is_recorded: bool,
-    term: u64,
-    member: MemberId,
 }
 
 /// Returns the refused claims on nodes, all or `only`. Of several on one node, the likeliest to be in force.

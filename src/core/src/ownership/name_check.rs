@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use collective_api::Wait;
 use collective_db::Entity;
+use collective_planner::placement::manager_records::{put_record, raised, record_by_id, record_of};
 use collective_types::manager_record::{FencingToken, ManagerRecord};
 use collective_types::name::NodeName;
 use collective_types::safeguards::{ABOVE_RIVALS, NAME_IS_CHECKED};
@@ -18,7 +19,6 @@ use collective_types::time::Instant;
 
 use crate::context::{Context, Scope};
 use crate::data::Data;
-use crate::data::manager_records::{put_record, raised, record_by_id, record_of};
 use crate::data::read_barrier::Round;
 use crate::data::writes::OnConfirmed;
 use crate::leases::Leases;

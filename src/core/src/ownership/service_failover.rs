@@ -12,12 +12,12 @@ use std::time::Duration;
 use collective_db::internal_keys::SERVICE_FAILURES;
 use collective_db::{Entity, Put};
 use collective_nodes::attributes::Source;
+use collective_planner::placement::election::{Expressions, Reason};
 use collective_types::name::{MemberName, NodeName};
 use serde::{Deserialize, Serialize};
 
 use crate::context::Context;
 use crate::data::Data;
-use crate::election::{Expressions, Reason};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
 

@@ -17,6 +17,7 @@ use collective_db::internal_keys::SERVICES_STOPPED;
 use collective_db::{Entity, Put, Values};
 use collective_nodes::attributes;
 use collective_nodes::schema::{self, SERVICE, SERVICE_TIMEOUT};
+use collective_planner::attributes::state_records::family;
 use collective_types::manager_record::FencingToken;
 use collective_types::name::NodeName;
 use collective_types::safeguards::SERVICES_STOP_FIRST;
@@ -24,7 +25,6 @@ use collective_types::time::Instant;
 
 use crate::context::Context;
 use crate::data::Data;
-use crate::data::node_states::family;
 use crate::event::{Effect, InvocationId, Service, ServiceNews};
 use crate::leases::Leases;
 use crate::ownership::Ownership;

@@ -11,12 +11,12 @@ use std::time::Duration;
 use collective_api::{ActionResult, ErrorCode, LOGIN_PAUSED, STATE_NO_PING, STATE_UNKNOWN, StateChange, Wait};
 use collective_db::Entity;
 use collective_nodes::attributes::Source;
+use collective_planner::attributes::state_records::StateRecord;
 use collective_types::name::NodeName;
 use collective_types::time::Instant;
 
 use crate::context::Context;
 use crate::data::Data;
-use crate::data::node_states::StateRecord;
 use crate::data::writes::OnConfirmed;
 use crate::ownership::Ownership;
 

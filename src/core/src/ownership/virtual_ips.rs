@@ -4,16 +4,16 @@
 
 use std::collections::BTreeMap;
 
-use collective_db::{Entity, Values};
+use collective_db::Values;
 use collective_nodes::addresses::{Address, AddressReader, Managers, Role};
-use collective_nodes::attributes::{self, GROUPS, Origin, Source};
+use collective_nodes::attributes::Source;
 use collective_nodes::schema::SERVICE;
+use collective_planner::attributes::state_records::family;
+use collective_planner::placement::eligibility::RosterPlacement;
+use collective_planner::placement::shared_bmc::configured_at;
 use collective_types::name::NodeName;
 use collective_types::roster::Roster;
 use collective_types::time::WallTime;
-
-use crate::data::node_states::family;
-use crate::ownership::placement::RosterPlacement;
 
 /// One service of a node that is a virtual IP.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,14 +106,4 @@ fn vips_of(values: &Values, roster: &Roster, node: &NodeName) -> Vec<Vip> {
         site: usage.site,
     });
     vips.collect()
-}
-
-/// Returns when a node got the value of an attribute: when that was written, or when the node joined the group with it.
-pub(super) fn configured_at(values: &Values, node: &NodeName, attribute: &str) -> WallTime {
-    let written = |entity: &Entity, name| values.author(entity, name).map_or(WallTime(0), |(_, time)| time);
-    let own = Entity::Node(node.clone());
-    match attributes::effective(values, node, attribute).map(|found| found.from) {
-        Some(Origin::Group(group)) => written(&Entity::Group(group), attribute).max(written(&own, GROUPS)),
-        _ => written(&own, attribute),
-    }
 }

@@ -1,54 +1,22 @@
-//! Dispatches read requests. Those about members are answered directly, those about nodes and groups from a
-//! `ReadSnapshot`.
-
-mod balance;
-mod boot;
-mod find;
-mod forecast;
-mod group_attributes;
-pub(crate) mod history;
-pub(crate) mod jobs;
-mod node_states;
-mod overview;
-mod renames;
-mod resources;
-mod revisions;
-mod sites;
-mod snapshot;
-mod streaming;
-pub(crate) mod undo;
+//! Dispatches read requests. Those about members are answered directly, and those about nodes from a snapshot.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use collective_api::{
-    ErrorCode, ManagerStatus, Needs, Refusal, Request, Response, SecretKeys, ServedBy, Standing, Target, TokenText,
+    ManagerStatus, Needs, Refusal, Request, Response, SecretKeys, ServedBy, Standing, Target, TokenText,
 };
 use collective_db::{ChangeHistory, Entity, ShardId};
-use collective_nodes::attributes::{self, EVERYTHING, Nodes, Owner, Source};
-use collective_nodes::{noderange, schema};
+use collective_nodes::attributes::{self, EVERYTHING, Source};
+use collective_planner::lookups::snapshot::{ReadSnapshot, status_of};
+use collective_planner::lookups::unserved;
+use collective_planner::placement::election::{Candidates, Expressions};
+use collective_planner::undo::history::former_names;
 use collective_types::identity::MemberId;
 use collective_types::name::{GroupName, MemberName, NodeName};
-use collective_types::roster::Roster;
 use collective_types::time::Now;
 
-use crate::election::{Candidates, Expressions};
-use crate::queries::lookups::history::former_names;
-use crate::queries::refusals::refuse_range;
 use crate::view::CoreView;
-use snapshot::ReadSnapshot;
-pub use streaming::{Answer, AnswerStream};
-
-/// Returns the members that a noderange over the names of a roster selects, in its order.
-///
-/// # Errors
-/// A refusal that shows which part cannot be parsed or names no member.
-pub fn members_of(roster: &Roster, expression: &str) -> Result<Vec<MemberName>, Refusal> {
-    let names: BTreeSet<_> = roster.members().map(|member| member.name.clone()).collect();
-    let parsed = noderange::parse(expression).map_err(|error| refuse_range(&error))?;
-    let found = noderange::expand(&parsed, &names).map_err(|error| refuse_range(&error))?;
-    Ok(found.iter().filter_map(|name| MemberName::new(name).ok()).collect())
-}
 
 impl CoreView<'_> {
     /// Answers a request that changes nothing. `members` are those that its noderange of members selects.
@@ -217,7 +185,7 @@ impl CoreView<'_> {
     ) -> ManagerStatus {
         let verdict = self.ownership.verdict(self.cx, self.leases, self.data, node, electorate, expressions);
         let manager = self.manager_of(node).map(|id| self.cx.name_of(id));
-        snapshot::status_of(self.data.documents.values(), node, manager, why, verdict)
+        status_of(self.data.documents.values(), node, manager, why, verdict)
     }
 
     /// Returns whether a member is live, as far as this one can tell. A lease that this member granted it is proof;
@@ -240,69 +208,4 @@ impl CoreView<'_> {
         let managers = |node: &NodeName| [known.manager_of(&cx.roster, values, node), self.manager_of(node)];
         values.nodes().map(|node| (node.clone(), managers(node))).collect()
     }
-}
-
-pub(crate) fn unserved() -> Refusal {
-    Refusal::new(
-        ErrorCode::Internal,
-        "this member does not support the request",
-        "upgrade all members and the client to the same release",
-    )
-}
-
-pub(crate) fn nodes_of(source: &impl Source, expression: &str) -> Result<Vec<NodeName>, Refusal> {
-    let parsed = noderange::parse(expression).map_err(|error| refuse_range(&error))?;
-    Nodes::new(source).select(&parsed).map_err(|error| refuse_range(&error))
-}
-
-/// Returns the nodes or the group that a request is about.
-pub(crate) fn owners(source: &impl Source, target: &Target) -> Result<Vec<Owner>, Refusal> {
-    match target {
-        Target::Nodes(expression) => Ok(nodes_of(source, expression)?.into_iter().map(Owner::Node).collect()),
-        Target::Group(group) if attributes::group_exists(source, group) => Ok(vec![Owner::Group(group.clone())]),
-        Target::Group(group) => {
-            let nearest = schema::nearest_name(group.as_str(), source.groups().map(GroupName::as_str));
-            let hint = match nearest {
-                Some(name) => format!("did you mean {name}?"),
-                None => format!(
-                    "list the groups: collective group list; if it is new, create it: collective group define {group}"
-                ),
-            };
-            Err(Refusal::new(ErrorCode::NotFound, format!("group {group} not found"), hint))
-        }
-    }
-}
-
-/// Returns where the attributes of a node or group are stored.
-pub(crate) fn place(owner: &Owner) -> Entity {
-    match owner {
-        Owner::Node(node) => Entity::Node(node.clone()),
-        Owner::Group(group) => Entity::Group(group.clone()),
-    }
-}
-
-/// Returns the node or group whose attributes are stored there; none for the settings.
-pub(crate) fn owner_of(entity: &Entity) -> Option<Owner> {
-    match entity {
-        Entity::Node(node) => Some(Owner::Node(node.clone())),
-        Entity::Group(group) => Some(Owner::Group(group.clone())),
-        Entity::Settings => None,
-    }
-}
-
-fn owner_name(owner: &Owner) -> String {
-    match owner {
-        Owner::Node(node) => node.to_string(),
-        Owner::Group(group) => group.to_string(),
-    }
-}
-
-/// Returns the shortest noderange that selects these nodes.
-pub(crate) fn fold(nodes: &[NodeName]) -> String {
-    noderange::fold(nodes.iter().map(NodeName::as_str))
-}
-
-/// Names nodes in a note, or only counts them if that would take more than a line.
-pub(crate) fn some_of(nodes: &[NodeName]) -> String {
-    Some(fold(nodes)).filter(|folded| folded.len() <= 100).unwrap_or_else(|| format!("a set of {} nodes", nodes.len()))
 }

@@ -1,12 +1,4 @@
-//! Recognizes plain writes, which need no lock, and decides on their responses.
-//!
-//! A write is *plain* if it sets or clears a few values of one named node, and no other value, check or right of its
-//! user depends on those. Its effect does not depend on what is stored, so logical times alone order it (R18). A write
-//! to several nodes is not plain: it arrives one document at a time, so a command that holds the lock could read half
-//! of it.
-//!
-//! While no other member writes, a plain write is sent together with its read barrier, which saves a round trip. The
-//! barrier then shows whether the write has the same effect as if it had waited.
+//! Decides whether a write may skip the write lock in the current state of this member.
 
 use std::collections::BTreeSet;
 use std::slice;
@@ -16,14 +8,15 @@ use collective_db::{Entity, LogicalTime};
 use collective_nodes::attributes::derived::Resolver;
 use collective_nodes::attributes::{self, Assignment, NODES, Source};
 use collective_nodes::{noderange, schema};
+use collective_planner::planner::capacity::CHUNK_PUTS;
+use collective_planner::rights::needs::edits_unconditionally;
+use collective_planner::rights::review::needs_full_review;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
 use collective_types::safeguards::RENAME_IS_CHECKED;
 
-use crate::data::writes::{CHUNK_BYTES, CHUNK_PUTS};
+use crate::data::writes::CHUNK_BYTES;
 use crate::leases::write_lock::LockName;
-use crate::queries::rights::needs::edits_unconditionally;
-use crate::queries::rights::review::needs_full_review;
 use crate::view::CoreView;
 
 /// The maximum length of a noderange that is resolved in the event loop.

@@ -1,14 +1,10 @@
-//! Checks whether this member can serve a request in its current state, and converts errors of lower layers into API
-//! errors with a suggested next command.
+//! Checks whether this member can serve a request in its current state.
 
 use collective_api::{ErrorCode, Needs, Refusal, Request, Standing};
-use collective_nodes::attributes::{AttributeError, Owner, Problem};
-use collective_nodes::noderange::{NoderangeError, NoderangeProblem};
-use collective_nodes::schema;
+use collective_planner::refusals::member_named;
 use collective_types::identity::MemberId;
-use collective_types::name::{GroupName, MemberName};
+use collective_types::name::MemberName;
 use collective_types::quorum::majority;
-use collective_types::roster::Roster;
 use collective_types::time::Instant;
 
 use crate::view::CoreView;
@@ -110,94 +106,5 @@ impl CoreView<'_> {
 
     pub(crate) fn member_named(&self, name: &MemberName) -> Result<MemberId, Refusal> {
         member_named(&self.cx.roster, name)
-    }
-}
-
-pub(crate) fn member_named(roster: &Roster, name: &MemberName) -> Result<MemberId, Refusal> {
-    roster.by_name(name).map(|member| member.id).ok_or_else(|| {
-        let names: Vec<_> = roster.members().map(|member| member.name.to_string()).collect();
-        let nearest = schema::nearest_name(name.as_str(), names.iter().map(String::as_str));
-        let hint = nearest.map_or_else(
-            || "list the members: collective members".to_owned(),
-            |nearest| format!("did you mean {nearest}?"),
-        );
-        Refusal::new(ErrorCode::NotFound, format!("member {name} not found"), hint)
-    })
-}
-
-pub(crate) fn refuse_range(error: &NoderangeError) -> Refusal {
-    let (code, hint) = match error.problem {
-        NoderangeProblem::Unknown { kind: "member", .. } => {
-            (ErrorCode::NotFound, "list the members: collective members")
-        }
-        NoderangeProblem::Unknown { .. } => {
-            (ErrorCode::NotFound, "list the names: collective node list; collective group list")
-        }
-        _ => (ErrorCode::BadData, "for the syntax: collective help noderange"),
-    };
-    Refusal::new(code, error.to_string(), hint)
-}
-
-pub(crate) fn refuse_attribute(error: &AttributeError) -> Refusal {
-    let is_group = matches!(error.entity, Some(Owner::Group(_)));
-    let target = match &error.entity {
-        Some(Owner::Group(group)) => format!("--group {group}"),
-        Some(Owner::Node(node)) => node.to_string(),
-        None => "NODERANGE".to_owned(),
-    };
-    let (code, hint) = match &error.problem {
-        Problem::NoSuchEntity { .. } if is_group => {
-            (ErrorCode::NotFound, "list the groups: collective group list".to_owned())
-        }
-        Problem::NoSuchEntity { .. } => (ErrorCode::NotFound, "list the nodes: collective node list".to_owned()),
-        Problem::NoSuchAttribute { .. } => {
-            (ErrorCode::NotFound, "list the attributes: collective help attributes".to_owned())
-        }
-        Problem::NoSuchMember { .. } => (ErrorCode::NotFound, "list the members: collective members".to_owned()),
-        Problem::NoSuchGroup { group, .. } if GroupName::new(group).is_ok() => {
-            (ErrorCode::BadData, format!("if it is a new group, create it first: collective group define {group}"))
-        }
-        Problem::Expression(_) => {
-            let hint = "correct the expression, as in 10.0.0.{n1} (see collective help expressions); if the value is plain \
-                        text, write NAME:=TEXT";
-            (ErrorCode::BadData, hint.to_owned())
-        }
-        Problem::Exists => {
-            (ErrorCode::Exists, format!("nothing was defined; to change it: collective attrib {target} NAME=VALUE"))
-        }
-        _ => (ErrorCode::BadData, "nothing was changed; correct the command and try again".to_owned()),
-    };
-    Refusal::new(code, error.to_string(), hint)
-}
-
-#[cfg(test)]
-mod tests {
-    use collective_types::name::NodeName;
-
-    use super::*;
-
-    #[test]
-    fn a_refusal_names_the_command_that_helps() {
-        let node = Owner::Node(NodeName::new("n1").expect("valid"));
-        let group = Owner::Group(GroupName::new("rack1").expect("valid"));
-        let no_group = || Problem::NoSuchGroup { group: "rack1".to_owned(), nearest: None };
-        for (entity, problem, exit, hint) in [
-            (&node, Problem::NoSuchEntity { nearest: None }, 105, "list the nodes: collective node list"),
-            (&group, Problem::NoSuchEntity { nearest: None }, 105, "list the groups: collective group list"),
-            (&node, Problem::NoSuchAttribute { nearest: None }, 105, "list the attributes: collective help attributes"),
-            (&node, Problem::Exists, 108, "nothing was defined; to change it: collective attrib n1 NAME=VALUE"),
-            (
-                &group,
-                Problem::Exists,
-                108,
-                "nothing was defined; to change it: collective attrib --group rack1 NAME=VALUE",
-            ),
-            (&node, no_group(), 65, "if it is a new group, create it first: collective group define rack1"),
-            (&group, Problem::Everything, 65, "nothing was changed; correct the command and try again"),
-        ] {
-            let (entity, attribute) = (Some(entity.clone()), Some("owner".to_owned()));
-            let refusal = refuse_attribute(&AttributeError { entity, attribute, problem });
-            assert_eq!((refusal.exit, &*refusal.hint), (exit, hint));
-        }
     }
 }

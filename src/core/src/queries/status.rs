@@ -21,6 +21,7 @@ use collective_api::{
     DataSummary, Done, EventKind, Events, MemberStatus, Members, Needs, QuorumReport, Refusal, Response, Sees, Show,
     Silent, SitePhase, SiteState, SiteStatus, Standing, Status, View, ViewRow, ViewSummary, VoterReport, Votes,
 };
+use collective_planner::rights::tokens::lifetimes;
 use collective_protocols::facts;
 use collective_protocols::liveness::Liveness;
 use collective_types::count::count;
@@ -32,7 +33,6 @@ use collective_types::time::{millis, time_text};
 use crate::life_cycle::Stage;
 use crate::ownership::candidates::is_draining;
 use crate::peers::publish::state_of_letter;
-use crate::queries::rights::tokens::lifetimes;
 use crate::view::CoreView;
 
 impl CoreView<'_> {

@@ -1,41 +1,16 @@
-//! Plans changes to the desired number of voters, and reports which members vote.
+//! Reports which members vote, and why the others do not.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use collective_api::{AttributeValue, Attributes, Done, EntityAttributes, Response};
-use collective_db::Put;
-use collective_db::internal_keys::{IDEAL_VOTERS, REPLACE_VOTER_AFTER};
-use collective_types::count::count;
+use collective_planner::placement::elastic::VoterPolicy;
+use collective_planner::placement::vote_obstacles::{VoteObstacle, obstacle_to_promotion};
+use collective_planner::placement::voters::{VoterPool, VoterSettings, in_words, sorted_names};
 use collective_types::identity::MemberId;
-use collective_types::name::AttributeName;
-use collective_types::name::MemberName;
-use collective_types::roster::{Member, Role, Roster};
+use collective_types::name::{AttributeName, MemberName};
+use collective_types::roster::{Member, Role};
 
-use crate::elastic::{Slot, VoterPolicy};
-use crate::leases::reach::Reach;
-use crate::membership::vote_obstacles::{VoteObstacle, obstacle_to_promotion, resulting_voters};
-use crate::membership::voters::VoterSettings;
-use crate::queries::planner::Planner;
-use crate::queries::plans::PlannedWrite;
 use crate::view::CoreView;
-
-/// The inputs for choosing the voters, apart from the policy.
-#[derive(Debug, Default)]
-pub(crate) struct VoterPool {
-    slots: Vec<Slot>,
-    reach: Reach,
-}
-
-impl VoterPool {
-    /// Returns the voters that a policy leads to, as things are.
-    fn voters_under(&self, policy: VoterPolicy) -> BTreeSet<MemberId> {
-        let voters = resulting_voters(policy, &self.slots, &self.reach);
-        let is_withheld =
-            !voters.is_subset(&self.reach.voters) && obstacle_to_promotion(policy, &self.slots, &self.reach).is_some();
-        if is_withheld { self.reach.voters.clone() } else { voters }
-    }
-}
 
 impl CoreView<'_> {
     pub(crate) fn voter_pool(&self) -> VoterPool {
@@ -206,76 +181,5 @@ impl CoreView<'_> {
         } else {
             "it is still catching up with the data, which usually takes seconds".to_owned()
         }
-    }
-}
-
-impl Planner {
-    pub(crate) fn plan_voters(&self, ideal: Option<usize>, replace_after_ms: Option<u64>) -> PlannedWrite {
-        let mut puts = Vec::new();
-        puts.extend(ideal.map(|ideal| Put::setting(IDEAL_VOTERS, (ideal > 0).then(|| ideal.to_string()))));
-        let seconds = replace_after_ms.map(|after| after.div_ceil(1_000));
-        puts.extend(seconds.map(|after| Put::setting(REPLACE_VOTER_AFTER, (after > 0).then(|| after.to_string()))));
-        let policy = VoterSettings(&self.values).policy();
-        let policy = VoterPolicy {
-            ideal: ideal.unwrap_or(policy.ideal),
-            replace_after: seconds
-                .map_or(policy.replace_after, |after| (after > 0).then(|| Duration::from_secs(after))),
-        };
-        let mut notes = if policy.ideal > 1 && policy.ideal.is_multiple_of(2) {
-            let (fewer, half, more) = (policy.ideal - 1, policy.ideal / 2, policy.ideal + 1);
-            vec![format!(
-                "{} voters tolerate no more failures than {fewer}, and a {half}/{half} network partition leaves \
-                 neither side with quorum. Use an odd number: collective voters --ideal {more}",
-                policy.ideal
-            )]
-        } else {
-            Vec::new()
-        };
-        notes.extend(self.notes_on_resulting_votes(policy));
-        PlannedWrite { puts, message: in_words(policy), notes, ..PlannedWrite::default() }
-    }
-
-    /// Explains how the votes will fall short of a policy.
-    fn notes_on_resulting_votes(&self, policy: VoterPolicy) -> Vec<String> {
-        let mut notes = Vec::new();
-        if policy.ideal == 0 {
-            if policy.replace_after.is_some() {
-                notes.push("--replace-after has no effect without a target: collective voters --ideal N".to_owned());
-            }
-            return notes;
-        }
-        let voters = self.voter_pool.voters_under(policy);
-        if voters.len() != policy.ideal {
-            notes.push(format!(
-                "the target cannot be met now, and {} will vote: {}; for details: collective voters",
-                count(voters.len(), "member"),
-                sorted_names(&self.roster, &voters).join(", ")
-            ));
-        }
-        let has_spare = self.voter_pool.slots.iter().any(|slot| slot.volunteers && !voters.contains(&slot.id));
-        if policy.replace_after.is_some() && voters.len() < 3 {
-            notes.push("a failed voter cannot be replaced with fewer than 3 voters, because quorum is lost".to_owned());
-        } else if policy.replace_after.is_some() && !has_spare {
-            notes
-                .push("no member is eligible to replace a failed voter; to add one: collective invite NAME".to_owned());
-        }
-        notes
-    }
-}
-
-fn sorted_names<'a>(roster: &'a Roster, ids: &BTreeSet<MemberId>) -> Vec<&'a str> {
-    let names: BTreeSet<_> = ids.iter().filter_map(|id| Some(&roster.member(*id)?.name)).collect();
-    names.into_iter().map(MemberName::as_str).collect()
-}
-
-fn in_words(policy: VoterPolicy) -> String {
-    let ideal = match policy.ideal {
-        0 => "the number of voters is not limited".to_owned(),
-        1 => "the target is 1 voter".to_owned(),
-        ideal => format!("the target is {ideal} voters"),
-    };
-    match policy.replace_after {
-        Some(after) if policy.ideal > 0 => format!("{ideal}; a failed voter is replaced after {} s", after.as_secs()),
-        _ => format!("{ideal}; failed voters are not replaced"),
     }
 }

@@ -12,20 +12,20 @@ use std::collections::BTreeMap;
 
 use collective_api::{Done, ErrorCode, Lock, Needs, Refusal, Request, Response, Wait};
 use collective_db::{ChangeId, LogicalTime};
+use collective_planner::lookups::unserved;
+use collective_planner::planner::Planner;
+use collective_planner::planning::{Owners, Plan, PlanResult, PlanTask, PreparedWrite, Resolved, Subject};
 use collective_types::safeguards::PLAN_OUTSIDE_LOOP;
 use collective_types::time::Instant;
 
-use super::Deferred;
-use super::turns::Turns;
 use crate::context::Scope;
 use crate::core::Core;
+use crate::core::commands::Deferred;
+use crate::core::commands::turns::Turns;
 use crate::data::read_barrier::Round;
 use crate::data::writes::{NewWrite, OnConfirmed, requested_by};
 use crate::event::{Effect, RequestId};
-use crate::planning::{Owners, Plan, PlanResult, PlanTask, PreparedWrite, Resolved, Subject};
-use crate::queries::lookups::unserved;
 use crate::queries::plain_writes::PlainWrite;
-use crate::queries::planner::Planner;
 use crate::view::CoreView;
 
 /// The commands in progress.

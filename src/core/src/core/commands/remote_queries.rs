@@ -1,15 +1,15 @@
 //! Starts the requests that other members must answer: ping, running actions, forwarded queries and the audit log.
 
-use crate::calls::relay::is_reachable;
 use std::time::Duration;
 
 use collective_api::{AuditQuery, ErrorCode, LogFilter, Ran, Refusal, Request, Response};
+use collective_planner::planning::Resolved;
 use collective_types::name::MemberName;
 
 use crate::calls::encoding::MemberQuery;
+use crate::calls::relay::is_reachable;
 use crate::core::Core;
 use crate::event::RequestId;
-use crate::planning::Resolved;
 
 /// The default number of audit records that each member reads.
 const LOG_LINES: usize = 10_000;

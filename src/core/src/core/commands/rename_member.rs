@@ -10,13 +10,14 @@
 use std::time::Duration;
 
 use collective_api::{ErrorCode, Refusal, Response};
+use collective_planner::planning::Subject;
+use collective_planner::refusals::refuse_change;
 use collective_types::name::MemberName;
 use collective_types::roster::{Change, RosterError};
 
 use crate::core::Core;
 use crate::event::RequestId;
-use crate::membership::changes::{Origin, Renaming, refuse_change};
-use crate::planning::Subject;
+use crate::membership::changes::{Origin, Renaming};
 
 /// How long replacing the old name may take. It waits for the write lock, and may change every node.
 const FOLLOWED_WITHIN: Duration = Duration::from_secs(120);

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use collective_api::{Done, Refusal, Response, Wait};
+use collective_planner::refusals::refuse_change;
 use collective_types::name::MemberName;
 use collective_types::roster::{Change, Role, RosterError};
 
 use crate::core::Core;
 use crate::data::writes::OnConfirmed;
 use crate::event::RequestId;
-use crate::membership::changes::{Origin, refuse_change};
+use crate::membership::changes::Origin;
 use crate::membership::voters::VoteRequest;
 use crate::view::CoreView;
 

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use collective_api::{Done, ErrorCode, Refusal, Request, Response, Standing};
+use collective_planner::refusals::refuse_change;
 use collective_types::identity::MemberId;
 use collective_types::name::SiteName;
 use collective_types::roster::{Change, Role, Roster, Site, SitePhase};
@@ -13,7 +14,7 @@ use collective_types::time::Instant;
 
 use crate::core::Core;
 use crate::event::RequestId;
-use crate::membership::changes::{Origin, refuse_change};
+use crate::membership::changes::Origin;
 
 /// After how many leases without both quorums the requester is told that a joint phase is blocked.
 const BLOCKED_AFTER: u32 = 3;

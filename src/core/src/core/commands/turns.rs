@@ -6,7 +6,7 @@
 //!                  the sites                            the collective                    at the voters, at the sites
 //! ```
 //! Each command waits as a turn of its own. When a turn of one lock reaches the barrier, the commands that wait for the
-//! same lock join it. Planning sends those back that depend on another one (`queries/independence.rs`).
+//! same lock join it. Planning sends those back that depend on another one (`src/planner/src/planner/independence.rs`).
 //!
 //! A turn of several owners holds the collective's lock only while it waits for the voters, so a slow site delays no
 //! command that does not concern it (R20). `turns/writing.rs` continues from the plans.
@@ -17,19 +17,19 @@ use std::collections::BTreeMap;
 
 use collective_api::{Lock, Refusal};
 use collective_db::{ChangeId, LogicalTime, ShardId};
+use collective_planner::planner::independence::{TurnCommand, may_share_turn};
+use collective_planner::planning::{Owners, PlanResult, Subject, TurnId};
 use collective_types::safeguards::{OWNER_LOCKS, SITE_LOCK, WRITE_LOCK};
 use collective_types::time::Instant;
 
-use self::writing::{FollowUp, PendingReply};
-use super::pipeline::{Command, barrier_timeout, plan_job, planning_timeout, try_again};
 use crate::context::Scope;
 use crate::core::Core;
+use crate::core::commands::pipeline::{Command, barrier_timeout, plan_job, planning_timeout, try_again};
+use crate::core::commands::turns::writing::{FollowUp, PendingReply};
 use crate::data::read_barrier::Round;
 use crate::data::writes::STALL_TIMEOUT;
 use crate::event::Effect;
 use crate::leases::write_lock::{Demand, HeldLocks, LockName, Locks};
-use crate::planning::{Owners, PlanResult, Subject, TurnId};
-use crate::queries::independence::{TurnCommand, may_share_turn};
 use crate::view::CoreView;
 
 /// The maximum number of commands in one turn.

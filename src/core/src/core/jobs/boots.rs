@@ -1,17 +1,18 @@
 //! Finds the evidence that a node has booted again: its own report, its boot ID, or the boot progress of its BMC.
 
 use collective_api::{ActionResult, Deployment, DeploymentState, ErrorCode, JobAction, Phase, Refusal, is_same_system};
+use collective_planner::deployment::evidence::IGNORED_UNITS;
+use collective_planner::deployment::{BootRecord, short_hash};
+use collective_planner::jobs::outcome::Outcome;
+use collective_planner::jobs::record::BootMark;
+use collective_planner::jobs::rollout::Task;
+use collective_planner::jobs::rollout::outcomes::BootState;
+use collective_planner::jobs::steps::{BootSource, Step};
 use collective_types::name::NodeName;
 use collective_types::safeguards::JOB_KEEPS_VERSION;
 
-use super::Driver;
 use crate::core::Core;
-use crate::jobs::outcome::Outcome;
-use crate::jobs::record::BootMark;
-use crate::jobs::rollout::{BootState, Task};
-use crate::jobs::steps::{BootSource, Step};
-use crate::queries::boot::evidence::IGNORED_UNITS;
-use crate::queries::boot::{BootRecord, short_hash};
+use crate::core::jobs::Driver;
 use crate::view::CoreView;
 
 /// How much of a hash identifies a boot.

@@ -7,18 +7,18 @@
 use std::collections::BTreeMap;
 
 use collective_api::{ErrorCode, Refusal, Response};
+use collective_planner::jobs::rollout::Task;
+use collective_planner::jobs::steps::{Role, Step};
+use collective_planner::jobs::versions::Replacement;
+use collective_planner::planning::Subject;
 use collective_types::name::NodeName;
 use collective_types::safeguards::JOB_KEEPS_VERSION;
 
-use super::tasks::{COMMAND_TIMEOUT, Pending};
-use super::{Driver, check_interval};
 use crate::context::Context;
 use crate::core::Core;
+use crate::core::jobs::tasks::{COMMAND_TIMEOUT, Pending};
+use crate::core::jobs::{Driver, check_interval};
 use crate::event::RequestId;
-use crate::jobs::rollout::Task;
-use crate::jobs::steps::{Role, Step};
-use crate::jobs::versions::Replacement;
-use crate::planning::Subject;
 use crate::view::CoreView;
 
 /// Why nodes are not cleared, by their IDs; none if the check itself has failed.

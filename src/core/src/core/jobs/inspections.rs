@@ -5,17 +5,17 @@ use collective_api::{ActionResult, ErrorCode, JobAction};
 use collective_db::Values;
 use collective_nodes::attributes::effective_all;
 use collective_nodes::schema::BIOS;
+use collective_planner::deployment::short_hash;
+use collective_planner::jobs::convergence::Inspection;
+use collective_planner::jobs::outcome::Outcome;
+use collective_planner::jobs::record::{Failure, Progress};
+use collective_planner::jobs::rollout::Task;
+use collective_planner::jobs::steps::{Role, Step};
 use collective_types::bmc::{Comparison, RECORD_SEPARATOR};
 use collective_types::name::NodeName;
 
-use super::Driver;
 use crate::core::Core;
-use crate::jobs::convergence::Inspection;
-use crate::jobs::outcome::Outcome;
-use crate::jobs::record::{Failure, Progress};
-use crate::jobs::rollout::Task;
-use crate::jobs::steps::{Role, Step};
-use crate::queries::boot::short_hash;
+use crate::core::jobs::Driver;
 
 /// The longest checkpoint that a job stores for a node.
 const CHECKPOINT_BYTES_MAX: usize = 64;

@@ -2,16 +2,16 @@
 
 use collective_api::operation::Operation;
 use collective_api::{ActionResult, ErrorCode, Refusal};
+use collective_planner::jobs::convergence::Inspection;
+use collective_planner::jobs::outcome::Outcome;
+use collective_planner::jobs::reads::REMOVED;
+use collective_planner::jobs::record::{Failure, Progress, one_line};
+use collective_planner::jobs::rollout::Task;
+use collective_planner::jobs::steps::{Role, Step};
 use collective_types::name::NodeName;
 
-use super::Driver;
 use crate::core::Core;
-use crate::jobs::convergence::Inspection;
-use crate::jobs::outcome::Outcome;
-use crate::jobs::record::{Failure, Progress, one_line};
-use crate::jobs::rollout::Task;
-use crate::jobs::steps::{Role, Step};
-use crate::queries::lookups::jobs::REMOVED;
+use crate::core::jobs::Driver;
 
 impl Core {
     pub(super) fn on_refused(&mut self, driver: &mut Driver, task: Task, name: NodeName, refusal: Refusal) {

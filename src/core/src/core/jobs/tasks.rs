@@ -7,19 +7,19 @@ use std::time::Duration;
 
 use collective_api::{ActionResult, ErrorCode, JobAction, Refusal, Request, Response};
 use collective_db::{Entity, PRESENT, Precondition, Requester, Values};
+use collective_planner::jobs::outcome::Outcome;
+use collective_planner::jobs::record::{CANCELLED_JOBS, Failure, Versions};
+use collective_planner::jobs::rollout::{Task, TaskKind};
+use collective_planner::jobs::steps::{Step, power_on};
+use collective_planner::jobs::withdrawals::{Marks, Withdrawal};
+use collective_planner::lookups::fold;
 use collective_types::name::NodeName;
 
-use super::Driver;
 use crate::calls::encoding::{self, ActionRequest, RequestedBy};
 use crate::context::Context;
 use crate::core::Core;
+use crate::core::jobs::Driver;
 use crate::event::RequestId;
-use crate::jobs::outcome::Outcome;
-use crate::jobs::record::{CANCELLED_JOBS, Failure, Versions};
-use crate::jobs::rollout::{Task, TaskKind};
-use crate::jobs::steps::{Step, power_on};
-use crate::jobs::withdrawals::{Marks, Withdrawal};
-use crate::queries::lookups::fold;
 
 /// How long a driver waits for an action before it asks the manager about it.
 const ACTION_TIMEOUT: Duration = Duration::from_secs(3_600);

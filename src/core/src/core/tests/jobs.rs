@@ -1,9 +1,9 @@
 //! Tests of how many jobs are stored, and for how long.
 
 use collective_api::{JobAction, JobSpec, JobState};
+use collective_planner::jobs::record::JobName;
 
 use super::*;
-use crate::jobs::record::JobName;
 
 const DAY_MS: u64 = 86_400_000;
 

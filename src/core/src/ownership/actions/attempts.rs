@@ -6,20 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ActionResult, ErrorCode, Refusal};
+use collective_planner::action_results::keep_end;
+use collective_planner::jobs::outcome::{NO_RECORD, WITHDRAWN};
 use collective_types::name::NodeName;
 
-use super::starting::not_managed;
-use super::{ActionInputs, Actions, Batch};
-use crate::action_results::keep_end;
 use crate::calls::Asker;
 use crate::calls::encoding::Task;
 use crate::context::Context;
 use crate::event::{Effect, RequestId};
+use crate::ownership::actions::starting::not_managed;
+use crate::ownership::actions::{ActionInputs, Actions, Batch};
 
-/// The message of [`ErrorCode::Withdrawn`]. Members of release 0.5 decide by this text, and by the next.
-pub(crate) const WITHDRAWN: &str = "the step was withdrawn before it started";
-/// The message of [`ErrorCode::NoRecord`].
-pub(crate) const NO_RECORD: &str = "the node's manager failed or changed; the action may or may not have completed";
 /// How many attempts are remembered. A job has at most 500 in progress.
 const ATTEMPTS_MAX: usize = 4_096;
 

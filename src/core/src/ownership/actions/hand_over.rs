@@ -2,15 +2,15 @@
 //! knows whether an action is running on it.
 
 use collective_api::{ActionResult, ErrorCode, Refusal};
+use collective_planner::placement::election::Expressions;
 use collective_types::name::NodeName;
 
-use super::Actions;
 use crate::calls::encoding::Task;
 use crate::context::Context;
 use crate::data::Data;
-use crate::election::Expressions;
 use crate::leases::Leases;
 use crate::ownership::Ownership;
+use crate::ownership::actions::Actions;
 
 /// Why a node stays on which an action runs.
 pub(super) const BUSY: &str = "an action is running";

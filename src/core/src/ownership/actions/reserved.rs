@@ -10,39 +10,15 @@ use collective_api::operation::{Operation, PowerCommand};
 use collective_api::{ErrorCode, MachineSummary, Machines, Refusal, Reservation, ReservedNodes};
 use collective_db::ReservationRecord;
 use collective_nodes::noderange;
+use collective_planner::attributes::state_records::reservation_of;
+use collective_planner::jobs::holds::Hold;
 use collective_types::name::NodeName;
 use collective_types::safeguards::ONE_CHANGE;
 
-use super::{Actions, AuditStage, Batch};
 use crate::calls::encoding::Task;
 use crate::context::Context;
 use crate::data::Data;
-use crate::data::node_states::reservation_of;
-
-/// Why others must keep off a node that a job has.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Hold {
-    pub(crate) reservation: Reservation,
-    /// The ID of the job.
-    pub(crate) job: String,
-    /// Whether the node's BMC may be installing firmware. `--anyway` does not override that.
-    pub(crate) is_firmware_update: bool,
-}
-
-impl Hold {
-    pub(crate) fn refusal(&self) -> Refusal {
-        let (id, refusal) = (&self.job, self.reservation.refusal());
-        if !self.is_firmware_update {
-            let hint = format!("wait for it, override with --anyway, or end it: collective jobs cancel --now {id}");
-            return Refusal { hint, ..refusal };
-        }
-        Refusal {
-            message: format!("job {id} is updating its firmware, or does not know whether that has ended"),
-            hint: format!("see: collective jobs show {id}; only `power NODE off --anyway` interrupts an update"),
-            ..refusal
-        }
-    }
-}
+use crate::ownership::actions::{Actions, AuditStage, Batch};
 
 impl Batch {
     /// Returns the operation of a batch that runs an action.

@@ -9,18 +9,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_api::{ActionResult, ErrorCode, Refusal};
+use collective_planner::placement::manager_records::record_of;
 use collective_protocols::message::RemoteResponse;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
 use collective_types::roster::Member;
 use collective_types::time::Instant;
 
-use super::starting::vacated;
-use super::{ActionInputs, Actions, AuditStage, Batch, Lane, SEE_HOW_FAR};
 use crate::calls::encoding::{ActionRequest, Task};
 use crate::calls::{self, Arrived, Asker, Call, chunks};
 use crate::context::Context;
-use crate::data::manager_records::record_of;
+use crate::ownership::actions::starting::vacated;
+use crate::ownership::actions::{ActionInputs, Actions, AuditStage, Batch, Lane, SEE_HOW_FAR};
 
 /// For how many nodes of a batch the manager is looked up in one event.
 const DISPATCHED_PER_EVENT: usize = 5_000;

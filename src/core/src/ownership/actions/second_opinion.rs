@@ -11,13 +11,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use collective_api::{ActionResult, ErrorCode, Refusal};
+use collective_planner::actions::attributes_for_invocation;
 use collective_protocols::message::RemoteResponse;
 use collective_types::identity::MemberId;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::Instant;
 
-use super::audit::Duty;
-use super::{Actions, attributes_for_invocation};
 use crate::calls::encoding::{self, BmcPing, Task};
 use crate::calls::{Arrived, Calls};
 use crate::context::Context;
@@ -25,6 +24,8 @@ use crate::data::Data;
 use crate::event::{Effect, Invocation, InvocationId, Work};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
+use crate::ownership::actions::Actions;
+use crate::ownership::actions::audit::Duty;
 use crate::ownership::service_failover::Standbys;
 use crate::ownership::states::States;
 

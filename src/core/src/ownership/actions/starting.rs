@@ -1,27 +1,25 @@
 //! Admission control for queued actions: starts a few per event batch, as long as there are free slots, the lease is
 //! being renewed on time, and the client is still waiting.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use collective_api::{ActionResult, ErrorCode, Refusal};
-use collective_db::Values;
-use collective_nodes::secrets::Keyring;
-use collective_nodes::{attributes, schema};
+use collective_planner::actions::attributes_for_invocation;
 use collective_protocols::message::RemoteResponse;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
 use collective_types::safeguards::ASK_EACH_TIME;
 use collective_types::time::Instant;
 
-use super::attempts::{AttemptId, withdrawn};
-use super::power_on::starts_node;
-use super::{ActionInputs, Actions, Batch};
 use crate::calls::encoding::{self, Task};
 use crate::calls::{Arrived, Asker};
 use crate::context::Context;
 use crate::event::{Effect, Invocation, InvocationId, Work};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
+use crate::ownership::actions::attempts::{AttemptId, withdrawn};
+use crate::ownership::actions::power_on::starts_node;
+use crate::ownership::actions::{ActionInputs, Actions, Batch};
 
 /// How many actions of a batch start in one event. Leases wait for that.
 const STARTS_PER_EVENT: usize = 16;
@@ -291,25 +289,6 @@ impl Actions {
             }
         }
     }
-}
-
-/// Returns the effective attributes of a node, with its secrets in clear. `keyring` is called only if it has any.
-pub(crate) fn attributes_for_invocation(
-    values: &Values,
-    node: &NodeName,
-    keyring: impl Fn() -> Keyring,
-) -> BTreeMap<String, String> {
-    let mut ring = None;
-    let mut all = attributes::all_of(values, node);
-    super::spellings::remove_overridden(values, node, &mut all);
-    let attributes = all.into_iter().filter_map(|(name, shown)| {
-        let value = shown.value.ok().filter(|value| !schema::is_unsafe_address(name, value))?;
-        if !schema::is_sealed(name) || value.is_empty() {
-            return Some((name.to_owned(), value.into_owned()));
-        }
-        Some((name.to_owned(), ring.get_or_insert_with(&keyring).read(name, &value)?))
-    });
-    attributes.collect()
 }
 
 pub(super) fn not_managed(cx: &Context, node: &NodeName) -> Refusal {

@@ -3,10 +3,10 @@
 use collective_api::Health;
 use collective_db::Values;
 use collective_nodes::addresses::{AddressIndex, AddressReader};
+use collective_planner::lookups::some_of;
+use collective_planner::placement::eligibility::RosterPlacement;
 
-use super::health::{WARNING, finding};
-use crate::ownership::placement::RosterPlacement;
-use crate::queries::lookups::some_of;
+use crate::queries::status::health::{WARNING, finding};
 use crate::view::CoreView;
 
 /// The code of this health check.

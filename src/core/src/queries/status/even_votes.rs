@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use collective_api::{EVEN_VOTES, Health};
+use collective_planner::placement::voters::VoterSettings;
 use collective_types::identity::MemberId;
 use collective_types::roster::{Member, Role};
 use collective_types::subnet::Subnet;
 
-use super::health::{INFO, finding};
-use super::tolerance::folded;
-use crate::membership::voters::VoterSettings;
+use crate::queries::status::health::{INFO, finding};
+use crate::queries::status::tolerance::folded;
 use crate::view::CoreView;
 
 /// The round-trip time from which a member is considered to be at another site, in microseconds.

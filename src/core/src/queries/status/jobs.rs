@@ -1,11 +1,11 @@
 //! The health checks for jobs that wait for a person.
 
 use collective_api::{Health, JobState};
+use collective_planner::jobs::reads::open_jobs;
+use collective_planner::jobs::record::StoredJob;
 use collective_types::count::count;
 
-use super::health::{WARNING, finding};
-use crate::jobs::record::StoredJob;
-use crate::queries::lookups::jobs::open_jobs;
+use crate::queries::status::health::{WARNING, finding};
 use crate::view::CoreView;
 
 /// How many jobs get a health check of their own.

@@ -3,25 +3,13 @@
 use std::collections::BTreeSet;
 
 use collective_api::{Health, Votes};
-use collective_types::identity::MemberId;
+use collective_planner::placement::reach::{Reach, RemainingVotes};
 use collective_types::name::MemberName;
 
-use super::health::{WARNING, finding};
-use super::tolerance::folded;
 use crate::leases::quorum::votes;
-use crate::leases::reach::Reach;
+use crate::queries::status::health::{WARNING, finding};
+use crate::queries::status::tolerance::folded;
 use crate::view::CoreView;
-
-/// The votes that remain if some members fail.
-#[derive(Clone, Debug)]
-pub(crate) struct RemainingVotes {
-    /// The count of the surviving member that reaches the fewest voters.
-    pub(crate) fewest: Votes,
-    /// The count of the one that reaches the most.
-    pub(crate) most: Votes,
-    /// The survivors that have no quorum because they lack a link.
-    pub(crate) without_quorum: BTreeSet<MemberId>,
-}
 
 impl CoreView<'_> {
     /// Counts the votes of each member that survives the loss of some; none if no member is named.

@@ -3,11 +3,11 @@
 //! Anybody may read the status, so it names no token.
 
 use collective_api::Health;
+use collective_planner::rights::tokens::Lifetime;
 use collective_types::count::count;
 use collective_types::time::{WallTime, time_text};
 
-use super::health::{INFO, WARNING, finding};
-use crate::queries::rights::tokens::Lifetime;
+use crate::queries::status::health::{INFO, WARNING, finding};
 
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 /// How long before and after its expiry a token is reported.

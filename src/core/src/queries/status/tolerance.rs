@@ -8,15 +8,15 @@ use std::time::Duration;
 use collective_api::{Health, SiteState, SiteStatus, Standing, Tolerance, Unmanaged, Votes, WeakSpot};
 use collective_nodes::schema::{CANDIDATES, MANAGER, SINGLE_MANAGER};
 use collective_nodes::{attributes, noderange};
+use collective_planner::placement::election::Expressions;
+use collective_planner::placement::reach::PartialOutage;
 use collective_types::count::count;
 use collective_types::identity::MemberId;
 use collective_types::name::{MemberName, NodeName};
 
-use super::health::{CRITICAL, INFO, WARNING, finding};
-use crate::election::Expressions;
-use crate::leases::reach::PartialOutage;
 use crate::ownership::candidates::is_draining;
 use crate::ownership::coverage::Allowed;
+use crate::queries::status::health::{CRITICAL, INFO, WARNING, finding};
 use crate::view::CoreView;
 
 /// How many sets of members are named whose loss hurts.

@@ -4,16 +4,17 @@ use std::collections::{BTreeMap, VecDeque};
 
 use collective_api::{ErrorCode, Refusal, Response, StateChange, Wait};
 use collective_db::{Batch, ChangeId, WriteOptions};
+use collective_planner::planning::{Plan, PreparedWrite, TurnId};
+use collective_planner::refusals::refuse_write;
 use collective_types::name::NodeName;
 use collective_types::roster::Roster;
 
-use super::{Entry, Stage, Turn};
 use crate::context::Scope;
 use crate::core::Core;
 use crate::core::commands::pipeline::try_again;
-use crate::data::writes::{NewWrite, OnConfirmed, RequestedBatch, check_own_store, refuse_write, requested_by};
+use crate::core::commands::turns::{Entry, Stage, Turn};
+use crate::data::writes::{NewWrite, OnConfirmed, RequestedBatch, check_own_store, requested_by};
 use crate::event::RequestId;
-use crate::planning::{Plan, PreparedWrite, TurnId};
 use crate::view::CoreView;
 
 /// The reply that a command gets once the write of its turn is confirmed.

@@ -1,9 +1,10 @@
 //! Tests of which writes end a failover, and of who may send them. Only mgt1 runs, so it stands in for m2.
 
+use collective_planner::placement::assignment_records::AssignedManager;
+use collective_planner::placement::manager_records::{put_record, record_of};
+use collective_types::manager_record::ManagerRecord;
+
 use super::*;
-use crate::data::assignments::AssignedManager;
-use crate::data::manager_records::{put_record, record_of};
-use crate::election::ManagerRecord;
 
 impl Bench {
     /// Starts with the nodes of rack1 and n3 assigned to m2, from which they have failed over.

@@ -8,11 +8,12 @@ use std::collections::BTreeSet;
 use collective_api::{ServedBy, token_user};
 use collective_nodes::attributes::{Source, all_of};
 use collective_nodes::interfaces::names::{DOMAIN, host_names};
+use collective_planner::deployment::interfaces::model_of;
+use collective_planner::deployment::value_of;
+use collective_planner::lookups::nodes_of;
 use serde_json::Map;
 
 use super::*;
-use crate::queries::boot::{model_of, value_of};
-use crate::queries::lookups::nodes_of;
 
 const SEEDS: u64 = 8;
 const REQUESTS_PER_SEED: usize = 500;

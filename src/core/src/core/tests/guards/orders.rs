@@ -2,8 +2,8 @@
 
 use collective_api::ActionResult;
 
-use super::revisions::{ADD, MUNGE, STAGE, image, running};
 use super::*;
+use crate::core::tests::guards::revisions::{ADD, MUNGE, STAGE, image, running};
 use crate::event::Work;
 
 /// The beginning of an action's line, and its exit status or error.
@@ -175,7 +175,7 @@ fn of_two_jobs_that_take_a_node_at_the_same_moment_one_gives_way() {
     let holder = bench.reboot("n1");
     bench.work();
     let jobs = [bench.reboot("n1"), bench.reboot("n1")];
-    let holder = crate::jobs::record::JobName::new(&holder, None);
+    let holder = collective_planner::jobs::record::JobName::new(&holder, None);
     let removal = holder.put_removal(bench.core.view().documents().values());
     bench.core.data.write_in_background(&mut bench.core.cx, removal);
     bench.wake_after(Duration::ZERO);

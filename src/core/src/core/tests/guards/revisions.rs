@@ -3,8 +3,8 @@
 use collective_api::revision::Revision;
 use collective_protocols::facts::Facts;
 
-use super::deployments::deployable;
 use super::*;
+use crate::core::tests::guards::deployments::deployable;
 
 pub(super) const ADD: &str = "add-profile";
 pub(super) const STAGE: &str = "add-profile-for-deployment";
@@ -229,7 +229,7 @@ fn the_records_of_release_0_6_give_each_node_the_version_that_it_had() {
         bench.boot("n1", MUNGE);
         bench.work();
         let mut puts = vec![Put::setting("!profile-changes/compute", None)];
-        let job = crate::jobs::record::JobName::new(&job, None);
+        let job = collective_planner::jobs::record::JobName::new(&job, None);
         for name in ["n1", "n2", "n3", job.as_claim().as_str()] {
             let entity = Entity::Node(node(name));
             for (key, value) in bench.core.view().documents().stored_attributes(&entity) {

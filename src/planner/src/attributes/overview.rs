@@ -1,0 +1,114 @@
+//! Builds the overview of all nodes by rack, in one pass over the nodes.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use collective_api::{Condition, Deployment, MachineSummary, Overview, Rack, RackedNode, Standing, severity_of_state};
+use collective_db::internal_keys::{DEPLOYMENT, LAST_BOOT};
+use collective_nodes::attributes::{EVERYTHING, Scan, Scanned};
+use collective_nodes::schema::{CANDIDATES, MANAGER};
+use collective_types::manager_record::ManagerRecord;
+use collective_types::name::{GroupName, MemberName, NodeName, natural_cmp};
+
+use crate::attributes::node_states::{Named, NodeStates, StateReader, Summary};
+use crate::lookups::snapshot::ReadSnapshot;
+
+/// The attributes that identify a rack.
+const RACK: [&str; 3] = ["location.room", "location.row", "location.rack"];
+const UNIT: &str = "location.u";
+const HEIGHT: &str = "location.height";
+/// How long a deployment is listed after it has ended.
+const DEPLOYMENT_SHOWN_MS: u64 = 86_400_000;
+
+impl ReadSnapshot {
+    /// Answers [`Request::Overview`](collective_api::Request::Overview).
+    pub(crate) fn overview(&self) -> Overview {
+        let mut scan = Scan::new(&self.values, |name| {
+            let others = [UNIT, HEIGHT, CANDIDATES, MANAGER, ManagerRecord::ATTRIBUTE];
+            RACK.contains(&name) || others.contains(&name) || StateReader::needs(name)
+        });
+        let mut reader = StateReader::new(self, true);
+        let mut summary = Summary::default();
+        let mut racks: BTreeMap<[Cow<'_, str>; 3], Vec<RackedNode>> = BTreeMap::new();
+        let mut deployments = Vec::new();
+        for (node, row) in self.values.rows() {
+            let values = scan.read(node, row.iter());
+            let known = reader.read(node, values);
+            let is_managed = self.manager_of(node).is_some();
+            let lacks_manager = !is_managed && !is_parked(values);
+            let standing = self.standing_for(node);
+            // The last known manager of a node behind a partition may have lost it.
+            let manager = if standing == Standing::Seated { self.manager_name(node) } else { None };
+            let condition = match standing {
+                Standing::Seated if is_managed => condition(&known),
+                Standing::Seated if lacks_manager => Condition::Unmanaged,
+                Standing::Seated => Condition::Unmonitored,
+                Standing::Isolated | Standing::Rejoining => Condition::Unknown,
+            };
+            let deployment = self.recent_deployment(node, values);
+            let rack = RACK.map(|name| value(values, name).cloned().unwrap_or_default());
+            racks.entry(rack).or_default().push(RackedNode {
+                name: node.clone(),
+                unit: rack_units(values, UNIT),
+                height: rack_units(values, HEIGHT).unwrap_or(1),
+                condition,
+                is_reserved: !known.reserved.is_empty(),
+                manager: manager.cloned(),
+                site: self.site_of(node).cloned(),
+                states: known.results().map(|(monitor, state)| (monitor.to_owned(), state.to_owned())).collect(),
+                deployment: deployment.as_ref().map(Deployment::phase),
+                lost_manager: if lacks_manager { last_manager(values) } else { None },
+            });
+            summary.add(node, known, manager.is_some());
+            deployments.extend(deployment);
+        }
+        let racks = racks.into_iter().map(|(place, nodes)| {
+            let [room, row, name] = place.map(Cow::into_owned);
+            Rack { room, row, name, nodes }
+        });
+        let mut racks: Vec<_> = racks.collect();
+        racks.sort_by(|a, b| {
+            natural_cmp(&a.room, &b.room).then(natural_cmp(&a.row, &b.row)).then(natural_cmp(&a.name, &b.name))
+        });
+        let groups = self.values.groups().cloned().chain(GroupName::new(EVERYTHING)).collect();
+        let summary = MachineSummary { jobs: self.open_jobs(), ..summary.finish(Named::Problems) };
+        Overview { racks, summary, groups, deployments }
+    }
+
+    /// Returns the deployment of a node if it is armed, or has ended within the last day.
+    fn recent_deployment(&self, node: &NodeName, values: &[Scanned<'_>]) -> Option<Deployment> {
+        value(values, DEPLOYMENT).or_else(|| value(values, LAST_BOOT))?;
+        let deployment = self.boot_data().deployment(node)?;
+        (deployment.state.is_armed() || self.time.0 < deployment.since_ms + DEPLOYMENT_SHOWN_MS).then_some(deployment)
+    }
+}
+
+fn value<'v, 'a>(values: &'v [Scanned<'a>], attribute: &str) -> Option<&'v Cow<'a, str>> {
+    values.iter().find(|(name, _)| *name == attribute).map(|(_, value)| value)
+}
+
+/// Parses a positive number of rack units, such as `7`, `U07` or `2U`.
+fn rack_units(values: &[Scanned<'_>], attribute: &str) -> Option<u8> {
+    value(values, attribute)?.trim_matches(['u', 'U', ' ']).parse().ok().filter(|units| *units > 0)
+}
+
+/// Returns whether blank attributes say that no member should manage the node.
+fn is_parked(values: &[Scanned<'_>]) -> bool {
+    value(values, CANDIDATES).is_some_and(|list| list.is_empty())
+        && value(values, MANAGER).is_none_or(|name| name.is_empty())
+}
+
+fn last_manager(values: &[Scanned<'_>]) -> Option<MemberName> {
+    Some(value(values, ManagerRecord::ATTRIBUTE)?.parse::<ManagerRecord>().ok()?.value)
+}
+
+/// Returns the most urgent condition that the monitors and services of a managed node report.
+fn condition(known: &NodeStates<'_>) -> Condition {
+    let of_result = |(monitor, state)| match severity_of_state(state) {
+        Some("critical") => Condition::Critical,
+        Some(_) => Condition::Warning,
+        None if (monitor, state) == ("power", "off") => Condition::Off,
+        None => Condition::Ok,
+    };
+    known.results().map(of_result).min().unwrap_or(Condition::Unmonitored)
+}

@@ -1,0 +1,159 @@
+//! Reads nodes and groups for their HTTP resources: one by its name or ID, or a page.
+
+use std::collections::BTreeSet;
+
+use collective_api::{
+    FoundResources, RESOURCE_ID_PREFIX, Refusal, Request, Resource, ResourceSelection, ResourceVersion, Standing,
+};
+use collective_db::Precondition;
+use collective_nodes::attributes::derived::may_be_derived;
+use collective_nodes::attributes::{EVERYTHING, GROUPS, Owner, listed};
+use collective_nodes::expression::Expression;
+use collective_nodes::{schema, secrets};
+use collective_types::name::{GroupName, NodeName};
+
+use crate::lookups::snapshot::{Chosen, ReadSnapshot};
+use crate::lookups::{owner_name, owner_of, place};
+
+/// A page ends early once its names and values have this many bytes, so that large values cannot exhaust the memory.
+const PAGE_BYTES_MAX: usize = 1 << 20;
+
+impl ReadSnapshot {
+    /// Answers [`Request::Resources`], whose arguments these are.
+    pub(crate) fn resources(
+        &self,
+        request: &Request,
+        selection: &ResourceSelection,
+        effective: bool,
+    ) -> Result<FoundResources, Refusal> {
+        match selection {
+            ResourceSelection::Name(owner) => self.one_resource(request, owner, owner.exists(&self.values), effective),
+            ResourceSelection::Id(id) => match self.owner_with_id(id) {
+                Some(owner) => self.one_resource(request, &owner, true, effective),
+                None => self.one_resource(request, id, false, effective),
+            },
+            ResourceSelection::Nodes { range, after, limit } => {
+                let nodes = self.nodes_after(range.as_deref(), after.as_ref(), limit + 1)?;
+                let on_page = &nodes[..nodes.len().min(*limit)];
+                let stale = self.is_selection_stale(range.as_deref(), on_page);
+                self.check_served(request, on_page)?;
+                // A site may have defined a node that belongs on this page.
+                let concerns_site = self.election.roster.sites().iter().any(|site| self.is_connected(&site.name));
+                let page = self.page(nodes.into_iter().map(Owner::Node).collect(), *limit, effective)?;
+                Ok(FoundResources { stale, concerns_site, ..page })
+            }
+            ResourceSelection::Groups { after, limit } => {
+                let all: BTreeSet<_> = self.values.groups().cloned().chain(GroupName::new(EVERYTHING)).collect();
+                let rest = all.into_iter().filter(|group| Some(group) > after.as_ref());
+                let page = self.page(rest.take(limit + 1).map(Owner::Group).collect(), *limit, false)?;
+                Ok(FoundResources { stale: self.standing != Standing::Seated, ..page })
+            }
+        }
+    }
+
+    fn one_resource(
+        &self,
+        request: &Request,
+        owner: &Owner,
+        exists: bool,
+        effective: bool,
+    ) -> Result<FoundResources, Refusal> {
+        let mut found = FoundResources { stale: self.standing != Standing::Seated, ..FoundResources::default() };
+        if let Owner::Node(node) = owner {
+            self.check_served(request, std::slice::from_ref(node))?;
+            found.stale = self.standing_for(node) != Standing::Seated;
+            found.concerns_site = self.site_of(node).is_some_and(|site| self.is_connected(site));
+        }
+        if exists {
+            let entity = place(owner);
+            found.items.push(self.resource(owner, effective)?);
+            found.version = Some(ResourceVersion {
+                owner: owner.clone(),
+                digest: Precondition::digest_of_attributes(&self.values, &entity),
+                if_unchanged: Precondition::text_for(&self.values, &entity),
+                if_same_name: Precondition::text_for_name(&self.values, &entity),
+            });
+        }
+        Ok(found)
+    }
+
+    fn owner_with_id(&self, id: &Owner) -> Option<Owner> {
+        let id = place(id);
+        let named = self.values.name(&id);
+        // The last name of a removed entity may be that of another one.
+        owner_of(&named).filter(|owner| owner.exists(&self.values) && self.values.id(&named) == id)
+    }
+
+    /// Returns the first nodes after a name, in natural order. Without a noderange, it reads no other nodes.
+    fn nodes_after(
+        &self,
+        range: Option<&str>,
+        after: Option<&NodeName>,
+        limit: usize,
+    ) -> Result<Vec<NodeName>, Refusal> {
+        if range.is_none() {
+            return Ok(self.values.nodes_after(after).take(limit).cloned().collect());
+        }
+        let mut nodes = self.nodes_or_all(range)?;
+        nodes.retain(|node| Some(node) > after);
+        nodes.sort();
+        nodes.truncate(limit);
+        Ok(nodes)
+    }
+
+    /// Returns as many of these nodes or groups as fit on a page.
+    fn page(&self, owners: Vec<Owner>, limit: usize, effective: bool) -> Result<FoundResources, Refusal> {
+        let mut items = Vec::new();
+        let mut bytes = 0;
+        for owner in owners.iter().take(limit) {
+            let item = self.resource(owner, effective)?;
+            bytes += text_bytes(&item);
+            items.push(item);
+            if bytes >= PAGE_BYTES_MAX {
+                break;
+            }
+        }
+        Ok(FoundResources { has_more: items.len() < owners.len(), items, ..FoundResources::default() })
+    }
+
+    fn resource(&self, owner: &Owner, effective: bool) -> Result<Resource, Refusal> {
+        let id = format!("{RESOURCE_ID_PREFIX}{}", self.values.id(&place(owner)).name());
+        let stale = self.standing != Standing::Seated;
+        let mut resource = Resource { id, name: owner_name(owner), stale, ..Resource::default() };
+        for (name, text) in
+            owner.all_own(&self.values).filter(|(name, _)| !schema::is_internal(name) && *name != GROUPS)
+        {
+            match literal_text(name, text) {
+                Some(literal) => resource.attributes.insert(name.to_owned(), literal),
+                None => resource.expressions.insert(name.to_owned(), text.to_owned()),
+            };
+        }
+        if let Owner::Node(node) = owner {
+            resource.groups = Some(listed(owner.own(&self.values, GROUPS).unwrap_or_default()));
+            resource.stale = self.standing_for(node) != Standing::Seated;
+            if effective {
+                let mut found = self.attributes(std::slice::from_ref(owner), &Chosen::new(&[], false)?);
+                resource.effective = found.nodes.pop().map(|node| node.attributes);
+            }
+        }
+        Ok(resource)
+    }
+}
+
+/// Returns the text that a stored value stands for, with a secret hidden; none if it is computed for each node.
+fn literal_text(attribute: &str, stored: &str) -> Option<String> {
+    if may_be_derived(attribute)
+        && let Ok(Some(expression)) = Expression::parse(stored)
+    {
+        return expression.text();
+    }
+    Some(secrets::shown(attribute, stored).to_owned())
+}
+
+fn text_bytes(resource: &Resource) -> usize {
+    let own = resource.attributes.iter().chain(&resource.expressions).map(|(name, text)| name.len() + text.len());
+    let effective = resource.effective.iter().flatten().map(|(name, found)| {
+        name.as_str().len() + found.value.iter().chain(&found.expression).map(String::len).sum::<usize>()
+    });
+    own.chain(effective).sum()
+}

@@ -1,0 +1,57 @@
+//! Plans the writes that restore settings, such as shared actions, from a backup.
+
+use std::collections::BTreeMap;
+
+use collective_api::{ErrorCode, Refusal, WARNING_PREFIX};
+use collective_db::restore::kind_of;
+use collective_db::{Entity, Put};
+use collective_types::count::count;
+
+use crate::planner::Planner;
+use crate::plans::PlannedWrite;
+
+/// Returns what people call a setting of these kinds: `action fans`.
+pub(crate) fn called(name: &str) -> Option<String> {
+    kind_of(name).map(|(kind, rest)| format!("{} {rest}", kind.word))
+}
+
+impl Planner {
+    /// Computes what gives settings the values that they have in a backup.
+    pub(crate) fn plan_restore_settings(
+        &self,
+        settings: &BTreeMap<String, String>,
+        dry_run: bool,
+    ) -> Result<PlannedWrite, Refusal> {
+        let mut plan = PlannedWrite::default();
+        let (mut counts, mut replaced) = (BTreeMap::<_, usize>::new(), Vec::new());
+        let stored = &self.values;
+        for (name, value) in settings {
+            let Some((kind, rest)) = kind_of(name) else {
+                let message = format!("{name:?} is not a restorable setting");
+                return Err(Refusal::new(ErrorCode::BadData, message, "no settings were changed"));
+            };
+            let stored = stored.get(&Entity::Settings, name);
+            if stored == Some(value) || value.is_empty() {
+                continue;
+            }
+            if stored.is_some() && !kind.replaces {
+                plan.notes.push(format!("not restored: {} {rest}: it was changed after the backup", kind.word));
+                continue;
+            }
+            replaced.extend(stored.map(|_| format!("{} {rest}", kind.word)));
+            *counts.entry(kind.word).or_default() += 1;
+            plan.puts.push(Put::setting(name.as_str(), Some(value.clone())));
+        }
+        let would_be = if dry_run { "would be " } else { "" };
+        if !replaced.is_empty() {
+            plan.notes
+                .push(format!("{WARNING_PREFIX}{would_be}replaced, which cannot be undone: {}", replaced.join(", ")));
+        }
+        let counts: Vec<_> = counts.into_iter().map(|(word, number)| count(number, word)).collect();
+        plan.message = match &counts[..] {
+            [] => "nothing changed".to_owned(),
+            counts => format!("{} {would_be}restored", counts.join(" and ")),
+        };
+        Ok(plan)
+    }
+}

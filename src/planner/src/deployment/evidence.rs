@@ -1,0 +1,170 @@
+//! What a node was seen running: its running revision, its failed units, and its last good revision.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use collective_api::revision::Revision;
+use collective_api::{Phase, overlay_names, stored_name};
+use collective_db::internal_keys::{GOOD_REVISION, LAST_BOOT};
+use collective_nodes::attributes::Source;
+use collective_types::name::NodeName;
+use serde::{Deserialize, Serialize};
+
+use crate::deployment::{BootData, BootRecord, value_of};
+
+/// The attribute with the units whose failure is accepted.
+pub const IGNORED_UNITS: &str = "deployment.ignoreunits";
+/// How an image begins the report of its failed units; see `stage/report` in the image crate.
+const FAILED_UNITS: &str = "failed units: ";
+/// How many failed units of one boot are stored, and how much of each name.
+const UNITS_MAX: usize = 64;
+const UNIT_CHARS_MAX: usize = 100;
+
+/// The names of systemd units.
+pub(crate) type Units = BTreeSet<String>;
+
+/// What is known about one boot, beyond what release 0.6 recorded.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Observed {
+    /// The versions of the named overlays that it has booted.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) overlays: BTreeMap<String, String>,
+    /// What it runs since its last sync.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) synced: Option<Revision>,
+    #[serde(skip_serializing_if = "Units::is_empty")]
+    pub(crate) failed_units: Units,
+    /// The units that had failed before this boot.
+    #[serde(skip_serializing_if = "Units::is_empty")]
+    pub known_units: Units,
+    /// Whether its revision is staged or assigned by a rollout, and has not been good on this node yet.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_trial: bool,
+    /// The nodes that were left out of its overlay, separated by commas.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) omitted: String,
+}
+
+/// The last revision that came up on a node without newly failed units.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct GoodRevision {
+    pub(crate) revision: Revision,
+    #[serde(default, skip_serializing_if = "Units::is_empty")]
+    pub(crate) failed_units: Units,
+}
+
+/// Returns the units that the report of an image names as failed.
+pub(crate) fn parse_failed_units(report: &str) -> Units {
+    let list = report.strip_prefix(FAILED_UNITS).and_then(|rest| rest.split([';', '\n']).next()).unwrap_or_default();
+    let clean = |unit: &str| unit.chars().filter(char::is_ascii_graphic).take(UNIT_CHARS_MAX).collect();
+    list.split_whitespace().take(UNITS_MAX).map(clean).collect()
+}
+
+impl BootRecord {
+    /// Returns what is known about it. Release 0.6 stored the failed units only as a note, and nothing to compare them with.
+    pub fn observed(&self) -> Observed {
+        self.observed.clone().unwrap_or_else(|| {
+            let failed_units = parse_failed_units(&self.detail);
+            Observed { known_units: failed_units.clone(), failed_units, ..Observed::default() }
+        })
+    }
+
+    pub fn booted_revision(&self) -> Revision {
+        let profile = stored_name(&self.profile).to_owned();
+        Revision { profile, version: self.version.clone(), overlays: self.observed().overlays }
+    }
+
+    pub(crate) fn running_revision(&self) -> Revision {
+        self.observed().synced.unwrap_or_else(|| self.booted_revision())
+    }
+
+    /// Returns the units whose failure is no news at the next boot.
+    pub(crate) fn units_known_afterwards(&self) -> Units {
+        let observed = self.observed();
+        match self.phase {
+            // Otherwise a broken revision would pass its rollout at the second attempt.
+            Phase::Running if observed.is_trial => &observed.failed_units & &observed.known_units,
+            Phase::Running => observed.failed_units,
+            _ => observed.known_units,
+        }
+    }
+}
+
+impl BootData<'_> {
+    /// Returns the nodes that are missing from the files of other nodes, each with the time of one such boot.
+    pub(crate) fn omitted_nodes(self) -> BTreeMap<NodeName, u64> {
+        let mut found = BTreeMap::new();
+        for node in self.values.nodes() {
+            // Every status reads all nodes, and hardly any record is worth parsing.
+            if self.values.node_attribute(node, LAST_BOOT).is_some_and(|text| text.contains("\"omitted\""))
+                && let Some(boot) = self.stored_boot(node)
+            {
+                let omitted = boot.observed().omitted;
+                found.extend(omitted.split(',').filter_map(|name| Some((NodeName::new(name).ok()?, boot.since_ms))));
+            }
+        }
+        found
+    }
+
+    /// Returns the failed units of a boot, without those that the node's attribute accepts.
+    pub fn failed_units(self, node: &NodeName, boot: &BootRecord) -> Units {
+        let mut units = boot.observed().failed_units;
+        if !units.is_empty() {
+            for ignored in overlay_names(&value_of(self.values, node, IGNORED_UNITS)) {
+                units.retain(|unit| {
+                    ignored != "all" && unit != ignored && unit.strip_suffix(".service") != Some(ignored)
+                });
+            }
+        }
+        units
+    }
+
+    pub(crate) fn stored_good_revision(self, node: &NodeName) -> Option<GoodRevision> {
+        serde_json::from_str(self.values.node_attribute(node, GOOD_REVISION)?).ok()
+    }
+
+    /// Returns the last good revision of a node. It is that of the present boot if that is good, and else the stored one.
+    pub(crate) fn good_revision(self, node: &NodeName) -> Option<GoodRevision> {
+        match self.stored_boot(node) {
+            Some(boot) if self.is_good(node, &boot) => {
+                Some(GoodRevision { revision: boot.booted_revision(), failed_units: boot.observed().failed_units })
+            }
+            _ => self.stored_good_revision(node),
+        }
+    }
+
+    /// Returns whether a boot is running, and is no worse than the last good one.
+    pub(crate) fn is_good(self, node: &NodeName, boot: &BootRecord) -> bool {
+        if boot.phase != Phase::Running {
+            return false;
+        }
+        let failed = self.failed_units(node, boot);
+        if failed.is_empty() {
+            return true;
+        }
+        match self.stored_good_revision(node) {
+            // If the revision is the same, it is not the cause.
+            Some(good) => failed.is_subset(&good.failed_units) || good.revision == boot.booted_revision(),
+            None => !boot.observed().is_trial,
+        }
+    }
+
+    /// Returns whether a boot has failed, or has come up worse than the last good one.
+    pub(crate) fn is_bad(self, node: &NodeName, boot: &BootRecord) -> bool {
+        boot.phase == Phase::Failed || (boot.phase == Phase::Running && !self.is_good(node, boot))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_list_of_failed_units_is_read_from_a_report() {
+        let expected = Units::from(["home.mount", "munge.service"].map(str::to_owned));
+        for rest in ["", "; still starting: slurmd.service", "\nmunge.service: no key"] {
+            assert_eq!(parse_failed_units(&format!("failed units: munge.service home.mount{rest}")), expected);
+        }
+        assert_eq!(parse_failed_units("still starting: slurmd.service"), Units::new());
+    }
+}

@@ -1,0 +1,94 @@
+//! Converts the interfaces of a node to what the boot service needs for DHCP.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+
+use collective_api::BootInterface;
+use collective_db::{Entity, PRESENT, Values};
+use collective_nodes::attributes::{Shown, Source, all_of};
+use collective_nodes::interfaces::{self, Interface, Method, WITHOUT_DHCP, name_with_suffix};
+use collective_nodes::schema::{CONTROLLER, address};
+use collective_types::name::NodeName;
+use data_encoding::HEXLOWER;
+
+/// Returns the interfaces of a node by its effective attributes. A BMC without an address of its own has that of `bmc`.
+pub fn model_of(source: &impl Source, node: &NodeName) -> Vec<Interface> {
+    model_from(node, &all_of(source, node))
+}
+
+/// Like [`model_of`], for attributes that are already evaluated.
+pub(crate) fn model_from(node: &NodeName, attributes: &BTreeMap<&str, Shown<'_>>) -> Vec<Interface> {
+    let texts = attributes.iter().map(|(name, shown)| (*name, shown.text()));
+    let mut found = interfaces::interfaces(node.as_str(), texts, &mut Vec::new());
+    if let Some(bmc) = found.iter_mut().find(|interface| interface.is_bmc() && interface.ipv4.address.is_none()) {
+        let typed = address::without_url(attributes.get(CONTROLLER).map_or("", |shown| shown.text()));
+        bmc.ipv4.address = address::read(typed).filter(IpAddr::is_ipv4);
+        bmc.ipv4.prefix = interfaces::prefix_length(typed);
+        bmc.names = vec![name_with_suffix(node.as_str(), interfaces::BMC)];
+    }
+    found
+}
+
+/// Returns the interfaces of a node that have a MAC address or an IPv4 address.
+pub(crate) fn interfaces_of(values: &Values, node: &NodeName) -> Vec<BootInterface> {
+    let attributes = all_of(values, node);
+    let model = model_from(node, &attributes);
+    let mut found = Vec::new();
+    for interface in &model {
+        // `net.hwaddr` alone also asks for proxy DHCP, in the networks where the node has no address.
+        let is_represented = interface.port_of.is_some() && !interface.name.is_empty();
+        if is_represented || interface.ipv4.method == Method::Disabled {
+            continue;
+        }
+        let own_name = interface.is_bmc().then(|| name_with_suffix(node.as_str(), interfaces::BMC));
+        let mut entry = BootInterface {
+            hwaddrs: interface.ethernet_addresses().filter_map(|hwaddr| bytes_of(hwaddr)).collect(),
+            address: ipv4(interface.ipv4.static_address()),
+            netmask: interface.ipv4.prefix.map(netmask),
+            gateway: ipv4(interface.ipv4.gateway),
+            mtu: interface.mtu,
+            hostname: interface.hostnames.first().cloned().or(own_name),
+            bootable: interface.is_bootable() && !interface.is_infiniband(),
+            since_ms: last_written(values, node, &model, interface),
+            names: interface.names.clone(),
+            vlan: interface.vlan,
+        };
+        if is_without_dhcp(&attributes, &model, interface) {
+            // DHCP has nothing to offer to these MAC addresses, and does not take them for strangers. The IP address
+            // stays in /etc/hosts, and still identifies the node.
+            let hwaddrs = std::mem::take(&mut entry.hwaddrs);
+            found.push(BootInterface { hwaddrs, address: None, bootable: false, ..entry.clone() });
+        }
+        found.push(entry);
+    }
+    found.retain(|interface| interface.address.is_some() || !interface.hwaddrs.is_empty());
+    found
+}
+
+/// Returns whether an interface, one of its ports or the interface that it is a port of asks to get no DHCP replies.
+fn is_without_dhcp(attributes: &BTreeMap<&str, Shown<'_>>, all: &[Interface], interface: &Interface) -> bool {
+    let owner = interface.port_of.as_ref().unwrap_or(&interface.name);
+    let mut related = all.iter().filter(|it| it.port_of.as_ref().unwrap_or(&it.name) == owner);
+    related.any(|it| attributes.get(it.attribute("ipv4_method").as_str()).is_some_and(|it| it.text() == WITHOUT_DHCP))
+}
+
+/// Returns when the addresses of an interface or of its ports were last set.
+fn last_written(values: &Values, node: &NodeName, all: &[Interface], interface: &Interface) -> u64 {
+    let ports = all.iter().filter(|port| port.port_of.as_ref() == Some(&interface.name));
+    let mut attributes = vec![PRESENT.to_owned(), interface.attribute("ipv4_address")];
+    attributes.extend(ports.chain([interface]).map(|port| port.attribute("hwaddr")));
+    let entity = Entity::Node(node.clone());
+    attributes.iter().filter_map(|name| values.author(&entity, name)).map(|(_, time)| time.0).max().unwrap_or_default()
+}
+
+fn bytes_of(hwaddr: &str) -> Option<[u8; 6]> {
+    HEXLOWER.decode(hwaddr.replace(':', "").as_bytes()).ok()?.try_into().ok()
+}
+
+const fn ipv4(address: Option<IpAddr>) -> Option<Ipv4Addr> {
+    if let Some(IpAddr::V4(address)) = address { Some(address) } else { None }
+}
+
+fn netmask(prefix: u8) -> Ipv4Addr {
+    Ipv4Addr::from_bits(!u32::MAX.checked_shr(prefix.into()).unwrap_or(0))
+}

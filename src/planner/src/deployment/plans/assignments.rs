@@ -1,0 +1,234 @@
+//! Plans what jobs write to their nodes: holds and consents at the submission, and assignments at each node's turn.
+
+use std::collections::BTreeSet;
+
+use collective_api::operation::{Artifact, DeployMode};
+use collective_api::revision::Revision;
+use collective_api::{ErrorCode, JobSpec, Phase, Refusal, is_same_system, stored_name};
+use collective_db::Put;
+use collective_db::internal_keys::{ASSIGNED_REVISION, ERASE_CONSENT, LAST_BOOT};
+use collective_nodes::attributes::Source;
+use collective_types::count::count;
+use collective_types::name::NodeName;
+use collective_types::safeguards::JOB_KEEPS_VERSION;
+
+use crate::deployment::consent::{Consent, JobConsent};
+use crate::deployment::evidence::Observed;
+use crate::deployment::plans::{Deployer, plan};
+use crate::deployment::revisions::{Assignment, Cause, Revisions};
+use crate::deployment::{BootData, DeploymentRecord, PROFILE, put, put_json, value_of};
+use crate::jobs::record::{JobName, Progress, StoredJob};
+use crate::plans::PlannedWrite;
+
+impl BootData<'_> {
+    /// Returns the names of the profiles and overlays that a deployment or a sync gives to these nodes.
+    pub(crate) fn parts_of_job(self, spec: &JobSpec, nodes: &[NodeName]) -> BTreeSet<String> {
+        let revisions = self.revisions();
+        let mut names = BTreeSet::new();
+        for node in nodes {
+            let profile = match &spec.deploy {
+                Some(deployment) => deployment.profile.clone(),
+                None => value_of(self.values, node, PROFILE),
+            };
+            let Some(revision) = revisions.newest(node, &profile) else { continue };
+            names.insert(revision.profile);
+            if DeployMode::from_name(&profile) != DeployMode::Wipe {
+                names.extend(revision.overlays.into_keys());
+            }
+        }
+        names
+    }
+
+    /// Returns what a new job stores on its nodes: the consent to erase each, or the revision that each keeps until its turn.
+    pub(crate) fn puts_of_submission(self, job: &StoredJob, nodes: &[NodeName]) -> Vec<Put> {
+        let deployed = job.definition.spec.deploy.as_ref().map(|deployment| deployment.profile.as_str());
+        let mut puts = Vec::new();
+        if let Some(name) = deployed.filter(|name| !self.is_diskless(name)) {
+            for node in nodes {
+                let consent = JobConsent { job: job.name.clone(), consent: Consent::new(self.values, node, name) };
+                puts.push(put_json(node, ERASE_CONSENT, &consent));
+            }
+        } else if deployed.is_some() || job.definition.layout.assigns_overlays {
+            let revisions = self.revisions();
+            for node in nodes {
+                let Some(kept) = revision_to_hold(&revisions, node, deployed.is_some()) else { continue };
+                let mut hold = revisions.pin(node, &kept, Cause::Hold, Some(job));
+                let old = self.assignment(node);
+                hold.is_trial = old.as_ref().is_some_and(|old| old.is_trial);
+                // A deployment that the node has not booted may still be cancelled.
+                if self.last_boot(node).is_none() {
+                    hold.former = old.and_then(|old| old.former);
+                }
+                puts.push(put_json(node, ASSIGNED_REVISION, &hold));
+            }
+        }
+        puts
+    }
+
+    /// Returns why a job may no longer erase the disks of a node.
+    pub(crate) fn why_consent_ended(self, job: &JobName, spec: &JobSpec, node: &NodeName) -> Option<&'static str> {
+        let profile = &spec.deploy.as_ref()?.profile;
+        let stored: JobConsent = serde_json::from_str(self.values.node_attribute(node, ERASE_CONSENT)?).ok()?;
+        if stored.job != *job {
+            return None;
+        }
+        stored.consent.why_void(self.values, node, profile)
+    }
+
+    /// Returns whether the job that has armed a node was cancelled without completing it.
+    pub(super) fn has_job_given_up(self, node: &NodeName, record: &DeploymentRecord) -> bool {
+        let job = record.job.clone().and_then(|name| StoredJob::read(self.values, name, self.generation));
+        let Some(job) = job.filter(StoredJob::is_cancelled) else { return false };
+        let own_id = self.values.node_id(node);
+        job.nodes(self.values)
+            .any(|(id, progress)| id == *own_id && !matches!(progress, Progress::Running(_) | Progress::Done))
+    }
+}
+
+/// Returns the revision that a node keeps while it waits for a rollout.
+fn revision_to_hold(revisions: &Revisions<'_>, node: &NodeName, is_deployment: bool) -> Option<Revision> {
+    let data = revisions.data;
+    let assigned = revisions.assigned(node)?;
+    let mut kept = assigned.clone();
+    // A node that an earlier order is about to boot keeps what that order has assigned.
+    let awaits_boot = data.deployment(node).is_some_and(|found| found.phase() == Phase::Waiting);
+    let boot = data.stored_boot(node).filter(|boot| !awaits_boot && stored_name(&boot.profile) == assigned.profile);
+    let Some(boot) = boot else { return Some(kept) };
+    let last_ran = if data.is_good(node, &boot) || boot.phase == Phase::Started {
+        vec![boot.running_revision(), boot.booted_revision()]
+    } else if let Some(good) = data.good_revision(node) {
+        vec![good.revision]
+    } else {
+        Vec::from_iter((boot.phase == Phase::Booting).then(|| boot.booted_revision()))
+    };
+    for (name, version) in assigned.parts() {
+        let releases = revisions.releases(name)?;
+        // After a rollback, what the node last ran is what the user wants to get rid of.
+        let follows_rollback = releases.log.last > 0 && releases.log.rolled_back == releases.log.last;
+        if releases.is_staged() || *version != releases.newest || follows_rollback {
+            continue;
+        }
+        // The version was not staged, but the node must not get it before the canaries have.
+        let former = last_ran.iter().filter_map(|it| it.version_of(name)).find(|it| releases.find(it).is_some());
+        if let Some(former) = former
+            && (is_deployment || releases.profile.is_overlay() || is_same_system(former, version))
+        {
+            kept.set(name, former.clone());
+        }
+    }
+    Some(kept)
+}
+
+impl Deployer<'_> {
+    /// Returns the put that assigns a revision to a node, in a way that a cancellation can take back.
+    pub(super) fn assign(&self, revisions: &Revisions<'_>, node: &NodeName, revision: &Revision, cause: Cause) -> Put {
+        let mut assignment = revisions.pin(node, revision, cause, self.job);
+        let is_pending = |old: &Assignment| match old.cause {
+            Cause::Deployment => self.unbooted_diskless(node).is_some() || self.data.armed(node).is_some(),
+            Cause::Sync => old.job == assignment.job,
+            Cause::Hold => false,
+        };
+        let former = match self.data.assignment(node) {
+            Some(old) if is_pending(&old) => old.former,
+            old => old.map(|old| Box::new(Assignment { former: None, ..old })),
+        };
+        assignment.former = former;
+        put_json(node, ASSIGNED_REVISION, &assignment)
+    }
+
+    /// Returns the put that brings back the assignment before a deployment or sync that has not taken effect.
+    fn unassign(&self, node: &NodeName) -> Option<Put> {
+        let assignment = self.data.assignment(node)?;
+        Some(match assignment.former {
+            Some(former) => put_json(node, ASSIGNED_REVISION, &former),
+            None => put(node, ASSIGNED_REVISION, None),
+        })
+    }
+
+    /// Like [`Self::unassign`], for a deployment that is cancelled.
+    pub(super) fn unassign_deployment(&self, node: &NodeName, record: &DeploymentRecord) -> Option<Put> {
+        if DeployMode::from_name(&record.profile) == DeployMode::Wipe { None } else { self.unassign(node) }
+    }
+
+    /// Arms the nodes whose turn has come in a job, or assigns them the overlays that it syncs.
+    pub(super) fn arm_for_job(&self, job: &StoredJob, nodes: &[NodeName]) -> Result<PlannedWrite, Refusal> {
+        let spec = &job.definition.spec;
+        // The driver has checked both, but without the write lock. It looks again after this refusal.
+        let outdated = |message: String| Refusal::new(ErrorCode::ConditionFailed, message, "");
+        if let Some(own) = job.versions()
+            && let Some(replacement) = own.replacement(&self.data.versions_for(spec, own.parts.keys()), spec)
+            && JOB_KEEPS_VERSION.forbids(replacement.is_operation)
+        {
+            return Err(outdated(format!("{} was replaced", replacement.what)));
+        }
+        if let Some(why) = nodes.iter().find_map(|node| self.data.why_consent_ended(&job.name, spec, node)) {
+            return Err(outdated(why.to_owned()));
+        }
+        if let Some(deployment) = &spec.deploy {
+            return self.arm(nodes, &deployment.profile, spec.anyway, false);
+        }
+        let revisions = self.data.revisions();
+        let mut puts = Vec::new();
+        for node in nodes {
+            let Some(assigned) = revisions.assigned(node) else { continue };
+            let Some(mut revision) = revisions.newest(node, &assigned.profile) else { continue };
+            // The overlay of a staged image belongs to that image, which only a deployment assigns.
+            if !is_same_system(&revision.version, &assigned.version) {
+                revision.version = assigned.version;
+            }
+            puts.push(self.assign(&revisions, node, &revision, Cause::Sync));
+        }
+        Ok(plan(puts, format!("the newest overlays are assigned to {}", count(nodes.len(), "node"))))
+    }
+
+    /// Takes back what a job has armed or assigned, as far as it has not taken effect. Newer orders stay.
+    pub(super) fn disarm_for_job(&self, job: &StoredJob, nodes: &[NodeName]) -> PlannedWrite {
+        let Some(deployment) = &job.definition.spec.deploy else {
+            let is_own = |it: Assignment| it.cause == Cause::Sync && it.job.as_ref() == Some(&job.name);
+            let own = nodes.iter().filter(|node| self.data.assignment(node).is_some_and(is_own));
+            let puts = own.filter_map(|node| self.unassign(node)).collect();
+            return plan(puts, "the former overlays are assigned again".to_owned());
+        };
+        let mut selected = Vec::new();
+        for node in nodes {
+            let pending = self.data.armed(node).or_else(|| self.unbooted_diskless(node));
+            let must_stay = pending.is_some_and(|record| {
+                // Release 0.6 did not record the job.
+                let is_own = record.job.as_ref() == Some(&job.name)
+                    || (!record.has_assignment && record.profile == deployment.profile);
+                // An installer that is running has erased the disk already, and may as well finish.
+                !is_own || !self.data.progress(node, &record).tickets.is_empty()
+            });
+            if !must_stay {
+                selected.push(node.clone());
+            }
+        }
+        self.cancel(&selected)
+    }
+
+    /// Records that a running node has received the overlays of a revision.
+    pub(super) fn record_sync(&self, node: &NodeName, text: &str, omitted: &str) -> Result<PlannedWrite, Refusal> {
+        let is_stored =
+            |it: &Revision| it.parts().all(|(name, version)| self.data.profile_version(name, version).is_some());
+        let sent = Revision::parse(text).filter(is_stored);
+        let Some((mut synced, mut boot)) = sent.zip(self.data.stored_boot(node)) else {
+            let message = format!("cannot record a sync of {node}: it has not booted, or the revision is not stored");
+            return Err(Refusal::new(ErrorCode::NotFound, message, format!("collective deploy {node} --revisions")));
+        };
+        let is_image = self.data.profile(&synced.profile).is_some_and(|it| it.artifact() == Artifact::Diskless);
+        if !is_image || stored_name(&boot.profile) != synced.profile {
+            let message = format!("cannot record a sync of {node}: it runs {}", boot.profile);
+            return Err(Refusal::new(ErrorCode::ConditionFailed, message, format!("collective deploy {node}")));
+        }
+        // A sync replaces the overlay, and never the system.
+        let parts: Vec<_> = boot.version.split('.').take(1).chain(synced.version.split('.').skip(1)).collect();
+        synced.version = parts.join(".");
+        let omitted = crate::deployment::plans::reports::name_list(omitted);
+        boot.observed = Some(Observed { synced: Some(synced.clone()), omitted, ..boot.observed() });
+        let mut plan = plan(vec![put_json(node, LAST_BOOT, &boot)], format!("{node} runs {synced}"));
+        if self.data.is_good(node, &boot) {
+            self.promote(node, &synced, &mut plan);
+        }
+        Ok(plan)
+    }
+}

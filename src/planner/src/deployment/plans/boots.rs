@@ -1,0 +1,272 @@
+//! Plans the writes that follow a boot of an OS, and decides whether it gets secrets.
+//!
+//! ```text
+//!   diskless boot, or `done` of an image on a disk ──> booting ── report ──> running
+//!                                                         └────── report, deadline ──> failed
+//! ```
+//! Anybody who knows a node's addresses can start a boot. Its host key is therefore trusted only if the collective has
+//! just started a boot of that node, and only one key for each such start.
+
+use collective_api::revision::OMITTED_NODES;
+use collective_api::{BootClient, DeploymentState, ErrorCode, InstallerReport, Phase, Refusal, STATE_UNTRUSTED};
+use collective_db::Put;
+use collective_db::internal_keys::{BOOT_STARTED, GOOD_REVISION, LAST_BOOT, TRUSTED_HOST_KEY};
+use collective_nodes::attributes::Source;
+use collective_types::count::count;
+use collective_types::name::NodeName;
+
+use crate::deployment::evidence::{Observed, parse_failed_units};
+use crate::deployment::plans::reports::{FailureReport, host_key, name_list, one_line};
+use crate::deployment::plans::{Deployer, HOST_KEY, plan};
+use crate::deployment::{BootRecord, DeploymentRecord, put, put_json, short_hash, trusts_every_boot};
+use crate::plans::PlannedWrite;
+
+/// With this many boots of one version that never came up, a node has failed. Each boot would otherwise renew its deadline.
+const ATTEMPTS_MAX: u8 = 3;
+const REBOOT_LOOP: &str = "it keeps rebooting before the OS is running; see the console";
+const NO_REPORTS: &str = "it has received its boot script; the profile does not report";
+
+impl Deployer<'_> {
+    pub(super) fn start_boot(
+        &self,
+        node: &NodeName,
+        client: BootClient,
+        ticket: &str,
+        version: Option<&str>,
+    ) -> Result<PlannedWrite, Refusal> {
+        let refuse =
+            |why: &str| Refusal::new(ErrorCode::NotFound, format!("cannot record a boot of {node}: {why}"), "");
+        let name = self.data.boots(node, |_| true).filter(|name| self.data.is_diskless(name));
+        let assigned = name.and_then(|name| self.data.revisions().assigned_for(node, &name));
+        let profile = assigned
+            .and_then(|it| self.data.profile_version(&it.profile, &it.version))
+            .ok_or_else(|| refuse("it has no diskless profile"))?;
+        self.check_client(node, client).map_err(refuse)?;
+        let mut puts = Vec::new();
+        let is_deployed = self.data.deployment(node).is_some_and(|it| it.diskless && it.phase() == Phase::Waiting);
+        if is_deployed && !self.data.is_boot_overdue(node) {
+            puts.push(self.data.expect_boot(node));
+        }
+        // A key that was set by hand for this profile stays, because a profile that does not report may keep its own.
+        if self.unbooted_diskless(node).is_some_and(|record| record.former_profile != Some(record.profile)) {
+            puts.push(put(node, HOST_KEY, None));
+        }
+        let version = version.map_or_else(|| profile.version(), one_line);
+        let last = self
+            .data
+            .last_boot(node)
+            .filter(|last| last.version == version && last.phase.state() != DeploymentState::Done);
+        let attempts = last.as_ref().map_or(0, |last| last.attempts).saturating_add(1);
+        let (phase, detail, log) = match last {
+            _ if !profile.reports() => (Phase::Started, NO_REPORTS.to_owned(), String::new()),
+            // A node that reboots after each failure stays failed, until a boot succeeds.
+            Some(last) if attempts >= ATTEMPTS_MAX && last.phase == Phase::Failed => {
+                (last.phase, last.detail, last.log)
+            }
+            _ if attempts >= ATTEMPTS_MAX => (Phase::Failed, REBOOT_LOOP.to_owned(), String::new()),
+            _ => (Phase::Booting, String::new(), String::new()),
+        };
+        let boot = BootRecord {
+            follows_ms: self.data.deployed_ms(node),
+            phase,
+            detail,
+            log,
+            attempts,
+            ..self.new_boot(node, profile.name, version, ticket)
+        };
+        puts.extend(self.keep_good_revision(node));
+        puts.push(put_json(node, LAST_BOOT, &boot));
+        puts.extend(self.state_attributes(node, phase, &boot.detail));
+        let message = format!("{node} boots version {} of {} from {}", boot.version, boot.profile, client.address);
+        Ok(self.announce(plan(puts, message), node, phase.word(), &boot.detail))
+    }
+
+    /// Returns the puts that await the first boot of an image whose installation ends now.
+    pub(super) fn boot_from_disk(&self, node: &NodeName, record: &DeploymentRecord, ticket: &str) -> Vec<Put> {
+        let boot = BootRecord {
+            follows_ms: Some(self.data.now.0),
+            is_diskless: false,
+            member: None,
+            detail: "the image is on the disk".to_owned(),
+            ..self.new_boot(node, record.profile.clone(), record.version.clone().unwrap_or_default(), ticket)
+        };
+        let mut puts = vec![put_json(node, LAST_BOOT, &boot), self.data.expect_boot(node)];
+        puts.extend(self.keep_good_revision(node));
+        puts
+    }
+
+    /// Returns the put that remembers the revision of a good boot whose record is about to be replaced.
+    fn keep_good_revision(&self, node: &NodeName) -> Option<Put> {
+        let good = self.data.good_revision(node)?;
+        (self.data.stored_good_revision(node).as_ref() != Some(&good)).then(|| put_json(node, GOOD_REVISION, &good))
+    }
+
+    /// Returns what the next boot of a node is to be compared with.
+    fn observe_next_boot(&self, node: &NodeName, profile: &str) -> Observed {
+        let revisions = self.data.revisions();
+        let assigned = revisions.assigned_for(node, profile).unwrap_or_default();
+        let good = self.data.good_revision(node);
+        let last = self.data.stored_boot(node);
+        let is_staged = assigned
+            .parts()
+            .any(|(name, version)| revisions.releases(name).is_some_and(|it| it.is_staged() && it.newest == *version));
+        let is_trial = good.as_ref().is_none_or(|good| good.revision != assigned)
+            && (is_staged || self.data.assignment(node).is_some_and(|assignment| assignment.is_trial));
+        let known_units = match (last, good) {
+            // The node has got the revision ahead of its rollout, so its last boot has the damage already.
+            (Some(last), Some(good)) if is_trial && !last.observed().is_trial && last.booted_revision() == assigned => {
+                good.failed_units
+            }
+            (last, _) => last.map(|last| last.units_known_afterwards()).unwrap_or_default(),
+        };
+        Observed { is_trial, known_units, overlays: assigned.overlays, ..Observed::default() }
+    }
+
+    fn new_boot(&self, node: &NodeName, profile: String, version: String, ticket: &str) -> BootRecord {
+        BootRecord {
+            observed: Some(self.observe_next_boot(node, &profile)),
+            follows_ms: None,
+            profile,
+            version,
+            is_diskless: true,
+            ticket: short_hash(ticket.as_bytes()),
+            member: Some(self.me.clone()),
+            phase: Phase::Booting,
+            since_ms: self.data.now.0,
+            detail: String::new(),
+            log: String::new(),
+            attempts: 1,
+            host_key: None,
+            is_untrusted: false,
+        }
+    }
+
+    pub(super) fn report_boot(
+        &self,
+        node: &NodeName,
+        boot: BootRecord,
+        report: &InstallerReport,
+    ) -> Result<PlannedWrite, Refusal> {
+        Ok(match report {
+            InstallerReport::HostKey(text) => self.accept_host_key(node, boot, &host_key(text)?)?,
+            // The installer repeats its report, and the OS on the disk is yet to start.
+            InstallerReport::Done if !boot.is_diskless => {
+                plan(Vec::new(), format!("{node} has installed {}", boot.profile))
+            }
+            // The boot service has just stored what it observed of an image, such as its failed units, as the note.
+            InstallerReport::Running if boot.phase != Phase::Failed && self.is_image(&boot) => {
+                let observed = boot.detail.clone();
+                self.move_boot(node, boot, Phase::Running, &observed)
+            }
+            InstallerReport::Done | InstallerReport::Running => self.move_boot(node, boot, Phase::Running, ""),
+            InstallerReport::Failed(text) => {
+                let FailureReport { reason, mut log } = FailureReport::parse(text);
+                // The note may come from the boot service, which knows what the node cannot: why its manager has failed.
+                if boot.phase == Phase::Booting && !boot.detail.is_empty() {
+                    log += &format!("\nlast note: {}", boot.detail);
+                }
+                self.move_boot(node, BootRecord { log, ..boot }, Phase::Failed, &reason)
+            }
+            InstallerReport::Progress(note) => self.report_progress(node, boot, note),
+            InstallerReport::Fetched(_) => plan(Vec::new(), format!("{node} is {}", boot.phase.word())),
+        })
+    }
+
+    /// Stores a note. The last one of an image names its failed units, with their causes in further lines.
+    fn report_progress(&self, node: &NodeName, mut boot: BootRecord, text: &str) -> PlannedWrite {
+        let mut observed = boot.observed();
+        if let Some(omitted) = text.strip_prefix(OMITTED_NODES) {
+            boot.observed = Some(Observed { omitted: name_list(omitted), ..observed });
+            return plan(vec![put_json(node, LAST_BOOT, &boot)], format!("{node}: {}", one_line(text)));
+        }
+        let mut note = one_line(text);
+        let is_image = self.is_image(&boot);
+        observed.failed_units = if is_image { parse_failed_units(text) } else { Default::default() };
+        if !observed.failed_units.is_empty() {
+            FailureReport { reason: note, log: boot.log } = FailureReport::parse(text);
+        }
+        let has_other_units = observed != boot.observed();
+        boot.observed = Some(observed);
+        match boot.phase {
+            // The profile reports after all.
+            Phase::Started => self.move_boot(node, boot, Phase::Booting, &note),
+            Phase::Booting => {
+                boot.detail = note;
+                plan(vec![put_json(node, LAST_BOOT, &boot)], format!("{node}: {}", boot.detail))
+            }
+            Phase::Running if is_image && boot.detail != note => self.move_boot(node, boot, Phase::Running, &note),
+            // A boot that has failed may come up late, and nobody must see it running without its failed units.
+            _ if has_other_units => plan(vec![put_json(node, LAST_BOOT, &boot)], format!("{node}: {note}")),
+            phase => plan(Vec::new(), format!("{node} is {}", phase.word())),
+        }
+    }
+
+    fn is_image(&self, boot: &BootRecord) -> bool {
+        self.data.profile(&boot.profile).is_some_and(|profile| profile.is_image())
+    }
+
+    pub(super) fn move_boot(&self, node: &NodeName, mut boot: BootRecord, phase: Phase, detail: &str) -> PlannedWrite {
+        if boot.phase != phase {
+            boot.since_ms = self.data.now.0;
+        }
+        if phase != Phase::Failed && boot.observed().failed_units.is_empty() {
+            boot.log.clear();
+        }
+        boot.phase = phase;
+        detail.clone_into(&mut boot.detail);
+        let mut puts = vec![put_json(node, LAST_BOOT, &boot)];
+        puts.extend(self.state_attributes(node, phase, detail));
+        let separator = if detail.is_empty() { "" } else { ": " };
+        let message = format!("{node}: {}{separator}{detail}", phase.word());
+        let mut plan = plan(puts, message);
+        if self.data.is_good(node, &boot) {
+            self.promote(node, &boot.running_revision(), &mut plan);
+        }
+        self.announce(plan, node, phase.word(), detail)
+    }
+
+    fn accept_host_key(&self, node: &NodeName, mut boot: BootRecord, key: &str) -> Result<PlannedWrite, Refusal> {
+        let message = format!("{node} reported its SSH host key");
+        let hash = short_hash(key.as_bytes());
+        match &boot.host_key {
+            Some(known) if *known == hash => return Ok(plan(Vec::new(), message)),
+            Some(_) => {
+                let message = format!("this boot of {node} has already reported another host key");
+                return Err(Refusal::new(ErrorCode::ProofFailed, message, format!("collective power {node} reset")));
+            }
+            None => boot.host_key = Some(hash),
+        }
+        let is_trusted = self.data.is_boot_expected(node) || trusts_every_boot(self.data.values, node);
+        // Only images have secrets to withhold.
+        boot.is_untrusted = !is_trusted && self.is_image(&boot);
+        let mut puts = vec![put_json(node, LAST_BOOT, &boot), put(node, HOST_KEY, Some(key))];
+        puts.extend(self.clear(node, BOOT_STARTED));
+        if is_trusted {
+            puts.push(put(node, TRUSTED_HOST_KEY, Some(key)));
+        }
+        if boot.is_untrusted {
+            let detail = "the collective did not start this boot, so the node gets no secrets";
+            return Ok(self.announce(plan(puts, message), node, STATE_UNTRUSTED, detail));
+        }
+        Ok(plan(puts, message))
+    }
+
+    pub(super) fn trust_host_keys(&self, nodes: &[NodeName]) -> Result<PlannedWrite, Refusal> {
+        let mut puts = Vec::new();
+        for node in nodes {
+            let key = host_key(self.data.values.node_attribute(node, HOST_KEY).unwrap_or_default()).map_err(|_| {
+                let message = format!("nothing was trusted: {node} has no public key in {HOST_KEY}");
+                Refusal::new(
+                    ErrorCode::NotFound,
+                    message,
+                    format!("collective attrib {node} {HOST_KEY}='ssh-ed25519 ...'"),
+                )
+            })?;
+            puts.push(put(node, TRUSTED_HOST_KEY, Some(&key)));
+            if let Some(boot) = self.data.last_boot(node).filter(|boot| boot.is_untrusted) {
+                puts.push(put_json(node, LAST_BOOT, &BootRecord { is_untrusted: false, ..boot }));
+            }
+        }
+        Ok(plan(puts, format!("{} trusted", count(nodes.len(), "host key"))))
+    }
+}

@@ -1,0 +1,167 @@
+//! Plans the changes of OS profiles.
+//!
+//! A new version is announced until the boot services have its files, and then added; see `versions.rs`.
+
+use collective_api::{
+    BOOT_SCRIPT, ErrorCode, OVERLAYS, OsProfile, ProfileKind, Refusal, WARNING_PREFIX, is_sha256, overlay_names,
+    stored_name,
+};
+use collective_db::internal_keys::{PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX, PROFILE_PREFIX};
+use collective_db::{Entity, Put};
+use collective_types::name::NodeName;
+
+use crate::deployment::plans::versions::Change;
+use crate::deployment::plans::{Deployer, plan, select};
+use crate::deployment::profiles::{STAGED, StoredVersion, version_key};
+use crate::deployment::{PROFILE, value_of};
+use crate::lookups::some_of;
+use crate::plans::PlannedWrite;
+use crate::rights::private_files;
+
+/// The maximum size of a stored profile, with its templates.
+const PROFILE_BYTES_MAX: usize = 60 << 10;
+/// The maximum length of the name of a profile or of one of its files.
+const NAME_BYTES_MAX: usize = 63;
+
+impl Deployer<'_> {
+    pub(super) fn stage_profile(&self, profile: &OsProfile) -> Result<PlannedWrite, Refusal> {
+        self.check_replacement(profile)?;
+        let staged = put_version(STAGED, self.data.now.0, profile.clone());
+        Ok(plan(vec![staged], format!("version {} of profile {} is staged", profile.version(), profile.name)))
+    }
+
+    /// Makes a version the newest one. With `stages`, nodes get it only when it is assigned to them.
+    pub(super) fn add_profile(&self, profile: &OsProfile, stages: bool) -> Result<PlannedWrite, Refusal> {
+        let text = self.check_replacement(profile)?;
+        let name = &profile.name;
+        let kind = if profile.is_overlay() { "overlay" } else { "profile" };
+        let mut plan = plan(Vec::new(), format!("{kind} {name} replaced"));
+        plan.notes.extend(note_on_reports(profile));
+        plan.notes.extend(private_files::notes_on_version(self.data, profile));
+        for (key, announced) in self.data.stored_versions(&version_key(name, STAGED)) {
+            if announced.profile == *profile {
+                plan.puts.push(Put::setting(key, None));
+            }
+        }
+        let revisions = self.data.revisions();
+        match revisions.releases(name) {
+            Some(old) if old.profile != *profile => {
+                let mut change = Change::new(&revisions, name).expect("the profile exists");
+                change.add(profile, stages);
+                change.finish(&revisions, &mut plan);
+            }
+            old => {
+                plan.message = format!("{kind} {name} {}", if old.is_some() { "is unchanged" } else { "added" });
+                plan.puts.push(Put::setting(format!("{PROFILE_PREFIX}{name}"), Some(text)));
+                if let Some(old) = old.filter(|old| old.is_staged()) {
+                    let version = &old.newest;
+                    plan.notes.push(format!(
+                        "it is still staged; to make it the default: collective os rollback {name} {version}"
+                    ));
+                }
+            }
+        }
+        Ok(plan)
+    }
+
+    pub(super) fn remove_profile(&self, name: &str) -> Result<PlannedWrite, Refusal> {
+        let versions = self.data.stored_versions(&version_key(name, ""));
+        // An interrupted import leaves only a staged version.
+        if versions.is_empty() || self.data.profile(name).is_some() {
+            let profile = self.data.profile_named(name)?;
+            if stored_name(name) != name {
+                let hint = format!("to remove the image: collective os remove {}", stored_name(name));
+                return Err(Refusal::new(ErrorCode::Usage, format!("{name} is part of an image"), hint));
+            }
+            self.refuse_in_use(name, profile.kind == ProfileKind::Diskless)?;
+        }
+        let mut puts = vec![Put::setting(format!("{PROFILE_PREFIX}{name}"), None)];
+        puts.extend(versions.iter().map(|(key, _)| Put::setting(*key, None)));
+        for key in [PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX].map(|prefix| format!("{prefix}{name}")) {
+            if self.data.values.get(&Entity::Settings, &key).is_some() {
+                puts.push(Put::setting(key, None));
+            }
+        }
+        Ok(plan(puts, format!("profile {name} removed")))
+    }
+
+    /// Checks that a profile is valid and may replace the one of its name. Returns its stored form.
+    pub(super) fn check_replacement(&self, profile: &OsProfile) -> Result<String, Refusal> {
+        let text = stored_form(profile).map_err(|why| {
+            Refusal::new(
+                ErrorCode::BadData,
+                why,
+                "compare it with the examples in /usr/share/doc/collective/examples/profiles",
+            )
+        })?;
+        if let Some(old) = self.data.profile(&profile.name).filter(|old| old != profile) {
+            let is_of_another_kind = old.kind_word() != profile.kind_word();
+            self.refuse_in_use(&profile.name, is_of_another_kind)?;
+        }
+        Ok(text)
+    }
+
+    /// Refuses to change a profile that is being installed, or with `even_deployed` one that a node has at all.
+    fn refuse_in_use(&self, name: &str, even_deployed: bool) -> Result<(), Refusal> {
+        let values = self.data.values;
+        let armed = select(values.nodes(), |node| {
+            self.data.armed(node).is_some_and(|record| stored_name(&record.profile) == name)
+        });
+        if !armed.is_empty() {
+            let message = format!("profile {name} is being deployed to {}", some_of(&armed));
+            let hint = "wait for it, or cancel it: collective deploy NODES --cancel";
+            return Err(Refusal::new(ErrorCode::NeedsForce, message, hint));
+        }
+        let deployed =
+            select(values.nodes(), |node| even_deployed && stored_name(&value_of(values, node, PROFILE)) == name);
+        if !deployed.is_empty() {
+            let message = format!("profile {name} is in use by {}", some_of(&deployed));
+            let hint = format!("deploy another profile, or: collective attrib NODES {PROFILE}=");
+            return Err(Refusal::new(ErrorCode::NeedsForce, message, hint));
+        }
+        let lists_it = |node: &NodeName| overlay_names(&value_of(values, node, OVERLAYS)).contains(&name);
+        let users = select(values.nodes(), |node| even_deployed && lists_it(node));
+        if !users.is_empty() {
+            let message = format!("overlay {name} is in use by {}", some_of(&users));
+            return Err(Refusal::new(ErrorCode::NeedsForce, message, format!("remove it from {OVERLAYS} first")));
+        }
+        Ok(())
+    }
+}
+
+/// Returns a warning about an installer that seems never to report its end.
+pub(super) fn note_on_reports(profile: &OsProfile) -> Option<String> {
+    (profile.kind == ProfileKind::Install && !profile.reports()).then(|| {
+        format!(
+            "{WARNING_PREFIX}no template of {} reports `done`, so its installations will end as unconfirmed; \
+             see finish.sh in the example profiles",
+            profile.name
+        )
+    })
+}
+
+fn put_version(version: &str, order: u64, profile: OsProfile) -> Put {
+    let key = version_key(&profile.name, version);
+    Put::setting(key, serde_json::to_string(&StoredVersion::new(order, profile)).ok())
+}
+
+/// Validates a profile and returns its JSON.
+fn stored_form(profile: &OsProfile) -> Result<String, String> {
+    let names = [&profile.name].into_iter().chain(profile.files.keys()).chain(profile.templates.keys());
+    for name in names {
+        if name.len() > NAME_BYTES_MAX || NodeName::new(name).is_err() {
+            return Err(format!("invalid name {name:?}: use up to {NAME_BYTES_MAX} letters, digits, dots and dashes"));
+        }
+    }
+    if !profile.templates.contains_key(BOOT_SCRIPT) {
+        return Err(format!("the profile has no {BOOT_SCRIPT}, the template of its iPXE script"));
+    }
+    if let Some((name, _)) = profile.files.iter().find(|(_, file)| !is_sha256(&file.sha256)) {
+        return Err(format!("the hash of {name} is not 64 lowercase hexadecimal digits"));
+    }
+    let text = serde_json::to_string(profile).map_err(|error| error.to_string())?;
+    if text.len() > PROFILE_BYTES_MAX {
+        return Err(format!("the templates exceed {} KiB; list large files under [files]", PROFILE_BYTES_MAX >> 10));
+    }
+    Ok(text)
+}

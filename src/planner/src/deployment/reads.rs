@@ -1,0 +1,227 @@
+//! Answers queries about OS profiles and deployments, and those with which the boot service follows the nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::Ipv4Addr;
+
+use collective_api::operation::Artifact;
+use collective_api::revision::Revision;
+use collective_api::{
+    BootBucket, BootNode, BootNodes, BootSettings, DEPLOYMENT_ID_CHARS, Deployments, ErrorCode, NODE_SECRETS,
+    NodeSettings, OsProfile, ProfileSettings, ProfileVersion, Profiles, Refusal, SECURE_BOOT, SSH_AUTHORITY, Standing,
+    VersionRole, is_same_system,
+};
+use collective_db::internal_keys::{
+    BOOT_SERVER_PREFIX, BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, TRUSTED_HOST_KEY,
+};
+use collective_db::{Entity, Values};
+use collective_nodes::attributes::{EVERYTHING, Source, all_of, groups_of};
+use collective_nodes::schema;
+use collective_nodes::secrets::Keyring;
+use collective_nodes::ssh::public_key;
+use collective_types::name::{GroupName, MemberName, NodeName};
+use zeroize::Zeroizing;
+
+use crate::deployment::interfaces::interfaces_of;
+use crate::deployment::networks::MemberNetworks;
+use crate::deployment::{BootData, candidates_of, short_hash, value_of};
+use crate::discovery::leases::{inventory_reservations, temporary_leases};
+use crate::lookups::nodes_of;
+use crate::lookups::snapshot::ReadSnapshot;
+use crate::placement::election::Expressions;
+
+/// The nodes are spread over this many buckets, so that a change of one node resends only a few others.
+const BUCKETS: usize = 256;
+/// One response has further buckets until it has this many nodes.
+const NODES_A_RESPONSE: usize = 1_000;
+
+/// A version of a profile, and the revision that it is part of.
+pub type Served = (OsProfile, Revision);
+
+/// Returns the attributes, groups and SSH authority of a node, as templates see them.
+pub fn template_values(values: &Values, node: &NodeName, keyring: &Keyring, with_hashes: bool) -> BootSettings {
+    let mut settings = BootSettings::default();
+    for (name, shown) in all_of(values, node) {
+        let Ok(value) = shown.value else { continue };
+        if name == SSH_AUTHORITY {
+            settings.ssh_authority = authority_of(keyring, &value);
+        } else if !schema::is_sealed(name) {
+            settings.attributes.insert(name.to_owned(), value.into_owned());
+        } else if with_hashes && name.starts_with("crypted.") {
+            settings.attributes.extend(keyring.read(name, &value).map(|hash| (name.to_owned(), hash)));
+        }
+    }
+    let groups = groups_of(values, node).into_iter().map(|group| group.to_string());
+    settings.groups = groups.filter(|group| group != EVERYTHING).collect();
+    settings
+}
+
+/// Returns the public key of a stored authority.
+fn authority_of(keyring: &Keyring, stored: &str) -> Option<String> {
+    public_key(&Zeroizing::new(keyring.read(SSH_AUTHORITY, stored)?))
+}
+
+impl ReadSnapshot {
+    pub(crate) fn boot_data(&self) -> BootData<'_> {
+        BootData { values: &self.values, generation: self.election.roster.version.generation, now: self.time }
+    }
+
+    pub(crate) fn profile_settings(
+        &self,
+        profile: Option<&str>,
+        version: Option<&str>,
+        nodes: Option<&str>,
+    ) -> Result<ProfileSettings, Refusal> {
+        let data = self.boot_data();
+        let mut found = ProfileSettings {
+            profile: profile.map(|name| data.profile_named(name)).transpose()?,
+            ..Default::default()
+        };
+        if let Some((name, version)) = profile.zip(version) {
+            let message = format!("version {version} of profile {name} not found");
+            let missing = Refusal::new(ErrorCode::NotFound, message, format!("collective os show {name}"));
+            found.profile = Some(data.profile_version(name, version).ok_or(missing)?);
+        }
+        let keyring = self.keyring.as_ref().expect("the snapshot for this request has the keys");
+        let everything = Entity::Group(GroupName::new(EVERYTHING).expect("a valid name"));
+        found.ssh_authority =
+            self.values.get(&everything, SSH_AUTHORITY).and_then(|stored| authority_of(keyring, stored));
+        let mut expressions = Expressions::default();
+        for node in nodes.map(|range| nodes_of(&self.values, range)).transpose()?.unwrap_or_default() {
+            let candidates = candidates_of(&self.election, &self.values, &node, &mut expressions);
+            let log = data.last_boot(&node).map(|boot| boot.log).or_else(|| Some(data.record(&node)?.log));
+            let mut secrets = all_of(&self.values, &node);
+            secrets.retain(|name, shown| {
+                NODE_SECRETS.iter().any(|family| name.starts_with(family)) && !shown.text().is_empty()
+            });
+            let secrets = secrets.into_keys().map(str::to_owned).collect();
+            found.nodes.push(NodeSettings {
+                secrets,
+                settings: BootSettings { candidates, ..template_values(&self.values, &node, keyring, false) },
+                trusted_host_key: self.values.node_attribute(&node, TRUSTED_HOST_KEY).map(str::to_owned),
+                log: log.unwrap_or_default(),
+                node,
+            });
+        }
+        Ok(found)
+    }
+
+    pub(crate) fn profiles(&self) -> Profiles {
+        let mut found = Profiles { stale: self.standing != Standing::Seated, ..Profiles::default() };
+        for (role, mut profile) in self.boot_data().versions() {
+            let version = profile.version();
+            profile.templates.clear();
+            if role == VersionRole::Current {
+                found.profiles.push(profile.clone());
+            }
+            found.versions.push(ProfileVersion { version, role, profile });
+        }
+        for member in self.election.roster.members() {
+            if let Some(text) = self.values.get(&Entity::Settings, &format!("{BOOT_SERVER_PREFIX}{}", member.id)) {
+                found.servers.insert(member.name.clone(), text.split(' ').filter_map(|it| it.parse().ok()).collect());
+            }
+        }
+        found
+    }
+
+    pub(crate) fn deployments(&self, nodes: Option<&str>) -> Result<Deployments, Refusal> {
+        let selected = self.nodes_or_all(nodes)?;
+        let is_whole_list = nodes.is_none();
+        let data = self.boot_data();
+        let mut nodes: Vec<_> = selected.iter().filter_map(|node| data.deployment(node)).collect();
+        let stale = match &self.sites.alone_at {
+            _ if !is_whole_list => self.is_stale_for(&selected),
+            // A partitioned site knows its own deployments.
+            Some(_) => !nodes.iter().all(|found| self.is_at_own_site(&found.node)),
+            None => self.is_stale_for(&[]),
+        };
+        let mut current_versions = BTreeMap::new();
+        for found in &mut nodes {
+            let Some(version) = &found.version else { continue };
+            let current = current_versions
+                .entry(found.profile.clone())
+                .or_insert_with(|| data.profile(&found.profile).map(|profile| profile.version()));
+            found.outdated = current.as_ref().is_some_and(|current| !is_same_system(version, current));
+        }
+        Ok(Deployments { schema: Default::default(), stale, nodes })
+    }
+
+    /// Returns the buckets whose digests differ from the known ones. The digests cover the stored values, which is
+    /// much cheaper than evaluating every node.
+    pub(crate) fn boot_nodes(&self, member: &MemberName, known: &[u64]) -> BootNodes {
+        let profiles = self.boot_data().profiles().into_iter();
+        let diskless: BTreeSet<_> =
+            profiles.filter(|it| it.artifact() == Artifact::Diskless).map(|it| it.name).collect();
+        let mut common = DefaultHasher::new();
+        (member.as_str(), self.election.roster.version.to_string(), &diskless).hash(&mut common);
+        for group in self.values.groups() {
+            hash_values(group.as_str(), self.values.group_attributes(group), &mut common);
+        }
+        let mut buckets = vec![(common, Vec::new()); BUCKETS];
+        for (node, row) in self.values.rows() {
+            let mut name = DefaultHasher::new();
+            node.as_str().hash(&mut name);
+            let (hasher, nodes) = &mut buckets[name.finish() as usize % BUCKETS];
+            hash_values(node.as_str(), row.iter(), hasher);
+            nodes.push(node);
+        }
+        let mut found = BootNodes { leases: temporary_leases(&self.values).collect(), ..BootNodes::default() };
+        let mut expressions = Expressions::default();
+        let mut listed = 0;
+        for (index, (hasher, nodes)) in buckets.into_iter().enumerate() {
+            let digest = hasher.finish();
+            if known.get(index) == Some(&digest) {
+                continue;
+            }
+            if listed >= NODES_A_RESPONSE {
+                found.more = true;
+                break;
+            }
+            listed += nodes.len();
+            let nodes = nodes.into_iter().map(|node| self.boot_node(node, member, &diskless, &mut expressions));
+            found.buckets.push(BootBucket { index, digest, nodes: nodes.collect() });
+        }
+        let members = MemberNetworks::all(&self.values, &self.election.roster, &BTreeMap::new());
+        // They need all nodes evaluated, so only the last response has them.
+        if !found.more
+            && let Some(own) = members.iter().find(|networks| networks.name == *member)
+        {
+            found.leases.extend(inventory_reservations(&self.values, &own.pools));
+        }
+        found
+    }
+
+    fn boot_node(
+        &self,
+        node: &NodeName,
+        member: &MemberName,
+        diskless: &BTreeSet<String>,
+        expressions: &mut Expressions,
+    ) -> BootNode {
+        let addresses = |attribute| -> Vec<Ipv4Addr> {
+            value_of(&self.values, node, attribute).split([',', ';', ' ']).filter_map(|it| it.parse().ok()).collect()
+        };
+        BootNode {
+            node: node.clone(),
+            served: candidates_of(&self.election, &self.values, node, expressions).contains(member),
+            interfaces: interfaces_of(&self.values, node),
+            domain: value_of(&self.values, node, "dns.domain"),
+            dns: addresses("dns.servers"),
+            ntp: addresses("ntp.servers"),
+            profile: self.boot_data().boots(node, |name| diskless.contains(name)),
+            deployment: self.boot_data().record(node).map(|record| record.id),
+            boot_id: short_hash(self.values.node_id(node).as_str().as_bytes())[..DEPLOYMENT_ID_CHARS].to_owned(),
+            deadline_ms: self.boot_data().stored_deployment(node).and_then(|found| found.deadline_ms),
+            secure_boot: schema::boolean(&value_of(&self.values, node, SECURE_BOOT)) == Some(true),
+        }
+    }
+}
+
+/// Hashes the values of a node or group, except the internal ones that change with every failover or poll.
+fn hash_values<'a>(owner: &str, values: impl Iterator<Item = (&'a str, &'a str)>, hasher: &mut DefaultHasher) {
+    owner.hash(hasher);
+    let records = [DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, BOOT_STARTED];
+    for (name, value) in values.filter(|(name, _)| !schema::is_internal(name) || records.contains(name)) {
+        (name, value).hash(hasher);
+    }
+}

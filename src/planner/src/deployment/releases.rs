@@ -1,0 +1,111 @@
+//! The newest and the default version of a profile or named overlay, and the order in which they have changed.
+//!
+//! A change of a profile writes no node, because a partitioned site may own some of them. Instead, it gets a number.
+//! The assignment of a node records the number that it has seen, so the newer of the two can be told without a clock.
+
+use collective_api::OsProfile;
+use collective_db::internal_keys::{PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX};
+use collective_db::{Entity, Put};
+use serde::{Deserialize, Serialize};
+
+use crate::deployment::BootData;
+use crate::deployment::profiles::{STAGED, StoredVersion, version_key};
+
+/// The numbers of the changes that overrule the assignments of nodes.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ChangeLog {
+    /// The number of the last change.
+    pub(crate) last: u64,
+    /// The newest version after that change. If it is another one now, a member of release 0.6 has made a change since.
+    pub(crate) newest: String,
+    /// The change that has last made a version the default for all nodes.
+    pub(crate) released: u64,
+    /// The change since which the newest version has been staged.
+    pub(crate) staged: u64,
+    /// The last rollback for all nodes, and its time.
+    pub(crate) rolled_back: u64,
+    pub(crate) rolled_back_ms: u64,
+    /// Whether release 0.6 has staged a version, so that nodes without an assignment keep what they last ran.
+    pub(crate) has_legacy_staging: bool,
+    /// Whether the newest version has returned from among the former ones, where it was known to be good.
+    pub(crate) was_newest_good: bool,
+    pub(crate) substitutions: Vec<Substitution>,
+}
+
+/// A change that concerns only the nodes to which one version was assigned before it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Substitution {
+    pub(crate) change: u64,
+    pub(crate) from: String,
+    pub(crate) to: String,
+    /// A rollback also applies to the nodes that wait for a rollout. A new overlay does not.
+    pub(crate) is_rollback: bool,
+}
+
+/// All stored versions of a profile or named overlay.
+#[derive(Clone, Debug)]
+pub(crate) struct Releases {
+    /// The newest version, which a deployment assigns.
+    pub(crate) profile: OsProfile,
+    pub(crate) newest: String,
+    /// The version for nodes without an assignment.
+    pub(crate) default: String,
+    /// The other versions with their names, the newest first.
+    pub(crate) former: Vec<(String, StoredVersion)>,
+    pub(crate) log: ChangeLog,
+}
+
+impl BootData<'_> {
+    /// Reads the versions that are stored under a name.
+    pub(crate) fn releases(self, name: &str) -> Option<Releases> {
+        let profile = self.profile(name)?;
+        let newest = profile.version();
+        let prefix = version_key(name, "");
+        let stored = self.stored_versions(&prefix).into_iter().filter(|(key, _)| !key.ends_with(STAGED));
+        let mut former: Vec<_> = stored.map(|(key, version)| (key[prefix.len()..].to_owned(), version)).collect();
+        former.sort_by_key(|(_, version)| std::cmp::Reverse(version.order));
+
+        let setting = |prefix| self.values.get(&Entity::Settings, &format!("{prefix}{name}"));
+        let default = match setting(PROFILE_BEFORE_STAGING_PREFIX) {
+            Some(default) if former.iter().any(|(version, _)| version == default) => default.to_owned(),
+            _ => newest.clone(),
+        };
+        let mut log: ChangeLog =
+            setting(PROFILE_CHANGES_PREFIX).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        log.has_legacy_staging = default != newest && (log.has_legacy_staging || log.newest != newest);
+        Some(Releases { profile, newest, default, former, log })
+    }
+}
+
+impl Releases {
+    pub(crate) fn is_staged(&self) -> bool {
+        self.default != self.newest
+    }
+
+    /// Returns a version, if it is still stored.
+    pub(crate) fn find(&self, version: &str) -> Option<&OsProfile> {
+        if version == self.newest {
+            return Some(&self.profile);
+        }
+        self.former.iter().find(|(name, _)| name == version).map(|(_, stored)| &stored.profile)
+    }
+
+    /// Makes the newest version the default, as part of the last change.
+    pub(crate) fn release(&mut self) {
+        self.default.clone_from(&self.newest);
+        self.log.released = self.log.last;
+        self.log.has_legacy_staging = false;
+    }
+
+    /// Returns the puts that store the default version and the log.
+    pub(crate) fn put_state(&self) -> [Put; 2] {
+        let name = &self.profile.name;
+        let log = ChangeLog { newest: self.newest.clone(), ..self.log.clone() };
+        let default = self.is_staged().then(|| self.default.clone());
+        [
+            Put::setting(format!("{PROFILE_BEFORE_STAGING_PREFIX}{name}"), default),
+            Put::setting(format!("{PROFILE_CHANGES_PREFIX}{name}"), serde_json::to_string(&log).ok()),
+        ]
+    }
+}

@@ -1,0 +1,93 @@
+//! Answers the query for the assigned, running and last good revisions of nodes.
+
+use std::collections::BTreeMap;
+
+use collective_api::revision::{ASSIGNED, LAST_GOOD, REASON, RUNNING, Revision, TO_SYNC, WITHHELD};
+use collective_api::{AttributeValue, Attributes, EntityAttributes, Phase, Refusal, is_same_system};
+use collective_types::name::{AttributeName, NodeName};
+
+use crate::deployment::revisions::Revisions;
+use crate::deployment::{BootData, BootRecord};
+use crate::lookups::snapshot::ReadSnapshot;
+use crate::rights::private_files::withheld_from;
+
+impl ReadSnapshot {
+    /// Answers [`Request::Revisions`](collective_api::Request::Revisions).
+    pub(crate) fn revisions(&self, nodes: Option<&str>) -> Result<Attributes, Refusal> {
+        let selected = self.nodes_or_all(nodes)?;
+        let revisions = self.boot_data().revisions();
+        let nodes = selected.iter().filter_map(|node| describe(&revisions, node)).collect();
+        Ok(Attributes { schema: Default::default(), stale: self.is_stale_for(&selected), stale_for_ms: None, nodes })
+    }
+}
+
+/// Returns the revisions of a node; none if it has neither a diskless profile nor an image.
+fn describe(revisions: &Revisions<'_>, node: &NodeName) -> Option<EntityAttributes> {
+    let data = revisions.data;
+    let boot = running_boot(data, node);
+    let assigned = revisions.assigned(node).filter(|assigned| {
+        revisions.releases(&assigned.profile).is_some_and(|it| it.profile.kind == collective_api::ProfileKind::Diskless)
+    });
+    if assigned.is_none() && boot.is_none() {
+        return None;
+    }
+    let mut reasons = Vec::from_iter(assigned.as_ref().and_then(|assigned| revisions.explain(node, assigned)));
+    reasons.extend(why_not_running(data, node, assigned.as_ref(), boot.as_ref()).map(str::to_owned));
+    let omitted = boot.as_ref().map(|boot| boot.observed().omitted).unwrap_or_default();
+    if !omitted.is_empty() {
+        reasons.push(format!("its files leave out {omitted}, whose attributes break a template"));
+    }
+    let to_sync = boot.as_ref().and_then(|boot| match data.deployment(node) {
+        // The assignment of a pending deployment is for the next boot.
+        Some(pending) if pending.phase() == Phase::Waiting => {
+            let running = boot.running_revision();
+            let is_stored = revisions.releases(&running.profile)?.find(&running.version).is_some();
+            Some(if is_stored { running } else { boot.booted_revision() })
+        }
+        _ => revisions.assigned_for(node, &boot.profile),
+    });
+    let entries = [
+        (ASSIGNED, assigned.map(|revision| revision.to_string())),
+        (RUNNING, boot.map(|boot| boot.running_revision().to_string())),
+        (LAST_GOOD, data.good_revision(node).map(|good| good.revision.to_string())),
+        (TO_SYNC, to_sync.map(|revision| revision.to_string())),
+        (REASON, Some(reasons.join("; "))),
+        (WITHHELD, Some(Vec::from_iter(withheld_from(data.values, node)).join(","))),
+    ];
+    let mut attributes = BTreeMap::new();
+    for (key, value) in entries.into_iter().filter(|(_, value)| value.as_ref().is_some_and(|it| !it.is_empty())) {
+        attributes
+            .insert(AttributeName::new(key).expect("a valid name"), AttributeValue { value, ..Default::default() });
+    }
+    Some(EntityAttributes { node: node.to_string(), attributes })
+}
+
+/// Returns the last boot of a node, unless an installer has started on it since.
+fn running_boot(data: BootData<'_>, node: &NodeName) -> Option<BootRecord> {
+    let boot = data.stored_boot(node)?;
+    let is_replaced = data.last_boot(node).is_none() && data.last_installer_ms(node) > Some(boot.since_ms);
+    (!is_replaced).then_some(boot)
+}
+
+/// Returns why a node does not run its assigned revision, or why that is not good.
+fn why_not_running(
+    data: BootData<'_>,
+    node: &NodeName,
+    assigned: Option<&Revision>,
+    boot: Option<&BootRecord>,
+) -> Option<&'static str> {
+    let Some(boot) = boot else { return Some("it has not booted yet") };
+    let Some(assigned) = assigned else { return Some("deployment.profile names no image") };
+    let running = boot.running_revision();
+    if running.profile != assigned.profile || !is_same_system(&running.version, &assigned.version) {
+        return Some(if boot.is_diskless { "it needs a reboot" } else { "it needs a new installation" });
+    }
+    match boot.phase {
+        Phase::Failed => Some("its boot has failed"),
+        Phase::Booting => Some("it has not come up yet"),
+        _ if data.is_bad(node, boot) => Some("it has newly failed units"),
+        _ if running != *assigned => Some("it needs a sync"),
+        _ if running != boot.booted_revision() => Some("it has not booted since its last sync"),
+        _ => None,
+    }
+}

@@ -1,0 +1,310 @@
+//! Plans the submission of a job. The orders to it are in `orders.rs`.
+
+pub mod clearance;
+pub mod orders;
+pub mod quotas;
+pub mod validation;
+
+use std::collections::BTreeSet;
+
+use collective_api::operation::{Operation, POWER_ACTION};
+use collective_api::{
+    ActionDescription, Done, ErrorCode, JobSpec, Refusal, Request, Response, StoredJobs, WARNING_PREFIX, Wait,
+};
+use collective_db::{Put, WriteOptions};
+use collective_types::count::count;
+use collective_types::name::NodeName;
+
+use crate::deployment::short_hash;
+use crate::jobs::convergence::{can_converge, may_flash};
+use crate::jobs::plans::validation::validate;
+use crate::jobs::reads::{find_job, report};
+use crate::jobs::record::{Definition, JobName, Progress, StoredJob, Target, one_line};
+use crate::jobs::steps::{Layout, Step, steps_of};
+use crate::jobs::withdrawals::Withdrawal;
+use crate::lookups::{fold, some_of, unserved};
+use crate::planner::Planner;
+use crate::planner::capacity::check_capacity;
+use crate::planner::independence::Claims;
+use crate::planning::{Audited, Owners, Plan, PreparedWrite, Subject};
+use crate::plans::PlannedWrite;
+use crate::refusals::refuse_write;
+use crate::rights::tokens::creator_of;
+
+const ID_CHARS: usize = 8;
+
+/// How the other members differ from this one.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct OtherMembers {
+    /// Whether one runs a release that does not know all steps of this one.
+    pub has_older_release: bool,
+    /// Whether one runs a release that does not know the assigned revisions of nodes.
+    pub lacks_revisions: bool,
+    /// Whether one may have other files of actions.
+    pub has_other_files: bool,
+}
+
+/// Returns whether a request writes the values of a job.
+pub(crate) const fn is_job_request(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::SubmitJob { .. }
+            | Request::SubmitDescribedJob { .. }
+            | Request::ControlJob { .. }
+            | Request::AbortJob { .. }
+            | Request::RetryJobNodes { .. }
+    )
+}
+
+impl Planner {
+    /// Plans a request that writes the values of a job. Those belong to no node, so it needs no review.
+    pub(crate) fn plan_job_request(&self, request: Request) -> Result<Plan, Refusal> {
+        match request.previewed() {
+            Request::SubmitJob { job, idempotency_key } => {
+                self.plan_submission(&request, job, idempotency_key.as_deref(), &[])
+            }
+            Request::SubmitDescribedJob { job, idempotency_key, actions } => {
+                self.plan_submission(&request, job, idempotency_key.as_deref(), actions)
+            }
+            Request::ControlJob { job, .. } | Request::AbortJob { job } | Request::RetryJobNodes { job, .. } => {
+                self.plan_order(&request, job)
+            }
+            _ => Err(unserved()),
+        }
+    }
+
+    /// Returns the owner of the job that a request submits or controls, if this snapshot can tell.
+    pub(crate) fn owner_of_job_request(&self, request: &Request) -> Option<Result<Owners, Refusal>> {
+        match request {
+            Request::SubmitJob { job, .. } | Request::SubmitDescribedJob { job, .. } => {
+                Some(self.owner_of_new_job(&self.some_machines(&job.nodes).ok()?))
+            }
+            Request::ControlJob { job, .. } | Request::AbortJob { job } | Request::RetryJobNodes { job, .. } => {
+                let job = find_job(&self.values, job, self.roster.version.generation, self.now).ok()?;
+                Some(self.owner_of_job(job.name.site()))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the site of a job's nodes if all of them have the same, and otherwise the collective.
+    fn owner_of_new_job(&self, nodes: &[NodeName]) -> Result<Owners, Refusal> {
+        let sites: BTreeSet<_> = nodes.iter().map(|node| self.site_of(node).map(|site| &site.name)).collect();
+        let site = if sites.len() == 1 { sites.into_iter().flatten().next() } else { None };
+        if site.is_some() || self.sites.alone_at.is_some() {
+            self.owners_of(nodes.iter().cloned())?;
+        }
+        Ok(Owners::only(site))
+    }
+
+    fn plan_submission(
+        &self,
+        request: &Request,
+        spec: &JobSpec,
+        key: Option<&str>,
+        actions: &[ActionDescription],
+    ) -> Result<Plan, Refusal> {
+        // This comes first, because the other steps copy the arguments while other submissions wait for the lock.
+        self.check_job_size(spec.node_arguments.values().flatten().map(String::len).sum())?;
+        validate(spec, key)?;
+        let (owner, generation) = (self.user(), self.roster.version.generation);
+        let digest = short_hash(&serde_json::to_vec(spec).unwrap_or_default());
+        // With a key, a repeated request writes the same job even if the first write is still on its way.
+        // Without a user, the owner is this member's name, which differs if the request is repeated on another member.
+        let user = self.requester.as_ref().map_or("", |by| by.user.as_str());
+        let seed = match key {
+            Some(key) => format!("{user}\n{key}").into_bytes(),
+            None => self.extras.as_ref().ok_or_else(unserved)?.1.to_vec(),
+        };
+        let id = &short_hash(&seed)[..ID_CHARS];
+        if (key.is_some() || !request.is_dry_run())
+            && let Ok(job) = find_job(&self.values, id, generation, self.now)
+        {
+            if job.definition.digest != digest {
+                let message = format!("the idempotency key belongs to another job, {id}");
+                return Err(Refusal::new(ErrorCode::Exists, message, "use a new key for each job"));
+            }
+            if request.is_dry_run() {
+                let message = format!("job {id} has this idempotency key already");
+                let done = Done { message, changed: Some(false), dry_run: true, ..Done::default() };
+                return Ok(Plan::Reply(Response::Done(done)));
+            }
+            return Ok(Plan::Reply(response(&job)));
+        }
+        let spec = &spec.clone().with_defaults();
+        let nodes = self.some_machines(&spec.nodes)?;
+        if spec.named_at.is_some() && self.values.named_at(&nodes).map(|time| time.0) > spec.named_at {
+            let message = "nothing was done: a selected name now belongs to another node";
+            return Err(Refusal::new(ErrorCode::ConditionFailed, message, "collective log --since 1h"));
+        }
+        let owners = self.owner_of_new_job(&nodes)?;
+        if self.lacks_locks_of(&owners) {
+            return Ok(Plan::Queue(owners, Subject::Request(request.clone())));
+        }
+        let site = owners.sites.first();
+        self.check_actions(spec, actions, &nodes)?;
+        let mut notes = Vec::new();
+        let mut stored_spec = stored_form(spec);
+        if let Some(deployment) = &mut stored_spec.deploy {
+            deployment.persistent = self.boot_data().is_diskless(&deployment.profile);
+            // Nothing is deployed if any node would be refused.
+            if !waits_for_other_jobs(spec) && !spec.anyway {
+                self.refuse_held(&nodes)?;
+            }
+            notes = self.check_arming(&nodes, &deployment.profile, spec.anyway)?;
+        }
+        let layout = self.layout_of(spec, actions);
+        if spec.is_firmware_update() && spec.is_reboot() && !layout.converges {
+            let message = "nothing was done: a firmware update with a reboot needs release 0.7 on all members, and the \
+                           built-in action firmware-install";
+            return Err(Refusal::new(
+                ErrorCode::VersionMismatch,
+                message,
+                "omit --reboot, and reboot the nodes afterwards",
+            ));
+        }
+        // Nothing can be stored on the nodes of a partitioned site. They fail at their turn.
+        let reachable: Vec<_> = nodes.iter().filter(|node| !self.is_unreachable(node)).cloned().collect();
+        let mut withdrawals = PlannedWrite::default();
+        if let Some(withdrawal) = Withdrawal::caused_by(Operation::from_job(spec)) {
+            self.withdraw_from_jobs(withdrawal, &reachable, &mut withdrawals);
+        }
+        if request.is_dry_run() {
+            let message = format!("a job would start: {}", count(nodes.len(), "node"));
+            notes.extend(withdrawals.notes);
+            notes.extend(self.notes_on_job(&stored_spec, layout, &nodes));
+            let steps: Vec<_> = steps_of(&stored_spec, layout).iter().map(Step::label).collect();
+            return Ok(Plan::Reply(Response::Done(Done {
+                changes: vec![message.clone(), format!("{}: {}", fold(&nodes), steps.join(", "))],
+                changed: Some(true),
+                message,
+                notes,
+                dry_run: true,
+                ..Done::default()
+            })));
+        }
+        let target = |node| Target(self.values.node_id(node).clone(), spec.node_arguments.get(node).cloned());
+        let targets: Vec<_> = nodes.iter().map(target).collect();
+        let assigns = spec.deploy.is_some() || layout.assigns_overlays;
+        let parts = if assigns { self.boot_data().parts_of_job(spec, &nodes) } else { BTreeSet::new() };
+        let mut definition = Definition {
+            spec: stored_spec,
+            digest,
+            token_creator: creator_of(&self.values, &owner),
+            has_key: key.is_some(),
+            owner,
+            limited_by: self.person().cloned(),
+            origin: self.me,
+            submitted_ms: self.now.0,
+            logical_time: self.values.latest().max(self.time).0,
+            generation,
+            nodes: 0,
+            pieces: 0,
+            layout,
+            repeatable: actions.iter().filter(|it| it.is_repeatable).map(|it| it.call.action.clone()).collect(),
+            versions: Some(self.boot_data().versions_for(spec, parts.iter())),
+        };
+        let name = JobName::new(id, site);
+        let new = name.put_new(&mut definition, &targets);
+        let mut puts = self.make_room(&definition, &new, site)?;
+        let job = StoredJob::new(name, definition);
+        puts.extend(withdrawals.puts);
+        puts.extend(self.boot_data().puts_of_submission(&job, &reachable));
+        puts.extend(new);
+        check_capacity(&self.values, &puts)?;
+        let message = format!("job {id} started: {}", count(nodes.len(), "node"));
+        self.write_job(puts, nodes, message, &job)
+    }
+
+    fn layout_of(&self, spec: &JobSpec, actions: &[ActionDescription]) -> Layout {
+        let has_built_in_power = actions.iter().any(|it| it.call.action == POWER_ACTION && it.is_built_in);
+        let awaits_boot = spec.is_rollout() || spec.is_reboot();
+        // A plain cycle stays a job that older members can take over.
+        let splits_cycle = has_built_in_power && (awaits_boot || (spec.is_paced() && !self.others.has_older_release));
+        let assigns_overlays =
+            Operation::from_job(spec) == Operation::Sync && spec.is_rollout() && !self.others.lacks_revisions;
+        // A manager of release 0.6 lacks the actions that read the BMC, and a custom action may need no Redfish.
+        let converges = can_converge(spec)
+            && !self.others.lacks_revisions
+            && actions.iter().any(|it| Some(&it.call) == spec.run.as_ref() && it.is_built_in);
+        Layout { awaits_boot, splits_cycle, has_built_in_power, assigns_overlays, converges }
+    }
+
+    fn write_job(
+        &self,
+        puts: Vec<Put>,
+        nodes: Vec<NodeName>,
+        message: String,
+        job: &StoredJob,
+    ) -> Result<Plan, Refusal> {
+        // Deleted jobs leave no tombstones. What arrives late of them expires again.
+        let options = WriteOptions { time: self.time_in_format(), ..WriteOptions::default() };
+        Ok(Plan::Write(PreparedWrite {
+            batches: self.values.cut(puts, options).map_err(|error| refuse_write(&error))?,
+            wait: Wait::Majority,
+            response: Done { message, ..Done::default() },
+            output: Some(Box::new(response(job))),
+            audited: Some(Audited { nodes, groups: Vec::new(), undo: None }),
+            claims: Claims::Everything,
+            works_at_site: true,
+            awaited_sites: BTreeSet::new(),
+            shortfall: None,
+            events: Vec::new(),
+        }))
+    }
+
+    /// Extends a plan, so that no older job undoes it on these nodes, even on a retry.
+    pub(crate) fn withdraw_from_jobs(&self, withdrawal: Withdrawal, nodes: &[NodeName], plan: &mut PlannedWrite) {
+        let withdrawn = withdrawal.apply(&self.values, self.roster.version.generation, nodes);
+        plan.puts.extend(withdrawn.puts);
+        for (job, lost) in withdrawn.jobs {
+            plan.is_precaution = false;
+            plan.notes.push(match withdrawal {
+                Withdrawal::Cancellation => format!("job {job} no longer deploys {}", count(lost.len(), "node")),
+                _ => format!("{WARNING_PREFIX}this withdraws {} from the older job {job}", some_of(&lost)),
+            });
+        }
+    }
+
+    /// Refuses to remove nodes that a job is rebooting or updating. A removal ends the action, and nobody could finish
+    /// its work.
+    pub(crate) fn refuse_rebooting(&self, nodes: &[NodeName]) -> Result<(), Refusal> {
+        let generation = self.roster.version.generation;
+        let jobs = JobName::all(&self.values).filter_map(|name| StoredJob::read(&self.values, name, generation));
+        for job in jobs.filter(|job| job.status.counts.running > 0) {
+            let steps = job.definition.steps();
+            for (id, progress) in job.nodes(&self.values) {
+                if let Progress::Running(running) = progress
+                    && steps.get(running.step).is_some_and(|step| {
+                        step.may_leave_off() || step.completes_reboot() || may_flash(&steps, running.step)
+                    })
+                    && let Some(node) = self.values.node_name(&id).filter(|node| nodes.contains(node))
+                {
+                    let verb = if may_flash(&steps, running.step) { "updating" } else { "rebooting" };
+                    let message = format!("nothing was removed: job {} is {verb} {node}", job.name.id());
+                    let hint = format!("try again in a moment; to follow it: collective jobs watch {}", job.name.id());
+                    return Err(Refusal::new(ErrorCode::TryAgain, message, hint));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn user(&self) -> String {
+        self.requester.as_ref().map_or_else(|| self.name.to_string(), |by| by.user.clone())
+    }
+}
+
+fn response(job: &StoredJob) -> Response {
+    Response::Jobs(StoredJobs { jobs: vec![report(job)], ..StoredJobs::default() })
+}
+
+/// Returns a spec without the parts that grow with the number of nodes.
+fn stored_form(spec: &JobSpec) -> JobSpec {
+    JobSpec { nodes: one_line(&spec.nodes), named_at: None, node_arguments: Default::default(), ..spec.clone() }
+}
+
+/// Returns whether a job waits for nodes that another one has in progress. A single command is refused there instead.
+fn waits_for_other_jobs(spec: &JobSpec) -> bool {
+    spec.is_paced() || spec.is_rollout()
+}

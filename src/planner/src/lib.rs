@@ -1,0 +1,26 @@
+//! The rules for stored data: what a request may do, what it writes, and what a read returns.
+//!
+//! Everything here is a function of a snapshot, which the core takes. Start at `planner` for writes, and at `lookups`
+//! for reads. Each subject has one directory with its records, plans and reads.
+//!
+//! This crate must never know a live component of the core, and is deterministic like the core.
+
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+#![allow(missing_docs, reason = "only the core uses this crate, and it is not re-exported")]
+
+pub mod action_results;
+pub mod actions;
+pub mod attributes;
+pub mod deployment;
+pub mod discovery;
+pub mod jobs;
+pub mod lookups;
+pub mod placement;
+pub mod planner;
+pub mod planning;
+pub mod plans;
+pub mod refusals;
+pub mod rights;
+pub mod sites;
+pub mod stored_values;
+pub mod undo;

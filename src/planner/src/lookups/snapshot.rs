@@ -1,0 +1,643 @@
+//! Answers queries about nodes, groups and managers from an immutable snapshot of the member's state.
+//!
+//! Taking the snapshot costs the core microseconds, while an answer about a hundred thousand nodes may take seconds.
+//! The daemon can compute it on any thread, and later writes do not affect it.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use collective_api::{
+    AttributeValue, Attributes, Conflict, Conflicts, EntityAttributes, ErrorCode, GroupSummary, Groups, History,
+    ManagerStatus, Managers, Nodes, PastChanges, PastValue, Refusal, Request, ResourceSelection, Response, Rights,
+    RuledOut, SavedDocuments, Standing, Target, UndoPlan,
+};
+use collective_db::{Actor, ChangeHistory, Entity, PRESENT, Precondition, ReadHistory, Values};
+use collective_inventory::Inventory;
+use collective_nodes::attributes::{self, GROUPS, NODES, Origin, Owner, Source};
+use collective_nodes::secrets::{self, Keyring};
+use collective_nodes::{machines, noderange, schema};
+use collective_types::identity::MemberId;
+use collective_types::name::{ATTRIBUTE_NAME_BYTES_MAX, AttributeName, MemberName, NodeName};
+use collective_types::time::{WallTime, millis, time_text};
+
+use crate::lookups::streaming::{Answer, AnswerStream};
+use crate::lookups::{fold, nodes_of, owner_name, owners, place, unserved};
+use crate::placement::candidates::ElectionSnapshot;
+use crate::placement::election::{ElectionResult, Expressions, Ranked, Reason};
+use crate::placement::manager_records::record_of;
+use crate::placement::managers::KnownManagers;
+use crate::placement::reach::RemainingVotes;
+use crate::refusals::{refuse_attribute, unknown_member};
+use crate::rights;
+use crate::sites::access::SiteAccess;
+use crate::undo::history::{EntityHistory, Entry, label_of};
+use crate::undo::{Undo, renames};
+
+/// Up to this many names and patterns, reading the attributes of a node takes a negligible time.
+const FEW_NAMES: usize = 20;
+
+/// A snapshot of a member's state.
+#[derive(Clone, Debug)]
+pub struct ReadSnapshot {
+    /// The time of the snapshot.
+    #[doc(hidden)]
+    pub time: WallTime,
+    #[doc(hidden)]
+    pub values: Values,
+    /// Opens secrets; none unless the request asks for them in clear.
+    #[doc(hidden)]
+    pub keyring: Option<Keyring>,
+    /// The documents from which history queries and backups are answered.
+    #[doc(hidden)]
+    pub past: Option<ChangeHistory>,
+    #[doc(hidden)]
+    pub standing: Standing,
+    #[doc(hidden)]
+    pub sites: SiteAccess,
+    /// How long quorum has been missing.
+    #[doc(hidden)]
+    pub stale_for: Option<Duration>,
+    #[doc(hidden)]
+    pub election: ElectionSnapshot,
+    /// The managers of nodes, as far as this member knows; empty unless the request asks for them.
+    #[doc(hidden)]
+    pub managers: KnownManagers,
+    /// The votes that would remain; none unless the request asks for them.
+    #[doc(hidden)]
+    pub votes_then: Option<RemainingVotes>,
+    /// The live members; empty unless the request asks what would happen without some.
+    #[doc(hidden)]
+    pub live: BTreeSet<MemberId>,
+}
+
+impl ReadSnapshot {
+    /// Returns whether answering a request takes no longer than handing it to another thread: it names one node and a
+    /// few attributes. Any noderange may take long, however few nodes there are.
+    pub fn is_quick(&self, request: &Request) -> bool {
+        let is_node = |name| NodeName::new(name).is_ok_and(|node| self.values.entity(&Entity::Node(node)).is_some());
+        match request {
+            Request::Attributes { target: Target::Nodes(name), names, .. } => {
+                names.len() <= FEW_NAMES
+                    && names.iter().all(|name| name.len() <= ATTRIBUTE_NAME_BYTES_MAX)
+                    && is_node(name)
+            }
+            Request::Managers { nodes: Some(name), why: false } => is_node(name),
+            Request::Resources { selection: ResourceSelection::Name(_) | ResourceSelection::Id(_), .. } => true,
+            Request::CheckToken(_) | Request::Jobs { job: Some(_), nodes: false, .. } => true,
+            _ => false,
+        }
+    }
+
+    /// Sets the reader with which a history query loads old changes from disk.
+    pub fn remember(&mut self, read: ReadHistory) {
+        if let Some(past) = &mut self.past {
+            past.remember(read);
+        }
+    }
+
+    /// Answers the request for which `CoreView::snapshot_for` took this
+    /// snapshot.
+    pub fn answer(self, request: &Request) -> Response {
+        self.answer_in_parts(request).whole()
+    }
+
+    /// Answers like [`Self::answer`], but splits an answer with entries for each node into parts of a few nodes. Such
+    /// an answer is never in memory as a whole.
+    pub fn answer_in_parts(mut self, request: &Request) -> Answer {
+        self.managers.sort();
+        if let Some(past) = self.past.take() {
+            return match request {
+                Request::History { target, names, .. } => {
+                    self.history(past, target, names).map_or_else(Answer::from, Answer::from)
+                }
+                Request::PlanUndo { target, names, change } => {
+                    let mut authors = Authors { contestants: &self.election, known: BTreeMap::new() };
+                    let plan = self.undo(past, target, names, change.as_deref());
+                    let plan = plan.map(|plan| Response::UndoPlan(plan.with_author(|actor| authors.name(actor))));
+                    plan.map_or_else(Answer::from, Answer::from)
+                }
+                Request::PastChanges { after, if_whole, .. } => past_changes(&past, *after, *if_whole).into(),
+                Request::Documents { .. } => Answer::Parts(AnswerStream::of_documents(self.frame_of_documents(), past)),
+                Request::AttributesAt { target, names, at_ms, .. } => {
+                    let Some(values) = past.values_at(WallTime(*at_ms)) else {
+                        let message = "this member's history is incomplete for that time: it was offline, or the changes \
+                             are too old";
+                        return Refusal::new(ErrorCode::NotFound, message, "try another member").into();
+                    };
+                    let (target, names) = (renames::as_it_was(target, &self.values, &values), names.clone());
+                    if let Err(unknown) = owners(&values, &target)
+                        && unknown.code == ErrorCode::NotFound
+                    {
+                        let message = format!("at that time, {}", unknown.message);
+                        let hint = "for a node's changes: collective attrib history NODE";
+                        return Refusal::new(ErrorCode::NotFound, message, hint).into();
+                    }
+                    self.values = values;
+                    self.answer_in_parts(&Request::Attributes { target, names, blame: true, stale: false })
+                }
+                _ => unserved().into(),
+            };
+        }
+        match self.try_answer(request) {
+            Ok(Found::Whole(response)) => Answer::Whole(response),
+            Ok(Found::Each(question, nodes)) => match self.narrow_to(request, &nodes) {
+                Ok(()) => Answer::Parts(AnswerStream::of_nodes(self, question, nodes)),
+                Err(refusal) => refusal.into(),
+            },
+            Err(refusal) => refusal.into(),
+        }
+    }
+
+    fn try_answer(&self, request: &Request) -> Result<Found, Refusal> {
+        let response =
+            match request {
+                Request::Attributes { target, names, blame, .. } | Request::Reveal { target, names, blame, .. } => {
+                    if let Target::Nodes(nodes) = target {
+                        names
+                            .iter()
+                            .try_for_each(|name| attributes::check_of_node(name))
+                            .map_err(|error| refuse_attribute(&error))?;
+                        let nodes = self.nodes_or_all(Some(nodes))?;
+                        return Ok(Found::Each(Question::Attributes(Chosen::new(names, *blame)?), nodes));
+                    }
+                    let owners = owners(&self.values, target)?;
+                    let found = self.attributes(&owners, &Chosen::new(names, *blame)?);
+                    // A site may have added nodes to the group.
+                    let lists_nodes = names.is_empty() || names.iter().any(|name| name == NODES);
+                    Response::Attributes(Attributes {
+                        stale: found.stale || (lists_nodes && self.is_stale_for(&[])),
+                        ..found
+                    })
+                }
+                Request::Conflicts { groups: true, .. } => {
+                    Response::Conflicts(self.conflicts(self.values.groups().cloned().map(Entity::Group)))
+                }
+                Request::Conflicts { nodes, .. } => {
+                    return Ok(Found::Each(Question::Conflicts, self.nodes_or_all(nodes.as_deref())?));
+                }
+                Request::Managers { nodes, why } => {
+                    return Ok(Found::Each(Question::Managers { why: *why }, self.nodes_or_all(nodes.as_deref())?));
+                }
+                Request::FindNodes { text, names, partial, .. } => {
+                    let chosen = Chosen::new(names, false)?;
+                    let nodes = self.find_nodes(text, &chosen, *partial);
+                    return Ok(Found::Each(Question::Attributes(chosen), nodes));
+                }
+                Request::Overview => Response::Overview(self.overview()),
+                Request::PlanBalance { nodes } => Response::Balance(self.balance(nodes.as_deref())?),
+                Request::Machines { nodes, each } => Response::Machines(self.machines(nodes.as_deref(), *each)?),
+                Request::Rights { person, right, nodes } => {
+                    let found = rights::report(&self.values, person.as_ref(), right.as_ref(), nodes.as_deref())?;
+                    Response::Rights(Rights { stale: self.standing != Standing::Seated, ..found })
+                }
+                Request::Tokens => Response::Tokens(rights::tokens::list(&self.values, self.time)),
+                Request::CheckToken(token) => Response::Tokens(rights::tokens::check(&self.values, token, self.time)?),
+                Request::WhatIf { lose } => Response::Forecast(self.forecast(lose)?),
+                Request::ListNodes { nodes: range, .. } => {
+                    let nodes = self.nodes_or_all(range.as_deref())?;
+                    let stale = self.is_selection_stale(range.as_deref(), &nodes);
+                    Response::Nodes(Nodes { stale, ..named(nodes) })
+                }
+                Request::Expand { expression, .. } => {
+                    let nodes = nodes_of(&self.values, expression)?;
+                    let named_at = self.values.named_at(&nodes).map(|time| time.0);
+                    Response::Nodes(Nodes {
+                        named_at,
+                        not_machines: machines::skipped(&self.values, expression, &nodes).into_iter().collect(),
+                        stale: self.is_selection_stale(Some(expression), &nodes),
+                        ..named(nodes)
+                    })
+                }
+                Request::ListGroups { .. } => Response::Groups(self.groups()),
+                Request::GroupAttributes { .. } => Response::Attributes(self.group_attributes()),
+                Request::Resources { selection, effective, .. } => {
+                    Response::Resources(self.resources(request, selection, *effective)?)
+                }
+                Request::Renames => Response::Renames(renames::all(&self.values)),
+                Request::Jobs { job, nodes, .. } => Response::Jobs(self.jobs(job.as_deref(), *nodes)?),
+                Request::Profiles => Response::Profiles(self.profiles()),
+                Request::ProfileSettings { profile, version, nodes } => Response::ProfileSettings(
+                    self.profile_settings(profile.as_deref(), version.as_deref(), nodes.as_deref())?,
+                ),
+                Request::Revisions { nodes } => Response::Attributes(self.revisions(nodes.as_deref())?),
+                Request::Deployments { nodes } => Response::Deployments(self.deployments(nodes.as_deref())?),
+                Request::BootNodes { member, known } => Response::BootNodes(self.boot_nodes(member, known)),
+                _ => return Err(unserved()),
+            };
+        Ok(Found::Whole(response))
+    }
+
+    /// Answers a question about these nodes.
+    pub(crate) fn answer_for(&self, question: &Question, nodes: &[NodeName]) -> Response {
+        match question {
+            Question::Attributes(chosen) => {
+                let owners: Vec<_> = nodes.iter().cloned().map(Owner::Node).collect();
+                Response::Attributes(self.attributes(&owners, chosen))
+            }
+            Question::Conflicts => Response::Conflicts(self.conflicts(nodes.iter().cloned().map(Entity::Node))),
+            Question::Managers { why } => Response::Managers(self.managers(nodes, *why)),
+        }
+    }
+
+    /// Returns what a backup has to know about the database, without the documents.
+    fn frame_of_documents(&self) -> SavedDocuments {
+        SavedDocuments {
+            schema: Default::default(),
+            time: time_text(self.time),
+            stale: self.is_stale_for(&[]),
+            stale_for_ms: self.stale_for.map(millis),
+            nodes: self.values.nodes().count(),
+            groups: self.values.groups().count(),
+            renames: renames::all(&self.values),
+            documents: Vec::new(),
+        }
+    }
+
+    pub(crate) fn nodes_or_all(&self, expression: Option<&str>) -> Result<Vec<NodeName>, Refusal> {
+        match expression {
+            Some(expression) => nodes_of(&self.values, expression).map_err(|refusal| {
+                self.sites.qualify_unknown(&self.election.roster, &self.values, expression, refusal)
+            }),
+            None => Ok(self.values.nodes().cloned().collect()),
+        }
+    }
+
+    pub(crate) fn attributes(&self, owners: &[Owner], chosen: &Chosen) -> Attributes {
+        let mut authors = Authors { contestants: &self.election, known: BTreeMap::new() };
+        let mut nodes = Vec::with_capacity(owners.len());
+        // Most nodes have the same attributes.
+        let mut known: BTreeMap<&str, Option<AttributeName>> = BTreeMap::new();
+        for owner in owners {
+            let mut values = BTreeMap::new();
+            for (name, shown) in attributes::shown(&self.values, owner) {
+                let Some(name) = known.entry(name).or_insert_with(|| chosen.choose(name)).clone() else { continue };
+                let from = match shown.from {
+                    Origin::Own => None,
+                    Origin::Group(group) => Some(group),
+                };
+                let read = shown.value.map_err(|failure| failure.to_string());
+                let read = read.and_then(|value| self.readable(name.as_str(), value));
+                let mut value = AttributeValue {
+                    problem: read.as_ref().err().cloned(),
+                    value: read.ok(),
+                    expression: shown.expression.map(str::to_owned),
+                    inherited_from: from,
+                    ..Default::default()
+                };
+                if chosen.blame {
+                    let place = value.inherited_from.clone().map_or_else(|| place(owner), Entity::Group);
+                    if let Some((actor, time)) = self.values.author(&place, name.as_str()) {
+                        value.written_by = Some(authors.name(actor));
+                        value.written_at = Some(time_text(time));
+                    }
+                }
+                values.insert(name, value);
+            }
+            if let Owner::Group(group) = owner
+                && let Some(name) = chosen.choose(NODES)
+                && let Some(nodes) = nodes_of(&self.values, &format!("@{group}")).ok().filter(|nodes| !nodes.is_empty())
+            {
+                values.insert(name, AttributeValue { value: Some(fold(&nodes)), ..Default::default() });
+            }
+            let has_below = |name: &str| values.keys().any(|other| schema::is_below(other.as_str(), name));
+            for name in chosen.asked.iter().filter(|name| !has_below(name.as_str())).collect::<Vec<_>>() {
+                values.entry(name.clone()).or_default();
+            }
+            nodes.push(EntityAttributes { node: owner_name(owner), attributes: values });
+        }
+        Attributes {
+            schema: Default::default(),
+            stale: self.standing != Standing::Seated,
+            stale_for_ms: self.stale_for.map(millis),
+            nodes,
+        }
+    }
+
+    /// Returns the displayed form of a value, or the reason why a secret cannot be shown.
+    fn readable(&self, attribute: &str, value: Cow<'_, str>) -> Result<String, String> {
+        match &self.keyring {
+            Some(ring) if schema::is_sealed(attribute) && !value.is_empty() => ring
+                .read(attribute, &value)
+                .ok_or_else(|| "this member has not received the encryption key yet".to_owned()),
+            _ => Ok(secrets::shown(attribute, &value).to_owned()),
+        }
+    }
+
+    /// Plans how to undo a change: of one node or group, or else everything that it wrote, or its part on some nodes.
+    fn undo(
+        &self,
+        past: ChangeHistory,
+        target: &Target,
+        names: &[String],
+        change: Option<&str>,
+    ) -> Result<UndoPlan, Refusal> {
+        let undo = Undo { now: &self.values, returning: BTreeSet::new() };
+        let (Target::Nodes(nodes), Some(change)) = (target, change) else {
+            return undo.plan(past, target, names, change);
+        };
+        let is_one = NodeName::new(nodes).is_ok_and(|node| self.values.node_exists(&node));
+        if is_one {
+            return undo.plan(past, target, names, Some(change));
+        }
+        if let Some(name) = names.first() {
+            let message = format!("cannot undo only {name} on several nodes, or on a removed one; nothing was changed");
+            return Err(Refusal::new(ErrorCode::Usage, message, "name one existing node, or omit the attributes"));
+        }
+        let only = self.named_nodes(nodes)?;
+        let range = (!nodes.is_empty()).then(|| nodes.clone());
+        Ok(undo.takeback(&past, change, only.as_ref())?.into_plan(change, range))
+    }
+
+    /// Returns the nodes of a noderange, which may have been removed; none if it is blank.
+    fn named_nodes(&self, expression: &str) -> Result<Option<BTreeSet<NodeName>>, Refusal> {
+        if expression.is_empty() {
+            return Ok(None);
+        }
+        let found = nodes_of(&self.values, expression).or_else(|refusal| {
+            let names = noderange::parse(expression).and_then(|parsed| noderange::expand_names(&parsed));
+            let names = names.map_err(|_| refusal.clone())?;
+            names.iter().map(|name| NodeName::new(name).map_err(|_| refusal.clone())).collect::<Result<Vec<_>, _>>()
+        });
+        Ok(Some(found?.into_iter().collect()))
+    }
+
+    /// Returns what undoes a change, for [`Request::Undo`].
+    ///
+    /// # Errors
+    /// A refusal if nothing of it is left to undo.
+    pub fn takeback(&self, change: &str, nodes: Option<&str>) -> Result<Inventory, Refusal> {
+        let Some(past) = &self.past else { return Err(unserved()) };
+        let only = self.named_nodes(nodes.unwrap_or_default())?;
+        let undo = Undo { now: &self.values, returning: BTreeSet::new() };
+        Ok(undo.takeback(past, change, only.as_ref())?.inventory)
+    }
+
+    /// Returns the condition that the values which an inventory sets or clears are still as in this snapshot.
+    pub fn precondition_for(&self, inventory: &Inventory) -> Precondition {
+        let scope = inventory.assignments.iter().map(|(owner, values)| {
+            let cleared = inventory.cleared.get(owner).into_iter().flatten();
+            (place(owner), values.iter().map(|(name, _)| name).chain(cleared).map(ToString::to_string).collect())
+        });
+        Precondition::new(&self.values, scope.collect())
+    }
+
+    /// Returns everything that was written to one node or group, as far as it is known.
+    fn history(&self, past: ChangeHistory, target: &Target, names: &[String]) -> Result<Response, Refusal> {
+        let chosen = Chosen::new(names, true)?;
+        let history = EntityHistory::find(past, target, &self.values)?;
+        let mut authors = Authors { contestants: &self.election, known: BTreeMap::new() };
+        let forgotten = history.entries.iter().map(|entry| &entry.writing).filter(|found| !found.change.is_kept());
+        let incomplete_until = forgotten.map(|found| found.time).max().map(time_text);
+        let written = history.entries.into_iter().filter_map(|Entry { writing, edit }| {
+            let attribute = match writing.attribute.as_str() {
+                PRESENT if names.is_empty() => History::EXISTS.to_owned(),
+                attribute if schema::is_internal(attribute) => return None,
+                attribute => chosen.choose(attribute)?.to_string(),
+            };
+            let is_secret = schema::is_sealed(&attribute);
+            let change = label_of(&writing);
+            let (user, command) = writing.requester.map(|found| (found.user, found.command)).unzip();
+            Some(PastValue {
+                value: writing.value.as_deref().map(|value| secrets::shown(&attribute, value).to_owned()),
+                edit,
+                sealed: writing.value.filter(|value| is_secret && !value.is_empty()),
+                attribute,
+                written_by: authors.name(writing.actor),
+                user,
+                command,
+                written_at: time_text(writing.time),
+                change,
+            })
+        });
+        let (node, nodes) = match target {
+            Target::Group(group) => (group.to_string(), Vec::new()),
+            Target::Nodes(node) => (node.clone(), Vec::from_iter(NodeName::new(node).ok())),
+        };
+        let stale = if nodes.is_empty() { self.standing != Standing::Seated } else { self.is_stale_for(&nodes) };
+        let schema = Default::default();
+        Ok(Response::History(History { schema, stale, node, written: written.collect(), incomplete_until }))
+    }
+
+    fn conflicts(&self, entities: impl Iterator<Item = Entity>) -> Conflicts {
+        let mut authors = Authors { contestants: &self.election, known: BTreeMap::new() };
+        let mut conflicts = Vec::new();
+        for entity in entities {
+            let name = match &entity {
+                Entity::Group(group) => format!("@{group}"),
+                other => other.name().to_owned(),
+            };
+            let names = self.values.entity(&entity).into_iter().flatten().map(|(name, _)| name);
+            for attribute in names.filter(|name| !schema::is_internal(name)) {
+                let versions = self.values.conflicts(&entity, attribute);
+                // Two members may have written the same.
+                let as_set = |list: &str| BTreeSet::from_iter(attributes::listed(list));
+                let is_same = |one: &str, other| one == other || (attribute == GROUPS && as_set(one) == as_set(other));
+                if versions.windows(2).all(|two| is_same(&two[0].value, &two[1].value)) {
+                    continue;
+                }
+                let value = |version: collective_db::Version| AttributeValue {
+                    value: Some(secrets::shown(attribute, &version.value).to_owned()),
+                    written_by: Some(authors.name(version.actor)),
+                    written_at: Some(time_text(version.time)),
+                    ..Default::default()
+                };
+                let values = versions.into_iter().map(value).collect();
+                conflicts.push(Conflict { node: name.clone(), attribute: attribute.to_owned(), values });
+            }
+        }
+        Conflicts { schema: Default::default(), stale: self.standing != Standing::Seated, conflicts }
+    }
+
+    fn groups(&self) -> Groups {
+        let counts = attributes::Nodes::new(&self.values).sizes();
+        Groups {
+            schema: Default::default(),
+            stale: self.is_stale_for(&[]),
+            groups: counts.into_iter().map(|(group, nodes)| GroupSummary { group, nodes }).collect(),
+        }
+    }
+
+    fn managers(&self, nodes: &[NodeName], why: bool) -> Managers {
+        let mut expressions = Expressions::default();
+        Managers {
+            schema: Default::default(),
+            stale: self.standing != Standing::Seated,
+            nodes: nodes.iter().map(|node| self.manager_status(node, why, &mut expressions)).collect(),
+        }
+    }
+
+    /// Returns the acting manager of a node, as far as this member knows.
+    pub(crate) fn manager_of(&self, node: &NodeName) -> Option<MemberId> {
+        // A partitioned site knows only the managers of its own nodes.
+        if self.standing == Standing::Isolated && !self.is_at_own_site(node) {
+            return None;
+        }
+        self.managers.manager_of(&self.election.roster, &self.values, node)
+    }
+
+    /// Returns the manager of a node, and why it has that one.
+    fn manager_status(&self, node: &NodeName, why: bool, expressions: &mut Expressions) -> ManagerStatus {
+        let manager = self.manager_of(node);
+        let verdict = self.election.elect(&self.values, node, || manager, expressions);
+        let name_of = |id| self.election.roster.member(id).map(|member| member.name.clone());
+        let manager = manager.and_then(name_of);
+        let reason = match (self.standing_for(node), &manager) {
+            (Standing::Rejoining, None) => unknown_because(
+                "this member is still resyncing after regaining quorum; to wait for it: collective wait --converged",
+            ),
+            _ => self.reason(node, manager.as_ref(), &verdict),
+        };
+        ManagerStatus {
+            reason,
+            site: self.site_of(node).cloned(),
+            ..status_of(&self.values, node, manager, why, verdict)
+        }
+    }
+
+    /// Returns why a node has its manager. For a node without one, returns the cause and the next command to type.
+    fn reason(&self, node: &NodeName, manager: Option<&MemberName>, verdict: &ElectionResult) -> String {
+        let reason = &verdict.reason;
+        if manager.is_some() {
+            return reason.to_string();
+        }
+        if let Some(site) = self.unreachable_site(node) {
+            return unknown_because(&site.refusal(None).message);
+        }
+        match (self.standing_for(node), &verdict.desired) {
+            (Standing::Isolated, _) => unknown_because("this member has no quorum; for details: collective status"),
+            (_, Some(desired)) => {
+                format!("{desired} was elected but has not taken over yet; for its state: collective members {desired}")
+            }
+            (_, None) => match reason {
+                Reason::Unmanaged => {
+                    format!(
+                        "{reason}; to set candidates: collective attrib {node} \
+                         collective.managercandidates=MEMBERS"
+                    )
+                }
+                Reason::PinnedUnknown(_) | Reason::Unreadable(_) => {
+                    format!("{reason}; check the attributes: collective attrib {node} manager managercandidates")
+                }
+                _ => format!("{reason}; check the members: collective members"),
+            },
+        }
+    }
+}
+
+fn unknown_because(cause: &str) -> String {
+    format!("{} because {cause}", ManagerStatus::UNKNOWN)
+}
+
+/// Answers [`Request::PastChanges`].
+fn past_changes(past: &ChangeHistory, after: u64, if_whole: bool) -> Response {
+    let lacks_some = !past.is_whole();
+    if if_whole && lacks_some {
+        return Refusal::new(ErrorCode::NotFound, "this member's history is also incomplete", "try another member")
+            .into();
+    }
+    let Some((changes, next)) = past.part(after) else {
+        return Refusal::new(ErrorCode::NotFound, "no such database document", "documents are numbered 0 to 64").into();
+    };
+    let changes = collective_db::pack(&changes);
+    Response::PastChanges(PastChanges { changes, next, lacks_some, ..PastChanges::default() })
+}
+
+/// The result of a lookup.
+#[allow(clippy::large_enum_variant, reason = "it is only returned, never stored")]
+enum Found {
+    /// The whole answer.
+    Whole(Response),
+    /// The answer has an entry for each of these nodes.
+    Each(Question, Vec<NodeName>),
+}
+
+/// The data that a request needs about each node.
+#[derive(Clone, Debug)]
+pub(crate) enum Question {
+    /// Its attributes.
+    Attributes(Chosen),
+    /// Its attributes with concurrent values.
+    Conflicts,
+    /// Its manager, and with `why` also the members that were ruled out.
+    Managers { why: bool },
+}
+
+/// The attributes that a request asks for.
+#[derive(Clone, Debug)]
+pub(crate) struct Chosen {
+    /// Their full names, with `*` as a wildcard. Empty for all attributes.
+    patterns: Vec<String>,
+    /// Attributes that were requested by name. They are listed even without a value, unless there are others below
+    /// them.
+    asked: Vec<AttributeName>,
+    /// Whether to include the author of each value.
+    blame: bool,
+}
+
+impl Chosen {
+    pub(crate) fn new(names: &[String], blame: bool) -> Result<Self, Refusal> {
+        let pattern = |name: &String| {
+            let name = schema::resolve(name);
+            if schema::is_family(name) { format!("{name}.*") } else { name.to_owned() }
+        };
+        let patterns: Vec<_> = names.iter().map(pattern).collect();
+        let asked = patterns.iter().filter(|name| !schema::is_pattern(name)).map(|name| attributes::check_name(name));
+        let asked = asked.collect::<Result<_, _>>().map_err(|error| refuse_attribute(&error))?;
+        Ok(Self { patterns, asked, blame })
+    }
+
+    pub(crate) fn choose(&self, name: &str) -> Option<AttributeName> {
+        let is_one = |pattern: &String| schema::matches(pattern, name) || schema::is_below(name, pattern);
+        let is_meant = self.patterns.is_empty() || self.patterns.iter().any(is_one);
+        if is_meant { AttributeName::new(name).ok() } else { None }
+    }
+}
+
+/// Returns the manager of a node, and how it was elected.
+pub fn status_of(
+    values: &Values,
+    node: &NodeName,
+    manager: Option<MemberName>,
+    why: bool,
+    verdict: ElectionResult,
+) -> ManagerStatus {
+    let token = record_of(values, node).filter(|record| Some(&record.value) == manager.as_ref());
+    let ruled_out =
+        |ranked: &Ranked| Some(RuledOut { member: ranked.member.clone(), reason: ranked.ruled_out?.to_string() });
+    ManagerStatus {
+        node: node.clone(),
+        site: None,
+        token: token.map(|record| record.token.to_string()),
+        reason: verdict.reason.to_string(),
+        manager,
+        candidates: verdict.ranked.iter().map(|ranked| ranked.member.clone()).collect(),
+        ruled_out: if why { verdict.ranked.iter().filter_map(ruled_out).collect() } else { Vec::new() },
+        desired: verdict.desired,
+        preferred: verdict.preferred,
+        unknown: verdict.unknown,
+    }
+}
+
+/// Looks up the names of the members that wrote values.
+struct Authors<'a> {
+    contestants: &'a ElectionSnapshot,
+    known: BTreeMap<Actor, String>,
+}
+
+impl Authors<'_> {
+    fn name(&mut self, actor: Actor) -> String {
+        let roster = &self.contestants.roster;
+        let look_up = || {
+            let id = roster.by_prefix(actor.prefix());
+            let member = id.and_then(|id| roster.member(id)).map(|member| member.name.clone());
+            let name = member.or_else(|| Some(roster.removed(id?)?.name.clone()));
+            name.or_else(|| id.map(|_| unknown_member())).map_or_else(|| actor.to_string(), |name| name.to_string())
+        };
+        self.known.entry(actor).or_insert_with(look_up).clone()
+    }
+}
+
+fn named(nodes: Vec<NodeName>) -> Nodes {
+    Nodes { folded: fold(&nodes), nodes, ..Nodes::default() }
+}

@@ -1,0 +1,123 @@
+//! Streams large responses in chunks. Each chunk is built on demand, so a response about a hundred thousand nodes is
+//! never in memory as a whole.
+
+use collective_api::{Ran, Refusal, Response, SavedDocument, SavedDocuments};
+use collective_db::ChangeHistory;
+use collective_types::name::NodeName;
+use data_encoding::BASE64;
+
+use crate::action_results::ActionResults;
+use crate::lookups::snapshot::{Question, ReadSnapshot};
+
+/// Maximum number of nodes that one part covers. Creating a part takes about a millisecond.
+const PART_NODES: usize = 100;
+
+/// The answer to a request.
+#[derive(Clone, Debug, derive_more::From)]
+pub enum Answer {
+    /// The whole answer.
+    #[from(Response, Refusal)]
+    Whole(Response),
+    /// The answer in parts.
+    Parts(AnswerStream),
+}
+
+impl Answer {
+    /// Returns the whole answer.
+    pub fn whole(self) -> Response {
+        match self {
+            Self::Whole(response) => response,
+            Self::Parts(parts) => parts.whole(),
+        }
+    }
+}
+
+impl From<ActionResults> for Answer {
+    fn from(results: ActionResults) -> Self {
+        Self::Parts(AnswerStream(Entries::Results(results)))
+    }
+}
+
+/// An answer with a long list, split into responses that have a few entries each. Apart from the entries, the responses
+/// are equal.
+#[derive(Clone, Debug)]
+pub struct AnswerStream(Entries);
+
+/// The source of the streamed entries.
+#[derive(Clone, Debug)]
+enum Entries {
+    /// Nodes. `done` of them were covered.
+    Nodes { snapshot: Box<ReadSnapshot>, question: Question, nodes: Vec<NodeName>, done: usize },
+    /// Documents, each of which is an entry. `frame` is the answer without them.
+    Documents { frame: SavedDocuments, past: Box<ChangeHistory> },
+    /// The results of an action.
+    Results(ActionResults),
+}
+
+impl AnswerStream {
+    /// Creates an answer with an entry for each node or conflict.
+    pub(crate) fn of_nodes(snapshot: ReadSnapshot, question: Question, nodes: Vec<NodeName>) -> Self {
+        Self(Entries::Nodes { snapshot: Box::new(snapshot), question, nodes, done: 0 })
+    }
+
+    /// Creates an answer with an entry for each document.
+    pub(crate) fn of_documents(frame: SavedDocuments, past: ChangeHistory) -> Self {
+        Self(Entries::Documents { frame, past: Box::new(past) })
+    }
+
+    /// Returns the response without any entries.
+    pub fn frame(&self) -> Response {
+        match &self.0 {
+            Entries::Nodes { snapshot, question, .. } => snapshot.answer_for(question, &[]),
+            Entries::Documents { frame, .. } => Response::Documents(frame.clone()),
+            Entries::Results(_) => Response::Ran(Ran::default()),
+        }
+    }
+
+    /// Returns the response with all entries.
+    fn whole(self) -> Response {
+        match self.0 {
+            Entries::Nodes { snapshot, question, nodes, done } => snapshot.answer_for(&question, &nodes[done..]),
+            Entries::Documents { frame, mut past } => {
+                let documents = std::iter::from_fn(|| saved_document(&mut past)).collect();
+                Response::Documents(SavedDocuments { documents, ..frame })
+            }
+            Entries::Results(mut results) => {
+                Response::Ran(Ran { results: std::iter::from_fn(|| results.pop_front()).collect(), ..Ran::default() })
+            }
+        }
+    }
+}
+
+impl Iterator for AnswerStream {
+    type Item = Response;
+
+    /// Returns the response with the next entries. It may have none.
+    fn next(&mut self) -> Option<Response> {
+        match &mut self.0 {
+            Entries::Nodes { snapshot, question, nodes, done } => {
+                let left = &nodes[*done..];
+                let part = &left[..left.len().min(PART_NODES)];
+                *done += part.len();
+                (!part.is_empty()).then(|| snapshot.answer_for(question, part))
+            }
+            Entries::Documents { frame, past } => {
+                let documents = vec![saved_document(past)?];
+                Some(Response::Documents(SavedDocuments { documents, ..frame.clone() }))
+            }
+            Entries::Results(results) => {
+                Some(Response::Ran(Ran { results: vec![results.pop_front()?], ..Ran::default() }))
+            }
+        }
+    }
+}
+
+/// Takes the next document for a backup.
+fn saved_document(past: &mut ChangeHistory) -> Option<SavedDocument> {
+    let saved = past.take_first()?;
+    Some(SavedDocument {
+        document: saved.shard.number(),
+        heads: saved.heads.iter().map(ToString::to_string).collect(),
+        automerge: BASE64.encode(&saved.bytes),
+    })
+}

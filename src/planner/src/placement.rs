@@ -1,0 +1,19 @@
+//! Which member manages a node and which members vote: the election, its stored records, and forecasts.
+
+pub mod assignment_records;
+pub mod assignments;
+pub mod balance;
+pub mod candidate_lists;
+pub mod candidates;
+pub mod elastic;
+pub mod election;
+pub mod eligibility;
+pub mod forecast;
+pub mod manager_records;
+pub mod managers;
+pub mod member_name;
+pub mod reach;
+pub mod rebalance;
+pub mod shared_bmc;
+pub mod vote_obstacles;
+pub mod voters;

@@ -1,0 +1,91 @@
+//! The snapshot of the candidates from which managers are elected.
+
+use std::borrow::Cow;
+
+use collective_db::Values;
+use collective_nodes::attributes::Lineage;
+use collective_nodes::schema::{CANDIDATES, MANAGER};
+use collective_types::identity::MemberId;
+use collective_types::name::{MemberName, NodeName};
+use collective_types::roster::Roster;
+use collective_types::safeguards::{HOLDER_KEEPS_NODE, ONLY_SITE_MANAGES};
+
+use crate::placement::election::{
+    self, Candidates, ElectionInput, ElectionResult, Expressions, FailBack, Policy, list_of,
+};
+use crate::placement::eligibility::{may_be_pinned, members_of};
+use crate::placement::manager_records::{lease_id, record_of};
+use crate::placement::shared_bmc::shared_bmc;
+
+/// The value of the drain setting with which a member terminates its actions. Older releases do so with any value.
+pub const DRAIN_NOW: &str = "now";
+
+/// The input of elections apart from the nodes themselves, at one moment.
+#[derive(Clone, Debug)]
+pub struct ElectionSnapshot {
+    pub roster: Roster,
+    pub candidates: Candidates,
+}
+
+impl ElectionSnapshot {
+    /// Elects the manager of one node. `held_by` returns the holder according to the voters' claims.
+    pub(crate) fn elect(
+        &self,
+        values: &Values,
+        node: &NodeName,
+        held_by: impl Fn() -> Option<MemberId>,
+        expressions: &mut Expressions,
+    ) -> ElectionResult {
+        verdict((&self.roster, &self.candidates), values, node, held_by, expressions, election::elect)
+    }
+}
+
+pub fn verdict(
+    (roster, electorate): (&Roster, &Candidates),
+    values: &Values,
+    node: &NodeName,
+    held_by: impl Fn() -> Option<MemberId>,
+    expressions: &mut Expressions,
+    elect: impl Fn(&ElectionInput<'_>, &Candidates, &mut Expressions) -> ElectionResult,
+) -> ElectionResult {
+    let lineage = Lineage::new(values, node);
+    let value = |attribute: &str| lineage.get(attribute).and_then(|found| found.filled());
+    let record = record_of(values, node);
+    let id_of = |name: &MemberName| roster.by_name(name).map(|member| member.id);
+    let recorded = || id_of(&record.as_ref()?.value);
+    // If the node is being handed over, its next manager counts as the holder.
+    let handed_to = record.as_ref().and_then(|record| id_of(record.to.as_ref()?));
+    let mut pinned = value(MANAGER);
+    let mut candidates = value(CANDIDATES).map(Cow::Borrowed);
+    let site = roster.sites().of_id(lease_id(values, node));
+    if ONLY_SITE_MANAGES.forbids(!roster.sites().is_empty()) {
+        let is_parked = candidates.is_none() && pinned.is_none() && lineage.get(CANDIDATES).is_some();
+        if site.is_some() {
+            pinned = pinned.filter(|name| MemberName::new(name).is_ok_and(|name| may_be_pinned(roster, site, &name)));
+        }
+        let is_only_pinned = pinned.is_some() && candidates.is_none();
+        candidates = candidates.and_then(|text| expressions.for_owner(&text, electorate, roster, site)).map(Cow::Owned);
+        // R20: if the attributes of a site's node name none of its members, all of them may manage it.
+        if site.is_some() && candidates.is_none() && !is_only_pinned && !is_parked {
+            candidates = list_of(&members_of(roster, site)).map(Cow::Owned);
+        }
+    }
+    let is_allowed = |id: &MemberId| site.is_none_or(|site| ONLY_SITE_MANAGES.requires(site.members.contains(id)));
+    let input = ElectionInput {
+        cluster: roster.cluster,
+        node,
+        pinned,
+        candidates: candidates.as_deref(),
+        policy: value("collective.managerpolicy").map(Policy::from_attribute).unwrap_or_default(),
+        fail_back: value("collective.failback").map(FailBack::from_attribute).unwrap_or_default(),
+        holder: HOLDER_KEEPS_NODE.prefers(handed_to.or_else(held_by).or_else(recorded).filter(is_allowed), || None),
+        despite: record.as_ref().and_then(|record| record.despite.as_ref()).map(MemberName::as_str),
+    };
+    match shared_bmc(values, &lineage, node) {
+        // Nodes that share a BMC are ranked under its name, so that they get the same manager.
+        Some((bmc, grouping)) if input.policy == Policy::Spread => {
+            election::elect_as(&ElectionInput { node: &bmc, ..input }, electorate, expressions, grouping)
+        }
+        _ => elect(&input, electorate, expressions),
+    }
+}

@@ -1,0 +1,101 @@
+//! What-if analysis: predicts where nodes would fail over if given members were lost, by running the real election on a
+//! copy of the state without them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use collective_api::{ErrorCode, Forecast, NodeMoves, Refusal, SiteForecast, StrandedNodes};
+use collective_types::name::{MemberName, NodeName, SiteName};
+use collective_types::roster::{Site, SitePhase};
+
+use crate::lookups::fold;
+use crate::lookups::snapshot::ReadSnapshot;
+use crate::placement::election::{Exclusion, Expressions, Ranked};
+
+/// How a node's candidates are shown if it has none.
+const NOBODY: &str = "no member";
+
+impl ReadSnapshot {
+    /// Returns which nodes would move, and which would have no manager.
+    pub(crate) fn forecast(&self, lost: &[MemberName]) -> Result<Forecast, Refusal> {
+        let mut election = self.election.clone();
+        for name in lost {
+            let Some(member) = election.roster.by_name(name) else {
+                return Err(Refusal::new(
+                    ErrorCode::NotFound,
+                    format!("member {name} not found"),
+                    "list the members: collective members",
+                ));
+            };
+            election.candidates.set_available(member.id, false);
+        }
+        // The nodes outside of sites also lose the candidates that no longer reach a majority of the voters.
+        let without_quorum = self.votes_then.as_ref().map(|then| then.without_quorum.clone()).unwrap_or_default();
+        let mut outside_sites = election.clone();
+        for id in &without_quorum {
+            outside_sites.candidates.set_available(*id, false);
+        }
+        let roster = &self.election.roster;
+        let remains = |id| self.live.contains(&id) && roster.member(id).is_some_and(|it| !lost.contains(&it.name));
+        let is_quorate = |site: &Site| {
+            roster.is_quorum_of(site, remains) && (site.phase == SitePhase::Active || roster.is_majority(remains))
+        };
+        let mut expressions = Expressions::default();
+        let mut moves: BTreeMap<(MemberName, MemberName), Vec<NodeName>> = BTreeMap::new();
+        let mut stranded: BTreeMap<(String, Vec<MemberName>, Option<SiteName>), Vec<NodeName>> = BTreeMap::new();
+        for node in self.values.nodes() {
+            let Some(now) = self.manager_of(node).and_then(|id| election.roster.member(id)) else { continue };
+            if self.unreachable_site(node).is_some() {
+                continue;
+            }
+            let site = roster.sites().of_id(self.values.node_id(node));
+            if let Some(site) = site.filter(|site| !is_quorate(site)) {
+                let allowed = format!("site {}", site.name);
+                stranded.entry((allowed, Vec::new(), Some(site.name.clone()))).or_default().push(node.clone());
+                continue;
+            }
+            let loses_quorum = site.is_none() && without_quorum.contains(&now.id);
+            if !lost.contains(&now.name) && !loses_quorum {
+                continue;
+            }
+            let election = if site.is_some() { &election } else { &outside_sites };
+            let verdict = election.elect(&self.values, node, || Some(now.id), &mut expressions);
+            match verdict.desired {
+                Some(to) if !lost.contains(&to) => moves.entry((now.name.clone(), to)).or_default().push(node.clone()),
+                _ => {
+                    let names = verdict.ranked.iter().map(|ranked| ranked.member.as_str()).collect::<BTreeSet<_>>();
+                    let names = names.into_iter().collect::<Vec<_>>().join(",");
+                    let allowed = if names.is_empty() { NOBODY.to_owned() } else { names };
+                    let is_draining = |ranked: &&Ranked| ranked.ruled_out == Some(Exclusion::Draining);
+                    let draining = verdict.ranked.iter().filter(is_draining).map(|ranked| ranked.member.clone());
+                    let mut draining: Vec<_> = draining.filter(|name| !lost.contains(name)).collect();
+                    draining.sort();
+                    stranded.entry((allowed, draining, None)).or_default().push(node.clone());
+                }
+            }
+        }
+        let moves = moves.into_iter().map(|((from, to), nodes)| NodeMoves { from, to, folded: fold(&nodes), nodes });
+        let stranded = stranded.into_iter();
+        let of = |((allowed, draining, site), nodes): (_, Vec<_>)| StrandedNodes {
+            allowed,
+            draining,
+            site,
+            folded: fold(&nodes),
+            nodes,
+        };
+        let stranded = stranded.map(of);
+        Ok(Forecast {
+            lost: lost.to_vec(),
+            quorum: self.votes_then.as_ref().map(|then| then.most),
+            moves: moves.collect(),
+            stranded: stranded.collect(),
+            sites: roster
+                .sites()
+                .iter()
+                // An unreachable site does not depend on the members here.
+                .filter(|site| !self.sites.unreachable.contains_key(&site.name))
+                .map(|site| SiteForecast { name: site.name.clone(), quorate: is_quorate(site) })
+                .collect(),
+            ..Forecast::default()
+        })
+    }
+}

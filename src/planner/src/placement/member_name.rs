@@ -1,0 +1,94 @@
+//! Plans the writes that replace references to a member's old name after it is renamed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use collective_db::{Entity, Put};
+use collective_nodes::attributes::{Lineage, Origin};
+use collective_nodes::schema::{CANDIDATES, MANAGER};
+use collective_types::manager_record::ManagerRecord;
+use collective_types::name::{MemberName, NodeName};
+
+use crate::placement::candidate_lists::MemberRename;
+use crate::placement::election::Policy;
+use crate::planner::Planner;
+use crate::plans::PlannedWrite;
+
+/// Maximum number of groups and nodes that a note lists.
+const LISTED_MAX: usize = 5;
+const POLICY: &str = "collective.managerpolicy";
+
+impl Planner {
+    /// Plans the puts that replace a member's old name. Notes show the candidate lists that needed more than that.
+    pub(crate) fn plan_member_name(&self, from: &MemberName, to: &MemberName) -> PlannedWrite {
+        let mut puts = Vec::new();
+        let rename = MemberRename::new(from, to, self.roster.members().map(|member| member.name.clone()).collect());
+        let ordered = self.owners_of_ordered_lists();
+        // Thousands of nodes share a few lists.
+        let mut new_lists = BTreeMap::new();
+        let mut notes = Vec::new();
+        // An unreachable site has no use for the name: it has no such member.
+        let is_reached =
+            |node: &&NodeName| self.site_of(node).is_none_or(|site| !self.sites.unreachable.contains_key(&site.name));
+        let nodes = self.values.nodes().filter(is_reached).map(|node| (Entity::Node(node.clone()), node.to_string()));
+        let groups = self.values.groups().map(|group| (Entity::Group(group.clone()), format!("group {group}")));
+        for (entity, called) in nodes.chain(groups) {
+            let mut put = |attribute: &'static str, value: String| {
+                puts.push(Put { entity: entity.clone(), attribute: attribute.into(), value: Some(value) });
+            };
+            if self.values.get(&entity, MANAGER) == Some(from.as_str()) {
+                put(MANAGER, to.to_string());
+            }
+            if let Some(list) = self.values.get(&entity, CANDIDATES) {
+                let is_ordered = ordered.contains(&entity);
+                let new = new_lists.entry((list, is_ordered)).or_insert_with(|| rename.rewrite(list, is_ordered));
+                if new != list {
+                    put(CANDIDATES, new.clone());
+                    if new.replace(to.as_str(), from.as_str()) != list {
+                        notes.push(format!("{CANDIDATES} of {called} is now {new}, which selects the same members"));
+                    }
+                }
+            }
+            let named = |record: &ManagerRecord| {
+                let also = [&record.despite, &record.to];
+                record.value == *from || also.into_iter().flatten().any(|name| name == from)
+            };
+            if let Some(record) = self.record(&entity).filter(named) {
+                let follow = |name: MemberName| if name == *from { to.clone() } else { name };
+                let ManagerRecord { value, by, token, despite, to } = record;
+                let (despite, to) = (despite.map(follow), to.map(follow));
+                put(
+                    ManagerRecord::ATTRIBUTE,
+                    ManagerRecord { value: follow(value), by, token, despite, to }.to_string(),
+                );
+            }
+        }
+        if notes.len() > LISTED_MAX {
+            let more = notes.split_off(LISTED_MAX).len();
+            notes.push(format!("{CANDIDATES} was also rewritten for {more} more"));
+        }
+        // The audit record of the rename covers these puts, and they cannot be undone.
+        PlannedWrite {
+            stored_as: Some(puts),
+            message: format!("{from} is now called {to}"),
+            notes,
+            ..PlannedWrite::default()
+        }
+    }
+
+    /// Returns the nodes and groups for which the order of their candidates matters.
+    fn owners_of_ordered_lists(&self) -> BTreeSet<Entity> {
+        let is_ordered = |policy: Option<&str>| policy.map(Policy::from_attribute) == Some(Policy::Ordered);
+        let groups = self.values.groups().cloned().map(Entity::Group);
+        let mut owners: BTreeSet<_> = groups.filter(|group| is_ordered(self.values.get(group, POLICY))).collect();
+        for node in self.values.nodes() {
+            let lineage = Lineage::new(&self.values, node);
+            if is_ordered(lineage.get(POLICY).map(|found| found.value)) {
+                owners.extend(lineage.get(CANDIDATES).map(|found| match found.from {
+                    Origin::Own => Entity::Node(node.clone()),
+                    Origin::Group(group) => Entity::Group(group),
+                }));
+            }
+        }
+        owners
+    }
+}

@@ -1,0 +1,145 @@
+//! Plans the commands of one turn from one snapshot, as far as they are independent of each other (R17).
+//!
+//! After an unconfirmed write, one command of a turn may be stored and another not. So none may depend on another: each
+//! must name its nodes directly, and share no node, name or address. The others wait for the next turn.
+
+use std::collections::BTreeSet;
+
+use collective_api::{Named, Request, Wait};
+use collective_db::{Entity, Requester};
+use collective_nodes::addresses::Address;
+use collective_types::name::NodeName;
+use collective_types::safeguards::INDEPENDENT_COMMANDS;
+
+use crate::attributes::targets::spelt_out;
+use crate::planner::Planner;
+use crate::planner::capacity::CHUNK_PUTS;
+use crate::planning::{Owners, Plan, RequestId, Subject};
+use crate::plans::PlannedWrite;
+use crate::rights::review::Compared;
+
+/// The maximum length of the noderange of a command that shares its turn, and the maximum number of its nodes.
+const NODERANGE_BYTES_MAX: usize = 1_024;
+const NODES_MAX: usize = 100;
+
+/// One command of a turn.
+#[derive(Debug)]
+pub struct TurnCommand {
+    pub id: RequestId,
+    pub subject: Subject,
+    pub requester: Option<Requester>,
+    pub entropy: [u8; 40],
+}
+
+/// The resources that a write needs exclusively.
+#[derive(Clone, Debug)]
+pub(crate) enum Claims {
+    Only { nodes: BTreeSet<NodeName>, addresses: BTreeSet<Address> },
+    Everything,
+}
+
+impl Claims {
+    pub(crate) fn of(plan: &PlannedWrite) -> Self {
+        let Compared::Addresses(addresses) = &plan.compared else { return Self::Everything };
+        if plan.puts.len() > CHUNK_PUTS {
+            return Self::Everything;
+        }
+        let mut nodes = BTreeSet::new();
+        for put in plan.puts.iter().chain(&plan.unchanged).chain(&plan.redefined) {
+            // Every command reads groups and settings.
+            let Entity::Node(node) = &put.entity else { return Self::Everything };
+            nodes.insert(node.clone());
+        }
+        Self::Only { nodes, addresses: addresses.clone() }
+    }
+}
+
+/// The resources that the commands of a turn use.
+#[derive(Default)]
+struct Taken {
+    /// The names and IDs of nodes in lowercase, because a definition looks for names that differ only in case.
+    names: BTreeSet<String>,
+    addresses: BTreeSet<Address>,
+    puts: usize,
+}
+
+/// Returns whether a command may be independent of others. This is quick; [`Planner::run_turn`] decides.
+pub fn may_share_turn(subject: &Subject) -> bool {
+    let Subject::Request(request) = subject else { return false };
+    // The commands of a turn are confirmed together.
+    let waits_for_all = matches!(
+        request,
+        Request::SetAttributes { wait: Wait::All, .. } | Request::SetAttributesIf { wait: Wait::All, .. }
+    );
+    let names_few = match request.named() {
+        Named::Range(nodes) => nodes.len() <= NODERANGE_BYTES_MAX,
+        Named::Node(_) => true,
+        Named::Nothing | Named::Rename(..) | Named::Machines(_) | Named::Groups => false,
+    };
+    names_few && !waits_for_all
+}
+
+impl Planner {
+    /// Returns the plan of each command. The first is always planned; others may be told to queue again.
+    pub fn run_turn(mut self, commands: Vec<TurnCommand>) -> Vec<(RequestId, Plan)> {
+        let mut plans = Vec::with_capacity(commands.len());
+        let mut taken = Taken::default();
+        let mut is_full = commands.len() == 1;
+        for TurnCommand { id, subject, requester, entropy } in commands {
+            self.switch_to(id, requester, entropy);
+            let shared = if is_full { None } else { self.plan_beside(&subject, &mut taken) };
+            let plan = match shared {
+                Some(plan) => plan,
+                None if plans.is_empty() => {
+                    is_full = true;
+                    self.run(subject)
+                }
+                None => Plan::Queue(Owners::default(), subject),
+            };
+            is_full |= taken.puts >= CHUNK_PUTS;
+            plans.push((id, plan));
+        }
+        plans
+    }
+
+    /// Plans a command and notes what it uses, unless it depends on the others of its turn or they on it.
+    fn plan_beside(&self, subject: &Subject, taken: &mut Taken) -> Option<Plan> {
+        let named = self.named_directly(subject)?;
+        let mut names = BTreeSet::new();
+        for node in &named {
+            // A new node may get the ID of a removed one that had another name.
+            let id = self.values.id(&Entity::Node(node.clone()));
+            names.extend([node.as_str(), id.name()].map(str::to_ascii_lowercase));
+        }
+        if !INDEPENDENT_COMMANDS.requires(taken.names.is_disjoint(&names)) {
+            return None;
+        }
+        let plan = self.run(subject.clone());
+        match &plan {
+            Plan::Reply(_) | Plan::Queue(..) => {}
+            Plan::Write(write) => {
+                let Claims::Only { nodes, addresses } = &write.claims else { return None };
+                if !nodes.is_subset(&named) || !INDEPENDENT_COMMANDS.requires(taken.addresses.is_disjoint(addresses)) {
+                    return None;
+                }
+                taken.addresses.extend(addresses.iter().cloned());
+                taken.puts += write.batches.iter().map(|batch| batch.puts()).sum::<usize>();
+            }
+            Plan::Prepare(..) | Plan::CreateKey(_) | Plan::Execute(..) => return None,
+        }
+        taken.names.append(&mut names);
+        Some(plan)
+    }
+
+    /// Returns the nodes of a command, if no stored value decides which those are.
+    fn named_directly(&self, subject: &Subject) -> Option<BTreeSet<NodeName>> {
+        let Subject::Request(request) = subject else { return None };
+        let text = match request.named() {
+            Named::Node(node) => return Some([node.clone()].into()),
+            Named::Range(text) => text,
+            Named::Nothing | Named::Rename(..) | Named::Machines(_) | Named::Groups => return None,
+        };
+        let nodes = spelt_out(&self.values, text)?;
+        (nodes.len() <= NODES_MAX).then_some(nodes)
+    }
+}

@@ -1,0 +1,449 @@
+//! Plans write requests: all changes are computed and validated before anything is stored.
+
+use std::collections::BTreeSet;
+
+use collective_api::{ErrorCode, Refusal, Request, Response, StateChange, Target, Wait};
+use collective_db::internal_keys::DRAIN_PREFIX;
+use collective_db::{Entity, PRESENT, Put, Values};
+use collective_nodes::attributes::plan::Draft;
+use collective_nodes::attributes::{self, Assignment, Owner, Source};
+use collective_nodes::schema::{self, MANAGER};
+use collective_nodes::secrets;
+use collective_types::count::count;
+use collective_types::manager_record::ManagerRecord;
+use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
+
+use crate::attributes::advice::{notes_on_change, notes_on_expressions};
+use crate::attributes::credentials::Replay;
+use crate::attributes::names::{note_on_case, note_on_dashes, owners_of, refuse_shared_name, spelt_names};
+use crate::attributes::overridden::notes_on_overrides;
+use crate::attributes::restore::called;
+use crate::deployment as boot;
+use crate::lookups::{owners, place, some_of, unserved};
+use crate::placement::candidates::DRAIN_NOW;
+use crate::placement::manager_records::put_record;
+use crate::planner::{Planner, footprint};
+use crate::refusals::{member_named, refuse_attribute};
+use crate::rights::review::{Compared, ReviewContext, review};
+
+/// What a request would write.
+#[derive(Debug, Default)]
+pub(crate) struct PlannedWrite {
+    pub(crate) puts: Vec<Put>,
+    /// What is stored instead, if `puts` only shows the effect: a rename is one put, but moves all values to a new name.
+    pub(crate) stored_as: Option<Vec<Put>>,
+    /// The present values of the nodes and groups that it writes to, if an interrupted removal of those may still arrive.
+    pub(crate) redefined: Vec<Put>,
+    /// The requested values that are set already.
+    pub(crate) unchanged: Vec<Put>,
+    /// Internal values that are written with it. They need no right, and are no change to report.
+    pub(crate) bookkeeping: Vec<Put>,
+    /// Internal values that are stored even if the command reports that nothing has changed.
+    pub(crate) unreported: Vec<Put>,
+    pub(crate) message: String,
+    pub(crate) notes: Vec<String>,
+    /// What its preview lists, beside the attributes that change.
+    pub(crate) changes: Vec<String>,
+    /// The response to send in place of the message.
+    pub(crate) output: Option<Box<Response>>,
+    /// The new states of nodes, which are announced once the write is confirmed.
+    pub(crate) events: Vec<(NodeName, StateChange)>,
+    pub(crate) wait: Wait,
+    pub(crate) dry_run: bool,
+    /// Whether it only overrules writes that may still arrive, and so is no change to report.
+    pub(crate) is_precaution: bool,
+    /// Whether it brings back what was there before.
+    pub(crate) is_undo: bool,
+    /// Whether its values come from a file or the history, so that the user may not know what they replace.
+    pub(crate) is_replay: bool,
+    /// What its review has compared with the other nodes.
+    pub(crate) compared: Compared,
+}
+
+impl PlannedWrite {
+    /// Returns the puts that are stored.
+    pub(crate) fn stored(&self) -> &[Put] {
+        self.stored_as.as_ref().unwrap_or(&self.puts)
+    }
+}
+
+/// Where the values of a write come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ValueSource {
+    Typed,
+    /// An imported file.
+    File,
+    /// The history or a backup.
+    Past,
+}
+
+impl Planner {
+    /// Computes what a request would write.
+    pub(crate) fn plan(&self, request: Request) -> Result<PlannedWrite, Refusal> {
+        if let Request::ImportParsed { inventory, dry_run } = request {
+            return self.plan_import(*inventory, dry_run);
+        }
+        let dry_run = request.is_dry_run();
+        let request = request.previewed();
+        let mut plan = PlannedWrite { dry_run, ..self.plan_values(request, dry_run)? };
+        if matches!(request, Request::RenameNode { .. } | Request::RenameGroup { .. } | Request::RemoveGroups { .. }) {
+            plan.notes.extend(self.notes_on_rights(&plan.puts));
+        }
+        if self.is_undo() {
+            self.keep_credentials(&mut plan, Replay::Undo)?;
+        } else {
+            self.carry_over_rotations(&mut plan);
+        }
+        self.complete(&mut plan, if self.is_undo() { ValueSource::Past } else { ValueSource::Typed })?;
+        self.with_secrets(plan)
+    }
+
+    /// Adjusts the values that Collective maintains itself: the numbers of nodes and the states of deployments.
+    pub(crate) fn complete(&self, plan: &mut PlannedWrite, source: ValueSource) -> Result<(), Refusal> {
+        if source == ValueSource::Past {
+            let nodes = boot::keep_deployments(self.boot_data(), &mut plan.puts);
+            if !nodes.is_empty() {
+                plan.notes.push(format!(
+                    "! the deployment of {} was not restarted; to start it: collective deploy",
+                    some_of(&nodes)
+                ));
+            }
+        }
+        self.number_nodes(plan, source)
+    }
+
+    /// Authorizes the effect of a plan, and adds the warnings and the internal values that follow from it.
+    pub(crate) fn review(&self, plan: &mut PlannedWrite) -> Result<(), Refusal> {
+        // The right to deploy covers the values that record a deployment.
+        if boot::is_deployment_write(&plan.puts) {
+            return Ok(());
+        }
+        let person = self.person();
+        let keyring = plan.is_replay.then(|| self.sealer().keyring());
+        let context = ReviewContext {
+            person,
+            roster: &self.roster,
+            now: self.now,
+            is_undo: plan.is_undo,
+            replay_keys: keyring.as_ref(),
+            discovered: &self.discovered,
+            addresses: &self.addresses,
+            member_addresses: &self.member_addresses,
+        };
+        let review = review(&self.values, &plan.puts, context)?;
+        plan.notes.extend(review.warnings);
+        plan.puts.extend(review.puts);
+        plan.compared = review.compared;
+        plan.puts.append(&mut plan.bookkeeping);
+        Ok(())
+    }
+
+    /// Seals the secrets of a plan. A dry run keeps only those that would change.
+    fn with_secrets(&self, mut plan: PlannedWrite) -> Result<PlannedWrite, Refusal> {
+        if plan.dry_run && !self.sealer().has_key() {
+            return Ok(plan);
+        }
+        if self.sealer().seal(&mut plan.puts)? > 0 {
+            let message = "a secret was encrypted by another collective, whose key is not available";
+            return Err(Refusal::new(
+                ErrorCode::BadData,
+                message,
+                "nothing was changed; set the secret to its clear-text value",
+            ));
+        }
+        if plan.dry_run {
+            let is_new = |put: &Put| self.values.get(&put.entity, &put.attribute) != put.value.as_deref();
+            plan.puts.retain(|put| !schema::is_sealed(&put.attribute) || is_new(put));
+        }
+        Ok(plan)
+    }
+
+    /// Computes the values that a request sets.
+    fn plan_values(&self, request: &Request, dry_run: bool) -> Result<PlannedWrite, Refusal> {
+        match request {
+            Request::SetAttributes { target, assignments, clear, wait, yes, .. }
+            | Request::SetAttributesIf { target, assignments, clear, wait, yes, .. } => {
+                let plan = self.plan_set(target, assignments, clear, RequestOptions::new(*yes, dry_run))?;
+                if let Request::SetAttributesIf { conditions, .. } = request {
+                    self.check_conditions(target, conditions)?;
+                }
+                Ok(PlannedWrite { wait: *wait, ..plan })
+            }
+            Request::RemoveNodes { nodes, yes, .. } => {
+                self.plan_remove_nodes(nodes, RequestOptions::new(*yes, dry_run))
+            }
+            Request::RemoveGroups { groups, .. } => self.plan_remove_groups(groups, RequestOptions::new(true, dry_run)),
+            Request::Move { nodes, to, .. } => self.plan_move(nodes, to, RequestOptions::new(true, dry_run)),
+            Request::RestoreSettings { settings, .. } => self.plan_restore_settings(settings, dry_run),
+            Request::Adopt { machines, replace, .. } => self.plan_adoption(machines, *replace, dry_run),
+            Request::DefineNodes { nodes, assignments } => self.plan_define(nodes, assignments, true),
+            Request::DefineGroups { groups, assignments } => self.plan_define(groups, assignments, false),
+            Request::RenameNode { node, to } => self.plan_rename(node, to),
+            Request::RenameGroup { group, to } => self.plan_rename_group(group, to),
+            Request::ShareAction { action, definition, .. } => self.plan_share(action, definition.as_ref()),
+            Request::ShareHook { hook, script } => self.plan_share_hook(hook, script.as_ref()),
+            Request::Grant { to, rights, nodes } => self.plan_grant(to, rights, nodes.as_deref()),
+            Request::Revoke { from, rights, nodes } => self.plan_revoke(from, rights, nodes.as_deref()),
+            Request::Reserve { nodes, for_ms, reason } => self.plan_reserve(nodes, self.signature(), *for_ms, reason),
+            Request::Release { nodes, anyway } => self.plan_release(nodes, &self.signature(), *anyway),
+            Request::Drain { member, drain, now } => self.plan_drain(member, *drain, *now),
+            Request::Voters { ideal, replace_after_ms } => Ok(self.plan_voters(*ideal, *replace_after_ms)),
+            Request::Claim { node, assignments } => self.plan_claim(node, assignments),
+            Request::CreateToken { name, rights, nodes, ttl_ms } => {
+                self.plan_token(name, rights, nodes.as_deref(), *ttl_ms)
+            }
+            Request::RevokeToken { name } => self.plan_token_revocation(name),
+            Request::LeaseAddress { hwaddr, address, declined } => self.plan_lease(*hwaddr, *address, *declined),
+            Request::AddProfile { .. }
+            | Request::AddProfileForDeployment { .. }
+            | Request::StageProfile { .. }
+            | Request::RemoveProfile { .. }
+            | Request::TrustHostKeys { .. }
+            | Request::ArmForJob { .. }
+            | Request::RollBackProfile { .. }
+            | Request::RecordSync { .. }
+            | Request::AllowPrivateFiles { .. }
+            | Request::StartBoot { .. }
+            | Request::ExpireDeployment { .. }
+            | Request::Deploy { .. }
+            | Request::CancelDeployment { .. }
+            | Request::StartInstallation { .. }
+            | Request::ReportInstallation { .. }
+            | Request::RegisterBootNetworks { .. }
+            | Request::RegisterBootServer { .. } => self.plan_deployment(request),
+            _ => Err(unserved()),
+        }
+    }
+
+    fn plan_set(
+        &self,
+        target: &Target,
+        assignments: &[String],
+        clear: &[String],
+        ask: RequestOptions,
+    ) -> Result<PlannedWrite, Refusal> {
+        let owners = match target {
+            Target::Nodes(expression) => {
+                let meant = self.select_nodes(expression)?;
+                meant.require_confirmation(ask.yes)?;
+                meant.owners()
+            }
+            Target::Group(_) => owners(&self.values, target)?,
+        };
+        let mut parsed = parse_all(assignments)?;
+        for name in clear {
+            parsed.push(attributes::parse_clear(name).map_err(|error| refuse_attribute(&error))?);
+        }
+        let stored = &self.values;
+        self.memory.spend(footprint::of_assignments(stored, &owners, &parsed))?;
+        let changes = self.draft().plan(&owners, &parsed).map_err(|error| refuse_attribute(&error))?;
+        let what = match target {
+            Target::Group(group) => format!("group {group}"),
+            Target::Nodes(_) => count(owners.len(), "node"),
+        };
+        let mut notes = notes_on_overrides(stored, &owners, &parsed, &changes);
+        notes.extend(notes_on_expressions(stored, &owners, &parsed, &changes));
+        let mut plan = self.plan_of(changes, ask.describe(&what, "set"))?;
+        plan.notes.extend(notes);
+        // The assignments of an undo were not typed, so they contain no mistakes to point out.
+        if !self.is_undo() {
+            plan.notes.extend(notes_on_change(stored, target, &owners, &parsed));
+        }
+        Ok(PlannedWrite { unchanged: self.unchanged_values(&owners, &parsed, &plan.puts), ..plan })
+    }
+
+    fn plan_define(&self, names: &str, assignments: &[String], nodes: bool) -> Result<PlannedWrite, Refusal> {
+        let spelt = spelt_names(names)?;
+        let owners = if nodes {
+            owners_of(&spelt, NodeName::new, Owner::Node)
+        } else {
+            owners_of(&spelt, GroupName::new, Owner::Group)
+        }?;
+        let stored = &self.values;
+        owners.iter().try_for_each(|owner| refuse_shared_name(stored, owner))?;
+        let assignments = parse_all(assignments)?;
+        self.memory.spend(footprint::of_assignments(stored, &owners, &assignments))?;
+        let changes = self.draft().plan_define(&owners, &assignments).map_err(|error| refuse_attribute(&error))?;
+        let what = count(owners.len(), if nodes { "node" } else { "group" });
+        let mut notes = notes_on_overrides(stored, &owners, &assignments, &changes);
+        notes.extend(notes_on_expressions(stored, &owners, &assignments, &changes));
+        let mut plan = self.plan_of(changes, format!("{what} defined"))?;
+        plan.notes.extend(notes);
+        plan.notes.extend(note_on_dashes(names, &spelt));
+        plan.notes.extend(note_on_case(stored, &owners));
+        Ok(plan)
+    }
+
+    fn plan_remove_nodes(&self, nodes: &str, ask: RequestOptions) -> Result<PlannedWrite, Refusal> {
+        let meant = self.select_nodes(nodes)?;
+        meant.ask_about_groups(ask.yes)?;
+        meant.require_confirmation(ask.yes)?;
+        self.refuse_rebooting(&meant.nodes)?;
+        let owners = meant.owners();
+        self.memory.spend(footprint::of_removal(&self.values, &owners))?;
+        let changes = attributes::plan_remove(&self.values, &owners).map_err(|error| refuse_attribute(&error))?;
+        let mut plan = self.plan_of(changes, ask.describe(&count(owners.len(), "node"), "removed"))?;
+        plan.puts.extend(meant.nodes.iter().filter_map(|node| self.mark_as_gone(node)));
+        plan.bookkeeping.extend(self.remember_credentials(&plan.puts));
+        plan.notes.extend(self.notes_on_ended(&meant.nodes));
+        Ok(plan)
+    }
+
+    fn plan_remove_groups(&self, groups: &str, ask: RequestOptions) -> Result<PlannedWrite, Refusal> {
+        let owners = owners_of(&spelt_names(groups)?, GroupName::new, Owner::Group)?;
+        let changes = attributes::plan_remove(&self.values, &owners).map_err(|error| refuse_attribute(&error))?;
+        let plan = self.plan_of(changes, ask.describe(&count(owners.len(), "group"), "removed"))?;
+        Ok(PlannedWrite { bookkeeping: self.remember_credentials(&plan.puts), ..plan })
+    }
+
+    fn plan_move(&self, nodes: &str, to: &MemberName, ask: RequestOptions) -> Result<PlannedWrite, Refusal> {
+        let target = member_named(&self.roster, to)?;
+        let owners = self.select_nodes(nodes)?.owners();
+        for entity in owners.iter().map(place) {
+            if let Entity::Node(node) = entity
+                && let Some(site) = self.site_of(&node).filter(|site| !site.members.contains(&target))
+            {
+                let message = format!("{node} belongs to site {}, but {to} does not", site.name);
+                return Err(Refusal::new(ErrorCode::BadData, message, "list the sites: collective site list"));
+            }
+        }
+        let assignment =
+            Assignment::Set { attribute: AttributeName::new(MANAGER).expect("a valid name"), value: to.to_string() };
+        let will = if ask.dry_run { "would" } else { "to" };
+        let mut plan = self.plan_of(
+            attributes::plan(&self.values, &owners, std::slice::from_ref(&assignment))
+                .map_err(|error| refuse_attribute(&error))?,
+            format!("{} {will} be managed by {to}", count(owners.len(), "node")),
+        )?;
+        plan.unchanged = self.unchanged_values(&owners, &[assignment], &plan.puts);
+        Ok(plan)
+    }
+
+    fn plan_drain(&self, name: &MemberName, drain: bool, now: bool) -> Result<PlannedWrite, Refusal> {
+        let member = member_named(&self.roster, name)?;
+        let value = drain.then(|| if now { DRAIN_NOW } else { "1" }.to_owned());
+        let put = Put::setting(format!("{DRAIN_PREFIX}{member}"), value);
+        let message = if drain {
+            format!("{name} is draining: it hands over its nodes and accepts no new ones")
+        } else {
+            format!("{name} can manage nodes again")
+        };
+        Ok(PlannedWrite { puts: vec![put], message, ..PlannedWrite::default() })
+    }
+
+    /// Starts the changes of a request that names its values. An undo may name any that were once stored.
+    fn draft(&self) -> Draft<'_, Values> {
+        Draft::new(&self.values).restoring(self.is_undo())
+    }
+
+    /// Makes a plan from attribute changes.
+    pub(crate) fn plan_of(&self, changes: Vec<attributes::Change>, message: String) -> Result<PlannedWrite, Refusal> {
+        let (puts, notes) = self.puts_of(changes)?;
+        Ok(PlannedWrite { puts, message, notes, ..PlannedWrite::default() })
+    }
+
+    /// Converts attribute changes to puts. Also returns notes on what is unusual about them.
+    pub(crate) fn puts_of(&self, changes: Vec<attributes::Change>) -> Result<(Vec<Put>, Vec<String>), Refusal> {
+        let members = self.roster.members().map(|member| member.name.clone()).collect();
+        let mut notes = attributes::check_managers(&changes, &members).map_err(|error| refuse_attribute(&error))?;
+        notes.extend(attributes::unusual_values(&changes));
+        let mut puts: Vec<_> = changes
+            .into_iter()
+            .map(|(owner, attribute, value)| Put { entity: place(&owner), attribute, value })
+            .collect();
+        self.clear_old_attributes(&mut puts);
+        self.show_everything(&mut puts);
+        self.mark_groups(&mut puts);
+        self.empty_new_groups(&mut puts);
+        notes.extend(boot::disarm_withdrawn(self.boot_data(), &mut puts));
+        Ok((puts, notes))
+    }
+
+    /// Clears what is left of removed nodes and groups that are defined again.
+    fn clear_old_attributes(&self, puts: &mut Vec<Put>) {
+        let mut more = Vec::new();
+        for new in puts.iter().filter(|put| &*put.attribute == PRESENT && put.value.is_some()).map(|put| &put.entity) {
+            let left = self.values.stored_attributes(new);
+            more.extend(left.map(|(attribute, _)| Put::new(new.clone(), attribute, None)));
+            // Fencing tokens must rise for the new machine of that name too, but nobody has managed it yet.
+            let token = self.token_floor(new, &self.values.id(new)).max(self.record(new).map(|record| record.token));
+            more.extend(token.map(|token| put_record(new, &ManagerRecord::of_nobody(token))));
+        }
+        if !more.is_empty() {
+            let set: BTreeSet<_> = puts.iter().map(|put| (&put.entity, &put.attribute)).collect();
+            more.retain(|put| !set.contains(&(&put.entity, &put.attribute)));
+            puts.append(&mut more);
+        }
+    }
+
+    /// Returns the values that the assignments name and that none of the puts changes.
+    pub(crate) fn unchanged_values(&self, owners: &[Owner], assignments: &[Assignment], puts: &[Put]) -> Vec<Put> {
+        let names = assignments.iter().map(Assignment::attribute);
+        let names: Vec<_> = names.filter(|name| !schema::is_pattern(name) && *name != attributes::NODES).collect();
+        let changed: BTreeSet<_> = puts.iter().map(|put| (&put.entity, &*put.attribute)).collect();
+        let mut unchanged = Vec::new();
+        for entity in owners.iter().map(place).filter(|entity| self.values.entity(entity).is_some()) {
+            for name in names.iter().filter(|name| !changed.contains(&(&entity, **name))) {
+                let value = self.values.get(&entity, name).map(str::to_owned);
+                unchanged.push(Put { entity: entity.clone(), attribute: (*name).into(), value });
+            }
+        }
+        unchanged
+    }
+
+    /// Marks the group `everything` as present. It needs no definition, but only present groups are shown.
+    pub(crate) fn show_everything(&self, puts: &mut Vec<Put>) {
+        let Ok(everything) = GroupName::new(attributes::EVERYTHING) else { return };
+        let entity = Entity::Group(everything.clone());
+        if puts.iter().any(|put| put.entity == entity) && !Source::group_exists(&self.values, &everything) {
+            puts.push(Put { entity, attribute: PRESENT.into(), value: Some("1".into()) });
+        }
+    }
+}
+
+/// The options of a request that decide the wording of its messages and whether it may change many nodes.
+#[derive(Clone, Copy)]
+struct RequestOptions {
+    /// Whether large changes are confirmed.
+    yes: bool,
+    /// Whether nothing is written.
+    dry_run: bool,
+}
+
+impl RequestOptions {
+    const fn new(yes: bool, dry_run: bool) -> Self {
+        Self { yes: yes || dry_run, dry_run }
+    }
+
+    /// Describes what was done, or what a dry run would do.
+    fn describe(self, what: &str, done: &str) -> String {
+        if self.dry_run { format!("{what} would be {done}") } else { format!("{what} {done}") }
+    }
+}
+
+pub(crate) fn parse_all(assignments: &[String]) -> Result<Vec<Assignment>, Refusal> {
+    assignments
+        .iter()
+        .map(|text| attributes::parse_assignment(text).map_err(|error| refuse_attribute(&error)))
+        .collect()
+}
+
+/// Describes in one line what a put changes; none for internal attributes.
+pub(crate) fn describe(put: &Put) -> Option<String> {
+    let Put { entity, attribute, value } = put;
+    if let Some(setting) = called(attribute)
+        && *entity == Entity::Settings
+    {
+        return Some(format!("{setting}: {}", if value.is_some() { "set" } else { "removed" }));
+    }
+    match (&**attribute, value) {
+        (PRESENT, Some(_)) => Some(format!("{entity}: created")),
+        (PRESENT, None) => Some(format!("{entity}: removed")),
+        (name, _) if name.starts_with('!') => None,
+        (name, Some(value)) => {
+            let value = secrets::shown(name, value).replace('\n', "\\n");
+            Some(format!("{entity}: {name}={value}"))
+        }
+        (name, None) => Some(format!("{entity}: {name} cleared")),
+    }
+}

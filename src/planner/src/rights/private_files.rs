@@ -1,0 +1,252 @@
+//! Ensures that a user without the right `secrets` gives no node the private overlay files of other users' images.
+//!
+//! A node may have the private files of what an administrator has given it, and its users may pass that on to their
+//! other nodes. [`Access`] stores the two cases in which the attributes of a node do not show this.
+
+use std::collections::BTreeSet;
+
+use collective_api::{
+    OVERLAY_FILE, OVERLAY_KEY, OVERLAYS, OsProfile, PRIVATE_MARK, Person, Refusal, Right, WARNING_PREFIX,
+    overlay_names, stored_name,
+};
+use collective_db::internal_keys::PRIVATE_FILES;
+use collective_db::{Put, Values};
+use collective_nodes::attributes::{EVERYTHING, GROUPS, Source};
+use collective_types::name::{GroupName, NodeName};
+use collective_types::time::WallTime;
+use serde::{Deserialize, Serialize};
+
+use crate::deployment::{BootData, PENDING_PROFILE, PROFILE, put, put_json, value_of};
+use crate::lookups::{fold, some_of};
+use crate::rights::Held;
+use crate::rights::effect::Effect;
+
+/// The exceptions of one node, by the names of images and overlays.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct Access {
+    /// What its user has taken while it was public. Private files that are added later do not reach the node.
+    withheld: BTreeSet<String>,
+    /// What it was given and its user has taken away. The user may bring that back.
+    returnable: BTreeSet<String>,
+}
+
+impl Access {
+    fn of(values: &Values, node: &NodeName) -> Self {
+        values.node_attribute(node, PRIVATE_FILES).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+    }
+
+    /// Returns the put that stores it, if it differs from the stored one.
+    fn put(&self, values: &Values, node: &NodeName) -> Option<Put> {
+        if *self == Self::of(values, node) {
+            return None;
+        }
+        Some(if *self == Self::default() {
+            put(node, PRIVATE_FILES, None)
+        } else {
+            put_json(node, PRIVATE_FILES, self)
+        })
+    }
+}
+
+/// Whoever changes the images and overlays of nodes.
+enum Giver {
+    /// An administrator, or a user with the right `secrets`.
+    Trusted,
+    /// A user with rights for all nodes, who can take nothing from another tenant.
+    Operator,
+    /// A user with rights for some nodes, whose nodes may have the private files of these names.
+    Tenant(BTreeSet<String>),
+}
+
+impl Giver {
+    fn new(held: Option<&Held<'_>>, values: &Values, right: &Right) -> Self {
+        let Some(held) = held.filter(|held| !held.has_everywhere(&Right::Secrets)) else { return Self::Trusted };
+        if held.has_everywhere(right) {
+            return Self::Operator;
+        }
+        let mut allowed = BTreeSet::new();
+        for node in held.nodes(values, right).iter() {
+            let access = Access::of(values, node);
+            allowed.extend(&profiles_of(values, node) - &access.withheld);
+            allowed.extend(access.returnable);
+        }
+        Self::Tenant(allowed)
+    }
+
+    fn give(&self, access: &mut Access, name: &str) {
+        match self {
+            Self::Tenant(allowed) if !allowed.contains(name) => {
+                access.withheld.insert(name.to_owned());
+            }
+            Self::Trusted | Self::Tenant(_) => {
+                access.withheld.remove(name);
+            }
+            Self::Operator => {}
+        }
+        access.returnable.remove(name);
+    }
+
+    fn take(&self, access: &mut Access, name: &str) {
+        if matches!(self, Self::Trusted) {
+            access.returnable.clear();
+        } else if !access.withheld.contains(name) {
+            access.returnable.insert(name.to_owned());
+        }
+    }
+}
+
+/// Returns the images and overlays whose private files a node must not get.
+pub(crate) fn withheld_from(values: &Values, node: &NodeName) -> BTreeSet<String> {
+    Access::of(values, node).withheld
+}
+
+/// Returns the puts that let nodes get the private files of an image or overlay.
+pub(crate) fn allow(values: &Values, nodes: &[NodeName], profile: &str) -> Vec<Put> {
+    let mut puts = Vec::new();
+    for node in nodes {
+        let mut access = Access::of(values, node);
+        access.withheld.remove(stored_name(profile));
+        puts.extend(access.put(values, node));
+    }
+    puts
+}
+
+/// Returns the puts that record who has deployed a profile to nodes. `person` is none for an administrator.
+pub(crate) fn record_deployment(
+    values: &Values,
+    person: Option<&Person>,
+    nodes: &[NodeName],
+    profile: &str,
+) -> Vec<Put> {
+    let giver = Giver::new(person.map(|person| Held::by(person, values)).as_ref(), values, &Right::Deploy);
+    let profile = stored_name(profile);
+    let mut puts = Vec::new();
+    for node in nodes {
+        let mut access = Access::of(values, node);
+        let old = value_of(values, node, PROFILE);
+        if !old.is_empty() && stored_name(&old) != profile {
+            giver.take(&mut access, stored_name(&old));
+        }
+        giver.give(&mut access, profile);
+        puts.extend(access.put(values, node));
+    }
+    puts
+}
+
+/// Like [`record_deployment`], for a write of attributes.
+pub(super) fn record_write(held: Option<&Held<'_>>, effect: &Effect<'_>) -> Vec<Put> {
+    let is_trusted = held.is_none_or(|held| held.has_everywhere(&Right::Secrets));
+    let mut giver = None;
+    let mut puts = Vec::new();
+    for node in &effect.nodes {
+        // A rename moves the record, and changes nothing in it.
+        let Some(name) = node.new.as_ref().filter(|new| node.old.as_ref().is_none_or(|old| old == *new)) else {
+            continue;
+        };
+        if is_trusted && effect.before.node_attribute(name, PRIVATE_FILES).is_none() {
+            continue;
+        }
+        let mut access = Access::of(effect.before, name);
+        // The node may be passing to another tenant.
+        if is_trusted && effect.before.node_attribute(name, GROUPS) != effect.after.node_attribute(name, GROUPS) {
+            access.returnable.clear();
+        }
+        let old = node.old.as_ref().map(|old| profiles_of(effect.before, old)).unwrap_or_default();
+        let new = profiles_of(&effect.after, name);
+        if old != new {
+            let giver = giver.get_or_insert_with(|| Giver::new(held, effect.before, &Right::Edit));
+            old.difference(&new).for_each(|taken| giver.take(&mut access, taken));
+            new.difference(&old).for_each(|given| giver.give(&mut access, given));
+        }
+        puts.extend(access.put(effect.before, name));
+    }
+    puts
+}
+
+/// Returns a warning if nodes that have an image or overlay will not get the private files of its new version.
+pub(crate) fn notes_on_version(data: BootData<'_>, profile: &OsProfile) -> Option<String> {
+    if !may_be_private(data.values, profile) {
+        return None;
+    }
+    let name = &profile.name;
+    let is_denied = |node: &&NodeName| {
+        withheld_from(data.values, node).contains(name) && profiles_of(data.values, node).contains(name)
+    };
+    let denied: Vec<_> = data.values.nodes().filter(is_denied).cloned().collect();
+    (!denied.is_empty()).then(|| {
+        format!(
+            "{WARNING_PREFIX}no private files of {name} reach {}, to which a user without the right `secrets` has \
+             given it; to allow that: collective os allow {name} '{}'",
+            some_of(&denied),
+            fold(&denied)
+        )
+    })
+}
+
+/// Checks each image that a write gives to a node, directly or through a group.
+pub(super) fn check_write(held: &Held<'_>, effect: &Effect<'_>) -> Result<(), Refusal> {
+    if held.has_everywhere(&Right::Secrets) || !has_overlay_key(effect.before) {
+        return Ok(());
+    }
+    let mut given = BTreeSet::new();
+    for node in &effect.nodes {
+        let Some(new) = &node.new else { continue };
+        let old = node.old.as_ref().map(|old| profiles_of(effect.before, old)).unwrap_or_default();
+        given.extend(profiles_of(&effect.after, new).difference(&old).cloned());
+    }
+    given.iter().try_for_each(|profile| check(held, effect.before, &Right::Edit, profile))
+}
+
+/// Checks that a profile has no private files, or that one of the nodes for which the user has `right` has or had it.
+pub(super) fn check(held: &Held<'_>, values: &Values, right: &Right, profile: &str) -> Result<(), Refusal> {
+    let profile = stored_name(profile);
+    if held.has_everywhere(&Right::Secrets) || !may_have_private_files(values, profile) {
+        return Ok(());
+    }
+    let has_it = |node: &NodeName| {
+        profiles_of(values, node).contains(profile) || Access::of(values, node).returnable.contains(profile)
+    };
+    if held.nodes(values, right).iter().any(has_it) {
+        return Ok(());
+    }
+    held.check_everywhere(
+        &Right::Secrets,
+        &format!("give a node the overlay of {profile}, which none of your nodes has"),
+    )
+}
+
+/// The database has only the hash of an image's overlay. But the key exists only once some overlay has had a private
+/// file.
+fn may_have_private_files(values: &Values, profile: &str) -> bool {
+    // A profile depends on neither the generation nor the time.
+    let data = BootData { values, generation: 0, now: WallTime(0) };
+    match data.profile(profile) {
+        Some(found) => may_be_private(values, &found),
+        // Another rack's image or overlay may get this name later.
+        None => has_overlay_key(values),
+    }
+}
+
+fn may_be_private(values: &Values, profile: &OsProfile) -> bool {
+    if profile.is_overlay() {
+        profile.templates.contains_key(PRIVATE_MARK)
+    } else {
+        has_overlay_key(values) && profile.files.contains_key(OVERLAY_FILE)
+    }
+}
+
+pub(super) fn exists(values: &Values, profile: &str) -> bool {
+    BootData { values, generation: 0, now: WallTime(0) }.profile(profile).is_some()
+}
+
+fn has_overlay_key(values: &Values) -> bool {
+    GroupName::new(EVERYTHING).is_ok_and(|group| values.group_attribute(&group, OVERLAY_KEY).is_some())
+}
+
+/// Returns the profiles that a node boots or is about to, and its named overlays.
+fn profiles_of(source: &impl Source, node: &NodeName) -> BTreeSet<String> {
+    let [profile, pending, overlays] = [PROFILE, PENDING_PROFILE, OVERLAYS].map(|name| value_of(source, node, name));
+    let names = [profile.trim(), pending.trim()].into_iter().chain(overlay_names(&overlays));
+    names.filter(|name| !name.is_empty()).map(|name| stored_name(name).to_owned()).collect()
+}

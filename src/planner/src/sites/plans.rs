@@ -1,0 +1,222 @@
+//! Checks the requests that add, change and end a site, and describes their effect (R20).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use collective_api::{Done, ErrorCode, Refusal, Request};
+use collective_db::Entity;
+use collective_nodes::attributes::{self, Source};
+use collective_nodes::noderange;
+use collective_types::identity::MemberId;
+use collective_types::name::{GroupName, NodeName, SiteName};
+use collective_types::roster::{Change, Roster, Site, SitePhase};
+
+use crate::lookups::{members_of, nodes_of, some_of, unserved};
+use crate::planner::Planner;
+use crate::refusals::{refuse_change, refuse_range};
+use crate::sites::UnreachableSite;
+
+impl Planner {
+    /// Returns the site that a request adds or changes, and the response.
+    pub(crate) fn plan_site(&self, request: &Request) -> Result<(Site, Done), Refusal> {
+        match request {
+            Request::AddSite { site: name, members, nodes, dry_run } => {
+                let site = self.new_site(name, self.site_members(members, None)?, self.site_nodes(nodes)?);
+                self.check_site(&site, &Change::AddSite { site: site.clone() }, *dry_run).map(|done| (site, done))
+            }
+            Request::ChangeSite { site: name, members, nodes, dry_run } => {
+                let present = self.roster.sites().get(name).ok_or_else(|| site_not_found(name))?;
+                if let Some(unreachable) = self.sites.unreachable.get(name) {
+                    return Err(cannot_hand_back(unreachable));
+                }
+                let members = match members {
+                    Some(members) => self.site_members(members, Some(present))?,
+                    None => present.members.clone(),
+                };
+                let nodes =
+                    nodes.as_deref().map_or_else(|| Ok(present.nodes.clone()), |nodes| self.site_nodes(nodes))?;
+                let site = self.new_site(name, members, nodes);
+                self.check_site(&site, &Change::ChangeSite { site: site.clone() }, *dry_run).map(|done| (site, done))
+            }
+            _ => Err(unserved()),
+        }
+    }
+
+    fn new_site(&self, name: &SiteName, members: BTreeSet<MemberId>, nodes: BTreeSet<NodeName>) -> Site {
+        Site { name: name.clone(), members, phase: SitePhase::Adding, renamed: self.renamed(&nodes), nodes }
+    }
+
+    /// Returns the members that a site is to have. Those that it does not have yet must be up.
+    fn site_members(&self, text: &str, present: Option<&Site>) -> Result<BTreeSet<MemberId>, Refusal> {
+        let members: Vec<_> = members_of(&self.roster, text)?.iter().filter_map(|it| self.roster.by_name(it)).collect();
+        if !members.iter().any(|member| member.role.manages()) {
+            let message = "a site needs a member that can manage nodes, which a witness cannot";
+            return Err(Refusal::new(ErrorCode::BadData, message, "list the roles: collective members -o wide"));
+        }
+        let is_new = |id| present.is_none_or(|site| !site.members.contains(id));
+        if let Some(member) = members.iter().find(|member| self.down.contains(&member.id) && is_new(&member.id)) {
+            let message = format!("{} is unreachable, so it cannot take over nodes", member.name);
+            return Err(Refusal::new(ErrorCode::TryAgain, message, "check the members: collective members"));
+        }
+        Ok(members.iter().map(|member| member.id).collect())
+    }
+
+    /// Checks the change that leads to a site, and returns the response.
+    fn check_site(&self, site: &Site, change: &Change, dry_run: bool) -> Result<Done, Refusal> {
+        let name = &site.name;
+        let existing = self.roster.sites().get(name).filter(|existing| existing.is_like(site));
+        if existing.is_none() {
+            self.roster.next(change, self.now).map_err(|error| refuse_change(change, &error))?;
+        }
+        if !self.roster.is_quorum_of(site, |id| !self.down.contains(&id)) {
+            let message = format!("site {name} would have no quorum, because too many of its members are down");
+            return Err(Refusal::new(ErrorCode::TryAgain, message, "check the members: collective members"));
+        }
+        let changed = Some(existing.is_none_or(|existing| existing.phase != SitePhase::Active));
+        let defined = site.nodes.iter().filter(|node| self.values.node_exists(node)).count();
+        let nodes = format!("{} ({defined} defined)", describe_nodes(site));
+        let members = describe_members(&self.roster, site);
+        let message = if dry_run {
+            let are = if site.members.len() == 1 { "is" } else { "are" };
+            format!("{name} will own {nodes}. No other member can take them over if {members} {are} lost")
+        } else {
+            format!("site {name} owns {nodes}")
+        };
+        let present =
+            self.roster.sites().get(name).into_iter().flat_map(|present| present.nodes.difference(&site.nodes));
+        let released: Vec<_> = present.filter(|node| self.values.node_exists(node)).cloned().collect();
+        let mut notes = Vec::new();
+        if !released.is_empty() {
+            notes.push(format!(
+                "! handed back to the collective and its network: {}; for duplicate addresses: collective check",
+                some_of(&released)
+            ));
+        }
+        Ok(Done { message, notes, dry_run, changed, ..Done::default() })
+    }
+
+    /// Returns the names in a noderange. Those that are spelt out need not exist, and groups are expanded now.
+    fn site_nodes(&self, text: &str) -> Result<BTreeSet<NodeName>, Refusal> {
+        let parsed = noderange::parse(text).map_err(|error| refuse_range(&error))?;
+        let mut nodes = BTreeSet::new();
+        match noderange::expand_names(&parsed) {
+            Ok(names) => {
+                self.refuse_missing_group(&names)?;
+                for name in names {
+                    let node = NodeName::new(&name)
+                        .map_err(|error| Refusal::new(ErrorCode::BadData, error.to_string(), ""))?;
+                    let is_group =
+                        GroupName::new(&name).is_ok_and(|group| attributes::group_exists(&self.values, &group));
+                    if is_group && !self.values.node_exists(&node) {
+                        nodes.extend(nodes_of(&self.values, &format!("@{name}"))?);
+                    } else {
+                        if !self.values.node_exists(&node) && text.split(',').any(|word| word.trim() == name) {
+                            self.refuse_mistyped_group(&name)?;
+                        }
+                        nodes.insert(node);
+                    }
+                }
+                // Exclusions and intersections may name groups too.
+                if let Ok(selected) = nodes_of(&self.values, text) {
+                    nodes.retain(|node| !self.values.node_exists(node));
+                    nodes.extend(selected);
+                }
+            }
+            Err(_) => nodes.extend(nodes_of(&self.values, text)?),
+        }
+        if nodes.is_empty() {
+            let hint = "name the nodes, such as 'fra[001-200]'; they need not be defined yet";
+            return Err(Refusal::new(ErrorCode::BadData, format!("{text} selects no nodes"), hint));
+        }
+        Ok(nodes)
+    }
+
+    /// Refuses an undefined name that resembles a group, because the site would silently own none of that group's
+    /// nodes.
+    fn refuse_mistyped_group(&self, name: &str) -> Result<(), Refusal> {
+        let groups: Vec<_> = self.values.groups().map(ToString::to_string).collect();
+        let Some(group) = collective_nodes::schema::nearest_name(name, groups.iter().map(String::as_str)) else {
+            return Ok(());
+        };
+        Err(unknown_name(name, group))
+    }
+
+    /// Refuses an undefined name that is numbered like a group and unlike any node, such as `rack2` beside the group
+    /// `rack1`.
+    fn refuse_missing_group(&self, names: &[String]) -> Result<(), Refusal> {
+        let groups: BTreeSet<_> = self.values.groups().map(GroupName::as_str).collect();
+        let mut series: BTreeMap<_, _> = groups.iter().filter_map(|group| Some((series_of(group)?, *group))).collect();
+        for prefix in self.values.nodes().filter_map(|node| series_of(node.as_str())) {
+            series.remove(prefix);
+        }
+        for name in names.iter().filter(|name| !groups.contains(name.as_str())) {
+            if let Some(group) = series_of(name).and_then(|prefix| series.get(prefix)) {
+                return Err(unknown_name(name, group));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the IDs that were renamed into or out of these names, also those of removed nodes, which may return.
+    fn renamed(&self, names: &BTreeSet<NodeName>) -> BTreeMap<NodeName, bool> {
+        let stem = |node: &NodeName| NodeName::new(node.as_str().rsplit_once('-')?.0).ok();
+        let mut renamed = BTreeMap::new();
+        for name in names {
+            // The node whose ID is this name has another name now. A node that was removed under this name is only
+            // shown with a suffix, and its ID is used again once the name is free.
+            if let Entity::Node(present) = self.values.name(&Entity::Node(name.clone()))
+                && !names.contains(&present)
+                && (self.values.node_name(name).is_some() || stem(&present).as_ref() != Some(name))
+            {
+                renamed.insert(name.clone(), false);
+            }
+            if let Entity::Node(id) = self.values.id(&Entity::Node(name.clone()))
+                && !names.contains(&id)
+            {
+                renamed.insert(id, true);
+            }
+        }
+        for node in self.values.nodes().filter(|node| !names.contains(*node)) {
+            let id = self.values.node_id(node);
+            if id != node && stem(id).is_some_and(|stem| names.contains(&stem)) {
+                renamed.insert(id.clone(), false);
+            }
+        }
+        renamed
+    }
+}
+
+/// Returns a name without the number at its end; none if it has no such number.
+fn series_of(name: &str) -> Option<&str> {
+    let prefix = name.trim_end_matches(|letter: char| letter.is_ascii_digit());
+    (prefix != name).then_some(prefix)
+}
+
+fn unknown_name(name: &str, similar_group: &str) -> Refusal {
+    let hint = format!("did you mean the group {similar_group}? If {name} is a node, define it first");
+    Refusal::new(ErrorCode::BadData, format!("{name} is neither a node nor a group"), hint)
+}
+
+pub fn site_not_found(name: &SiteName) -> Refusal {
+    Refusal::new(ErrorCode::NotFound, format!("site {name} not found"), "list the sites: collective site list")
+}
+
+/// Returns the refusal to end or change a site whose quorum this member does not reach.
+pub fn cannot_hand_back(site: &UnreachableSite) -> Refusal {
+    let Refusal { message, mut hint, .. } = site.refusal(None);
+    if !site.is_alive && site.restored.is_none() {
+        hint = format!(
+            "reconnect it; if it is permanently lost and powered off: collective site end {} --is-gone",
+            site.name
+        );
+    }
+    Refusal::new(ErrorCode::NeedsForce, format!("{message}, so it cannot hand its nodes back"), hint)
+}
+
+pub fn describe_nodes(site: &Site) -> String {
+    noderange::with_dashes(&some_of(&Vec::from_iter(site.nodes.iter().cloned())))
+}
+
+pub fn describe_members(roster: &Roster, site: &Site) -> String {
+    let names = site.members.iter().filter_map(|id| Some(roster.member(*id)?.name.as_str()));
+    noderange::with_dashes(&noderange::fold(names))
+}
