@@ -309,7 +309,8 @@ mod tests {
             return;
         };
         let text = "mesh.members = 3\nworkload = { for = '7s', every = '0s' }\n\
-            mesh.pools = [{ nodes = 'a[1-200]', candidates = 'm0' }, { nodes = 'b[1-200]', candidates = ['m1', 'm2'] }]\n\
+            mesh.pools = [{ nodes = 'a[1-200]', candidates = 'm0' }, \
+                { nodes = 'b[1-200]', candidates = ['m1', 'm2'] }]\n\
             fault = [{ at = '1s', for = '5s', split = ['m0', ['m1', 'm2']] }]";
         let options = Options { trace: true, probe: true, skips_final_checks: true, ..Options::default() };
         let report = run_with(&crate::scenario::Scenario::parse(text).expect("valid"), 1, &options);

@@ -42,7 +42,7 @@ const LIMITED: [(&[&str], &[Level], &str); 11] = [
     (&["processors", "event-budget"], CORE, "the work of an event is not measured"),
     (&["rollouts-every", "operators-every"], CORE, "the power and boot states of nodes are not simulated"),
     (&["down"], CORE, "the failure detector is not observed"),
-    (&["fsync", "slow-disk", "disk-full", "fsync-error", "power-torn"], VIRTUAL, "all members use the disk of this host"),
+    (&["fsync", "slow-disk", "disk-full", "fsync-error", "power-torn"], VIRTUAL, "all members use this host's disk"),
     (&["drift-ppm", "wall-clock", "freeze", "slow-cpu"], VIRTUAL, "all members use the clock and CPUs of this host"),
     (&["stall", "join-crash"], VIRTUAL, "messages are encrypted, so they cannot be told apart"),
     (&["timing", "longest-lease"], VIRTUAL, "the checks assume a constant lease duration"),

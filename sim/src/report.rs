@@ -135,7 +135,7 @@ impl<'a> Samples<'a> {
         let mut from = 0;
         for period in causes.chunk_by(|one, next| one.is_some() == next.is_some()) {
             let to = from + period.len();
-            // The recovery at the end of an outage is not its cause. Of equally long causes, the first led to the others.
+            // The recovery from an outage is not its cause. Of equally long causes, the first led to the others.
             let is_recovery = |cause| matches!(cause, Some(Cause::Failover | Cause::Recovering));
             let longest = period.chunk_by(PartialEq::eq).rev().max_by_key(|same| (!is_recovery(same[0]), same.len()));
             gaps.extend(longest.and_then(|same| same[0]).map(|cause| Gap { from, to, cause, is_failover: false }));

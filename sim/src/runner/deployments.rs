@@ -166,7 +166,10 @@ impl<P: Platform> Runner<P> {
             }
             self.lock().count("boot after the end");
             if self.gets_installer(member, machine, &format!("{member}-{boot}")).await {
-                self.fail(Rule::NoInstaller, format!("m{member} gave {} an installer after \"{what}\"", machine.node));
+                self.fail(
+                    Rule::NoInstaller,
+                    format!("{} gave {} an installer after \"{what}\"", name(member), machine.node),
+                );
             }
             self.sleep(BOOTS.1).await;
         }
