@@ -30,7 +30,18 @@ pub struct Delivery {
 
 /// What only a trusted node receives, beside the private files.
 #[derive(Debug)]
+pub struct HostCredentials {
+    /// The certificate of its host key.
+    pub host_certificate: String,
+    /// The hash of its root password.
+    pub root_password: Option<String>,
+}
+
+/// The private files of a trusted node, together with its [`HostCredentials`].
+#[derive(Debug)]
 pub struct Secrets {
+    /// The private files.
+    pub files: Files,
     /// The certificate of its host key.
     pub host_certificate: String,
     /// The hash of its root password.
@@ -50,7 +61,7 @@ pub(crate) fn for_boot(files: &Files, authority: Option<&str>) -> String {
 }
 
 /// Returns the script that updates a running node. It prints what it has removed, skipped or found obsolete.
-pub fn for_sync(delivery: Delivery, authority: &str, secrets: Option<&Secrets>) -> String {
+pub fn for_delivery(delivery: Delivery, authority: &str, secrets: Option<&HostCredentials>) -> String {
     let mut commands = vec![
         format!("authority={}", quoted(authority)),
         // The overlay may replace the files of SSH, and a later failure must not lock the members out.
@@ -74,11 +85,31 @@ pub fn for_renewal(host_certificate: &str) -> String {
     script(&[format!(r#"[ ! -e "$certificate" ] || install_certificate {}"#, quoted(host_certificate.trim()))])
 }
 
-/// Returns the script that prints what [`for_sync`] would change.
-pub fn for_comparison(delivery: Delivery) -> String {
+/// Returns the script that prints what [`for_delivery`] would change.
+pub fn for_dry_run(delivery: Delivery) -> String {
     let mut commands = vec![COMPARISON.to_owned()];
     commands.extend(deliver(delivery));
     script(&commands)
+}
+
+/// Like [`for_delivery`], without pruning. If `files` is empty, the node's public files stay as they are.
+pub fn for_sync(files: Files, authority: &str, secrets: Option<&Secrets>) -> String {
+    let private = secrets.and_then(|secrets| unless_empty(secrets.files.clone()));
+    let credentials = secrets.map(|secrets| HostCredentials {
+        host_certificate: secrets.host_certificate.clone(),
+        root_password: secrets.root_password.clone(),
+    });
+    for_delivery(Delivery { public: unless_empty(files), private, prunes: false }, authority, credentials.as_ref())
+}
+
+/// Returns the script that prints what [`for_sync`] would change.
+pub fn for_comparison(public: Files, private: &Files) -> String {
+    for_dry_run(Delivery { public: unless_empty(public), private: unless_empty(private.clone()), prunes: false })
+}
+
+/// An empty part of a [`Delivery`] would withdraw the files that the node has.
+fn unless_empty(files: Files) -> Option<Files> {
+    if files.is_empty() { None } else { Some(files) }
 }
 
 /// The braces make the shell read all of the script before it runs any, so a truncated one changes nothing.

@@ -7,7 +7,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 use tempfile::TempDir;
 
-use super::script::{Delivery, Secrets, for_boot, for_comparison, for_sync};
+use super::script::{Delivery, HostCredentials, for_boot, for_delivery, for_dry_run};
 use super::{Content, Entry, Files};
 
 const AUTHORITY: &str = "ssh-ed25519 AUTHORITY";
@@ -90,8 +90,8 @@ impl Node {
     }
 
     fn deliver(&self, delivery: Delivery) -> String {
-        let secrets = Secrets { host_certificate: "a certificate".to_owned(), root_password: None };
-        self.run(&for_sync(delivery, AUTHORITY, Some(&secrets)))
+        let secrets = HostCredentials { host_certificate: "a certificate".to_owned(), root_password: None };
+        self.run(&for_delivery(delivery, AUTHORITY, Some(&secrets)))
     }
 
     fn sync(&self, files: &Files) -> String {
@@ -103,7 +103,7 @@ impl Node {
     }
 
     fn compare(&self, files: &Files) -> String {
-        self.run(&for_comparison(delivery(files, false)))
+        self.run(&for_dry_run(delivery(files, false)))
     }
 
     fn text(&self, path: &str) -> String {
@@ -176,7 +176,7 @@ fn check_random_changes(seed: u64) {
         node.run(&format!("echo local{step} >>/etc/profile; echo local{step}:x:5{step}: >>/etc/group"));
         if pick(random, &[false, true]) {
             // Without --prune, a file cannot take the place of a full directory, so this sync may stop halfway.
-            node.try_run(&for_sync(delivery(&random_overlay(random), false), AUTHORITY, None));
+            node.try_run(&for_delivery(delivery(&random_overlay(random), false), AUTHORITY, None));
         }
         let overlay = random_overlay(random);
         node.prune(&overlay);
@@ -306,7 +306,7 @@ fn a_failed_sync_does_not_lock_the_members_out() {
     let node = Node::boot(&Files::new());
     let mut overlay = files(&[("/root/.ssh/authorized_keys", "key")]);
     overlay.insert("/opt/a/b/c".to_owned(), Entry { owner: "typo:root".to_owned(), ..Entry::file(String::new()) });
-    let output = node.try_run(&for_sync(delivery(&overlay, false), AUTHORITY, None));
+    let output = node.try_run(&for_delivery(delivery(&overlay, false), AUTHORITY, None));
     assert!(
         !output.status.success() && output.stderr.ends_with(b"cannot give /opt/a/b/c to typo:root\n"),
         "{output:?}"
@@ -324,7 +324,7 @@ fn the_script_writes_any_name_and_content_and_nothing_if_it_is_truncated() {
     let path = format!("opt/it's $(here)/a\n\\b *{}", "x".repeat(220));
     let content = b"END_\n$(exit 1)\0\xff".to_vec();
     let entry = Entry { mode: 0o4751, owner: "5:6".to_owned(), content: Content::File(content.clone()) };
-    let script = for_sync(delivery(&Files::from([(format!("/{path}"), entry)]), false), AUTHORITY, None);
+    let script = for_delivery(delivery(&Files::from([(format!("/{path}"), entry)]), false), AUTHORITY, None);
     assert!(!node.try_run(&script[..script.rfind('}').expect("it ends in a brace")]).status.success());
     assert_eq!(node.run("ls /opt"), "");
     node.run(&script);

@@ -13,7 +13,7 @@ use clap::{Args, ValueEnum};
 use collective_api::operation::DeployMode;
 use collective_api::revision::{RUNNING, Revision, TO_SYNC, WITHHELD, entry};
 use collective_api::{ErrorCode, NODE_SECRETS, NodeSettings, OLD_SSH_AUTHORITY, SSH_AUTHORITY, Target, call};
-use collective_boot::overlay::script::{Delivery, Secrets, for_comparison, for_renewal, for_sync};
+use collective_boot::overlay::script::{Delivery, HostCredentials, for_delivery, for_dry_run, for_renewal};
 use collective_nodes::interfaces::interfaces;
 use collective_nodes::interfaces::names::{DOMAIN, host_names};
 use tempfile::TempDir;
@@ -152,9 +152,9 @@ fn sync(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Keys)
     if access.is_trusted() {
         // An installer has set the password itself, and it may have been changed since.
         let root_password = if is_image { access.secrets.get(ROOT_PASSWORD).cloned() } else { None };
-        delivered = Some(Secrets { host_certificate: access.certificate(keys)?, root_password });
+        delivered = Some(HostCredentials { host_certificate: access.certificate(keys)?, root_password });
     }
-    let notes = access.run(keys, &args.address, &for_sync(delivery, &access.public_key, delivered.as_ref()))?;
+    let notes = access.run(keys, &args.address, &for_delivery(delivery, &access.public_key, delivered.as_ref()))?;
     if !notes.is_empty() {
         cx.print_text(&Text::of_lines(notes.lines()))?;
     }
@@ -184,7 +184,7 @@ fn compare(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Ke
         return Ok("no overlay, because its last deployment is no image that it runs".to_owned());
     };
     let delivery = access.files(cx, &mut image, args.part)?;
-    let changes = access.run(keys, &args.address, &for_comparison(delivery))?;
+    let changes = access.run(keys, &args.address, &for_dry_run(delivery))?;
     let changes = if changes.is_empty() { "no changes\n".to_owned() } else { changes };
     Ok(changes
         + if access.is_trusted() { "" } else { "private files are not compared, because its boot is not trusted" })

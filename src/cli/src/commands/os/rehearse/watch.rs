@@ -5,7 +5,7 @@ use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 use collective_boot::overlay::Files;
-use collective_boot::overlay::script::{Delivery, Secrets, for_sync};
+use collective_boot::overlay::script::{Delivery, HostCredentials, for_delivery};
 use collective_boot::rehearsal::Event;
 
 use super::super::push::{Keys, run_script};
@@ -44,12 +44,12 @@ impl Manager {
     fn deliver_secrets(&self, host_key: &str) -> io::Result<()> {
         let host_certificate = self.keys.certify_host(&self.authority, host_key, std::slice::from_ref(&self.node))?;
         let delivery = Delivery { private: Some(self.private_files.clone()), ..Delivery::default() };
-        let secrets = Secrets { host_certificate, root_password: None };
+        let secrets = HostCredentials { host_certificate, root_password: None };
         // The user's own settings for that name are meant for the real node.
         let port = self.ssh_port.to_string();
         let options = ["-F", "/dev/null", "-p", &port];
         let mut ssh = self.keys.login(&self.node, "127.0.0.1", host_key, [&self.authority].into_iter(), &options)?;
-        run_script(&mut ssh, &for_sync(delivery, &self.public_key, Some(&secrets))).map(drop)
+        run_script(&mut ssh, &for_delivery(delivery, &self.public_key, Some(&secrets))).map(drop)
     }
 }
 
