@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use collective_api::change_line::{self, ChangeLine};
 use collective_api::{ErrorCode, Refusal, Request, Response, StateChange, Target, Wait};
 use collective_db::internal_keys::DRAIN_PREFIX;
 use collective_db::{Entity, PRESENT, Put, Values};
@@ -430,20 +431,24 @@ pub(crate) fn parse_all(assignments: &[String]) -> Result<Vec<Assignment>, Refus
 
 /// Describes in one line what a put changes; none for internal attributes.
 pub(crate) fn describe(put: &Put) -> Option<String> {
+    use change_line::Change::{Assigned, Cleared, Created, Removed, Set};
+
     let Put { entity, attribute, value } = put;
     if let Some(setting) = called(attribute)
         && *entity == Entity::Settings
     {
-        return Some(format!("{setting}: {}", if value.is_some() { "set" } else { "removed" }));
+        return Some(ChangeLine { subject: &setting, change: if value.is_some() { Set } else { Removed } }.to_string());
     }
-    match (&**attribute, value) {
-        (PRESENT, Some(_)) => Some(format!("{entity}: created")),
-        (PRESENT, None) => Some(format!("{entity}: removed")),
-        (name, _) if name.starts_with('!') => None,
+    let shown;
+    let change = match (&**attribute, value) {
+        (PRESENT, Some(_)) => Created,
+        (PRESENT, None) => Removed,
+        (name, _) if name.starts_with('!') => return None,
         (name, Some(value)) => {
-            let value = secrets::shown(name, value).replace('\n', "\\n");
-            Some(format!("{entity}: {name}={value}"))
+            shown = secrets::shown(name, value).replace('\n', "\\n");
+            Assigned(name, &shown)
         }
-        (name, None) => Some(format!("{entity}: {name} cleared")),
-    }
+        (name, None) => Cleared(name),
+    };
+    Some(ChangeLine { subject: &entity.to_string(), change }.to_string())
 }
