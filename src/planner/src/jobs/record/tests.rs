@@ -1,0 +1,59 @@
+//! Tests of the stored form of a job.
+
+use collective_db::{Actor, Documents, VALUE_BYTES_MAX};
+use collective_types::time::WallTime;
+
+use super::*;
+
+#[test]
+fn a_page_of_the_longest_failures_fits_into_a_value() {
+    let failure = Failure::new(9, ErrorCode::Indeterminate, &"\"".repeat(5_000));
+    let step = RunningStep {
+        step: 9,
+        attempt: u64::MAX,
+        since_ms: u64::MAX,
+        interrupted: Some(failure),
+        was_tried: true,
+        token: Some(format!("{0}.{0}.{0}", u64::MAX)),
+        old_boot: Some(BootMark::Report("f".repeat(32))),
+        is_doubtful: true,
+        exit: None,
+    };
+    let facts = NodeFacts {
+        shows_boots: true,
+        is_canary: true,
+        is_retried: true,
+        is_skipped: true,
+        is_in_service: true,
+        convergence: Convergence {
+            found: Some(collective_types::bmc::Conformance::Differs),
+            checkpoint: "f".repeat(64),
+            pinned: None,
+            is_begun: true,
+            is_sent: true,
+            needs_boot: true,
+            proves_nothing: true,
+        },
+    };
+    let states = NodeStates { progress: vec![Progress::Running(step); PAGE_NODES], facts: vec![facts; PAGE_NODES] };
+    let put = JobName::new("7f3a", None).put_page(0, u64::MAX, states);
+    assert!(put.value.expect("a page").len() <= VALUE_BYTES_MAX);
+}
+
+#[test]
+fn the_late_write_of_a_former_holder_does_not_count() {
+    let name = JobName::new("7f3a", None);
+    for (former, present) in [(1, 2), (2, 1)] {
+        let mut documents = Documents::new();
+        // Both are prepared from the same values, so neither replaces the other.
+        let writes = [(former, 5), (present, 6)].map(|(author, term)| {
+            let put = name.put_status(&Status { term, ..Status::default() });
+            (Actor([author; 16]), documents.cut(vec![put]).expect("valid"))
+        });
+        for (actor, batches) in writes {
+            let written = documents.write_batch(&batches[0], actor, WallTime(0), None).expect("valid");
+            documents.durable(&written.changes[0].id);
+        }
+        assert_eq!(name.status(documents.values()).map(|status| status.term), Some(6));
+    }
+}
