@@ -100,7 +100,7 @@ fn update(cx: &mut Context<'_, '_>, args: FirmwareArgs, source: &str) -> Result<
     if args.reboot
         && let Some(warning) = &mut options.warning
     {
-        *warning += "\n  The nodes that need it are shut down and started again.";
+        *warning += " Updated nodes are rebooted.";
     }
     let Some(mut run) = Run::allow(cx, options, &order)? else { return show_comparison(cx, args.noderange, component) };
     if let Some(file) = &file {
