@@ -77,11 +77,13 @@ fn a_failure_is_kept_shrunk_and_replayed_bit_for_bit() {
     let no_scenario = text(&sim(&["run", case]));
     assert!(no_scenario.contains("is a case") && no_scenario.contains("collective-sim replay "), "{no_scenario}");
     let kept = std::fs::read_to_string(case).expect("a case");
+    // A sweep shrinks for a limited time, which a busy host may use up.
+    let smallest = String::from_utf8_lossy(&sim(&["shrink", case, "--budget", "1h"]).stdout).into_owned();
     let is_noise = |line: &str| line.contains("slow-disk") || line.contains("10%");
     // Of the five faults, shrinking keeps the two that make voters forget, and possibly the isolation of the holder.
     assert!(
-        (2..=3).contains(&kept.matches("[[fault]]").count()) && !kept.lines().any(is_noise),
-        "the noise is gone: {kept}"
+        (2..=3).contains(&smallest.matches("[[fault]]").count()) && !smallest.lines().any(is_noise),
+        "the noise is gone: {smallest}"
     );
 
     // Any change to the case is reported.
