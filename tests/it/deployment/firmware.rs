@@ -334,7 +334,8 @@ fn staged_firmware_is_sent_once_and_is_protected_while_a_boot_flashes_it() {
         "power n1 reboot --force --anyway",
         "power n1 cycle --anyway --at-once 1",
     ] {
-        assert!(refuses(member, line, 1).contains("is updating firmware"), "{line}");
+        let answer = member.run(&Vec::from_iter(line.split(' ')));
+        assert!(answer.code == 1 && answer.stderr.contains("is updating firmware"), "{line}: {answer:?}");
     }
     assert_eq!((files(&servers), servers[0].board().resets_while_flashing), (vec![1], 0));
     ok(member, "power n1 off --anyway");

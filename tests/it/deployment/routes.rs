@@ -139,7 +139,12 @@ fn every_route_refuses_a_deployment_that_a_node_could_not_boot() {
 #[test]
 fn every_route_stops_bad_firmware_at_a_canary() {
     let (member, machines) = crate::jobs::one_member();
-    script(&member.home().join("bin/collective"), &format!("exec {}/bin/bmc update", member.home().display()));
+    let bin = member.home().join("bin");
+    fs::rename(bin.join("bmc"), bin.join("machine")).expect("our directory");
+    script(&bin.join("collective"), &format!("exec {}/machine update", bin.display()));
+    // The job asks `bmc` only whether a node needs the update.
+    let comparison = json!({ "conformance": "differs", "activation": "unneeded", "checkpoint": "" });
+    script(&bin.join("bmc"), &format!(r"printf '\036%s\n' '{comparison}'"));
     machines.set("fail n1 update");
     let update = Forms::action("firmware-install", "http://127.0.0.1/bad.bin");
     for route in [Cli, Request, Resource, Direct] {
