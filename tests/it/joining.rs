@@ -180,7 +180,8 @@ fn two_servers_with_one_token_race_and_one_wins() {
 }
 
 #[test]
-fn servers_with_one_token_for_several_all_get_in_at_the_same_moment_and_stay() {
+#[ignore = "second tier"]
+fn heavy_servers_with_one_token_for_several_all_get_in_at_the_same_moment_and_stay() {
     let one = TestMember::on_loopback("mgt1");
     let late: Vec<_> = (2..=7).map(|number| TestMember::on_loopback(&format!("mgt{number}"))).collect();
     let (address, token) = (one.address(), one.ok(&["invite", "rack", "--reusable", "6"]));
