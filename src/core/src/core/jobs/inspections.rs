@@ -16,12 +16,13 @@ use collective_types::name::NodeName;
 
 use crate::core::Core;
 use crate::core::jobs::Driver;
+use crate::view::CoreView;
 
 /// The longest checkpoint that a job stores for a node.
 const CHECKPOINT_BYTES_MAX: usize = 64;
 const HASH_CHARS: usize = 12;
 
-impl Core {
+impl CoreView<'_> {
     /// Completes the action of a step. Returns none if the job has paused instead.
     pub(super) fn prepare_action(
         &self,
@@ -45,7 +46,9 @@ impl Core {
         }
         Some(action)
     }
+}
 
+impl Core {
     /// Handles the output of a comparison that has succeeded.
     pub(super) fn on_compared(&mut self, driver: &mut Driver, task: Task, result: &ActionResult) {
         let text = result.lines(false).filter(|line| !line.starts_with(RECORD_SEPARATOR));

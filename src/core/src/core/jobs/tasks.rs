@@ -148,7 +148,7 @@ impl Core {
             (_, Step::Arm(_) | Step::Assign) => Some(Work::Arm),
             (_, Step::Run(..) | Step::Attach(_)) => {
                 let action = step.action_for(name, &driver.targets[task.node])?;
-                self.prepare_action(driver, task, name, action).map(run)
+                self.view().prepare_action(driver, task, name, action).map(run)
             }
             (_, Step::NoteBoot(_) | Step::AwaitBoot { .. } | Step::Install(_)) => {
                 self.observe_boot(driver, task, name).map(|query| Work::Query { action: query.action })
