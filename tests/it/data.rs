@@ -157,7 +157,8 @@ fn a_write_that_touches_many_nodes_must_be_insisted_on() {
 }
 
 #[test]
-fn a_large_inventory_is_taken_in_while_the_collective_goes_on() {
+#[ignore = "second tier"]
+fn heavy_a_large_import_costs_no_member_its_quorum() {
     const NODES: usize = 4_000;
     let members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
     assemble(&members);

@@ -51,7 +51,8 @@ fn reports_and_sweeps_are_as_their_schemas_say() {
 }
 
 #[test]
-fn every_line_of_a_trace_is_as_its_schema_says() {
+#[ignore = "second tier"]
+fn heavy_every_line_of_a_trace_matches_its_schema() {
     let schema = schema("trace");
     let trace = sim(&["run", "actions-under-split", "-o", "jsonl"]);
     assert!(trace.lines().count() > 100);
