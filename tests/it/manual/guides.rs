@@ -65,9 +65,9 @@ fn every_code_block_of_the_guides_has_a_test() {
 /// Checks that CI runs a test, and that the test reads the whole page or refers to this block as
 /// `PAGE "HEADING" [NUMBER]`.
 fn check_named_test(test: &str, page: &str, block: &Block<'_>) -> Result<(), String> {
-    let scripts = read(".ci/run") + &read(".ci/packages");
+    let scripts = [".ci/run", ".ci/packages", ".ci/nightly"].map(read).concat();
     if !test.starts_with("tests/it/") && !scripts.contains(&format!("{test} ")) {
-        return Err(format!("neither .ci/run nor .ci/packages runs {test}"));
+        return Err(format!("no script in .ci runs {test}"));
     }
     let mut reference = format!("{} \"{}\"", page.trim_start_matches("docs/"), block.heading);
     if block.number > 1 {
