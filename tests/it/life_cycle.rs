@@ -140,7 +140,8 @@ fn silent_server() -> (UdpSocket, String) {
 }
 
 #[test]
-fn every_stage_reports_and_accepts_what_the_manual_says_and_has_a_way_out() {
+#[ignore = "second tier"]
+fn heavy_every_stage_reports_and_accepts_what_the_manual_says_and_has_a_way_out() {
     let mut table = Table::from_manual();
     let mut one = TestMember::on_loopback("mgt1");
     one.ok(&["node", "define", "n1"]);
