@@ -168,7 +168,7 @@ impl<P: Platform> Operator<P> {
                 8 => self.submit(Kind::Reboot).await?,
                 9..=12 => self.control().await?,
                 13 | 14 => self.roll_back().await?,
-                15 => self.power_off().await?,
+                15 | 17 => self.power_off().await?,
                 16 => self.replace().await?,
                 _ => {
                     let node = self.draw_node();
@@ -363,7 +363,16 @@ impl<P: Platform> Operator<P> {
         let node = self.draw_node();
         self.tell(&format!("powers {node} off"));
         self.ledger(|ledger| ledger.fencing = Some(node.clone()));
-        let response = self.order(&Request::run(node.as_str(), "power", vec!["off".to_owned()])).await?;
+        // Without `anyway`, the simulator would replace the arguments by the time of the request.
+        let request = Request::Run {
+            nodes: node.to_string(),
+            action: "power".to_owned(),
+            arguments: vec!["off".to_owned()],
+            number: None,
+            anyway: true,
+            part_of: None,
+        };
+        let response = self.order(&request).await?;
         let Response::Ran(ran) = response else { return None };
         if ran.results.first()?.status? == 0 {
             let is_off = self.fleet(|fleet| fleet.machines[&node].state == State::Off);
