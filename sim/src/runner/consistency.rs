@@ -163,7 +163,8 @@ impl<P: Platform> Runner<P> {
         let mut state = self.lock();
         // A step may have named a group, or a node that was removed or restored.
         let nodes = state.nodes.iter().map(|(node, _)| node).filter(|node| !state.rewrites.have_touched(node));
-        let nodes: BTreeSet<_> = nodes.map(NodeName::as_str).collect();
+        // The history of a renamed node lacks the writes that were in progress under its old name.
+        let nodes: BTreeSet<_> = nodes.map(NodeName::as_str).filter(|node| !state.new_names.contains(*node)).collect();
         let checked = state.histories.check(&facts, |node| !nodes.contains(node));
         state.count("last writes compared");
         (0..checked.decided).for_each(|_| state.count("history checked"));

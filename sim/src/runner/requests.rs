@@ -47,7 +47,8 @@ impl<P: Platform> Runner<P> {
         };
         let command = {
             let mut state = self.lock();
-            if let What::Rename { node, .. } = &what {
+            if let What::Rename { node, to } = &what {
+                state.new_names.insert(to.clone());
                 // Its name depends on the outcome.
                 state.nodes.retain(|(name, _)| name.as_str() != node);
                 // The workload's writes are looked up by the node's name.

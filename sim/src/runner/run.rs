@@ -87,6 +87,8 @@ pub(crate) struct Run {
     pub(crate) noted: BTreeMap<NodeName, Option<usize>>,
     /// The names that the scenario gives to nodes, at the start or in a step. `nodes` has those that exist.
     pub(super) known_nodes: BTreeSet<NodeName>,
+    /// The names to which steps have renamed nodes.
+    pub(super) new_names: BTreeSet<String>,
     /// The role with which each member is invited.
     pub(super) roles: Vec<Role>,
     pub(crate) steps: Vec<StepResult>,
