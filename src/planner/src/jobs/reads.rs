@@ -121,7 +121,7 @@ impl ReadSnapshot {
                 }
                 Progress::Done if facts.is_skipped => found.message = Some(REMOVED.to_owned()),
                 Progress::Retrying(step) if steps[..step].last().is_some_and(Step::is_before) => {
-                    found.message = Some("--before has run".to_owned())
+                    found.message = Some("--before has run".to_owned());
                 }
                 Progress::Waiting | Progress::Retrying(_) | Progress::Done => {}
             }

@@ -98,7 +98,7 @@ impl Core {
                 }
                 // The node is this job's already. The other job gives way when it clears its own first step.
                 Some(_) if is_touched || driver.rollout.is_armed(task.node) => {
-                    driver.rollout.on_cleared(task.node, now)
+                    driver.rollout.on_cleared(task.node, now);
                 }
                 Some(held) if held.code == ErrorCode::NodeBusy => {
                     driver.rollout.take_back(task.node);

@@ -393,7 +393,7 @@ fn add_former_overlays(
                  collective os rollback {name} {former}"
             )),
             None => {
-                notes.push(format!("{WARNING_PREFIX}overlay {name} stays, because its version {former} is deleted"))
+                notes.push(format!("{WARNING_PREFIX}overlay {name} stays, because its version {former} is deleted"));
             }
         }
     }

@@ -133,7 +133,7 @@ impl Rollout {
             Outcome::Failed(failure)
                 if failure.code == Some(ErrorCode::NeedsForce) && !running.was_tried && !self.has_begun(node) =>
             {
-                self.skip(node, failure, true, now)
+                self.skip(node, failure, true, now);
             }
             Outcome::Blocked(failure) => self.on_blocked(node, running, failure, now),
             Outcome::Busy(failure) => {
