@@ -101,7 +101,7 @@ impl Platform for Simulated {
                     state.gone(member, Death::Killed);
                 }
                 Err(error) => {
-                    state.violate(Rule::NothingLost, format!("the daemon of {} failed: {error:#}", name(member)))
+                    state.violate(Rule::NothingLost, format!("the daemon of {} failed: {error:#}", name(member)));
                 }
             }
         });

@@ -100,11 +100,9 @@ impl Run {
         let others = self.actions.values().filter(|other| is_same_machine(other) && now(other.member) < other.until);
         let (own, others): (Vec<_>, Vec<_>) = others.partition(|other| other.member == action.member);
         let mut acting: Vec<_> = others.iter().map(|other| other.member).collect();
-        if own.iter().any(|other| !other.is_read_only())
-            && !action.is_read_only()
-            && !action.insists
-            && !(action.command == Some(Command::Off) && self.is_being_fenced(&action.node))
-        {
+        let is_fencing = action.command == Some(Command::Off) && self.is_being_fenced(&action.node);
+        let may_overlap = action.is_read_only() || action.insists || is_fencing;
+        if !may_overlap && own.iter().any(|other| !other.is_read_only()) {
             let what = format!("{} runs two actions on {} at once", name(action.member), action.node);
             self.checker.violate(time, Rule::Reserved, what);
         }

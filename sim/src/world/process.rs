@@ -62,7 +62,7 @@ impl World {
             }
             Ok(Err(error)) => self.violate(Rule::NothingLost, format!("{} cannot start: {error:#}", name(at))),
             Err(panic) => {
-                self.violate(Rule::NoPanic, format!("{} panicked at its start: {}", name(at), words(&*panic)))
+                self.violate(Rule::NoPanic, format!("{} panicked at its start: {}", name(at), words(&*panic)));
             }
         }
     }

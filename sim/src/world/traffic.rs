@@ -172,7 +172,7 @@ impl World {
                 self.handle(to, Event::Received { peer, message });
             }
             Err(error) => {
-                self.violate(Rule::NoPanic, format!("{} cannot read a frame of {}: {error}", name(to), name(from)))
+                self.violate(Rule::NoPanic, format!("{} cannot read a frame of {}: {error}", name(to), name(from)));
             }
         }
     }

@@ -129,7 +129,7 @@ impl Board {
             self.boots += 1;
             match self.staged.take() {
                 Some(version) if self.vendor == Vendor::Dell => {
-                    self.flashing = Some((version, Instant::now() + self.flash_time))
+                    self.flashing = Some((version, Instant::now() + self.flash_time));
                 }
                 Some(version) => self.version = version,
                 None => {}
