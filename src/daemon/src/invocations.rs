@@ -91,6 +91,8 @@ impl Commands {
             None => Runner::new(ACTIONS.0, ACTIONS.1),
         };
         let socket = config.runtime_dir.join(ADMIN_SOCKET);
+        // Actions and hooks run in another working directory.
+        let socket = std::path::absolute(&socket).unwrap_or(socket);
         let hooks = Hooks::new(&config.hooks_dir).with_socket(&socket);
         Self {
             actions_dir: config.actions_dir.clone(),

@@ -117,3 +117,17 @@ fn a_daemon_that_cannot_start_names_the_option_that_helps() {
         assert!(error.contains(hint), "{error}");
     }
 }
+
+#[test]
+fn an_action_finds_the_socket_in_a_relative_runtime_directory() {
+    let member = Plan::new("mgt1").prepare();
+    crate::actions::action(std::slice::from_ref(&member), "find", "test -S \"$COLLECTIVE_SOCKET\" && echo found", "");
+    let mut daemon = clean(COLLECTIVED);
+    daemon.args(["--name", "mgt1", "--listen", "127.0.0.1:0", "--state-dir", "state", "--runtime-dir", "run"]);
+    daemon.arg("--actions-dir").arg(member.home().join("actions.d"));
+    let _daemon = ProcessGroup::spawn(daemon.current_dir(member.home()).stderr(Stdio::null()));
+    member.ok(&["wait", "--quorum"]);
+    member.ok(&["node", "define", "n1"]);
+    member.ok(&["wait", "--managed"]);
+    assert_eq!(member.ok(&["run", "n1", "find"]), "n1: found\n");
+}
