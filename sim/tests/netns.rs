@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::LazyLock;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -137,11 +138,19 @@ fn check(room: &Room, trace: &[Value]) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
+/// Waits until no other test of this file runs. Their steps have limits in real time, which daemons miss if several
+/// collectives share two cores.
+fn run_alone() -> MutexGuard<'static, ()> {
+    static RUNNING: Mutex<()> = Mutex::new(());
+    RUNNING.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 #[test]
 fn shipped_daemons_hold_every_rule_while_one_is_cut_off_and_a_doctored_trace_of_them_does_not() {
     if is_impossible() {
         return;
     }
+    let _alone = run_alone();
     let room = Room::new();
     let child = room.start(&room.file("cut-off.toml", CUT_OFF), "jsonl");
     let run = child.id();
@@ -196,6 +205,7 @@ fn a_daemon_without_the_quiet_start_is_caught_and_the_shipped_one_is_clean() {
     if is_impossible() {
         return;
     }
+    let _alone = run_alone();
     let room = Room::new();
     let planted = room.file("planted.toml", &format!("{FORGETFUL}[expect]\nplanted = \"R6-quiet-start\"\n"));
     let sound = room.start(&room.file("forgetful.toml", FORGETFUL), "json");
@@ -217,6 +227,7 @@ fn a_run_that_is_interrupted_takes_everything_away() {
     if is_impossible() {
         return;
     }
+    let _alone = run_alone();
     let room = Room::new();
     let mut child = room.start("healthy-three", "text");
     let run = child.id();
@@ -246,6 +257,7 @@ fn real_members_keep_all_that_they_acknowledged_while_everything_fails() {
     if is_impossible() {
         return;
     }
+    let _alone = run_alone();
     let room = Room::new();
     let child = trial(&room, &["--for", "12s"]);
     let run = child.id();
