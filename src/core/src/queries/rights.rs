@@ -9,7 +9,7 @@ use crate::view::CoreView;
 
 impl CoreView<'_> {
     /// Checks that a user who is not an administrator may send a request. This takes long for a large noderange, so the
-    /// daemon uses [`Stored::check_rights`] outside the event loop.
+    /// daemon uses `Stored::check_rights` outside the event loop.
     ///
     /// # Errors
     /// A refusal that names the missing right, or what is wrong with the noderange.
