@@ -12,6 +12,7 @@ use collective_types::name::NodeName;
 use super::{Actions, AuditStage, Batch};
 use crate::context::Context;
 use crate::data::Data;
+use crate::event::Effect;
 
 /// How far the nodes of a batch are withdrawn from jobs.
 #[derive(Debug, Default)]
@@ -56,6 +57,14 @@ impl Actions {
             self.has_more = true;
         }
         withdrawals.is_writing || withdrawals.is_requested
+    }
+
+    /// Withdraws the steps of jobs that the daemon still has in its own queue, if a power-off of their node starts.
+    pub(super) fn withdraw_queued_steps(&self, cx: &mut Context, key: u64, node: &NodeName) {
+        if self.batches.get(&key).is_some_and(|batch| batch.orders_power_off(node)) {
+            let steps = self.invocations.iter().filter(|(_, it)| it.attempt.is_some() && it.name == *node);
+            steps.for_each(|(id, _)| cx.out.push(Effect::Withdraw { id: *id }));
+        }
     }
 
     /// Returns the nodes that are about to be powered off, by their batches.

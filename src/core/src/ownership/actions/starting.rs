@@ -247,6 +247,7 @@ impl Actions {
                 attempt,
             },
         );
+        self.withdraw_queued_steps(cx, key, &node);
         self.note_power_off(cx, inputs.data, key, &node);
         self.note_begin(cx, id, key, node);
         cx.out.push(Effect::Run { id, job: invocation, until });
