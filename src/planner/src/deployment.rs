@@ -1,6 +1,6 @@
 //! Reads the stored state of OS deployment, and decides from it what a node may boot.
 //!
-//! [`DeploymentRecord`] is written when a deployment is armed and when it ends, and [`ProgressRecord`] while its
+//! [`DeploymentRecord`] is written when a deployment is armed and when it ends, and `ProgressRecord` while its
 //! installer runs. So a late write about a start or a note can never arm a deployment again. A [`BootRecord`] follows
 //! the OS itself, and arms nothing.
 

@@ -1,6 +1,6 @@
 //! The assigned revision of a node. Boots, syncs and the delivery of secrets all read it here.
 //!
-//! A node has the default version of its profile and of each named overlay, unless its [`Assignment`] pins another one.
+//! A node has the default version of its profile and of each named overlay, unless its `Assignment` pins another one.
 //! A pin lasts until a newer order overrules it: another deployment, an import without `--stage`, or a rollback.
 
 pub mod legacy;

@@ -8,7 +8,7 @@
 //! | `!job` or `!job/2` | [`Definition`] | the submission |
 //! | `!job/nodes/N` | a piece of the JSON list of [`Target`]s | the submission |
 //! | `!job/order` | [`Order`] | pause, resume, retry and cancel, under a write lock |
-//! | `!job/progress/N` | the [`Progress`] of [`PAGE_NODES`] nodes | the lease holder |
+//! | `!job/progress/N` | the [`Progress`] of `PAGE_NODES` nodes | the lease holder |
 //! | `!job/status` | [`Status`] | the lease holder |
 //!
 //! An unconfirmed write of a former holder may arrive late. The last three therefore carry a term, and the highest

@@ -1,7 +1,7 @@
 //! Ensures that a user without the right `secrets` gives no node the private overlay files of other users' images.
 //!
 //! A node may have the private files of what an administrator has given it, and its users may pass that on to their
-//! other nodes. [`Access`] stores the two cases in which the attributes of a node do not show this.
+//! other nodes. `Access` stores the two cases in which the attributes of a node do not show this.
 
 use std::collections::BTreeSet;
 
