@@ -3,15 +3,12 @@
 //! `elastic.rs` chooses each step. The desired number is in the settings document, where all members can read it. The
 //! leader takes one step per epoch, so R1 to R3 apply as to any other roster change.
 
-use std::collections::BTreeMap;
-
 use collective_db::internal_keys::{IDEAL_VOTERS, NONVOLUNTEER_PREFIX, ORDERED_VOTER_PREFIX, STANDBY_PREFIX};
 use collective_db::{Entity, Put};
 use collective_planner::placement::elastic::{self, Slot, Status, Step};
-use collective_planner::placement::reach::Reach;
 use collective_planner::placement::vote_obstacles::obstacle_to_promotion;
 use collective_planner::placement::voters::VoterSettings;
-use collective_types::identity::{MemberId, SessionId};
+use collective_types::identity::MemberId;
 use collective_types::roster::{Change, Member, Role, Version};
 use collective_types::time::Instant;
 
@@ -35,9 +32,6 @@ pub(crate) struct Voters {
     look_at: Instant,
     /// The roster under which a promotion was last due, and since when.
     promotion_due: Option<(Version, Instant)>,
-    /// The learners that had caught up when a member that they do not reach was promoted, each with its session and the
-    /// time from which it may grant leases.
-    overtaken: BTreeMap<MemberId, (SessionId, Instant)>,
     pub(crate) requests: Vec<VoteRequest>,
 }
 
@@ -55,14 +49,7 @@ pub(crate) struct VoteRequest {
 
 impl Voters {
     pub(crate) fn new(intent: Intent) -> Self {
-        Self {
-            intent,
-            is_published: false,
-            look_at: Instant::ZERO,
-            promotion_due: None,
-            overtaken: BTreeMap::new(),
-            requests: Vec::new(),
-        }
+        Self { intent, is_published: false, look_at: Instant::ZERO, promotion_due: None, requests: Vec::new() }
     }
 }
 
@@ -78,24 +65,14 @@ impl Membership {
         let unwilling =
             cx.roster.learners().iter().find(|id| !VoterSettings(data.documents.values()).volunteers(**id)).copied();
         let policy = VoterSettings(data.documents.values()).policy();
-        let has_room = policy.ideal == 0 || cx.roster.voters().len() < policy.ideal;
-        if has_room
-            && unwilling.is_none()
-            && let Some(id) = self.overtaken_learner(cx, peers, leases)
-        {
-            self.want_change(cx, Change::Promote { id }, Origin::Housekeeping);
-            return self.update_changes(cx, peers, leases, data);
-        }
         let slots = self.slots(cx, peers, leases, data);
         match unwilling.map(Step::Standby).or_else(|| elastic::next(policy, &slots)) {
             Some(Step::Promote(id)) => {
-                let reach = leases.reach(cx, peers);
                 if self.awaits_link_reports(cx, peers, leases)
-                    || obstacle_to_promotion(policy, &slots, &reach).is_some()
+                    || obstacle_to_promotion(policy, &slots, &leases.reach(cx, peers)).is_some()
                 {
                     return;
                 }
-                self.note_overtaken(cx, leases, &reach, id);
                 self.want_change(cx, Change::Promote { id }, Origin::Housekeeping);
             }
             Some(Step::Nominate(id)) => {
@@ -113,32 +90,6 @@ impl Membership {
             None => return,
         }
         self.update_changes(cx, peers, leases, data);
-    }
-
-    /// Remembers the seated learners that may lose their quorum when another one is promoted first.
-    fn note_overtaken(&mut self, cx: &Context, leases: &Leases, reach: &Reach, promoted: MemberId) {
-        for id in cx.roster.learners() {
-            if reach.unreached.get(id).is_some_and(|missing| missing.contains(&promoted))
-                && let Some((session, _)) = leases.voter.session(*id, cx.now.boot)
-                && let Some(ready_at) = leases.ready_at(cx, *id)
-            {
-                self.voter_set.overtaken.insert(*id, (session, ready_at));
-            }
-        }
-    }
-
-    /// Returns a learner that has lost its quorum in that way. The earlier promotion counted on its vote, without which
-    /// it would never be seated again. R3 holds, because it has caught up in the same session.
-    fn overtaken_learner(&mut self, cx: &Context, peers: &Peers, leases: &Leases) -> Option<MemberId> {
-        self.voter_set.overtaken.retain(|id, _| cx.roster.learners().contains(id));
-        for (id, (session, ready_at)) in &self.voter_set.overtaken {
-            let reach = leases.reach(cx, peers);
-            let is_same_run = leases.voter.session(*id, cx.now.boot).is_some_and(|(current, _)| current == *session);
-            if is_same_run && *ready_at <= cx.now.boot && reach.failed.is_empty() && !reach.votes_of(*id).is_held() {
-                return Some(*id);
-            }
-        }
-        None
     }
 
     /// Returns whether a member has yet to report if it reaches the learners of this roster. Gossip is only advisory,
