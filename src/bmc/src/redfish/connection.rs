@@ -97,7 +97,7 @@ impl Connection {
         let tls = self.stream.get_mut();
         tls.sock.until = Instant::now() + timeout;
         // Everything that is waiting in the system when this process dies must die with it: the next manager may
-        // already act when a cut cable is mended.
+        // already act when the network recovers.
         rustix::net::sockopt::set_socket_linger(&tls.sock.socket, Some(Duration::ZERO))?;
         tls.write_all(request)?;
         tls.flush()?;
