@@ -42,7 +42,7 @@ pub(crate) enum Asker {
     Call(MemberId, u64),
 }
 
-/// The calls of this member that are not answered yet, each with what it is for.
+/// The calls of this member that are not answered yet, each with its purpose.
 #[derive(Debug)]
 pub(crate) struct Calls<P>(BTreeMap<u64, Call<P>>);
 
@@ -72,7 +72,7 @@ impl Probe {
     }
 }
 
-/// The results that a response has completed, with what their call is for.
+/// The results that a response has completed, with the purpose of their call.
 #[derive(Debug)]
 pub(crate) enum Arrived<'a, P> {
     /// More will follow.
@@ -90,7 +90,7 @@ impl<P> Default for Calls<P> {
 impl<P> Calls<P> {
     /// Calls a member.
     pub(crate) fn begin(&mut self, cx: &mut Context, member: MemberId, what: RemoteCommand, purpose: P) {
-        let number = tell(cx, member, what);
+        let number = send(cx, member, what);
         let probe = relay::is_needed(cx, member).then(|| Probe::next(cx, None));
         self.0.insert(number, Call { number, member, purpose, begun: Vec::new(), probe });
     }
@@ -99,7 +99,7 @@ impl<P> Calls<P> {
     pub(crate) fn probe(&mut self, cx: &mut Context) {
         for call in self.0.values_mut() {
             if let Some(probe) = call.probe.as_mut().filter(|probe| probe.due <= cx.now.boot) {
-                let sent = tell(cx, call.member, encoding::probe(call.number));
+                let sent = send(cx, call.member, encoding::probe(call.number));
                 *probe = Probe::next(cx, Some(sent));
             }
         }
@@ -121,7 +121,7 @@ impl<P> Calls<P> {
         self.0.values()
     }
 
-    /// Returns what a call to a member is for, unless it was answered or given up.
+    /// Returns the purpose of a call to a member, unless it was answered or given up.
     pub(crate) fn purpose_mut(&mut self, number: u64, member: MemberId) -> Option<&mut P> {
         self.0.get_mut(&number).filter(|call| call.member == member).map(|call| &mut call.purpose)
     }
@@ -130,13 +130,13 @@ impl<P> Calls<P> {
         self.0.is_empty()
     }
 
-    /// Waits no longer for some calls, and returns them.
+    /// Abandons the selected calls, and returns them.
     pub(crate) fn give_up(&mut self, is_meant: impl Fn(&Call<P>) -> bool) -> Vec<Call<P>> {
         let meant: Vec<_> = self.iter().filter(|call| is_meant(call)).map(|call| call.number).collect();
         meant.iter().filter_map(|number| self.0.remove(number)).collect()
     }
 
-    /// Takes in a response, and asks for the next part if there is one. Returns nothing if it belongs to none of these
+    /// Handles a response, and asks for the next part if there is one. Returns nothing if it belongs to none of these
     /// calls.
     pub(crate) fn on_response(
         &mut self,
@@ -152,7 +152,7 @@ impl<P> Calls<P> {
         if response.left.is_none_or(|left| left == 0) {
             return self.0.remove(&response.id).map(|call| Arrived::Last(call.purpose, call.begun));
         }
-        tell(cx, from, RemoteCommand::Continue { id: response.id });
+        send(cx, from, RemoteCommand::Continue { id: response.id });
         let call = self.0.get_mut(&response.id)?;
         if let Some(probe) = &mut call.probe {
             *probe = Probe::next(cx, None);
@@ -212,7 +212,7 @@ pub(crate) fn send_part(
 }
 
 /// Sends a member a command whose answer nobody awaits. Returns its number.
-pub(crate) fn tell(cx: &mut Context, member: MemberId, what: RemoteCommand) -> u64 {
+pub(crate) fn send(cx: &mut Context, member: MemberId, what: RemoteCommand) -> u64 {
     let id = cx.next_number();
     relay::send(cx, member, CallFrame::Request(RemoteRequest { id, what }));
     id

@@ -28,7 +28,7 @@ use crate::event::{Effect, RequestId, Ticket};
 use crate::event_log::EventLog;
 use crate::life_cycle::LifeCycle;
 
-/// How long a store may take no writes before others manage the nodes of its member. A disk is often full for a moment
+/// How long a store may reject writes before others manage the nodes of its member. A disk is often full for a moment
 /// only.
 pub(crate) const REFUSES_FOR: Duration = Duration::from_secs(3);
 
@@ -144,7 +144,7 @@ pub(crate) struct Outbox {
     last_ticket: Ticket,
     /// The place of this batch's last save among the effects, and its size, if it only has changes of documents.
     open_save: Option<(usize, usize)>,
-    /// Why the store takes no writes; none if it does.
+    /// Why the store rejects writes; none if it accepts them.
     pub(crate) disk_trouble: Option<String>,
     /// The saves that the store refused and has not stored since, and when it began to refuse.
     refused: BTreeSet<Ticket>,
@@ -166,7 +166,7 @@ impl Outbox {
         std::mem::take(&mut self.effects)
     }
 
-    /// Returns whether nothing follows a save but that changes of documents become visible.
+    /// Returns whether the only follow-up of a save is to make document changes visible.
     pub(crate) fn is_of_changes(&self, ticket: Ticket) -> bool {
         let is_visible = |after: &AfterSave| matches!(after, AfterSave::Received(_) | AfterSave::Written(_));
         self.saves.get(&ticket).is_some_and(|after| after.iter().all(is_visible))
@@ -219,7 +219,7 @@ pub(crate) enum AfterSave {
 /// A change of invitations that the other members must learn of.
 #[derive(Debug)]
 pub(crate) struct Sharing {
-    /// The settings to write; none if there is nothing left to tell.
+    /// The settings to write; none if there is nothing left to replicate.
     pub(crate) puts: Vec<Put>,
     pub(crate) response: Response,
     /// When the administrator stops waiting.
@@ -295,7 +295,7 @@ impl Context {
         self.out.save(records, after);
     }
 
-    /// Notes that a save is durable. The disk keeps space for small ones, so others may still be refused.
+    /// Records that a save is durable. The disk keeps space for small ones, so others may still be refused.
     pub(crate) fn on_durable(&mut self, ticket: Ticket) {
         self.out.refused.remove(&ticket);
         if self.out.refused.is_empty() && self.out.refuses_since.take().is_some() {
@@ -304,12 +304,12 @@ impl Context {
         }
     }
 
-    /// Returns since when the store takes no writes; none if it does.
+    /// Returns since when the store rejects writes; none if it accepts them.
     pub(crate) fn refuses_since(&self) -> Option<Instant> {
         self.out.refuses_since
     }
 
-    /// Returns whether the store has taken no writes for a while. What others wrote since is missing here.
+    /// Returns whether the store has rejected writes for a while. What others wrote since is missing here.
     pub(crate) fn stores_nothing(&self) -> bool {
         self.out.refuses_since.is_some_and(|since| self.now.boot.since(since) >= REFUSES_FOR)
     }
@@ -389,7 +389,7 @@ impl Context {
             .unwrap_or_else(|| self.name.clone().unwrap_or_else(unknown_member))
     }
 
-    /// Returns who asks, as `user@member`. Without a user, it is the member itself.
+    /// Returns the requester, as `user@member`. Without a user, it is the member itself.
     pub(crate) fn signature(&self, user: Option<&str>, member: MemberId) -> String {
         let member = self.name_of(member);
         user.map_or_else(|| member.to_string(), |user| format!("{user}@{member}"))

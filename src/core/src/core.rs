@@ -296,8 +296,8 @@ impl Core {
             }
             Event::Past { shard, changes, mends } => {
                 let snapshot = self.data.documents.backfill_history(shard, changes, mends);
-                let mended = mends.filter(|loss| *loss > 0).map(|loss| Record::PastMended { shard, loss });
-                self.cx.save([Record::Snapshot(snapshot)].into_iter().chain(mended).collect(), Vec::new());
+                let repaired = mends.filter(|loss| *loss > 0).map(|loss| Record::PastMended { shard, loss });
+                self.cx.save([Record::Snapshot(snapshot)].into_iter().chain(repaired).collect(), Vec::new());
                 return false;
             }
             Event::PastLost { losses } => {

@@ -54,7 +54,7 @@ pub use {Invocation as Job, InvocationId as JobId};
 /// Identifies one save; chosen by the core. The store counts in the same numbers.
 pub type Ticket = u64;
 
-/// The ID with which [`Effect::Extend`] addresses all hooks that act for nodes. Each goes on as long as
+/// The ID with which [`Effect::Extend`] addresses all hooks that act for nodes. Each continues as long as
 /// [`CoreView::acts_until`](super::view::CoreView::acts_until) says for its node.
 pub(crate) const EVERY_HOOK: InvocationId = InvocationId(0);
 
@@ -191,7 +191,7 @@ pub enum Event {
         /// The id of the request.
         id: RequestId,
     },
-    /// The trouble with this machine is another than before.
+    /// The problems of this host have changed.
     Machine {
         /// The current state.
         trouble: MachineTrouble,
@@ -202,7 +202,7 @@ pub enum Event {
         shard: ShardId,
         /// The changes.
         changes: Vec<PastChange>,
-        /// If nothing is missing any more: the number of the last loss that this makes good, or 0 if there was none.
+        /// If nothing is missing any more: the number of the last loss that this repairs, or 0 if there was none.
         mends: Option<u64>,
     },
     /// The history of these documents lost changes, because the disk was almost full.
@@ -366,7 +366,7 @@ pub enum Effect {
         /// The deadline at which the action is killed. [`Effect::Extend`] moves it on while the lease is renewed.
         until: Instant,
     },
-    /// Do not begin an action any more that still waits for its turn. One that has begun goes on.
+    /// Cancel an action that is still queued. One that has begun continues.
     Withdraw {
         /// The invocation.
         id: InvocationId,
@@ -426,14 +426,14 @@ pub enum Work {
         /// Its arguments.
         arguments: Vec<String>,
     },
-    /// Run an action that only reads, as a monitor: without arguments, and behind what people wait for.
+    /// Run an action that only reads, as a monitor: without arguments, and at a lower priority than user requests.
     Monitor {
         /// The name of the action.
         action: String,
     },
     /// List the actions that this member has, one a line.
     ListActions,
-    /// Tell whether an action may change machines: the status is 1 if so, and otherwise 0. The output has the lines
+    /// Report whether an action may change machines: the status is 1 if so, and otherwise 0. The output has the lines
     /// [`Work::URGENT`], [`Work::LIGHT`] and [`Work::SHUTDOWN`] if they apply.
     Classify {
         /// The name of the action.
@@ -449,12 +449,12 @@ pub enum Work {
         /// Its arguments.
         arguments: Vec<String>,
     },
-    /// Write down what was done or is about to be done.
+    /// Record what was done or is about to be done.
     Keep {
         /// Lines of audit records.
         lines: Vec<String>,
     },
-    /// Answer a question about this member, for another one.
+    /// Answer a query about this member, for another one.
     Answer {
         /// The question.
         question: Box<Request>,
@@ -466,7 +466,7 @@ pub enum Work {
 impl Work {
     /// The answer to [`Work::Classify`] for an action that must not wait behind long ones.
     pub const URGENT: &str = "urgent";
-    /// The answer to [`Work::Classify`] for a call of a BMC, which mostly waits.
+    /// The answer to [`Work::Classify`] for a BMC request, which mostly waits.
     pub const LIGHT: &str = "light";
     /// The answer to [`Work::Classify`] for a graceful shutdown, behind which no forced operation may wait.
     pub const SHUTDOWN: &str = "shutdown";

@@ -19,7 +19,7 @@ const STRIDE: u64 = 100;
 pub(crate) struct EventLog {
     /// The events about single nodes. A failover raises one for each node.
     of_nodes: VecDeque<LoggedEvent>,
-    /// About the states of machines: a power cut has one for each.
+    /// The events about node states. A power failure raises one for each node.
     of_machines: VecDeque<LoggedEvent>,
     others: VecDeque<LoggedEvent>,
     /// The numbers of the first and the last event of this run; 0 while there is none.

@@ -132,7 +132,7 @@ pub struct Missed {
 }
 
 impl Missed {
-    /// Returns the number of all.
+    /// Returns the total.
     pub const fn total(self) -> usize {
         self.moved + self.late + self.refused
     }
@@ -243,7 +243,7 @@ pub struct HookQueue {
 }
 
 impl HookQueue {
-    /// Takes in an event. `until` is the end of the right to act for its node, if this member began to manage one.
+    /// Handles an event. `until` is the end of the right to act for its node, if this member began to manage one.
     pub fn happened(&mut self, member: MemberName, event: LoggedEvent, until: Option<Instant>, now: Instant) {
         if event.kind == EventKind::ManagerChanged {
             // These hooks do not run when this member ceases to manage a node: it may not act for it any more.
@@ -253,7 +253,7 @@ impl HookQueue {
         self.arrived.push(Arc::new(HookEvent { member, event, since: now, only: None }));
     }
 
-    /// Takes in an event about another member, for those hooks that this member runs for all.
+    /// Handles an event about another member, for those hooks that this member runs for all.
     pub fn happened_for(&mut self, source: Source, member: MemberName, event: LoggedEvent, now: Instant) {
         self.arrived.push(Arc::new(HookEvent { member, event, since: now, only: Some(source) }));
     }
@@ -269,7 +269,7 @@ impl HookQueue {
         !self.arrived.is_empty()
     }
 
-    /// Lets events wait for each of the hooks.
+    /// Queues events for each hook.
     pub fn place(&mut self, events: &[Arc<HookEvent>], hooks: &[Hook], now: Instant) {
         let pairs = events.iter().flat_map(|event| hooks.iter().map(move |hook| (event, hook)));
         for (event, hook) in pairs.filter(|(event, hook)| event.is_for(hook)) {
@@ -418,7 +418,7 @@ impl HookQueue {
         self.running.iter().filter_map(|(id, running)| Some((*id, deadline(running)?))).collect()
     }
 
-    /// Notes that this member does not manage a node any more, and returns the hooks to stop.
+    /// Records that this member does not manage a node any more, and returns the hooks to stop.
     pub fn cease(&mut self, node: &NodeName) -> Vec<StartId> {
         if self.rights.remove(node).is_none() {
             return Vec::new();
@@ -426,14 +426,14 @@ impl HookQueue {
         self.running.iter().filter(|(_, running)| running.nodes.contains(node)).map(|(id, _)| *id).collect()
     }
 
-    /// Notes that a hook has ended, and returns whether to log that now: a hook that fails for every node is logged
+    /// Records that a hook has ended, and returns whether to log that now: a hook that fails for every node is logged
     /// once, and then summed up.
     ///
     /// A hook that did not start is queued again. So is the rest of a stopped batch, without the nodes that this member
     /// no longer manages.
     pub fn ended(&mut self, id: StartId, end: End, now: Instant) -> bool {
         let Some(Running { hook, events, .. }) = self.running.remove(&id) else { return false };
-        let is_told = end == End::Failed && self.failed(&hook.name, now);
+        let should_log = end == End::Failed && self.failed(&hook.name, now);
         if end == End::Stopped {
             self.tally.note(now).stopped += 1;
         }
@@ -441,7 +441,7 @@ impl HookQueue {
             self.wait_again(hook, events, end, now);
         }
         self.forget_rights();
-        is_told
+        should_log
     }
 
     fn wait_again(&mut self, hook: Hook, events: Vec<Arc<HookEvent>>, end: End, now: Instant) {
@@ -449,7 +449,7 @@ impl HookQueue {
             events.into_iter().for_each(|event| self.waiting.push_front(Waiting { hook: hook.clone(), event }));
             return;
         }
-        // The hook had its start for a node that has moved on meanwhile, so that one is not counted as missed.
+        // The hook already ran for a node that has moved on meanwhile, so that one is not counted as missed.
         let is_left = |event: &Arc<HookEvent>| end == End::NotStarted || self.is_current(event);
         let left: Vec<_> = events.into_iter().filter(is_left).collect();
         if left.is_empty() {
@@ -462,7 +462,7 @@ impl HookQueue {
         gathering.due = now + GATHER;
     }
 
-    /// Notes that a hook failed, and returns whether that is the first time since the last summary.
+    /// Records that a hook failed, and returns whether that is the first time since the last summary.
     fn failed(&mut self, hook: &str, now: Instant) -> bool {
         match self.tally.note(now).failed_again.get_mut(hook) {
             Some(count) => {

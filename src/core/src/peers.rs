@@ -179,18 +179,18 @@ impl Peers {
         self.facts.get(&id).is_some_and(|(facts, _)| facts.standing == Standing::Seated)
     }
 
-    /// Returns for how long a member has been in its present state and, by its own word, without quorum.
+    /// Returns for how long a member has been in its present state and, by its own report, without quorum.
     pub(crate) fn isolated_for(&self, cx: &Context, id: MemberId) -> Option<Duration> {
         let since = self.swim.view().get(id)?.since.max(*self.isolated.get(&id)?);
         Some(cx.now.boot.since(since))
     }
 
-    /// Returns since when the store of a member takes no writes, by its own word; none if it does.
+    /// Returns when a member first reported that its store rejects writes, if it still does.
     pub(crate) fn refuses_since(&self, cx: &Context, id: MemberId) -> Option<Instant> {
         if id == cx.me { cx.refuses_since() } else { self.refusing.get(&id).copied() }
     }
 
-    /// Returns whether a member runs from an old copy of its disk, by its own word (R9).
+    /// Returns whether a member runs from an old copy of its disk, by its own report (R9).
     pub(crate) fn has_old_disk(&self, id: MemberId) -> bool {
         self.facts.get(&id).is_some_and(|(facts, _)| facts.has_old_disk)
     }

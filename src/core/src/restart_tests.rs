@@ -28,7 +28,7 @@ use collective_types::time::{Instant, Now, WallTime};
 use super::core::Core;
 use super::event::{Effect, Event, InitialState, JoinId, RequestId};
 
-/// Long after everything that waits has waited.
+/// A time after all startup delays have expired.
 const LATE: Duration = Duration::from_secs(10);
 
 fn id(number: u8) -> MemberId {
@@ -122,7 +122,7 @@ impl Running {
         self.handle(Event::LinkUp { peer: key(peer), address, hello });
     }
 
-    /// Lets another member say something, and returns what it is told.
+    /// Delivers a message from another member, and returns the replies.
     fn hear(&mut self, peer: u8, message: Message) -> Vec<Message> {
         self.said.clear();
         self.handle(Event::Received { peer: key(peer), message });
@@ -277,7 +277,7 @@ impl Running {
         self.handle(Event::Received { peer: key(peer), message });
     }
 
-    /// Returns whether this member grants leases. What was said before is kept.
+    /// Returns whether this member grants leases. Earlier messages are kept.
     fn votes(&mut self) -> bool {
         self.wait(LATE);
         let said = self.said.clone();
@@ -306,11 +306,11 @@ fn a_voter_that_lacks_documents_grants_nothing_before_enough_voters_have_sent_th
 impl Running {
     /// Lets a voter grant this member's latest request for a lease.
     fn be_granted(&mut self, voter: u8) {
-        self.be_told(voter, GRANTED);
+        self.receive_verdict(voter, GRANTED);
     }
 
     /// Lets a voter answer this member's latest request for a lease.
-    fn be_told(&mut self, voter: u8, verdict: Verdict) {
+    fn receive_verdict(&mut self, voter: u8, verdict: Verdict) {
         let ack = self.lease_ack(voter, verdict);
         self.handle(Event::Received { peer: key(voter), message: Message::LeaseAck(ack) });
     }
@@ -328,7 +328,7 @@ impl Running {
 }
 
 #[test]
-fn a_member_has_its_seat_once_it_knows_what_a_majority_of_the_voters_holds() {
+fn a_member_is_seated_after_syncing_with_a_majority() {
     // R12.
     let joined = |roster: Roster, n| roster.next(&add(member(n, Role::Nonvoting), n), WallTime(0)).expect("can join");
     let mut member = Running::start(InitialState { roster: joined(joined(voters(3), 4), 5), ..birth() });
@@ -372,7 +372,7 @@ fn old_disks(core: &Core) -> Vec<String> {
 }
 
 #[test]
-fn a_member_with_an_old_disk_vouches_for_no_write_before_it_has_what_it_forgot() {
+fn a_rolled_back_member_acknowledges_no_write_until_it_has_caught_up() {
     // R14: whoever has equal documents counts as one that holds every write.
     let vouches = |member: &mut Running| {
         let (said, own) = (member.said.clone(), member.core.view().documents().root());
@@ -384,7 +384,7 @@ fn a_member_with_an_old_disk_vouches_for_no_write_before_it_has_what_it_forgot()
     (2..=3).for_each(|peer| member.link(peer));
     member.wait(LATE);
     assert!(vouches(&mut member));
-    member.be_told(2, Verdict::RolledBack);
+    member.receive_verdict(2, Verdict::RolledBack);
     member.compare(2);
     assert!(!vouches(&mut member), "the third voter may be the only one with a write");
     member.compare(3);
@@ -398,7 +398,7 @@ fn the_vote_of_a_member_with_an_old_disk_counts_nowhere_even_after_its_next_star
     let mut member = Running::start(birth());
     (2..=3).for_each(|peer| member.link(peer));
     assert!(member.votes());
-    member.be_told(2, Verdict::RolledBack);
+    member.receive_verdict(2, Verdict::RolledBack);
     assert!(!member.votes());
     let generation = member.kept.iter().find_map(|record| match record {
         Record::OldDisk { generation } => Some(*generation),

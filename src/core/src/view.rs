@@ -70,7 +70,7 @@ impl<'a> CoreView<'a> {
         if self.cx.is_member() { self.leases.holder.quorum_until(&self.cx.roster) } else { None }
     }
 
-    /// Returns whether this member's start is complete, as far as others depend on it: its vote carries them again, so
+    /// Returns whether this member's start is complete, as far as others depend on it: it grants them leases again, so
     /// another member may stop. Returns true after a while in any case, for it may be the others that are missing.
     pub fn has_started(&self, now: Instant) -> bool {
         let first_votes = self.leases.voter.quiet_until() + self.cx.roster.timing.lease();

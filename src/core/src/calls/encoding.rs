@@ -24,10 +24,9 @@ const KEEP: &str = "--keep";
 const LIST_RUNNING: &str = "--running";
 const READ_LOG: &str = "--log";
 const STOP: &str = "--stop";
-/// The argument of [`HAND_OVER`], after the next manager, that waits for the actions under way.
+/// The argument of [`HAND_OVER`], after the next manager, that waits for the actions in progress.
 const WHEN_IDLE: &str = "when-idle";
-/// How many bytes of names a question about audit records may have. Frames are bounded, and the asker can pick them
-/// itself.
+/// The size limit for the names in an audit query. Frames are bounded, and the caller can filter the records itself.
 const NAMES_BYTES_MAX: usize = 512 << 10;
 
 /// A task for the managers of some nodes.
@@ -41,10 +40,10 @@ pub(crate) enum Task {
     Withdraw { attempt: u64 },
     /// List the actions that there are for each node.
     ListActions,
-    /// Hand each node over to another member, except those with an action under way.
+    /// Hand each node over to another member, except those with an action in progress.
     HandOver {
         to: MemberName,
-        /// Whether to wait for the actions under way.
+        /// Whether to wait for the actions in progress.
         when_idle: bool,
     },
 }
@@ -65,7 +64,7 @@ pub(crate) struct RequestedBy {
     pub(crate) user: Option<String>,
     /// Whether it runs on reserved nodes, too.
     pub(crate) anyway: bool,
-    /// The node whose action under way has it as one of its steps.
+    /// The node whose action in progress has it as one of its steps.
     pub(crate) part_of: Option<NodeName>,
     /// If it is a step of a job: the number by which a driver can ask for its outcome.
     pub(crate) attempt: Option<u64>,
@@ -88,7 +87,7 @@ pub(crate) enum MemberQuery {
     Request(Box<Request>),
     /// The audit records that it has kept.
     AuditLog(AuditQuery),
-    /// The actions under way there.
+    /// The actions in progress there.
     Running,
 }
 
@@ -98,16 +97,16 @@ pub(crate) enum RemoteCall {
     Begin(ActionRequest),
     /// Answer within this time.
     Ask(MemberQuery, Duration),
-    /// Write down these lines of audit records within this time.
+    /// Store these audit records within this time.
     Keep(Vec<String>, Duration),
-    /// Say whether somebody still waits for this member's call with this number: it is about to begin on these nodes.
+    /// Report whether the call with this number is still awaited, before its action starts on these nodes.
     MayBegin(u64, Vec<NodeName>),
     PingBmc(BmcPing),
     /// Send more results of its call with this number.
     Continue(u64),
     /// Respond only if no response to its call with this number is pending.
     Probe(u64),
-    /// End what was begun for its call with this number: nobody waits for it any more.
+    /// Cancel the call with this number, because nobody waits for it any more.
     Stop(u64),
 }
 
@@ -147,7 +146,7 @@ impl RequestedBy {
 }
 
 impl MemberQuery {
-    /// Returns the command that puts the question to a member.
+    /// Returns the command that sends the query to a member.
     pub(super) fn command(&self, to: &MemberName, within: Duration) -> RemoteCommand {
         let (word, arguments) = match self {
             Self::Echo => return RemoteCommand::Echo,
@@ -163,12 +162,12 @@ impl MemberQuery {
     }
 }
 
-/// Returns the command to write down lines of audit records.
+/// Returns the command to store audit records.
 pub(crate) fn keep(to: &MemberName, lines: Vec<String>, within: Duration) -> RemoteCommand {
     command(KEEP, lines, Some(to.as_node()), within)
 }
 
-/// Returns the command to end what was begun for a call, with one of its nodes.
+/// Returns the command to cancel a call, with one of its nodes.
 pub(crate) fn stop(call: u64, node: Option<NodeName>) -> RemoteCommand {
     command(STOP, vec![call.to_string()], node, Duration::ZERO)
 }
@@ -198,7 +197,7 @@ fn command(
 }
 
 impl From<RemoteCommand> for RemoteCall {
-    /// Reads the words of another member. What is unknown is taken for an action, which this member does not have.
+    /// Decodes a call from another member. An unknown call is treated as an action that does not exist.
     fn from(command: RemoteCommand) -> Self {
         let (nodes, action, arguments, within, by) = match command {
             RemoteCommand::Echo => return Self::Ask(MemberQuery::Echo, Duration::ZERO),

@@ -16,7 +16,7 @@ use super::{Arrived, Asker, Calls, Unsent, begin_own_invocation, time_for_call};
 use crate::context::Context;
 use crate::event::{InvocationId, RequestId, Work};
 
-/// The questions that this member has put to members, and those that it answers.
+/// The queries that this member has sent, and those that it answers.
 #[derive(Debug, Default)]
 pub(crate) struct MemberQueries {
     open: BTreeMap<RequestId, Open>,
@@ -26,7 +26,7 @@ pub(crate) struct MemberQueries {
     pub(crate) unsent: Unsent,
 }
 
-/// A question of an administrator that not all members have answered.
+/// An administrator's query that not all members have answered.
 #[derive(Debug)]
 struct Open {
     question: MemberQuery,
@@ -47,7 +47,7 @@ impl MemberQueries {
         !self.open.is_empty()
     }
 
-    /// Asks members for an administrator, who gets one answer of all of theirs.
+    /// Queries members on behalf of an administrator, who gets one combined response.
     pub(crate) fn ask(
         &mut self,
         cx: &mut Context,
@@ -94,7 +94,7 @@ impl MemberQueries {
         }
     }
 
-    /// Takes in an answer of this member itself. Returns the result of any other job.
+    /// Handles an answer of this member itself. Returns the result of any other job.
     pub(crate) fn on_invocation_done(
         &mut self,
         cx: &mut Context,
@@ -109,7 +109,7 @@ impl MemberQueries {
         None
     }
 
-    /// Takes in a response, if it belongs to a question.
+    /// Handles a response, if it belongs to a query.
     pub(crate) fn on_response(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
         match self.calls.on_response(cx, from, response) {
             Some(Arrived::Part(request, results)) => {
@@ -131,7 +131,7 @@ impl MemberQueries {
         });
     }
 
-    /// Ends all questions, because this member stops.
+    /// Ends all queries, because this member stops.
     pub(crate) fn stop(&mut self, cx: &mut Context) {
         let me = cx.name_of(cx.me);
         self.give_up(cx, |_, _, name| {
@@ -140,7 +140,7 @@ impl MemberQueries {
         });
     }
 
-    /// Ends the questions whose time is up.
+    /// Ends the queries that have timed out.
     pub(crate) fn update(&mut self, cx: &mut Context) {
         let now = cx.now.boot;
         if self.next_due().is_some_and(|due| due <= now) {
@@ -156,7 +156,7 @@ impl MemberQueries {
         self.open.values().map(|open| open.until).min()
     }
 
-    /// Waits no longer for the answers for which `why` returns a reason.
+    /// Abandons the queries for which `why` returns a reason.
     fn give_up(&mut self, cx: &mut Context, why: impl Fn(&Open, MemberId, &MemberName) -> Option<Refusal>) {
         let mut failed = Vec::new();
         for (request, open) in &self.open {
@@ -197,7 +197,7 @@ impl Open {
             (MemberQuery::Running, ..) if !self.results.is_empty() => {
                 Response::Ran(Ran { results: self.results, ..Ran::default() })
             }
-            // A member that does not know a question takes it for an action on a node that it does not manage.
+            // A member that does not know a query takes it for an action on a node that it does not manage.
             (_, Some(error), _) if error.code != ErrorCode::TryAgain => error.into(),
             (MemberQuery::Echo, _, Some(member)) => {
                 let rtt_us = u64::try_from(cx.now.boot.since(self.at).as_micros()).unwrap_or(u64::MAX);

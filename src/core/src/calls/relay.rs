@@ -90,7 +90,7 @@ pub(crate) fn on_link_down(cx: &mut Context, member: MemberId) -> Vec<MemberId> 
     behind
 }
 
-/// Gives up the way to a member, unless it already leads through another relay.
+/// Drops the route to a member, unless it already leads through another relay.
 fn lose(cx: &mut Context, member: MemberId, relay: MemberId) -> Option<Relayed> {
     if cx.relays.get(&member) != Some(&relay) {
         return None;

@@ -27,7 +27,7 @@ use crate::event::{Effect, RequestId, Work};
 
 /// The request that clients send by the thousand.
 const SET: &str = "set-attributes";
-/// How many of them in a row get lines of their own, and how often one more does.
+/// The burst size and the rate limit for giving such requests their own audit records.
 const OWN_LINES: (u32, Duration) = (50, Duration::from_secs(1));
 /// A change of more nodes always gets its own.
 const SHARING_NODES_MAX: usize = 100;
@@ -39,7 +39,7 @@ const SHARED_MAX: usize = 16;
 const NAMES_A_LINE: usize = 1_000;
 /// Up to this size, lines share a remote call.
 const CALL_BYTES_MAX: usize = 64 << 10;
-/// How long a member may take to write a line down.
+/// How long a member may take to store an audit record.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(10);
 
 /// The changes whose lines are not complete or not written yet.
@@ -49,32 +49,32 @@ pub(crate) struct ChangeLog {
     shared: Vec<ChangeLine>,
     /// When those are written; none if no line is shared or about to be.
     due: Option<Instant>,
-    /// For each user, runs ahead of the time with each line of its own that a setting of attributes gets.
+    /// The rate limiter of each user: a time that advances with each attribute write that is recorded separately.
     spent_until: BTreeMap<Option<String>, Instant>,
 }
 
-/// How far a request is.
+/// The audit stage of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     /// Nothing has happened yet.
     Asked,
     /// All seems to be as requested already.
     Unneeded,
-    /// Its beginning is written down.
+    /// Its start is recorded.
     Begun,
     /// It has begun, and will share a line with others.
     Sharing,
 }
 
 impl ChangeLog {
-    /// Prepares the line of a request, if that may change something. Actions have audit records of their own.
+    /// Prepares the audit record of a request, if that may change something. Actions have audit records of their own.
     pub(super) fn on_request(&mut self, cx: &Context, id: RequestId, request: &Request, by: &Requester) {
         if request.is_change() {
             self.open.insert(id, (draft(cx, request, by), Stage::Asked));
         }
     }
 
-    /// Writes down that a request has begun which writes no values, unless it is answered already.
+    /// Records the start of a request that writes no values, unless it is answered already.
     pub(super) fn on_begun(&mut self, cx: &mut Context, id: RequestId) {
         if let Some((line, stage @ Stage::Asked)) = self.open.get_mut(&id)
             && cx.requesters.contains_key(&id)
@@ -114,7 +114,7 @@ impl ChangeLog {
         write(cx, line);
     }
 
-    /// Completes the lines of the requests that these effects answer.
+    /// Completes the audit records of the requests that these effects answer.
     pub(super) fn on_replies(&mut self, cx: &mut Context, effects: &[Effect]) {
         if self.open.is_empty() {
             return;
@@ -125,7 +125,7 @@ impl ChangeLog {
         }
     }
 
-    /// Completes the line of a request that is answered.
+    /// Completes the audit record of a request that is answered.
     pub(super) fn on_reply(&mut self, cx: &mut Context, id: RequestId, response: &Response) {
         let Some((mut line, stage)) = self.open.remove(&id) else { return };
         line.after_ms = cx.now.wall.0.saturating_sub(line.at_ms);
@@ -173,7 +173,7 @@ impl ChangeLog {
 }
 
 impl Core {
-    /// Writes down that a user asks for secrets, and returns the resulting effects; none for other requests.
+    /// Records that a user asks for secrets, and returns the resulting effects; none for other requests.
     ///
     /// A noderange that is more than a few names is recorded as typed. [`Self::note_reveal_of`] takes its nodes.
     pub fn note_reveal(&mut self, request: &Request, by: Option<&Requester>, now: Now) -> Vec<Effect> {
@@ -208,7 +208,7 @@ impl Core {
     }
 }
 
-/// Writes down that a job has paused or ended.
+/// Records that a job has paused or ended.
 pub(super) fn note_job(cx: &mut Context, id: &str, definition: &Definition, status: &Status) {
     let state = status.state();
     // The outcome already says whether a job that has ended is done or has failed.
@@ -271,7 +271,7 @@ fn conclude(line: &mut ChangeLine, response: &Response) {
     (line.outcome, line.message) = (Some(outcome), message);
 }
 
-/// Writes a line down at the end of the event batch.
+/// Stores an audit record at the end of the event batch.
 fn write(cx: &mut Context, line: &ChangeLine) {
     let (id, collective) = (format!("{}-{}", cx.session, line.id), cx.roster.cluster.to_string());
     let frame =
@@ -297,7 +297,7 @@ pub(super) fn send_lines(cx: &mut Context) {
         let count = fitting.count().max(1);
         let lines: Vec<_> = rest.drain(..count).collect();
         for voter in cx.linked_grantors() {
-            calls::tell(cx, voter, keep(&cx.name_of(voter), lines.clone(), WRITTEN_WITHIN));
+            calls::send(cx, voter, keep(&cx.name_of(voter), lines.clone(), WRITTEN_WITHIN));
         }
         calls::begin_own_invocation(cx, Work::Keep { lines }, cx.now.boot + WRITTEN_WITHIN);
     }

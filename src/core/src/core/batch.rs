@@ -53,7 +53,7 @@ impl Core {
         }
     }
 
-    /// Derives what follows from the events that were taken in, and returns the effects to perform, in order.
+    /// Derives what follows from the events of this batch, and returns the effects to perform, in order.
     pub fn end_batch(&mut self, now: Now) -> Vec<Effect> {
         // I5: no write is confirmed by the quorum of an earlier moment.
         self.cx.now = now;
@@ -87,7 +87,7 @@ impl Core {
                 Dirty::Nothing if !self.data.writes.are_waiting() && self.pipeline.is_empty() => self.renew_leases(),
                 _ => self.update_values(),
             }
-            self.spoil_effects();
+            self.inject_effect_bugs();
             // While nodes wait for their review, each batch makes new claims, which go to this member's own voter, too.
             // The core wakes at once for the next batch, and nothing else waits for all of them.
             if self.cx.out.to_self.is_empty() || (self.view().may_manage() && self.ownership.is_behind()) {

@@ -40,7 +40,7 @@ pub(crate) struct Deferred {
 }
 
 impl Core {
-    /// Answers a request, or begins with what it asks for. Returns false for a question, which changes nothing.
+    /// Answers a request, or starts executing it. Returns false for a query, which changes nothing.
     pub(crate) fn on_request(
         &mut self,
         id: RequestId,

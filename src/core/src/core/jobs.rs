@@ -147,11 +147,11 @@ impl Driver {
 }
 
 impl Core {
-    /// Notes that this member's state directory is a copy, from which it first started at that time.
+    /// Records that this member's state directory is a copy, from which it first started at that time.
     #[doc(hidden)]
     pub fn note_restored(&mut self, at: WallTime) {
         self.jobs.restored_at = Some(at);
-        // An only voter takes up its jobs as it starts. No step begins before their first write is stored.
+        // A sole voter resumes its jobs as it starts. No step begins before their first write is stored.
         self.cx.out.changed_jobs.extend(self.jobs.candidacies.keys().map(|name| name.as_claim().clone()));
         self.resign_jobs();
     }

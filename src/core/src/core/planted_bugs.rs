@@ -31,7 +31,7 @@ pub(super) fn inject_event_bugs(view: CoreView<'_>, event: Event) -> Event {
 
 impl Core {
     /// Applies the planted bugs to the effects.
-    pub(super) fn spoil_effects(&mut self) {
+    pub(super) fn inject_effect_bugs(&mut self) {
         if !Planted::POSSIBLE {
             return;
         }
@@ -68,7 +68,7 @@ impl Core {
     /// Performs actions early that must wait until a save is durable.
     fn act_before_saved(&mut self, ticket: Ticket) {
         let Some(after) = self.cx.out.saves.get_mut(&ticket) else { return };
-        let is_reply = |after: &mut AfterSave| matches!(after, AfterSave::Send(_, message) if matches!(**message, Message::Epoch(_)));
+        let is_reply = |it: &mut AfterSave| matches!(it, AfterSave::Send(_, m) if matches!(**m, Message::Epoch(_)));
         let mut early = Vec::new();
         if PlantedBug::AnswersBeforeSaved.is_planted() {
             early.extend(after.extract_if(.., is_reply));

@@ -101,7 +101,7 @@ impl Core {
         let Self { cx, actions, questions, data, .. } = self;
         match order {
             RemoteCall::Begin(order) => actions.on_run_call(cx, from, id, order),
-            RemoteCall::Keep(lines, within) => actions.on_keep_call(cx, from, id, lines, within),
+            RemoteCall::Keep(lines, within) => actions.on_audit_call(cx, from, id, lines, within),
             RemoteCall::PingBmc(ping) => actions.on_ping_call(cx, data, from, id, ping),
             RemoteCall::Stop(id) => actions.stop_call(cx, from, id),
             RemoteCall::Probe(call) => actions.on_probe(cx, from, id, call),

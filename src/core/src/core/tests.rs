@@ -398,7 +398,7 @@ fn nothing_of_an_inventory_is_stored_when_its_last_line_is_wrong() {
 }
 
 #[test]
-fn a_disk_that_has_room_again_takes_writes_whatever_it_had_refused() {
+fn writes_resume_when_a_full_disk_has_space_again() {
     let mut lone = Lone::start();
     let name = MemberName::new("mgt2").expect("a valid name");
     let request = Request::Invite { name, role: Role::Voter, ttl_ms: 60_000, uses: 1 };

@@ -62,7 +62,7 @@ impl Core {
         self.cx.life.is_joining = false;
     }
 
-    /// R21: stops this member for good if a frame proves that it was restored. Returns whether it did.
+    /// R21: stops this member permanently if a frame proves that it was restored. Returns whether it did.
     #[doc(hidden)]
     pub fn on_restore_proof(&mut self, frame: &[u8], exporter: &[u8; 32], from: SocketAddr, now: Now) -> bool {
         // Any other member needs the votes of others, which detect its old disk (R9).

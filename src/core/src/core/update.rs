@@ -18,7 +18,7 @@ use crate::ownership::candidates::ends_actions;
 
 /// How long a clean stop may take to hand over nodes.
 const STOP_WITHIN: Duration = Duration::from_millis(400);
-/// More runs and votes than an old disk can have forgotten. If it is not enough, the counters leap once more.
+/// Exceeds the restarts and votes that a rolled-back disk can have lost. Otherwise the counters jump again.
 const FORGOTTEN_MAX: u64 = 1 << 16;
 
 impl Core {
@@ -33,7 +33,7 @@ impl Core {
         actions.update_second_opinions(cx, leases, data, ownership, states);
         if self.cx.removed.is_none() {
             self.peers.probe(&mut self.cx);
-            self.heed_later_run();
+            self.detect_rollback();
             self.data.update_refill(&mut self.cx, &mut self.leases);
             self.update_standing();
             self.peers.unreached = self.leases.find_unreached(&self.cx, &self.peers);
@@ -153,7 +153,7 @@ impl Core {
     ///
     /// Its counters jump beyond all that it may have sent. Otherwise other members would reject all its messages as
     /// outdated.
-    fn heed_later_run(&mut self) {
+    fn detect_rollback(&mut self) {
         let is_known = [self.peers.swim.take_later_run(), self.leases.holder.take_later_run()];
         if !is_known.contains(&true) {
             return;
@@ -264,7 +264,7 @@ impl Core {
         has_any
     }
 
-    /// Does what follows a write.
+    /// Runs the continuation of a write.
     fn on_written(&mut self, then: OnConfirmed, outcome: Result<(), Refusal>) {
         match (then, outcome) {
             (OnConfirmed::Reply(id, response), Ok(())) => self.cx.reply(id, *response),

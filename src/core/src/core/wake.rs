@@ -116,8 +116,8 @@ fn holds_until(view: CoreView<'_>, due: Instant) -> Instant {
     if !has_seat || view.membership.is_changing() {
         return Instant::ZERO;
     }
-    let looks = [view.ownership.next_lapse_check(), view.data.comparisons.watch_at];
+    let checks = [view.ownership.next_lapse_check(), view.data.comparisons.watch_at];
     let as_leader =
         if view.membership.leader == view.cx.name { Some(view.membership.next_voter_check()) } else { None };
-    looks.into_iter().chain(as_leader).fold(due, Instant::min)
+    checks.into_iter().chain(as_leader).fold(due, Instant::min)
 }

@@ -107,8 +107,8 @@ impl Data {
         if voters.len() - lacking.len() < majority(voters.len()) {
             let names: Vec<_> = lacking.into_iter().map(|voter| cx.name_of(*voter).to_string()).collect();
             let message = format!(
-                "a majority of the voters must be able to decrypt secrets, but these have not responded since this member \
-                 started: {}",
+                "a majority of the voters must be able to decrypt secrets, but these have not responded since \
+                 this member started: {}",
                 names.join(", ")
             );
             return Err(Refusal::new(ErrorCode::TryAgain, message, "check the members: collective members"));

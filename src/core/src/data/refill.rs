@@ -20,7 +20,7 @@ use crate::leases::Leases;
 pub(crate) type Refill = Option<BTreeSet<MemberId>>;
 
 impl Data {
-    /// Notes that this member's disk is an old copy, which may lack acknowledged writes.
+    /// Records that this member's disk is an old copy, which may lack acknowledged writes.
     pub(crate) fn on_old_disk(&mut self, cx: &Context) {
         if cx.is_voter() || cx.site().is_some() {
             self.refill.get_or_insert_default();

@@ -30,7 +30,7 @@ impl SiteMerge {
 }
 
 impl Data {
-    /// Notes that the site begins to work alone.
+    /// Records that the site begins to work alone.
     pub(crate) fn on_autonomous(&mut self, cx: &mut Context) {
         if self.site_merge.before.is_none() {
             self.site_merge.before = Some(self.site_changes(cx));

@@ -58,7 +58,7 @@ impl VoterCatchUp {
         self.is_awaited.then_some(self.poll_at)
     }
 
-    /// Notes that no change waits, until the queue is checked again.
+    /// Records that no change waits, until the queue is checked again.
     pub(crate) fn rest(&mut self) {
         self.is_awaited = false;
     }

@@ -171,7 +171,7 @@ impl PendingWrite {
         })
     }
 
-    /// Notes that a majority holds the first of the changes that it waits for.
+    /// Records that a majority holds the first of the changes that it waits for.
     fn note_held(&mut self, count: usize) {
         self.held.extend((0..count).map_while(|_| self.awaits.pop_first()));
     }

@@ -37,7 +37,7 @@ fn batch(name: &str) -> Hook {
 }
 
 /// Creates a queue with these hooks, for a member that began to manage that many nodes at `now`.
-fn after_takeover(nodes: usize, hooks: &[Hook], now: Instant) -> HookQueue {
+fn queue_for_nodes(nodes: usize, hooks: &[Hook], now: Instant) -> HookQueue {
     let mut queue = HookQueue::default();
     take_over(&mut queue, 0..nodes, "0.1.1", hooks, now);
     queue
@@ -62,7 +62,7 @@ fn nodes_of(start: &Start) -> Vec<String> {
 
 #[test]
 fn every_hook_runs_for_every_event_and_eight_at_a_time() {
-    let mut queue = after_takeover(100, &[single("a"), single("b")], at(0));
+    let mut queue = queue_for_nodes(100, &[single("a"), single("b")], at(0));
     let mut runs = BTreeSet::new();
     let mut now = at(0);
     loop {
@@ -87,7 +87,7 @@ fn every_hook_runs_for_every_event_and_eight_at_a_time() {
 
 #[test]
 fn a_started_hook_goes_on_while_its_own_node_is_managed_whatever_happens_to_others() {
-    let mut queue = after_takeover(20, &[single("a")], at(0));
+    let mut queue = queue_for_nodes(20, &[single("a")], at(0));
     let started = start_all(&mut queue, at(0));
     assert_eq!(started.len(), RUNNING_MAX);
 
@@ -118,7 +118,7 @@ fn a_started_hook_goes_on_while_its_own_node_is_managed_whatever_happens_to_othe
 
 #[test]
 fn a_hook_starts_only_with_a_fresh_right_to_act_and_lets_others_go_first() {
-    let mut queue = after_takeover(2, &[single("a")], at(0));
+    let mut queue = queue_for_nodes(2, &[single("a")], at(0));
     assert_eq!(queue.next(at(1_500)), None, "500 ms are left: too few to wait for the next renewal");
     queue.renew(|node| (*node == name(1)).then_some(at(3_500)));
     assert_eq!(start_all(&mut queue, at(1_500)).iter().flat_map(nodes_of).collect::<Vec<_>>(), ["n1"]);
@@ -128,7 +128,7 @@ fn a_hook_starts_only_with_a_fresh_right_to_act_and_lets_others_go_first() {
 
 #[test]
 fn hooks_that_could_not_start_are_logged_once_with_a_count() {
-    let mut queue = after_takeover(3_000, &[single("a"), single("b")], at(0));
+    let mut queue = queue_for_nodes(3_000, &[single("a"), single("b")], at(0));
     assert_eq!(start_all(&mut queue, at(0)).len(), RUNNING_MAX);
     let first = queue.running.keys().copied().collect::<Vec<_>>();
     // Four nodes have their hooks; the others move to another member before their turn.
@@ -149,8 +149,8 @@ fn hooks_that_could_not_start_are_logged_once_with_a_count() {
 }
 
 #[test]
-fn an_event_that_waited_too_long_or_that_is_one_too_many_is_counted() {
-    let mut queue = after_takeover(9, &[single("a")], at(0));
+fn expired_and_overflowing_events_are_counted() {
+    let mut queue = queue_for_nodes(9, &[single("a")], at(0));
     let other = event(EventKind::QuorumLost, None, "");
     queue.happened(MemberName::new("mgt1").expect("a name"), other, None, at(0));
     let events = queue.take_arrived();
@@ -168,8 +168,8 @@ fn an_event_that_waited_too_long_or_that_is_one_too_many_is_counted() {
 }
 
 #[test]
-fn no_hook_starts_for_an_earlier_time_as_manager() {
-    let mut queue = after_takeover(1, &[single("a")], at(0));
+fn no_hook_starts_for_an_event_of_an_earlier_claim() {
+    let mut queue = queue_for_nodes(1, &[single("a")], at(0));
     queue.cease(&name(0));
     take_over(&mut queue, 0..1, "0.1.3", &[single("a")], at(100));
     let started = start_all(&mut queue, at(100));
@@ -180,7 +180,7 @@ fn no_hook_starts_for_an_earlier_time_as_manager() {
 
 #[test]
 fn a_hook_that_ends_while_the_directory_is_read_takes_no_rights_away() {
-    let mut queue = after_takeover(1, &[single("a")], at(0));
+    let mut queue = queue_for_nodes(1, &[single("a")], at(0));
     let first = queue.next(at(0)).expect("it may start");
     let event = event(EventKind::ManagerChanged, Some(1), "0.1.1");
     queue.happened(MemberName::new("mgt1").expect("a name"), event, Some(at(2_000)), at(10));
@@ -200,7 +200,7 @@ fn no_hook_runs_when_this_member_ceases_to_manage_a_node() {
 
 #[test]
 fn nodes_that_move_together_make_one_batch_beside_other_hooks() {
-    let mut queue = after_takeover(1_000, &[single("a"), batch("b")], at(0));
+    let mut queue = queue_for_nodes(1_000, &[single("a"), batch("b")], at(0));
     assert!(start_all(&mut queue, at(0)).iter().all(|start| !start.hook.takes_batches), "it waits for more nodes");
     take_over(&mut queue, 1_000..3_000, "0.1.1", &[single("a"), batch("b")], at(500));
     queue.renew(|_| Some(at(3_000)));
@@ -233,7 +233,7 @@ fn a_batch_has_events_of_one_kind() {
 
 #[test]
 fn a_batch_that_lost_a_node_ends_and_starts_again_with_the_others() {
-    let mut queue = after_takeover(3, &[batch("b")], at(0));
+    let mut queue = queue_for_nodes(3, &[batch("b")], at(0));
     let start = queue.next(at(1_000)).expect("it is due");
     assert_eq!(queue.cease(&name(1)), [start.id]);
     queue.ended(start.id, End::Stopped, at(1_100));
@@ -249,7 +249,7 @@ fn a_batch_that_lost_a_node_ends_and_starts_again_with_the_others() {
 
 #[test]
 fn a_hook_that_fails_for_every_node_is_logged_once_and_summarized() {
-    let mut queue = after_takeover(8, &[single("a")], at(0));
+    let mut queue = queue_for_nodes(8, &[single("a")], at(0));
     let started = start_all(&mut queue, at(0));
     let told = started.iter().filter(|start| queue.ended(start.id, End::Failed, at(100))).count();
     assert_eq!(told, 1);
@@ -259,7 +259,7 @@ fn a_hook_that_fails_for_every_node_is_logged_once_and_summarized() {
 
 #[test]
 fn a_stopping_member_logs_skipped_hooks_and_starts_no_more() {
-    let mut queue = after_takeover(20, &[single("a")], at(0));
+    let mut queue = queue_for_nodes(20, &[single("a")], at(0));
     let started = start_all(&mut queue, at(0));
     let summary = queue.close(at(100)).expect("there is something to tell");
     assert_eq!((summary.missed.total(), summary.stopped), (12, 8));

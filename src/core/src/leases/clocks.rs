@@ -7,7 +7,7 @@
 //! | Situation | The logical clock |
 //! |---|---|
 //! | Other members have a quorum without it | follows theirs. |
-//! | Nobody has, as after a power failure or at a partitioned site | skips ahead of all times that it may have reached. |
+//! | No quorum exists (power failure, partitioned site) | skips ahead of all times that it may have reached. |
 //!
 //! Skipping is the exception, because the order of concurrent commands relies on clocks that agree.
 

@@ -32,7 +32,7 @@ use crate::peers::Peers;
 pub(crate) type Waiting = (RequestId, Instant);
 
 impl Membership {
-    /// Brings the book up to date with what all members share. Call this before anything that uses it.
+    /// Refreshes the invitation table from the replicated settings. Call this before anything that uses it.
     pub(crate) fn read_invites(&mut self, cx: &Context, data: &Data) {
         update(&mut self.invites, cx, data);
     }
@@ -116,7 +116,7 @@ impl Membership {
         }
     }
 
-    /// Saves the book, and then writes it to the settings together with `puts`.
+    /// Saves the invitation table, and then writes it to the settings together with `puts`.
     fn save_and_share(
         &mut self,
         cx: &mut Context,

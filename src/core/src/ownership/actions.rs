@@ -59,11 +59,11 @@ pub(crate) struct Actions {
     begun: BTreeMap<InvocationId, Begun>,
     /// The audit records of finished actions that are still to be written.
     ends: Vec<String>,
-    /// The nodes for which other members were asked.
+    /// The pending calls to the managers of other nodes.
     elsewhere: Calls<RemoteBatch>,
-    /// The lines of audit records that other members write down.
+    /// The lines of audit records that other members store.
     keeping: Calls<Keeping>,
-    /// The questions whether batches may begin on more nodes, each with its batch.
+    /// The pending requests for permission to start on more nodes, each with its batch.
     permissions: Calls<u64>,
     second_opinions: SecondOpinions,
     unsent: Unsent,
@@ -76,7 +76,7 @@ pub(crate) struct Actions {
     powered_off: BTreeMap<NodeName, String>,
     /// The nodes that a power action has started since the last update.
     powered_on: Vec<NodeName>,
-    /// When the ends are written down at the latest.
+    /// The deadline for storing the audit records of finished actions.
     ends_due: Option<Instant>,
     /// Whether more actions could have started than one event allows.
     has_more: bool,
@@ -84,7 +84,7 @@ pub(crate) struct Actions {
     has_withdrawal_requests: bool,
 }
 
-/// The parts on which the start of an action depends.
+/// The components on which the start of an action depends.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ActionInputs<'a> {
     pub(crate) peers: &'a Peers,
@@ -116,7 +116,7 @@ struct Batch {
     strays: Unrouted,
     results: ActionResults,
     until: Instant,
-    /// How far the member that asked has the results.
+    /// The progress of streaming results to the caller.
     early: PartialResults,
     /// The number by which an administrator finds the results so far.
     number: Option<u64>,
@@ -140,7 +140,7 @@ impl Batch {
         !has_work && self.results.is_empty() && !self.open.is_empty() && now < self.until
     }
 
-    /// Returns the member on which the user asked.
+    /// Returns the member that received the user's request.
     const fn asked_on(&self, cx: &Context) -> MemberId {
         if let Asker::Call(from, _) = self.asker { from } else { cx.me }
     }
@@ -206,7 +206,7 @@ impl Actions {
     fn stop_batch(&mut self, cx: &mut Context, asker: &Asker) -> bool {
         let found = self.batches.iter().find(|(_, batch)| batch.asker == *asker).map(|(key, _)| *key);
         if let Some(key) = found {
-            self.begin_no_more(cx, key, &Self::nobody_waits());
+            self.fail_queued(cx, key, &Self::nobody_waits());
             self.batches.remove(&key);
             self.permissions.give_up(|call| call.purpose == key);
             for id in self.invocations_of(key) {
@@ -253,13 +253,13 @@ impl Actions {
     /// Notifies the other managers of a batch that nobody waits for it any more.
     fn stop_calls(&mut self, cx: &mut Context, key: u64) {
         for Call { number, member, purpose, .. } in self.elsewhere.give_up(|call| call.purpose.batch == key) {
-            calls::tell(cx, member, encoding::stop(number, purpose.nodes.first().cloned()));
+            calls::send(cx, member, encoding::stop(number, purpose.nodes.first().cloned()));
         }
     }
 
-    /// Closes the nodes of a batch that wait here, for this reason. Actions that have begun go on: how long they may
-    /// run is up to their own timeout, and half a firmware update does harm.
-    fn begin_no_more(&mut self, cx: &mut Context, key: u64, why: &Refusal) {
+    /// Fails the queued nodes of a batch with this error. Running actions continue until their own timeout, because
+    /// interrupting a firmware update is harmful.
+    fn fail_queued(&mut self, cx: &mut Context, key: u64, why: &Refusal) {
         self.invocations_of(key).into_iter().for_each(|id| cx.out.push(Effect::Withdraw { id }));
         let Some(batch) = self.batches.get_mut(&key) else { return };
         let (queue, unlisted) = (std::mem::take(&mut batch.queue), std::mem::take(&mut batch.unlisted));
@@ -409,7 +409,7 @@ impl Actions {
         self.keeping.give_up(|call| call.purpose.until <= cx.now.boot);
     }
 
-    /// Closes the open nodes of a batch whose requester waits no longer.
+    /// Closes the open nodes of a batch whose requester has stopped waiting.
     fn time_out(&mut self, cx: &mut Context, key: u64) {
         let Some(batch) = self.batches.get_mut(&key) else { return };
         let (is_console, strays) = (batch.is_console(), batch.strays.take());
@@ -418,11 +418,11 @@ impl Actions {
         } else {
             Refusal::new(ErrorCode::TimedOut, NOT_BEGUN_IN_TIME, "increase --timeout")
         };
-        // Nobody would close it any more.
+        // No client is left to close the console.
         if is_console {
             self.end_actions(cx, key);
         }
-        self.begin_no_more(cx, key, &why);
+        self.fail_queued(cx, key, &why);
         strays.into_iter().for_each(|result| self.close(key, result));
         for node in self.batches.get(&key).map(|batch| batch.open.clone()).unwrap_or_default() {
             let message = format!("the action did not finish on {node} in time; it may still be running");

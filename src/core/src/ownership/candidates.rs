@@ -22,7 +22,7 @@ use crate::peers::Peers;
 
 impl Ownership {
     pub(crate) fn update_available(&mut self, cx: &mut Context, peers: &Peers, leases: &Leases) {
-        let look_at = std::mem::take(&mut cx.changed.members);
+        let changed_members = std::mem::take(&mut cx.changed.members);
         let is_over = self.available_until.is_some_and(|until| until <= cx.now.boot);
         if std::mem::take(&mut self.replan) || is_over {
             self.available_until = None;
@@ -31,7 +31,7 @@ impl Ownership {
             ids.into_iter().for_each(|id| self.update_member(cx, peers, leases, id));
             self.fail_backs.on_available(&self.available, cx.now.boot);
         } else {
-            look_at.into_iter().for_each(|id| self.update_member(cx, peers, leases, id));
+            changed_members.into_iter().for_each(|id| self.update_member(cx, peers, leases, id));
         }
     }
 

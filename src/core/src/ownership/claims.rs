@@ -128,7 +128,7 @@ impl Claims {
         due.filter_map(|(_, node)| Some((node.clone(), self.get(node)?))).collect()
     }
 
-    /// Returns when the next claim is due if `at_once` may be under way.
+    /// Returns when the next claim is due if `at_once` may be in progress.
     pub(super) fn next_due(&self, at_once: usize) -> Option<Instant> {
         let waiting = if self.asked.len() < at_once { self.waiting.first() } else { None };
         self.asked.first().into_iter().chain(waiting).map(|(due, _)| *due).min()
@@ -351,7 +351,7 @@ impl Ownership {
     }
 
     /// Returns when the records of confirmed claims are written. Each write costs one change in every document, so they
-    /// wait while other nodes are being reviewed, and a moment for claims that are under way.
+    /// wait while other nodes are being reviewed, and a moment for claims that are in progress.
     pub(super) fn records_due(&self, cx: &Context) -> Option<Instant> {
         let now = cx.now.boot;
         match self.confirmed.len() {

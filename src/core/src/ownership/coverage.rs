@@ -78,7 +78,7 @@ impl Coverage {
         *self = Self { earlier: Some(earlier), ..Self::default() };
     }
 
-    /// Notes that no node waits for its election.
+    /// Records that no node waits for its election.
     pub(super) fn on_whole(&mut self) {
         self.earlier = None;
     }

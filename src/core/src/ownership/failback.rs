@@ -144,7 +144,7 @@ impl FailBacks {
 
 impl Ownership {
     /// Hands a tenth of this member's nodes, and at least one, to other members each minute: to their preferred
-    /// managers, or to spread the nodes evenly. Nodes with an action under way are left for later.
+    /// managers, or to spread the nodes evenly. Nodes with an action in progress are left for later.
     pub(crate) fn fail_back(&mut self, cx: &mut Context, data: &mut Data) {
         let now = cx.now.boot;
         if self.fail_backs.next_due().is_none_or(|due| due > now) {

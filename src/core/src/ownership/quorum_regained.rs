@@ -55,7 +55,7 @@ pub(super) struct QuorumRecovery {
 }
 
 impl QuorumRecovery {
-    /// Notes that quorum is lost, and which nodes this member managed.
+    /// Records that quorum is lost, and which nodes this member managed.
     pub(super) fn on_loss(&mut self, managed: impl Iterator<Item = NodeName>, lease: Duration, now: Instant) {
         self.held.extend(managed);
         let has_lasted = self.returned_at.is_none_or(|since| since + lease * LASTS_FOR <= now);
@@ -63,7 +63,7 @@ impl QuorumRecovery {
         self.stage = Stage::Away;
     }
 
-    /// Notes that this member may manage nodes again.
+    /// Records that this member may manage nodes again.
     pub(super) fn on_return(&mut self, lease: Duration, now: Instant) {
         if self.stage == Stage::Away {
             let wait = lease / 2 * ((1 << self.setbacks.min(DOUBLED_MAX)) - 1);
@@ -105,7 +105,7 @@ impl QuorumRecovery {
         }
     }
 
-    /// Notes that this member manages a node again.
+    /// Records that this member manages a node again.
     pub(super) fn on_acting(&mut self, node: &NodeName) {
         self.held.remove(node);
     }

@@ -1,7 +1,7 @@
 //! Decides when services, such as virtual IPs, start and stop on the manager of a node. One member runs each at a time.
 //!
 //! ```text
-//!   the election names another member ─> stop ─> "stopped" is written, the node released ─> the next one starts at once
+//!   the election names another member ─> stop ─> "stopped" is written, the node released ─> the next one starts now
 //!   the lease ends, or the daemon     ─> stop, during the failover                       ─> the next one waits first
 //! ```
 //! A partitioned member cannot report that it has stopped a service, so the next manager waits for that long (R15).
@@ -148,7 +148,7 @@ impl Services {
         self.refused.extend(names.map(|name| (node.clone(), name.to_owned(), why.to_owned())));
     }
 
-    /// Notes that this member does not manage a node any more. [`Effect::Cease`] stops its services.
+    /// Records that this member does not manage a node any more. [`Effect::Cease`] stops its services.
     pub(super) fn on_ceased(&mut self, node: &NodeName) {
         let Some(NodeServices { mut running, .. }) = self.by_node.remove(node) else { return };
         running.values_mut().for_each(|running| running.until = None);
@@ -277,8 +277,8 @@ impl Ownership {
             }
             // After a stop that failed, the node stays for a while: only its manager can store and announce that.
             let is_in_doubt = !of_node.unstopped.is_empty();
-            let is_told = !is_in_doubt || of_node.again_at.values().all(|at| *at <= cx.now.boot);
-            if of_node.is_leaving && of_node.running.is_empty() && is_told {
+            let is_reported = !is_in_doubt || of_node.again_at.values().all(|at| *at <= cx.now.boot);
+            if of_node.is_leaving && of_node.running.is_empty() && is_reported {
                 self.release_stopped(cx, leases, data, &node, is_in_doubt);
             } else if of_node.is_leaving || !(of_node.wanted.is_empty() && of_node.running.is_empty()) {
                 self.start_services(cx, leases, &node, &mut of_node);

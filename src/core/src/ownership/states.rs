@@ -26,7 +26,7 @@ const GATHER: Duration = Duration::from_millis(250);
 const STATES_MAX: usize = 500;
 /// How many characters of a state are kept, and of its detail.
 const CHARS_MAX: usize = 200;
-/// The words for the exit statuses that are verdicts.
+/// The state names for the exit statuses of a monitor.
 const VERDICTS: [&str; 3] = ["ok", "warning", "critical"];
 
 /// A state as it was found.
@@ -126,7 +126,7 @@ impl States {
         self.due.get_or_insert(cx.now.boot + GATHER);
     }
 
-    /// Writes the states that have changed, if it is time for that.
+    /// Writes the states that have changed, when that is due.
     pub(crate) fn update(&mut self, cx: &mut Context, data: &mut Data, ownership: &Ownership) {
         if self.due.take_if(|due| *due <= cx.now.boot).is_none() {
             return;
@@ -176,7 +176,7 @@ impl States {
             return;
         }
         let (number, within) = (cx.next_number(), cx.roster.timing.lease() * 4);
-        // If it cannot be written, the next look finds it new again.
+        // If it cannot be written, the next poll detects the change again.
         if data.write(cx, puts.into_values().collect(), Wait::Majority, within, OnConfirmed::Announce(number)).is_ok() {
             self.written.insert(number, news);
         }
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_does_not_say_is_in_no_known_state() {
+    fn a_poll_without_a_verdict_reports_an_unknown_state() {
         for (found, state, detail) in [
             (found("power", 0, &["on"], &[]), "on", ""),
             (found("power", 69, &[], &["no answer"]), "unknown", "no answer"),
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_look_that_was_ended_says_nothing_about_the_machine() {
+    fn a_killed_poll_reports_no_node_state() {
         let of = |code| {
             let node = NodeName::new("n1").expect("a name");
             Found::of("power", &ActionResult::not_run(node, None, Refusal::new(code, "why", "")))

@@ -20,8 +20,8 @@ use crate::peers::Peers;
 
 /// The number of heartbeat intervals for which a member counts as reachable on a network.
 const REACHABLE_HEARTBEATS: u32 = 2;
-/// After so many, it counts as silent. In between it counts as neither: members send their signs at different moments,
-/// and a dead switch must not look like the cable of the one that is missed first.
+/// After so many, it counts as silent. In between it counts as neither: members send their heartbeats at different
+/// moments, and a switch failure must not be reported as one member's cable fault.
 const SILENT_HEARTBEATS: u32 = 4;
 /// The prefix that the addresses of one host on one IPv6 network share. It sends from only one of them.
 const IPV6_NETWORK_BITS: u8 = 64;
@@ -88,14 +88,14 @@ impl Networks {
     /// Returns the outages that concern linked members.
     pub(crate) fn outages(&self, cx: &Context) -> Vec<Outage> {
         let down =
-            self.down.iter().filter_map(|subnet| Some(Outage { member: None, message: self.tell_down(*subnet)? }));
+            self.down.iter().filter_map(|subnet| Some(Outage { member: None, message: self.describe_down(*subnet)? }));
         let missed = self.missed.iter().filter_map(|(subnet, id)| {
-            Some(Outage { member: Some(*id), message: self.tell_missed(cx, *subnet, *id)? })
+            Some(Outage { member: Some(*id), message: self.describe_missed(cx, *subnet, *id)? })
         });
         down.chain(missed).collect()
     }
 
-    fn tell_down(&self, subnet: Subnet) -> Option<String> {
+    fn describe_down(&self, subnet: Subnet) -> Option<String> {
         let members = self.expected.get(&subnet)?;
         // The link to a member that restarted has been listening only since then.
         let silent = members.values().filter(|presence| presence.state == State::Silent);
@@ -112,7 +112,7 @@ impl Networks {
         ))
     }
 
-    fn tell_missed(&self, cx: &Context, subnet: Subnet, id: MemberId) -> Option<String> {
+    fn describe_missed(&self, cx: &Context, subnet: Subnet, id: MemberId) -> Option<String> {
         let (at, in_use) = (self.expected.get(&subnet)?.get(&id)?.at, self.routes.get(&id)?.in_use.ip());
         let (name, address, seconds) = (cx.name_of(id), at.address.ip(), at.silent.as_secs());
         Some(format!("no traffic from {name} at {address} for {seconds} s; it is reached at {in_use}"))
@@ -161,11 +161,11 @@ impl Networks {
         if !silent.is_empty() && !works && self.own.subnets.contains(&subnet) {
             self.missed.retain(|(of, _)| *of != subnet);
             self.down.insert(subnet);
-            return cx.log(EventKind::NetworkDown, About::nothing(), self.tell_down(subnet).unwrap_or_default());
+            return cx.log(EventKind::NetworkDown, About::nothing(), self.describe_down(subnet).unwrap_or_default());
         }
         for id in silent {
             self.missed.insert((subnet, id));
-            let message = self.tell_missed(cx, subnet, id).unwrap_or_default();
+            let message = self.describe_missed(cx, subnet, id).unwrap_or_default();
             cx.log(EventKind::NetworkDown, About::member(cx.name_of(id)), message);
         }
     }

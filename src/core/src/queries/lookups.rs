@@ -117,7 +117,7 @@ impl CoreView<'_> {
         };
         ReadSnapshot {
             time: now.wall,
-            past: self.past(request),
+            past: self.history_for(request),
             keyring: matches!(request, Request::Reveal { .. } | Request::ProfileSettings { .. })
                 .then(|| self.data.keyring(self.cx.me)),
             values: self.data.documents.values().clone(),
@@ -137,9 +137,8 @@ impl CoreView<'_> {
         }
     }
 
-    /// Returns the documents that a request needs, because it reads the history or makes a backup; none for other
-    /// requests.
-    fn past(&self, request: &Request) -> Option<ChangeHistory> {
+    /// Returns the documents for a history query or a backup; none for other requests.
+    fn history_for(&self, request: &Request) -> Option<ChangeHistory> {
         let documents = &self.data.documents;
         let of_node = |name: &str| {
             let node = documents.values().last_holder(&Entity::Node(NodeName::new(name).ok()?));
@@ -151,26 +150,26 @@ impl CoreView<'_> {
             Request::PlanUndo { target: Target::Nodes(name), change: Some(_), .. }
                 if !NodeName::new(name).is_ok_and(|node| documents.node_exists(&node)) =>
             {
-                return Some(documents.past(ShardId::all()));
+                return Some(documents.history(ShardId::all()));
             }
             Request::History { target, .. } | Request::PlanUndo { target, .. } => (target, false),
             Request::AttributesAt { target, .. } => (target, true),
-            Request::Documents { .. } => return Some(documents.past(ShardId::all())),
-            Request::PastChanges { document, .. } => return Some(documents.past(ShardId::new(*document))),
+            Request::Documents { .. } => return Some(documents.history(ShardId::all())),
+            Request::PastChanges { document, .. } => return Some(documents.history(ShardId::new(*document))),
             _ => return None,
         };
         let is_group = |name: &str| GroupName::new(name).is_ok_and(|group| attributes::group_exists(documents, &group));
         Some(match target {
             Target::Group(group) if !needs_groups && group.as_str() == EVERYTHING => {
-                documents.past([ShardId::SETTINGS])
+                documents.history([ShardId::SETTINGS])
             }
             // The documents of the nodes record which groups they were in.
-            Target::Group(_) => documents.past(ShardId::all()),
+            Target::Group(_) => documents.history(ShardId::all()),
             Target::Nodes(name) => match of_node(name) {
-                Some(_) if needs_groups && is_group(name) => documents.past(ShardId::all()),
-                Some(shards) if needs_groups => documents.past(shards.into_iter().chain([ShardId::SETTINGS])),
-                Some(shards) => documents.past(shards),
-                None => documents.past(ShardId::all()),
+                Some(_) if needs_groups && is_group(name) => documents.history(ShardId::all()),
+                Some(shards) if needs_groups => documents.history(shards.into_iter().chain([ShardId::SETTINGS])),
+                Some(shards) => documents.history(shards),
+                None => documents.history(ShardId::all()),
             },
         })
     }

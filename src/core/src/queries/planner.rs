@@ -38,7 +38,7 @@ impl CoreView<'_> {
         }
     }
 
-    /// Returns the planner for a plain write. It replaces this member's earlier writes even if they are not durable yet.
+    /// Returns the planner for a plain write. It replaces this member's earlier writes, even unsaved ones.
     pub(crate) fn plain_planner(&self, write: &PlainWrite, id: RequestId, time: LogicalTime) -> Planner {
         self.planner_from(self.data.documents.values_ahead_for(&write.id(), &write.attributes), id, time)
     }

@@ -57,7 +57,7 @@ impl CoreView<'_> {
             } else if is_read {
                 refusal
             } else {
-                Refusal { hint: self.way_to_quorum(), ..refusal }
+                Refusal { hint: self.quorum_hint(), ..refusal }
             });
         }
         if needs == Needs::Quorum && self.cx.stores_nothing() {

@@ -56,8 +56,8 @@ impl CoreView<'_> {
                     unreachable.silent_for.map(|silent| WallTime(cx.now.wall.0.saturating_sub(millis(silent))));
                 let since = last_contact.map_or_else(|| "its partition began".to_owned(), time_text);
                 format!(
-                    "{members} will be permanently deleted. Changes that site {name} has made since {since} will be lost. \
-                     If it is still running, {nodes} will have two managers"
+                    "{members} will be permanently deleted. Changes that site {name} has made since {since} \
+                     will be lost. If it is still running, {nodes} will have two managers"
                 )
             }
             (Some(_), true) => format!("site {name} has ended; deleted {members}"),

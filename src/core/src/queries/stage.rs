@@ -104,7 +104,7 @@ impl CoreView<'_> {
         match (self.stage(), needs) {
             (Stage::Waiting, Needs::Quorum | Needs::Seat) => {
                 let message = "this server is waiting to join the collective of its seeds";
-                Err(Refusal::new(ErrorCode::TryAgain, message, self.way_out_of_waiting()))
+                Err(Refusal::new(ErrorCode::TryAgain, message, self.waiting_hint()))
             }
             // The join would discard the write.
             (Stage::Joining, Needs::Seat) => Err(join_in_progress()),
@@ -112,7 +112,7 @@ impl CoreView<'_> {
         }
     }
 
-    pub(crate) fn way_out_of_waiting(&self) -> &'static str {
+    pub(crate) fn waiting_hint(&self) -> &'static str {
         if self.cx.life.seeds == SeedIntent::Join {
             "to join with another token or address: collective join MEMBER -i TOKEN; to create a new collective \
              instead, delete the token file, then: collective init"

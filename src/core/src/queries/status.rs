@@ -55,7 +55,7 @@ impl CoreView<'_> {
         show
     }
 
-    /// Returns whether a name is that of this member, so that a question to it needs no other one.
+    /// Returns whether a name is that of this member, so that a query to it needs no other one.
     pub fn is_called(&self, name: &MemberName) -> bool {
         self.cx.roster.by_name(name).is_some_and(|member| member.id == self.cx.me)
     }
@@ -65,7 +65,7 @@ impl CoreView<'_> {
         let me = self.cx.name_of(self.cx.me);
         if self.stage() == Stage::Waiting {
             let message = format!("{me} is already initialized, and waits to join the collective of its seeds");
-            let notes = vec![self.way_out_of_waiting().to_owned()];
+            let notes = vec![self.waiting_hint().to_owned()];
             return Response::Done(Done { message, notes, ..Done::default() });
         }
         let others = self.cx.roster.len() - 1;

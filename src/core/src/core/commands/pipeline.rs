@@ -155,13 +155,13 @@ impl Core {
         self.data.update_barrier(&mut self.cx);
     }
 
-    /// Continues a command that has passed its read barrier, or ends it if it cannot go on.
+    /// Continues a command that has passed its read barrier, or ends it if it cannot continue.
     fn advance(&mut self, id: RequestId) {
         let Some((command, stage)) = self.pipeline.unlocked.get(&id) else { return };
         let progress = match stage {
             Stage::Barrier(_, round, _) => self.view().barrier_progress(command, *round),
             Stage::Checking(.., round) => self.view().check_progress(command, *round),
-            Stage::Planning => self.view().check_may_go_on(command, planning_timeout).map(|()| false),
+            Stage::Planning => self.view().check_servable(command, planning_timeout).map(|()| false),
             // The write path reports its own failures.
             Stage::Writing(..) => Ok(false),
         };
@@ -205,7 +205,7 @@ impl Core {
         // The command may have timed out meanwhile.
         let Some((command, stage)) = self.pipeline.unlocked.remove(&id) else { return };
         debug_assert!(matches!(stage, Stage::Planning), "a command has one planning job at a time");
-        if let Err(refusal) = self.view().check_may_go_on(&command, planning_timeout) {
+        if let Err(refusal) = self.view().check_servable(&command, planning_timeout) {
             return self.cx.reply(id, refusal);
         }
         match plan {
@@ -326,7 +326,7 @@ impl CoreView<'_> {
     }
 
     /// Checks that this member can still serve a command that has written nothing, and that its requester still waits.
-    pub(super) fn check_may_go_on(&self, command: &Command, timeout: impl FnOnce() -> Refusal) -> Result<(), Refusal> {
+    pub(super) fn check_servable(&self, command: &Command, timeout: impl FnOnce() -> Refusal) -> Result<(), Refusal> {
         let is_served_at_site = command.works_at_site && self.serves_site(self.cx.now.boot);
         // While the first grants under a new roster are on their way, it is unknown whether there is quorum.
         if self.leases.changing_over.is_none() && !is_served_at_site {
@@ -346,7 +346,7 @@ impl CoreView<'_> {
     }
 
     fn barrier_progress(&self, command: &Command, round: Round) -> Result<bool, Refusal> {
-        self.check_may_go_on(command, barrier_timeout)?;
+        self.check_servable(command, barrier_timeout)?;
         self.has_passed(round, &if self.cx.is_autonomous { self.cx.local_scope() } else { Scope::default() })
     }
 

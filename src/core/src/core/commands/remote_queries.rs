@@ -30,7 +30,7 @@ impl Core {
         Ok(None)
     }
 
-    /// Asks a member for the actions under way there.
+    /// Asks a member for the actions in progress there.
     pub(super) fn ask_running(&mut self, id: RequestId, name: &MemberName, within: Duration) -> Begun {
         let member = self.view().member_named(name)?;
         if member == self.cx.me {
@@ -43,7 +43,7 @@ impl Core {
         Ok(None)
     }
 
-    /// Asks another member what an administrator could ask on its server.
+    /// Forwards an administrator's query to another member.
     pub(super) fn ask_member(
         &mut self,
         id: RequestId,

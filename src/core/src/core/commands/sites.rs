@@ -181,8 +181,8 @@ impl Core {
                 }
                 Step::Wait if now >= pending.reached_at + self.cx.roster.timing.lease() * BLOCKED_AFTER => {
                     let message = format!(
-                        "a partition has interrupted the change of site {name}; its nodes have no manager until the link \
-                         returns, and the change then completes"
+                        "a partition has interrupted the change of site {name}; its nodes have no manager until \
+                         the link returns, and the change then completes"
                     );
                     self.cx.reply(pending.id, Refusal::new(ErrorCode::Indeterminate, message, "collective check"));
                 }

@@ -168,7 +168,7 @@ impl Turns {
 }
 
 impl Core {
-    /// Lets a command wait for the locks of these owners, or for the collective's if there are none.
+    /// Queues a command for the locks of these owners, or for the collective's if there are none.
     pub(super) fn queue_for_locks(&mut self, command: Command, subject: Subject, owners: Owners) {
         self.queue(Entry { command, owners, subject: Some(subject), reply: None });
     }
@@ -235,7 +235,7 @@ impl Core {
         self.enter(id, turn, stage);
     }
 
-    /// Takes a turn through all stages that it need not wait in.
+    /// Advances a turn until it has to wait.
     fn advance_turn(&mut self, id: TurnId) {
         while self.drop_failed(id)
             && let Some(turn) = self.pipeline.turns.all.get(&id)
@@ -265,17 +265,17 @@ impl Core {
         }
     }
 
-    /// Refuses the commands of a turn that cannot go on. Returns whether any are left.
+    /// Refuses the commands of a turn that cannot continue. Returns whether any are left.
     fn drop_failed(&mut self, id: TurnId) -> bool {
         let Some(turn) = self.pipeline.turns.all.get(&id) else { return false };
         if matches!(turn.stage, Stage::Writing(_)) {
-            self.answer_impatient(id);
+            self.answer_timed_out(id);
             return true;
         }
         let mut failed = Vec::new();
         let obstacle = self.view().obstacle(turn);
         for Entry { command, .. } in &turn.entries {
-            let own = self.view().check_may_go_on(command, || self.view().timeout_of(turn)).err();
+            let own = self.view().check_servable(command, || self.view().timeout_of(turn)).err();
             failed.extend(own.or_else(|| obstacle.clone()).map(|refusal| (command.id, refusal)));
         }
         let Some(turn) = self.pipeline.turns.all.get_mut(&id) else { return false };
@@ -395,7 +395,7 @@ impl CoreView<'_> {
         }
     }
 
-    /// Returns why no command of a turn that has written nothing can go on.
+    /// Returns why no command of a turn that has written nothing can continue.
     fn obstacle(&self, turn: &Turn) -> Option<Refusal> {
         let Self { cx, leases, peers, .. } = self;
         let mut sites = turn.locks.shared_sites().filter_map(|name| cx.roster.sites().get(name));

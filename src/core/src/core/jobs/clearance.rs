@@ -25,7 +25,7 @@ use crate::view::CoreView;
 type Objections = Option<BTreeMap<NodeName, Refusal>>;
 
 impl Core {
-    /// Has the nodes cleared that may begin.
+    /// Requests clearance for the nodes that may begin.
     pub(super) fn clear_next_nodes(&mut self, driver: &mut Driver) {
         let now = self.cx.now.boot;
         // Nodes in a manager's queue need no further clearance, so they are withdrawn when something is replaced.
@@ -42,7 +42,7 @@ impl Core {
         }
     }
 
-    /// Has the next steps of nodes in progress cleared.
+    /// Requests clearance for the next steps of running nodes.
     pub(super) fn clear_steps(&mut self, driver: &mut Driver, tasks: Vec<Task>) {
         if !tasks.is_empty() {
             let id = self.ask_clearance(driver, &Vec::from_iter(tasks.iter().map(|task| task.node)));
@@ -59,7 +59,7 @@ impl Core {
         id
     }
 
-    /// Lets the steps start that are cleared.
+    /// Starts the steps that are cleared.
     pub(super) fn on_steps_cleared(&mut self, driver: &mut Driver, tasks: Vec<Task>, response: &Response) {
         let now = self.cx.now;
         let Some(mut objections) = objections_in(response) else {

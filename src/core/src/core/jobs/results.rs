@@ -59,12 +59,13 @@ impl Core {
         if let Outcome::Failed(failure) = &mut outcome
             && failure.message.is_empty()
             && (step.inspection().is_some()
-                || matches!(step, Step::Run(Role::Check(_), check) if matches!(check.operation, Operation::CompareBios | Operation::Query)))
+                || matches!(step, Step::Run(Role::Check(_), check)
+                    if matches!(check.operation, Operation::CompareBios | Operation::Query)))
         {
             failure.message = one_line(&Vec::from_iter(result.lines(false)).join("; "));
         }
         let is_recovery = driver.rollout.running_step(task.node).is_some_and(|it| it.interrupted.is_some());
-        // Whatever the outcome: a node also goes on after an optional step that has failed.
+        // Whatever the outcome: a node also continues after an optional step that has failed.
         self.view().note_reported_boot(driver, task, &result.node);
         if outcome == Outcome::Succeeded && !is_recovery && self.jobs.outputs.contains_key(driver.name.id()) {
             driver.keep_output(task, &result);

@@ -105,7 +105,7 @@ impl Driver {
 }
 
 impl Core {
-    /// Sends the requests for the tasks that are due, and has the next nodes cleared.
+    /// Sends the requests for the tasks that are due, and requests clearance for the next nodes.
     pub(super) fn perform_tasks(&mut self, driver: &mut Driver) {
         let mut requests: BTreeMap<Work, Tasks> = BTreeMap::new();
         let mut uncleared = Vec::new();

@@ -139,7 +139,7 @@ fn without_quorum_a_member_does_not_know_the_managers() {
 }
 
 #[test]
-fn events_speak_of_one_voter_and_of_no_loss_at_the_start() {
+fn startup_events_report_one_voter_and_no_quorum_loss() {
     let lone = Lone::start();
     let regained = lone.core.cx.out.log.iter().find(|event| event.kind == EventKind::QuorumRegained);
     assert_eq!(regained.expect("it has quorum").message, "quorum is held with 1 of 1 votes");
@@ -152,7 +152,7 @@ fn events_speak_of_one_voter_and_of_no_loss_at_the_start() {
 }
 
 #[test]
-fn work_on_many_nodes_lets_waiting_events_pass_but_not_for_long() {
+fn bulk_work_yields_to_queued_events_for_a_bounded_time() {
     let mut lone = Lone::start();
     lone.core.others_wait(true);
     lone.define("n[1-9]");
@@ -168,7 +168,7 @@ fn work_on_many_nodes_lets_waiting_events_pass_but_not_for_long() {
 }
 
 #[test]
-fn waiting_events_pass_also_after_a_turn_that_took_long() {
+fn bulk_work_yields_to_queued_events_after_a_slow_chunk() {
     let mut lone = Lone::start();
     lone.define("n[1-2000]");
     lone.finish_saves();

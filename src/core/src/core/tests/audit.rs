@@ -5,7 +5,7 @@ use collective_api::{AuditQuery, AuditRecord, Refusal};
 use super::*;
 
 impl Lone {
-    /// Returns the lines that the member has written down.
+    /// Returns the lines that the member has recorded.
     fn audit_records(&self) -> Vec<AuditRecord> {
         let lines = self.duties.iter().filter_map(|work| match work {
             Work::Keep { lines } => Some(lines),

@@ -1,5 +1,5 @@
-//! Tests of the conditions that protect tokens, rights, installations, adoptions and passwords. Each condition is tested
-//! through requests, once where it refuses and once where it allows.
+//! Tests of the conditions that protect tokens, rights, installations, adoptions and passwords. Each is tested with one
+//! request that it rejects and one that it allows.
 
 mod addresses;
 mod adoption;

@@ -50,7 +50,7 @@ fn prepared() -> Lone {
 }
 
 #[test]
-fn a_node_stays_while_an_action_runs_on_it() {
+fn a_running_action_prevents_a_handover() {
     let mut lone = prepared();
     lone.run_on("n1");
     assert_eq!(lone.ran.len(), 1);
@@ -61,7 +61,7 @@ fn a_node_stays_while_an_action_runs_on_it() {
 }
 
 #[test]
-fn a_node_goes_as_soon_as_its_action_has_ended() {
+fn a_node_is_handed_over_as_soon_as_its_action_ends() {
     let mut lone = prepared();
     lone.run_on("n1");
     assert_eq!(lone.order(true), None, "it waits");
@@ -90,7 +90,7 @@ fn no_action_starts_on_a_node_that_is_leaving() {
 }
 
 #[test]
-fn a_lone_member_has_nothing_to_spread() {
+fn a_single_member_has_nothing_to_rebalance() {
     let mut lone = prepared();
     let Some(Response::Balance(plan)) = lone.ask_for(3, Request::PlanBalance { nodes: None }) else {
         panic!("a plan is expected");

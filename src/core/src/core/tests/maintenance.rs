@@ -11,7 +11,7 @@ impl Lone {
         self.finish_saves();
     }
 
-    /// Returns the actions that are under way, as an administrator sees them.
+    /// Returns the actions that are in progress, as an administrator sees them.
     fn running(&mut self) -> Vec<String> {
         let member = MemberName::new("mgt1").expect("a valid name");
         let Some(Response::Ran(ran)) = self.ask(Request::Running { member }, 10_000) else { panic!("no list") };

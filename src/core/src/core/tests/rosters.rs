@@ -4,7 +4,7 @@ use super::*;
 use crate::ownership::coverage::Allowed;
 
 #[test]
-fn the_choices_of_managers_stay_whole_while_all_nodes_are_elected_again() {
+fn candidate_sets_stay_complete_during_reelection() {
     let mut lone = Lone::start();
     let settle = |lone: &mut Lone| {
         while lone.finish_save() || lone.core.ownership.is_behind() {

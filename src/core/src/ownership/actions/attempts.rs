@@ -1,6 +1,6 @@
 //! Remembers the outcomes of job steps on this manager, so that a driver can query a result that it has lost.
 //!
-//! The question is routed like an action, and answered once the step runs no longer. From then on the attempt cannot
+//! The query is routed like an action, and answered once the step is no longer running. From then on the attempt cannot
 //! start here, even if its request is still on its way. Nothing is stored on disk, so a new manager knows no outcome.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +27,7 @@ pub(super) type AttemptId = (u64, NodeName);
 #[derive(Debug, Default)]
 pub(super) struct Attempts {
     known: BTreeMap<AttemptId, Attempt>,
-    /// The highest number of which an attempt was forgotten.
+    /// The highest number of any evicted attempt.
     forgotten: u64,
 }
 
@@ -73,7 +73,7 @@ pub(super) fn withdrawn() -> Refusal {
 }
 
 impl Actions {
-    /// Answers a driver's question for an attempt, or its withdrawal, for the queued nodes of a batch.
+    /// Answers a driver's query for an attempt, or its withdrawal, for the queued nodes of a batch.
     pub(super) fn answer_outcomes(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) {
         let Some(batch) = self.batches.get_mut(&key) else { return };
         let (Task::Outcome { attempt } | Task::Withdraw { attempt }) = batch.task else { return };
@@ -100,8 +100,8 @@ impl Actions {
         }
     }
 
-    /// Closes an attempt, and returns the answer for the driver. That to a withdrawal has a status if the attempt has
-    /// started.
+    /// Closes an attempt, and returns the answer for the driver. The answer to a withdrawal has a status if the attempt
+    /// has started.
     fn close_attempt(
         &mut self,
         cx: &Context,
@@ -159,7 +159,7 @@ impl Actions {
         let Some((&key, batch)) = found else { return };
         batch.is_recalled = true;
         batch.strays.take().into_iter().for_each(|result| self.close(key, result));
-        self.begin_no_more(cx, key, &Refusal::new(ErrorCode::TryAgain, WITHDRAWN, ""));
+        self.fail_queued(cx, key, &Refusal::new(ErrorCode::TryAgain, WITHDRAWN, ""));
     }
 
     /// Passes the results of a batch on as they come, if a driver on this member has asked for them.
@@ -171,7 +171,7 @@ impl Actions {
         }
     }
 
-    /// Forgets the request of a driver that has lost its job. No further node starts, and running actions go on.
+    /// Forgets the request of a driver that has lost its job. No further node starts, and running actions continue.
     pub(crate) fn withdraw(&mut self, cx: &mut Context, request: RequestId) {
         self.recall(cx, request);
         let found = self.batches.iter().find(|(_, batch)| batch.asker == Asker::Request(request));

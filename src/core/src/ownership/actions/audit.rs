@@ -21,18 +21,18 @@ use crate::context::{Context, Scope};
 use crate::data::read_barrier::Round;
 use crate::event::{InvocationId, Work};
 
-/// How long a majority may take to write an audit record down.
+/// How long a majority may take to store an audit record.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(10);
 /// How many nodes one line names. Lines travel in frames, which are bounded.
 const NODES_A_LINE: usize = 2_000;
-/// How many lines about ends travel together.
+/// The maximum number of completion records in one message.
 const ENDS_A_CALL: usize = 200;
 /// How long the first of them waits for others.
 const ENDS_WAIT: Duration = Duration::from_millis(100);
 /// How many characters of an error are kept.
 const ERROR_CHARS_MAX: usize = 200;
 
-/// How far the audit record of a batch is.
+/// The stage of a batch's audit record.
 #[derive(Debug, Default)]
 pub(super) enum AuditStage {
     /// Not begun: it is not known whether the action changes machines.
@@ -42,7 +42,7 @@ pub(super) enum AuditStage {
     Asked,
     /// The action may change machines, so an audit record must be written.
     Needed,
-    /// The members write it down.
+    /// The members are storing it.
     Writing {
         id: String,
         /// How many lines each member has yet to confirm.
@@ -65,7 +65,7 @@ pub(super) enum Duty {
     Classify(u64),
     /// Writes this member's copy of a batch's audit record.
     Keep(u64),
-    /// Writes down how actions ended. Nobody waits for it.
+    /// Records how actions ended. Nobody waits for it.
     KeepEnds,
     /// Pings the BMC that an invocation of this member did not reach.
     Ping(InvocationId),
@@ -73,14 +73,14 @@ pub(super) enum Duty {
     Call(MemberId, u64),
 }
 
-/// A line of a batch's audit record that another member writes down.
+/// A line of a batch's audit record that another member stores.
 #[derive(Debug)]
 pub(super) struct Keeping {
     batch: u64,
     pub(super) until: Instant,
 }
 
-/// An audit record that has no end yet.
+/// The audit record of an action that has not finished.
 #[derive(Debug)]
 pub(super) struct Begun {
     id: String,
@@ -92,13 +92,13 @@ pub(super) struct Begun {
 }
 
 impl Actions {
-    /// Begins with an invocation that does not run on a node.
+    /// Starts an invocation that does not run on a node.
     fn begin_duty(&mut self, cx: &mut Context, duty: Duty, work: Work, until: Instant) {
         self.duties.insert(calls::begin_own_invocation(cx, work, until), duty);
     }
 
-    /// Writes down lines of audit records for another member.
-    pub(crate) fn on_keep_call(
+    /// Stores audit records for another member.
+    pub(crate) fn on_audit_call(
         &mut self,
         cx: &mut Context,
         from: MemberId,
@@ -110,11 +110,11 @@ impl Actions {
     }
 
     /// Processes a response if it reports whether a member has stored an audit record. That fails on a full disk.
-    pub(super) fn on_keeping_response(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
+    pub(super) fn on_audit_response(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
         if let Some(Arrived::Last(keeping, results)) = self.keeping.on_response(cx, from, response)
             && results.iter().all(|result| result.status != Some(1))
         {
-            self.on_line_kept(keeping.batch, from);
+            self.on_audit_stored(keeping.batch, from);
         }
     }
 
@@ -138,7 +138,7 @@ impl Actions {
                     }
                 }
             }
-            Duty::Keep(key) if succeeded => self.on_line_kept(key, cx.me),
+            Duty::Keep(key) if succeeded => self.on_audit_stored(key, cx.me),
             // If this member's disk fails, the others may still be a majority.
             Duty::Keep(_) | Duty::KeepEnds => {}
             Duty::Ping(id) => self.second_opinions.note(id, cx.name_of(cx.me), Some(&result)),
@@ -177,7 +177,7 @@ impl Actions {
             }
             AuditStage::Writing { barrier, scope, .. } if inputs.data.is_barrier_blocked(cx, *barrier, scope) => {
                 let why = "the manager's disk is full, so it lacks the latest changes; nothing was done";
-                self.begin_no_more(
+                self.fail_queued(
                     cx,
                     key,
                     &Refusal::new(
@@ -191,7 +191,7 @@ impl Actions {
             }
             AuditStage::Writing { until, .. } if cx.now.boot >= *until => {
                 let why = "the action was not started because a majority of the members did not store its audit record";
-                self.begin_no_more(
+                self.fail_queued(
                     cx,
                     key,
                     &Refusal::new(ErrorCode::NoQuorum, why, "check the members: collective members"),
@@ -210,7 +210,7 @@ impl Actions {
             .any(|batch| matches!(batch.audit_stage, AuditStage::Writing { barrier, .. } if barrier == round))
     }
 
-    /// Writes down what is about to happen to the queued nodes of a batch, here and on all voters that answer.
+    /// Records what is about to happen to the queued nodes of a batch, here and on all voters that answer.
     fn write_audit_record(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) {
         let number = cx.next_number();
         let id = format!("{}-{}-{number}", cx.me, cx.stamp.incarnation);
@@ -254,13 +254,13 @@ impl Actions {
     }
 
     /// Counts a line of a batch's audit record that a member has written.
-    fn on_line_kept(&mut self, key: u64, member: MemberId) {
+    fn on_audit_stored(&mut self, key: u64, member: MemberId) {
         if let Some(Batch { audit_stage: AuditStage::Writing { missing, .. }, .. }) = self.batches.get_mut(&key) {
             missing.entry(member).and_modify(|lines| *lines = lines.saturating_sub(1));
         }
     }
 
-    /// Notes that an action of a batch begins, so that its end is written down, too.
+    /// Records that an action of a batch begins, so that its end is recorded, too.
     pub(super) fn note_begin(&mut self, cx: &Context, id: InvocationId, key: u64, node: NodeName) {
         let Some(batch) = self.batches.get(&key) else { return };
         let (AuditStage::Kept(record_id), Task::Run { action, arguments }) = (&batch.audit_stage, &batch.task) else {
@@ -280,7 +280,7 @@ impl Actions {
         self.begun.insert(id, Begun { id: record_id.clone(), name: node.clone(), node, reservation });
     }
 
-    /// Notes that nothing happens to a node which the audit record of its batch names.
+    /// Records that nothing happens to a node which the audit record of its batch names.
     pub(super) fn note_not_begun(&mut self, cx: &Context, key: u64, node: &NodeName, why: &Refusal) {
         if let Some(Batch { audit_stage: AuditStage::Kept(id) | AuditStage::Writing { id, .. }, .. }) =
             self.batches.get(&key)
@@ -308,8 +308,8 @@ impl Actions {
         self.ends.extend(serde_json::to_string(&line).ok());
     }
 
-    /// Writes down how actions ended, here and on the voters that answer. Nobody waits for that. While many follow,
-    /// they travel together; but not after a request was answered, whose user may read the log next.
+    /// Records how actions ended, here and on the voters that answer. Nobody waits for that. Records are batched, but
+    /// flushed once a request is answered, because its user may read the log next.
     pub(super) fn write_ends(&mut self, cx: &mut Context, has_answered: bool) {
         if self.ends.is_empty() {
             return;
@@ -323,7 +323,7 @@ impl Actions {
         let lines = std::mem::take(&mut self.ends);
         for voter in cx.linked_grantors() {
             for lines in lines.chunks(ENDS_A_CALL) {
-                calls::tell(cx, voter, encoding::keep(&cx.name_of(voter), lines.to_vec(), WRITTEN_WITHIN));
+                calls::send(cx, voter, encoding::keep(&cx.name_of(voter), lines.to_vec(), WRITTEN_WITHIN));
             }
         }
         self.begin_duty(cx, Duty::KeepEnds, Work::Keep { lines }, cx.now.boot + WRITTEN_WITHIN);

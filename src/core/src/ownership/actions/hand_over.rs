@@ -12,7 +12,7 @@ use crate::leases::Leases;
 use crate::ownership::Ownership;
 use crate::ownership::actions::Actions;
 
-/// Why a node stays on which an action runs.
+/// The reason given when a running action prevents a handover.
 pub(super) const BUSY: &str = "an action is running";
 
 impl Actions {

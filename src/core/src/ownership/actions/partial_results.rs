@@ -14,17 +14,17 @@ use crate::calls::{self, Asker};
 use crate::context::Context;
 use crate::event::RequestId;
 
-/// How often results are sent before all are there.
+/// How often results are sent while the action is still running.
 const EVERY: Duration = Duration::from_millis(500);
-/// The same for the step of a job. A result that this member takes with it when it fails leaves the node unknown.
+/// The same for the step of a job. If this member fails with a result unsent, that outcome is unknown.
 const STEPS_EVERY: Duration = Duration::from_millis(30);
 
-/// How far another member has the results of a batch.
+/// The progress of streaming a batch's results to the caller.
 #[derive(Debug)]
 pub(super) struct PartialResults {
     /// Whether it waits for a part.
     is_awaited: bool,
-    /// When it may get one that is not the last.
+    /// The earliest time for the next partial response.
     at: Instant,
     every: Duration,
 }
@@ -50,7 +50,7 @@ impl Batch {
 }
 
 impl Actions {
-    /// Sends the results of a batch that are there, if others take long.
+    /// Sends the available results of a batch while other nodes are still running.
     pub(super) fn send_early(&mut self, cx: &mut Context, key: u64) {
         let Some(batch) = self.batches.get_mut(&key) else { return };
         let Asker::Call(from, id) = batch.asker else { return };
@@ -62,7 +62,7 @@ impl Actions {
         batch.early.at = cx.now.boot + batch.early.every;
     }
 
-    /// Notes that another member waits for the next results of a batch. Returns false if the batch has ended.
+    /// Records that another member waits for the next results of a batch. Returns false if the batch has ended.
     pub(super) fn await_more(&mut self, from: MemberId, id: u64) -> bool {
         let batch = self.batches.values_mut().find(|batch| batch.asker == Asker::Call(from, id));
         batch.map(|batch| batch.early.is_awaited = true).is_some()

@@ -14,7 +14,7 @@ use crate::context::Context;
 use crate::data::Data;
 use crate::event::Effect;
 
-/// How far the nodes of a batch are withdrawn from jobs.
+/// The progress of withdrawing a batch's nodes from jobs.
 #[derive(Debug, Default)]
 pub(super) struct JobWithdrawals {
     /// The nodes that the core has seen, each with the IDs of the jobs that have lost it.
@@ -79,14 +79,14 @@ impl Actions {
             let allowed = new.filter(|node| {
                 batch.orders_power_off(node)
                     && !batch.vacated.contains(*node)
-                    && self.hindrance(cx, data, *key, node).is_none()
+                    && self.blocker(cx, data, *key, node).is_none()
             });
             found.push((*key, allowed.cloned().collect()));
         }
         found
     }
 
-    /// Notes that the write for these nodes has begun. `jobs` are the IDs of the jobs that lose some, each with those.
+    /// Records that the write for these nodes has begun. `jobs` has the nodes withdrawn from each job.
     pub(crate) fn on_withdrawal_begun(&mut self, key: u64, nodes: Vec<NodeName>, jobs: Vec<(String, Vec<NodeName>)>) {
         let Some(Batch { withdrawals, .. }) = self.batches.get_mut(&key) else { return };
         withdrawals.is_requested = false;

@@ -27,8 +27,8 @@ impl Batch {
         Some(Operation::from_call(action, arguments))
     }
 
-    /// Returns whether reservations apply to it. Consoles stay open while machines are switched.
-    fn heeds_reservations(&self) -> bool {
+    /// Returns whether reservations apply to it. Consoles stay open during power control.
+    fn respects_reservations(&self) -> bool {
         !(self.by.anyway || self.is_console())
     }
 
@@ -37,14 +37,14 @@ impl Batch {
         self.by.attempt.is_none() && self.operation() == Some(Operation::Power(PowerCommand::Off))
     }
 
-    /// Returns whether the jobs on its nodes concern it. Drivers see to that for their own steps, and a node that a job
-    /// has booted needs its secrets.
+    /// Returns whether job holds apply to it. Drivers check them for their own steps, and a node that a job has booted
+    /// needs its secrets.
     fn may_disturb_jobs(&self) -> bool {
         let is_sync = self.operation() == Some(Operation::Sync);
         self.by.attempt.is_none() && !is_sync && !self.is_console()
     }
 
-    /// Returns whether it keeps off a node that a job holds. Of a firmware update, only fencing does not.
+    /// Returns whether a job's hold on a node blocks it. Only fencing overrides a firmware update.
     fn heeds(&self, hold: &Hold) -> bool {
         let overrides = if hold.is_firmware_update {
             self.by.anyway && self.is_power_off()
@@ -56,7 +56,7 @@ impl Batch {
 }
 
 impl Actions {
-    /// Returns whether an action may start in the next update for which it matters what jobs have in progress.
+    /// Returns whether the next update may start an action that job holds apply to.
     pub(crate) fn needs_job_holds(&self) -> bool {
         let is_concerned = |batch: &Batch| {
             matches!(batch.audit_stage, AuditStage::Writing { .. } | AuditStage::Kept(_))
@@ -66,13 +66,13 @@ impl Actions {
         !self.powered_off.is_empty() || self.batches.values().any(is_concerned)
     }
 
-    /// Takes note of the nodes that jobs have in progress, by their IDs.
+    /// Records the nodes that jobs have in progress, by their IDs.
     pub(crate) fn set_job_holds(&mut self, holds: BTreeMap<NodeName, Hold>) {
         self.powered_off.retain(|id, _| holds.get(id) == self.job_holds.get(id));
         self.job_holds = holds;
     }
 
-    /// Notes that an action begins, in case it powers off a node that a job has in progress.
+    /// Records that an action begins, in case it powers off a node that a job has in progress.
     pub(super) fn note_power_off(&mut self, cx: &Context, data: &Data, key: u64, node: &NodeName) {
         let id = data.documents.values().node_id(node);
         if let Some(batch) = self.batches.get(&key).filter(|batch| batch.is_power_off())
@@ -84,7 +84,7 @@ impl Actions {
     }
 
     /// Returns why the action of a batch must not begin on a node, if there is a reason.
-    pub(super) fn hindrance(&self, cx: &Context, data: &Data, key: u64, node: &NodeName) -> Option<Refusal> {
+    pub(super) fn blocker(&self, cx: &Context, data: &Data, key: u64, node: &NodeName) -> Option<Refusal> {
         let batch = self.batches.get(&key).filter(|batch| matches!(batch.audit_stage, AuditStage::Kept(_)))?;
         if batch.by.attempt.is_some()
             && let Some(user) = self.powered_off.get(data.documents.values().node_id(node))
@@ -100,7 +100,7 @@ impl Actions {
             return Some(hold.refusal());
         }
         let under_way = self.begun.iter().find(|(_, begun)| begun.name == *node && begun.reservation.is_some());
-        if !batch.heeds_reservations() || (under_way.is_some() && is_own_step) {
+        if !batch.respects_reservations() || (under_way.is_some() && is_own_step) {
             return None;
         }
         if let Some((id, begun)) = under_way

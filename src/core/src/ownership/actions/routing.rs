@@ -38,7 +38,7 @@ pub(super) struct RemoteBatch {
     permitted: Option<BTreeSet<NodeName>>,
 }
 
-/// The nodes of a batch on which nothing was begun, because their manager was lost or had lost them.
+/// The nodes of a batch on which nothing has started, because their manager was lost or had lost them.
 #[derive(Debug, Default)]
 pub(super) struct Unrouted {
     /// The waiting nodes, each with its result if no manager comes.
@@ -176,12 +176,12 @@ impl Actions {
         }
     }
 
-    /// Lets a node on which nothing was begun wait for a manager. If it has waited long enough, this is its result.
+    /// Lets a node on which nothing has started wait for a manager. If it has waited long enough, this is its result.
     fn await_manager(&mut self, cx: &Context, key: u64, result: ActionResult) {
         let Some(batch) = self.batches.get_mut(&key).filter(|batch| batch.open.contains(&result.node)) else { return };
         let (now, lease) = (cx.now.boot, cx.roster.timing.lease());
         let known = batch.strays.times.get(&result.node).filter(|(_, last)| now.since(*last) < lease * PATIENCE);
-        // Whoever asks for anything but an action tries again by himself.
+        // Only actions are retried here. Clients retry other requests themselves.
         let is_patient = matches!(batch.task, Task::Run { .. }) && !batch.is_console();
         let is_over = known.is_some_and(|(since, _)| !is_patient || now.since(*since) >= lease * PATIENCE);
         let is_asked_here = matches!(batch.asker, Asker::Request(_)) && batch.lane != Lane::Monitors;
@@ -194,7 +194,7 @@ impl Actions {
         batch.strays.due.get_or_insert(now + LOOK_EVERY);
     }
 
-    /// Looks for the managers of the nodes that wait for one, if it is time for that.
+    /// Looks for the managers of the nodes that wait for one, when that is due.
     pub(super) fn dispatch_strays(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) {
         let Some(Batch { strays, .. }) = self.batches.get_mut(&key) else { return };
         if cx.stopping.is_some() {
@@ -229,7 +229,7 @@ impl Actions {
         }
     }
 
-    /// Takes in a response, if it is about actions or their audit records.
+    /// Handles a response, if it is about actions or their audit records.
     pub(crate) fn on_response(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
         match self.elsewhere.on_response(cx, from, response) {
             Some(Arrived::Part(RemoteBatch { batch, nodes, .. }, results)) => {
@@ -244,14 +244,14 @@ impl Actions {
                 if let Some(call) = self.elsewhere.give_up_probed(from, response) {
                     self.lose_call(cx, call, false);
                 }
-                self.on_keeping_response(cx, from, response);
+                self.on_audit_response(cx, from, response);
                 self.on_permission(cx, from, response);
                 self.second_opinions.on_response(cx, from, response);
             }
         }
     }
 
-    /// Takes in the results of these nodes, and of no others: on those the action may be running.
+    /// Handles the results of these nodes, and of no others: on those the action may be running.
     fn on_results(&mut self, cx: &Context, key: u64, nodes: Vec<NodeName>, results: Vec<ActionResult>) {
         let mut results: BTreeMap<_, _> = results.into_iter().map(|result| (result.node.clone(), result)).collect();
         for node in nodes {
@@ -271,10 +271,10 @@ impl Actions {
         let its = self.batches.iter().filter(is_its).map(|(key, batch)| (*key, batch.asker, batch.is_console()));
         for (key, asker, is_console) in its.collect::<Vec<_>>() {
             if is_console {
-                // Nobody would close it any more.
+                // No client is left to close the console.
                 self.stop_batch(cx, &asker);
             } else {
-                self.begin_no_more(cx, key, &Self::nobody_waits());
+                self.fail_queued(cx, key, &Self::nobody_waits());
             }
         }
         for call in self.elsewhere.give_up(|call| call.member == member) {

@@ -43,7 +43,7 @@ impl Actions {
         self.batches.values().any(|batch| batch.number == Some(number) && batch.by.user.as_deref() != user)
     }
 
-    /// Returns one line for each action under way: those that run here, and those on other members whose requester
+    /// Returns one line for each action in progress: those that run here, and those on other members whose requester
     /// waits here.
     pub(crate) fn running(&self, cx: &Context) -> ActionResult {
         let mut running: BTreeMap<&str, BTreeSet<&NodeName>> = BTreeMap::new();
@@ -53,7 +53,7 @@ impl Actions {
             }
         }
         for invocation in self.invocations.values().filter(|invocation| !self.batches.contains_key(&invocation.batch)) {
-            // Its requester waited no longer, so its name is not known any more.
+            // Its requester has stopped waiting, so its name is not known any more.
             running.entry("an action").or_default().insert(&invocation.node);
         }
         // People write `n[1-3]`.

@@ -1,7 +1,7 @@
 //! Asks other candidates for a second opinion when this member cannot reach a BMC, and moves the node to one that can.
 //!
 //! ```text
-//!   no login ─> this member and some standbys ping the BMC ─┬─ only a standby reaches it ─> hand over, and run it there
+//!   no login ─> this member and some standbys ping the BMC ─┬─ only a standby reaches it ─> hand over, run it there
 //!                                                           └─ otherwise ─> the failure, with what was found
 //! ```
 //! A ping needs no login and changes nothing, so it needs no claim. This member pings too, because the BMC may only
@@ -77,7 +77,7 @@ impl SecondOpinions {
         self.inquiries.insert(id, Inquiry { result, findings: BTreeMap::new(), until: cx.now.boot + PING_WITHIN });
     }
 
-    /// Takes in the result of a member's ping.
+    /// Handles the result of a member's ping.
     pub(super) fn note(&mut self, id: InvocationId, member: MemberName, result: Option<&ActionResult>) {
         let finding = match result.and_then(|result| result.status) {
             Some(0) => Finding::Reaches,
@@ -89,7 +89,7 @@ impl SecondOpinions {
         }
     }
 
-    /// Takes in a response, if it is the result of a ping.
+    /// Handles a response, if it is the result of a ping.
     pub(super) fn on_response(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
         if let Some(Arrived::Last(id, results)) = self.calls.on_response(cx, from, response) {
             self.note(id, cx.name_of(from), results.first());
@@ -220,7 +220,7 @@ fn decide(me: &MemberName, findings: &BTreeMap<MemberName, Finding>, standbys: &
     Verdict::Stay(Some(remark))
 }
 
-/// Returns the result that has an action routed again. That is safe, because nothing was sent to the BMC.
+/// Returns the result that causes an action to be rerouted. That is safe, because nothing was sent to the BMC.
 fn for_next_manager(result: ActionResult) -> ActionResult {
     let message = "the BMC does not answer the manager, and the node is moving to another member";
     ActionResult::not_run(result.node, result.manager, Refusal::new(ErrorCode::TryAgain, message, "try again"))

@@ -21,7 +21,7 @@ use crate::ownership::actions::attempts::{AttemptId, withdrawn};
 use crate::ownership::actions::power_on::starts_node;
 use crate::ownership::actions::{ActionInputs, Actions, Batch};
 
-/// How many actions of a batch start in one event. Leases wait for that.
+/// How many actions of a batch start in one event. More would delay lease renewals.
 const STARTS_PER_EVENT: usize = 16;
 
 /// The actions that share slots, so that they never wait behind others.
@@ -61,7 +61,7 @@ impl Lane {
 /// How many slots an action takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Weight {
-    /// A call of a BMC.
+    /// A BMC request.
     Light = 1,
     Full = 4,
 }
@@ -82,7 +82,7 @@ pub(super) struct Running {
     pub(super) attempt: Option<AttemptId>,
 }
 
-/// On which nodes the member that asked has allowed a batch to begin.
+/// The nodes on which the caller has permitted a batch to start.
 #[derive(Debug)]
 pub(super) enum Permission {
     /// The requester is this member, or does not need to be asked.
@@ -93,7 +93,7 @@ pub(super) enum Permission {
 }
 
 impl Permission {
-    /// Returns what the batch of a member's call begins with.
+    /// Returns the initial permission for a remote call.
     pub(super) fn of(batch: &Batch) -> Self {
         if batch.asks_first() { Self::Given(BTreeSet::new()) } else { Self::Unneeded }
     }
@@ -198,7 +198,7 @@ impl Actions {
             Some(until) if cx.removed.is_none() && ASK_EACH_TIME.requires(until > cx.now.boot) => until,
             _ => return Readiness::Refused(not_managed(cx, node)),
         };
-        if let Some(refusal) = self.hindrance(cx, inputs.data, key, node) {
+        if let Some(refusal) = self.blocker(cx, inputs.data, key, node) {
             return Readiness::Refused(refusal);
         }
         if !ASK_EACH_TIME.requires(Ownership::is_renewed(cx, until)) {
@@ -253,8 +253,7 @@ impl Actions {
         cx.out.push(Effect::Run { id, job: invocation, until });
     }
 
-    /// Asks the member on which the user waits whether the action may begin on these nodes, unless a question is under
-    /// way.
+    /// Asks the calling member whether the action may begin on these nodes, unless a query is in progress.
     fn ask_permission(&mut self, cx: &mut Context, key: u64, nodes: Vec<NodeName>) {
         if let Some(Batch { asker: Asker::Call(from, call), permission: permission @ Permission::Given(_), .. }) =
             self.batches.get_mut(&key)
@@ -267,11 +266,11 @@ impl Actions {
     /// Processes a response if it permits or forbids starting a batch on more nodes.
     pub(super) fn on_permission(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
         if let Some(lost) = self.permissions.give_up_probed(from, response) {
-            return self.begin_no_more(cx, lost.purpose, &Self::nobody_waits());
+            return self.fail_queued(cx, lost.purpose, &Self::nobody_waits());
         }
         let Some(Arrived::Last(key, objections)) = self.permissions.on_response(cx, from, response) else { return };
         if !objections.is_empty() {
-            self.begin_no_more(cx, key, &Self::nobody_waits());
+            self.fail_queued(cx, key, &Self::nobody_waits());
         } else if let Some(Batch { permission, .. }) = self.batches.get_mut(&key)
             && let Permission::Asked(nodes) = permission
         {

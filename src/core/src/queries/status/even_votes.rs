@@ -44,7 +44,7 @@ impl Location {
 }
 
 impl CoreView<'_> {
-    /// Returns the finding for the votes that there will be once these members are gone for good, and once those that
+    /// Returns the alert for the votes that there will be once these members are gone permanently, and once those that
     /// wait for a vote have it.
     pub(crate) fn even_votes(&self, gone: &BTreeSet<MemberId>) -> Option<Health> {
         let settings = VoterSettings(self.data.documents.values());

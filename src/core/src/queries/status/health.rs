@@ -31,7 +31,7 @@ pub(super) fn finding(code: &str, severity: &str, message: impl Into<String>, hi
 }
 
 impl CoreView<'_> {
-    /// Returns all findings, the worst first. `of_nodes` are those about nodes without a manager, and about sites.
+    /// Returns all alerts, the worst first. `of_nodes` are those about nodes without a manager, and about sites.
     pub(crate) fn health(&self, members: &[MemberStatus], of_nodes: Vec<Health>) -> Vec<Health> {
         if let Some(finding) = self.out_of_service() {
             return vec![finding];
@@ -72,11 +72,11 @@ impl CoreView<'_> {
         health.extend(self.full_disks());
         health.extend(self.unreachable_members(|_| true));
         health.extend(self.dead_networks(|_| true));
-        health.extend(self.network_of_controllers());
+        health.extend(self.bmc_network_alert());
         health.extend(self.unreached_voters());
         health.extend(self.awaited_votes(votes));
         health.extend(self.duplicate_identities());
-        // A member that cannot store changes differs from the others. The finding above already reports the cause.
+        // A member that cannot store changes differs from the others. The alert above already reports the cause.
         if self.cx.out.disk_trouble.is_none() {
             health.extend(self.differing_data());
         }
@@ -88,8 +88,8 @@ impl CoreView<'_> {
         // Nobody else could have it.
         let is_alone = self.cx.roster.len() == 1;
         if !is_alone && !self.data.documents.shards_with_history_gaps().is_empty() {
-            let message = "this member's change history is incomplete because it joined later, was offline or had a full \
-                 disk";
+            let message = "this member's change history is incomplete because it joined later, was offline or \
+                 had a full disk";
             let hint = "It is copied from the other members automatically; do not remove them until that completes";
             health.push(finding("history", INFO, message, hint));
         }
@@ -106,7 +106,7 @@ impl CoreView<'_> {
             let message = format!("{} members vote, so every write waits for {} of them", votes.expected, votes.needed);
             health.push(finding("many-voters", INFO, message, "collective voters --ideal 5"));
         }
-        // Two votes are at risk all the time, which is a finding of its own.
+        // Two votes are at risk all the time, which is its own alert.
         if votes.expected > 2 {
             health.extend(self.even_votes(&BTreeSet::new()));
         }
@@ -128,11 +128,11 @@ impl CoreView<'_> {
     ///
     /// A member that reaches no others cannot know whether they are down or it is partitioned. Only members that were
     /// stopped have announced that.
-    pub(crate) fn way_to_quorum(&self) -> String {
+    pub(crate) fn quorum_hint(&self) -> String {
         if let Some(advice) = self.incompatible_majority() {
             return advice.to_owned();
         }
-        if let Some(advice) = self.way_past_key_mismatch() {
+        if let Some(advice) = self.key_mismatch_hint() {
             return advice;
         }
         if self.cx.is_autonomous {
@@ -152,8 +152,7 @@ impl CoreView<'_> {
         )
     }
 
-    /// Puts the finding that this machine does not have the address to listen on before all others. Those about members
-    /// that are not reached are left out, because that is the cause.
+    /// Puts the alert for a missing listen address first, and drops the unreachable-member alerts that it causes.
     pub(super) fn with_missing_address(&self, mut health: Vec<Health>) -> Vec<Health> {
         let Some(address) = self.machine.missing_address else { return health };
         health.retain(|finding| {
@@ -176,7 +175,7 @@ impl CoreView<'_> {
         }
         if !votes.quorate {
             let message = format!("no quorum: {} of {} votes, {} needed", votes.votes, votes.expected, votes.needed);
-            return Some(finding("no-quorum", CRITICAL, message, capitalized(&self.way_to_quorum())));
+            return Some(finding("no-quorum", CRITICAL, message, capitalized(&self.quorum_hint())));
         }
         let is_starting = |member: &&Member| self.leases.is_voter_starting(self.cx, self.peers, member.id);
         (votes.failure_tolerance == 0 && votes.expected > 1).then(|| {
@@ -203,17 +202,17 @@ impl CoreView<'_> {
         })
     }
 
-    /// Returns findings for members that answer others but not this one, for example because of a firewall between the
+    /// Returns alerts for members that answer others but not this one, for example because of a firewall between the
     /// two.
     pub(crate) fn unreachable_members(&self, is_wanted: impl Fn(&Member) -> bool) -> Vec<Health> {
         if self.cx.removed.is_some() {
             return Vec::new();
         }
         let members = self.cx.roster.members().filter(|member| member.id != self.cx.me && is_wanted(member));
-        members.filter_map(|member| self.broken_way(member)).collect()
+        members.filter_map(|member| self.link_alert(member)).collect()
     }
 
-    fn broken_way(&self, member: &Member) -> Option<Health> {
+    fn link_alert(&self, member: &Member) -> Option<Health> {
         let (id, name, now) = (member.id, &member.name, self.cx.now.boot);
         let belief = self.peers.swim.view().get(id).filter(|belief| belief.state == Liveness::Alive)?;
         // If one of the two votes, several lease rounds pass in both directions within this time.
@@ -274,7 +273,7 @@ impl CoreView<'_> {
         through.take(WAYS_NAMED).map(|other| other.name.to_string()).collect()
     }
 
-    /// Returns findings for other members whose stores take no writes.
+    /// Returns alerts for other members whose stores reject writes.
     fn full_disks(&self) -> Vec<Health> {
         let is_full = |member: &&Member| {
             member.id != self.cx.me && self.is_live(member.id) && self.peers.refuses_since(self.cx, member.id).is_some()
@@ -299,7 +298,7 @@ impl CoreView<'_> {
         found
     }
 
-    /// Returns findings for members that run from an old copy of their disk. Their votes do not count (R9).
+    /// Returns alerts for members that run from an old copy of their disk. Their votes do not count (R9).
     fn old_disks(&self) -> Vec<Health> {
         let twice = self.leases.voter.duplicate_sessions(self.cx.now.boot);
         // The report of two running daemons is more specific.
@@ -323,7 +322,7 @@ impl CoreView<'_> {
         self.cx.roster.members().filter(is_old).map(report).collect()
     }
 
-    /// Returns the finding that this member's configuration sets another timing profile than the one in force.
+    /// Returns the alert that this member's configuration sets another timing profile than the one in force.
     fn differing_profile(&self) -> Option<Health> {
         let configured = self.membership.voter_set.intent.timing?.name();
         let in_force = self.cx.roster.timing.name();
@@ -352,7 +351,7 @@ impl CoreView<'_> {
         self.leases.voter.duplicate_sessions(self.cx.now.boot).into_iter().map(report).collect()
     }
 
-    /// Returns findings for members whose documents still differ from this member's after repeated comparisons.
+    /// Returns alerts for members whose documents still differ from this member's after repeated comparisons.
     fn differing_data(&self) -> Vec<Health> {
         let (root, now) = (self.data.documents.root(), self.cx.now.boot);
         let mut health = Vec::new();
@@ -417,11 +416,11 @@ impl CoreView<'_> {
         lately.filter(|event| event.kind == EventKind::ResyncStart && event.member.as_ref() == Some(name)).count()
     }
 
-    /// Returns the finding for a member that is down or was stopped. Without quorum, the hint names no command that
-    /// needs it.
+    /// Returns the alert for a member that is down or was stopped. Without quorum, the hint names no command that needs
+    /// it.
     fn silence(&self, member: &MemberStatus, votes: Votes) -> Option<Health> {
         let name = &member.name;
-        // A refused member has a finding of its own, and starting it would not help.
+        // A refused member has its own alert, and starting it would not help.
         if self.cx.roster.by_name(name).is_some_and(|member| self.cx.incompatible.contains_key(&member.id)) {
             return None;
         }

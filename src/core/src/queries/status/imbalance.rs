@@ -8,11 +8,11 @@ use super::health::{INFO, finding};
 use crate::ownership::failback::STABLE_FOR;
 use crate::view::CoreView;
 
-/// A smaller difference is not worth a word: chance alone spreads a few nodes as unevenly.
+/// A smaller difference is not reported: chance alone spreads a few nodes as unevenly.
 const DIFFERENCE_MIN: usize = 4;
 
 impl CoreView<'_> {
-    /// Returns the finding for the member that would gain or lose the most nodes if they were spread evenly, provided
+    /// Returns the alert for the member that would gain or lose the most nodes if they were spread evenly, provided
     /// that this is at least half of the nodes that it has or would have.
     pub(super) fn uneven_spread(&self) -> Option<Health> {
         let now = self.cx.now.boot;

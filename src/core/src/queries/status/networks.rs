@@ -13,8 +13,7 @@ use super::health::{WARNING, finding};
 use crate::peers::networks::Outage;
 use crate::view::CoreView;
 
-/// Maximum number of nodes whose BMC addresses are checked. The cost of a status request must not grow with the
-/// database.
+/// Maximum number of nodes whose BMC addresses are checked, which bounds the cost of a status request.
 const CONTROLLERS_LOOKED_AT: usize = 500;
 
 impl CoreView<'_> {
@@ -69,7 +68,7 @@ impl CoreView<'_> {
 
     /// Returns the alert that members may communicate over the BMC network, although there is another
     /// one and nobody chose this.
-    pub(super) fn network_of_controllers(&self) -> Option<Health> {
+    pub(super) fn bmc_network_alert(&self) -> Option<Health> {
         let (own, documents) = (&self.peers.networks.own, &self.data.documents);
         if own.are_chosen || own.subnets.len() < 2 || self.cx.roster.len() == 1 {
             return None;

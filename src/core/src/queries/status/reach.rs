@@ -36,12 +36,12 @@ impl CoreView<'_> {
         })
     }
 
-    /// Returns the finding for members that have no vote to spare because they do not reach all voters.
+    /// Returns the alert for members that have no vote to spare because they do not reach all voters.
     pub(super) fn unreached_voters(&self) -> Option<Health> {
         let reach = self.leases.reach(self.cx, self.peers);
         let mut members = Vec::new();
         let mut voters = BTreeSet::new();
-        // A learner has a finding of its own.
+        // A learner has its own alert.
         for id in reach.unreached.keys().copied().filter(|id| !self.cx.roster.learners().contains(id)) {
             if reach.votes_of(id).failure_tolerance() == 0 && reach.missed_by(id).next().is_some() {
                 members.push(id);
@@ -62,7 +62,7 @@ impl CoreView<'_> {
         Some(finding("voters-unreached", WARNING, message, hint))
     }
 
-    /// Returns findings for learners, which have no vote yet.
+    /// Returns alerts for learners, which have no vote yet.
     pub(super) fn awaited_votes(&self, votes: Votes) -> Vec<Health> {
         let expected = votes.expected + self.cx.roster.learners().len();
         let obstacles = self.vote_obstacles();

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_reported_lack_of_what_most_others_have_counts() {
+    fn missing_setup_counts_only_if_reported_and_most_members_have_it() {
         // Each member has the item (y), lacks it (n), or does not report it (?).
         for (members, expected) in [
             ("n", &[][..]),

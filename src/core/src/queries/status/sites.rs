@@ -48,7 +48,7 @@ impl CoreView<'_> {
         }
     }
 
-    /// Returns the findings for sites that are partitioned, unreachable or in a joint phase.
+    /// Returns the alerts for sites that are partitioned, unreachable or in a joint phase.
     pub(super) fn health_of_sites(&self, sites: &[SiteStatus]) -> Vec<Health> {
         let is_quorate = self.is_quorate(self.cx.now.boot);
         let unreachable = self.unreachable_sites();

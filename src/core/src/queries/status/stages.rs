@@ -12,7 +12,7 @@ use crate::life_cycle::{Milestone, SeedIntent, Stage};
 use crate::view::CoreView;
 
 impl CoreView<'_> {
-    /// Returns the finding for a stage in which this member is out of service. It explains all other symptoms.
+    /// Returns the alert for a stage in which this member is out of service. It explains all other symptoms.
     pub(crate) fn out_of_service(&self) -> Option<Health> {
         let name = self.cx.name.as_ref().map_or("NAME", MemberName::as_str);
         let rejoin = format!("To rejoin, run on another member: collective invite {name}; then here: collective join");
@@ -27,7 +27,7 @@ impl CoreView<'_> {
             Stage::Waiting => {
                 let reason = self.machine.not_joined.as_deref().unwrap_or("it is contacting its seeds");
                 let message = format!("this server has not joined yet, so it accepts no work: {reason}");
-                Some(finding("not-joined", CRITICAL, message, capitalized(self.way_out_of_waiting())))
+                Some(finding("not-joined", CRITICAL, message, capitalized(self.waiting_hint())))
             }
             Stage::Joining => {
                 let message = "this server is joining a collective, so it accepts no changes";
@@ -52,7 +52,7 @@ impl CoreView<'_> {
         Some(finding("not-joined", WARNING, format!("this member has not joined yet: {reason}"), hint))
     }
 
-    /// Returns the finding for a missing member at whose address a server answers.
+    /// Returns the alert for a missing member at whose address a server answers.
     pub(super) fn key_mismatch(&self, member: &Member) -> Option<Health> {
         let KeyMismatch { address, rejected, .. } = self.mismatch_of(member)?;
         let name = &member.name;
@@ -60,7 +60,7 @@ impl CoreView<'_> {
             RejectedKey::Ours => format!("{name} answers at {address}, but rejects this member's key"),
             RejectedKey::Theirs => format!("{name} answers at {address}, but with an unknown key"),
         };
-        // Without quorum, this member may be the outdated one. The finding about quorum has the advice.
+        // Without quorum, this member may be the outdated one. The alert about quorum has the advice.
         if !self.is_quorate(self.cx.now.boot) {
             let message = format!("{symptom}; one of the two was reinstalled, restored or offline for long");
             return Some(finding("key-mismatch", CRITICAL, message, ""));
@@ -71,7 +71,7 @@ impl CoreView<'_> {
         Some(finding("key-mismatch", CRITICAL, message, hint))
     }
 
-    /// Returns the finding about servers that dial this one as a member, although the two share no member list.
+    /// Returns the alert about servers that dial this one as a member, although the two share no member list.
     pub(super) fn unknown_callers(&self) -> Option<Health> {
         if let Some(callers) = self.callers(RejectedKey::Theirs) {
             let symptom = format!("servers with unknown keys connect to this member as their peer, from {callers}");
@@ -80,7 +80,7 @@ impl CoreView<'_> {
                 return Some(finding("unknown-peer", WARNING, symptom, hint));
             }
             let message = format!("{symptom}; this member may have been restored from an old copy of its disk");
-            return Some(finding("unknown-peer", CRITICAL, message, capitalized(&self.way_to_rejoin())));
+            return Some(finding("unknown-peer", CRITICAL, message, capitalized(&self.rejoin_hint())));
         }
         if self.stage() != Stage::Standalone {
             return None;
@@ -92,19 +92,19 @@ impl CoreView<'_> {
         );
         // Only a server with nodes can be a second manager.
         let severity = if self.user_data().is_some() { WARNING } else { INFO };
-        Some(finding("unknown-peer", severity, message, capitalized(&self.way_to_rejoin())))
+        Some(finding("unknown-peer", severity, message, capitalized(&self.rejoin_hint())))
     }
 
-    /// Returns the way to quorum if keys are in the way, so that starting servers or repairing the network is no help.
-    pub(super) fn way_past_key_mismatch(&self) -> Option<String> {
+    /// Returns how to regain quorum after a key mismatch, which restarts and network repairs cannot fix.
+    pub(super) fn key_mismatch_hint(&self) -> Option<String> {
         let has_mismatch = self.cx.roster.members().any(|member| self.mismatch_of(member).is_some());
         if !has_mismatch && self.callers(RejectedKey::Theirs).is_none() {
             return None;
         }
-        Some(format!("{}; if most voters have lost their data: collective recover --help", self.way_to_rejoin()))
+        Some(format!("{}; if most voters have lost their data: collective recover --help", self.rejoin_hint()))
     }
 
-    fn way_to_rejoin(&self) -> String {
+    fn rejoin_hint(&self) -> String {
         format!(
             "if the collective continues on the other servers, run on one of them: collective invite {}; then here: \
              collective join --replace -i TOKEN",
@@ -123,7 +123,7 @@ impl CoreView<'_> {
         })
     }
 
-    /// Lists the addresses of callers whose handshakes fail in this way, unless another finding covers them.
+    /// Lists the addresses of callers whose handshakes fail in this way, unless another alert covers them.
     fn callers(&self, rejected: RejectedKey) -> Option<String> {
         let covered: Vec<_> = self.cx.roster.members().filter_map(|member| self.mismatch_of(member)).collect();
         let mut addresses = BTreeSet::new();

@@ -19,7 +19,7 @@ pub(super) fn next_expiry(tokens: &[Lifetime], now: WallTime) -> Option<u64> {
     tokens.iter().map(|token| token.expires_ms).filter(|expires_ms| *expires_ms > now.0).min()
 }
 
-/// Returns the findings for tokens that expire soon, or have just expired.
+/// Returns the alerts for tokens that expire soon, or have just expired.
 pub(super) fn findings(tokens: &[Lifetime], now: WallTime) -> Vec<Health> {
     let near = tokens.iter().filter(|token| token.expires_ms.abs_diff(now.0) < NOTICE_DAYS * DAY_MS);
     let (expiring, mut expired): (Vec<&Lifetime>, Vec<_>) = near.partition(|token| token.expires_ms > now.0);

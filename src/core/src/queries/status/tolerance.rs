@@ -19,7 +19,7 @@ use crate::ownership::coverage::Allowed;
 use crate::queries::status::health::{CRITICAL, INFO, WARNING, finding};
 use crate::view::CoreView;
 
-/// How many sets of members are named whose loss hurts.
+/// The maximum number of critical member sets that are listed.
 const WEAK_NAMED: usize = 3;
 /// How long a failover may last. It usually takes one or two leases.
 const TAKEOVER_WITHIN: Duration = Duration::from_secs(30);
@@ -87,7 +87,7 @@ impl CoreView<'_> {
         Some((Tolerance { servers, weakest, more_weak, accepted }, stranded))
     }
 
-    /// Returns the finding for nodes that only one member may manage, if they lower the failure tolerance.
+    /// Returns the alert for nodes that only one member may manage, if they lower the failure tolerance.
     pub(super) fn nodes_without_standby(&self) -> Option<Health> {
         if !self.elects() || self.votes().failure_tolerance == 0 {
             return None;
@@ -133,14 +133,14 @@ impl CoreView<'_> {
         names
     }
 
-    /// Returns why nodes have no manager, if `managed` have one, and the finding for that.
+    /// Returns why nodes have no manager, if `managed` have one, and the alert for that.
     pub(super) fn unmanaged(&self, managed: usize, sites: &[SiteStatus]) -> (Unmanaged, Option<Health>) {
         let nodes = self.data.documents.nodes().count();
         if managed >= nodes || !self.elects() {
             return Default::default();
         }
         let (able, cover) = (self.able_members(), self.ownership.cover());
-        // A site has findings of its own.
+        // A site has its own alerts.
         let is_partitioned = |id: &MemberId| {
             let name = self.cx.name_of(*id);
             sites.iter().any(|site| site.state == SiteState::Unreachable && site.members.contains(&name))
@@ -238,7 +238,7 @@ fn fatal_outages(candidates: &[MemberId], outages: &[PartialOutage], tolerated: 
     found
 }
 
-/// Returns members as people write them: `mgt[1-2]`.
+/// Formats members as a noderange: `mgt[1-2]`.
 pub(super) fn folded(names: &[MemberName]) -> String {
     noderange::with_dashes(&noderange::fold(names.iter().map(MemberName::as_str)))
 }

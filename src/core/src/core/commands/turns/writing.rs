@@ -215,8 +215,8 @@ impl Core {
         turn.entries.into_iter().for_each(|entry| self.answer_unconfirmed(entry, unconfirmed));
     }
 
-    /// Answers the commands whose time is up while the write of their turn goes on for the others.
-    pub(super) fn answer_impatient(&mut self, id: TurnId) {
+    /// Answers the commands that have timed out while the write of their turn continues for the others.
+    pub(super) fn answer_timed_out(&mut self, id: TurnId) {
         let Some(turn) = self.pipeline.turns.all.get_mut(&id) else { return };
         // The write itself ends with the last deadline.
         if turn.until() <= self.cx.now.boot {

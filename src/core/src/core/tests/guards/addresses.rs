@@ -1,4 +1,4 @@
-//! That a write warns if it costs a node its DHCP lease, or gives it an address that is in use.
+//! Tests that a write warns if it costs a node its DHCP lease, or gives it an address that is in use.
 
 use collective_inventory::ImportFormat;
 

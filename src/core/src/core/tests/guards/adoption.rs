@@ -1,4 +1,4 @@
-//! That one machine gets one name, and that an adoption replaces nothing unasked.
+//! Tests that one machine gets one name, and that an adoption replaces nothing unasked.
 
 use collective_api::{DiscoveredMachine, Sighting};
 

@@ -228,7 +228,8 @@ fn only_a_bootable_interface_of_the_node_starts_its_installer() {
     let mut bench = deployable();
     bench.prepare(&[
         "set n1 bmc=10.1.0.1 net.bmc.hwaddr=02:00:00:00:00:11",
-        "set n1 net.ib0.ipv4_address=10.2.0.1 net.ib0.bootable=false net.off.ipv4_address=10.3.0.1 net.off.ipv4_method=none",
+        "set n1 net.ib0.ipv4_address=10.2.0.1 net.ib0.bootable=false net.off.ipv4_address=10.3.0.1 \
+         net.off.ipv4_method=none",
         "set n2 net.ipv4_method=dhcp",
         "deploy n[1-2] os",
     ]);

@@ -21,10 +21,10 @@ const RANGES: [&str; 5] = ["rack2", "n3-n4", "n[3-4]", "n3", "@rack2"];
 const NAMES: &str = "n1 n1 n1 n2 n2 n5 rack1 rack1 n3 N3 n3-n4 n3.b.example n3-ib0 rack2 everything";
 const PROFILES: &str = "finance finance/disk finance/wipe plain payroll";
 const ASSIGNMENTS: &str = "groups=rack1 groups=rack1 groups=rack1 groups=rack1,rack2 nodes=n3 nodes,=n1 custom.a=1 \
-    net.hostname=n3 net.hostname=n3.b.example net.hostname=N3-ib0 net.hostname=login net.x.hostname={custom.b} custom.b=n4 \
-    dns.domain=b.example net.ipv4_address=10.0.0.3 net.ib0.ipv4_address=10.1.0.3 net.hwaddr=02:00:00:00:00:04 \
-    deployment.profile=finance deployment.pendingprofile=finance/disk deployment.profile={custom.c} custom.c=finance \
-    deployment.overlays=payroll deployment.profile=plain";
+    net.hostname=n3 net.hostname=n3.b.example net.hostname=N3-ib0 net.hostname=login net.x.hostname={custom.b} \
+    custom.b=n4 dns.domain=b.example net.ipv4_address=10.0.0.3 net.ib0.ipv4_address=10.1.0.3 \
+    net.hwaddr=02:00:00:00:00:04 deployment.profile=finance deployment.pendingprofile=finance/disk \
+    deployment.profile={custom.c} custom.c=finance deployment.overlays=payroll deployment.profile=plain";
 
 /// Draws values that match a JSON schema, from words that aim at rack2.
 struct Generator {
@@ -101,7 +101,8 @@ fn two_tenants() -> (Bench, String) {
     let file = json!({"sha256": "0".repeat(64), "bytes": 1});
     let image = json!({"collective-overlay": file, "collective-rootfs": file});
     for (name, files) in [("finance", image), ("payroll", json!({"collective-overlay": file})), ("plain", json!({}))] {
-        let profile = json!({"name": name, "kind": "diskless", "files": files, "templates": {"boot.ipxe": "wipe", "has-private-files": ""}});
+        let profile = json!({"name": name, "kind": "diskless", "files": files,
+            "templates": {"boot.ipxe": "wipe", "has-private-files": ""}});
         bench.prepare(&[&format!("add-profile {}", json!({ "profile": profile }))]);
     }
     bench.prepare(&[

@@ -127,7 +127,7 @@ fn a_unit_that_had_failed_before_stops_no_rollout() {
 }
 
 #[test]
-fn the_retry_of_a_reboot_does_not_take_its_own_damage_for_old() {
+fn a_retried_reboot_still_counts_the_units_that_it_broke() {
     let mut bench = running();
     let job = bench.reboot("n[1-2]");
     bench.work();

@@ -193,7 +193,8 @@ fn a_job_is_refused_if_a_selected_name_has_passed_to_another_node() {
 fn the_timeout_of_a_node_does_not_extend_the_trust_in_its_boot() {
     let mut bench = tenants();
     let file = json!({"sha256": "0".repeat(64), "bytes": 1});
-    let profile = json!({"name": "os", "kind": "diskless", "files": {"collective-rootfs": file}, "templates": {"boot.ipxe": "x"}});
+    let profile = json!({"name": "os", "kind": "diskless", "files": {"collective-rootfs": file},
+        "templates": {"boot.ipxe": "x"}});
     bench.prepare(&[&format!("add-profile {}", json!({ "profile": profile }))]);
     bench.expect("ann", &[("set n[1-2] deployment.timeout=1d", OK), ("deploy n[1-2] os", OK)]);
     for (name, address, minutes, is_trusted) in [("n1", "10.0.0.1", 29, true), ("n2", "10.0.0.2", 31, false)] {
