@@ -36,7 +36,7 @@ const PAGE_BYTES: usize = 1 << 20;
 pub struct ActionResults {
     /// Each result, and where its output is in `compressed` if it has been moved there.
     entries: VecDeque<(ActionResult, Option<Range<usize>>)>,
-    /// One buffer for all, because the allocator returns a large block to the system and many small ones not.
+    /// One shared buffer, because the allocator returns large blocks to the system but retains small ones.
     compressed: Vec<u8>,
     /// The size of all output that was accepted.
     bytes: usize,

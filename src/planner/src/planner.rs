@@ -154,7 +154,8 @@ impl Planner {
         self.plan_write(request.clone(), Some(request))
     }
 
-    /// Plans a request that writes values. `copy` is the same request, if there are sites for which it may be planned again.
+    /// Plans a request that writes values. `copy` is the same request, if there are sites for which it may be planned
+    /// again.
     fn plan_write(&self, request: Request, copy: Option<Request>) -> Result<Plan, Refusal> {
         if !request.is_dry_run() && !self.sealer().has_key() && sets_secrets(&request) {
             return self.plan_first_key(request);
@@ -215,7 +216,7 @@ impl Planner {
         Ok(Plan::CreateKey(Subject::Request(request)))
     }
 
-    /// Computes what a request would write, and checks that against the limits and the user's rights.
+    /// Plans what a request would write, and checks that against the limits and the user's rights.
     fn plan_and_review(&self, request: Request) -> Result<PlannedWrite, Refusal> {
         // Whatever an earlier release could store can be restored.
         let is_restore =
@@ -237,7 +238,7 @@ impl Planner {
             if plan.is_precaution { Vec::new() } else { plan.puts.iter().filter_map(describe).collect() };
         changes.extend(plan.changes.iter().cloned());
         let mut message = plan.message.clone();
-        // An import has its own words for this, and its internal values only remember the file.
+        // An import builds its own message, and its internal values only remember the file.
         if changes.is_empty() && !is_import {
             if self.would_change(&plan) {
                 // Internal values, such as reservations, have no description of their own.
@@ -307,8 +308,8 @@ impl Planner {
 
     /// Returns whether a step of the migration to document format 2 must be written before a request.
     ///
-    /// The migration does not begin while a member is refused because of its release. That member may still be linked to
-    /// one of an older release, which would pass changes on to it that it misreads.
+    /// The migration does not begin while a member is refused because of its release. That member may still be linked
+    /// to one of an older release, which would pass changes on to it that it misreads.
     fn is_migration_due(&self, request: &Request) -> Result<bool, Refusal> {
         match &self.incompatibility {
             Some(advice) if !self.has_format_2 => match request {
@@ -409,8 +410,8 @@ impl Planner {
         record_by_id(&self.values, &self.values.id(node))
     }
 
-    /// Returns a token that is not below any that another node has had under a name which the node with this ID gets. Devices
-    /// remember tokens by name.
+    /// Returns the minimum fencing token for this node, given the other nodes that have had its name. Devices remember
+    /// tokens by name.
     pub(crate) fn token_floor(&self, name: &Entity, id: &Entity) -> Option<FencingToken> {
         let last = self.values.last_holder(name);
         let record = record_by_id(&self.values, &last);
@@ -427,8 +428,8 @@ impl Planner {
     }
 }
 
-/// Returns the label of a change and the command that undoes it; `None` if it cannot be undone. If it changes several nodes
-/// or groups, a note tells the user.
+/// Returns the label of a change and the command that undoes it; `None` if it cannot be undone. If it changes several
+/// nodes or groups, a note tells the user.
 fn undo_of(puts: &[Put], change: &str, notes: &mut Vec<String>) -> Option<(String, String)> {
     let is_undoable = |put: &&Put| {
         put.entity != Entity::Settings && (&*put.attribute == PRESENT || !schema::is_internal(&put.attribute))

@@ -31,9 +31,11 @@ use crate::rights::review::{Compared, ReviewContext, review};
 #[derive(Debug, Default)]
 pub(crate) struct PlannedWrite {
     pub(crate) puts: Vec<Put>,
-    /// What is stored instead, if `puts` only shows the effect: a rename is one put, but moves all values to a new name.
+    /// What is stored instead, if `puts` only shows the effect: a rename is one put, but moves all values to a new
+    /// name.
     pub(crate) stored_as: Option<Vec<Put>>,
-    /// The present values of the nodes and groups that it writes to, if an interrupted removal of those may still arrive.
+    /// The present values of the nodes and groups that it writes to, if an interrupted removal of those may still
+    /// arrive.
     pub(crate) redefined: Vec<Put>,
     /// The requested values that are set already.
     pub(crate) unchanged: Vec<Put>,
@@ -79,7 +81,7 @@ pub(crate) enum ValueSource {
 }
 
 impl Planner {
-    /// Computes what a request would write.
+    /// Plans what a request would write.
     pub(crate) fn plan(&self, request: Request) -> Result<PlannedWrite, Refusal> {
         if let Request::ImportParsed { inventory, dry_run } = request {
             return self.plan_import(*inventory, dry_run);

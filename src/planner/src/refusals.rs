@@ -54,8 +54,8 @@ pub(crate) fn refuse_attribute(error: &AttributeError) -> Refusal {
             (ErrorCode::BadData, format!("if it is a new group, create it first: collective group define {group}"))
         }
         Problem::Expression(_) => {
-            let hint = "correct the expression, as in 10.0.0.{n1} (see collective help expressions); if the value is plain \
-                        text, write NAME:=TEXT";
+            let hint = "correct the expression, as in 10.0.0.{n1} (see collective help expressions); if the \
+                        value is plain text, write NAME:=TEXT";
             (ErrorCode::BadData, hint.to_owned())
         }
         Problem::Exists => {

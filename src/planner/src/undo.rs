@@ -171,14 +171,14 @@ impl Undo<'_> {
     /// A refusal that states why the change cannot be undone, or what to do instead.
     pub(crate) fn plan(
         &self,
-        past: ChangeHistory,
+        full_history: ChangeHistory,
         target: &Target,
         names: &[String],
         change: Option<&str>,
     ) -> Result<UndoPlan, Refusal> {
         let chosen = Chosen::new(names, true)?;
-        let all = past.clone();
-        let history = EntityHistory::find(past, target, self.now)?;
+        let all = full_history.clone();
+        let history = EntityHistory::find(full_history, target, self.now)?;
         let (entity, name) = (&history.entity, history.entity.name());
         let is_everything = matches!(entity, Entity::Group(group) if group.as_str() == EVERYTHING);
         let is_meant = |entry: &&Entry| match entry.writing.attribute.as_str() {
@@ -213,9 +213,9 @@ impl Undo<'_> {
             precondition: Some(Precondition::text_for(self.now, entity)),
             ..UndoPlan::default()
         };
-        let mut told = UndoSummary::default();
-        of_change().filter(|writing| writing.attribute == PRESENT).for_each(|writing| told.add(writing));
-        plan.undone = told.undone(false);
+        let mut undo_summary = UndoSummary::default();
+        of_change().filter(|writing| writing.attribute == PRESENT).for_each(|writing| undo_summary.add(writing));
+        plan.undone = undo_summary.undone(false);
         if presence.is_some()
             && let Some((renamed, to)) = self.renaming(&history, wanted)?
         {
@@ -256,8 +256,8 @@ impl Undo<'_> {
         if presence.is_none() {
             let entries = entries.iter().filter(|entry| entry.writing.change == wanted);
             let restored = entries.filter(|entry| !back.overwritten.contains(&entry.writing.attribute));
-            restored.for_each(|entry| told.add_edit(&entry.writing, entry.edit));
-            plan.undone = told.undone(false);
+            restored.for_each(|entry| undo_summary.add_edit(&entry.writing, entry.edit));
+            plan.undone = undo_summary.undone(false);
         }
         if !back.gone_groups.is_empty() {
             let groups = back.gone_groups.join(", ");

@@ -18,7 +18,7 @@ impl Planner {
         self.values.get(&Entity::Settings, &format!("{HOOK_PREFIX}{hook}")).is_some()
     }
 
-    /// Computes what stores or removes a shared hook. The daemon has checked its script.
+    /// Plans the write that stores or removes a shared hook. The daemon has checked its script.
     pub(crate) fn plan_share_hook(&self, hook: &str, script: Option<&String>) -> Result<PlannedWrite, Refusal> {
         let name = match hook.split_once('/') {
             Some((BATCH_DIR | SERVICE_DIR, name)) => name,

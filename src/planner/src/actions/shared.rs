@@ -9,7 +9,7 @@ use crate::planner::Planner;
 use crate::plans::PlannedWrite;
 
 impl Planner {
-    /// Computes what stores or removes a definition. The daemon has checked its text.
+    /// Plans the write that stores or removes a definition. The daemon has checked its text.
     pub(crate) fn plan_share(&self, action: &str, definition: Option<&String>) -> Result<PlannedWrite, Refusal> {
         // The rules for node names also make action names safe on the command line.
         if NodeName::new(action).is_err() {

@@ -8,7 +8,7 @@ use collective_nodes::attributes::{Origin, Shown, groups_of};
 use collective_nodes::schema::{BIOS, FIRMWARE};
 use collective_types::name::NodeName;
 
-/// Removes the spellings that lose by the order of inheritance, or else to a later write. Those of one write all stay,
+/// Removes the spellings that are overridden through inheritance or by a later write. Those of one write all stay,
 /// because a BIOS may have two settings whose names differ only in case.
 pub(crate) fn remove_overridden(values: &Values, node: &NodeName, attributes: &mut BTreeMap<&str, Shown<'_>>) {
     let mut spellings: BTreeMap<String, Vec<&str>> = BTreeMap::new();

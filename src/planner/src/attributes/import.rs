@@ -172,7 +172,7 @@ impl Planner {
         let is_undo = inventory.is_undo();
         let source =
             if is_undo || inventory.replace != Replace::Nothing { ValueSource::Past } else { ValueSource::File };
-        // An undo has its own words.
+        // An undo builds its own message.
         let mut changed = (is_import || inventory.replace != Replace::Nothing && !is_undo).then(Changed::default);
         let message = match inventory.message.take() {
             Some(message) if dry_run => format!("would undo: {message}"),

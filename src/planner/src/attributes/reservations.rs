@@ -18,7 +18,7 @@ const FOR_MS_MAX: u64 = 366 * 86_400_000;
 const REASON_CHARS_MAX: usize = 200;
 
 impl Planner {
-    /// Computes what reserves nodes for a user. It replaces the reservations that the user has there.
+    /// Plans the write that reserves nodes for a user. It replaces the reservations that the user has there.
     pub(crate) fn plan_reserve(
         &self,
         nodes: &str,
@@ -67,7 +67,7 @@ impl Planner {
         Ok(PlannedWrite { puts, message, notes, ..PlannedWrite::default() })
     }
 
-    /// Computes what ends the reservations of a user, or with `anyway` those of all.
+    /// Plans the write that ends the reservations of a user, or with `anyway` those of all.
     pub(crate) fn plan_release(&self, nodes: &str, by: &str, anyway: bool) -> Result<PlannedWrite, Refusal> {
         let (mut puts, mut released, mut others) = (Vec::new(), BTreeSet::new(), BTreeMap::<_, Vec<_>>::new());
         for node in self.some_nodes(nodes)? {
@@ -83,8 +83,8 @@ impl Planner {
             }
         }
         let is = if anyway { "was" } else { "stays" };
-        let told = |((by, reason), nodes): (_, Vec<_>)| format!("{} {is} reserved by {by}: {reason}", some_of(&nodes));
-        let notes: Vec<_> = others.into_iter().map(told).collect();
+        let note = |((by, reason), nodes): (_, Vec<_>)| format!("{} {is} reserved by {by}: {reason}", some_of(&nodes));
+        let notes: Vec<_> = others.into_iter().map(note).collect();
         if let Some(first) = notes.first()
             && released.is_empty()
         {

@@ -10,13 +10,13 @@ use collective_types::count::count;
 use crate::planner::Planner;
 use crate::plans::PlannedWrite;
 
-/// Returns what people call a setting of these kinds: `action fans`.
+/// Returns the display name of a setting: `action fans`.
 pub(crate) fn called(name: &str) -> Option<String> {
     kind_of(name).map(|(kind, rest)| format!("{} {rest}", kind.word))
 }
 
 impl Planner {
-    /// Computes what gives settings the values that they have in a backup.
+    /// Plans the write that gives settings the values that they have in a backup.
     pub(crate) fn plan_restore_settings(
         &self,
         settings: &BTreeMap<String, String>,

@@ -64,8 +64,8 @@ impl Planner {
         Ok(machines::without_skipped(&self.values, expression, self.some_nodes(expression)?))
     }
 
-    /// Returns the nodes and groups that a noderange names, also those that are gone. If there are such, it also
-    /// returns what other commands would say.
+    /// Returns the nodes and groups that a noderange names, also those that are gone. If any is gone, also returns the
+    /// error that other commands would report.
     pub(crate) fn names_in_log(&self, expression: &str) -> Result<(BTreeSet<String>, Option<Refusal>), Refusal> {
         let parsed = noderange::parse(expression).map_err(|error| refuse_range(&error))?;
         let universe = attributes::Nodes::new(&self.values);
@@ -87,7 +87,7 @@ impl Planner {
         NodeName::new(name).is_ok_and(|node| !self.values.all_by_id(&Entity::Node(node), GONE).is_empty())
     }
 
-    /// Returns the mark to leave for a node that goes, if its name will then select others.
+    /// Returns the marker to store for a removed node, if its name will then select others.
     pub(crate) fn mark_as_gone(&self, node: &NodeName) -> Option<Put> {
         let is_group = GroupName::new(node.as_str()).is_ok_and(|group| attributes::group_exists(&self.values, &group));
         (is_group || noderange::is_range(node.as_str()))

@@ -61,7 +61,8 @@ pub(crate) fn parse_failed_units(report: &str) -> Units {
 }
 
 impl BootRecord {
-    /// Returns what is known about it. Release 0.6 stored the failed units only as a note, and nothing to compare them with.
+    /// Returns the evidence about this boot. Release 0.6 stored the failed units only as a note, and nothing to compare
+    /// them with.
     pub fn observed(&self) -> Observed {
         self.observed.clone().unwrap_or_else(|| {
             let failed_units = parse_failed_units(&self.detail);
@@ -78,7 +79,7 @@ impl BootRecord {
         self.observed().synced.unwrap_or_else(|| self.booted_revision())
     }
 
-    /// Returns the units whose failure is no news at the next boot.
+    /// Returns the units that do not count as newly failed at the next boot.
     pub(crate) fn units_known_afterwards(&self) -> Units {
         let observed = self.observed();
         match self.phase {
@@ -123,7 +124,8 @@ impl BootData<'_> {
         serde_json::from_str(self.values.node_attribute(node, GOOD_REVISION)?).ok()
     }
 
-    /// Returns the last good revision of a node. It is that of the present boot if that is good, and else the stored one.
+    /// Returns the last good revision of a node. It is that of the present boot if that is good, and else the stored
+    /// one.
     pub(crate) fn good_revision(self, node: &NodeName) -> Option<GoodRevision> {
         match self.stored_boot(node) {
             Some(boot) if self.is_good(node, &boot) => {

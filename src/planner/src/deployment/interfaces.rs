@@ -54,8 +54,8 @@ pub(crate) fn interfaces_of(values: &Values, node: &NodeName) -> Vec<BootInterfa
             vlan: interface.vlan,
         };
         if is_without_dhcp(&attributes, &model, interface) {
-            // DHCP has nothing to offer to these MAC addresses, and does not take them for strangers. The IP address
-            // stays in /etc/hosts, and still identifies the node.
+            // DHCP has nothing to offer to these MAC addresses, and does not treat them as unknown machines. The IP
+            // address stays in /etc/hosts, and still identifies the node.
             let hwaddrs = std::mem::take(&mut entry.hwaddrs);
             found.push(BootInterface { hwaddrs, address: None, bootable: false, ..entry.clone() });
         }

@@ -59,7 +59,7 @@ const HOST_KEY: &str = "pubkeys.ssh";
 const STATE_DETAIL: &str = "deployment.state_detail";
 
 impl Planner {
-    /// Computes what a deployment request would write.
+    /// Plans what a deployment request would write.
     pub(crate) fn plan_deployment(&self, request: &Request) -> Result<PlannedWrite, Refusal> {
         let (election, _) = self.extras.as_ref().ok_or_else(unserved)?;
         let deployer = self.deployer()?;

@@ -1,7 +1,8 @@
 //! The newest and the default version of a profile or named overlay, and the order in which they have changed.
 //!
 //! A change of a profile writes no node, because a partitioned site may own some of them. Instead, it gets a number.
-//! The assignment of a node records the number that it has seen, so the newer of the two can be told without a clock.
+//! The assignment of a node records the number that it has seen, so the newer of the two can be determined without a
+//! clock.
 
 use collective_api::OsProfile;
 use collective_db::internal_keys::{PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX};

@@ -32,11 +32,11 @@ pub enum Inspection {
     Watch,
     /// Finds out what activates the change.
     Decide,
-    /// Is repeated for so long until the node runs the desired state.
+    /// Repeats for up to this duration, until the node runs the desired state.
     Verify(Duration),
 }
 
-/// What a job remembers of a node's way to its desired state.
+/// A node's progress towards its desired state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Convergence {

@@ -53,7 +53,7 @@ pub fn held_nodes(values: &Values, generation: u64, except: Option<&JobName>) ->
     held
 }
 
-/// Why others must keep off a node that a job has.
+/// A job's hold on a node, which blocks other commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hold {
     pub(crate) reservation: Reservation,

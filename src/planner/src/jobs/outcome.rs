@@ -17,13 +17,13 @@ pub enum Outcome {
     Lost,
     /// The manager says that the attempt has not started, and never will.
     Withdrawn,
-    /// The attempt runs no longer, and nobody knows what it has done.
+    /// The attempt is no longer running, and nobody knows what it has done.
     Unknown(Failure),
 }
 
 impl Outcome {
-    /// Interprets the result of a step's action, or the answer to the question for it. `token` is that of the node's
-    /// manager before the attempt was sent.
+    /// Interprets the result of a step's action, or the response to a query for that result. `token` is that of the
+    /// node's manager before the attempt was sent.
     pub fn of_action(step: usize, result: &ActionResult, token: Option<&str>) -> Self {
         let unknown = |message: &str| Self::Unknown(Failure::new(step, ErrorCode::Indeterminate, message));
         let Some(error) = &result.error else {
@@ -57,7 +57,7 @@ impl Outcome {
     }
 }
 
-/// Returns the cause of an error. A manager of release 0.5 sends none, so two of its messages stand for theirs.
+/// Returns the cause of an error. A manager of release 0.5 sends none, so it is inferred from the message.
 fn cause_of(error: &Refusal) -> ErrorCode {
     match error.code {
         ErrorCode::ConditionFailed if error.message == WITHDRAWN => ErrorCode::Withdrawn,

@@ -147,12 +147,12 @@ pub struct Order {
     pub(crate) starts_over: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) selected: Option<Selected>,
-    /// The versions with which the job goes on, if the order accepts changed ones.
+    /// The versions with which the job continues, if the order accepts changed ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) versions: Option<Versions>,
 }
 
-/// The nodes that an order takes up again.
+/// The nodes that an order retries or continues.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Selected {
     /// Their indices.
@@ -264,7 +264,7 @@ impl Status {
     }
 }
 
-/// How far a node is.
+/// The progress of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Progress {

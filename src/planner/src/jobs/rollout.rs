@@ -35,7 +35,7 @@ use crate::jobs::steps::{BootSource, Role, Step};
 /// How many nodes may be at a step other than a wait for their boot, and how many tasks are returned at a time. It
 /// bounds the work per event, and the number of nodes that a failure can leave unknown.
 pub(crate) const BUSY_MAX: usize = 500;
-/// The pause before a blocked step or a question is sent again.
+/// The pause before a blocked step or a query is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// How long changes gather before they are stored, for each busy node. Each write costs the same whatever its size.
 const GATHER_PER_NODE: Duration = Duration::from_micros(600);
@@ -120,7 +120,7 @@ pub struct Task {
 pub enum TaskKind {
     /// Check that the step may start: [`Rollout::on_cleared`], or else [`Rollout::on_outcome`].
     Clear,
-    /// [`Rollout::on_outcome`], or for a wait that goes on [`Rollout::on_still_booting`].
+    /// [`Rollout::on_outcome`], or for a wait that continues [`Rollout::on_still_booting`].
     Perform,
     /// Power the node on, because the step was interrupted: [`Rollout::on_outcome`].
     PowerOn,
@@ -332,8 +332,7 @@ impl Rollout {
         if !is_confirmed {
             self.changed_pages.extend(pages);
             self.unstored.append(&mut self.storing);
-            // The write may have arrived all the same, so it must be replaced even if the status returns to the former
-            // one.
+            // The write may have arrived anyway, so it must be replaced even if the status returns to the former one.
             self.stored = None;
             return;
         }
@@ -412,7 +411,7 @@ impl Rollout {
         })
     }
 
-    /// Lets an untouched node wait again.
+    /// Returns an untouched node to the waiting state.
     pub fn take_back(&mut self, node: usize) {
         debug_assert!(!self.is_touched(node), "nothing would undo what has run on the node");
         self.set(node, Progress::Waiting);

@@ -28,7 +28,7 @@ pub enum Step {
     Arm(String),
     /// Assign the newest overlays, which the next step syncs.
     Assign,
-    /// Wait so long for the installer's report.
+    /// Wait up to this duration for the installer's report.
     Install(Duration),
     /// Note what identifies the node's present boot, unless a better source has done so.
     NoteBoot(BootSource),
@@ -61,7 +61,7 @@ pub enum Role {
     Before,
     /// Prepares the operation, and its output is of no interest.
     Preparation,
-    /// Like a preparation, but the node goes on if it fails.
+    /// Like a preparation, but the node continues if it fails.
     Optional,
     /// Its output is the result of the node.
     Operation,
@@ -258,7 +258,7 @@ impl Step {
         self.is_change() && !matches!(self, Self::Attach(_) | Self::Run(Role::Preparation | Role::Optional, _))
     }
 
-    /// Returns whether it stores what the node is to get, which must be taken back if the job does not go on.
+    /// Returns whether it stores what the node is to get, which must be taken back if the job does not continue.
     pub(crate) const fn is_arming(&self) -> bool {
         matches!(self, Self::Arm(_) | Self::Assign)
     }
@@ -268,7 +268,7 @@ impl Step {
         self.operation().is_some_and(|it| it.is_restart() || it == Operation::Power(PowerCommand::On))
     }
 
-    /// Returns whether it updates firmware. The BMC goes on with that even if the action ends.
+    /// Returns whether it updates firmware. The BMC continues with that even if the action ends.
     pub(crate) fn is_firmware_update(&self) -> bool {
         self.operation().is_some_and(Operation::is_firmware_update)
     }
@@ -291,7 +291,7 @@ impl Step {
     }
 
     /// Returns whether it does no harm to run it again, because it only reads or only ensures a state. `declared` are
-    /// the custom actions that say so of themselves.
+    /// the custom actions that are declared safe to repeat.
     pub(crate) fn is_repeatable(&self, declared: &BTreeSet<String>) -> bool {
         match self {
             Self::Arm(_) | Self::Assign | Self::Install(_) | Self::NoteBoot(_) | Self::AwaitBoot { .. } => true,

@@ -8,7 +8,7 @@ use ring::digest::{SHA256, digest};
 
 use crate::jobs::record::Versions;
 
-/// Something of a job that was replaced.
+/// A profile or action that was replaced after the job was submitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replacement {
     /// Such as `the profile compute`.

@@ -121,8 +121,8 @@ impl ReadSnapshot {
                 Request::Documents { .. } => Answer::Parts(AnswerStream::of_documents(self.frame_of_documents(), past)),
                 Request::AttributesAt { target, names, at_ms, .. } => {
                     let Some(values) = past.values_at(WallTime(*at_ms)) else {
-                        let message = "this member's history is incomplete for that time: it was offline, or the changes \
-                             are too old";
+                        let message = "this member's history is incomplete for that time: it was offline, or \
+                             the changes are too old";
                         return Refusal::new(ErrorCode::NotFound, message, "try another member").into();
                     };
                     let (target, names) = (renames::as_it_was(target, &self.values, &values), names.clone());
@@ -228,7 +228,7 @@ impl ReadSnapshot {
         Ok(Found::Whole(response))
     }
 
-    /// Answers a question about these nodes.
+    /// Answers a query about these nodes.
     pub(crate) fn answer_for(&self, question: &Question, nodes: &[NodeName]) -> Response {
         match question {
             Question::Attributes(chosen) => {
@@ -240,7 +240,7 @@ impl ReadSnapshot {
         }
     }
 
-    /// Returns what a backup has to know about the database, without the documents.
+    /// Returns the metadata of a backup, without the documents.
     fn frame_of_documents(&self) -> SavedDocuments {
         SavedDocuments {
             schema: Default::default(),

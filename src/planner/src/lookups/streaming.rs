@@ -113,8 +113,8 @@ impl Iterator for AnswerStream {
 }
 
 /// Takes the next document for a backup.
-fn saved_document(past: &mut ChangeHistory) -> Option<SavedDocument> {
-    let saved = past.take_first()?;
+fn saved_document(history: &mut ChangeHistory) -> Option<SavedDocument> {
+    let saved = history.take_first()?;
     Some(SavedDocument {
         document: saved.shard.number(),
         heads: saved.heads.iter().map(ToString::to_string).collect(),

@@ -97,8 +97,8 @@ pub fn next(policy: VoterPolicy, slots: &[Slot]) -> Option<Step> {
             None => spare().map(|slot| Step::Nominate(slot.id)),
         };
     }
-    // Enough others have a vote. A witness gets one all the same, and another member then loses its own: on standby it
-    // would be a witness no longer, and manage nodes.
+    // Enough others have a vote. A witness gets one anyway, and another member then loses its own: on standby it would
+    // be a witness no longer, and manage nodes.
     let spared = learners().find(|slot| !slot.is_fixed).map(|slot| Step::Standby(slot.id));
     spared.or_else(|| ready().map(|witness| Step::Promote(witness.id)))
 }

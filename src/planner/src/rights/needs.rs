@@ -65,15 +65,15 @@ impl Held<'_> {
             }
             Request::Changing { .. } | Request::RunSoFar { .. } => somewhere(Look, "see running actions"),
             Request::Running { .. } => everywhere(Look, "see the actions on all nodes"),
-            Request::Log { nodes: Some(nodes), .. } => self.check_past(values, "read the log of", nodes),
+            Request::Log { nodes: Some(nodes), .. } => self.check_history(values, "read the log of", nodes),
             Request::Log { nodes: None, .. } => everywhere(Look, "read the log of all nodes").map_err(|refusal| {
                 let range = self.giving(&Look).find_map(|grant| grant.noderange);
                 let hint = range.map_or(refusal.hint, |range| format!("add the nodes to the command: '{range}'"));
                 Refusal { hint, ..refusal }
             }),
             Request::History { target, .. } | Request::AttributesAt { target, .. } => match target {
-                Target::Nodes(nodes) => self.check_past(values, "read the history of", nodes),
-                Target::Group(group) => self.check_past(values, "read the history of", &format!("@{group}")),
+                Target::Nodes(nodes) => self.check_history(values, "read the history of", nodes),
+                Target::Group(group) => self.check_history(values, "read the history of", &format!("@{group}")),
             },
             Request::ConsoleLog { node, .. } => self.check_nodes(values, &Look, "read the console of", [node]),
             Request::Console(ask) if ask.watch && !ask.take && ask.typed.is_empty() => {
@@ -231,7 +231,7 @@ impl Held<'_> {
 
     /// Checks `look` for the history or the audit log of a noderange. If that selects no node now, the records can only
     /// be those of other nodes.
-    fn check_past(&self, values: &Values, what: &str, range: &str) -> Result<(), Refusal> {
+    fn check_history(&self, values: &Values, what: &str, range: &str) -> Result<(), Refusal> {
         self.check_range(values, &Right::Look, what, range)?;
         if !self.has_everywhere(&Right::Look) && nodes_of(values, range)?.is_empty() {
             return self.check_everywhere(&Right::Look, &format!("{what} {range}, which has no nodes"));

@@ -51,7 +51,7 @@ pub(crate) struct ReviewContext<'a> {
     pub(crate) member_addresses: &'a BTreeMap<MemberId, Vec<SocketAddr>>,
 }
 
-/// The beginnings of the settings that belong to an OS profile.
+/// The prefixes of the settings that belong to an OS profile.
 const PROFILE_KEYS: [&str; 4] =
     [PROFILE_PREFIX, PROFILE_VERSION_PREFIX, PROFILE_BEFORE_STAGING_PREFIX, PROFILE_CHANGES_PREFIX];
 

@@ -102,7 +102,7 @@ pub(crate) fn label_of(writing: &Writing) -> String {
     }
 }
 
-/// Returns the same for a change without what it wrote.
+/// Returns that label from the metadata of a change alone.
 pub(crate) fn label_of_change(change: &Summary) -> String {
     let of_command = change.request.map(|request| command_label(change.change.actor, request));
     of_command.unwrap_or_else(|| full_label(change.change))
@@ -129,7 +129,7 @@ impl EntityHistory {
     ///
     /// # Errors
     /// A refusal if the target is not a group or a single node, or if nothing was ever written to it.
-    pub(crate) fn find(past: ChangeHistory, target: &Target, now: &Values) -> Result<Self, Refusal> {
+    pub(crate) fn find(full_history: ChangeHistory, target: &Target, now: &Values) -> Result<Self, Refusal> {
         let (entity, name) = match target {
             Target::Group(group) => (Entity::Group(group.clone()), group.to_string()),
             Target::Nodes(name) => {
@@ -146,7 +146,7 @@ impl EntityHistory {
         };
         let former = former_names(now, &entity);
         let is_own = |of: &Entity| *of == entity || former.contains(of);
-        let written = past.writings_of(|of, attribute| is_own(of) || is_of_nodes(of, attribute));
+        let written = full_history.writings_of(|of, attribute| is_own(of) || is_of_nodes(of, attribute));
         let names = former.iter().chain([&entity]).map(|name| (name.clone(), Self::of(name, &written, now)));
         let history = Self::join(&entity, names.collect());
         if history.entries.is_empty() {

@@ -13,7 +13,7 @@ const LISTED_MAX: usize = 5;
 /// How many characters of a value are shown.
 const VALUE_CHARS_MAX: usize = 100;
 
-/// The writings of a change that are taken back.
+/// The writes that an undo reverts.
 #[derive(Debug, Default)]
 pub(super) struct UndoSummary {
     first: Option<Undone>,
@@ -29,7 +29,7 @@ impl UndoSummary {
         self.add_edit(writing, None);
     }
 
-    /// Adds a writing, which may have put nodes into a group or taken them out.
+    /// Adds a write, which may have put nodes into a group or taken them out.
     pub(super) fn add_edit(&mut self, writing: &Writing, edit: Option<ListEdit>) {
         let Writing { entity, attribute, value, requester, .. } = writing;
         self.first.get_or_insert_with(|| Undone {

@@ -61,8 +61,8 @@ impl Member {
     }
 
     fn plan(&self, name: &str, change: Option<&str>) -> Result<UndoPlan, Refusal> {
-        let past = self.documents.past(collective_db::ShardId::all());
-        Undo { now: self.documents.values(), returning: BTreeSet::new() }.plan(past, &target(name), &[], change)
+        let full_history = self.documents.history(collective_db::ShardId::all());
+        Undo { now: self.documents.values(), returning: BTreeSet::new() }.plan(full_history, &target(name), &[], change)
     }
 
     /// Returns the message of the plan that undoes a change, or the last one if none is named.
@@ -73,8 +73,8 @@ impl Member {
 
     /// Returns the labels of the changes of a node or group, the oldest first.
     fn changes(&self, name: &str) -> Vec<String> {
-        let past = self.documents.past(collective_db::ShardId::all());
-        let history = EntityHistory::find(past, &target(name), self.documents.values()).expect("a history");
+        let full_history = self.documents.history(collective_db::ShardId::all());
+        let history = EntityHistory::find(full_history, &target(name), self.documents.values()).expect("a history");
         let mut labels: Vec<_> = history.entries.iter().map(|entry| label_of(&entry.writing)).collect();
         labels.dedup();
         labels
@@ -326,21 +326,21 @@ fn a_change_is_undone_on_all_that_it_touched() {
     let change = member.changes("n1").pop().expect("a change");
     member.ask(&["n2 custom.x later"]);
 
-    let past = member.documents.past(collective_db::ShardId::all());
+    let full_history = member.documents.history(collective_db::ShardId::all());
     let undo = Undo { now: member.documents.values(), returning: BTreeSet::new() };
-    let found = undo.takeback(&past, &change, None).expect("something to undo").inventory;
+    let found = undo.takeback(&full_history, &change, None).expect("something to undo").inventory;
     let values: Vec<_> = found.assignments.values().flatten().map(|(name, value)| format!("{name}={value}")).collect();
     assert_eq!(values, ["custom.x=a"], "n2 was changed again later");
     assert_eq!(found.cleared.len(), 1, "n3 had no value");
 
     let n3 = BTreeSet::from([NodeName::new("n3").expect("a name")]);
-    let part = undo.takeback(&past, &change, Some(&n3)).expect("a part of it").inventory;
+    let part = undo.takeback(&full_history, &change, Some(&n3)).expect("a part of it").inventory;
     assert_eq!((part.nodes.len(), part.assignments.values().flatten().count()), (1, 0));
-    assert!(undo.takeback(&past, "nothing", None).is_err());
+    assert!(undo.takeback(&full_history, "nothing", None).is_err());
 }
 
 #[test]
-fn bringing_back_what_was_undone_before_a_change_is_no_new_value() {
+fn redoing_an_earlier_change_does_not_count_as_a_new_value() {
     let mut member = Member::default();
     member.ask(&["n1 !present 1", "n1 custom.x one"]);
     let mut write = |command: Option<&str>, value: &str| {
@@ -354,9 +354,9 @@ fn bringing_back_what_was_undone_before_a_change_is_no_new_value() {
     write(Some(&second), "one");
     write(Some(&undo_of_first), "two");
 
-    let past = member.documents.past(collective_db::ShardId::all());
+    let full_history = member.documents.history(collective_db::ShardId::all());
     let undo = Undo { now: member.documents.values(), returning: BTreeSet::new() };
-    let found = undo.takeback(&past, &second, None).expect("something to undo").inventory;
+    let found = undo.takeback(&full_history, &second, None).expect("something to undo").inventory;
     let values: Vec<_> = found.assignments.values().flatten().map(|(_, value)| value.as_str()).collect();
     assert_eq!(values, ["one"]);
 }

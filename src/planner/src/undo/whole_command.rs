@@ -40,7 +40,7 @@ impl Undo<'_> {
     /// A refusal if there is no such change, or if nothing of it is left to undo.
     pub(crate) fn takeback(
         &self,
-        past: &ChangeHistory,
+        change_history: &ChangeHistory,
         change: &str,
         only: Option<&BTreeSet<NodeName>>,
     ) -> Result<CommandUndo, Refusal> {
@@ -49,9 +49,9 @@ impl Undo<'_> {
             Refusal::new(ErrorCode::NotFound, message, "list the changes: collective attrib history NODE")
         };
         let is_named = |found: &&Summary| names_of(found).iter().any(|name| name == change);
-        let named = past.shard_histories().find_map(|document| document.changes().find(is_named).copied());
+        let named = change_history.shard_histories().find_map(|document| document.changes().find(is_named).copied());
         let Some(named) = named else {
-            if past.shard_histories().any(|document| document.gap().is_some()) {
+            if change_history.shard_histories().any(|document| document.gap().is_some()) {
                 let message = format!(
                     "change {change} not found on this member: it is too old, or was made while this member was \
                      offline"
@@ -70,7 +70,7 @@ impl Undo<'_> {
         let mut undo = Undo { now: self.now, returning: BTreeSet::new() };
         let (mut notes, mut is_known) = (BTreeMap::new(), false);
         // The document of the groups is the last one. It comes first: a node can only be in a group that exists again.
-        for document in past.shard_histories().rev() {
+        for document in change_history.shard_histories().rev() {
             if document.gap().is_some_and(|gap| gap.contains(&named.time)) {
                 let message = format!(
                     "this member's history of change {change} may be incomplete: it is too old, or was made \
@@ -156,7 +156,7 @@ impl Undo<'_> {
             return Err(Refusal::new(ErrorCode::BadData, message, "list the changes: collective attrib history NODE"));
         }
         takeback.inventory.message =
-            Some(format!("{} restored to the state before change {label}", takeback.what_returns()));
+            Some(format!("{} restored to the state before change {label}", takeback.describe_restored()));
         Ok(takeback)
     }
 
@@ -199,18 +199,18 @@ impl Undo<'_> {
         let overwritten = std::mem::take(&mut back.overwritten);
         takeback.gone_groups.extend(back.gone_groups.iter().cloned());
         if presence == Some(false) || !back.assignments.is_empty() || !back.clear.is_empty() {
-            let is_told = |of: &&Writing| match presence {
+            let is_summarized = |of: &&Writing| match presence {
                 Some(false) => of.attribute == PRESENT,
                 _ => !schema::is_internal(&of.attribute) && !overwritten.contains(&of.attribute),
             };
-            of_command().filter(is_told).for_each(|of| takeback.told.add(of));
+            of_command().filter(is_summarized).for_each(|of| takeback.told.add(of));
             takeback.restore(entity, back, presence == Some(false));
         }
         (!overwritten.is_empty()).then_some(Note::Overwritten(overwritten))
     }
 }
 
-/// Why something of a change is left as it is.
+/// Why part of a change is not undone.
 enum Note {
     /// These attributes were written again since.
     Overwritten(Vec<String>),
@@ -245,7 +245,7 @@ impl CommandUndo {
         let mut requests = Vec::new();
         let mut message = Vec::new();
         if !restored.is_empty() {
-            message.push(format!("{} would be restored to the state before change {label}", self.what_returns()));
+            message.push(format!("{} would be restored to the state before change {label}", self.describe_restored()));
             requests.push(Request::Undo { change: change.to_owned(), nodes, dry_run: false });
         }
         if !defined.is_empty() {
@@ -270,7 +270,7 @@ impl CommandUndo {
         }
     }
 
-    fn what_returns(&self) -> String {
+    fn describe_restored(&self) -> String {
         let nodes = self.restored.iter().filter(|entity| matches!(entity, Entity::Node(_))).count();
         let groups = self.restored.len() - nodes;
         match (nodes, groups) {
@@ -308,7 +308,7 @@ impl CommandUndo {
     }
 }
 
-/// Returns whether undo is about this attribute.
+/// Returns whether undo applies to this attribute.
 fn is_shown(entity: &Entity, attribute: &str) -> bool {
     matches!(entity, Entity::Node(_) | Entity::Group(_))
         && (!schema::is_internal(attribute) || matches!(attribute, PRESENT | NAME | RENAMED_FROM | RENAMED_TO))

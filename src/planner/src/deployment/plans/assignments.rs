@@ -39,7 +39,8 @@ impl BootData<'_> {
         names
     }
 
-    /// Returns what a new job stores on its nodes: the consent to erase each, or the revision that each keeps until its turn.
+    /// Returns what a new job stores on its nodes: the consent to erase each, or the revision that each keeps until its
+    /// turn.
     pub(crate) fn puts_of_submission(self, job: &StoredJob, nodes: &[NodeName]) -> Vec<Put> {
         let deployed = job.definition.spec.deploy.as_ref().map(|deployment| deployment.profile.as_str());
         let mut puts = Vec::new();
@@ -153,7 +154,7 @@ impl Deployer<'_> {
     /// Arms the nodes whose turn has come in a job, or assigns them the overlays that it syncs.
     pub(super) fn arm_for_job(&self, job: &StoredJob, nodes: &[NodeName]) -> Result<PlannedWrite, Refusal> {
         let spec = &job.definition.spec;
-        // The driver has checked both, but without the write lock. It looks again after this refusal.
+        // The driver has checked both, but without the write lock. It checks again after this refusal.
         let outdated = |message: String| Refusal::new(ErrorCode::ConditionFailed, message, "");
         if let Some(own) = job.versions()
             && let Some(replacement) = own.replacement(&self.data.versions_for(spec, own.parts.keys()), spec)

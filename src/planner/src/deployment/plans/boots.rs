@@ -21,7 +21,8 @@ use crate::deployment::plans::{Deployer, HOST_KEY, plan};
 use crate::deployment::{BootRecord, DeploymentRecord, put, put_json, short_hash, trusts_every_boot};
 use crate::plans::PlannedWrite;
 
-/// With this many boots of one version that never came up, a node has failed. Each boot would otherwise renew its deadline.
+/// With this many boots of one version that never came up, a node has failed. Each boot would otherwise renew its
+/// deadline.
 const ATTEMPTS_MAX: u8 = 3;
 const REBOOT_LOOP: &str = "it keeps rebooting before the OS is running; see the console";
 const NO_REPORTS: &str = "it has received its boot script; the profile does not report";
@@ -161,7 +162,8 @@ impl Deployer<'_> {
             InstallerReport::Done | InstallerReport::Running => self.move_boot(node, boot, Phase::Running, ""),
             InstallerReport::Failed(text) => {
                 let FailureReport { reason, mut log } = FailureReport::parse(text);
-                // The note may come from the boot service, which knows what the node cannot: why its manager has failed.
+                // The note may come from the boot service, which knows what the node cannot: why its manager has
+                // failed.
                 if boot.phase == Phase::Booting && !boot.detail.is_empty() {
                     log += &format!("\nlast note: {}", boot.detail);
                 }

@@ -47,7 +47,8 @@ pub(super) fn one_line(text: &str) -> String {
         .collect()
 }
 
-/// Like [`one_line`], for names that are separated by commas. It drops a name that does not fit, which might look like another.
+/// Like [`one_line`], for names that are separated by commas. It drops a name that does not fit, which might look like
+/// another.
 pub(super) fn name_list(text: &str) -> String {
     let mut list = one_line(text);
     if list.len() < text.trim().len() {

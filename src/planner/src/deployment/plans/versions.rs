@@ -30,11 +30,11 @@ struct Survey {
     evidence: BTreeMap<String, Evidence>,
 }
 
-/// How many nodes speak for and against a version.
+/// The numbers of nodes on which a version has worked and failed.
 #[derive(Default)]
 struct Evidence {
     good: usize,
-    /// A sync shows less than a boot: the files have arrived, but no service has read them.
+    /// A sync is weaker evidence than a boot: the files have arrived, but no service has read them.
     synced: usize,
     bad: usize,
     /// The nodes that have loaded it, and have not come up so far.
@@ -87,7 +87,7 @@ impl Survey {
         self.evidence.get(version).is_some_and(|it| it.good > 0 && it.good >= it.bad)
     }
 
-    /// Returns whether nodes have got a version by a sync, and none has tried in vain to boot it.
+    /// Returns whether nodes have got a version by a sync, and none has failed to boot it.
     fn is_synced(&self, version: &str) -> bool {
         self.evidence.get(version).is_some_and(|it| it.synced > 0 && it.bad + it.booting == 0)
     }
@@ -130,7 +130,7 @@ impl Change {
         }
     }
 
-    /// Makes a version the newest one. The one that it replaces gets the verdict, unless the nodes know better.
+    /// Makes a version the newest one. The one that it replaces gets the verdict, unless node reports contradict it.
     fn replace_newest(&mut self, profile: OsProfile, verdict: Verdict) {
         let releases = &mut self.releases;
         let old_version = std::mem::replace(&mut releases.newest, profile.version());
@@ -178,7 +178,8 @@ impl Change {
         }
     }
 
-    /// Returns the version that a rollback returns to by default: the last one that worked, or else the last untested one.
+    /// Returns the version that a rollback returns to by default: the last one that worked, or else the last untested
+    /// one.
     fn rollback_target(&self) -> Option<String> {
         let Releases { former, default, .. } = &self.releases;
         let last_with = |verdict| former.iter().find(|(_, stored)| stored.verdict == verdict);
@@ -211,7 +212,8 @@ impl Change {
         }
     }
 
-    /// Adds the writes and the notes of the change to a plan. Versions that neither a node nor a rollback needs are deleted.
+    /// Adds the writes and the notes of the change to a plan. Versions that neither a node nor a rollback needs are
+    /// deleted.
     pub(super) fn finish(mut self, revisions: &Revisions<'_>, plan: &mut PlannedWrite) {
         let mut kept = std::mem::take(&mut self.survey.in_use);
         kept.extend(self.rollback_target());
@@ -250,7 +252,8 @@ impl Change {
                 format!("deploy NODES {}", profile.name)
             };
             return vec![format!(
-                "version {newest} is staged, so nodes keep their revision; to roll it out: collective {command} --canary 1"
+                "version {newest} is staged, so nodes keep their revision; to roll it out: collective {command} \
+                 --canary 1"
             )];
         }
         let mut held: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
@@ -293,7 +296,8 @@ impl Deployer<'_> {
             self.check_replacement(&profile)?;
             if profile.is_image() && target.split('.').nth(1) != old.split('.').nth(1) {
                 plan.notes.push(format!(
-                    "{WARNING_PREFIX}the overlay of that version returns with it, including any secret that was replaced since"
+                    "{WARNING_PREFIX}the overlay of that version returns with it, including any secret that was \
+                     replaced since"
                 ));
             }
             // The rollback of a staged image leaves the other nodes as they are.
@@ -314,7 +318,8 @@ impl Deployer<'_> {
         Ok(plan)
     }
 
-    /// Makes each staged part of a revision the default, if all other nodes have it too. `node` has just succeeded with it.
+    /// Makes each staged part of a revision the default, if all other nodes have it too. `node` has just succeeded with
+    /// it.
     pub(super) fn promote(&self, node: &NodeName, revision: &Revision, plan: &mut PlannedWrite) {
         // A partitioned site cannot change settings. The next success after it has reconnected makes up for that.
         if self.is_partitioned_site {
@@ -340,8 +345,8 @@ impl Deployer<'_> {
 
 /// Returns whether a node has a profile or overlay, and has not received this version of it or has failed with it.
 ///
-/// A node that is still booting or syncing does not count. The reports of the last nodes may be planned from one snapshot,
-/// and each would wait for the other.
+/// A node that is still booting or syncing does not count. The reports of the last nodes may be planned from one
+/// snapshot, and each would wait for the other.
 fn lacks(revisions: &Revisions<'_>, node: &NodeName, name: &str, version: &String) -> bool {
     let data = revisions.data;
     let Some(assigned) = revisions.assigned(node).filter(|it| it.version_of(name).is_some()) else { return false };

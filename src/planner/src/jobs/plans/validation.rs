@@ -147,7 +147,7 @@ impl Planner {
     }
 }
 
-/// Checks what needs no data.
+/// Runs the checks that need no stored data.
 pub(super) fn validate(spec: &JobSpec, key: Option<&str>) -> Result<(), Refusal> {
     check_form(spec, key).map_err(|why| Refusal::new(ErrorCode::Usage, why, "collective help jobs"))?;
     let command = spec.run.as_ref().and_then(|run| run.arguments.get(1));

@@ -53,8 +53,8 @@ impl Rollout {
 
     /// Returns whether `before` has run on a node, and nothing that could have taken the node down.
     fn is_only_drained(&self, running: &RunningStep) -> bool {
-        let past = &self.steps[..running.step + usize::from(running.was_tried)];
-        running.interrupted.is_none() && past.iter().any(Step::is_before) && !past.iter().any(Step::is_disruptive)
+        let tried = &self.steps[..running.step + usize::from(running.was_tried)];
+        running.interrupted.is_none() && tried.iter().any(Step::is_before) && !tried.iter().any(Step::is_disruptive)
     }
 
     /// Ends a node before its next step, because the job has stopped.
@@ -135,7 +135,7 @@ impl Rollout {
         if running.exit.is_some() {
             return self.on_exit_failed(node, progress, now);
         }
-        // A reboot with an unknown outcome may be under way, and `jobs continue` relies on its deployment.
+        // A reboot with an unknown outcome may be in progress, and `jobs continue` relies on its deployment.
         let may_be_rebooting = matches!(progress, Progress::Unknown(_))
             && self.steps[running.step].is_disruptive()
             && !self.status.is_cancelled;

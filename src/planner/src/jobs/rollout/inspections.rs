@@ -68,7 +68,7 @@ impl Rollout {
         waiting.take(room).collect()
     }
 
-    /// Returns the first step from this one on that the node has not left behind for good.
+    /// Returns the first step from this one on that the node may still need.
     pub(super) fn first_needed_step(&self, node: usize, mut step: usize) -> usize {
         let state = &self.facts[node].convergence;
         while self.steps.get(step).is_some_and(|step| match step.inspection() {
@@ -107,7 +107,7 @@ impl Rollout {
         }
     }
 
-    /// Goes on with the step that puts the staged change into effect.
+    /// Continues with the step that puts the staged change into effect.
     fn activate(&mut self, node: usize, decide: usize, activation: Activation, now: Now) {
         let is_firmware = self.updates_firmware();
         let facts = self.facts_mut(node);
@@ -144,7 +144,7 @@ impl Rollout {
             Outcome::Unknown(_) | Outcome::Failed(Failure { code: Some(ErrorCode::TimedOut | ErrorCode::Failure), .. })
         );
         if step.is_firmware_update() && (was_interrupted || outcome == Outcome::Succeeded) {
-            // The BMC goes on without its client, so the next step watches an update that was interrupted.
+            // The BMC continues without its client, so the next step watches an update that was interrupted.
             self.facts_mut(node).convergence.is_sent = !was_interrupted;
             self.enter(node, running.step + 1, now);
         } else if matches!(step, Step::Run(Role::RestartBmc, _)) && (was_interrupted || outcome == Outcome::Succeeded) {
@@ -230,7 +230,7 @@ impl Rollout {
         }
     }
 
-    /// Prepares the retry of a node that has ended at a step. Returns where it goes on if a person vouches for its
+    /// Prepares the retry of a node that has ended at a step. Returns where it continues if a person vouches for its
     /// update, which leaves the reboot to be done.
     pub(super) fn prepare_retry(&mut self, node: usize, failed: usize, skips_step: bool) -> Option<usize> {
         if !self.converges() {

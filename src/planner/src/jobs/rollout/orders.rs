@@ -63,7 +63,8 @@ impl Rollout {
         }
     }
 
-    /// Takes up a node that has not succeeded. With `jobs continue`, a person vouches for the step at which it ended.
+    /// Retries or continues a node that has not succeeded. With `jobs continue`, a person vouches for the step at which
+    /// it ended.
     fn retry(&mut self, node: usize, order: &Order, now: Now) {
         let Some(Progress::Failed(failure) | Progress::Unknown(failure)) = self.nodes.get(node) else { return };
         let skips_step = order.selected.as_ref().is_some_and(|selected| selected.skips_step);
@@ -86,7 +87,7 @@ impl Rollout {
         }
     }
 
-    /// Lets no further node begin. The first reason stays.
+    /// Stops starting new nodes. The first reason is kept.
     pub fn pause(&mut self, reason: &str) {
         if self.status.stopped.is_none() {
             self.status.stopped = Some(one_line(reason));
@@ -102,8 +103,7 @@ impl Rollout {
         }
     }
 
-    /// Pauses a job whose stored progress may be an old copy. Only a cancellation counts of the order that was pending
-    /// then.
+    /// Pauses a job whose stored progress may be an old copy. A pending order is ignored unless it is a cancellation.
     pub fn on_progress_lost(&mut self, reason: &str, pending: Option<&Order>, now: Now) {
         for node in std::mem::take(&mut self.running).into_keys() {
             let step =
@@ -120,7 +120,7 @@ impl Rollout {
         }
     }
 
-    /// Starts nothing any more, and stores which steps were not sent, so that the next driver has no doubt about them.
+    /// Stops starting steps, and stores which steps were not sent, so that the next driver has no doubt about them.
     pub const fn leave(&mut self) {
         self.is_leaving = true;
     }
@@ -137,7 +137,7 @@ impl Rollout {
         if self.has_begun(node) { self.status.is_aborted } else { self.withdraws_nodes() }
     }
 
-    /// Returns the withdrawals of the actions that were sent, if it is time for that.
+    /// Returns the withdrawals of the actions that were sent, when that is due.
     pub(super) fn take_withdrawals(&mut self, now: Instant) -> Vec<Task> {
         if self.withdraw_at.take_if(|at| *at <= now).is_none() {
             return Vec::new();
@@ -164,7 +164,7 @@ impl Rollout {
         }
     }
 
-    /// Marks the last order as applied once no node can be touched for the first time any more.
+    /// Marks the last order as applied once no action can start on an untouched node.
     pub(super) fn acknowledge_order(&mut self, now: Instant) {
         if self.status.order == self.applied {
             return;

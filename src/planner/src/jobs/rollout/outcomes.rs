@@ -26,7 +26,7 @@ const SHUTDOWN_WAITS: Duration = Duration::from_secs(45);
 /// How long the old system may still run after a BMC has accepted a reset, if the node offers no evidence of a new
 /// boot.
 pub(crate) const RESET_WITHIN: Duration = Duration::from_secs(20);
-/// The same for a BMC that reports boot progress. Some never update it, so the wait ends all the same.
+/// The same for a BMC that reports boot progress. Some never update it, so the wait ends anyway.
 const BOOT_PROGRESS_WITHIN: Duration = Duration::from_secs(120);
 /// After this time, a node that shows no new boot was probably not rebooted by a step whose outcome is unknown.
 const DOUBT_ENDS_AFTER: Duration = Duration::from_secs(15 * 60);
@@ -42,13 +42,13 @@ pub enum BootState {
 }
 
 impl Rollout {
-    /// Lets a step start that has been cleared.
+    /// Starts a step that has been cleared.
     pub fn on_cleared(&mut self, node: usize, now: Now) {
         self.attempt(node).is_cleared = true;
         self.due.insert((now.boot, node));
     }
 
-    /// Has the task of a node decided again after a pause.
+    /// Reschedules a node's task after a delay.
     pub fn postpone(&mut self, node: usize, now: Now) {
         self.due.insert((now.boot + RETRY_PAUSE, node));
     }
@@ -210,7 +210,7 @@ impl Rollout {
         may_repeat
     }
 
-    /// Has an attempt that did not start sent again; none if that has been tried for so long.
+    /// Resends an attempt that did not start. Returns `None` once the retry period has expired.
     pub(super) fn retry_within(&mut self, node: usize, patience: Duration, now: Now) -> Option<()> {
         let attempt = self.attempt(node);
         attempt.is_cleared = false;
@@ -233,7 +233,7 @@ impl Rollout {
         }
     }
 
-    /// Handles a step that has failed for good, or has an unknown outcome.
+    /// Handles a step that has failed permanently, or has an unknown outcome.
     pub(super) fn on_failure(&mut self, node: usize, running: RunningStep, failure: Failure, now: Now) {
         let step = &self.steps[running.step];
         // A whole power cycle that ends by itself has done what it could to power the node on.

@@ -67,8 +67,10 @@ fn the_election_follows_its_table() {
         123    | mgt2 |             | 1 | mgt2 | it is set in collective.manager
         12-3   | mgt2 |             |   |      | collective.manager=mgt2: not available; no failover candidates are set
         12-3   | mgt2 |             | 2 |      | collective.manager=mgt2: not available; no failover candidates are set
-        12-3   | mgt2 |             | 1 | mgt1 | it is the current manager; collective.manager=mgt2 is pending: not available
-        12w3   | mgt2 |             |   |      | collective.manager=mgt2: witnesses do not manage nodes; no failover candidates are set
+        12-3   | mgt2 |             | 1 | mgt1 | it is the current manager; collective.manager=mgt2 is pending: \
+                                                 not available
+        12w3   | mgt2 |             |   |      | collective.manager=mgt2: witnesses do not manage nodes; no \
+                                                 failover candidates are set
         123    | mgt9 |             |   |      | collective.manager=mgt9: not a member; no failover candidates are set
         123    | mgt9 | mgt2        |   | mgt2 | it is the first candidate
         123    |      | mgt[2-3]    |   | mgt2 | it is the first candidate
@@ -84,7 +86,8 @@ fn the_election_follows_its_table() {
         12-3-  |      | mgt[2-3]    | 1 |      | no candidate is available
         123    | mgt1 | mgt[2-3]    | 3 | mgt1 | it is set in collective.manager
         1-23   | mgt1 | mgt[2-3]    |   | mgt2 | it is a substitute; collective.manager=mgt1 is pending: not available
-        1-23   | mgt1 | mgt[2-3]    | 3 | mgt3 | it is the current manager; collective.manager=mgt1 is pending: not available
+        1-23   | mgt1 | mgt[2-3]    | 3 | mgt3 | it is the current manager; collective.manager=mgt1 is pending: \
+                                                 not available
         1d23   | mgt1 | mgt[1-3]    | 1 | mgt2 | it is a substitute; collective.manager=mgt1 is pending: draining
         123    |      | mgt[9,7],x  |   |      | no candidate is available
         123    |      | mgt9,mgt3,x |   | mgt3 | it is the first candidate
