@@ -57,7 +57,7 @@ pub fn image_obstacles(record: &Record, overlay: &Overlay) -> Vec<String> {
 }
 
 impl Findings {
-    /// Checks what depends on no image.
+    /// Runs the checks that do not depend on an image.
     pub fn of_content(overlay: &Overlay) -> Self {
         Self::of_files(overlay, &Record::default())
     }

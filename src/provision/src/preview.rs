@@ -18,7 +18,7 @@ use crate::fit::{Findings, load_record};
 use crate::layers::{Layers, try_unseal};
 use crate::templates::node::{Checked, check_all};
 
-/// For how many nodes a template is checked that reads all nodes, because the work grows with the square of their number.
+/// The number of nodes checked against a template that reads all nodes, which takes quadratic time.
 const INVENTORY_CHECKS_MAX: usize = 20;
 /// Stands for the secret that each boot gets.
 const TICKET: &str = "TICKET";
@@ -56,8 +56,8 @@ impl Preview {
         Ok(Self { overlay, ..preview })
     }
 
-    /// Like [`Self::load`], for a revision. It leaves out the private files of the images and overlays in `withheld`, and
-    /// returns the names of those that have any.
+    /// Like [`Self::load`], for a revision. It leaves out the private files of the images and overlays in `withheld`,
+    /// and returns the names of those that have any.
     pub fn load_revision(
         session: &mut dyn Session,
         name: &str,
@@ -113,8 +113,8 @@ impl Preview {
         })
     }
 
-    /// Reads the inventory if a template uses it, and the nodes that these nodes trust. The private files must be decrypted
-    /// before.
+    /// Reads the inventory if a template uses it, and the nodes that these nodes trust. The private files must be
+    /// decrypted before.
     pub fn load_other_nodes(&mut self, session: &mut dyn Session) -> Result<(), Refusal> {
         if self.overlay.uses_inventory() {
             let (nodes, groups) = Inventory::requests();
@@ -158,12 +158,14 @@ impl Preview {
         Ok(())
     }
 
-    /// Decrypts the private files of the overlay if the user may read secrets. Otherwise they are left out, with a note.
+    /// Decrypts the private files of the overlay if the user may read secrets. Otherwise they are left out, with a
+    /// note.
     pub fn try_unseal(&mut self, session: &mut dyn Session) -> Result<(), Refusal> {
         try_unseal(session, &mut self.overlay)
     }
 
-    /// Returns a node as the target of the overlay. `secrets` gives the value of each secret that the templates may see.
+    /// Returns a node as the target of the overlay. `secrets` gives the value of each secret that the templates may
+    /// see.
     pub fn target(&self, node: &NodeSettings, secrets: impl Fn(&str) -> Option<String>) -> Target<'_> {
         let (member, servers) = (self.member.clone(), self.servers.clone());
         let links =
@@ -213,7 +215,8 @@ pub fn nodes_of_overlay(session: &mut dyn Session, name: &str) -> Result<BTreeMa
     Ok(by_profile)
 }
 
-/// Refuses a new overlay unless it fits the nodes that would get it at their next boot. `name` is its own or that of its image.
+/// Refuses a new overlay unless it fits the nodes that would get it at their next boot. `name` is its own or that of
+/// its image.
 pub fn check_overlay(session: &mut dyn Session, name: &str, overlay: &Overlay) -> Result<(), Refusal> {
     let mut users = vec![(name.to_owned(), nodes_of_image(session, name)?)];
     let named = nodes_of_overlay(session, name)?.into_iter();

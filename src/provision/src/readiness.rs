@@ -47,7 +47,7 @@ impl<'a> Problems<'a> {
     }
 }
 
-/// Refuses a deployment that would leave a disk unencrypted against the wish of its node.
+/// Refuses a deployment that would leave a disk unencrypted although its node requires encryption.
 pub fn require_encryption(preview: &Preview) -> Result<(), Refusal> {
     let mut problems = Problems::default();
     for node in &preview.nodes {

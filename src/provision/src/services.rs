@@ -16,14 +16,14 @@ pub trait Relay: std::fmt::Debug + Send + Sync {
     fn send(&self, service: SocketAddr, path: &str, content: Option<(u64, &mut dyn Read)>) -> io::Result<Vec<u8>>;
 }
 
-/// The way to the boot services: directly, or through a relay.
+/// The route to the boot services: directly, or through a relay.
 #[derive(Debug)]
 pub struct BootServices {
     relay: Option<Box<dyn Relay>>,
 }
 
 impl BootServices {
-    /// Returns the way that a session takes.
+    /// Returns the route that a session uses.
     pub fn of(session: &dyn Session) -> Self {
         Self { relay: session.relay() }
     }

@@ -93,7 +93,7 @@ impl Engine {
         let seen = Arc::clone(&skipped);
         environment.add_filter("word", move |value: Value, about: Option<String>| match value.as_str() {
             Some(text) if NodeName::new(text).is_err() => {
-                // The value may be a secret, so only what it is about is told.
+                // The value may be a secret, so only its subject is reported.
                 seen.lock()
                     .unwrap_or_else(PoisonError::into_inner)
                     .insert(about.unwrap_or_else(|| "a value".to_owned()));

@@ -1,7 +1,7 @@
 //! Renders the templates of OS profiles, which see one node in the same form as the templates of `node export`.
 //!
-//! The template engine cannot be interrupted, so the boot service renders each template in a child process. That process
-//! exits at the limits of time and memory, and takes the engine with it.
+//! The template engine cannot be interrupted, so the boot service renders each template in a child process. That
+//! process exits at the limits of time and memory, and takes the engine with it.
 
 use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
@@ -23,7 +23,8 @@ use super::values::{Attributes, one_line};
 
 /// The flag with which the boot service starts itself to render templates.
 pub const RENDER_FLAG: &str = "render-template";
-/// How many processes may render the same templates. A runaway one then neither fills the machine nor delays other profiles.
+/// How many processes may render the same templates. A runaway one then neither fills the machine nor delays other
+/// profiles.
 const PROCESSES_MAX: usize = 4;
 /// How much longer a check may take for each node.
 const CHECK_PER_NODE: Duration = Duration::from_millis(20);
