@@ -6,23 +6,24 @@
 //! |---|---|---|
 //! | [`PRESENT`] | node, group | marks that the entity exists |
 //! | [`NAME`] | node, group | its name, if that is not its ID, and then the name before |
-//! | [`LAST_HOLDER`], [`GONE`] | a name, whichever entity has it as its ID | what remains of the last entity with this name |
+//! | [`LAST_HOLDER`], [`GONE`] | a name, used as an ID | what remains of the last entity with this name |
 //! | [`REMOVING`] | node, group | the command that has announced its removal; see `removal.rs` |
 //! | [`MOVED`] | group | a counter of changes to its nodes |
-//! | [`RENAMED_FROM`], [`RENAMED_TO`], [`FORMERLY`], [`EDITS`], [`NAME_FLAG`] | node, group, settings | written by release 0.3; see `migration.rs` |
+//! | [`RENAMED_FROM`], [`RENAMED_TO`], [`FORMERLY`] | node, group | written by release 0.3; see `migration.rs` |
+//! | [`EDITS`], [`NAME_FLAG`] | node; settings | written by release 0.3; see `migration.rs` |
 //! | [`FORMAT`] | settings | `2` once the migration is complete |
-//! | [`ManagerRecord::ATTRIBUTE`](collective_types::manager_record::ManagerRecord::ATTRIBUTE) | node | the manager and its fencing token |
+//! | [`collective_types::manager_record::ManagerRecord::ATTRIBUTE`] | node | the manager and its fencing token |
 //! | [`RESERVATION_PREFIX`], [`STATE_PREFIX`], [`SERVICE_FAILURES`] | node | JSON |
-//! | `!assignment`; `!assignment-met` | node, group; node | the label of a command; see `src/planner/src/placement/assignment_records.rs` in the core |
-//! | `!secret-routes` | a removed node | a digest of where its secrets were sent; see `secret_routes.rs` in the core |
-//! | `!bmc-password` | a removed node | JSON: its rotated BMC password, encrypted; see `credentials.rs` in the core |
+//! | `!assignment`; `!assignment-met` | node, group; node | the label of a command; see `assignment_records.rs` |
+//! | `!secret-routes` | a removed node | a digest of its secret routes; see `secret_routes.rs` in the planner |
+//! | `!bmc-password` | a removed node | JSON: its encrypted BMC password; see `credentials.rs` in the planner |
 //! | [`ADOPTED`](collective_nodes::identity::ADOPTED) | node | marks that it has adopted a discovered machine |
 //! | [`SERVICES_STOPPED`] | node | a term of the fencing token |
 //! | [`DEPLOYMENT`], [`DEPLOYMENT_PROGRESS`], [`LAST_BOOT`] | node | JSON |
 //! | [`BOOT_STARTED`], [`TRUSTED_HOST_KEY`] | node | milliseconds since 1970; a public SSH key |
 //! | `!revision-assigned`, `!revision-good`, `!erase-consent`, `!private-files` | node | JSON |
 //! | `!profile-changes/NAME` | settings | JSON |
-//! | `!job`, `!job/...` | a name that begins with [`JOB_PREFIX`](super::JOB_PREFIX) | JSON; see `src/planner/src/jobs/record.rs` in the core |
+//! | `!job`, `!job/...` | a name that begins with [`JOB_PREFIX`](super::JOB_PREFIX) | JSON; see `jobs/record.rs` |
 //! | [`PROFILE_VERSION_PREFIX`], [`LEASE_PREFIX`] | settings | JSON |
 //! | `!profile-before-staging/NAME` | settings | a version of the profile |
 //! | [`PROFILE_PREFIX`], [`BOOT_SERVER_PREFIX`] | settings | JSON; addresses, separated by spaces |
@@ -37,7 +38,8 @@
 //! | [`IMPORT_PREFIX`] | settings | JSON |
 //! | [`DATA_KEY`], [`DATA_KEY_RENEWAL`] | settings | the encryption keys for secrets |
 //! | [`IDEAL_VOTERS`], [`REPLACE_VOTER_AFTER`], [`LAST_INDEX`] | settings | a decimal number |
-//! | [`DRAIN_PREFIX`], [`STANDBY_PREFIX`], [`NONVOLUNTEER_PREFIX`], [`ORDERED_VOTER_PREFIX`] | settings | a flag for the member whose ID follows |
+//! | [`DRAIN_PREFIX`], [`STANDBY_PREFIX`] | settings | a flag for the member whose ID follows |
+//! | [`NONVOLUNTEER_PREFIX`], [`ORDERED_VOTER_PREFIX`] | settings | a flag for the member whose ID follows |
 
 pub use collective_nodes::attributes::PRESENT;
 

@@ -499,7 +499,7 @@ impl Shard {
         self.has_history_gap
     }
 
-    /// Notes that the history on disk lost changes.
+    /// Records that the history on disk lost changes.
     pub(super) fn record_history_loss(&mut self, loss: u64) {
         self.has_history_gap = true;
         self.last_loss = loss;

@@ -136,7 +136,11 @@ fn nodes_that_had_a_name_unknown_to_its_holder_are_its_rivals() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 64,
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn names_do_not_depend_on_the_order_in_which_documents_arrive(
