@@ -215,12 +215,12 @@ pub struct Tenure {
 }
 
 impl Tenure {
-    /// Notes that this member has quorum now, under the roster in force.
+    /// Records that this member has quorum now, under the roster in force.
     pub fn on_quorum(&mut self, now: Instant) {
         self.since.get_or_insert(now);
     }
 
-    /// Notes that `after` was adopted in place of `before`.
+    /// Records that `after` was adopted in place of `before`.
     ///
     /// The start time is kept only if no other voters and no other timing can have been in force between the two.
     pub fn on_roster(&mut self, before: &Roster, after: &Roster) {
@@ -229,7 +229,7 @@ impl Tenure {
         }
     }
 
-    /// Notes that the phase of this member's site has changed. R20.
+    /// Records that the phase of this member's site has changed. R20.
     pub fn on_site_change(&mut self) {
         self.since = None;
     }

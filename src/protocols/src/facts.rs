@@ -53,7 +53,7 @@ pub struct Facts {
     pub session: Option<SessionId>,
     /// Whether it is about to leave or stop.
     pub leaving: bool,
-    /// Whether its store takes no writes, mostly because the disk is full.
+    /// Whether its store rejects writes, mostly because the disk is full.
     pub stores_nothing: bool,
     /// Whether its disk is an old copy, so that its vote does not count.
     pub has_old_disk: bool,
@@ -332,7 +332,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn letters_come_back_from_their_runs() {
+    fn run_length_encoding_round_trips() {
         for (letters, runs) in [("", ""), ("A", "A"), ("AAAADA", "A4DA"), ("SSLLLLLLLLLLLL", "S2L12")] {
             assert_eq!(in_runs(letters.chars()), runs);
             assert_eq!(of_runs(runs).collect::<String>(), letters);
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_has_a_port_and_can_be_called() {
+    fn an_endpoint_has_a_port_and_can_be_dialed() {
         for (text, written) in [
             ("mgt1", "mgt1:7461"),
             ("mgt1:99", "mgt1:99"),
@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn odd_runs_make_no_more_letters_than_there_may_be_members() {
+    fn malformed_run_lengths_are_bounded_by_the_member_limit() {
         assert_eq!(of_runs("A999999999999999D99999").count(), MEMBERS_MAX);
         assert_eq!(of_runs("A99999999999999999999999").count(), 0);
         assert_eq!(of_runs("\u{1F980} 12A2\u{e9}3S").collect::<String>(), "AAS");

@@ -210,7 +210,7 @@ pub enum RemoteCommand {
         /// True if the action runs in spite of reservations.
         #[n(5)]
         anyway: Option<bool>,
-        /// The node whose action under way asked the sender.
+        /// The node whose action in progress asked the sender.
         #[n(6)]
         part_of: Option<collective_types::name::NodeName>,
         /// If it is a step of a job: the number by which a driver can ask for its outcome.

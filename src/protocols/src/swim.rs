@@ -64,14 +64,14 @@ pub const LARGE_CLUSTER: usize = 32;
 /// Approximate number of members in a large cluster that publish a suspicion which all reach at once, for example when
 /// all links of a member break. Three are enough to shorten the suspect's time.
 const PUBLISHERS: usize = 16;
-/// Maximum number of probes under way for other members. Further requests are answered with a nack.
+/// Maximum number of probes in progress for other members. Further requests are answered with a nack.
 const RELAYS_MAX: usize = 1_024;
 /// How far a valid accusation may be ahead of this member's incarnation. R9 handles rolled-back members.
 const LEAP_MAX: u64 = 1 << 20;
 /// The highest incarnation accepted from others. It is far above every real one, so that adding one never overflows.
 const INCARNATION_MAX: u64 = 1 << 62;
 
-/// A probe under way. There is one at a time per member.
+/// A probe in progress. There is one at a time per member.
 #[derive(Clone, Debug)]
 struct Probe {
     /// The number of the datagram and of the requests to helpers.
@@ -395,7 +395,8 @@ impl Swim {
         out
     }
 
-    /// Notes that an authenticated frame arrived directly from a member, other than a [`SwimFrame`] or a lease message.
+    /// Records that an authenticated frame arrived directly from a member, other than a [`SwimFrame`] or a lease
+    /// message.
     pub fn heard(&mut self, member: MemberId, now: Instant) -> Vec<SwimOut> {
         let mut out = Vec::new();
         if !self.leaving {
@@ -404,8 +405,8 @@ impl Swim {
         out
     }
 
-    /// Notes that a lease message arrived directly from a member. The next one is due within a third of T, so a silence
-    /// is noticed soon.
+    /// Records that a lease message arrived directly from a member. The next one is due within a third of T, so a
+    /// silence is noticed soon.
     pub fn heard_lease(&mut self, member: MemberId, now: Instant) -> Vec<SwimOut> {
         let mut out = Vec::new();
         if !self.leaving {
@@ -414,7 +415,8 @@ impl Swim {
         out
     }
 
-    /// Notes that the link to a member broke. As this is only a hint, it moves the next probe forward to the next tick.
+    /// Records that the link to a member broke. As this is only a hint, it moves the next probe forward to the next
+    /// tick.
     pub fn link_down(&mut self, member: MemberId, now: Instant) {
         if let Some(peer) = self.peers.get_mut(&member) {
             peer.link_down = true;
@@ -450,7 +452,7 @@ impl Swim {
         out
     }
 
-    /// Notes that an incarnation requested by [`SwimOut::RaiseIncarnation`] is durable, and sends it to the accusers.
+    /// Records that an incarnation requested by [`SwimOut::RaiseIncarnation`] is durable, and sends it to the accusers.
     pub fn incarnation_saved(&mut self, incarnation: u64) -> Vec<SwimOut> {
         self.incarnation = self.incarnation.max(incarnation);
         if self.raising.is_some_and(|raising| raising <= self.incarnation) {

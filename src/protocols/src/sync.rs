@@ -261,7 +261,7 @@ impl Resync {
         send
     }
 
-    /// Notes that a frame of a pull was applied.
+    /// Records that a frame of a pull was applied.
     fn frame_done(&mut self, shard: ShardId, more: bool) {
         debug_assert!(self.in_flight.contains_key(&shard), "only the answer to a pull can complete a document");
         let again = self.in_flight.remove(&shard).unwrap_or(false);
@@ -273,7 +273,7 @@ impl Resync {
         }
     }
 
-    /// Queues a pull of a document, or another one if a pull is under way.
+    /// Queues a pull of a document, or another one if a pull is in progress.
     fn want(&mut self, shard: ShardId) {
         match self.in_flight.get_mut(&shard) {
             Some(again) => *again = true,

@@ -41,7 +41,7 @@ pub enum ProposerOut {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProposeError {
-    /// Another proposal is under way here. Nothing was sent.
+    /// Another proposal is in progress here. Nothing was sent.
     #[error("another membership change is in progress")]
     Busy,
     /// The change is impossible. Nothing was sent.
@@ -100,7 +100,7 @@ impl Proposer {
         Self { me, random: ChaCha8Rng::seed_from_u64(seed), round: 0, proposal: None }
     }
 
-    /// Returns whether a proposal is under way.
+    /// Returns whether a proposal is in progress.
     pub fn is_busy(&self) -> bool {
         self.proposal.is_some()
     }
@@ -126,7 +126,7 @@ impl Proposer {
     }
 
     /// Completes a roster that was accepted for the epoch after `roster`. It may have been decided without any member
-    /// knowing, because its proposer failed. Returns the messages to send; none while another proposal is under way.
+    /// knowing, because its proposer failed. Returns the messages to send; none while another proposal is in progress.
     ///
     /// R2 and R13 were checked when it was proposed.
     pub fn complete(&mut self, roster: &Roster, accepted: &Roster, now: Instant) -> Vec<ProposerOut> {

@@ -152,7 +152,7 @@ impl Holder {
         }
     }
 
-    /// Notes that this member's counters rose. Earlier requests carry lower counters than voters may know by now.
+    /// Records that this member's counters rose. Earlier requests carry lower counters than voters may know by now.
     pub fn on_raised(&mut self) {
         self.raised_at_seq = self.seq;
     }
@@ -226,7 +226,7 @@ impl Holder {
         }
     }
 
-    /// Notes that the timing of the roster `before` was replaced.
+    /// Records that the timing of the roster `before` was replaced.
     ///
     /// Rounds stay at least as frequent until its grants have expired. A voter that has not stored the new roster yet
     /// grants nothing, and the next round of a much longer lease would come too late.
@@ -266,8 +266,9 @@ impl Holder {
         self.peers.iter().filter(move |(id, _)| is_voter(id)).map(|(id, peer)| (*id, peer))
     }
 
-    /// Notes that this member is about to answer a voter's request. If its own request to that voter is due within half
-    /// a round, it is sent now, in the same packet. From then on both send at the same instant, though neither waits.
+    /// Records that this member is about to answer a voter's request. If its own request to that voter is due within
+    /// half a round, it is sent now, in the same packet. From then on both send at the same instant, though neither
+    /// waits.
     pub fn send_along(&mut self, voter: MemberId, roster: &Roster, now: Instant) {
         let renewal = self.renewal(roster, now);
         if let Some(peer) = self.peers.get_mut(&voter).filter(|peer| peer.round_at < now + renewal / 2) {

@@ -87,7 +87,7 @@ impl Ledger {
         debug_assert_eq!(self.log.len(), self.entries.len(), "the log must index each entry once");
     }
 
-    /// Notes that a majority confirmed a claim, so that this session may act under its term.
+    /// Records that a majority confirmed a claim, so that this session may act under its term.
     pub(super) fn note_used(&mut self, node: &NodeName) {
         if let Some(entry) = self.entries.get_mut(node) {
             entry.used = entry.used.max(entry.term.unwrap_or(0));

@@ -143,7 +143,8 @@ impl Peer {
 
     /// Returns a claim set that only renews the session.
     ///
-    /// It builds on a full set under way instead of replacing it, so that a voter with a long round trip stays in step.
+    /// It builds on a full set in progress instead of replacing it, so that a voter with a long round trip stays in
+    /// step.
     pub(super) fn renewal_only(&self) -> ClaimSet {
         let full = self.full_in_flight().map(|(seq, _)| (seq, 0));
         let known = self.progress.map(|progress| (progress.full, progress.base));
@@ -245,7 +246,7 @@ impl Peer {
         events
     }
 
-    /// Returns whether there are changes that the voter lacks and that are not under way.
+    /// Returns whether there are changes that the voter lacks and that are not in progress.
     pub(super) fn has_unsent_changes(&self, ledger: &Ledger, dropped_at_seq: u64) -> bool {
         let known = self.known(ledger, dropped_at_seq);
         let has_all = known.is_some_and(|progress| progress.base >= ledger.version());

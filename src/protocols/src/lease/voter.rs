@@ -77,7 +77,7 @@ struct Session {
     is_complete: bool,
     /// Claims that a full set in several parts has not listed yet. They are released when its last part arrives.
     unlisted: BTreeSet<NodeName>,
-    /// Claims that this voter refused, with their terms. A majority may have confirmed them all the same.
+    /// Claims that this voter refused, with their terms. A majority may have confirmed them anyway.
     refused: BTreeMap<NodeName, u64>,
     rival: Option<Rival>,
 }
@@ -194,7 +194,7 @@ impl Voter {
         self.timing = longest;
     }
 
-    /// Notes that a new roster was adopted.
+    /// Records that a new roster was adopted.
     pub fn on_epoch(&mut self, voters_changed: bool, now: Instant) {
         if SETTLE_FIRST.forbids(voters_changed) {
             self.settled_at = self.settled_at.max(now + self.timing.quiet());
@@ -216,7 +216,7 @@ impl Voter {
         self.shared = None;
     }
 
-    /// Notes that this voter's own member got its vote, and which nodes that member holds under the roster `before`.
+    /// Records that this voter's own member got its vote, and which nodes that member holds under the roster `before`.
     ///
     /// R7 delays new claims because a former majority may have confirmed claims that this voter never received. These
     /// nodes need no delay: no other member can get them before the member's own grants end.
@@ -274,7 +274,7 @@ impl Voter {
 
     /// Returns the claims of a member that this voter refused, with their terms; none without a live session.
     ///
-    /// A claim that a majority of the others confirmed is in force all the same, and the node's record names it.
+    /// A claim that a majority of the others confirmed is in force anyway, and the node's record names it.
     pub fn refused_to(&self, member: MemberId, now: Instant) -> Option<&BTreeMap<NodeName, u64>> {
         self.sessions.get(&member).filter(|session| session.is_live(now)).map(|session| &session.refused)
     }

@@ -10,7 +10,7 @@ use collective_types::time::Instant;
 
 use super::{Probe, Relay, Suspicion};
 
-/// Probes under way, one at a time per member.
+/// Probes in progress, one at a time per member.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Probes {
     by_member: BTreeMap<MemberId, Probe>,
@@ -47,7 +47,7 @@ impl Probes {
         }
     }
 
-    /// Notes that a helper got no answer either.
+    /// Records that a helper got no answer either.
     pub(super) fn record_nack(&mut self, seq: u32, helper: MemberId) {
         // This does not change when a probe is due.
         let probe = self.by_member.values_mut().find(|probe| probe.seq == seq);
@@ -157,7 +157,7 @@ impl Suspicions {
         if of == of_view { verdict } else { find() }
     }
 
-    /// Notes that something changed that verdicts depend on.
+    /// Records that something changed that verdicts depend on.
     pub(super) fn invalidate_verdict(&mut self) {
         self.verdict = OnceLock::new();
     }
@@ -172,7 +172,7 @@ impl Suspicions {
         }
     }
 
-    /// Notes that this member's own probe of a suspect failed, and which helpers took part.
+    /// Records that this member's own probe of a suspect failed, and which helpers took part.
     pub(super) fn make_own(&mut self, id: MemberId, through: Vec<MemberId>) {
         self.invalidate_verdict();
         if let Some(suspicion) = self.by_member.get_mut(&id) {

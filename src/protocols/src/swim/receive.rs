@@ -224,7 +224,7 @@ impl Swim {
         std::mem::take(&mut self.knows_later_run)
     }
 
-    /// Raises this member's incarnation above all that its disk may have forgotten, unless that is under way.
+    /// Raises this member's incarnation above all that its disk may have forgotten, unless that is in progress.
     pub fn leap(&mut self, by: u64) -> Vec<SwimOut> {
         let to = self.incarnation.saturating_add(by).min(INCARNATION_MAX);
         if self.raising.is_some_and(|raising| raising >= to) {

@@ -10,7 +10,7 @@ use crate::liveness::Liveness;
 impl Swim {
     /// Returns the suspicion timeout, which shrinks with each confirmation (Lifeguard 4.2).
     ///
-    /// Only members that are alive can confirm. So a member that suspects all others waits no longer than one whose
+    /// Only members that are alive can confirm. So a member that suspects all others has stopped waiting than one whose
     /// suspicion all others confirm: it is on the minority side of a partition.
     pub(super) fn suspicion_timeout(&self, accused: MemberId) -> Duration {
         let Some((belief, peer)) = self.view.get(accused).zip(self.peers.get(&accused)) else { return Duration::MAX };

@@ -70,7 +70,7 @@ impl Replica {
     }
 }
 
-/// A link between two members, with the frames under way in each direction.
+/// A link between two members, with the frames in progress in each direction.
 struct Link {
     resyncs: [Resync; 2],
     under_way: [VecDeque<Vec<u8>>; 2],
@@ -130,7 +130,7 @@ impl Link {
         self.send(1 - to, step.send);
     }
 
-    /// Delivers and saves until nothing is under way.
+    /// Delivers and saves until nothing is in progress.
     fn run(&mut self, a: &mut Replica, b: &mut Replica) {
         loop {
             let ids = [a.id, b.id];
@@ -166,7 +166,7 @@ fn pull(documents: &Documents, shard: ShardId) -> SyncMessage {
     }
 }
 
-/// Returns the answer to a question that needs no more than one.
+/// Returns the answer to a query that needs no more than one.
 fn only_answer(question: &SyncMessage, documents: &Documents) -> Option<SyncMessage> {
     let mut answers = answer(question, documents).expect("nothing is forgotten");
     assert!(answers.len() <= 1, "{answers:?}");
@@ -559,7 +559,7 @@ fn a_comparison_reveals_the_durable_changes_of_the_peer() {
 }
 
 #[test]
-fn an_ask_is_answered_with_the_durable_changes() {
+fn a_durability_query_returns_the_durable_changes() {
     // R13.
     let (mut a, mut b) = (Replica::new(1), Replica::new(2));
     let first = a.set("n1", "custom.x", "1").remove(0).id;

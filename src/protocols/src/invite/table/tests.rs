@@ -83,7 +83,7 @@ fn the_invitation_determines_the_name_of_a_joiner() {
     let [one, several] =
         [("mgt2", 1), ("site", 9)].map(|(named, uses)| create(&mut table, named, uses, uses as u8).invite);
     let mut roster = voters(1);
-    let site = name("site");
+    let label = name("site");
     let mut called = |asked: &str, invited: Option<&MemberName>| {
         let called = several.name_for(&roster, &name(asked), invited);
         let joiner = Fingerprint([100 + roster.len() as u8; 32]);
@@ -94,9 +94,9 @@ fn the_invitation_determines_the_name_of_a_joiner() {
         called.to_string()
     };
     // Each joiner brings its own name.
-    assert_eq!(called("mgt7", Some(&site)), "mgt7");
-    assert_eq!(called("mgt8", Some(&site)), "mgt8");
-    assert_eq!(called("mgt7", Some(&site)), "mgt7", "who has it already is for the roster to say");
+    assert_eq!(called("mgt7", Some(&label)), "mgt7");
+    assert_eq!(called("mgt8", Some(&label)), "mgt8");
+    assert_eq!(called("mgt7", Some(&label)), "mgt7", "who has it already is for the roster to say");
     assert_eq!(one.name_for(&roster, &name("mgt9"), Some(&name("mgt2"))).as_str(), "mgt2");
     assert!(one.admits(&name("mgt9"), Some(&name("mgt2"))) && !one.admits(&name("mgt9"), None));
 }
