@@ -89,7 +89,7 @@ pub struct Invocation {
     pub terminal: Option<Terminal>,
 }
 
-/// The invocation's end of a connection with people.
+/// The invocation's end of an interactive connection.
 #[derive(Clone, Debug)]
 pub struct Terminal(Arc<OwnedFd>);
 

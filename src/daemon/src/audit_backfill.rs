@@ -21,7 +21,7 @@ const PAGE: (usize, usize) = (2_000, 100);
 /// How long that may take.
 const WITHIN: Duration = Duration::from_secs(30);
 
-/// Starts to look; ends with the daemon.
+/// Starts the background task, which ends with the daemon.
 pub(super) fn start(requests: mpsc::Sender<PendingRequest>, state_dir: PathBuf) {
     tokio::spawn(async move {
         let mut pause = LOOK_EVERY.0;

@@ -9,10 +9,10 @@ use collective_api::{AuditRecord, ChangeLine};
 use collective_store::AuditLog;
 use collective_types::roster::Roster;
 
-/// How soon a note is written down.
+/// How long a record is buffered.
 const WRITTEN_WITHIN: Duration = Duration::from_millis(500);
 
-/// The audit records of a member, with what is still to be written to them.
+/// A member's audit log, with its buffered records.
 #[derive(Debug)]
 pub(super) struct AuditBuffer {
     audit_log: Mutex<AuditLog>,
@@ -37,7 +37,7 @@ impl AuditBuffer {
         }
     }
 
-    /// Notes something that happened now.
+    /// Records an event at the current time.
     pub(super) fn add(self: &Arc<Self>, line: impl FnOnce(u64) -> AuditRecord) {
         let line = serde_json::to_string(&line(crate::clock::now().wall.0));
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
@@ -52,7 +52,7 @@ impl AuditBuffer {
         }
     }
 
-    /// Writes down what waits, beside the loop.
+    /// Flushes the buffered records outside the event loop.
     pub(super) async fn write(self: &Arc<Self>) {
         let notes = Arc::clone(self);
         let _ = tokio::task::spawn_blocking(move || drop(notes.audit_log())).await;

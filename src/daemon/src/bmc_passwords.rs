@@ -69,7 +69,7 @@ struct Change<'a> {
     changed: BTreeMap<String, String>,
 }
 
-/// Returns whether an invocation is `bmc password`, and not a site's own action of the same name.
+/// Returns whether an invocation is `bmc password`, and not a custom action of the same name.
 pub(super) fn is_change(invocation: &Invocation) -> bool {
     matches!(&invocation.argv[..], [program, word, ..] if program.ends_with("/bmc") && word == "password")
 }

@@ -32,6 +32,10 @@ pub(super) fn start(requests: mpsc::Sender<PendingRequest>, state_dir: PathBuf) 
 async fn tidy(state_dir: PathBuf) {
     let dropped = spawn_blocking(move || drop_aside(&state_dir, SystemTime::now())).await;
     for aside in dropped.ok().and_then(Result::ok).into_iter().flatten() {
-        tracing::info!(file = %aside.path.display(), bytes = aside.bytes, "deleted an old database file after one week");
+        tracing::info!(
+            file = %aside.path.display(),
+            bytes = aside.bytes,
+            "deleted an old database file after one week"
+        );
     }
 }

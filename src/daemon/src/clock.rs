@@ -35,9 +35,9 @@ mod tests {
     }
 
     #[test]
-    fn the_clock_of_the_leases_counts_the_naps_of_the_machine() {
+    fn the_lease_clock_includes_time_spent_suspended() {
         // On a machine that was never suspended the two clocks are equal. Here one is ahead, as after a day of suspend.
-        const NAME: &str = "clock::tests::the_clock_of_the_leases_counts_the_naps_of_the_machine";
+        const NAME: &str = "clock::tests::the_lease_clock_includes_time_spent_suspended";
         if !runs_apart(NAME, &["--time", "--boottime", "86400"]) {
             return;
         }

@@ -25,13 +25,13 @@ use crate::logins::{self, Login};
 
 /// How many consoles a manager has open at once.
 const SESSIONS_MAX: usize = 2_048;
-/// How much of what was printed is kept for those who come later.
+/// How much output is buffered for users who attach later.
 const RECENT_BYTES: usize = 256 << 10;
-/// How many lines somebody who comes sees at first.
+/// How many lines of scrollback a user sees on attaching.
 const LINES_AT_FIRST: usize = 24;
 /// The longest text of one answer.
 const TEXT_BYTES_MAX: usize = 32 << 10;
-/// How long a session goes on without anybody, so that it outlives a short break.
+/// How long a session stays open without users, so that it survives a brief disconnection.
 const LINGER: Duration = Duration::from_secs(2);
 /// How long its process may take to end by itself.
 const ENDS_WITHIN: Duration = Duration::from_secs(3);
@@ -39,9 +39,9 @@ const ENDS_WITHIN: Duration = Duration::from_secs(3);
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// How often a waiting request renews the hold of its client on the keyboard.
 const RENEW_EVERY: Duration = Duration::from_secs(2);
-/// After which time without a question somebody else may type.
+/// How long a client may go without polling before it loses the keyboard.
 const AWAY_AFTER: Duration = Duration::from_secs(5);
-/// How many texts may wait for a console that does not read.
+/// How many chunks of input may be queued for a console.
 const TYPED_MAX: usize = 64;
 
 /// Limits concurrent writes of console logs, which would otherwise occupy all blocking threads when many nodes boot.
@@ -96,7 +96,7 @@ struct Writer {
     seen: Instant,
 }
 
-/// Somebody who has a console open, until this is dropped.
+/// An attached user. Dropping this value detaches the user.
 struct Holder(Arc<Console>);
 
 impl Drop for Holder {
@@ -114,8 +114,8 @@ impl Consoles {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Opens the console of an invocation's node, or joins those who have it open, until `unwanted` completes. Returns
-    /// how the session ended; for somebody who left before, that it went well.
+    /// Opens the console of an invocation's node, or attaches to its session, until `unwanted` completes. Returns the
+    /// outcome of the session, or success if the user detached earlier.
     ///
     /// # Errors
     /// [`Busy`] when too many invocations are queued already.
@@ -403,7 +403,7 @@ impl Screen {
         self.end - (self.recent.len() - begin) as u64
     }
 
-    /// Returns the text from a place on, and where it ends. A character that is not whole yet comes next time.
+    /// Returns the output from an offset, and its end offset. An incomplete character is left for the next call.
     fn text_from(&self, at: u64) -> (String, u64) {
         let begin = self.end - self.recent.len() as u64;
         let at = at.clamp(begin, self.end);

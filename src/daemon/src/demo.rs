@@ -71,7 +71,7 @@ async fn play(stay: bool, http: Option<SocketAddr>) -> Result<(), Failure> {
         played = stage.run(stay, http.is_some()) => played,
     };
     if stay && played.is_ok() {
-        print_next_steps(&stage.sites, http);
+        print_next_steps(&stage.members, http);
         ending.signal().await;
     }
     stage.stop().await;
@@ -233,7 +233,7 @@ impl DemoMember {
 
 /// Three members, and the time when they started.
 struct DemoCluster {
-    sites: Vec<DemoMember>,
+    members: Vec<DemoMember>,
     dir: TempDir,
     begun: Instant,
 }
@@ -242,23 +242,24 @@ impl DemoCluster {
     async fn start(mut http: Option<SocketAddr>) -> Result<Self, Failure> {
         let dir = TempDir::with_prefix("collective-demo-").map_err(words)?;
         let begun = Instant::now();
-        let mut sites = Vec::new();
+        let mut members = Vec::new();
         for name in NAMES {
-            sites.push(DemoMember::start(dir.path().join(name), name, http.take()).await?);
+            members.push(DemoMember::start(dir.path().join(name), name, http.take()).await?);
         }
-        let stage = Self { sites, dir, begun };
-        let addresses: Vec<_> = stage.sites.iter().map(|site| format!("{} on {}", site.name, site.address)).collect();
+        let stage = Self { members, dir, begun };
+        let addresses: Vec<_> =
+            stage.members.iter().map(|member| format!("{} on {}", member.name, member.address)).collect();
         stage.tell(Duration::ZERO, "three members start", &addresses.join(", "));
         Ok(stage)
     }
 
     async fn stop(self) {
-        for site in self.sites {
-            let _ = site.stop.send(());
-            match site.task.await {
+        for member in self.members {
+            let _ = member.stop.send(());
+            match member.task.await {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => eprintln!("collective: {} ended early: {error:#}", site.name),
-                Err(error) => eprintln!("collective: {} ended early: {error}", site.name),
+                Ok(Err(error)) => eprintln!("collective: {} ended early: {error:#}", member.name),
+                Err(error) => eprintln!("collective: {} ended early: {error}", member.name),
             }
         }
     }
@@ -282,13 +283,13 @@ impl DemoCluster {
     }
 
     async fn run(&mut self, with_hardware: bool, with_racks: bool) -> Result<(), Failure> {
-        let [one, two, three] = &self.sites[..] else { return Err("three members were started".into()) };
+        let [one, two, three] = &self.members[..] else { return Err("three members were started".into()) };
         self.step("mgt1 invites mgt2, which joins", join(one, two)).await?;
         self.step("mgt2 invites mgt3, which joins", join(two, three)).await?;
-        self.step("all three agree and vote", agree(&self.sites)).await?;
+        self.step("all three agree and vote", agree(&self.members)).await?;
         self.step("mgt1 imports an Ansible inventory", import(one)).await?;
-        self.step("every member has the same data", converge(&self.sites)).await?;
-        self.step("every node has one manager", manage(&self.sites, &NAMES)).await?;
+        self.step("every member has the same data", converge(&self.members)).await?;
+        self.step("every node has one manager", manage(&self.members, &NAMES)).await?;
         let victim = three;
         let moved = held_by(one, "mgt3").await?;
         let rollout = rollout::Rollout::new(self.dir.path());
@@ -303,7 +304,7 @@ impl DemoCluster {
         victim.switch.cut(false);
         self.step("the partition heals: mgt3 votes", regain(victim)).await?;
         self.step("mgt3 catches up", catch_up(victim, "n1", "custom.note", "written-while-mgt3-was-away")).await?;
-        self.step("every member has the same data", converge(&self.sites)).await?;
+        self.step("every member has the same data", converge(&self.members)).await?;
         self.step("no node has moved back", stay_moved(one, &moved)).await?;
         self.step("mgt3 becomes the site north", branch::add(one)).await?;
         victim.switch.cut(true);
@@ -316,7 +317,7 @@ impl DemoCluster {
             self.step("the nodes get simulated BMCs", hardware::simulate(one, self.dir.path())).await?;
         }
         if with_racks {
-            self.step("mgt1 adds sample racks", racks::add(&self.sites, self.dir.path())).await?;
+            self.step("mgt1 adds sample racks", racks::add(&self.members, self.dir.path())).await?;
         }
         println!("\nAll checks passed in {:.1} s.", self.begun.elapsed().as_secs_f64());
         Ok(())
@@ -337,12 +338,12 @@ async fn join(inviter: &DemoMember, joiner: &DemoMember) -> Outcome {
     }
 }
 
-async fn agree(sites: &[DemoMember]) -> Outcome {
+async fn agree(members: &[DemoMember]) -> Outcome {
     until(async || {
-        for site in sites {
-            let status = site.status().await?;
+        for member in members {
+            let status = member.status().await?;
             if status.quorum.votes != 3 || status.quorum.expected != 3 || status.view.agreed_by.len() != 3 {
-                return Err(format!("{} counts {} of {}", site.name, status.quorum.votes, status.quorum.expected));
+                return Err(format!("{} counts {} of {}", member.name, status.quorum.votes, status.quorum.expected));
             }
         }
         Ok("3 of 3 votes on every member, can lose 1".into())
@@ -350,21 +351,21 @@ async fn agree(sites: &[DemoMember]) -> Outcome {
     .await
 }
 
-async fn import(site: &DemoMember) -> Outcome {
+async fn import(member: &DemoMember) -> Outcome {
     let import = Import { format: ImportFormat::Ansible, document: INVENTORY.to_owned(), dry_run: false };
-    match site.ask(Request::Import(import)).await.map_err(words)? {
+    match member.ask(Request::Import(import)).await.map_err(words)? {
         Response::Done(done) => Ok(done.message),
         _ => Err("unexpected response to import".into()),
     }
 }
 
-async fn converge(sites: &[DemoMember]) -> Outcome {
+async fn converge(members: &[DemoMember]) -> Outcome {
     until(async || {
         let mut heads = Vec::new();
-        for site in sites {
-            let status = site.status().await?;
+        for member in members {
+            let status = member.status().await?;
             if !status.data.converged {
-                return Err(format!("{} has not converged", site.name));
+                return Err(format!("{} has not converged", member.name));
             }
             heads.push((status.data.heads, status.data.nodes));
         }
@@ -379,11 +380,11 @@ async fn converge(sites: &[DemoMember]) -> Outcome {
 }
 
 /// Waits until every node has one of the allowed managers, and all members agree on which.
-async fn manage(sites: &[DemoMember], allowed: &[&str]) -> Outcome {
+async fn manage(members: &[DemoMember], allowed: &[&str]) -> Outcome {
     until(async || {
         let mut views = Vec::new();
-        for site in sites {
-            views.push(site.managers().await?);
+        for member in members {
+            views.push(member.managers().await?);
         }
         let first = views.first().cloned().unwrap_or_default();
         if views.iter().any(|view| *view != first) {
@@ -400,22 +401,22 @@ async fn manage(sites: &[DemoMember], allowed: &[&str]) -> Outcome {
     .await
 }
 
-async fn held_by(site: &DemoMember, name: &str) -> Result<Vec<NodeName>, Failure> {
-    let managers = site.managers().await?;
+async fn held_by(member: &DemoMember, name: &str) -> Result<Vec<NodeName>, Failure> {
+    let managers = member.managers().await?;
     let held = managers.into_iter().filter(|(_, manager)| manager.as_ref().is_some_and(|held| held.as_str() == name));
     Ok(held.map(|(node, _)| node).collect())
 }
 
-async fn lose_quorum(site: &DemoMember) -> Outcome {
-    until(async || match site.show().await? {
+async fn lose_quorum(member: &DemoMember) -> Outcome {
+    until(async || match member.show().await? {
         show if show.quorum => Err("it still reports Quorum: True".into()),
         _ => Ok("Quorum: False".into()),
     })
     .await
 }
 
-async fn refuse(site: &DemoMember) -> Outcome {
-    match site.set("n1", "custom.note=written-in-the-minority").await {
+async fn refuse(member: &DemoMember) -> Outcome {
+    match member.set("n1", "custom.note=written-in-the-minority").await {
         Err(refusal) if refusal.code == ErrorCode::NoQuorum => {
             Ok(format!("exit {}: {}", refusal.exit, refusal.message))
         }
@@ -424,16 +425,16 @@ async fn refuse(site: &DemoMember) -> Outcome {
     }
 }
 
-async fn fail_over(sites: &[&DemoMember], moved: usize) -> Outcome {
+async fn fail_over(members: &[&DemoMember], moved: usize) -> Outcome {
     until(async || {
-        for site in sites {
-            let managers = site.managers().await?;
+        for member in members {
+            let managers = member.managers().await?;
             let waiting = managers
                 .iter()
                 .filter(|(_, manager)| manager.as_ref().is_none_or(|manager| manager.as_str() == "mgt3"))
                 .count();
             if waiting > 0 {
-                return Err(format!("{waiting} nodes wait for a manager, as {} sees it", site.name));
+                return Err(format!("{waiting} nodes wait for a manager, as {} sees it", member.name));
             }
         }
         Ok(format!("{moved} nodes moved"))
@@ -441,21 +442,21 @@ async fn fail_over(sites: &[&DemoMember], moved: usize) -> Outcome {
     .await
 }
 
-async fn write(site: &DemoMember, node: &str, attribute: &str, value: &str) -> Outcome {
-    site.set(node, &format!("{attribute}={value}")).await.map_err(words)?;
+async fn write(member: &DemoMember, node: &str, attribute: &str, value: &str) -> Outcome {
+    member.set(node, &format!("{attribute}={value}")).await.map_err(words)?;
     Ok(format!("{node}: {attribute}: {value}"))
 }
 
-async fn regain(site: &DemoMember) -> Outcome {
-    until(async || match site.status().await? {
+async fn regain(member: &DemoMember) -> Outcome {
+    until(async || match member.status().await? {
         status if status.quorum.quorate => Ok(format!("{} of {} votes", status.quorum.votes, status.quorum.expected)),
         _ => Err("it has no quorum".into()),
     })
     .await
 }
 
-async fn catch_up(site: &DemoMember, node: &str, attribute: &str, value: &str) -> Outcome {
-    until(async || match site.get(node, attribute).await {
+async fn catch_up(member: &DemoMember, node: &str, attribute: &str, value: &str) -> Outcome {
+    until(async || match member.get(node, attribute).await {
         Ok(Some(found)) if found == value => Ok(format!("{node}: {attribute}: {found}")),
         Ok(found) => Err(format!("{attribute} is {found:?}")),
         Err(refusal) => Err(refusal.to_string()),
@@ -463,8 +464,8 @@ async fn catch_up(site: &DemoMember, node: &str, attribute: &str, value: &str) -
     .await
 }
 
-async fn stay_moved(site: &DemoMember, moved: &[NodeName]) -> Outcome {
-    let back = held_by(site, "mgt3").await?;
+async fn stay_moved(member: &DemoMember, moved: &[NodeName]) -> Outcome {
+    let back = held_by(member, "mgt3").await?;
     match back.iter().find(|node| moved.contains(node)) {
         Some(node) => Err(format!("{node} moved back to mgt3 unexpectedly")),
         None => Ok("failback is disabled by default".into()),

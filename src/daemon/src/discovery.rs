@@ -15,7 +15,7 @@ use collective_types::time::{Instant, millis};
 /// How many sightings a member keeps, and for how long.
 const SIGHTINGS_MAX: usize = 10_000;
 const KEPT_FOR: Duration = Duration::from_secs(24 * 3_600);
-/// This many new sightings in a row are events, and then one per interval.
+/// The burst size of events for new sightings. After a burst, the limit is one event per interval.
 const EVENTS_MAX: u32 = 500;
 const EVENT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -27,7 +27,7 @@ pub(crate) struct Sightings {
     /// The order of eviction: DHCP clients before BMCs, because any device can invent MAC addresses.
     by_age: BTreeSet<(bool, Instant, String)>,
     pub(crate) malformed: u64,
-    /// When the allowance of events is whole again.
+    /// When the rate limit allows a full burst again.
     events_until: Option<Instant>,
 }
 

@@ -164,9 +164,9 @@ pub(super) struct EventLoop {
     /// This member's name according to its configuration or its host name.
     own_name: Option<MemberName>,
     /// Reads old changes of documents.
-    past: Option<ReadHistory>,
+    read_history: Option<ReadHistory>,
     /// Copies old changes that this member lacks.
-    past_watch: HistoryWatch,
+    history_watch: HistoryWatch,
     /// The configuration with which the daemon started.
     config: Config,
     /// The timing that the network and gossip use.
@@ -283,7 +283,7 @@ impl EventLoop {
         let (facts, facts_out) = watch::channel(Facts::default());
         let publisher = tokio::spawn(publish(gossip.clone(), facts_out));
 
-        let (invoker, past) = (machine.jobs(config), machine.past(config));
+        let (invoker, read_history) = (machine.jobs(config), machine.past(config));
         if let Some(at) = machine.restored_at(config) {
             core.note_restored(at);
         }
@@ -318,8 +318,8 @@ impl EventLoop {
             answers_on_admission: false,
             join_key: None,
             own_name: config.member_name().ok(),
-            past,
-            past_watch: HistoryWatch::new(),
+            read_history,
+            history_watch: HistoryWatch::new(),
             config: config.clone(),
             timing,
             auto_join: AutoJoin::new(config.seeds.clone(), tokio::time::Instant::now()),
@@ -396,7 +396,7 @@ impl EventLoop {
                 }
                 () = sleep_until_some(self.auto_join.due), if !stopping => self.join_through_seeds(),
                 () = sleep_until_some(self.save_again) => self.try_saves_again(),
-                () = tokio::time::sleep_until(self.past_watch.due) => self.complete_past(),
+                () = tokio::time::sleep_until(self.history_watch.due) => self.backfill_history(),
                 () = tokio::time::sleep_until(self.route_watch.due) => self.note_routes(),
                 () = sleep_until_some(self.batching.writes_due) => {}
                 // Last, so that no lease waits for documents, however many there are.
@@ -585,7 +585,7 @@ impl EventLoop {
         if let Some(address_watch) = &self.address_watch {
             address_watch.abort();
         }
-        self.past_watch.stop();
+        self.history_watch.stop();
         self.restore_probes.tasks.shutdown().await;
         self.gossip.shutdown().await;
         self.net.shutdown(CloseCode::Shutdown, b"the daemon ended").await;

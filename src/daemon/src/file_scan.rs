@@ -12,7 +12,7 @@ use collective_config::Config;
 use collective_store::{History, HistoryLimits, aside_in};
 use ring::digest::{Context, SHA256};
 
-/// How often to look.
+/// The interval between scans.
 const EVERY: Duration = Duration::from_secs(5);
 /// The size from which old database files are reported. Each join leaves a small one.
 const ASIDE_BYTES_MANY: u64 = 20_000_000;
@@ -25,7 +25,7 @@ const RUN: u32 = 0o111;
 /// The result of the last scan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Found {
-    /// A hash over the hooks and the actions of this member alone; zeros before the first look.
+    /// A hash of this member's local hooks and actions; zeros before the first scan.
     pub files: [u8; 8],
     /// How much disk space databases take that were set aside, where and until when; none if it is little.
     pub set_aside: Option<String>,

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_node_has_one_turn_in_a_period_and_no_hour_has_many() {
+    fn certificate_renewals_are_spread_evenly_over_the_period() {
         let nodes: Vec<_> = (0..10_000).map(|number| NodeName::new(&format!("n{number}")).expect("a name")).collect();
         let hours = 500_000..500_000 + PERIOD_HOURS;
         let turns: Vec<_> = hours.map(|hour| nodes.iter().filter(|node| has_turn(node, hour)).count()).collect();

@@ -144,7 +144,7 @@ impl Commands {
         });
     }
 
-    /// Works on this member's audit records, beside the loop.
+    /// Reads or writes this member's audit log outside the event loop.
     fn keep_or_read(&self, invocation: Invocation, member: MemberName, done: Done) {
         let notes = Arc::clone(&self.notes);
         tokio::task::spawn_blocking(move || {
@@ -493,7 +493,7 @@ fn listed(invocation: Invocation, member: MemberName, actions: &Actions) -> Acti
     ActionResult { status: Some(0), output, ..result_of(invocation, member) }
 }
 
-/// Answers with what keeps an action from running.
+/// Responds with the reason why an action cannot run.
 fn refused(invocation: Invocation, member: MemberName, error: &ActionError) -> ActionResult {
     ActionResult { error: Some(refusal_of(&member, error)), ..result_of(invocation, member) }
 }
@@ -553,7 +553,7 @@ pub(super) fn judge(outcome: &Outcome, member: &MemberName, cause: Cause) -> (Op
     let hint = format!("see the log on {member}: journalctl -u collectived");
     let why = |code, message: String| Some(Refusal::new(code, message, hint));
     let error = match (outcome.stopped, &outcome.status) {
-        // The member on which the user waits takes it to the next manager.
+        // The member that received the request retries it on the next manager.
         (Some(_), Status::NotStarted(reason)) => {
             why(ErrorCode::TryAgain, format!("the action was not started: {reason}"))
         }

@@ -300,8 +300,8 @@ fn read(frame: &[u8]) -> Result<JoinAnswer, Refusal> {
 /// Returns the refusal for a server that is not the inviter and has not shown that it knows the invitation.
 fn not_trusted(places: &[String]) -> Refusal {
     let message = format!(
-        "the server at {} does not know this invitation: it is not in the collective that created it, or the invitation was \
-         revoked or is from an older release",
+        "the server at {} does not know this invitation: it is not in the collective that created it, or the \
+         invitation was revoked or is from an older release",
         places.join(" or ")
     );
     let hint = "join through the member that created the token, or create a token on the other one: collective invite \

@@ -210,7 +210,9 @@ async fn run_sessions(
             biased;
             // Starting may wait for something that never answers, such as a name server.
             () = stop.clone() => return Ok(()),
-            event_loop = EventLoop::begin(config, machine.clone(), next) => event_loop.context("cannot start the daemon")?,
+            event_loop = EventLoop::begin(config, machine.clone(), next) => {
+                event_loop.context("cannot start the daemon")?
+            }
         };
         if let Some(ready) = ready.take() {
             let _ = ready.send(event_loop.address());

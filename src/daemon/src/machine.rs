@@ -49,7 +49,7 @@ pub type Reporter = Box<dyn FnMut(Report) + Send>;
 /// Receives the result of an action.
 pub type Done = Box<dyn FnOnce(ActionResult) + Send>;
 
-/// Receives what becomes of a service.
+/// Receives the state changes of a service.
 pub type TellService = Box<dyn Fn(ServiceNews) + Send + Sync>;
 
 /// A machine, as seen by a daemon that runs on it.
@@ -208,13 +208,13 @@ pub trait Invoker: fmt::Debug + Send + Sync {
     /// Records the current roster, for the log.
     fn note_roster(&mut self, _roster: &collective_types::roster::Roster) {}
 
-    /// Does not begin an action any more that still waits for its turn.
+    /// Withdraws an action that is still queued.
     fn withdraw(&self, _id: InvocationId) {}
 
     /// Starts a service of that member. It is stopped at `until`, unless that is extended.
     fn serve(&mut self, id: InvocationId, service: NodeService, member: MemberName, until: Instant, tell: TellService);
 
-    /// Returns the actions that there are.
+    /// Returns the available actions.
     fn actions(&self) -> Actions {
         Actions::default()
     }
@@ -268,7 +268,7 @@ pub trait Invoker: fmt::Debug + Send + Sync {
         names.keys().for_each(|old| self.cease(old));
     }
 
-    /// Notes that the member is about to stop, for the reason that is given for what it ends from now on.
+    /// Records that the member is shutting down, so that later cancellations report this as their cause.
     fn member_stops(&self) {}
 
     /// Runs the hooks for an event.
@@ -440,7 +440,7 @@ impl Machine for Host {
                 tracing::warn!(%error, "cannot read the history; earlier changes will be missing from results");
                 Default::default()
             });
-            (persist::past_changes(&blocks), next)
+            (persist::decode_history(&blocks), next)
         }))
     }
 

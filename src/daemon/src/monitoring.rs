@@ -14,13 +14,13 @@ use super::handler::{PendingRequest, ask};
 
 /// How often to find out which monitors watch which nodes.
 const PLAN_EVERY: Duration = Duration::from_secs(10);
-/// How often to look for nodes that are due.
+/// How often to check for nodes that are due.
 const TICK: Duration = Duration::from_millis(500);
 /// How long the member's own answers may take.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// The time limit of a request to poll nodes. Each poll also has the timeout of its action.
 const LOOKS_WITHIN: Duration = Duration::from_secs(3_600);
-/// How many nodes one request names, and how many of one monitor may be asked for at a time.
+/// The maximum number of nodes in one request, and of outstanding polls per monitor.
 const NODES_A_REQUEST: usize = 100;
 const ASKED_MAX: usize = 800;
 
@@ -41,9 +41,9 @@ pub(super) struct Monitors {
 struct Watched {
     every: Duration,
     due: Instant,
-    /// When the last look ended, or when it began to be watched.
+    /// When the last poll ended, or when monitoring began.
     looked: Instant,
-    /// Whether the core has been asked to look, and has not answered.
+    /// Whether a poll is in progress.
     is_asked: bool,
 }
 
@@ -66,7 +66,7 @@ impl Monitors {
         }
     }
 
-    /// Notes that a monitor has looked at a node.
+    /// Records that a monitor has polled a node.
     pub(super) fn on_looked(&self, action: &str, node: &NodeName) {
         self.change(action, node, |watched| watched.looked = Instant::now());
     }
@@ -85,7 +85,7 @@ impl Monitors {
         self.change(action, node, |watched| watched.due = Instant::now());
     }
 
-    /// Returns how long the node has waited at which a monitor has not looked for longest; none if it watches none.
+    /// Returns the age of a monitor's oldest poll; none if it has no nodes.
     pub(super) fn oldest_look(&self, action: &str) -> Option<Duration> {
         self.all().get(action)?.values().map(|watched| watched.looked.elapsed()).max()
     }

@@ -243,7 +243,7 @@ pub fn encode(record: Record) -> Vec<StoredRecord> {
 }
 
 /// Decodes the blocks of the history. A block of a later release is left out.
-pub(super) fn past_changes(blocks: &[Vec<u8>]) -> Vec<PastChange> {
+pub(super) fn decode_history(blocks: &[Vec<u8>]) -> Vec<PastChange> {
     blocks.iter().filter_map(|block| minicbor::decode::<Vec<PastChange>>(block).ok()).flatten().collect()
 }
 

@@ -122,7 +122,12 @@ fn hint_for_unknown_argument(error: &clap::Error) -> Option<&'static str> {
 /// Logs where this daemon can be reached, as soon as it serves.
 async fn log_start(serving: oneshot::Receiver<SocketAddr>, socket: PathBuf) {
     if let Ok(address) = serving.await {
-        tracing::info!(version = env!("CARGO_PKG_VERSION"), %address, socket = %socket.display(), "collectived started");
+        tracing::info!(
+            version = env!("CARGO_PKG_VERSION"),
+            %address,
+            socket = %socket.display(),
+            "collectived started"
+        );
     }
 }
 

@@ -31,7 +31,7 @@ pub struct ReadOnlyAction {
 }
 
 impl ReadOnlyAction {
-    /// Creates a look; none if the action may change anything with these arguments.
+    /// Creates a read-only action; none if the action may change anything with these arguments.
     pub(super) fn new(
         action: Action,
         arguments: &[String],
@@ -46,7 +46,7 @@ impl ReadOnlyAction {
         only_reads.then_some(Self { action, arguments, runner, counts, socket })
     }
 
-    /// Looks at the nodes of a noderange beside the loop, and answers. It ends when nobody waits any more.
+    /// Runs the action on a noderange outside the event loop, and responds. It is cancelled if the client disconnects.
     pub(super) fn begin(self, copy: OwnCopy, nodes: String, within: Duration, mut answer: oneshot::Sender<Answer>) {
         let until = actions::now() + within;
         tokio::spawn(async move {
@@ -109,7 +109,7 @@ impl ReadOnlyAction {
             Ok(outcome) => judge(&outcome, member, Cause::MemberStopped),
             Err(busy) => (None, Some(Refusal::new(ErrorCode::TryAgain, busy.to_string(), "try again shortly"))),
         };
-        // Counted only now, because a look that is dropped has no end.
+        // Counted only now, because a dropped action would never be counted as finished.
         self.counts.action_begins();
         self.counts.action_ended(&self.action.name, result.status == Some(0));
         result

@@ -27,7 +27,7 @@ use tokio::sync::oneshot;
 use super::machine::{Host, Key, Machine, Storage, random};
 use super::persist;
 
-/// An opened home, and what it holds.
+/// The member's opened storage and its contents.
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) home: Box<dyn Storage>,
@@ -319,7 +319,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_is_one_new_key_until_it_is_in_use() {
+    fn a_pending_key_is_reused_until_it_is_activated() {
         let dir = tempfile::tempdir().expect("a directory");
         let mut home = StateDir::open(&dir.path().join("state")).expect("a new home");
         let machine = Host::default();

@@ -15,7 +15,7 @@ pub enum Queue {
     /// Graceful shutdowns, which wait up to a minute for an operating system. Each also holds the queue of changes, but
     /// only until its command is sent, so that a forced operation does not wait for it.
     Shutdowns,
-    /// Questions with one short answer, such as whether the machine is on.
+    /// Queries with a short response, such as the power state.
     Questions,
     /// Calls that read all parts or events, which may take a minute.
     Surveys,
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_known_to_read_leaves_the_queue_of_changes() {
+    fn only_known_read_only_calls_bypass_the_change_queue() {
         for (queue, lines) in [
             (Queue::Surveys, &["inventory", "inventory model", "sensors fans", "health", "firmware", "events "][..]),
             (Queue::Questions, &["power", "power status", "bootdev   "]),

@@ -21,8 +21,8 @@ pub(super) const GRACE: Duration = Duration::from_secs(2);
 pub(super) struct Control {
     /// When all its processes must have ended.
     pub(super) deadline: Instant,
-    /// How long after SIGTERM it is killed, if it was cancelled. No time is left once this member released the node:
-    /// another one may act for it a few milliseconds later.
+    /// The delay between SIGTERM and SIGKILL after a cancellation. It is zero once this member has released the node,
+    /// because another member may take over a few milliseconds later.
     pub(super) cancelled: Option<Duration>,
 }
 

@@ -137,13 +137,13 @@ pub struct Action {
     pub timeout: Duration,
     /// How many arguments it takes.
     pub arguments: usize,
-    /// Whether it may change the machine. One that only reads runs on any number of nodes without a question.
+    /// Whether it may change the node. A read-only action runs on any number of nodes without confirmation.
     pub changes: bool,
     /// The first arguments with which it only reads.
     pub reads: Vec<String>,
     /// How often each manager repeats it on its nodes, without arguments; none if only on request.
     pub monitor: Option<Duration>,
-    /// Whether people talk to it, as they do with a terminal. It then runs until nobody does any more.
+    /// Whether it is interactive, like a terminal. It then runs until the last user disconnects.
     pub terminal: bool,
     /// Whether a job may run it again when its outcome is unknown.
     pub(super) is_repeatable: bool,
@@ -311,13 +311,13 @@ impl Action {
 
     /// Returns whether it can be a monitor: without arguments it runs, and only reads.
     pub fn may_monitor(&self) -> bool {
-        // The light does no harm and counts as no change, but `identify` switches it.
+        // `identify` is harmless and counts as read-only, but it changes the LED.
         self.complete(&[]).is_ok() && !self.changes_with(&[]) && !self.terminal && self.name != "identify"
     }
 
     /// Returns the queue in which it waits for a BMC; none if it does not.
     fn queue_with(&self, arguments: &[String]) -> Option<Queue> {
-        // A console stays open, and others must still be able to switch the machine off.
+        // A console stays open, and others must still be able to power the node off.
         if self.program != CONTROLLER_PROGRAM || self.terminal {
             return None;
         }
@@ -330,7 +330,7 @@ impl Action {
         Some(Queue::of(words.iter().map(String::as_str)))
     }
 
-    /// Returns the arguments with what stands for missing ones.
+    /// Returns the arguments, with defaults for the missing ones.
     ///
     /// # Errors
     /// [`ActionError`] if there are too few or too many, or the first one is none that the action takes.
@@ -665,7 +665,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named_with_their_line() {
+    fn definition_errors_report_their_line() {
         let bad = [
             ("command = [\"a\"]\n\nshell = true", 3, "unknown field `shell`"),
             ("\ncommand = \"a b\"", 2, "expected a list"),

@@ -33,7 +33,7 @@ pub const GUARD_FLAG: &str = "--guard";
 const KILL_BEFORE: Duration = Duration::from_millis(50);
 /// How long after a deadline it stops a service. The daemon should have begun with that by then.
 const STOP_AFTER: Duration = Duration::from_millis(50);
-/// The name of its process. `pkill collectived` must leave it, as it cleans up after that.
+/// The guard's process name. `pkill collectived` must not match it, because the guard cleans up after the daemon.
 const NAME: &str = "collective-grd";
 /// The longest sleep of the guard, so that it soon notices that the machine was suspended.
 const NAP: Duration = Duration::from_millis(20);
@@ -72,7 +72,7 @@ impl Guard {
         self.send((format!("until {id} {} {group}\n", deadline.as_nanos()), None))
     }
 
-    /// Sends the deadline of a service, and waits until the guard gets it whatever becomes of the daemon.
+    /// Sends the deadline of a service, and waits until the guard is sure to receive it even if the daemon dies.
     ///
     /// # Errors
     /// When the guard cannot be started. The service must not be started then.
@@ -189,7 +189,7 @@ pub fn keep_watch(daemon: u32) {
                 Ok(length) => {
                     text.extend_from_slice(&chunk[..length]);
                     take_lines(&mut text, &mut watched);
-                    // A guard that was kept from running finds the renewals behind the old deadlines.
+                    // After the guard has stalled, unread input may renew deadlines that appear to have passed.
                     if length == CHUNK {
                         continue;
                     }

@@ -156,9 +156,23 @@ impl Shared {
         let is_told = state.queue.ended(start.id, end, now);
         drop(state);
         if is_told {
-            tracing::warn!(hook = name, event, status = %outcome.status, stopped = ?outcome.stopped, said, "hook failed");
+            tracing::warn!(
+                hook = name,
+                event,
+                status = %outcome.status,
+                stopped = ?outcome.stopped,
+                said,
+                "hook failed"
+            );
         } else {
-            tracing::debug!(hook = name, event, status = %outcome.status, stopped = ?outcome.stopped, said, "hook finished");
+            tracing::debug!(
+                hook = name,
+                event,
+                status = %outcome.status,
+                stopped = ?outcome.stopped,
+                said,
+                "hook finished"
+            );
         }
         self.changed.notify_one();
     }

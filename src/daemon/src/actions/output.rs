@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_is_passed_on_than_allowed_not_even_empty_lines() {
+    fn the_output_limit_also_counts_empty_lines() {
         let (lines, truncated) = lines_of(&b"12345678\n".repeat(100), 20);
         let expected = ["12345678", "[... 882 bytes omitted ...]", "12345678"].map(str::to_owned).to_vec();
         assert_eq!((lines, truncated), (expected, true), "the beginning, the end, and how much is missing");

@@ -46,8 +46,8 @@ const SWEEP_PAUSE: Duration = Duration::from_millis(5);
 /// Runs an invocation to its end. None of its processes is left when this returns, unless the outcome says so.
 ///
 /// The invocation ends with its first process. Background processes would outlive the deadline, so they are killed.
-/// Dropping the future kills the group. `permit` keeps the next invocation from starting, and is returned when the
-/// machine bears that.
+/// Dropping the future kills the group. `permit` delays the start of the next invocation until the host's load allows
+/// it.
 pub(super) async fn supervise(
     invocation: Invocation,
     control: &mut watch::Receiver<Control>,

@@ -161,7 +161,7 @@ impl Runner {
                 stop = ended(&mut control) => return too_late(stop),
                 () = withdrawn => return too_late(Stop::Cancelled),
                 permits = async {
-                    // Whoever waits for a device keeps no others from running.
+                    // An invocation that waits for a device must not block others.
                     let device_permit = self.0.wait_for(invocation.device.as_ref()).await;
                     let change_permit = self.0.wait_for(changes.as_ref()).await;
                     ready.await;

@@ -157,12 +157,14 @@ impl ServiceRunner {
             HookResult::Passed(warning) if !is_over => tokio::select! {
                 biased;
                 () = renewals => {}
-                why = self.monitor(service, hook, authority, control, warning, &report) => report(ServiceNews::Failed(why)),
+                why = self.monitor(service, hook, authority, control, warning, &report) => {
+                    report(ServiceNews::Failed(why))
+                }
             },
             HookResult::Failed(why) => report(ServiceNews::Failed(why)),
             HookResult::Passed(_) | HookResult::Interrupted => {}
         }
-        // Half a start is taken back, too.
+        // A partial start is rolled back, too.
         kept.and(run_stop(file.clone()).await)
     }
 

@@ -37,7 +37,7 @@ const SHIPPED: [(&str, &str); 27] = [
 
 /// Returns all of these actions.
 pub(super) fn all() -> impl Iterator<Item = &'static Action> {
-    // One is looked up for each node while the leases wait, so they are parsed only once.
+    // They are parsed only once, because the event loop looks one up for each node.
     static ALL: LazyLock<Vec<Action>> =
         LazyLock::new(|| SHIPPED.into_iter().filter_map(|(name, text)| parse(name, text).ok()).collect());
     ALL.iter()
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_argument_hides_no_order() {
+    fn an_empty_argument_does_not_hide_a_changing_command() {
         let setboot = all().find(|action| action.name == "setboot").expect("shipped");
         assert!(!setboot.changes_with(&[]) && setboot.changes_with(&[String::new(), "network".to_owned()]));
     }

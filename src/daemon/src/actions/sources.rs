@@ -11,7 +11,7 @@ use ring::digest::{Context, SHA256};
 
 use super::{permissions, shipped};
 
-/// The content of longer files is not read: the leases wait meanwhile.
+/// Longer files are not read, because that would delay lease renewals.
 const READ_BYTES_MAX: u64 = 64 << 10;
 
 /// Returns the files in the two directories, and the shipped definitions.

@@ -23,7 +23,7 @@ use super::{TIMEOUT, clock, permissions};
 
 /// The flag with which the daemon's program only stops the services that are left in a runtime directory.
 pub const STOP_FLAG: &str = "--stop-services";
-/// How often to look whether a hook has ended.
+/// How often to check whether a hook has exited.
 const LOOK: Duration = Duration::from_millis(5);
 /// How much of the output of a hook that has failed is read.
 const OUTPUT_BYTES_MAX: u64 = 64 << 10;

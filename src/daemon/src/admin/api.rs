@@ -193,7 +193,7 @@ impl Api {
                 Refusal::new(ErrorCode::TimedOut, message, "increase --timeout, or check: collective status").into()
             });
         if let Answer::Whole(Response::Done(done)) = &mut answer {
-            // Commands that can find nothing to change say so themselves.
+            // Commands that can be no-ops report that themselves.
             done.changed = done.changed.or(is_change.then_some(true));
         }
         if let Answer::Whole(Response::Events(found)) = &mut answer

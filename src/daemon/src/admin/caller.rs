@@ -25,7 +25,7 @@ const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
 const DEADLINE_MAX: Duration = Duration::from_secs(3_600);
 /// How long the lookup of a user's name may take. The system may have to ask a directory server, which may be gone.
 const NAME_WITHIN: Duration = Duration::from_secs(1);
-/// How long the lookup of a user's groups may take. Nothing can stand in for them.
+/// The timeout for looking up a user's groups. There is no fallback for them.
 const GROUPS_WITHIN: Duration = Duration::from_secs(4);
 /// The interval at which the attribute writes of one client are logged. The history has each change.
 const LOGGED_EVERY: Duration = Duration::from_secs(1);
@@ -144,7 +144,7 @@ impl Caller {
     /// Identifies the sender of a request from its headers.
     pub(super) fn new<'a>(process: Arc<Process>, header: impl Fn(&str) -> Option<&'a str>) -> Self {
         let deadline = header(DEADLINE_HEADER).and_then(|value| value.parse().ok());
-        // Root could become that user anyway. Nobody else may speak for others.
+        // Root could become that user anyway. No other user may act on behalf of others.
         let person = if process.peer.uid == Some(0) { header(USER_HEADER).map(plain) } else { None };
         Self {
             person: person.filter(|person| !person.is_empty()),
@@ -192,7 +192,7 @@ impl Caller {
         }
     }
 
-    /// Returns the user of the client process, with the names of these grantees that mean them.
+    /// Returns the user of the client process, with the grantees that match that user.
     pub(super) async fn person(&self, grantees: BTreeSet<Grantee>) -> Result<Arc<Person>, Refusal> {
         if let Some((known, person)) = &*self.process.person()
             && *known == grantees

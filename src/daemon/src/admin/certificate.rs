@@ -1,4 +1,4 @@
-//! The TLS certificate of the HTTPS API: the site's own, or a self-signed one that is generated at the first start.
+//! The TLS certificate of the HTTPS API: a configured one, or a self-signed one that is generated at the first start.
 
 use std::io::Write;
 use std::net::IpAddr;
@@ -88,7 +88,7 @@ fn load([certificate, key]: &[PathBuf; 2]) -> anyhow::Result<Arc<ServerConfig>> 
     let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let config = builder.with_safe_default_protocol_versions()?.with_no_client_auth().with_single_cert(chain, private);
     let mut config = config.with_context(|| format!("cannot use the certificate {}", certificate.display()))?;
-    // A client takes unread bytes on an idle connection for its end.
+    // A client treats an idle connection with unread bytes as closed.
     config.send_tls13_tickets = 0;
     Ok(Arc::new(config))
 }

@@ -45,7 +45,7 @@ struct Unanswered {
 enum Next {
     /// A plain request, and its length.
     Plain(Box<Request>, Caller, usize),
-    /// A part of what may become one.
+    /// An incomplete request that may turn out to be plain.
     Part,
     Other,
 }
@@ -168,7 +168,8 @@ pub(super) fn as_http(response: &Response, headers: &str) -> Vec<u8> {
     // Writing to memory cannot fail.
     let _ = write!(
         bytes,
-        "HTTP/1.1 {status}\r\ncontent-type: application/json\r\nserver: {SERVER}\r\n{headers}content-length: {length}\r\ndate: {date}\r\n\r\n"
+        "HTTP/1.1 {status}\r\ncontent-type: application/json\r\nserver: {SERVER}\r\n\
+         {headers}content-length: {length}\r\ndate: {date}\r\n\r\n"
     );
     bytes.extend_from_slice(&body);
     bytes.push(b'\n');

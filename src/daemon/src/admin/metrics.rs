@@ -92,7 +92,7 @@ pub(super) fn text(status: &Status, counts: &Counts) -> String {
     let stranded = status.unmanaged.stranded as f64;
     families.one("nodes_stranded", "Number of nodes without a manager and without an available candidate", stranded);
     let states = status.machines.states.iter().map(|found| {
-        // Own monitors may print anything, and each value of a label is a series.
+        // Custom monitors may print anything, and each label value creates a series.
         let is_usual = USUAL_STATES.contains(&&*found.state);
         let state = match &found.since {
             Some(_) if found.watched => {

@@ -56,7 +56,7 @@ const STREAM_KEEP_ALIVE: Duration = Duration::from_secs(3);
 /// The connection of a request. It is missing if another server than [`serve`] runs the [`router`].
 type ClientConnection = Option<Extension<Arc<Connection>>>;
 
-/// Creates the routes for people and programs that watch over the member, which anybody may read who reaches them.
+/// Creates the monitoring routes, which need no authentication.
 pub(super) fn watching() -> Router<Api> {
     // Load balancers such as HAProxy send OPTIONS by default, and to `/` unless a path is configured.
     Router::new()
@@ -126,7 +126,8 @@ fn api_routes() -> Router<Api> {
             put(boot_relay::upload).get(boot_relay::download),
         );
     for (path, parameters, build) in VIEWS {
-        let view = move |api: State<Api>, caller: Caller, uri: Uri, filter: Result<Query<Filter>, QueryRejection>| async move {
+        type FilterQuery = Result<Query<Filter>, QueryRejection>;
+        let view = move |api: State<Api>, caller: Caller, uri: Uri, filter: FilterQuery| async move {
             let given = query_parameters(&uri);
             // A mistyped parameter of pages gets the error that lists them.
             let is_paged = given.iter().any(|name| nearest(name, ["limit", "cursor", "effective"]).is_some());

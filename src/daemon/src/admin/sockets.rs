@@ -48,7 +48,7 @@ pub struct AdminSockets {
     pub(super) admin: StdListener,
     pub(super) users: StdListener,
     pub(super) status: StdListener,
-    /// For people and programs that watch over the member, if the configuration has an address for them.
+    /// The listener for monitoring, if an address is configured for it.
     pub(super) http: Option<TcpStdListener>,
     /// The HTTPS API, if the configuration has an address for it.
     pub(super) https: Option<(TcpStdListener, ServerCertificate)>,

@@ -131,8 +131,8 @@ pub(super) async fn require_token(State(api): State<Api>, mut request: HttpReque
     let result = match bearer_token(request.headers()) {
         Some(text) => api.authenticate(&text, address).await,
         None => {
-            let hint = "set COLLECTIVE_API_TOKEN, or send the header `Authorization: Bearer TOKEN`; to create one, on a \
-                 member: collective token create NAME RIGHT";
+            let hint = "set COLLECTIVE_API_TOKEN, or send the header `Authorization: Bearer TOKEN`; to create one, on \
+                a member: collective token create NAME RIGHT";
             Err(Denied::Refused(Refusal::new(ErrorCode::Unauthenticated, "an API token is required", hint)))
         }
     };

@@ -24,14 +24,14 @@ const OS_ACTIONS: [(&str, &str); 2] = [
 const REAL_PROGRAM: &str = "command = [\"bmc\"";
 
 /// Overrides the hardware actions on all members. `dir` is the directory of the demo.
-pub(super) async fn simulate(site: &DemoMember, dir: &Path) -> Outcome {
+pub(super) async fn simulate(member: &DemoMember, dir: &Path) -> Outcome {
     let program = install(dir).map_err(words)?;
     for (action, definition) in definitions(&program) {
         let share = Request::ShareAction { action: action.into(), definition: Some(definition), dry_run: false };
-        site.ask(share).await.map_err(words)?;
+        member.ask(share).await.map_err(words)?;
     }
     // A manager without the definitions would run the real actions.
-    site.ask(Request::Converge).await.map_err(words)?;
+    member.ask(Request::Converge).await.map_err(words)?;
     let set_defaults = Request::SetAttributes {
         target: Target::Group(GroupName::new(EVERYTHING).map_err(words)?),
         assignments: DEFAULTS.map(str::to_owned).into(),
@@ -40,7 +40,7 @@ pub(super) async fn simulate(site: &DemoMember, dir: &Path) -> Outcome {
         dry_run: false,
         yes: true,
     };
-    site.ask(set_defaults).await.map_err(words)?;
+    member.ask(set_defaults).await.map_err(words)?;
     Ok("power, sensors, console and the other hardware commands work".into())
 }
 
@@ -80,12 +80,12 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn the_hardware_actions_work_on_a_simulated_node() {
         let dir = tempfile::tempdir().expect("writable");
-        let sites = [DemoMember::start(dir.path().join("mgt1"), "mgt1", None).await.expect("a member")];
-        let site = &sites[0];
-        until(async || simulate(site, dir.path()).await).await.expect("simulated");
+        let members = [DemoMember::start(dir.path().join("mgt1"), "mgt1", None).await.expect("a member")];
+        let member = &members[0];
+        until(async || simulate(member, dir.path()).await).await.expect("simulated");
         let assignments = vec!["custom.demo.health=warning: Fan 3: 1200 RPM".to_owned()];
-        site.ask(Request::DefineNodes { nodes: "n1".to_owned(), assignments }).await.expect("defined");
-        manage(&sites, &["mgt1"]).await.expect("managed");
+        member.ask(Request::DefineNodes { nodes: "n1".to_owned(), assignments }).await.expect("defined");
+        manage(&members, &["mgt1"]).await.expect("managed");
         for (line, status, output) in [
             ("power cycle", 0, "on->cycle"),
             ("shell root hostname", 0, "n1"),
@@ -107,10 +107,10 @@ mod tests {
         ] {
             let mut words = line.split(' ');
             let request = Request::run("n1", words.next().expect("an action"), words.map(str::to_owned).collect());
-            let ran = Ran::try_from(site.ask(request).await.expect(line)).expect(line);
+            let ran = Ran::try_from(member.ask(request).await.expect(line)).expect(line);
             let result = &ran.results[0];
             assert_eq!((result.status, &*result.output.join("\n")), (Some(status), output), "{line}: {result:?}");
         }
-        assert!(site.get("n1", "hardwaremanagement.passwordchanged").await.expect("readable").is_some());
+        assert!(member.get("n1", "hardwaremanagement.passwordchanged").await.expect("readable").is_some());
     }
 }

@@ -25,14 +25,14 @@ const POWERED_OFF: [&str; 5] = ["n81", "n82", "n83", "n84", "gpu11"];
 const WARNINGS: [(&str, &str); 2] = [("n55", "warning: Fan 3: 1200 RPM"), ("store7", "warning: PSU 2: no input")];
 
 /// Adds the racks, and waits until their nodes are managed.
-pub(super) async fn add(sites: &[DemoMember], dir: &Path) -> Outcome {
-    let site = &sites[0];
+pub(super) async fn add(members: &[DemoMember], dir: &Path) -> Outcome {
+    let member = &members[0];
     POWERED_OFF.iter().try_for_each(|node| hardware::power_off(dir, node))?;
     let import = Import { format: ImportFormat::Ansible, document: inventory(), dry_run: false };
-    site.ask(Request::Import(import)).await.map_err(words)?;
-    let managers = manage(sites, &NAMES).await?;
+    member.ask(Request::Import(import)).await.map_err(words)?;
+    let managers = manage(members, &NAMES).await?;
     let reason = "GPU driver upgrade".to_owned();
-    site.ask(Request::Reserve { nodes: "gpu[9-11]".into(), for_ms: 8 * 3_600_000, reason }).await.map_err(words)?;
+    member.ask(Request::Reserve { nodes: "gpu[9-11]".into(), for_ms: 8 * 3_600_000, reason }).await.map_err(words)?;
     Ok(format!("{} racks; {managers}", RACKS.len()))
 }
 

@@ -24,11 +24,11 @@ impl Rollout {
     }
 
     /// Submits the job to a member, for the nodes of the other members. Returns once the first node has begun.
-    pub(super) async fn start(&self, site: &DemoMember) -> Outcome {
+    pub(super) async fn start(&self, member: &DemoMember) -> Outcome {
         let share = Request::ShareAction { action: ACTION.into(), definition: Some(DEFINITION.into()), dry_run: false };
-        site.ask(share).await.map_err(words)?;
-        let managers = site.managers().await?;
-        let others = managers.iter().filter(|(_, manager)| manager.as_ref() != Some(&site.name));
+        member.ask(share).await.map_err(words)?;
+        let managers = member.managers().await?;
+        let others = managers.iter().filter(|(_, manager)| manager.as_ref() != Some(&member.name));
         let nodes: Vec<_> = others.map(|(node, _)| node.as_str()).collect();
         let job = JobSpec {
             nodes: nodes.join(","),
@@ -36,19 +36,19 @@ impl Rollout {
             at_once: Some(NonZeroUsize::MIN),
             ..JobSpec::default()
         };
-        site.ask(Request::SubmitJob { job: Box::new(job), idempotency_key: None }).await.map_err(words)?;
+        member.ask(Request::SubmitJob { job: Box::new(job), idempotency_key: None }).await.map_err(words)?;
         until(async || {
             let first = fs_err::read_to_string(&self.updated).map_err(words)?;
-            let job = only_job(site).await?;
+            let job = only_job(member).await?;
             Ok(format!("job {}: {} nodes, one at a time; {} has begun", job.id, nodes.len(), first.trim()))
         })
         .await
     }
 
     /// Waits until the job is done, and checks that each node was updated once.
-    pub(super) async fn finish(&self, site: &DemoMember) -> Outcome {
+    pub(super) async fn finish(&self, member: &DemoMember) -> Outcome {
         until(async || {
-            let job = only_job(site).await?;
+            let job = only_job(member).await?;
             let (JobState::Done, Some(driver)) = (job.state, job.member) else {
                 return Err(format!("the job is {}: {}", job.state.word(), job.counts.words()));
             };
@@ -62,8 +62,8 @@ impl Rollout {
     }
 }
 
-async fn only_job(site: &DemoMember) -> Result<JobReport, Failure> {
-    match site.ask(Request::Jobs { job: None, nodes: false, stale: false }).await.map_err(words)? {
+async fn only_job(member: &DemoMember) -> Result<JobReport, Failure> {
+    match member.ask(Request::Jobs { job: None, nodes: false, stale: false }).await.map_err(words)? {
         Response::Jobs(mut found) => found.jobs.pop().ok_or_else(|| "no job is stored".into()),
         _ => Err("unexpected response to jobs".into()),
     }

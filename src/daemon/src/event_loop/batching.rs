@@ -38,7 +38,7 @@ pub(super) struct Batching {
 }
 
 impl Batching {
-    /// Puts a write off until the reads that wait are answered, and the disk is ready for another group.
+    /// Defers a write until the queued reads are answered and the disk is ready for another group.
     pub(super) fn hold(&mut self, write: PendingRequest) {
         self.writes.push_back(write);
         self.writes_due.get_or_insert_with(|| Instant::now() + HELD_FOR);
@@ -68,10 +68,9 @@ impl EventLoop {
         self.batching.writes_due.is_some_and(|due| ahead() < GROUPS_AHEAD || due <= Instant::now())
     }
 
-    /// Adds what waits already to the open batch, and ends it. No batch stays open while other tasks run.
+    /// Adds the queued events to the open batch, and completes it. No batch stays open while other tasks run.
     ///
-    /// Documents that wait follow each request. A client that always has the next one ready would keep them waiting for
-    /// good.
+    /// Queued document frames are handled after each request. Otherwise a busy client would starve them.
     pub(super) fn complete_batch(&mut self, requests: &mut mpsc::Receiver<PendingRequest>, was_asked: bool) {
         let may_write = self.may_write();
         if self.batching.open.is_none() && !may_write && (!was_asked || self.bulk.is_empty()) {

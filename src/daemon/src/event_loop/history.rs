@@ -15,14 +15,14 @@ use tokio::task::JoinHandle;
 use super::{EventLoop, LoopEvent};
 use crate::handler::PendingRequest;
 
-/// How often a member looks whether it lacks something.
+/// How often a member checks for missing history.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// The longest pause while no other member has what is missing, or the disk has no room for it again and again.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 /// How long another member may take for one part.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
 
-/// When this member looks next, and what it has copied.
+/// The schedule and the progress of the history backfill.
 #[derive(Debug)]
 pub(super) struct HistoryWatch {
     pub(super) due: tokio::time::Instant,
@@ -55,12 +55,13 @@ impl HistoryWatch {
         self.task.iter().for_each(JoinHandle::abort);
     }
 
-    /// Takes in what is lost according to the disk, and returns the documents with a new loss.
+    /// Merges the losses that are recorded on disk, and returns the documents with a new loss.
     fn take_losses(&mut self, on_disk: BTreeMap<u8, u64>) -> BTreeMap<ShardId, u64> {
         let mut new = BTreeMap::new();
         for (shard, loss) in on_disk {
             let Some(shard) = ShardId::new(shard) else { continue };
-            // Numbers only rise, so a loss that was made good since the disk was read is not taken for a new one.
+            // Loss numbers only increase, so a loss that was repaired since the disk was read is not mistaken for a new
+            // one.
             if self.lost.get(&shard).is_none_or(|known| *known < loss) {
                 self.lost.insert(shard, loss);
                 new.insert(shard, loss);
@@ -83,7 +84,7 @@ fn lock(heard: &Heard) -> MutexGuard<'_, BTreeSet<(ShardId, MemberName)>> {
 struct Copying {
     own: ReadHistory,
     others: Vec<MemberName>,
-    /// The losses that a whole copy makes good.
+    /// The losses that a complete copy repairs.
     lost: BTreeMap<ShardId, u64>,
     heard: Heard,
     to_loop: mpsc::UnboundedSender<LoopEvent>,
@@ -92,17 +93,17 @@ struct Copying {
 impl EventLoop {
     /// Reports to the core which history was lost on disk since the last check.
     pub(super) fn note_losses(&mut self, on_disk: BTreeMap<u8, u64>) {
-        let losses = self.past_watch.take_losses(on_disk);
+        let losses = self.history_watch.take_losses(on_disk);
         if !losses.is_empty() {
             self.handle(Event::PastLost { losses });
         }
     }
 
     /// Begins to copy what this member lacks, unless that is under way.
-    pub(super) fn complete_past(&mut self) {
+    pub(super) fn backfill_history(&mut self) {
         self.note_losses(self.machine.found().lost_history);
         let lacking = self.core.view().documents().without_past();
-        let (watch, now) = (&mut self.past_watch, tokio::time::Instant::now());
+        let (watch, now) = (&mut self.history_watch, tokio::time::Instant::now());
         watch.due = now + LOOK_EVERY;
         if lacking.is_empty() && now > watch.copies_at + PAUSE_MAX {
             watch.pause = LOOK_EVERY;
@@ -112,7 +113,7 @@ impl EventLoop {
         if !may_copy {
             return;
         }
-        let Some(own) = self.past.clone() else { return };
+        let Some(own) = self.read_history.clone() else { return };
         if watch.task.as_ref().is_none_or(JoinHandle::is_finished) {
             watch.pause = (2 * watch.pause).min(PAUSE_MAX);
             watch.copies_at = now + watch.pause;

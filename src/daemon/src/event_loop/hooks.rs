@@ -8,7 +8,7 @@ use collective_types::time::Instant;
 
 use super::EventLoop;
 
-/// An event about another member, for whose hooks it is not known yet who runs them.
+/// An event about another member, queued until a member is selected to run its hooks.
 #[derive(Debug)]
 pub(super) struct Undecided {
     event: LoggedEvent,

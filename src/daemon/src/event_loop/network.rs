@@ -100,7 +100,13 @@ impl EventLoop {
             }
             NetEvent::Refused(refusal) => {
                 let peer = refusal.peer.map(tracing::field::display);
-                tracing::info!(peer, address = %refusal.address, dialled = refusal.dialled, "connection refused: {}", refusal.reason);
+                tracing::info!(
+                    peer,
+                    address = %refusal.address,
+                    dialled = refusal.dialled,
+                    "connection refused: {}",
+                    refusal.reason
+                );
                 if refusal.dialled {
                     self.probe_for_restored_members();
                 }

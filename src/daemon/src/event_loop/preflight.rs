@@ -29,7 +29,9 @@ impl EventLoop {
                 biased;
                 // R18: a write must not begin after its client has given up.
                 () = answer.closed() => {}
-                response = serve(&delegate, request) => drop(answer.send(response.unwrap_or_else(Response::from).into())),
+                response = serve(&delegate, request) => {
+                    drop(answer.send(response.unwrap_or_else(Response::from).into()))
+                }
             }
         });
     }

@@ -214,7 +214,7 @@ impl EventLoop {
         }
     }
 
-    /// Answers a question of another member about this one. The text goes back in pieces, like the output of an action.
+    /// Answers another member's query about this one. The response is sent in chunks, like the output of an action.
     pub(super) fn answer_member(&mut self, id: InvocationId, node: NodeName, question: Request, until: Instant) {
         let (asked, answered) = PendingRequest::internal(question, until.since(self.machine.now().boot));
         let _ = self.to_loop.send(LoopEvent::Asked(asked));
@@ -229,7 +229,7 @@ impl EventLoop {
         });
     }
 
-    /// Answers about a console outside the loop: text may take a while to come.
+    /// Serves a console request outside the event loop, because it may wait for output.
     fn look_at_console(&self, request: Request, mut answer: oneshot::Sender<Answer>) {
         let Some(consoles) = self.invoker.consoles() else {
             let refusal = Refusal::new(
@@ -328,7 +328,7 @@ impl EventLoop {
         let Some(mut snapshot) = self.core.view().snapshot_for(&plan, self.machine.now()) else {
             return self.pass_on(asked);
         };
-        self.past.iter().for_each(|past| snapshot.remember(past.clone()));
+        self.read_history.iter().for_each(|read| snapshot.remember(read.clone()));
         let to_loop = self.to_loop.clone();
         tokio::task::spawn_blocking(move || match snapshot.takeback(&change, nodes.as_deref()) {
             Ok(inventory) => {
@@ -357,7 +357,7 @@ impl EventLoop {
             return None;
         }
         let Some(mut snapshot) = self.core.view().snapshot_for(&asked.request, now) else { return Some(asked) };
-        self.past.iter().for_each(|past| snapshot.remember(past.clone()));
+        self.read_history.iter().for_each(|read| snapshot.remember(read.clone()));
         let PendingRequest { request, answer, .. } = asked;
         if snapshot.is_quick(&request) {
             let _ = answer.send(snapshot.answer(&request).into());

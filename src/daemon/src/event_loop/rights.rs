@@ -24,7 +24,7 @@ impl EventLoop {
         // A partitioned site passes the barrier with its own quorum.
         let works_at_site = request.works_at_site() && self.core.view().is_autonomous(self.machine.now().boot);
         let is_isolated = self.core.view().standing() == Standing::Isolated && !works_at_site;
-        // Administrators can read the local copy from the disk anyway. Others keep their last known rights for looking.
+        // Administrators can read the local copy from the disk anyway. Other users keep their last known read access.
         let may_be_stale = match (needs_rights, request.needs()) {
             (false, needs) => needs == Needs::Nothing || is_isolated,
             (true, _) => is_isolated && request.accepts_stale_rights(),

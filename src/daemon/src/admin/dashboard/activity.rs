@@ -51,13 +51,17 @@ fn list(log: &Log) -> Markup {
         ul {
             @for line in lines {
                 li {
-                    time datetime=(line.time) title=(text::date_time(&line.time)) { (line.time.get(11..16).unwrap_or_default()) }
+                    time datetime=(line.time) title=(text::date_time(&line.time)) {
+                        (line.time.get(11..16).unwrap_or_default())
+                    }
                     span { (entry(line)) }
                 }
             }
         }
         @if !log.silent.is_empty() {
-            p .note { "Incomplete: no response from " (text::names(log.silent.iter().map(|member| member.as_str()))) "." }
+            p .note {
+                "Incomplete: no response from " (text::names(log.silent.iter().map(|member| member.as_str()))) "."
+            }
         }
         p .note { "Full audit log: " code { "collective log --since 24h" } }
     }
@@ -80,7 +84,12 @@ fn entry(line: &LogLine) -> Markup {
         @if line.outcome == Outcome::Failed { (Tone::Critical.icon()) }
         strong { (text::sentence(&title)) }
         @if line.count > 0 && line.kind != LineKind::Member {
-            " " @if line.nodes.len() <= 24 { (text::breakable(&text::range(&line.nodes))) } @else { (node_count(line.count)) }
+            " "
+            @if line.nodes.len() <= 24 {
+                (text::breakable(&text::range(&line.nodes)))
+            } @else {
+                (node_count(line.count))
+            }
         }
         @if line.repeats > 0 { ", " (line.repeats + 1) " times" }
         @if !result.is_empty() { " " small { (result) } }

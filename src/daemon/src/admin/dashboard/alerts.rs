@@ -128,7 +128,9 @@ pub(super) fn panel(alerts: &[Alert]) -> Markup {
                 li class=(alert.tone.class()) {
                     (alert.tone.icon())
                     div {
-                        @if has_effects && alert.cause.is_some() && alert.cause == alerts[0].cause { span .tag { "Root cause" } }
+                        @if has_effects && alert.cause.is_some() && alert.cause == alerts[0].cause {
+                            span .tag { "Root cause" }
+                        }
                         strong { (text::sentence(title)) }
                         @for clause in explanation.split_terminator("; ") { p { (text::sentence(clause)) } }
                         @for detail in &alert.details { p .detail title=(detail) { (detail) } }
@@ -137,7 +139,9 @@ pub(super) fn panel(alerts: &[Alert]) -> Markup {
                 }
             }
         }
-        @if alerts.len() > ALERTS_MAX { p .note { (alerts.len() - ALERTS_MAX) " more alerts: " code { "collective status" } } }
+        @if alerts.len() > ALERTS_MAX {
+            p .note { (alerts.len() - ALERTS_MAX) " more alerts: " code { "collective status" } }
+        }
     }
 }
 
@@ -150,7 +154,9 @@ fn hint(text: &str) -> Markup {
             @let start = starts.find(|at| COMMANDS.iter().any(|command| clause[*at..].starts_with(command)));
             @let (prose, command) = clause.split_at(start.unwrap_or(clause.len()));
             @if number > 0 { "; " }
-            @for (number, part) in prose.split('`').enumerate() { @if number % 2 == 1 { code { (part) } } @else { (part) } }
+            @for (number, part) in prose.split('`').enumerate() {
+                @if number % 2 == 1 { code { (part) } } @else { (part) }
+            }
             @if !command.is_empty() { code { (command) } }
         }
     }

@@ -57,9 +57,14 @@ fn one(found: &FoundNode, stale: bool) -> Markup {
             }
             @if let Some(phase) = found.deployment {
                 dt { "Deployment" }
-                dd { span .state.(deployments::class(phase)) { (phase.word()) } small { code { "collective deploy " (node.node) } } }
+                dd {
+                    span .state.(deployments::class(phase)) { (phase.word()) }
+                    small { code { "collective deploy " (node.node) } }
+                }
             }
-            @for one in found.machine.iter().flat_map(|machine| &machine.reserved) { dt { "Reserved" } dd { (reservation(one)) } }
+            @for one in found.machine.iter().flat_map(|machine| &machine.reserved) {
+                dt { "Reserved" } dd { (reservation(one)) }
+            }
             @if let Some(note) = &found.note { dt { "Note" } dd { (note) } }
             dt { "Audit log" }
             dd { code { "collective log " (node.node) } }
@@ -78,7 +83,9 @@ fn several(found: &Found) -> Markup {
                         @for (monitor, known) in node.machine.iter().flat_map(|machine| &machine.states) {
                             div { (monitor) ": " (state(&known.state, node.machine.as_ref())) }
                         }
-                        @if node.machine.as_ref().is_some_and(|machine| !machine.reserved.is_empty()) { div { "reserved" } }
+                        @if node.machine.as_ref().is_some_and(|machine| !machine.reserved.is_empty()) {
+                            div { "reserved" }
+                        }
                         @if let Some(note) = &node.note { small { (text::cut(note, 100)) } }
                     }
                     td { (manager(node, found.stale)) }

@@ -40,7 +40,9 @@ fn summary(machines: &[DiscoveredMachine]) -> Markup {
                         td { (kind) }
                         td .nodes {
                             @if *is_unknown { "no matching node" } @else {
-                                (text::range(&noderange::fold(nodes.iter().copied().flatten().map(|node| node.as_str()))))
+                                (text::range(&noderange::fold(
+                                    nodes.iter().copied().flatten().map(|node| node.as_str())
+                                )))
                             }
                         }
                         td .number { (number(nodes.len())) }

@@ -80,7 +80,8 @@ fn top_bar(content: &Content) -> Markup {
             a .brand href="./" {
                 svg viewBox="0 0 24 24" aria-hidden="true" {
                     path d="M12 5 4.5 18h15z" {}
-                    circle cx="12" cy="5" r="3.2" {} circle cx="4.5" cy="18" r="3.2" {} circle cx="19.5" cy="18" r="3.2" {}
+                    circle cx="12" cy="5" r="3.2" {} circle cx="4.5" cy="18" r="3.2" {}
+                    circle cx="19.5" cy="18" r="3.2" {}
                 }
                 "Collective"
             }

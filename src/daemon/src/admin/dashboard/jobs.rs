@@ -19,7 +19,9 @@ pub(super) fn progress(status: &Status) -> Markup {
             @for job in jobs.iter().rev().take(SHOWN_MAX) {
                 table {
                     tr {
-                        td .state.(if job.state == JobState::Running { "busy" } else { "warning" }) { (job.state.word()) }
+                        td .state.(if job.state == JobState::Running { "busy" } else { "warning" }) {
+                            (job.state.word())
+                        }
                         td .nodes { (job.operation) " " span .whole { "(" (job.id) "):" } " " (job.counts.words()) }
                     }
                     @for nodes in failures(status, job) {

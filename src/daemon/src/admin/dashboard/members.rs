@@ -38,7 +38,9 @@ pub(super) fn panel(status: &Status, view: &View) -> Markup {
                 @for problem in problems { tr .problem { td colspan="4" { (Tone::Warning.icon()) (problem) } } }
             }
         }
-        @if members.len() > TABLE_MAX { p .note { (members.len() - TABLE_MAX) " more members: " code { "collective members" } } }
+        @if members.len() > TABLE_MAX {
+            p .note { (members.len() - TABLE_MAX) " more members: " code { "collective members" } }
+        }
         @if !status.sites.is_empty() { (sites::table(&status.sites)) }
     }
 }

@@ -21,22 +21,30 @@ pub(super) fn panel(summary: &MachineSummary) -> Markup {
                 @for found in states.iter().take(ROWS_MAX) {
                     tr {
                         th { (found.monitor) }
-                        td .state.(found.severity().unwrap_or_default()) { (found.state) @if !found.watched { " (stale)" } }
+                        td .state.(found.severity().unwrap_or_default()) {
+                            (found.state) @if !found.watched { " (stale)" }
+                        }
                         td .number { (number(found.nodes)) }
                     }
                 }
             }
-            @if states.len() > ROWS_MAX { p .note { (number(states.len() - ROWS_MAX)) " more states: " code { "collective monitor" } } }
+            @if states.len() > ROWS_MAX {
+                p .note { (number(states.len() - ROWS_MAX)) " more states: " code { "collective monitor" } }
+            }
         }
         @if !summary.reserved.is_empty() {
             h2 { "Reservations" }
             ul {
                 @for found in summary.reserved.iter().take(ROWS_MAX) {
-                    li { strong { (text::breakable(&text::range(&found.folded))) } " " (reservation(&found.reservation)) }
+                    li {
+                        strong { (text::breakable(&text::range(&found.folded))) } " " (reservation(&found.reservation))
+                    }
                 }
             }
             @if summary.reserved.len() > ROWS_MAX {
-                p .note { (number(summary.reserved.len() - ROWS_MAX)) " more reservations: " code { "collective reserve" } }
+                p .note {
+                    (number(summary.reserved.len() - ROWS_MAX)) " more reservations: " code { "collective reserve" }
+                }
             }
         }
     }

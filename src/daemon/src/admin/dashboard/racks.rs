@@ -1,4 +1,4 @@
-//! Draws the racks. A small site gets an elevation of each rack, and a large one a tile for each.
+//! Draws the racks. A small installation gets an elevation of each rack, and a large one a tile for each.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,9 @@ pub(super) fn all(overview: &Overview) -> Markup {
     let reserved = overview.nodes().filter(|node| node.is_reserved).count();
     html! {
         h2 { "Racks" small { (node_count(nodes)) } }
-        @if nodes == 0 { p .empty { "No nodes are defined yet. To import them: " code { "collective node import FILE" } } }
+        @if nodes == 0 {
+            p .empty { "No nodes are defined yet. To import them: " code { "collective node import FILE" } }
+        }
         ul .legend {
             (legend(&Tally::of(overview.nodes())))
             @if reserved > 0 { li { i .node.reserved {} "Reserved " b { (number(reserved)) } } }
@@ -49,7 +51,11 @@ pub(super) fn all(overview: &Overview) -> Markup {
             @if !place.is_empty() { h3 { (place) } }
             div .row {
                 @for (rack, tally) in row {
-                    @if draws_nodes || overview.racks.len() == 1 { (elevation(rack, tally, top)) } @else { (tile(rack, tally)) }
+                    @if draws_nodes || overview.racks.len() == 1 {
+                        (elevation(rack, tally, top))
+                    } @else {
+                        (tile(rack, tally))
+                    }
                 }
             }
         }
@@ -116,7 +122,8 @@ fn tile(rack: &Rack, tally: &Tally) -> Markup {
     let nodes = tally.count(status);
     let parts: Vec<_> = tally.0.iter().rev().map(|(status, nodes)| (status.class(), *nodes)).collect();
     html! {
-        a .summary.(class) href=(link(rack)) title={ (label(rack)) ": " (word) ", " (nodes) " of " (node_count(rack.nodes.len())) } {
+        a .summary.(class) href=(link(rack))
+            title={ (label(rack)) ": " (word) ", " (nodes) " of " (node_count(rack.nodes.len())) } {
             b { (label(rack)) } span { (number(nodes)) } (text::bar(&parts))
         }
     }
@@ -173,7 +180,8 @@ fn cell(node: &RackedNode) -> Markup {
     let (class, word) = (status.class(), status.label());
     html! {
         a .node.(class).reserved[node.is_reserved] href={ "?node=" (node.name) }
-            title={ (node.name) @if let Some(unit) = node.unit { ", U" (unit) } ": " (word) @if node.is_reserved { ", reserved" } }
+            title={ (node.name) @if let Some(unit) = node.unit { ", U" (unit) } ": " (word)
+                @if node.is_reserved { ", reserved" } }
         { span { bdi { (node.name) } } }
     }
 }

@@ -92,7 +92,7 @@ impl Search<'_> {
         C::parse(response).map_err(|refusal| refusal.message)
     }
 
-    /// Returns the nodes that a text means, and as what: a name, a group, a value, or else a part of names.
+    /// Returns the nodes that match a text, and how they match: by name, group, value, or else part of a name.
     async fn names(&self, text: &str, all: &Overview) -> Result<(String, Vec<NodeName>), String> {
         let mut equal = named(all, |name| name.eq_ignore_ascii_case(text));
         if equal.iter().any(|name| name.as_str() == text) {

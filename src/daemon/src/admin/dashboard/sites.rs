@@ -56,6 +56,8 @@ pub(super) fn table(sites: &[SiteStatus]) -> Markup {
                 }
             }
         }
-        @if sites.len() > TABLE_MAX { p .note { (sites.len() - TABLE_MAX) " more sites: " code { "collective site list" } } }
+        @if sites.len() > TABLE_MAX {
+            p .note { (sites.len() - TABLE_MAX) " more sites: " code { "collective site list" } }
+        }
     }
 }

@@ -20,8 +20,10 @@ const POWER: &str = "power";
 pub(super) fn form(selection: &Selection) -> Markup {
     html! {
         form #filter method="get" action="./#nodes" {
-            input name="filter" type="search" value=(text::cut(&selection.filter, FILTER_CHARS_MAX)) aria-label="Filter the nodes"
-                maxlength=(FILTER_CHARS_MAX) placeholder="Filter: name, rack, site, manager, state" autocapitalize="none"
+            input name="filter" type="search" value=(text::cut(&selection.filter, FILTER_CHARS_MAX))
+                aria-label="Filter the nodes"
+                maxlength=(FILTER_CHARS_MAX) placeholder="Filter: name, rack, site, manager, state"
+                autocapitalize="none"
                 autocomplete="off" spellcheck="false";
         }
     }
@@ -107,7 +109,11 @@ fn row(rack: &Rack, node: &RackedNode) -> Markup {
         tr {
             th .name { a href={ "?node=" (node.name) } title=(node.name) { (node.name) } }
             td .state.(status.class()) { (status.label()) @if node.is_reserved { " " small { "reserved" } } }
-            td { @for (_, state) in node.states.iter().filter(|(monitor, _)| monitor == POWER) { (last_state(state, node)) } }
+            td {
+                @for (_, state) in node.states.iter().filter(|(monitor, _)| monitor == POWER) {
+                    (last_state(state, node))
+                }
+            }
             td .extra {
                 @for (monitor, state) in node.states.iter().filter(|(monitor, _)| monitor != POWER) {
                     span .whole { (monitor) ": " (last_state(state, node)) } " "
@@ -128,7 +134,9 @@ fn row(rack: &Rack, node: &RackedNode) -> Markup {
             }
             td .extra.name { @if let Some(site) = &node.site { (site) } }
             td {
-                @for part in [&rack.room, &rack.row] { @if !part.is_empty() { small .extra { (text::cut(part, LABEL_MAX)) } " " } }
+                @for part in [&rack.room, &rack.row] {
+                    @if !part.is_empty() { small .extra { (text::cut(part, LABEL_MAX)) } " " }
+                }
                 (text::cut(&rack.name, LABEL_MAX)) @if let Some(unit) = node.unit { " U" (unit) }
             }
         }

@@ -236,7 +236,7 @@ fn every_node_is_drawn_even_if_positions_overlap_or_are_impossible() {
 }
 
 #[test]
-fn a_large_site_has_a_small_page_that_shows_its_one_failure() {
+fn a_large_installation_has_a_small_page_that_shows_its_one_failure() {
     let nodes = |rack: usize, size: usize, failed| {
         let condition = |number| if (rack, number) == failed { Condition::Critical } else { Condition::Ok };
         (0..size).map(|number| node(&format!("r{rack}n{number}"), None, 1, condition(number))).collect()

@@ -57,7 +57,11 @@ pub(super) fn all(status: &Status, nodes: Option<&Nodes>) -> Markup {
                 h2 { (title) (tile.tone.icon()) }
                 p .value { (tile.value) " " small { (tile.unit) } }
                 (text::bar(&tile.parts))
-                p .detail { @for part in tile.detail.split_inclusive(" · ") { span .whole { (text::sentence(part.trim_end())) } " " } }
+                p .detail {
+                    @for part in tile.detail.split_inclusive(" · ") {
+                        span .whole { (text::sentence(part.trim_end())) } " "
+                    }
+                }
             }
         }
     }
