@@ -487,7 +487,7 @@ async fn welcome(inner: Arc<Inner>, incoming: Incoming, permit: OwnedSemaphorePe
         Some((peer, Protocol::Member)) => match (inner.pins.standing(peer), inner.slot(peer)) {
             (Standing::Member, Some(slot)) => accept_member(&inner, &slot, connection, peer).await,
             (Standing::Removed(message), _) => {
-                // R8: it may have been away when it was taken off.
+                // R8: the peer may have been offline when it was removed.
                 connection.close(CloseCode::Removed.into(), &message);
                 refused(Some(peer), "it was removed from the collective, and has been notified".into());
             }

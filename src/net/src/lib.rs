@@ -8,7 +8,7 @@
 //! | [`tls`] | mutual TLS with pinned keys |
 //! | [`endpoint`] | the QUIC socket; admission control for incoming connections |
 //! | `dial` | when and where a peer is dialled |
-//! | `slot` | which of several connections to a peer becomes the link |
+//! | `peer_state` | which of several connections to a peer becomes the link |
 //! | `link` | the streams of a link, their priorities and queue limits |
 //! | `mismatches` | handshakes that failed because of a key |
 //! | `frames` | length-prefixed framing |

@@ -25,7 +25,8 @@ use collective_types::safeguards::ADDRESSES_TAKE_TURNS;
 
 /// The number of heartbeat intervals for which an address counts as recently heard.
 const RECENT_HEARTBEATS: u32 = 3;
-/// The address in use gets only one of so many signs. They show the peer that it can expect signs there later.
+/// The active address gets a heartbeat only once in this many rounds. That shows the peer that it can expect heartbeats
+/// there later.
 const HEARTBEATS_IN_USE_APART: u32 = 4;
 /// How often a link tries to leave an address that the peer does not publish. Behind a NAT, no other one works.
 const LEAVINGS_MAX: u8 = 3;
@@ -66,7 +67,7 @@ impl Place {
 enum Unanswered {
     Nothing,
     One,
-    /// More. This address has its turn since then.
+    /// Further packets were sent. This address has been tried since that time.
     More(SocketAddr, Duration),
 }
 
@@ -180,7 +181,7 @@ impl Route {
             Unanswered::More(tried, since)
                 if ADDRESSES_TAKE_TURNS.forbids(now.saturating_sub(since) >= pace.attempt) =>
             {
-                // Another network may have come back a moment ago. Neither side would know until the next regular sign.
+                // Another network may have just recovered. Neither side would notice until the next regular heartbeat.
                 self.heartbeats_due = now;
                 self.is_leaving = false;
                 Unanswered::More(self.next_after(tried, pace, now), now)
@@ -220,7 +221,7 @@ impl Route {
     fn note_heard(&mut self, from: SocketAddr, pace: Pace, now: Duration) -> Option<&mut Place> {
         let place = self.places.iter_mut().find(|place| place.address == from)?;
         if !place.was_heard_lately(pace, now) {
-            // This way is new or back, and the peer should know that as soon.
+            // This path is new or has recovered, so the peer should learn of it promptly.
             self.heartbeats_due = now;
         }
         place.heard = Some(now);

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use super::*;
 
-/// More than anything here takes, less than a person waits.
+/// A generous timeout for any step of these tests.
 const PATIENCE: Duration = Duration::from_secs(15);
 
 /// One member, with all events that were reported to it.

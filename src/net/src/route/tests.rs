@@ -15,14 +15,14 @@ fn addresses(letters: &str) -> Vec<SocketAddr> {
     letters.chars().map(address).collect()
 }
 
-/// Plays a story on a link that came up at `a`. Each step is a time in milliseconds and one of these words:
+/// Runs a script on a link that came up at `a`. Each step is a time in milliseconds and one of these words:
 ///
 /// | word | meaning |
 /// |---|---|
 /// | `=ab` | the peer publishes these addresses |
-/// | `<b`, `~b` | a packet comes from there, or a sign of life |
+/// | `<b`, `~b` | a packet comes from there, or a heartbeat |
 /// | `>b` | a packet is sent, and must go there |
-/// | `>a+bc` | the same, and signs of life must go to just these |
+/// | `>a+bc` | the same, and heartbeats must go to just these |
 #[track_caller]
 fn play(chooses: bool, story: &str) -> Route {
     let mut route = Route::new(address('a'), chooses, Duration::ZERO);
@@ -127,7 +127,7 @@ fn an_unpublished_address_is_ignored() {
 #[test]
 fn a_link_leaves_an_address_that_the_peer_does_not_publish_but_not_for_ever() {
     for chooses in [true, false] {
-        // A sign of life comes together with a packet on the old way.
+        // A heartbeat arrives together with a packet on the old path.
         play(chooses, "0 =b, 1 >a+b, 10 ~b, 10 <a, 500 <a, 501 >b, 502 <b, 503 >b");
     }
     let tries = [1, 2, 3].map(|n| format!("{n}000 ~b, {n}001 >b, {n}002 >b, {n}082 >a, {n}083 <a")).join(", ");

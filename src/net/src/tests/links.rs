@@ -4,22 +4,22 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_members_keep_one_link_a_pair_and_exchange_frames_of_every_size() {
-    let mut sites = [TestMember::start(1), TestMember::start(2), TestMember::start(3)];
-    let peers: Vec<Peer> = sites.iter().map(TestMember::as_peer).collect();
-    for site in &sites {
-        site.meet(&peers);
+    let mut members = [TestMember::start(1), TestMember::start(2), TestMember::start(3)];
+    let peers: Vec<Peer> = members.iter().map(TestMember::as_peer).collect();
+    for member in &members {
+        member.meet(&peers);
     }
-    let fingerprints: Vec<Fingerprint> = sites.iter().map(TestMember::fingerprint).collect();
-    until("all are linked", || sites.iter().all(|site| site.net.links().len() == 2)).await;
+    let fingerprints: Vec<Fingerprint> = members.iter().map(TestMember::fingerprint).collect();
+    until("all are linked", || members.iter().all(|member| member.net.links().len() == 2)).await;
     // Once each pair agrees on who dialled, all duplicate connections are closed.
     until("all agree", || {
-        let dialled = |site: &TestMember| site.net.links().iter().filter(|link| link.dialled).count();
-        sites.iter().map(dialled).sum::<usize>() == 3
+        let dialled = |member: &TestMember| member.net.links().iter().filter(|link| link.dialled).count();
+        members.iter().map(dialled).sum::<usize>() == 3
     })
     .await;
     for (at, from) in [(0, 1), (1, 2), (2, 0)] {
         let (to, big, bulk) = (fingerprints[at], vec![7; 60_000], vec![8; 500_000]);
-        let net = &sites[from].net;
+        let net = &members[from].net;
         net.send(to, Channel::Swim, Delivery::Datagram, Bytes::from_static(b"ping"));
         net.send(to, Channel::Gossip, Delivery::Datagram, big.clone().into());
         net.send(to, Channel::Sync, Delivery::Stream, bulk.clone().into());
@@ -31,7 +31,7 @@ async fn three_members_keep_one_link_a_pair_and_exchange_frames_of_every_size() 
             (Channel::Lease, vec![]),
         ]);
         while !expected.is_empty() {
-            let (sender, channel, bytes) = sites[at]
+            let (sender, channel, bytes) = members[at]
                 .expect("a frame", |event| match event {
                     NetEvent::Frame { peer, channel, bytes } => Some((*peer, *channel, bytes.clone())),
                     _ => None,
