@@ -19,14 +19,14 @@ const VALUES_DIRECTORY: &str = "receipts-values";
 /// The directory for the lines that others wrote before this member joined, and the file in it that names their
 /// collective.
 const COPIED_DIRECTORY: (&str, &str) = ("receipts-copied", "collective");
-/// The end of the files' names. Before it stands a number, which rises.
+/// The file name suffix, which follows an increasing sequence number.
 const ENDING: &str = ".jsonl";
 /// A file of this size gets no more lines.
 const FILE_BYTES: u64 = 4 << 20;
 /// How far the clocks of members may differ without a line being missed, in milliseconds.
 const CLOCKS_APART_MS: u64 = 600_000;
 
-/// How much is kept in each directory.
+/// The retention limits of each directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AuditRetention {
     /// Bytes of all files.
@@ -191,8 +191,7 @@ impl Series {
         Ok(files)
     }
 
-    /// Deletes the oldest of these files while there is too much, or they are too old. What cannot be deleted stays
-    /// until the next time.
+    /// Deletes the oldest files that exceed the size or age limit. A failed deletion is retried next time.
     fn drop_old(&self, files: Vec<(u64, PathBuf)>) {
         let sizes: Vec<_> = files.iter().map(|(_, path)| path.metadata().map_or(0, |found| found.len())).collect();
         let mut total: u64 = sizes.iter().sum();

@@ -16,7 +16,7 @@ use super::dir::{self, Make};
 const DIRECTORY: &str = "consoles";
 /// The size at which a file is full.
 const FILE_BYTES: u64 = 512 << 10;
-/// How much all files may take. Above it, those go that were not written for the longest time.
+/// The total size limit. Above it, the least recently written files are deleted.
 const ALL_BYTES: u64 = 256 << 20;
 /// A longer line is written in parts.
 const LINE_BYTES_MAX: usize = 8 << 10;
@@ -70,7 +70,7 @@ impl ConsoleWriter {
     fn end_line(&mut self, lines: &mut Vec<u8>, now: SystemTime) {
         let line = std::mem::take(&mut self.line);
         let line = line.trim_ascii_end();
-        // A line that was printed again and again, as progress is: the last state counts.
+        // Of a line that was overwritten, such as a progress bar, only the final state is logged.
         let shown = line.rsplit(|byte| *byte == b'\r').next().unwrap_or_default();
         lines.extend(format!("{} ", humantime::format_rfc3339_millis(now)).into_bytes());
         lines.extend(String::from_utf8_lossy(shown).into_owned().into_bytes());
@@ -128,7 +128,7 @@ fn paths(dir: &Path, node: &NodeName) -> (PathBuf, PathBuf) {
     (dir.join(format!("{node}.log")), dir.join(format!("{node}.log.old")))
 }
 
-/// Deletes files while there is too much.
+/// Deletes files until the total size is within the limit.
 fn drop_oldest(dir: &Path) -> io::Result<()> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(dir)? {

@@ -21,7 +21,11 @@ const LOCK_FILE: &str = "lock";
 #[non_exhaustive]
 pub enum DirError {
     /// Other users can read or write it, so its content may no longer be secret.
-    #[error("{} has unsafe permissions {mode:04o} (at most {wanted:04o} is allowed); fix them: chmod {wanted:o} {}", path.display(), path.display())]
+    #[error(
+        "{} has unsafe permissions {mode:04o} (at most {wanted:04o} is allowed); fix them: chmod {wanted:o} {}",
+        path.display(),
+        path.display()
+    )]
     TooOpen {
         /// The file or directory.
         path: PathBuf,

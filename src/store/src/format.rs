@@ -38,7 +38,7 @@ const CHANGE: u8 = 9;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Kind {
     pub(super) content: Content,
-    /// Whether it lacks what its journal has.
+    /// Whether the journal must be replayed.
     pub(super) has_journal: bool,
 }
 

@@ -17,7 +17,7 @@ use super::dir::{self, Make};
 
 /// The directory of the files, in the state directory.
 pub(super) const DIRECTORY: &str = "history";
-/// The end of the files' names. Before it stand the document and a number, which rises.
+/// The file name suffix, which follows the document and an increasing sequence number.
 const ENDING: &str = ".log";
 /// The suffix of an empty marker file, which records that changes of a document were evicted. The name begins with the
 /// document and the sequence number of the loss.
@@ -31,7 +31,7 @@ const LEVEL: Compression = Compression::new(2);
 /// Maximum size of an unpacked block in bytes.
 const BLOCK_BYTES_MAX: u64 = 1 << 30;
 
-/// How much is kept.
+/// The retention limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryLimits {
     /// Bytes of all files.
@@ -55,7 +55,7 @@ pub struct History {
     written: BTreeMap<u8, (u64, u64)>,
     /// How often each document has lost changes, as far as this run knows.
     losses: BTreeMap<u8, u64>,
-    /// Kept, because its memory takes longer to get than a block to deflate.
+    /// Reused, because allocating it takes longer than compressing a block.
     encoder: Option<DeflateEncoder<Vec<u8>>>,
 }
 
@@ -232,8 +232,7 @@ impl History {
         missing == 0
     }
 
-    /// Deletes the oldest of these files while there is too much, or they are too old. What cannot be deleted stays
-    /// until the next time.
+    /// Deletes the oldest files that exceed the size or age limit. A failed deletion is retried next time.
     fn drop_old(&self, files: Vec<HistoryFile>) {
         let aged = by_age(files);
         let mut total: u64 = aged.iter().map(|file| file.bytes).sum();
@@ -369,15 +368,15 @@ mod tests {
         assert!(!history.give_way(u64::MAX), "there is not that much");
         let all = lost(&History::in_state_dir(dir.path(), limits));
         assert_eq!(all.iter().map(|(shard, _)| *shard).collect::<Vec<_>>(), [0, 1], "the disk says whose");
-        let mend = |lost: &[(u8, u64)]| {
-            let mended = lost.iter().map(|(shard, loss)| StoredRecord::PastMended { shard: *shard, loss: *loss });
-            history.forget_losses(&mended.collect::<Vec<_>>());
+        let repair = |lost: &[(u8, u64)]| {
+            let repaired = lost.iter().map(|(shard, loss)| StoredRecord::PastMended { shard: *shard, loss: *loss });
+            history.forget_losses(&repaired.collect::<Vec<_>>());
         };
-        mend(&noted);
+        repair(&noted);
         assert_eq!(lost(&history), all, "there was a later loss");
-        mend(&all);
+        repair(&all);
         assert_eq!(lost(&history), []);
         history.note_loss(0);
-        assert!(lost(&history)[0] > all[0], "nobody takes it for one that was mended");
+        assert!(lost(&history)[0] > all[0], "nobody takes it for one that was repaired");
     }
 }

@@ -16,12 +16,12 @@ const CERTIFICATE_FILE: &str = "identity.crt";
 /// Bytes in the largest key or certificate that is read.
 const BYTES_MAX: u64 = 64 * 1024;
 
-const LOST_KEY: &str = "is damaged; restore identity.key and identity.crt from a copy of the state directory. Without a copy, a \
-     single member can get a new key with `collective recover --keep NAME`; otherwise, move the state directory \
-     away and rejoin with a new invitation";
-const LOST_CERTIFICATE: &str = "is missing, damaged or does not match the key; restore identity.key and identity.crt from a copy of the \
-     state directory. Without a copy, a single member can get a new key with `collective recover --keep NAME`; \
-     otherwise, move the state directory away and rejoin with a new invitation";
+const LOST_KEY: &str = "is damaged; restore identity.key and identity.crt from a copy of the state directory. Without \
+    a copy, a single member can get a new key with `collective recover --keep NAME`; otherwise, move the state \
+    directory away and rejoin with a new invitation";
+const LOST_CERTIFICATE: &str = "is missing, damaged or does not match the key; restore identity.key and identity.crt \
+    from a copy of the state directory. Without a copy, a single member can get a new key with `collective recover \
+    --keep NAME`; otherwise, move the state directory away and rejoin with a new invitation";
 
 /// A member's key and the certificate that carries its public half. Nothing of the key is ever printed.
 #[derive(Clone, PartialEq, Eq, derive_more::Debug)]

@@ -132,7 +132,7 @@ impl Journal {
             if let Some(file) = file_of(&content)
                 && content.len() == place.bytes()
             {
-                // The database may be an older copy. Frames of later rounds must not count for it one day.
+                // The database may be an older copy. Frames of later rounds must never be replayed into it.
                 let round = Frames::of(&content, file).map(|frame| frame.round).max().unwrap_or_default();
                 return Ok(Self::at(storage, content.len(), Mark { file, round }));
             }

@@ -115,7 +115,7 @@ pub enum StoredRecord {
         /// The changes, encoded.
         bytes: Vec<u8>,
     },
-    /// The [`History`] has again what a document had lost.
+    /// Records that a gap in a document's [`History`] has been filled.
     PastMended {
         /// The document.
         shard: u8,

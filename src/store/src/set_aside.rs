@@ -21,7 +21,7 @@ pub struct Aside {
     pub path: PathBuf,
     /// Its size.
     pub bytes: u64,
-    /// When it may go.
+    /// When it may be deleted.
     pub until: SystemTime,
 }
 
@@ -71,7 +71,7 @@ pub fn set_history_aside(state_dir: &Path, database: &Path) -> io::Result<()> {
     }
 }
 
-/// Deletes those whose time is over, and returns them. Call this only while the member has all data.
+/// Deletes the expired databases, and returns them. Call this only while the member has all data.
 ///
 /// # Errors
 /// When the directory cannot be read or written.

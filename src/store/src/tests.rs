@@ -433,9 +433,8 @@ fn a_database_corrupted_after_a_crash_reports_damage_or_loses_at_most_one_commit
     assert!(mutilate(&disk.image(), &[&before, &last], 3) > 200);
 }
 
-// The page that describes the format.
+// Compaction.
 
-/// docs/storage.md carries the hash of the code it describes. `UPDATE=1 cargo test store` updates it.
 #[test]
 fn an_almost_empty_file_is_compacted_while_idle() {
     let dir = tempfile::tempdir().expect("writable");

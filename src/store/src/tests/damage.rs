@@ -213,7 +213,7 @@ fn salvage_most(has_crashed: bool) {
 }
 
 #[test]
-fn a_copy_that_is_damaged_or_of_an_older_life_is_replaced() {
+fn a_damaged_or_outdated_metadata_copy_is_replaced() {
     let dir = written();
     let path = dir.path().join(VITAL_FILE);
     let right = std::fs::read(&path).expect("is there");
