@@ -15,7 +15,7 @@ use crate::lock;
 
 /// How many requests for nodes the daemon gets at a time, however many nodes boot.
 const IN_FLIGHT_MAX: usize = 16;
-/// How many actions it has the daemon run at a time. They wait for nodes, so they do not count against the other limit.
+/// The maximum number of concurrent actions. They wait for nodes, so they do not count against the other limit.
 const ACTIONS_MAX: usize = 16;
 /// How long the daemon may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
@@ -38,8 +38,8 @@ impl Daemon {
         Ok(Self { socket, runtime, idle: Mutex::default(), permits, actions })
     }
 
-    /// Serves the request of a node when few others are served. A thousand threads that wait here use little of their
-    /// stacks, and following the database does not wait behind them.
+    /// Serves a node's request within the concurrency limit. Waiting threads use little of their stacks, and do not
+    /// delay the thread that polls the database.
     pub(crate) fn admit<T>(&self, serve: impl FnOnce() -> T) -> T {
         let _permit = self.runtime.block_on(self.permits.acquire());
         serve()

@@ -6,7 +6,7 @@
 //! | `GET /boot/grub/MAC` | the GRUB script, for Secure Boot | the boot networks |
 //! | `GET /self/[KEY/]FILE` | a template of the node's profile, or its overlay | the boot networks |
 //! | `POST /self/[KEY/]state`, `hostkey` | a report of an installer or OS | the boot networks |
-//! | `POST /self/TICKET/sync`, `observed` | the two halves of an image's report that it is running | the boot networks |
+//! | `POST /self/TICKET/sync`, `observed` | an image's two-step report that it is running | the boot networks |
 //! | `POST /self/MAC/ticket` | a ticket for a diskless boot that began without one | the boot networks |
 //! | `GET /loaders/NAME` | a loader, for UEFI HTTP boot | anyone |
 //! | `GET /media/NODE.iso` | a CD image that leads to `/boot` without DHCP, also over HTTPS | anyone |

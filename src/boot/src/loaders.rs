@@ -1,4 +1,4 @@
-//! Finds the boot loaders: those of the distribution's packages, and the files in the site's own directory.
+//! Finds the boot loaders, in the distribution's packages and in the administrator's own directory.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -40,7 +40,7 @@ const SIGNED: [Loader; 4] = [
     ("grubaa64.efi", &["/usr/lib/grub/arm64-efi-signed/grubnetaa64.efi.signed"]),
 ];
 
-/// The known loaders that a machine has asked for in vain.
+/// The known loaders that a machine has requested but that were missing.
 static REQUESTED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
 
 /// Opens a loader for a machine.

@@ -1,7 +1,8 @@
 //! Overlays: the files that make an image the system of one node.
 //!
-//! A node gets the built-in overlay, over it the one that is stored with its profile, and then its named overlays. A file that
-//! not everyone may read is *private*: it is stored encrypted, its template sees the node's secrets, and it travels only over SSH.
+//! A node gets the built-in overlay, over it the one that is stored with its profile, and then its named overlays. A
+//! file that not everyone may read is *private*: it is stored encrypted, its template sees the node's secrets, and it
+//! travels only over SSH.
 
 pub(crate) mod builtin;
 mod conflicts;
@@ -43,7 +44,8 @@ const WAREWULF_SUFFIX: &str = ".ww";
 /// How many named overlays a node may have.
 pub const NAMED_MAX: usize = 32;
 const ROOT: &str = "root:root";
-/// The beginnings of the paths that only the collective writes: the host key that it has pinned, and the report of the boot.
+/// The beginnings of the paths that only the collective writes: the host key that it has pinned, and the report of the
+/// boot.
 const RESERVED: [&str; 6] = [
     "/etc/ssh/ssh_host_ed25519_key",
     "/etc/ssh/collective_ca.pub",
@@ -53,7 +55,8 @@ const RESERVED: [&str; 6] = [
     "/var/lib/collective-node/",
 ];
 
-/// Returns whether a path is one that no overlay may write. An overlay of release 0.5 may have such files, which are left out.
+/// Returns whether a path is one that no overlay may write. An overlay of release 0.5 may have such files, which are
+/// left out.
 pub fn is_reserved(path: &str) -> bool {
     let path = appends_to(path).unwrap_or(path);
     // A drop-in directory extends the unit, and replaces nothing.
@@ -330,7 +333,8 @@ impl Overlay {
 }
 
 impl Target<'_> {
-    /// Returns the values for these templates. The hosts and the inventory are large, so each is added only if they may use it.
+    /// Returns the values for these templates. The hosts and the inventory are large, so each is added only if they may
+    /// use it.
     pub fn input_for(&self, templates: &Texts) -> TemplateInput {
         let mut input = self.input.clone();
         if templates.values().any(|text| text.contains("hosts")) {

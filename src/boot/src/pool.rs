@@ -125,7 +125,7 @@ impl Leases {
         state.wanted.remove(&hwaddr);
     }
 
-    /// Returns the address of a machine. Without one, it has one reserved for the client's next attempt.
+    /// Returns the address of a machine. If it has none, requests a reservation for the client's next attempt.
     pub(crate) fn address_for(&self, hwaddr: [u8; 6], network: Network) -> Option<Ipv4Addr> {
         let mut state = lock(&self.0);
         let known = state.confirmed.get(&hwaddr).copied().filter(|(address, _)| network.contains(*address));

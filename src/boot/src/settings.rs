@@ -77,7 +77,7 @@ pub fn needed_programs(attributes: &Attributes) -> BTreeSet<String> {
 pub fn encryption_obstacle(profile: &OsProfile, attributes: &Attributes) -> Option<String> {
     let method = attributes.get(ENCRYPTION).filter(|method| !["", "none"].contains(&method.as_str()))?;
     let templates: Vec<_> = profile.templates.values().map(String::as_str).collect();
-    // A diskless profile and a wipe store nothing, and an installer of the site may encrypt it.
+    // A diskless profile and a wipe store nothing, and a custom installer may encrypt the disk.
     if profile.kind == ProfileKind::Diskless || profile.mode() == DeployMode::Wipe || is_read_by(&templates, ENCRYPTION)
     {
         return None;

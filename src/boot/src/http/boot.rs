@@ -34,7 +34,7 @@ const CHAIN_TIMEOUT_MS: u32 = 20_000;
 enum NoScript {
     /// The node boots from its next device.
     NextDevice(String),
-    /// This member cannot tell or cannot serve. The node tries the members this many times.
+    /// This member cannot decide or cannot serve the files. The node tries the members this many times.
     TryOthers(String, usize),
 }
 

@@ -110,7 +110,7 @@ impl<'a> NodeRequest<'a> {
         match rendered {
             Ok(text) => {
                 if profile.kind == ProfileKind::Install && !profile.reports() {
-                    // The installer needs its file more than the collective needs this note.
+                    // Serve the file even if the progress cannot be recorded.
                     let _ = self.send_report(
                         &node,
                         self.ticket.unwrap_or_default(),

@@ -1,4 +1,5 @@
-//! `GET /self/overlay.sh`: the script that configures an image for a node. It travels in clear text, so it has no private files.
+//! `GET /self/overlay.sh`: the script that configures an image for a node. It travels in clear text, so it has no
+//! private files.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -70,7 +71,7 @@ pub(super) fn script(
         && let Some(ticket) = request.ticket
         && let Ok(node) = request.node()
     {
-        // The node needs its files more than the collective needs this alert.
+        // Serve the files even if the alert cannot be recorded.
         let _ = request.send_report(
             &node,
             ticket,
@@ -86,7 +87,8 @@ fn stored_overlay(service: &Service, profile: &OsProfile) -> Result<Overlay, NoO
     Overlay::from_reader(service.store.read(file).ok_or_else(absent)?).map_err(NoOverlay::Invalid)
 }
 
-/// Returns the nodes of a noderange. With an invalid one, the node boots and trusts nobody; `deploy` has warned of that.
+/// Returns the nodes of a noderange. With an invalid one, the node boots and trusts nobody; `deploy` has warned of
+/// that.
 fn trusted_nodes(service: &Service, noderange: Option<&String>) -> Result<Vec<NodeName>, Refusal> {
     let Some(expression) = noderange.filter(|text| !text.is_empty()).cloned() else { return Ok(Vec::new()) };
     match service.daemon.call(call::Expand { expression, stale: true }) {

@@ -15,7 +15,7 @@ use crate::Service;
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
 
-/// The certificate is self-signed, because BMCs know no authority of the site, and the images contain no secrets.
+/// The certificate is self-signed, because BMCs trust no local CA, and the images contain no secrets.
 static CONFIG: LazyLock<Option<Arc<ServerConfig>>> = LazyLock::new(|| {
     let generated = rcgen::generate_simple_self_signed(["collective-boot".to_owned()]).ok()?;
     let key = PrivateKeyDer::Pkcs8(generated.signing_key.serialize_der().into());

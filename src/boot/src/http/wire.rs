@@ -42,7 +42,8 @@ impl Request {
         let target = parsed.path?;
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let body_bytes = header("content-length").map_or(Some(0), |text| text.parse().ok())?;
-        // Members read a response until the connection ends. Firmware sends its GET after a HEAD without looking.
+        // Members read a response until the connection closes. Firmware reuses the connection after a HEAD without
+        // checking that it is open.
         let is_reused = match header("connection") {
             Some(wish) => wish.eq_ignore_ascii_case("keep-alive"),
             None => parsed.version == Some(1) && (path.starts_with("/loaders/") || path.starts_with("/media/")),
@@ -145,7 +146,8 @@ fn head(status: u16, bytes: u64, keeps_alive: bool, headers: &str) -> String {
     let reason = if status < 400 { "OK" } else { "Error" };
     // A cached script could start an installer twice.
     format!(
-        "HTTP/1.1 {status} {reason}\r\nContent-Length: {bytes}\r\nCache-Control: no-store\r\nConnection: {connection}\r\n{headers}\r\n"
+        "HTTP/1.1 {status} {reason}\r\nContent-Length: {bytes}\r\nCache-Control: no-store\r\n\
+         Connection: {connection}\r\n{headers}\r\n"
     )
 }
 

@@ -83,7 +83,7 @@ mod tests {
     use super::super::tests::overlay_of;
 
     #[test]
-    fn an_id_that_changes_or_is_taken_is_named() {
+    fn a_changed_or_duplicate_account_id_is_reported() {
         let image = [("munge".to_owned(), 101), ("chrony".to_owned(), 998)].into();
         let conflicts = |path, text| overlay_of(&[(path, text)]).id_conflicts("/etc/passwd", &image);
         assert!(conflicts("/etc/passwd.append", "munge:x:101:1\nann:x:900:1\n#bob:x:900:1").is_empty());

@@ -224,7 +224,7 @@ fn lines_and_trust_go_at_once_and_files_only_with_prune() {
 }
 
 #[test]
-fn a_part_that_is_not_sent_stays() {
+fn a_sync_leaves_omitted_parts_unchanged() {
     if !can_run() {
         return;
     }

@@ -41,7 +41,8 @@ impl Rendered {
 fn a_bond_carries_its_vlan_and_gives_its_ports_the_mtu() {
     let node = render(
         "a.hwaddr=02:00:00:00:00:01 b.hwaddr=02:00:00:00:00:02 bond0.interface_names=a,b bond0.team_mode=lacp \
-         bond0.ipv4_address=10.0.0.1 bond0.ipv4_gateway=10.0.0.254 data.vlan_id=7 data.ipv4_address=10.7.0.1/16 data.mtu=9000",
+         bond0.ipv4_address=10.0.0.1 bond0.ipv4_gateway=10.0.0.254 data.vlan_id=7 \
+         data.ipv4_address=10.7.0.1/16 data.mtu=9000",
     );
     node.has("bond0.netdev", "Kind=bond Mode=802.3ad");
     node.has("bond0.network", "Address=10.0.0.1/BOOT_PREFIX Gateway=10.0.0.254 DNS=10.0.0.53 VLAN=vlan7 MTUBytes=9000");
@@ -70,8 +71,9 @@ fn the_host_configures_its_own_interfaces_and_not_that_of_its_bmc() {
 #[test]
 fn infiniband_is_found_by_its_guid_and_has_partitions_and_modes() {
     let node = render(&format!(
-        "ipv4_address=10.0.0.1 fabric.hwaddr=80:00:02:08:fe:80:00:00:00:00:00:00:{GUID} fabric.ipv4_address=10.1.0.1/16 \
-         fabric.mtu=65520 a.type=infiniband a.vlan_id=0x12 a.ipv4_address=10.2.0.1/16"
+        "ipv4_address=10.0.0.1 fabric.hwaddr=80:00:02:08:fe:80:00:00:00:00:00:00:{GUID} \
+         fabric.ipv4_address=10.1.0.1/16 fabric.mtu=65520 a.type=infiniband a.vlan_id=0x12 \
+         a.ipv4_address=10.2.0.1/16"
     ));
     node.has("fabric.network", &format!("Property=COLLECTIVE_GUID={GUID} Mode=connected IPoIB=pkey8012"));
     node.has("fabric.nmconnection", "type=infiniband transport-mode=connected mtu=65520");
