@@ -23,8 +23,9 @@ const DRIVER_PATHS: [&str; 8] = [
     "/crc32c",
 ];
 /// Further modules, and the drivers that vendors ship for kernels which lack them.
-const DRIVER_NAMES: &str = "8021q ehci_pci ehci_platform virtio_mmio virtio_net virtio_pci xen_netfront xhci_pci xhci_plat_hcd \
-    bnxt_en e1000 e1000e ena i40e iavf ice idpf igb igc ionic ixgbe mlx4_en mlx5_core qede r8125 r8168 sfc tg3";
+const DRIVER_NAMES: &str = "8021q ehci_pci ehci_platform virtio_mmio virtio_net virtio_pci xen_netfront xhci_pci \
+    xhci_plat_hcd bnxt_en e1000 e1000e ena i40e iavf ice idpf igb igc ionic ixgbe mlx4_en mlx5_core qede r8125 r8168 \
+    sfc tg3";
 /// The drivers of switch chips, whose firmware is larger than all other.
 const SWITCHES: [&str; 2] = ["/mlxsw/", "/prestera/"];
 /// The functions with which a driver creates an Ethernet device.

@@ -112,7 +112,8 @@ fn unexpected_properties_of_an_image_are_reported() {
     if !can_build() {
         return;
     }
-    let policy = "mkdir -p etc/selinux/targeted/policy; printf 'SELINUX=enforcing\\nSELINUXTYPE=targeted\\n' >etc/selinux/config";
+    let policy = "mkdir -p etc/selinux/targeted/policy; printf \
+        'SELINUX=enforcing\\nSELINUXTYPE=targeted\\n' >etc/selinux/config";
     for (script, expected) in [
         ("mkdir -p root/.ssh; echo '-----BEGIN OPENSSH PRIVATE KEY-----' >root/.ssh/id", "contains /root/.ssh/id,"),
         ("mkdir etc/munge; echo key >etc/munge/munge.key", "contains /etc/munge/munge.key,"),
