@@ -121,12 +121,12 @@ fn damaged_database(damage: impl Fn(&mut Vec<u8>)) {
 }
 
 #[test]
-fn a_database_of_garbage_is_set_aside_and_said_so() {
+fn a_corrupt_database_is_set_aside_and_reported() {
     damaged_database(|bytes| ChaCha8Rng::seed_from_u64(1).fill_bytes(bytes));
 }
 
 #[test]
-fn a_truncated_database_is_set_aside_and_said_so() {
+fn a_truncated_database_is_set_aside_and_reported() {
     damaged_database(|bytes| bytes.truncate(bytes.len() / 3));
 }
 
@@ -188,7 +188,7 @@ fn random_bytes_on_both_sockets_harm_nothing() {
 }
 
 #[test]
-fn the_status_socket_answers_who_reads_and_refuses_who_writes() {
+fn the_status_socket_serves_reads_and_refuses_writes() {
     let member = TestMember::on_loopback("mgt1");
     let socket = member.status_socket().display().to_string();
     assert_eq!(collective(&["-s", &socket, "show"]).good(), "Quorum: True\nLeader: mgt1\n");

@@ -71,7 +71,7 @@ fn an_action_runs_on_the_acting_manager_wherever_it_is_asked_for() {
 }
 
 #[test]
-fn an_action_that_fails_is_not_there_or_has_no_manager_says_so() {
+fn failed_actions_unknown_actions_and_missing_managers_are_reported() {
     let members = three();
     action(&members, "fail", "echo trouble; exit 3", "");
     members[0].ok(&["node", "define", "n1", "collective.managercandidates=mgt2"]);
@@ -88,7 +88,7 @@ fn an_action_that_fails_is_not_there_or_has_no_manager_says_so() {
 }
 
 #[test]
-fn an_action_is_stopped_when_whoever_asked_is_interrupted() {
+fn an_action_is_stopped_when_its_client_is_interrupted() {
     let members = three();
     let pid = members[0].home().join("pid");
     action(&members, "hang", &format!("echo $$ > {}; exec sleep 60", pid.display()), "");
@@ -132,7 +132,8 @@ fn actions_accept_attribute_aliases_and_report_errors_to_their_user() {
     assert_eq!(member.ok(&["run", "n1", "power", "on"]), "n1: -H 192.0.2.1 on r7\n");
     define(
         "pass",
-        "command = [\"/bin/sh\", \"-c\", \"echo $PASSWORD; echo $PASSWORD | tr h H\"]\nenv = { PASSWORD = \"{bmcpass}\" }\n",
+        "command = [\"/bin/sh\", \"-c\", \"echo $PASSWORD; echo $PASSWORD | tr h H\"]\n\
+         env = { PASSWORD = \"{bmcpass}\" }\n",
     );
     member.ok(&["attrib", "--group", "g1", "bmcpass=hu sh"]);
     assert_eq!(member.ok(&["run", "n1", "pass"]), "n1: ********\nn1: Hu sH\n", "a secret that it inherits");
@@ -257,7 +258,7 @@ fn a_hanging_action_of_a_stopped_manager_is_ended() {
 }
 
 #[test]
-fn an_action_goes_on_when_the_time_of_whoever_asked_is_over() {
+fn an_action_continues_after_its_client_times_out() {
     let members = three();
     let done = members[0].home().join("done");
     action(&members, "slow", &format!("sleep 4; echo yes > {}", done.display()), "");
@@ -344,18 +345,19 @@ fn an_action_ends_when_its_daemon_is_killed() {
 }
 
 #[test]
-fn an_action_ends_when_its_daemon_is_stopped_in_its_tracks() {
+fn an_action_ends_when_its_daemon_is_paused() {
     an_action_does_not_outlive_the_right_to_act(|member| member.pause());
 }
 
 /// Tests the main guarantee: whatever happens to the network, no two members act for a node at the same time.
 #[test]
-fn actions_through_a_cut_never_overlap_and_tokens_only_rise() {
+fn actions_never_overlap_during_a_partition_and_fencing_tokens_increase() {
     let Some(lab) = Lab::build(3) else { return };
     let members = lab.three();
     let log = members[0].home().join("acted");
     let text = format!(
-        "from=$(date +%s%N)\nsleep 0.05\necho \"$COLLECTIVE_NODE $COLLECTIVE_MEMBER $COLLECTIVE_TOKEN $from $(date +%s%N)\" >> {}",
+        "from=$(date +%s%N)\nsleep 0.05\necho \"$COLLECTIVE_NODE $COLLECTIVE_MEMBER $COLLECTIVE_TOKEN \
+         $from $(date +%s%N)\" >> {}",
         log.display()
     );
     action(&members, "mark", &text, "");

@@ -9,7 +9,7 @@ use crate::lab::Lab;
 use crate::test_member::{COLLECTIVE, PATIENCE, TestMember, settle, three, wait_for, wait_until};
 
 #[test]
-fn every_request_that_names_what_is_not_there_says_so() {
+fn requests_for_missing_objects_report_them() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n1"]);
     for words in [
@@ -106,7 +106,7 @@ fn an_unconfirmed_write_is_reported_as_indeterminate() {
 }
 
 #[test]
-fn a_daemon_that_is_stopped_is_not_waited_for_without_end() {
+fn a_request_to_a_paused_daemon_times_out() {
     let member = TestMember::on_loopback("mgt1");
     member.pause();
     let start = Instant::now();
@@ -140,7 +140,7 @@ fn events_are_listed_in_order() {
 }
 
 #[test]
-fn documents_have_the_shapes_that_others_script_against() {
+fn json_output_keeps_its_structure() {
     let members = three();
     members[0].ok(&["node", "define", "n1", "collective.managercandidates=mgt1"]);
     // The claim may be known before the record with its token.
@@ -191,7 +191,7 @@ fn the_small_commands_need_no_daemon() {
 }
 
 impl TestMember {
-    /// Returns the next command that a health finding recommends.
+    /// Returns the next command that a health check recommends.
     #[track_caller]
     fn advice(&self, code: &str) -> String {
         let status = self.json(&["status"]);
@@ -268,7 +268,7 @@ fn a_firewall_between_two_of_three_is_named_on_each_side() {
 }
 
 #[test]
-fn a_member_that_was_stopped_is_still_one_and_manages_nothing() {
+fn a_stopped_member_stays_on_the_roster_and_manages_nothing() {
     let mut members = three();
     members[0].ok(&["node", "define", "n[1-6]", "collective.managercandidates=mgt3"]);
     wait_until("mgt3 manages them", PATIENCE, || members[0].member("mgt3")["manages"] == 6);
@@ -304,7 +304,7 @@ fn a_planned_stop_causes_no_warning_and_a_change_one_line() {
 
     members[2].stop();
     let since = Instant::now();
-    // It is called in vain for so long that a member that was not stopped would cause a warning.
+    // Dials fail for long enough to cause a warning, had the stop not been planned.
     wait_until("it is called again and again", PATIENCE, || since.elapsed() > Duration::from_secs(9));
     let warnings: Vec<String> =
         members[0].log().lines().filter(|line| line.contains("WARN")).map(str::to_owned).collect();
@@ -370,7 +370,7 @@ fn watching_attributes_reports_changed_secrets_and_removed_nodes() {
 }
 
 #[test]
-fn the_demo_ends_when_it_is_told_to() {
+fn the_demo_exits_on_a_signal() {
     let mut demo = Command::new(COLLECTIVE).args(["demo", "--stay"]).stdout(Stdio::piped()).spawn().expect("a client");
     let mut reader = BufReader::new(demo.stdout.take().expect("a pipe"));
     reader.read_line(&mut String::new()).expect("a first step");

@@ -12,11 +12,11 @@ use serde_json::json;
 use crate::streams::posted;
 use crate::test_member::{PATIENCE, Plan, TestMember, three, wait_until};
 
-/// A machine that greets with the member that speaks to it, and answers each line.
+/// A mock console that prints the name of the connected member, and answers each line.
 const MACHINE: &str = "script = '''\n#!/bin/sh\necho \"$COLLECTIVE_MEMBER is connected\"\n\
                        while read -r line; do echo \"machine: $line\"; done\n'''\nterminal = true\n";
 
-/// Somebody at a console.
+/// A user who is attached to a console.
 pub(crate) struct Visitor {
     child: Child,
     keys: Option<ChildStdin>,
@@ -75,7 +75,7 @@ fn a_console_is_shared_recorded_and_follows_its_node() {
     first.sees("mgt1 is connected");
     first.type_line("h\u{e9}llo");
     first.sees("machine: h\u{e9}llo");
-    // Who comes later sees what was printed, and cannot type without taking the keyboard.
+    // A user who attaches later sees the earlier output, and cannot type without taking the keyboard.
     let second = Visitor::enter(&members[0], &["--watch", "n1"]);
     second.sees("machine: h\u{e9}llo");
     let refused = members[0].run_with(&["console", "n1"], "ignored\n");
@@ -132,7 +132,7 @@ fn a_rename_closes_a_console_and_says_why() {
 }
 
 #[test]
-fn without_a_terminal_what_is_typed_is_answered_and_the_command_ends() {
+fn a_console_without_a_terminal_answers_its_input_and_exits() {
     let member = TestMember::on_loopback("mgt1");
     share_machine(std::slice::from_ref(&member));
     member.ok(&["node", "define", "n1"]);
@@ -148,7 +148,7 @@ fn without_a_terminal_what_is_typed_is_answered_and_the_command_ends() {
     });
     assert_eq!(member.run(&["console", "n2"]).code, 105);
 
-    // Without anybody, it is open only if it is to be recorded all the time.
+    // Without users, the console stays open only if continuous logging is enabled.
     let greetings = || member.ok(&["console", "--log", "n1"]).matches("mgt1 is connected").count();
     assert_eq!(greetings(), 1);
     member.ok(&["attrib", "n1", "console.logging=full"]);

@@ -95,7 +95,7 @@ fn a_member_alone_never_starts_without_its_data() {
 }
 
 #[test]
-fn a_member_alone_without_a_copy_goes_on_with_what_can_be_read() {
+fn a_single_member_without_a_backup_continues_with_salvaged_data() {
     let mut member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n[1-200]", "custom.x=1"]);
     member.stop();
@@ -200,7 +200,7 @@ fn root_recovers_a_directory_of_the_daemons_user_and_leaves_it_everything() {
 }
 
 #[test]
-fn a_member_that_is_called_otherwise_than_configured_says_so() {
+fn a_member_name_that_differs_from_the_configuration_is_reported() {
     let mut member = TestMember::on_loopback("mgt1");
     member.stop();
     let mut copy = Plan::new("mgt2").prepare();

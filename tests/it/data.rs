@@ -36,7 +36,7 @@ fn a_value_set_on_one_member_is_read_on_every_other() {
 }
 
 #[test]
-fn groups_hand_their_values_down_on_every_member() {
+fn nodes_inherit_group_values_on_every_member() {
     let members = three();
     members[0].ok(&["node", "define", "n[1-3]"]);
     members[0].ok(&["group", "define", "rack1", "custom.rack=one", "custom.power=a"]);
@@ -71,7 +71,7 @@ impl TestMember {
 }
 
 #[test]
-fn an_inventory_of_ansible_is_taken_in_and_every_node_gets_a_manager() {
+fn an_ansible_inventory_is_imported_and_every_node_gets_a_manager() {
     let members = three();
 
     let dry = members[1].ok(&["node", "import", INVENTORY, "--dry-run"]);
@@ -142,7 +142,7 @@ fn concurrent_writers_lose_nothing() {
 }
 
 #[test]
-fn a_write_that_touches_many_nodes_must_be_insisted_on() {
+fn a_write_to_many_nodes_needs_confirmation() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n[1-501]"]);
 
@@ -251,7 +251,7 @@ fn a_new_name_with_dashes_is_one_name() {
 }
 
 #[test]
-fn a_dry_run_says_what_would_be() {
+fn a_dry_run_reports_the_planned_changes() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n[1-2]", "custom.x=1"]);
     member.ok(&["group", "define", "rack1"]);
@@ -270,7 +270,7 @@ fn a_dry_run_says_what_would_be() {
 }
 
 #[test]
-fn a_node_keeps_all_that_is_known_of_it_under_another_name() {
+fn a_renamed_node_keeps_its_data() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["group", "define", "rack1", "custom.row=7"]);
     member.ok(&["node", "define", "n[1-2]", "groups=rack1", "custom.x=1", "collective.managercandidates=mgt1"]);
@@ -300,7 +300,7 @@ fn a_node_keeps_all_that_is_known_of_it_under_another_name() {
 }
 
 #[test]
-fn a_group_keeps_its_nodes_and_values_under_another_name() {
+fn a_renamed_group_keeps_its_nodes_and_values() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["group", "define", "rack[1-2]", "custom.row=7", "secret.hardwaremanagementpassword=hush-7"]);
     member.ok(&["node", "define", "n[1-3]", "groups=rack2,rack1"]);
@@ -340,7 +340,7 @@ fn one_value_is_one_line_whatever_it_holds() {
 }
 
 #[test]
-fn a_file_of_assignments_may_have_several_a_line() {
+fn a_file_may_have_several_assignments_per_line() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n1"]);
     let file = "# for n1\ncustom.x=1 custom.y=2\ncustom.note=\"two words\" custom.z=3\n";

@@ -26,7 +26,7 @@ fn next_holder(lab: &Lab, former: Option<usize>) -> usize {
 }
 
 #[test]
-fn an_address_follows_the_manager_through_a_drain_a_cut_a_hang_and_a_crash() {
+fn a_virtual_ip_follows_the_manager_through_a_drain_a_partition_a_hang_and_a_crash() {
     let Some(lab) = Lab::build(3) else { return };
     let mut members = lab.three();
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/examples/service.d/address");

@@ -124,7 +124,7 @@ fn changes_are_listed_and_undone_and_earlier_values_shown() {
 }
 
 #[test]
-fn a_backup_gives_back_some_nodes_or_everything_elsewhere() {
+fn a_backup_restores_selected_nodes_or_everything_in_another_collective() {
     let member = prepared("mgt1");
     member.ok(&["attrib", "n1", "bmcpass=hush-1"]);
     let (saved, groups) = (everything(&member), member.ok(&["group", "list"]));
@@ -173,7 +173,7 @@ fn a_restore_of_some_nodes_leaves_the_groups_of_others_alone() {
     assert!(member.attribute("n1", "custom.text").is_some_and(|text| text.starts_with("a \"b\"")));
     assert_eq!(member.attribute("n2", "location.rack").as_deref(), Some("r9"), "nobody asked for it");
 
-    // What is gone is made again; a dry run says so, and changes nothing.
+    // Undo recreates what was removed. A dry run reports that, and changes nothing.
     member.ok(&["group", "remove", "rack1"]);
     let dry = member.ok(&["restore", file, "--dry-run"]);
     assert!(dry.contains("group rack1: created") && dry.contains("node n2: groups=rack1"), "{dry}");
@@ -184,7 +184,7 @@ fn a_restore_of_some_nodes_leaves_the_groups_of_others_alone() {
 }
 
 #[test]
-fn a_group_that_followed_a_noderange_does_so_again() {
+fn a_dynamic_group_is_restored_with_its_noderange() {
     let member = prepared("mgt1");
     let saved = everything(&member);
     let file = member.home().join("backup.tar");
@@ -261,7 +261,7 @@ fn a_member_without_quorum_backs_up_and_shows_its_local_copy() {
 }
 
 #[test]
-fn a_group_gets_its_nodes_from_its_own_side() {
+fn group_membership_can_be_set_on_the_group() {
     let member = prepared("mgt1");
     member.ok(&["group", "define", "gpu", "nodes=n[1-2]"]);
     assert_eq!(member.attribute("n1", "groups").as_deref(), Some("gpu,rack1"));
@@ -273,7 +273,7 @@ fn a_group_gets_its_nodes_from_its_own_side() {
 }
 
 #[test]
-fn a_backup_is_of_one_moment_while_nodes_are_renamed_and_changed() {
+fn a_backup_is_consistent_during_concurrent_renames_and_writes() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n[1-20]", "custom.round=0"]);
     let folder = member.home().join("backups");
@@ -338,7 +338,7 @@ fn a_backup_has_every_write_that_was_acknowledged_before_it() {
 }
 
 #[test]
-fn a_command_that_changed_many_says_how_to_undo_it_and_that_works() {
+fn a_bulk_change_prints_a_working_undo_command() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["group", "define", "gpu", "bmcpass=hush"]);
     member.ok(&["node", "define", "g[1-4]", "groups=gpu", "custom.owner=ann"]);
@@ -395,7 +395,7 @@ fn compacted_changes_are_in_the_history_after_a_restart_and_on_a_new_member() {
     member.ok(&["attrib", "undo", "n1"]);
     assert_eq!(member.attribute("n1", "custom.text"), Some(text(10)));
 
-    // What another one had by itself is no part of the history here.
+    // A member's changes from before it joined are not part of this history.
     let other = TestMember::on_loopback("mgt2");
     other.ok(&["node", "define", "n1"]);
     for number in 90..95 {
@@ -414,7 +414,7 @@ fn compacted_changes_are_in_the_history_after_a_restart_and_on_a_new_member() {
 }
 
 #[test]
-fn a_history_that_gave_way_to_a_full_disk_is_missed_and_comes_back() {
+fn history_evicted_by_a_full_disk_is_reported_and_backfilled() {
     let [one, mut two] = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     two.join(&one);
     settle(&[&one, &two]);

@@ -4,7 +4,7 @@ use crate::test_member::{Output, TestMember};
 
 const GUESTS: &[u8] = b"VM,Host,Kommentar,Passwort,Cabinet\nweb,hv1,old,hush-1,7\ndb,hv1,new,hush-2,8\n";
 
-/// Runs the command that an answer names behind these words.
+/// Runs the command that follows these words in the output.
 #[track_caller]
 fn run_named(member: &TestMember, answer: &Output, words: &str) {
     let command = answer.stderr.lines().find_map(|line| line.strip_prefix(words)?.strip_prefix(": collective "));
@@ -12,7 +12,7 @@ fn run_named(member: &TestMember, answer: &Output, words: &str) {
 }
 
 #[test]
-fn the_reading_is_short_and_shows_guesses_but_no_secrets() {
+fn the_column_mapping_is_short_and_shows_guesses_but_no_secrets() {
     let member = TestMember::on_loopback("mgt1");
     let shown = member.import("vms.csv", GUESTS, &["--dry-run"]).stderr;
     let words = shown.split_whitespace().collect::<Vec<_>>().join(" ");

@@ -29,17 +29,36 @@ impl TestMember {
 /// The same two nodes in many formats. Each file is imported on its own member, and all members then hold the same
 /// data.
 #[test]
-fn every_format_says_the_same() {
+fn every_format_imports_the_same_data() {
     let utf16: Vec<u8> =
         "\u{feff}Name;Group;Rack\r\nweb1;web;r1\r\nweb2;web;r1\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
     let files: [(&str, &[u8]); 8] = [
-        ("list.json", br#"{"_meta": {"hostvars": {"web1": {"location.rack": "r1"}, "web2": {"location.rack": "r1"}}}, "web": {"hosts": ["web1", "web2"]}}"#),
+        (
+            "list.json",
+            concat!(
+                r#"{"_meta": {"hostvars": {"web1": {"location.rack": "r1"}, "web2": {"location.rack": "r1"}}}, "#,
+                r#""web": {"hosts": ["web1", "web2"]}}"#,
+            )
+            .as_bytes(),
+        ),
         ("hosts.yml", b"all:\n  children:\n    web:\n      hosts:\n        web[1:2]:\n          location.rack: r1\n"),
         ("hosts.ini", b"[web]\nweb[1:2] location.rack=r1\n"),
         ("hosts.csv", b"node,groups,location.rack\rweb1,web,r1\rweb2,web,r1\r"),
         ("excel.csv", &utf16),
-        ("main.json", br#"{"nodegroups": {"web": {}}, "nodes": {"web1": {"groups": ["web"], "location.rack": {"value": "r1"}}, "web2": {"groups": ["web"], "location.rack": {"value": "r1"}}}}"#),
-        ("lsdef.stanza", b"web1:\n    objtype=node\n    groups=all,web\n    rack=r1\n\nweb2:\n    objtype=node\n    groups=all,web\n    rack=r1\n"),
+        (
+            "main.json",
+            concat!(
+                r#"{"nodegroups": {"web": {}}, "nodes": {"web1": {"groups": ["web"], "#,
+                r#""location.rack": {"value": "r1"}}, "web2": {"groups": ["web"], "#,
+                r#""location.rack": {"value": "r1"}}}}"#,
+            )
+            .as_bytes(),
+        ),
+        (
+            "lsdef.stanza",
+            b"web1:\n    objtype=node\n    groups=all,web\n    rack=r1\n\n\
+            web2:\n    objtype=node\n    groups=all,web\n    rack=r1\n",
+        ),
         ("genders", b"web[1-2] web,rack=r1\n"),
     ];
     let member = TestMember::on_loopback("mgt1");
@@ -238,7 +257,10 @@ fn no_format_stores_a_value_that_attrib_refuses() {
         ("export.json", r#"{"nodegroups": {}, "nodes": {"n1": {"NAME": {"value": "VALUE"}}}, "collective": {}}"#),
         (
             "ansible.json",
-            r#"{"_meta": {"hostvars": {"n1": {}}, "collective": {"hosts": {"n1": {"NAME": "VALUE"}}}}, "all": {"hosts": ["n1"]}}"#,
+            concat!(
+                r#"{"_meta": {"hostvars": {"n1": {}}, "collective": {"hosts": {"n1": {"NAME": "VALUE"}}}}, "#,
+                r#""all": {"hosts": ["n1"]}}"#,
+            ),
         ),
     ];
     let member = TestMember::on_loopback("mgt1");

@@ -16,7 +16,7 @@ fn indexes(member: &TestMember, nodes: &str) -> String {
 }
 
 #[test]
-fn a_node_keeps_its_number_and_no_other_gets_it() {
+fn a_node_index_is_stable_and_unique() {
     let member = TestMember::on_loopback("mgt1");
     ok(&member, "node define n[1-3]");
     let backup = member.home().join("backup.tar").display().to_string();

@@ -15,7 +15,7 @@ use crate::test_member::{PATIENCE, clean, run, wait_for};
 const BMC: &str = env!("CARGO_BIN_EXE_bmc");
 pub(crate) const PASSWORD: &str = "hush-ipmi";
 
-/// The addresses of the controller, of another one behind it, and of one that is not there.
+/// The addresses of the BMC, of a satellite controller, and of a missing controller.
 const MAIN: u8 = 0x20;
 const BEHIND: u8 = 0x2c;
 const NOBODY: u8 = 0x30;
@@ -26,9 +26,9 @@ struct Sensor {
     name: &'static str,
     owner: u8,
     logical_unit: u8,
-    /// What it belongs to, and which of them.
+    /// The entity ID and instance.
     entity: [u8; 2],
-    /// What it watches, and the kind of its readings.
+    /// The sensor type and the reading type.
     class: [u8; 2],
     /// The three bytes of its unit and that of its curve; none for a compact record.
     form: Option<[u8; 4]>,
@@ -169,7 +169,7 @@ fn numbers(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:#04x}")).collect::<Vec<_>>().join(" ")
 }
 
-/// A simulated controller. It ends when it is dropped.
+/// A simulated BMC, which stops when it is dropped.
 pub(crate) struct Simulator {
     process: Child,
     port: String,
@@ -271,7 +271,7 @@ pub(crate) fn is_missing(program: &str) -> bool {
     is_missing
 }
 
-/// What a program says about a sensor, in the words of `bmc`.
+/// A sensor reading from any of the programs, in the terms of `bmc`.
 #[derive(Debug, Default, PartialEq)]
 struct Said {
     /// In hundredths, as `ipmi-sensors` prints it, and its unit.

@@ -27,7 +27,8 @@ impl Machines {
             "cd {}; call=$(echo $COLLECTIVE_NODE $*); echo \"$call\" >>calls\n\
              while [ -e \"hold $call\" ]; do sleep 0.05; done\n\
              [ -e \"fail $call\" ] && {{ echo broken >&2; exit 3; }}\n\
-             case $* in 'power reset' | 'power on') [ -e \"stuck $COLLECTIVE_NODE\" ] || touch \"reset $COLLECTIVE_NODE\" ;; esac\n\
+             case $* in 'power reset' | 'power on') [ -e \"stuck $COLLECTIVE_NODE\" ] || touch \"reset \
+             $COLLECTIVE_NODE\" ;; esac\n\
              echo ok",
             dir.display()
         );

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::test_member::{PATIENCE, Plan, TestMember, assemble, clean, collective, run, settle, three, wait_until};
 
 #[test]
-fn the_line_of_the_man_page_joins_three_members_that_all_show_one_another() {
+fn the_man_page_command_joins_three_members_that_list_each_other() {
     let members = ["mgt1", "mgt2", "mgt3"].map(TestMember::on_loopback);
     members[0].shows("Quorum: True\nLeader: mgt1\n");
 
@@ -66,7 +66,7 @@ fn the_token_comes_alone_on_stdout_and_goes_in_without_the_command_line() {
 }
 
 #[test]
-fn a_token_that_was_used_expired_or_revoked_opens_nothing_and_says_so() {
+fn a_used_expired_or_revoked_token_is_rejected() {
     let [one, two, late] = ["mgt1", "mgt2", "mgt4"].map(TestMember::on_loopback);
     let address = one.address();
     let token = one.ok(&["invite", "mgt2"]);
@@ -98,7 +98,7 @@ fn a_token_that_was_used_expired_or_revoked_opens_nothing_and_says_so() {
 }
 
 #[test]
-fn a_wrong_token_opens_nothing_and_says_so() {
+fn an_invalid_token_is_rejected() {
     let [one, other, late] = ["mgt1", "mgt9", "mgt2"].map(TestMember::on_loopback);
     let (address, elsewhere) = (one.address(), other.address());
     let token = one.ok(&["invite", "mgt2"]).trim().to_owned();
@@ -129,7 +129,7 @@ fn a_wrong_token_opens_nothing_and_says_so() {
 }
 
 #[test]
-fn a_token_names_its_holder() {
+fn the_token_determines_the_member_name() {
     let [one, late] = ["mgt1", "mgt7"].map(TestMember::on_loopback);
 
     // The name in the token counts, because the inviter decides it.

@@ -182,7 +182,7 @@ fn a_member_that_joins_brings_no_changes_of_its_own_database() {
 }
 
 #[test]
-fn the_log_has_no_secrets_and_the_page_has_no_users_and_no_attributes() {
+fn the_log_omits_secrets_and_the_dashboard_omits_users_and_attributes() {
     let member = TestMember::on_loopback("mgt1");
     share_light(&member);
     member.ok(&["node", "define", "n10", "bmcpass=hush-one"]);

@@ -17,7 +17,7 @@ impl Drop for Daemon {
 }
 
 #[test]
-fn a_part_of_the_program_can_have_its_own_level() {
+fn a_module_can_have_its_own_log_level() {
     let mut members = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     assemble(&members);
     let seed = members[1].address();

@@ -77,7 +77,7 @@ fn power_waits_for_no_inventory_and_insisting_changes_wait_for_each_other() {
     waiting.push(begin(&member, &["sensors", "n1"]));
     wait_until("its sensors are asked for", PATIENCE, || member.log().contains(r#""action":"sensors""#));
     waiting.push(begin(&member, &["inventory", "n[2-140]"]));
-    // One of the 128 places is that of the sensors.
+    // The sensor query occupies one of the 128 slots.
     wait_until("all places are taken", PATIENCE, || calls(&member, "inventory").len() == 127);
 
     assert_eq!(member.ok(&["power", "--timeout", "20s", "n1", "on"]), "n1: on\n");
@@ -179,7 +179,7 @@ fn the_commands_of_confluent_reach_the_bmc() {
     assert_eq!(confluent(&member, "nodeboot n2 hd").code, 1);
     assert_eq!(calls(&member, "n2"), ["n2 bootdev hd"], "it would start from another device");
 
-    // A site's own action, which knows neither of the words.
+    // A custom action, which supports neither argument.
     action(std::slice::from_ref(&member), "setboot", "echo own $1", ", \"{0}\"");
     assert_eq!(member.ok(&["setboot", "n1", "pxe"]), "n1: own pxe\n");
     assert_eq!(member.ok(&["setboot", "-u", "n1", "network"]), "n1: own network\n");
@@ -301,8 +301,12 @@ esac"#;
     }
 
     // The configuration of ssh has a HostName for n2.
-    let ssh = r#"for last; do :; done
-if [ "$1" != -G ]; then shift 8; echo "$*"; elif [ $last = n2 ]; then echo hostname gate; else echo hostname $last; fi"#;
+    let ssh = concat!(
+        r#"for last; do :; done"#,
+        "\n",
+        r#"if [ "$1" != -G ]; then shift 8; echo "$*"; elif [ $last = n2 ]; then echo hostname gate; "#,
+        r#"else echo hostname $last; fi"#,
+    );
     script(&member.home().join("bin/ssh"), ssh);
     assert_eq!(
         member.ok(&["shell", "n1,n2,n4", "id"]),

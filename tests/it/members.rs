@@ -48,7 +48,7 @@ fn s12_a_member_deleted_while_it_was_away_is_told_stops_and_explains() {
 }
 
 #[test]
-fn deleting_a_live_member_must_be_insisted_on_and_is_final_at_once() {
+fn deleting_a_live_member_needs_confirmation_and_is_final_at_once() {
     let members = three();
     define_nodes(&members);
     let text = members[0].refuses(&["delete", "mgt2"], 107);
@@ -155,7 +155,7 @@ fn one_manual_address_reconnects_all_members_and_persists() {
 }
 
 #[test]
-fn a_member_gets_another_name_and_what_names_it_follows() {
+fn renaming_a_member_updates_references_to_it() {
     let members = three();
     members[0].ok(&["node", "define", "n[1-2]", "collective.manager=mgt3"]);
     members[0].ok(&["node", "define", "n3", "collective.managercandidates=mgt3,mgt1"]);
@@ -176,7 +176,7 @@ fn a_member_gets_another_name_and_what_names_it_follows() {
 }
 
 #[test]
-fn what_is_there_is_told_and_not_made_anew() {
+fn existing_state_is_reported_and_not_recreated() {
     let [one, two] = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     let key = two.member("mgt2")["fingerprint"].clone();
     assert!(two.ok(&["init"]).contains("mgt2 is already initialized"));
@@ -192,7 +192,7 @@ fn what_is_there_is_told_and_not_made_anew() {
 }
 
 #[test]
-fn a_member_that_wants_no_vote_gets_one_by_order_only() {
+fn a_nonvoting_member_gets_a_vote_only_by_an_explicit_command() {
     let one = TestMember::on_loopback("mgt1");
     let two = Plan::new("mgt2").prepare();
     let mut daemon = two.daemon().arg("--no-volunteer").stderr(std::process::Stdio::null()).spawn().expect("it starts");
@@ -463,7 +463,7 @@ fn voters(member: &TestMember) -> Vec<String> {
 }
 
 #[test]
-fn so_many_members_vote_as_are_wanted_and_a_dead_one_is_replaced() {
+fn the_voter_count_matches_its_target_and_a_dead_voter_is_replaced() {
     let mut members = ["mgt1", "mgt2", "mgt3", "mgt4", "mgt5"].map(TestMember::on_loopback);
     for member in &members[1..4] {
         member.join(&members[0]);
@@ -477,7 +477,10 @@ fn so_many_members_vote_as_are_wanted_and_a_dead_one_is_replaced() {
     wait_until("three vote", PATIENCE, || voters(&members[2]) == ["mgt1", "mgt2", "mgt3"]);
     let said = members[3].ok(&["voters"]);
     assert!(said.contains("mgt4 is eligible for a vote") && said.contains("mgt5 has no vote"), "{said}");
-    members[3].shows("Quorum: True\nLeader: mgt1\nActive collective members:\n    mgt2\n    mgt3\n    mgt4 (nonvoting)\n    mgt5 (nonvoting)\n");
+    members[3].shows(
+        "Quorum: True\nLeader: mgt1\nActive collective members:\n    mgt2\n    mgt3\n    mgt4 \
+        (nonvoting)\n    mgt5 (nonvoting)\n",
+    );
 
     members[1].kill();
 

@@ -110,7 +110,7 @@ fn alerts_fire_for_the_faults_that_they_name() {
 }
 
 #[test]
-fn alerts_and_dashboard_use_metrics_that_there_are() {
+fn alerts_and_dashboard_use_only_existing_metrics() {
     let members = [TestMember::on_loopback("mgt1"), TestMember::on_loopback("mgt2")];
     assemble(&members);
     let action = members[0].home().join("actions.d/nothing.toml");
@@ -120,7 +120,7 @@ fn alerts_and_dashboard_use_metrics_that_there_are() {
     members[0].ok(&["run", "n1", "nothing"]);
     let has_round_trip = || get(&members[0], "/metrics").contains("collective_peer_round_trip_seconds{");
     wait_until("a round trip was measured", PATIENCE, has_round_trip);
-    // Two members can lose none, which is a finding.
+    // Two members tolerate no failure, which raises an alert.
     let text = get(&members[0], "/metrics");
     let found = names(&text);
     for file in ["alerts.yml", "dashboard.json"] {
@@ -155,7 +155,7 @@ fn actions_that_never_succeed_are_counted_from_zero() {
 }
 
 #[test]
-fn the_page_says_what_status_says_and_finds_a_node() {
+fn the_dashboard_matches_the_status_and_finds_a_node() {
     let mut members = three();
     members[0].ok(&["node", "define", "n[1-4]", "custom.owner=Anna"]);
     members[0].ok(&["wait", "--managed", "--converged"]);

@@ -45,7 +45,7 @@ fn of_two_groups_that_get_one_name_the_second_is_refused_and_keeps_its_nodes() {
 }
 
 #[test]
-fn of_three_orders_that_end_one_name_only_the_first_counts() {
+fn only_one_of_three_concurrent_renames_or_removals_succeeds() {
     let members = three();
     members[0].ok(&["node", "define", "n[1-8]"]);
     for round in 1..=8 {

@@ -87,12 +87,12 @@ fn cut_and_heal(cut: usize) {
 }
 
 #[test]
-fn s1_a_cut_leader_locks_down_and_nothing_is_lost() {
+fn s1_a_partitioned_leader_locks_down_and_nothing_is_lost() {
     cut_and_heal(0);
 }
 
 #[test]
-fn a_cut_follower_locks_down_and_nothing_is_lost() {
+fn a_partitioned_follower_locks_down_and_nothing_is_lost() {
     cut_and_heal(2);
 }
 

@@ -19,7 +19,7 @@ pub(crate) fn lines_of(file: &Path) -> Vec<String> {
     std::fs::read_to_string(file).unwrap_or_default().lines().map(str::to_owned).collect()
 }
 
-/// Defines the action `work`, which notes its node and member, and ends once a gate is there. Returns both files.
+/// Defines the action `work`, which logs its node and member, and exits once a gate file exists. Returns both files.
 fn work(members: &[TestMember]) -> (PathBuf, PathBuf) {
     let (begun, gate) = (members[0].home().join("begun"), members[0].home().join("gate"));
     let note = format!("echo $COLLECTIVE_NODE $COLLECTIVE_MEMBER >>{}", begun.display());
@@ -104,13 +104,13 @@ fn at_a_terminal_it_names_what_it_would_hit_and_asks() {
 }
 
 #[test]
-fn a_yes_holds_for_the_machines_that_were_shown() {
+fn a_confirmation_applies_only_to_the_listed_nodes() {
     let members = [TestMember::on_loopback("mgt1")];
     let (member, switched) = (&members[0], members[0].home().join("switched"));
     action(&members, "flash", &format!("echo $COLLECTIVE_NODE >>{}", switched.display()), "");
     managed(member, "n[1-4]", &[]);
     member.ok(&["attrib", "n[1-3]", "custom.state=old"]);
-    // Without root, the user cannot be somebody else; an action under way holds back everybody.
+    // Only root can act as another user, but a running action blocks all users.
     let go = member.home().join("go");
     action(&members, "hold", &format!("until [ -e {} ]; do sleep 0.05; done", go.display()), "");
     let holding = begin_at_terminal(member, "run n3 hold");

@@ -88,7 +88,7 @@ fn the_plan_counts_a_member_whose_drain_ended_a_moment_before() {
 }
 
 #[test]
-fn nodes_with_a_preferred_manager_or_an_order_go_home() {
+fn rebalancing_returns_nodes_to_their_preferred_managers() {
     let members = three();
     members[0].ok(&[
         "node",

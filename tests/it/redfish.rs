@@ -110,7 +110,8 @@ fn a_signal_closes_the_session_while_a_request_is_pending() {
 #[test]
 fn json_and_csv_keep_values_that_their_lines_make_ambiguous() {
     let system = json!({
-        "PowerState": "On", "BiosVersion": "U1: 2.0", "PartNumber": "P7", "Links": {"Chassis": [{"@odata.id": "/chassis"}]},
+        "PowerState": "On", "BiosVersion": "U1: 2.0", "PartNumber": "P7",
+        "Links": {"Chassis": [{"@odata.id": "/chassis"}]},
         "ProcessorSummary": {"Count": 2, "Model": "Z80, 4"}, "MemorySummary": {"TotalSystemMemoryGiB": 64},
     });
     let service = Service::serve(move |request| {

@@ -294,7 +294,7 @@ exec sh -c "$3""#;
 }
 
 #[test]
-fn the_site_certificate_is_trusted_only_by_its_fingerprint_or_ca_file() {
+fn a_configured_certificate_is_trusted_only_by_its_fingerprint_or_ca_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let address = unused_address();
     let request = format!(

@@ -73,7 +73,7 @@ pub(crate) fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
-/// Defines two racks of two nodes, whose groups have the addresses and passwords of the controllers.
+/// Defines two racks of two nodes, whose groups have the addresses and passwords of the BMCs.
 pub(crate) fn define_racks(member: &TestMember) {
     for (rack, nodes) in [(1, "n[1-2]"), (2, "n[3-4]")] {
         member.ok(&words(&format!("group define rack{rack} bmc=10.0.{rack}.{{n1}} bmcpass=hush-{rack}")));
@@ -82,7 +82,7 @@ pub(crate) fn define_racks(member: &TestMember) {
 }
 
 #[test]
-fn five_people_may_what_their_rights_say_on_every_member() {
+fn every_member_enforces_the_rights_of_five_users() {
     if !Uid::effective().is_root() {
         return test_support::skip("only root can run commands as other users");
     }
@@ -207,7 +207,7 @@ fn the_right_to_edit_some_nodes_changes_no_others_in_any_way() {
         (&both, "may not change n3"),
         (&format!("{both} --dry-run"), "may not change n3"),
         (&format!("attrib undo --change {theirs}"), "may not change n[3:4]"),
-        // Its controller would be that of a machine in the other rack.
+        // Its BMC would be that of a node in the other rack.
         ("attrib n1 groups=rack2,rack1", "where the BMC password of n1 is sent"),
         ("node define m3 groups=rack2,rack1", "where the BMC password of m3 is sent"),
     ]);
@@ -283,7 +283,7 @@ fn rights_count_on_their_own_socket_only_and_show_no_scripts() {
 }
 
 #[test]
-fn granting_and_revoking_say_what_holds_afterwards() {
+fn granting_and_revoking_report_the_resulting_rights() {
     let member = start("mgt1");
     define_racks(&member);
     let said = |line: &str| member.ok(&words(line));
@@ -332,8 +332,13 @@ fn the_roles_in_a_dump_of_confluent_become_rights_once() {
     let member = Limited::with(&["edit"]);
     let import = member.import(
         "main.json",
-        r#"{"nodegroups": {}, "nodes": {"n9": {"groups": []}}, "usergroups": {"helpdesk": {"role": "Monitor"}},
-            "users": {"ann": {"role": "Administrator"}, "bo": {"role": "Operator"}, "cy": {"role": "Stub"}, "di": {}}}"#,
+        concat!(
+            r#"{"nodegroups": {}, "nodes": {"n9": {"groups": []}}, "#,
+            r#""usergroups": {"helpdesk": {"role": "Monitor"}},"#,
+            "\n            ",
+            r#""users": {"ann": {"role": "Administrator"}, "bo": {"role": "Operator"}, "#,
+            r#""cy": {"role": "Stub"}, "di": {}}}"#,
+        ),
     );
     let granted = || {
         let rights = member.0.json(&["rights"])["rights"].as_array().cloned().unwrap_or_default();

@@ -83,7 +83,7 @@ fn other_member(current: &Path) -> usize {
 }
 
 #[test]
-fn the_loop_of_the_page_restarts_all_members_and_loses_nothing() {
+fn the_documented_rolling_restart_loses_nothing() {
     let text = loop_of_the_page();
     assert!(text.contains("ssh"), "the page has no loop");
     // A busy machine may not renew the shortest leases in time.

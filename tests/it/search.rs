@@ -4,7 +4,7 @@ use crate::actions::script;
 use crate::test_member::{TestMember, collective, three};
 
 #[test]
-fn a_node_is_found_by_what_a_pager_says_and_a_refusal_leads_there() {
+fn a_node_is_found_by_its_identifiers_and_errors_suggest_the_search() {
     let member = TestMember::on_loopback("mgt1");
     let values =
         ["bmc=https://10.0.1.{n1}", "net.eth0.ipv4_address=10.1.1.{n1}/24", "id.serial=J3X{n1}", "bmcpass=hush-a"];

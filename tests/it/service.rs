@@ -55,7 +55,10 @@ fn a_machine_may_have_any_host_name() {
     }
     let named = |host: &str| {
         let home = tempfile::tempdir().expect("a temporary directory");
-        let script = r#"printf %s "$1" >/proc/sys/kernel/hostname && mount -t tmpfs none /proc/sys && exec "$2" init --state-dir "$3/state""#;
+        let script = concat!(
+            r#"printf %s "$1" >/proc/sys/kernel/hostname && mount -t tmpfs none /proc/sys && "#,
+            r#"exec "$2" init --state-dir "$3/state""#,
+        );
         let mut command = clean("unshare");
         command.args(["--uts", "--mount", "sh", "-c", script, "sh", host, COLLECTIVE]).arg(home.path());
         let made = run(&mut command).good();
@@ -67,7 +70,7 @@ fn a_machine_may_have_any_host_name() {
 }
 
 #[test]
-fn an_address_may_come_after_the_daemon() {
+fn the_listen_address_may_appear_after_the_daemon_starts() {
     if !can_unshare() {
         return;
     }
@@ -88,15 +91,20 @@ fn an_address_may_come_after_the_daemon() {
 }
 
 #[test]
-fn a_silent_name_server_does_not_hold_up_the_end() {
+fn a_silent_name_server_does_not_delay_shutdown() {
     if !can_unshare() {
         return;
     }
     let home = tempfile::tempdir().expect("a temporary directory");
     std::fs::write(home.path().join("resolv.conf"), "nameserver 192.0.2.1\n").expect("a fresh directory");
     // Packets to that server go to loopback, where nothing answers them.
-    let script = r#"ip link set lo up && ip route add 192.0.2.1 dev lo && mount --bind "$2/resolv.conf" /etc/resolv.conf &&
-        exec "$1" --advertise mgt1.example.org --listen 127.0.0.1:0 --state-dir "$2/state" --runtime-dir "$2/run""#;
+    let script = concat!(
+        r#"ip link set lo up && ip route add 192.0.2.1 dev lo && "#,
+        r#"mount --bind "$2/resolv.conf" /etc/resolv.conf &&"#,
+        "\n        ",
+        r#"exec "$1" --advertise mgt1.example.org --listen 127.0.0.1:0 --state-dir "$2/state" "#,
+        r#"--runtime-dir "$2/run""#,
+    );
     let mut command = clean("unshare");
     command.args(["--net", "--mount", "sh", "-c", script, "sh", COLLECTIVED]).arg(home.path());
     let mut daemon = Daemon::start(&mut command);

@@ -157,8 +157,12 @@ fn kea_leads_firmware_to_ipxe_and_ipxe_to_the_boot_service() {
     let header: String =
         template.lines().take_while(|line| *line != "[").filter(|line| line.starts_with("     ")).collect();
     let configuration = format!(
-        r#"{{"Dhcp4": {{"interfaces-config": {{"interfaces": ["server"]}}, "subnet4": [{{"id": 1, "subnet": "10.7.0.0/24"}}],
-        "lease-database": {{"type": "memfile", "persist": false}}, {}}}}}"#,
+        concat!(
+            r#"{{"Dhcp4": {{"interfaces-config": {{"interfaces": ["server"]}}, "subnet4": [{{"id": 1, "#,
+            r#""subnet": "10.7.0.0/24"}}],"#,
+            "\n        ",
+            r#""lease-database": {{"type": "memfile", "persist": false}}, {}}}}}"#,
+        ),
         header.replace("/srv/collective", &member.home().to_string_lossy())
     );
     std::fs::write(member.home().join("own.conf"), configuration).expect("our directory");

@@ -17,7 +17,7 @@ fn two_members() -> [TestMember; 5] {
 }
 
 #[test]
-fn managers_count_for_how_many_servers_may_fail() {
+fn failure_tolerance_accounts_for_managers() {
     let mut members = two_members();
     let weak = "losing mgt3 and mgt4 leaves 3 nodes without a manager, losing mgt1 and mgt2 leaves 2";
     let all_is_well = format!("COLLECTIVE OK - 5 of 5 votes, 3 needed, can lose 1 more; {weak} | ");
@@ -39,7 +39,7 @@ fn managers_count_for_how_many_servers_may_fail() {
 }
 
 #[test]
-fn an_even_number_of_votes_is_warned_of_with_the_command_that_mends_it() {
+fn an_even_number_of_votes_causes_a_warning_with_the_fix() {
     let members = two_members();
     let warning = "mgt[1-2] and mgt[3-4] have 2 votes each: if the link between them";
     let warns = |at: usize, words: &[&str]| {
@@ -61,7 +61,7 @@ fn an_even_number_of_votes_is_warned_of_with_the_command_that_mends_it() {
 }
 
 #[test]
-fn without_quorum_machines_are_looked_at_and_never_changed() {
+fn only_read_only_actions_run_without_quorum() {
     let mut members = three();
     let (asked, file) = (members[0].home().join("asked"), members[0].home().join("power.toml"));
     let script = format!("echo \"$1\" >>{}; [ \"${{PASSWORD#*-}}\" = 1 ] && echo on", asked.display());
@@ -96,7 +96,7 @@ fn without_quorum_machines_are_looked_at_and_never_changed() {
 }
 
 #[test]
-fn a_simulation_says_what_users_lose_with_the_votes_that_there_are() {
+fn a_simulation_reports_the_impact_with_the_current_voters() {
     let programs = Path::new(COLLECTIVE).parent().expect("a directory");
     if !programs.join("collective-sim").exists() {
         return test_support::skip("the simulator is not built; cargo test --workspace builds it");

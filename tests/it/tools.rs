@@ -131,7 +131,7 @@ fn ansible_lets_members_join_changes_nothing_twice_and_brings_back_one_that_left
 }
 
 #[test]
-fn faults_are_played_on_the_members_and_nodes_that_there_are() {
+fn faults_are_simulated_on_the_actual_members_and_nodes() {
     let programs = Path::new(COLLECTIVE).parent().expect("a directory");
     if !programs.join("collective-sim").exists() {
         return test_support::skip("the simulator is not built; cargo test --workspace builds it");
@@ -142,7 +142,8 @@ fn faults_are_played_on_the_members_and_nodes_that_there_are() {
     let play = |step: &str| {
         let faults = members[0].home().join("faults.toml");
         let text = format!(
-            "[workload]\nfor = \"12s\"\n[[fault]]\nat = \"2s\"\nfor = \"8s\"\nisolate = \"mgt3\"\n[[step]]\nat = \"8s\"\n{step}\n"
+            "[workload]\nfor = \"12s\"\n[[fault]]\nat = \"2s\"\nfor = \"8s\"\nisolate = \"mgt3\"\n[[step]]\n\
+             at = \"8s\"\n{step}\n"
         );
         std::fs::write(&faults, text).expect("our directory");
         let mut command = members[0].client();

@@ -13,7 +13,7 @@ use crate::test_member::{COLLECTIVE, PATIENCE, TestMember, assemble, run, wait_u
 /// The nodes. Each has other candidates, or belongs to the site.
 const NODES: [&str; 4] = ["any", "only1", "either", "branch"];
 
-/// What a fault leaves.
+/// The state after a fault.
 #[derive(Debug, PartialEq, Eq)]
 struct Outcome {
     unmanaged: BTreeSet<String>,

@@ -7,8 +7,8 @@ use super::images::Rack;
 use super::*;
 
 /// The interfaces of n1 on which the attributes are tried.
-const BASE: &str = "net.eth1.hwaddr=02:00:00:00:01:01 net.eth1.ipv4_address=10.1.0.1/24 net.eth1.ipv6_address=fd00::1/64 \
-    net.eth2.ipv4_address=10.2.0.1/24 net.ib0.ipv4_address=10.3.0.1/16";
+const BASE: &str = "net.eth1.hwaddr=02:00:00:00:01:01 net.eth1.ipv4_address=10.1.0.1/24 \
+    net.eth1.ipv6_address=fd00::1/64 net.eth2.ipv4_address=10.2.0.1/24 net.ib0.ipv4_address=10.3.0.1/16";
 
 /// Returns an assignment for an attribute of the schema. One that claims to reach a node must have its own here.
 fn example(name: &str, effect: Effect) -> String {

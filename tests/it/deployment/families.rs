@@ -49,7 +49,8 @@ fn rhel(kernels: [&'static str; 2], sshd_config: &'static str) -> Family {
         ("boot/loader/entries/container.conf", "options root=/dev/builder"),
     ];
     let check = "grep -x blscfg /boot/grub2/grub.cfg; test ! -e /boot/loader/entries/container.conf
-        grep -F \"initrd /boot/initramfs-$(uname -r).img\" /boot/loader/entries/*; grep 'UUID=1111 rw' /etc/kernel/cmdline";
+        grep -F \"initrd /boot/initramfs-$(uname -r).img\" /boot/loader/entries/*; grep 'UUID=1111 rw' \
+        /etc/kernel/cmdline";
     Family { kernels, network: "NetworkManager", ssh: "sshd", files, check }
 }
 

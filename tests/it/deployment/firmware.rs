@@ -65,7 +65,8 @@ impl Board {
             ("GET", "/images") => json!({ "Members": self.images() }),
             ("GET", "/redfish/v1/Systems") => json!({ "Members": [link("/system")] }),
             ("GET", "/system") => json!({
-                "PowerState": if self.is_off { "Off" } else { "On" }, "Bios": link("/bios"), "BiosVersion": self.version,
+                "PowerState": if self.is_off { "Off" } else { "On" }, "Bios": link("/bios"),
+                "BiosVersion": self.version,
                 "SerialNumber": self.settings["SerialNumber"],
             }),
             ("GET", "/bios") => {

@@ -58,7 +58,7 @@ fn grub_gets_its_script_only_as_a_counted_start() {
 
 #[test]
 fn https_serves_only_virtual_media() {
-    let (_site, service) = one_member();
+    let (_member, service) = one_member();
     let get = |path: &str| {
         let url = format!("{}{path}", service.url.replace("http:", "https:"));
         run(clean("curl").args(["-ksS", "--noproxy", "*", &url])).good()

@@ -139,7 +139,10 @@ fn an_administrator_logs_in_with_a_short_lived_certificate_and_the_reported_host
     assert!(rack.finish_boot(&rack.begin_boot(1), &host_key));
     let bin = member.home().join("own");
     fs::create_dir(&bin).expect("our directory");
-    let show = r#"for word; do case $word in UserKnown*) cat "${word#*=}" ;; IdentityFile*) cat "${word#*=}-cert.pub" ;; esac; done"#;
+    let show = concat!(
+        r#"for word; do case $word in UserKnown*) cat "${word#*=}" ;; "#,
+        r#"IdentityFile*) cat "${word#*=}-cert.pub" ;; esac; done"#,
+    );
     script(&bin.join("ssh"), &format!("{show}; echo \"$*\"; exit 7"));
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap_or_default());
     let answer = run(member.client().env("PATH", path).args(["ssh", "n1", "uptime"]));

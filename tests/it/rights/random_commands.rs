@@ -17,7 +17,7 @@ const STEPS: usize = 250;
 /// Occurs only in the history of nodes outside the rack.
 const PRIVATE: &str = "private-";
 
-/// The site, as the administrator builds it. Both racks share a BMC subnet.
+/// The inventory that the administrator defines. Both racks share a BMC subnet.
 const SETUP: [&str; 15] = [
     "attrib --group everything bmcpass=hush-all",
     "group define rack1 bmc=10.0.1.{n1}",
