@@ -24,7 +24,7 @@ pub(crate) fn run(member: &Daemon, words: &[&str]) -> anyhow::Result<Duration> {
     Ok(start.elapsed())
 }
 
-/// Exports sites with a group for each ten nodes.
+/// Exports inventories with one group for every ten nodes.
 pub(crate) async fn export(table: &Table) -> anyhow::Result<()> {
     let mut fleet = Fleet::start(1).await?;
     let member = &mut fleet.members[0];

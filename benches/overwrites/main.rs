@@ -82,7 +82,7 @@ async fn measure() -> anyhow::Result<()> {
     let Response::History(history) = fleet.members[0].ask(&history).await? else { anyhow::bail!("no history") };
     println!("n1 has a history of {} changes, read in {}", history.written.len(), time(began.elapsed()));
 
-    // Members tidy up half a second after the last write.
+    // Members compact their stores half a second after the last write.
     tokio::time::sleep(Duration::from_secs(3)).await;
     println!("once nobody writes, the documents take {}", bytes(fleet.members[0].database_bytes() as f64));
 
@@ -139,7 +139,7 @@ async fn write(fleet: &Fleet, numbers: std::ops::Range<usize>, last: &mut [usize
     Ok(())
 }
 
-/// Cuts the last member off from the others, or connects it again. Returns false where that is not possible.
+/// Partitions the last member from the others, or reconnects it. Returns false where that is not possible.
 async fn cut_off(fleet: &mut Fleet, is_cut: bool) -> anyhow::Result<bool> {
     let address = fleet.members[2].address().await?;
     let port = address.rsplit(':').next().context("no port")?.to_owned();

@@ -36,7 +36,7 @@ use support::{Samples, bytes, time};
 const PATIENCE: Duration = Duration::from_secs(120);
 /// The number of nodes, or of keys, unless the command line has another one.
 const NODES: usize = 1_000;
-/// How many requests are under way at the same time where many are.
+/// The number of requests in flight in the concurrent measurements.
 const CLIENTS: usize = 60;
 /// How many changes a member misses before it starts again.
 const MISSED: usize = 10_000;
@@ -128,7 +128,7 @@ fn seconds(seconds: f64) -> String {
     time(Duration::from_secs_f64(seconds))
 }
 
-/// Measures what takes too long for rounds.
+/// Runs the measurements that are too slow to repeat in each round.
 async fn measure(mut side: impl Side, nodes: usize) -> anyhow::Result<Vec<Figure>> {
     let mut figures: Vec<Figure> = Vec::new();
     let leader = side.leader().await?;
