@@ -51,7 +51,7 @@ pub struct AttributeValue {
     pub written_at: Option<String>,
 }
 
-/// The keys that open all secrets.
+/// The keys that decrypt all secrets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SecretKeys {
     /// `collective.secret-keys/1`.
@@ -188,15 +188,15 @@ pub struct UndoPlan {
     /// The header `collective-precondition` for the first request, which then fails if the node or group has changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub precondition: Option<String>,
-    /// How many nodes get values back, if a whole change is undone.
+    /// The number of nodes whose values are restored, if a whole change is undone.
     #[serde(default)]
     pub nodes: usize,
-    /// Who made the change, when, and what of it is taken back.
+    /// The author and time of the change, and the part that is reverted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undone: Option<Undone>,
 }
 
-/// What an undo takes back.
+/// The change that an undo reverts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Undone {
     /// What the change did, in few words. Secrets are hidden.
@@ -207,7 +207,7 @@ pub struct Undone {
     pub written_by: String,
     /// The time of the write, RFC 3339 UTC.
     pub written_at: String,
-    /// The run of that member, from which its name is found.
+    /// The actor ID of that member, which is resolved to its name.
     #[serde(skip)]
     pub actor: Option<Actor>,
 }

@@ -19,20 +19,20 @@ pub use merge::Gathered;
 pub use search::{AuditQuery, AuditSearch, LogFilter};
 pub use summary::{LineKind, LogLine};
 
-/// One line of an audit record, as members keep it: JSON. Lines with the same `id` belong together.
+/// One line of an audit record, stored as JSON. Lines with the same `id` belong to the same record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "receipt", rename_all = "kebab-case")]
 pub enum AuditRecord {
-    /// Written down at a majority before the action begins.
+    /// Stored on a majority before the action starts.
     Begun {
-        /// The audit record.
+        /// The ID of the audit record.
         id: String,
         /// When, in milliseconds since 1970.
         at_ms: u64,
-        /// The user who asked; none if the member does not know.
+        /// The requesting user; none if unknown.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         user: Option<String>,
-        /// The member that was asked.
+        /// The member that received the request.
         member: MemberName,
         /// The manager of the nodes.
         manager: MemberName,
@@ -43,15 +43,15 @@ pub enum AuditRecord {
         /// The nodes, by fencing token.
         nodes: BTreeMap<String, Vec<NodeName>>,
     },
-    /// Written down when the action has ended on a node.
+    /// Recorded when the action has ended on a node.
     Ended {
-        /// The audit record.
+        /// The ID of the audit record.
         id: String,
         /// When, in milliseconds since 1970.
         at_ms: u64,
         /// The node.
         node: NodeName,
-        /// The exit status; none if the action was ended or never started.
+        /// The exit status; none if the action was killed or never started.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         status: Option<i32>,
         /// Why it failed, in one line.
@@ -61,7 +61,7 @@ pub enum AuditRecord {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         unknown: bool,
     },
-    /// Written down by a member that begins or ceases to manage a node, on that member alone.
+    /// Recorded by a member that begins or ceases to manage a node, on that member alone.
     Manager {
         /// When, in milliseconds since 1970.
         at_ms: u64,
@@ -73,7 +73,7 @@ pub enum AuditRecord {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         token: Option<String>,
     },
-    /// Written down by a manager when monitoring finds a node in another state, on that member alone.
+    /// Recorded by a manager when monitoring finds a node in another state, on that member alone.
     State {
         /// When, in milliseconds since 1970.
         at_ms: u64,
@@ -86,18 +86,19 @@ pub enum AuditRecord {
         /// The state, in the words of the action.
         state: String,
     },
-    /// Written down by the member that was asked to change something, and by the voters. Each member notes a new roster.
+    /// A change, recorded by the member that received the request and by the voters. Every member records roster
+    /// changes.
     Change(Box<ChangeLine>),
-    /// The same for attributes that were set. These lines are kept apart, because they may come by the million.
+    /// A change of attribute values. These records are stored separately, because there may be millions of them.
     Values(Box<ChangeLine>),
-    /// Only in answers: a line that holds for several nodes.
+    /// Only in responses: a record that applies to several nodes.
     Alike {
         /// The line of one of them.
         line: Box<AuditRecord>,
         /// All of them.
         nodes: Vec<NodeName>,
     },
-    /// Only in answers: the member has more lines than it was asked for.
+    /// Only in responses: the member has more records than the requested limit.
     More {
         /// The time of the latest one that it left out.
         at_ms: u64,
@@ -136,7 +137,7 @@ impl AuditRecord {
     }
 }
 
-/// What members did and changed on request.
+/// The audit log of actions and changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Log {
     /// `collective.log/1`.
@@ -149,19 +150,19 @@ pub struct Log {
     /// The states in which monitoring found the nodes, the oldest first. Only changes are listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub states: Vec<LoggedState>,
-    /// Members that did not answer. What only they know is missing.
+    /// The members that did not respond. Records that only they store are missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<MemberName>,
-    /// Actions, changes and takeovers, the oldest first, with one line for what belongs together. None from an earlier release.
+    /// Actions, changes and failovers, oldest first. Related records share one line. Earlier releases omit this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lines: Option<Vec<LogLine>>,
     /// What is left out.
     #[serde(default)]
     pub cut: LogCut,
-    /// Members that run an earlier release. They write no changes down, and tell of none.
+    /// The members that run an earlier release, which neither records nor reports changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<MemberName>,
-    /// What [`Self::joined`] makes the lists of.
+    /// The input from which [`Self::joined`] builds the lists.
     #[serde(skip)]
     pub gathered: Option<Box<Gathered>>,
 }
@@ -170,7 +171,7 @@ pub struct Log {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LogCut {
-    /// Up to this time, in RFC 3339, members have more lines than they were asked to read.
+    /// Records up to this time, in RFC 3339, may be missing because a member reached the requested limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unread_until: Option<String>,
     /// Up to this time, members have deleted lines: they were too old or too many.
@@ -189,10 +190,10 @@ pub struct LogEntry {
     pub time: String,
     /// The node.
     pub node: NodeName,
-    /// The user who asked; none if unknown.
+    /// The requesting user; none if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// The member that was asked.
+    /// The member that received the request.
     pub member: MemberName,
     /// The manager that ran the action.
     pub manager: MemberName,
@@ -202,7 +203,7 @@ pub struct LogEntry {
     pub action: String,
     /// Its arguments.
     pub arguments: Vec<String>,
-    /// How it ended; none if it still runs, or its manager was lost before it could say so.
+    /// The result; none if the action is still running, or its manager failed before recording it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub end: Option<LoggedEnd>,
 }
@@ -241,7 +242,7 @@ pub struct LoggedState {
 pub struct LoggedEnd {
     /// How long it took, in milliseconds.
     pub after_ms: u64,
-    /// The exit status; none if it was ended or never started.
+    /// The exit status; none if it was killed or never started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<i32>,
     /// Why it failed, in one line.
@@ -252,7 +253,7 @@ pub struct LoggedEnd {
     pub unknown: bool,
 }
 
-/// Joins the lines that members have kept. Most lines are there several times, one from each member.
+/// Merges the records of all members. Most records arrive several times, once from each member.
 fn entries(lines: impl IntoIterator<Item = AuditRecord>) -> Vec<LogEntry> {
     let (mut begun, mut ended) = (BTreeMap::new(), BTreeMap::new());
     for line in lines {
@@ -311,8 +312,8 @@ fn managers<'a>(lines: impl IntoIterator<Item = &'a AuditRecord>) -> Vec<LoggedM
     managers.into_iter().map(|(_, manager)| manager).collect()
 }
 
-/// Returns the states of nodes, in the order of time. A new manager notes the first state that it finds, which is
-/// listed only if it is another one.
+/// Returns the state changes of nodes in chronological order. A new manager records the first state that it observes,
+/// which is listed only if it differs from the previous one.
 fn new_states(lines: &[AuditRecord]) -> Vec<(u64, &NodeName, &String, &MemberName, &String)> {
     let states = lines.iter().filter_map(|line| match line {
         AuditRecord::State { at_ms, node, manager, action, state } => Some((*at_ms, node, action, manager, state)),

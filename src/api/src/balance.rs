@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{SiteForecast, Votes};
 
-/// The word `collective.balance/1`.
+/// The schema identifier `collective.balance/1`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum BalanceSchema {
     /// `collective.balance/1`
@@ -59,7 +59,7 @@ pub struct NodeMoves {
     pub folded: String,
 }
 
-/// The word `collective.what-if/1`.
+/// The schema identifier `collective.what-if/1`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ForecastSchema {
     /// `collective.what-if/1`
@@ -75,8 +75,7 @@ pub struct Forecast {
     pub schema: ForecastSchema,
     /// The members that are lost.
     pub lost: Vec<MemberName>,
-    /// The votes that would remain. If they are no quorum, nobody takes the nodes over. None from a member of an older
-    /// release.
+    /// The votes that would remain. Without a quorum, no failover happens. None from a member of an older release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<Votes>,
     /// The nodes that others take over.

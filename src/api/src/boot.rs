@@ -183,7 +183,7 @@ pub struct BootNodes {
     pub leases: Vec<TemporaryLease>,
 }
 
-/// An address of a pool that is reserved for a machine which no node has.
+/// A pool address that is reserved for a machine that matches no node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TemporaryLease {
     /// The address.

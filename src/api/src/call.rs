@@ -118,7 +118,10 @@ calls! {
     History(crate::History) <= [History { target: Target, names: Vec<String>, stale: bool }];
     UndoPlan(crate::UndoPlan) <= [PlanUndo { target: Target, names: Vec<String>, change: Option<String> }];
     Conflicts(crate::Conflicts) <= [Conflicts { nodes: Option<String>, groups: bool, stale: bool }];
-    Nodes(crate::Nodes) <= [ListNodes { nodes: Option<String>, stale: bool }, Expand { expression: String, stale: bool }];
+    Nodes(crate::Nodes) <= [
+        ListNodes { nodes: Option<String>, stale: bool },
+        Expand { expression: String, stale: bool }
+    ];
     Groups(crate::Groups) <= [ListGroups { stale: bool }];
     Resources(crate::FoundResources) <= [];
     Renames(crate::Renames) <= [Renames];
@@ -189,8 +192,23 @@ calls! {
         Revoke { from: Grantee, rights: Vec<Right>, nodes: Option<String> },
         RestoreSettings { settings: BTreeMap<String, String>, dry_run: bool },
         Undo { change: String, nodes: Option<String>, dry_run: bool },
-        SetAttributes { target: Target, assignments: Vec<String>, clear: Vec<String>, wait: Wait, dry_run: bool, yes: bool },
-        SetAttributesIf { conditions: Vec<String>, target: Target, assignments: Vec<String>, clear: Vec<String>, wait: Wait, dry_run: bool, yes: bool },
+        SetAttributes {
+            target: Target,
+            assignments: Vec<String>,
+            clear: Vec<String>,
+            wait: Wait,
+            dry_run: bool,
+            yes: bool
+        },
+        SetAttributesIf {
+            conditions: Vec<String>,
+            target: Target,
+            assignments: Vec<String>,
+            clear: Vec<String>,
+            wait: Wait,
+            dry_run: bool,
+            yes: bool
+        },
         DefineNodes { nodes: String, assignments: Vec<String> },
         RemoveNodes { nodes: String, dry_run: bool, yes: bool },
         RenameNode { node: NodeName, to: NodeName },

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_keeps_its_released_text_and_no_value_is_taken_for_another_change() {
+    fn change_lines_keep_their_released_format_and_parse_unambiguously() {
         for (text, change) in [
             ("node n1: created", Change::Created),
             ("node n1: removed", Change::Removed),

@@ -9,7 +9,7 @@ pub const CONSOLE_ACTION: &str = "console";
 /// The start of the error message when a limit on open consoles is reached.
 pub const TOO_MANY_CONSOLES: &str = "too many open consoles";
 
-/// What somebody at a console types and has seen.
+/// A console client's input and its position in the output.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ConsoleAsk {
     /// The node.
@@ -28,7 +28,7 @@ pub struct ConsoleAsk {
     /// What was typed. It is ignored unless this client may type.
     #[serde(default)]
     pub typed: String,
-    /// Whether this client takes the keyboard from others; without it, it gets the keyboard if nobody has it.
+    /// Whether to take write access from another client. Otherwise this client gets it only if it is free.
     #[serde(default)]
     pub take: bool,
     /// Whether it only watches.
@@ -39,7 +39,7 @@ pub struct ConsoleAsk {
     pub wait_ms: u64,
 }
 
-/// The word `collective.console/1`.
+/// The schema identifier `collective.console/1`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ConsoleSchema {
     /// `collective.console/1`
@@ -53,11 +53,11 @@ pub enum ConsoleSchema {
 pub struct ConsoleText {
     /// `collective.console/1`.
     pub schema: ConsoleSchema,
-    /// The session of the manager with the machine. A new one counts from the beginning.
+    /// The ID of the manager's console session. Offsets restart in each session.
     pub session: u64,
     /// How many bytes were printed in this session up to the end of the text.
     pub at: u64,
-    /// The text, with everything that a terminal interprets.
+    /// The output, including terminal control sequences.
     pub text: String,
     /// Who may type; none if nobody does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -67,7 +67,7 @@ pub struct ConsoleText {
     pub may_type: bool,
 }
 
-/// The word `collective.console-log/1`.
+/// The schema identifier `collective.console-log/1`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ConsoleLogSchema {
     /// `collective.console-log/1`
@@ -83,7 +83,7 @@ pub struct ConsoleLog {
     pub schema: ConsoleLogSchema,
     /// The lines, the oldest first.
     pub lines: Vec<ConsoleLine>,
-    /// Members that did not answer. What only they recorded is missing.
+    /// The members that did not respond. Records that only they store are missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<MemberName>,
 }
@@ -96,11 +96,11 @@ pub struct ConsoleLine {
     /// The member that managed the node; the one that answers if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<MemberName>,
-    /// The line, without what a terminal interprets.
+    /// The line, without terminal control sequences.
     pub text: String,
 }
 
-/// Returns how many bytes at the beginning are whole characters. What cannot become one counts as whole.
+/// Returns the length of the prefix that has no incomplete UTF-8 character. Invalid bytes count as complete.
 pub fn whole_characters(bytes: &[u8]) -> usize {
     let mut rest = bytes;
     while let Err(error) = std::str::from_utf8(rest) {

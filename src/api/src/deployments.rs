@@ -13,7 +13,7 @@ pub const STATE_UNTRUSTED: &str = "untrusted";
 
 schema!(DeploymentsSchema, "collective.deployments/1");
 
-/// How far a deployment is.
+/// The state of the deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum DeploymentState {
@@ -118,7 +118,7 @@ pub struct Deployment {
     pub node: NodeName,
     /// The profile.
     pub profile: String,
-    /// How far it is.
+    /// The state of the deployment.
     pub state: DeploymentState,
     /// Since when it has been in that state, in milliseconds since 1970.
     pub since_ms: u64,

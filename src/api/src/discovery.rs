@@ -22,7 +22,7 @@ const TEXT_CHARS_MAX: usize = 64;
 
 schema!(DiscoveredSchema, "collective.discovered/1");
 
-/// How a machine made itself known.
+/// How the machine was discovered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum SightingKind {
@@ -58,7 +58,7 @@ impl SightingKind {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Sighting {
-    /// How it made itself known.
+    /// How the machine was discovered.
     pub kind: SightingKind,
     /// Its IP address.
     pub address: Option<IpAddr>,
@@ -175,7 +175,7 @@ impl DiscoveredMachine {
     }
 }
 
-/// A machine and the node that it is to be.
+/// A discovered machine and the node that adopts it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Adoption {
     /// The node, which is defined if it does not exist.

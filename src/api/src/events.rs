@@ -67,9 +67,9 @@ pub enum EventKind {
     VersionSkew,
     /// Two daemons run with the same identity.
     DuplicateIdentity,
-    /// No member, or one member, is heard on one of several networks.
+    /// One of several networks carries no traffic from one member, or from any member.
     NetworkDown,
-    /// It is heard there again.
+    /// Traffic on that network has resumed.
     NetworkUp,
     /// A monitor found a machine in another state, or a service started or failed.
     MachineChanged,
@@ -196,9 +196,9 @@ pub struct StateChange {
     pub monitor: String,
     /// The state.
     pub state: String,
-    /// The state before; none at the first look.
+    /// The previous state; none for the first poll.
     pub before: Option<String>,
-    /// What the monitor said besides, such as the part that has failed.
+    /// Additional detail from the monitor, such as the failed component.
     pub detail: String,
 }
 

@@ -57,11 +57,12 @@ schema!(JobOutputSchema, "collective.job-output/1");
 pub struct JobSpec {
     /// The nodes. The job keeps those that this noderange selects now, and follows their renames.
     pub nodes: String,
-    /// The key `named_at` of an earlier `expand` response. The job is refused if a name has passed to another node since.
+    /// The key `named_at` of an earlier `expand` response. The job is refused if a name has passed to another node
+    /// since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub named_at: Option<u64>,
-    /// The action to run. For `power` and `bios-apply`, the first argument may also be `reboot`, followed by any of `force`,
-    /// `shutdown-timeout=TIME` and `boot-timeout=TIME`.
+    /// The action to run. For `power` and `bios-apply`, the first argument may also be `reboot`, followed by any of
+    /// `force`, `shutdown-timeout=TIME` and `boot-timeout=TIME`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<JobAction>,
     /// For the action `shell`: the arguments of single nodes, in place of those in `run`.
@@ -111,7 +112,7 @@ pub struct JobSpec {
 }
 
 impl JobSpec {
-    /// Returns how many of so many nodes may be in progress at a time.
+    /// Returns the concurrency limit for a job with this many nodes.
     pub fn nodes_at_once(&self, nodes: usize) -> usize {
         let share = self.at_once_percent.map(|percent| (nodes * usize::from(percent) / 100).max(1));
         let limit = self.at_once.map(NonZeroUsize::get).into_iter().chain(share).min();
@@ -220,7 +221,7 @@ pub struct JobDeployment {
     pub install_timeout_ms: Option<u64>,
 }
 
-/// What a user can tell a job to do. Nodes on which an action has started finish.
+/// A control command for a job. Actions that have already started run to completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum JobOrder {
@@ -381,7 +382,7 @@ pub struct JobReport {
     /// Why it is paused or cancelled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// An order that is stored, but that `state` does not reflect yet.
+    /// A control command that is stored, but that `state` does not reflect yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending: Option<JobOrder>,
     /// The member that drives it, or drove it last.
@@ -395,7 +396,7 @@ pub struct JobReport {
 }
 
 impl JobReport {
-    /// Returns whether nothing more happens without an order.
+    /// Returns whether the job makes no more progress without a control command.
     pub fn is_at_rest(&self) -> bool {
         self.state != JobState::Running && self.counts.running == 0 && self.pending.is_none()
     }

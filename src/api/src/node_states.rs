@@ -37,9 +37,9 @@ pub struct Machines {
     pub schema: MachinesSchema,
     /// Whether this was answered without quorum.
     pub stale: bool,
-    /// The nodes that have a monitor, a service or a reservation, if each was asked for.
+    /// The nodes that have a monitor, a service or a reservation, if a list of single nodes was requested.
     pub nodes: Vec<MachineStatus>,
-    /// The same, with equal nodes together, unless each was asked for.
+    /// A summary that groups nodes by state, unless a list of single nodes was requested.
     pub summary: MachineSummary,
 }
 
@@ -48,11 +48,11 @@ pub struct Machines {
 pub struct MachineStatus {
     /// The node.
     pub node: NodeName,
-    /// Its manager. Without one, nobody looks whether its states still hold.
+    /// Its manager. Without one, the node is not polled and its states may be stale.
     pub manager: Option<MemberName>,
     /// Its last states, by monitor or service.
     pub states: BTreeMap<String, KnownState>,
-    /// How often its attributes let each monitor look, in milliseconds; 0 for never.
+    /// The polling interval that its attributes set for each monitor, in milliseconds; 0 disables polling.
     pub monitors: BTreeMap<String, u64>,
     /// Its reservations.
     pub reserved: Vec<Reservation>,
@@ -63,14 +63,14 @@ pub struct MachineStatus {
 pub struct KnownState {
     /// The state, such as `off` or `critical`.
     pub state: String,
-    /// When it was found first, RFC 3339 UTC; none if nobody has looked.
+    /// When the state was first observed, RFC 3339 UTC; none if the node has not been polled.
     pub since: Option<String>,
-    /// What the monitor said besides at that time, such as the part that has failed.
+    /// Additional detail from the monitor, such as the failed component.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub detail: String,
 }
 
-/// Why actions that change a machine are refused.
+/// A reservation, which blocks actions that change a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct Reservation {
     /// Since when, RFC 3339 UTC.
@@ -132,7 +132,7 @@ impl MachineSummary {
         self.states.is_empty() && self.reserved.is_empty() && self.armed.is_none() && self.jobs.is_empty()
     }
 
-    /// Returns the states that need attention and are known to hold, the critical ones first.
+    /// Returns the states that need attention and are not stale, the critical ones first.
     pub fn troubles(&self) -> Vec<&NodesInState> {
         let mut troubles: Vec<_> = self.states.iter().filter(|it| it.watched && it.severity().is_some()).collect();
         troubles.sort_by_key(|found| (found.severity() != Some("critical"), found.state != "warning"));
@@ -153,7 +153,7 @@ pub struct NodesInState {
     pub monitor: String,
     /// The state.
     pub state: String,
-    /// Whether they have a manager, which goes on looking.
+    /// Whether they have a manager that still polls them.
     pub watched: bool,
     /// When the last of them came into this state.
     pub since: Option<String>,
@@ -161,7 +161,7 @@ pub struct NodesInState {
     pub nodes: usize,
     /// Their names, as a noderange.
     pub folded: String,
-    /// What the monitor said besides about the first of them, as `NODE: DETAIL`.
+    /// The monitor's detail for the first of these nodes, as `NODE: DETAIL`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub details: Vec<String>,
     /// For how many of them polling is paused because the BMC rejected the login.
@@ -284,7 +284,7 @@ impl NodesInState {
         format!("collective node list -l --state {}={}", self.monitor, self.state)
     }
 
-    /// Returns the state, and that it may be out of date if nobody looks.
+    /// Returns the state, marked as stale if the nodes are not being polled.
     pub fn words(&self) -> String {
         match self.since {
             Some(_) if !self.watched => format!("{} (stale)", self.state),

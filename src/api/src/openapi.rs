@@ -39,7 +39,10 @@ fn describe(other_paths: fn(&mut SchemaGenerator) -> Map<String, Value>) -> Valu
             "description": body.remove("description"),
             "requestBody": { "required": true, "content": json_of(reference(&format!("{variant}Request"))) },
             "responses": {
-                "200": { "description": "Success.", "content": json_of(response_schema(&variant, &mut generator).into()) },
+                "200": {
+                    "description": "Success.",
+                    "content": json_of(response_schema(&variant, &mut generator).into())
+                },
                 "default": { "description": "An error.", "content": json_of(reference("Refused")) },
             },
         });

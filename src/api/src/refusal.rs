@@ -31,7 +31,7 @@ pub struct Refusal {
     pub needs_flag: bool,
 }
 
-/// The JSON form of a [`Refusal`]. A cause travels beside its general code, which is all that release 0.5 reads.
+/// The JSON form of a [`Refusal`]. A cause is sent together with its general code, which is all that release 0.5 reads.
 #[derive(Serialize, Deserialize)]
 struct WireRefusal<Text> {
     code: ErrorCode,
@@ -84,7 +84,7 @@ impl Refusal {
 
     /// Returns whether the daemon runs a release that does not know the request.
     pub fn is_unknown_request(&self) -> bool {
-        // Those releases have no code for it, so their words are part of the protocol.
+        // Those releases have no code for it, so their message is part of the protocol.
         let is_of_0_5 = self.message.contains("unknown variant") && self.message.contains("`status`");
         let is_since_0_6 = self.message.starts_with("invalid request: there is none named ");
         self.code == ErrorCode::Usage && (is_of_0_5 || is_since_0_6)
@@ -220,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cause_travels_beside_the_code_that_older_members_read() {
+    fn an_error_cause_is_sent_with_the_general_code_for_older_members() {
         let refusal = Refusal::new(ErrorCode::Withdrawn, "no", "");
         let mut wire = json!(refusal);
         assert_eq!(

@@ -25,7 +25,7 @@ pub enum Request {
         #[serde(default)]
         expression: Option<String>,
     },
-    /// Lists what each member believes of the others. Answered without quorum.
+    /// Lists what each member reports about the state of the others. Answered without quorum.
     View,
     /// Returns the vote count, and what it would be without some members. Answered without quorum.
     Quorum {
@@ -33,8 +33,8 @@ pub enum Request {
         #[serde(default)]
         without: Option<String>,
     },
-    /// Waits until this member has everything that the other live ones had when this was asked, and they have all that
-    /// it had. Others may go on writing.
+    /// Waits until this member and all other live members have exchanged the changes that they had when the request
+    /// arrived. Does not block writes.
     Converge,
     /// Probes a member directly.
     Ping {
@@ -128,7 +128,7 @@ pub enum Request {
         #[serde(default)]
         dry_run: bool,
     },
-    /// Gives a site other members or nodes. Needs the quorums of the collective and the site.
+    /// Changes the members or nodes of a site. Needs the quorums of the collective and the site.
     ChangeSite {
         /// The name of the site.
         site: SiteName,
@@ -146,7 +146,8 @@ pub enum Request {
     EndSite {
         /// The name of the site.
         site: SiteName,
-        /// Whether the site is permanently powered off. Its members are then deleted, and its unmerged changes are lost.
+        /// Whether the site is permanently powered off. Its members are then deleted, and its unmerged changes are
+        /// lost.
         #[serde(default)]
         is_gone: bool,
         /// Whether to only report what would change.
@@ -173,13 +174,13 @@ pub enum Request {
         member: MemberName,
         /// Whether to start or to end the draining.
         drain: bool,
-        /// Whether to end the actions under way. Otherwise their nodes are handed over afterwards.
+        /// Whether to abort running actions. Otherwise their nodes are handed over when they finish.
         #[serde(default)]
         now: bool,
     },
-    /// Lists the actions that this member offers, and what is wrong with other files. Answered without quorum.
+    /// Lists the actions that this member offers, and the errors in invalid action files. Answered without quorum.
     Actions,
-    /// Gives all members an action, or takes it from them. Needs quorum.
+    /// Adds or removes an action that all members share. Needs quorum.
     ShareAction {
         /// The name of the action.
         action: String,
@@ -190,7 +191,7 @@ pub enum Request {
         #[serde(default)]
         dry_run: bool,
     },
-    /// Gives all members a hook, or takes it from them. Needs quorum.
+    /// Adds or removes a hook that all members share. Needs quorum.
     ShareHook {
         /// The name of the hook, perhaps after `batch.d/` or `service.d/`.
         hook: String,
@@ -200,38 +201,40 @@ pub enum Request {
     },
     /// Lists the rights of users who are not administrators. Answered without quorum, marked as stale.
     Rights {
-        /// Only those of a person, who has `user` and `groups`.
+        /// Only the rights of this account, given as `user` and `groups`.
         #[serde(default)]
         person: Option<Person>,
-        /// Only those that include this right. For a person who lacks it, the answer is the refusal that they would get.
+        /// Only grants that include this right. If the account lacks it, the response is the permission error that it
+        /// would get.
         #[serde(default)]
         right: Option<Right>,
         /// The nodes for which the person needs it; any if omitted.
         #[serde(default)]
         nodes: Option<String>,
     },
-    /// Returns the refusal that a request would get for a missing right, without doing anything. Answered without quorum.
+    /// Checks the permissions for a request without executing it, and returns the error if a right is missing. Answered
+    /// without quorum.
     May {
         /// The request.
         question: Box<Request>,
     },
-    /// Plans a write, such as a definition or a rename, and returns its changes and warnings. Stores nothing, and refuses
-    /// a request that has no dry run. Needs quorum.
+    /// Plans a write, such as a definition or a rename, and returns its changes and warnings. Stores nothing, and
+    /// refuses a request that has no dry run. Needs quorum.
     Preview {
         /// The request.
         question: Box<Request>,
     },
-    /// Gives a group of the system's users, or one user, rights on all members. Needs quorum.
+    /// Grants rights on all members to a system user or group. Needs quorum.
     Grant {
         /// `group:NAME` or `user:NAME`.
         to: Grantee,
         /// The rights.
         rights: Vec<Right>,
-        /// The noderange for which they count; all nodes if omitted.
+        /// The noderange to which they apply; all nodes if omitted.
         #[serde(default)]
         nodes: Option<String>,
     },
-    /// Takes rights away. Needs quorum.
+    /// Revokes rights. Needs quorum.
     Revoke {
         /// `group:NAME` or `user:NAME`.
         from: Grantee,
@@ -242,7 +245,8 @@ pub enum Request {
         #[serde(default)]
         nodes: Option<String>,
     },
-    /// Writes the settings of a backup that users made, such as shared actions and hooks. Others stay. Needs quorum.
+    /// Restores user-defined settings from a backup, such as shared actions and hooks. Other settings are unchanged.
+    /// Needs quorum.
     RestoreSettings {
         /// The values by their names, as the backup has them.
         settings: std::collections::BTreeMap<String, String>,
@@ -250,12 +254,12 @@ pub enum Request {
         #[serde(default)]
         dry_run: bool,
     },
-    /// Lists the actions under way on a member. The output of the one result has a line for each.
+    /// Lists the actions in progress on a member. The output of the one result has a line for each.
     Running {
         /// The member.
         member: MemberName,
     },
-    /// Returns what was done and changed, from the audit records of all members that answer. Answered without quorum.
+    /// Returns the audit log, merged from all reachable members. Answered without quorum.
     Log {
         /// The nodes; all if omitted.
         #[serde(default)]
@@ -266,7 +270,7 @@ pub enum Request {
         /// How many lines each member reads, the latest ones; 10,000 if omitted.
         #[serde(default)]
         last: Option<usize>,
-        /// What else the log is limited to.
+        /// Additional filters.
         #[serde(default, skip_serializing_if = "LogFilter::is_empty")]
         filter: LogFilter,
     },
@@ -320,7 +324,7 @@ pub enum Request {
         #[serde(default)]
         stale: bool,
     },
-    /// Returns the keys that open all secrets, for a backup. Needs quorum. An event records who requested them.
+    /// Returns the keys that decrypt all secrets, for a backup. Needs quorum. An event records who requested them.
     SecretKeys,
     /// Returns all documents of the database at one moment, for a backup. Needs quorum, unless `stale`.
     Documents {
@@ -361,8 +365,8 @@ pub enum Request {
         #[serde(default)]
         change: Option<String>,
     },
-    /// Undoes a change as a whole: values get back what they were, and nodes and groups that it removed are defined again.
-    /// What was written since is left as it is. Needs quorum.
+    /// Undoes a whole change: restores the previous values, and the nodes and groups that it removed. Later writes are
+    /// preserved. Needs quorum.
     Undo {
         /// The change, as [`Request::History`] names it.
         change: String,
@@ -510,8 +514,8 @@ pub enum Request {
         #[serde(default)]
         stale: bool,
     },
-    /// Reads the attributes of all groups, without secrets in clear. A group that follows a noderange also has `nodes`: their
-    /// names, separated by commas. Needs quorum, unless `stale`.
+    /// Reads the attributes of all groups, without plain-text secrets. A group that follows a noderange also has
+    /// `nodes`: their names, separated by commas. Needs quorum, unless `stale`.
     GroupAttributes {
         /// Whether the local copy may be used if there is no quorum.
         #[serde(default)]
@@ -525,7 +529,7 @@ pub enum Request {
         #[serde(default)]
         assignments: Vec<String>,
     },
-    /// Gives a group another name, also in the lists of its nodes. Needs quorum.
+    /// Renames a group, and updates the group lists of its nodes. Needs quorum.
     RenameGroup {
         /// The group.
         group: GroupName,
@@ -565,7 +569,7 @@ pub enum Request {
         #[serde(default)]
         nodes: Option<String>,
     },
-    /// Hands nodes over to another member, except those with an action under way. Needs quorum.
+    /// Hands nodes over to another member, except those with an action in progress. Needs quorum.
     HandOver {
         /// The nodes, at most 1,000.
         nodes: Vec<NodeName>,
@@ -588,11 +592,11 @@ pub enum Request {
         /// The members.
         lose: Vec<MemberName>,
     },
-    /// Asks another member a question that it answers for itself, such as `events` or `actions`.
+    /// Relays a query about a member's local state, such as `events` or `actions`, to that member.
     At {
         /// The member.
         member: MemberName,
-        /// The question.
+        /// The request to relay.
         question: Box<Request>,
     },
     /// Returns the configuration of this member, a key on each line. Answered without quorum.
@@ -624,16 +628,17 @@ pub enum Request {
         /// Whether it runs on reserved nodes, too, and beside other actions that change them.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         anyway: bool,
-        /// The node whose action under way sends this request. That action does not hold back its own steps.
+        /// The node whose action in progress sends this request. That action does not hold back its own steps.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         part_of: Option<NodeName>,
     },
-    /// Stores a job, which runs an action or a deployment on nodes at a given pace, whichever members fail. Needs quorum.
+    /// Stores a job, which runs an action or a deployment on nodes at a given pace, whichever members fail. Needs
+    /// quorum.
     SubmitJob {
         /// What to do.
         job: Box<crate::JobSpec>,
-        /// A text that the user has given no other job. A repeated request with it returns the same job. The header
-        /// `Idempotency-Key` sets it, too.
+        /// An idempotency key, unique among the user's jobs. Repeating a request with the same key returns the same
+        /// job. The header `Idempotency-Key` also sets it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         idempotency_key: Option<String>,
     },
@@ -648,7 +653,8 @@ pub enum Request {
         /// The actions that it names, and `power`.
         actions: Vec<crate::ActionDescription>,
     },
-    /// Lists the stored jobs. Without `look` for all nodes, it lists only the requester's. Needs quorum unless `stale` is set.
+    /// Lists the stored jobs. Without `look` for all nodes, it lists only the requester's. Needs quorum unless `stale`
+    /// is set.
     Jobs {
         /// The ID of one job; all if omitted.
         #[serde(default)]
@@ -660,7 +666,8 @@ pub enum Request {
         #[serde(default)]
         stale: bool,
     },
-    /// Pauses, resumes, retries or cancels a job. The order is in effect once the job has no `pending` order. Needs quorum.
+    /// Pauses, resumes, retries or cancels a job. The order is in effect once the job has no `pending` order. Needs
+    /// quorum.
     ControlJob {
         /// The ID of the job.
         job: String,
@@ -672,14 +679,16 @@ pub enum Request {
         /// The ID of the job.
         job: String,
     },
-    /// Takes up nodes of a job that have failed or have an unknown outcome, and resumes the job. Needs quorum.
+    /// Retries or continues the nodes of a job that have failed or have an unknown outcome, and resumes the job. Needs
+    /// quorum.
     RetryJobNodes {
         /// The ID of the job.
         job: String,
         /// The nodes; if omitted, those with an unknown outcome.
         #[serde(default)]
         nodes: Option<String>,
-        /// Whether the step that did not succeed counts as done, so that the nodes continue after it. A check is never skipped.
+        /// Whether the step that did not succeed counts as done, so that the nodes continue after it. A check is never
+        /// skipped.
         #[serde(default)]
         skip_step: bool,
     },
@@ -691,7 +700,7 @@ pub enum Request {
         #[serde(default)]
         after: u64,
     },
-    /// Lets a monitor look at nodes that this member manages, and keeps the states that it finds. Clients cannot send it.
+    /// Polls nodes that this member manages with a monitor, and stores their states. Clients cannot send it.
     #[serde(skip)]
     Monitor {
         /// The action.
@@ -710,26 +719,26 @@ pub enum Request {
         #[serde(default)]
         each: bool,
     },
-    /// Returns the actions under way on this member that change machines, as their reservations. Answered without quorum.
+    /// Returns this member's running actions that change nodes, in the form of reservations. Answered without quorum.
     Changing {
         /// The nodes; all if omitted.
         #[serde(default)]
         nodes: Option<String>,
     },
-    /// Keeps everybody else from changing machines for a while. Needs quorum.
+    /// Reserves nodes, so that other users cannot change them for a limited time. Needs quorum.
     Reserve {
         /// The nodes.
         nodes: String,
         /// For how long, in milliseconds; at most a year.
         for_ms: u64,
-        /// What the others are told.
+        /// The reason, which other users see.
         reason: String,
     },
     /// Ends the user's reservations. Needs quorum.
     Release {
         /// The nodes.
         nodes: String,
-        /// Whether those of others end, too.
+        /// Whether to also end the reservations of other users.
         #[serde(default)]
         anyway: bool,
     },
@@ -761,12 +770,14 @@ pub enum Request {
         /// The profile, with `name`, `kind`, `files` and `templates`.
         profile: OsProfile,
     },
-    /// Like `add-profile`, but nodes keep their revision until a deployment or a rollout of `os-sync` reaches them. Needs quorum.
+    /// Like `add-profile`, but nodes keep their revision until a deployment or a rollout of `os-sync` reaches them.
+    /// Needs quorum.
     AddProfileForDeployment {
         /// The profile.
         profile: OsProfile,
     },
-    /// Announces the next version of an OS profile, so that the boot services accept and replicate its files. Needs quorum.
+    /// Announces the next version of an OS profile, so that the boot services accept and replicate its files. Needs
+    /// quorum.
     StageProfile {
         /// The profile, as for `add-profile`.
         profile: OsProfile,
@@ -856,7 +867,8 @@ pub enum Request {
         #[serde(default)]
         version: Option<String>,
     },
-    /// For the boot service: records the end of a node's deployment or boot if it has missed its deadline. Needs quorum.
+    /// For the boot service: records the end of a node's deployment or boot if it has missed its deadline. Needs
+    /// quorum.
     ExpireDeployment {
         /// The node.
         node: NodeName,
@@ -904,7 +916,8 @@ pub enum Request {
         /// The machines, at most 1,000.
         sightings: Vec<Sighting>,
     },
-    /// Searches for BMCs from this member, without credentials, and returns those that it found. Answered without quorum.
+    /// Searches for BMCs from this member, without credentials, and returns those that it found. Answered without
+    /// quorum.
     Scan {
         /// An IPv4 network of at most 4,096 addresses. If omitted, only SSDP is used, on all interfaces.
         #[serde(default)]
@@ -924,7 +937,8 @@ pub enum Request {
         #[serde(default)]
         dry_run: bool,
     },
-    /// Makes this member the preferred manager of a node that has none, and defines the node if necessary. Needs quorum.
+    /// Makes this member the preferred manager of a node that has none, and defines the node if necessary. Needs
+    /// quorum.
     Claim {
         /// The node.
         node: NodeName,
@@ -938,7 +952,7 @@ pub enum Request {
         name: String,
         /// Its rights. The requester must have them.
         rights: Vec<Right>,
-        /// The noderange for which they count; if omitted, all nodes for which the requester has them.
+        /// The noderange to which they apply; if omitted, all nodes for which the requester has them.
         #[serde(default)]
         nodes: Option<String>,
         /// How long it is valid, in milliseconds; at most five years.
@@ -959,10 +973,11 @@ pub enum Request {
     /// Lists in `changes` the checks that this member makes itself, and that a client must make for a member of an
     /// older release. Answered without quorum.
     Capabilities,
-    /// Returns the voter settings as the attributes of one entry: `ideal`, `replace_after` in seconds, and `standbys`, the
-    /// members that may be given a vote. A setting without a value is absent. Answered without quorum.
+    /// Returns the voter settings as the attributes of one entry: `ideal`, `replace_after` in seconds, and `standbys`,
+    /// the members that may be given a vote. A setting without a value is absent. Answered without quorum.
     VoterSettings,
-    /// Lists the revisions of nodes as the attributes `assigned`, `running`, `good` and `reason`. Answered without quorum.
+    /// Lists the revisions of nodes as the attributes `assigned`, `running`, `good` and `reason`. Answered without
+    /// quorum.
     Revisions {
         /// The nodes; all if omitted.
         #[serde(default)]
@@ -986,14 +1001,15 @@ pub enum Request {
         #[serde(default)]
         omitted: String,
     },
-    /// Lets nodes get the private files of an image or overlay that a user without `secrets` has given them. Needs quorum.
+    /// Lets nodes get the private files of an image or overlay that a user without `secrets` has given them. Needs
+    /// quorum.
     AllowPrivateFiles {
         /// The name of the image or overlay.
         profile: String,
         /// The nodes.
         nodes: String,
     },
-    /// Arms the nodes whose turn has come in a job, or takes that back. Needs quorum. Clients cannot send it.
+    /// Arms or disarms the deployment of the next nodes of a job. Needs quorum. Clients cannot send it.
     #[doc(hidden)]
     #[serde(skip)]
     ArmForJob {

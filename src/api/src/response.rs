@@ -33,7 +33,8 @@ pub enum Response {
     Invited(Invited),
     /// The response to [`Request::Invites`].
     Invites(Invites),
-    /// The response to [`Request::Attributes`], [`Request::AttributesAt`], [`Request::FindNodes`] and [`Request::Reveal`].
+    /// The response to [`Request::Attributes`], [`Request::AttributesAt`], [`Request::FindNodes`] and
+    /// [`Request::Reveal`].
     Attributes(Attributes),
     /// The response to [`Request::SecretKeys`].
     SecretKeys(SecretKeys),

@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 pub use self::tolerance::{Tolerance, Unmanaged, WeakSpot};
 use super::*;
 
-/// The code of the finding that the number of votes is even.
+/// The code of the health check that warns that the number of votes is even.
 pub const EVEN_VOTES: &str = "even-votes";
-/// The token of an action that only read, on a member without quorum. It is lower than that of every manager.
+/// The fencing token of a read-only action on a member without quorum. It is lower than any manager's token.
 pub const TOKEN_WITHOUT_QUORUM: &str = "0.0.0";
 
 /// Defines a `schema` value that only deserializes from itself, which distinguishes the untagged responses.
@@ -121,7 +121,7 @@ pub struct Status {
     pub roster_hash: String,
     /// The vote count.
     pub quorum: Votes,
-    /// How many servers may fail, in view of votes and managers; none while this member does not know.
+    /// How many member failures can be tolerated, considering both votes and managers; none if unknown.
     #[serde(default)]
     pub tolerance: Option<Tolerance>,
     /// The length of a lease, in milliseconds; 0 from an older release.
@@ -186,7 +186,7 @@ impl Status {
         self.sites.iter().find(|site| site.state == SiteState::Partitioned)
     }
 
-    /// Returns whether the member has all that a majority had, so that nobody needs its former databases.
+    /// Returns whether the member has caught up with a majority, so that its former databases are no longer needed.
     pub fn has_all_data(&self) -> bool {
         self.standing == Standing::Seated && self.health.iter().all(|finding| finding.code != "refilling")
     }
@@ -272,7 +272,7 @@ pub struct MemberAddress {
     pub address: String,
     /// Whether packets to the member go there.
     pub in_use: bool,
-    /// For how many milliseconds nothing came from there; none if nothing is expected from there.
+    /// The time since the last packet from this address, in milliseconds; none if no traffic is expected.
     pub silent_ms: Option<u64>,
     /// Whether that is reported as `network-down`.
     pub down: bool,
@@ -323,7 +323,7 @@ pub struct Members {
     pub health: Vec<Health>,
 }
 
-/// What each member believes of the others.
+/// What each member reports about the state of the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct View {
     /// `collective.view/1`.
@@ -335,7 +335,7 @@ pub struct View {
     pub health: Vec<Health>,
 }
 
-/// What one member believes of the others.
+/// What one member reports about the state of the others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ViewRow {
     /// The member whose view this is.
@@ -368,7 +368,7 @@ pub struct QuorumReport {
     pub without: Vec<MemberName>,
     /// The count without them.
     pub then: Option<Votes>,
-    /// How many servers may fail now, in view of votes and managers; none while this member does not know.
+    /// How many member failures can be tolerated, considering both votes and managers; none if unknown.
     #[serde(default)]
     pub tolerance: Option<Tolerance>,
     /// The same without those members.
@@ -377,7 +377,7 @@ pub struct QuorumReport {
     /// How many nodes lose their last possible manager with those members; none if `tolerance_then` is.
     #[serde(default)]
     pub stranded_then: Option<usize>,
-    /// The finding that the number of votes is even: now, or once those members have left for good.
+    /// The health check that warns that the number of votes is even: now, or once those members have left for good.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub even_votes: Option<Box<Health>>,
     /// The voters, and whether each has granted.
@@ -456,8 +456,8 @@ pub struct Nodes {
     pub nodes: Vec<NodeName>,
     /// The same nodes, folded.
     pub folded: String,
-    /// For an expanded noderange, the logical time at which the last of these nodes got its name. If a later response for
-    /// these names has a higher one, a name has passed to another node.
+    /// For an expanded noderange, the logical time at which the last of these nodes got its name. If a later response
+    /// for these names has a higher one, a name has passed to another node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub named_at: Option<u64>,
     /// For an expanded noderange, the nodes that actions and deployments skip, because they only carry a service.
@@ -596,7 +596,8 @@ pub struct ActionResult {
     pub node: NodeName,
     /// The member that ran it.
     pub manager: Option<MemberName>,
-    /// The fencing token it ran under; [`TOKEN_WITHOUT_QUORUM`] if a member without quorum looked by itself.
+    /// The fencing token it ran under; [`TOKEN_WITHOUT_QUORUM`] if a member without quorum ran a read-only action
+    /// itself.
     pub token: Option<String>,
     /// The command's exit status; none when it did not run or was killed.
     pub status: Option<i32>,
@@ -621,7 +622,7 @@ impl ActionResult {
         Self { error: Some(error), ..Self::new(node, manager) }
     }
 
-    /// Returns whether a member without quorum asked the machine, by attributes that may be old.
+    /// Returns whether a member without quorum queried the node, using attributes that may be stale.
     pub fn is_without_quorum(&self) -> bool {
         self.token.as_deref() == Some(TOKEN_WITHOUT_QUORUM)
     }
@@ -694,19 +695,18 @@ pub struct ActionSummary {
     /// Whether it can be a monitor: without arguments it runs, and only reads.
     #[serde(default)]
     pub may_monitor: bool,
-    /// How long ago it last looked at the node that has waited longest on this member, in milliseconds; none if it watches
-    /// no node here.
+    /// The age of the oldest poll among this member's nodes, in milliseconds; none if it monitors no node here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub looked_ms: Option<u64>,
-    /// The text of the definition, if all members share it and this one has no file of its own in its place.
+    /// The text of the shared definition, unless a local file overrides it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared: Option<String>,
 }
 
-/// Returns whether an action only reads with these arguments, if it does with the first ones in `reads`.
+/// Returns whether an action is read-only with these arguments. `reads` lists its read-only first arguments.
 pub fn only_read(reads: &[String], arguments: &[String]) -> bool {
     let first = arguments.first().map_or("", String::as_str);
-    // A program may skip an empty argument, and take the next one for its order.
+    // A program may skip an empty argument, and take the next one as its command.
     reads.iter().any(|word| word == first) && (!first.is_empty() || arguments.iter().all(String::is_empty))
 }
 

@@ -13,11 +13,11 @@ use serde::{Deserialize, Serialize};
 
 use super::{CONSOLE_ACTION, LIST_ACTIONS};
 
-/// Something that a user may be allowed. In JSON it is its word.
+/// A permission that a user can be granted. Its JSON form is its name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
 pub enum Right {
-    /// To ask machines, watch their consoles, and read the log. Every other right includes it for its nodes.
+    /// To query nodes, watch their consoles, and read the log. Every other right includes it for its nodes.
     Look,
     /// To control nodes through their BMCs, type on their consoles, and reserve them.
     Switch,
@@ -31,7 +31,7 @@ pub enum Right {
     Secrets,
     /// To change who is a member, and who votes.
     Members,
-    /// To give all members actions, hooks and services.
+    /// To manage shared actions, hooks and services.
     Programs,
     /// Everything, also to grant and revoke rights.
     All,
@@ -55,7 +55,7 @@ impl Right {
         matches!(self, Self::Look | Self::Switch | Self::Deploy | Self::Edit | Self::Run(_))
     }
 
-    /// Returns whether who has this right has the other one, too.
+    /// Returns whether this right implies the other one.
     pub fn includes(&self, other: &Self) -> bool {
         self == other || *self == Self::All || *other == Self::Look || (*self == Self::Deploy && *other == Self::Switch)
     }
@@ -101,7 +101,7 @@ pub enum Grantee {
 }
 
 impl Grantee {
-    /// Returns whether a person is meant.
+    /// Returns whether this grantee is the user or one of the user's groups.
     pub fn means(&self, person: &Person) -> bool {
         match self {
             Self::Group(group) => person.groups.contains(group),
@@ -148,7 +148,7 @@ macro_rules! as_text {
 as_text!(Right);
 as_text!(Grantee);
 
-/// The word `collective.rights/1`.
+/// The schema identifier `collective.rights/1`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum RightsSchema {
     /// `collective.rights/1`
@@ -181,13 +181,13 @@ pub struct GrantedRight {
     pub noderange: Option<String>,
     /// How many nodes these are now.
     pub nodes: usize,
-    /// Why the noderange means no node any more.
+    /// Why the noderange no longer selects any node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }
 
 impl Right {
-    /// Returns the right that covers an action with these arguments. Who has [`Right::Run`] for it needs no other.
+    /// Returns the right that covers an action with these arguments. [`Right::Run`] for that action is also sufficient.
     ///
     /// Only the names of shipped actions say what an action does: a manager may have another definition than this
     /// member.
@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rights_and_grantees_read_back_as_they_are_written() {
+    fn rights_and_grantees_round_trip() {
         for word in ["look", "switch", "edit", "run:shell", "secrets", "members", "programs", "all"] {
             assert_eq!(word.parse::<Right>().map(String::from).as_deref(), Ok(word));
         }

@@ -27,7 +27,8 @@ pub struct Sources {
 pub struct OwnFile {
     /// Its name.
     pub file: String,
-    /// Eight digits that differ if its content does, or whether it is executable. Of more than 64 KiB only the length counts.
+    /// An eight-digit checksum of the content and the executable bit. Above 64 KiB, the length is used instead of the
+    /// content.
     pub checksum: String,
     /// Why a hook does not run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -66,7 +67,8 @@ pub fn is_hook_file(path: &Path) -> bool {
 /// Returns whether a file name ends like that of a copy: `note.1`, `note.bak2`, `note.sh-old`, `note.2026-12-21`.
 fn is_copy(name: &str) -> bool {
     const MARKERS: &str = "bak backup bkp swp swo tmp orig original old new save saved copy disabled off rej \
-        rpmnew rpmsave rpmorig dpkg-old dpkg-new dpkg-dist dpkg-tmp dpkg-bak dpkg-remove ucf-old ucf-new ucf-dist pacnew pacsave";
+        rpmnew rpmsave rpmorig dpkg-old dpkg-new dpkg-dist dpkg-tmp dpkg-bak dpkg-remove ucf-old ucf-new ucf-dist \
+        pacnew pacsave";
     const SCRIPT_EXTENSIONS: [&str; 5] = ["sh", "bash", "py", "pl", "rb"];
     const SEPARATORS: [char; 3] = ['-', '_', ':'];
     let Some((stem, extension)) = name.rsplit_once('.') else { return false };
@@ -88,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn copies_of_a_hook_are_not_hooks() {
+    fn backup_files_are_not_treated_as_hooks() {
         let suffixes =
             [".1", ".1.2", ".bak2", ".BAK", ".bak.1", ".bak-20261221", ".2026-12-21", "-old", "_2", ".dpkg-new", "~"];
         for suffix in suffixes {

@@ -60,7 +60,7 @@ pub enum Lock {
 /// The users who may send a request.
 #[derive(Clone, Copy)]
 pub(crate) enum Asker {
-    /// Administrators, and who has the right that `src/planner/src/rights/needs.rs` names.
+    /// Administrators, and users with the right that `src/planner/src/rights/needs.rs` names.
     Admin,
     /// Every user of the server, through the status socket.
     Anyone,
@@ -346,15 +346,18 @@ table! {
 
     @nested
     Request::At { question, .. } => Row {
-        name: "at", needs: Nothing, served_by: SKIP, quorum: QuorumOf::Whole, member: Concerns::Any, dry_run: DryRun::Never,
+        name: "at", needs: Nothing, served_by: SKIP, quorum: QuorumOf::Whole, member: Concerns::Any,
+        dry_run: DryRun::Never,
         ..row(question)
     };
     Request::May { question } => Row {
-        name: "may", needs: Nothing, served_by: View, asker: Asker::Admin, quorum: row(question).quorum, member: Concerns::Any,
+        name: "may", needs: Nothing, served_by: View, asker: Asker::Admin, quorum: row(question).quorum,
+        member: Concerns::Any,
         effect: Effect::Reads, response: Reveals::Open, dry_run: DryRun::Never, load: Load::Brief,
     };
     Request::Preview { question } => Row {
-        name: "preview", needs: Seat, served_by: WAIT, asker: Asker::Admin, member: Concerns::Any, dry_run: DryRun::Never,
+        name: "preview", needs: Seat, served_by: WAIT, asker: Asker::Admin, member: Concerns::Any,
+        dry_run: DryRun::Never,
         ..row(question)
     };
 }

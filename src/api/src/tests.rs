@@ -274,7 +274,8 @@ const COMMON_KEYS: [(&str, &str); 6] = [
 const PAGE: &str = "\
 # Requests
 
-The bodies of [`POST /v1/requests`](http.md#requests). Each example has only the required keys. This page is generated from the
+The bodies of [`POST /v1/requests`](http.md#requests). Each example has only the required keys. This page is \
+    generated from the
 [OpenAPI description](openapi.json), which also has the types of all keys and the responses.
 ";
 
@@ -289,7 +290,10 @@ fn an_import_without_options_round_trips() {
 
 #[test]
 fn an_import_with_options_round_trips() {
-    let text = r#"{"request":"import","document":"UEsD","dry_run":false,"strict":true,"file":"a.xlsx","encoding":"utf-8","base64":true,"replace":"nodes"}"#;
+    let text = concat!(
+        r#"{"request":"import","document":"UEsD","dry_run":false,"strict":true,"#,
+        r#""file":"a.xlsx","encoding":"utf-8","base64":true,"replace":"nodes"}"#
+    );
     let request: Request = serde_json::from_str(text).expect("readable");
     let Request::Import(import) = &request else { panic!("{request:?}") };
     let reading = import.format.reading();

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
-    /// As it was asked for.
+    /// The change succeeded.
     #[default]
     Done,
     /// The change is in progress, or its outcome is unknown.
@@ -18,8 +18,8 @@ pub enum Outcome {
     Failed,
 }
 
-/// A change, as members keep it. It is written when it begins, and again with its outcome. A change of many nodes has several
-/// lines with the same `id`.
+/// The stored record of a change. It is written at the start, and again with the outcome. A change to many nodes has
+/// several lines with the same `id`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ChangeLine {
@@ -31,13 +31,13 @@ pub struct ChangeLine {
     pub at_ms: u64,
     /// How long it took, in milliseconds.
     pub after_ms: u64,
-    /// The user who asked; none if the members did it by themselves.
+    /// The requesting user; none for an automatic change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// The member that was asked.
+    /// The member that received the request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub member: Option<MemberName>,
-    /// The word of the request, or one of the constants of this type.
+    /// The name of the request, or one of the constants of this type.
     pub request: String,
     /// The command, without its arguments.
     pub command: String,
@@ -72,18 +72,18 @@ pub struct ChangeLine {
 }
 
 impl ChangeLine {
-    /// Stands for the request in a line about a new roster.
+    /// The request name in the record of a roster change.
     pub const ROSTER: &str = "roster";
-    /// Stands for the request in a line about secrets that somebody asked for.
+    /// The request name in the record of an access to secrets.
     pub const SECRETS: &str = "secrets";
-    /// Stands for the request in a line about an outage of a member or of nodes, and for the command at its start.
+    /// The request name in the record of a member or node outage, and the command name for its start.
     pub const OUTAGE: &str = "outage";
-    /// Stands for the command in a line about the end of an outage.
+    /// The command name in the record of the end of an outage.
     pub const RECOVERY: &str = "recovery";
     /// The text with which a roster record describes a member that has left or was deleted.
     pub(super) const GONE: &str = "is no member any more";
 
-    /// Returns what a roster changes of the one before it, with the same ids on every member.
+    /// Returns the differences between a roster and its predecessor, with the same IDs on every member.
     ///
     /// A member that has missed rosters gets no lines: it does not know when things happened, and others have noted
     /// them.
@@ -113,7 +113,8 @@ impl ChangeLine {
         self.arguments.iter().map(|text| attribute_in(text)).eq(other.arguments.iter().map(|text| attribute_in(text)))
     }
 
-    /// Keeps only the words that are true of another change as well, and lasts until that has ended.
+    /// Merges another change into this one: keeps the arguments that both share, and extends the duration to cover
+    /// both.
     pub fn generalize(&mut self, other: &Self) {
         let until_ms = (self.at_ms + self.after_ms).max(other.at_ms + other.after_ms);
         self.at_ms = self.at_ms.min(other.at_ms);
@@ -131,7 +132,7 @@ impl ChangeLine {
         }
     }
 
-    /// Returns the words in which a search looks.
+    /// Returns the text that searches match against.
     pub(super) fn text(&self) -> String {
         format!("{} {} {} {}", self.command, self.target, self.arguments.join(" "), self.message)
     }

@@ -16,7 +16,7 @@ pub struct Gathered {
     pub query: AuditQuery,
     /// The audit records that each member returned, one line of JSON each.
     pub answers: Vec<(MemberName, Vec<String>)>,
-    /// The member that asked.
+    /// The member that sent the query.
     pub asker: MemberName,
     /// The answer if nothing is found: the noderange names something that does not exist, and may be mistyped.
     pub unknown: Option<Refusal>,
@@ -26,12 +26,12 @@ pub struct Gathered {
 type Page = (Vec<(u64, String)>, Option<u64>);
 
 impl Log {
-    /// Returns whether the daemon has asked for it, to copy its lines as they are.
+    /// Returns whether the daemon sent the query in order to replicate the raw records.
     pub fn is_to_copy(&self) -> bool {
         self.gathered.as_ref().is_some_and(|gathered| gathered.query.filter.to_copy)
     }
 
-    /// Returns the lines that the member that asked did not answer with itself; none unless most members have answered.
+    /// Returns the records that the querying member lacks; none unless a majority of the members responded.
     pub fn of_others(self) -> Option<Page> {
         let Gathered { answers, asker, .. } = *self.gathered?;
         if answers.len() <= self.silent.len() {

@@ -19,37 +19,38 @@ const ALIKE_MAX: usize = 1_000;
 /// Records within this many milliseconds may belong to one command, so a search does not stop between them.
 const TOGETHER_MS: u64 = 2_000;
 
-/// What a log is limited to, besides its nodes and its beginning.
+/// The filters of an audit log query, in addition to its nodes and start time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LogFilter {
-    /// Only what began before then, in milliseconds since 1970.
+    /// Only records that started before this time, in milliseconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until_ms: Option<u64>,
-    /// Only what this user asked for, as `user` or `user@member`.
+    /// Only requests by this user, given as `user` or `user@member`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// Only what contains all of these texts, in any case.
+    /// Only records that contain all of these strings, ignoring case.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub words: Vec<String>,
-    /// Only what failed, or has no known end.
+    /// Only operations that failed or have an unknown outcome.
     pub failed: bool,
-    /// Whether `lines` is enough: `entries`, `managers` and `states` stay empty, and the answer reaches further back.
+    /// Whether to return only `lines`. Then `entries`, `managers` and `states` are empty, and the response covers a
+    /// longer period.
     pub lines_only: bool,
-    /// Whether lines have their details, and routine is listed, too.
+    /// Whether to include details and routine events.
     pub details: bool,
-    /// Whether a member asks, to keep a copy of what people did.
+    /// Whether the query comes from a member that replicates the records of user requests.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub to_copy: bool,
 }
 
 impl LogFilter {
-    /// Returns whether it lets everything pass.
+    /// Returns whether the filter matches every record.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Returns whether what a user asked of a member passes.
+    /// Returns whether the filter matches requests by this user on this member.
     pub fn wants_user(&self, user: Option<&str>, member: Option<&MemberName>) -> bool {
         self.user.as_deref().is_none_or(|wanted| {
             let (name, on) = wanted.rsplit_once('@').unwrap_or_default();
@@ -62,7 +63,7 @@ impl LogFilter {
         })
     }
 
-    /// Returns whether a text passes.
+    /// Returns whether the filter matches a text.
     pub fn wants_text(&self, text: impl FnOnce() -> String) -> bool {
         self.words.is_empty() || {
             let text = text().to_lowercase();
@@ -81,7 +82,7 @@ pub struct AuditQuery {
     pub since_ms: u64,
     /// About this number of lines, the latest ones.
     pub last: usize,
-    /// The collective whose changes are wanted; none if the asker runs a release that knows only actions.
+    /// The collective whose changes are wanted; none if the requester runs a release that knows only actions.
     pub collective: Option<String>,
     /// Further conditions on the records.
     pub filter: LogFilter,
@@ -92,7 +93,7 @@ impl AuditQuery {
         self.names.as_ref().is_none_or(|names| names.contains(name))
     }
 
-    /// Returns whether a line has the time, the user and the words that are wanted. An end has only a time.
+    /// Returns whether a record matches the time, user and text filters. An end record is matched only by its time.
     fn matches(&self, line: &AuditRecord) -> bool {
         let filter = &self.filter;
         let is_early = filter.until_ms.is_none_or(|until| line.at_ms() < until);
@@ -118,7 +119,7 @@ impl AuditQuery {
             }
     }
 
-    /// Takes the nodes out of a line that are not wanted. Returns whether it is about a wanted node or group.
+    /// Removes unselected nodes from a record. Returns whether the record concerns a selected node or group.
     fn narrow(&self, line: &mut AuditRecord) -> bool {
         match line {
             _ if self.names.is_none() => true,
@@ -146,7 +147,7 @@ impl AuditQuery {
         change.groups.iter().any(|name| self.has(name))
     }
 
-    /// Returns what is wanted of a line.
+    /// Returns the part of a record that matches the query.
     pub(super) fn pick(&self, mut line: AuditRecord) -> Option<AuditRecord> {
         (self.matches(&line) && self.narrow(&mut line)).then_some(line)
     }
@@ -158,7 +159,7 @@ pub struct AuditSearch<'a> {
     query: &'a AuditQuery,
     /// The latest first.
     found: Vec<AuditRecord>,
-    /// Ends whose beginning is still to come, by audit record. They are taken or left together with it.
+    /// End records whose start record has not been read yet, by ID. They are included only if the start record is.
     ends: BTreeMap<String, Vec<AuditRecord>>,
     /// The changes whose outcome was found, so that their start records can be skipped.
     ended: BTreeSet<String>,
@@ -179,7 +180,7 @@ impl<'a> AuditSearch<'a> {
         self.more_ms.is_some()
     }
 
-    /// Looks at the next older line. One that a crash has cut short, or that a later release wrote, is none.
+    /// Processes the next older line. Skips lines that a crash truncated or a later release wrote.
     pub fn offer(&mut self, text: &str) {
         let few = self.query.names.as_ref().filter(|names| names.len() <= NAMES_FEW);
         if few.is_some_and(|names| !names.iter().any(|name| text.contains(name))) {
@@ -225,7 +226,7 @@ impl<'a> AuditSearch<'a> {
         }
     }
 
-    /// Returns the lines for the asker, the oldest first, and then whether there are more.
+    /// Returns the lines for the requester, the oldest first, and then whether there are more.
     pub fn finish(self) -> Vec<String> {
         // This member may have missed a beginning that others have.
         let alone = self.ends.into_values().flat_map(|ends| ends.into_iter().rev());

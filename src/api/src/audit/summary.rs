@@ -25,18 +25,18 @@ const RENAME_NODE: &str = "rename-node";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LineKind {
-    /// Somebody changed what is stored, or ordered something about members.
+    /// A user changed stored data or the membership.
     #[default]
     Change,
     /// A member joined or left, its vote changed, or it had an outage.
     Member,
-    /// Somebody asked for secrets in clear.
+    /// A user requested secrets in plain text.
     Secret,
     /// Nodes lost their manager, or got one.
     Manager,
     /// Somebody ran an action.
     Action,
-    /// A monitor found machines in another state.
+    /// A monitor detected a state change.
     State,
 }
 
@@ -52,9 +52,9 @@ pub struct LogLine {
     pub after_ms: u64,
     /// What it is about.
     pub kind: LineKind,
-    /// The user who asked; none if the members did it by themselves, or do not know.
+    /// The requesting user; none if unknown, or for an automatic change.
     pub user: Option<String>,
-    /// The member that was asked.
+    /// The member that received the request.
     pub member: Option<MemberName>,
     /// The kind of request behind a change, for the dashboard. It is not sent to clients.
     #[serde(skip)]
@@ -76,7 +76,7 @@ pub struct LogLine {
     pub repeats: u64,
     /// How it ended.
     pub outcome: Outcome,
-    /// The same in words.
+    /// A description of the outcome.
     pub result: String,
     /// The nodes on which an action failed or has no known end, as a noderange.
     #[serde(skip_serializing_if = "String::is_empty")]

@@ -282,7 +282,12 @@ mod tests {
     #[test]
     fn a_patch_sends_all_its_values_except_hidden_secrets() {
         let body = edit(json!({
-            "attributes": { "location.u": 7, "secret.ipmikg": HIDDEN, "net.ipv4_address": "10.0.0.9", "custom.home": null },
+            "attributes": {
+                "location.u": 7,
+                "secret.ipmikg": HIDDEN,
+                "net.ipv4_address": "10.0.0.9",
+                "custom.home": null
+            },
             "expressions": { "net.ipv4_address": null, "info.note": "{node}" },
         }));
         assert_eq!(

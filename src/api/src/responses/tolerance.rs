@@ -6,10 +6,10 @@ use collective_types::name::MemberName;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How many servers may fail, in view of their votes and of the nodes that they may manage.
+/// How many member failures can be tolerated, considering both votes and node managers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Tolerance {
-    /// How many may fail, whichever they are, so that quorum stays and no further node is left without a manager.
+    /// How many arbitrary members may fail without losing quorum or leaving another node without a manager.
     pub servers: usize,
     /// The smallest sets of members whose loss leaves nodes without a manager, the costliest first. Empty unless fewer
     /// servers may fail than the votes allow.
@@ -31,7 +31,7 @@ pub struct WeakSpot {
 }
 
 impl Tolerance {
-    /// Returns whose loss hurts, and how much; none if only the votes limit how many servers may fail.
+    /// Describes the members whose loss leaves nodes without a manager; none if only the votes limit the tolerance.
     pub fn weak_spots(&self) -> Option<String> {
         let (first, others) = self.weakest.split_first()?;
         let lost = |spot: &WeakSpot| match &spot.members[..] {

@@ -6,7 +6,7 @@ use collective_types::name::{MemberName, NodeName};
 
 use super::{AuditRecord, LineKind, LogLine, Outcome, fold, fold_for_text, fold_members};
 
-/// How long after the last sign of a command another manager may still begin with it, in milliseconds.
+/// The maximum delay between a command's latest record and its start on another manager, in milliseconds.
 const LATE_MS: u64 = 2_000;
 
 /// How an action ended on a node.
@@ -64,8 +64,7 @@ pub(super) fn lines(records: &[AuditRecord], silent: &[MemberName], details: boo
     for (_, _, line) in begun {
         let AuditRecord::Begun { id, at_ms, user, member, manager, action, arguments, nodes } = line else { continue };
         let same = (user, member, action, arguments);
-        // A node that comes again belongs to another command. So does one that a later line names: its last line must
-        // be last.
+        // A repeated node belongs to another command. So does a node in a later line, to keep its lines in order.
         let goes_on = |place: &usize| {
             let command = &commands[*place];
             *at_ms <= command.until_ms.saturating_add(LATE_MS)
@@ -119,7 +118,7 @@ impl Command<'_> {
         line.on(&self.nodes.into_keys().collect())
     }
 
-    /// Counts the ends, and gives the most frequent reason of the failures.
+    /// Counts the outcomes, and reports the most frequent cause of failure.
     fn result(&self) -> String {
         let (mut done, mut open, mut lost) = (0, 0, Vec::new());
         let mut reasons: BTreeMap<String, Vec<&str>> = BTreeMap::new();
@@ -157,7 +156,7 @@ impl Command<'_> {
         parts.filter(|(nodes, _)| *nodes > 0).map(counted).collect::<Vec<_>>().join(", ")
     }
 
-    /// Returns a line for each end under each manager.
+    /// Returns one line per outcome and manager.
     fn details(&self) -> Vec<String> {
         let mut alike: BTreeMap<_, Vec<&NodeName>> = BTreeMap::new();
         for (node, OnNode { manager, token, end }) in &self.nodes {

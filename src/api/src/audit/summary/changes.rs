@@ -10,9 +10,10 @@ use collective_types::time::{WallTime, time_text};
 use super::super::ChangeLine;
 use super::{AuditRecord, LineKind, LogLine, Outcome, RENAME_NODE, fold_for_text};
 
-/// The longest pause between requests that are taken for those of a script, in milliseconds.
+/// The maximum interval between requests that are attributed to one script, in milliseconds.
 const PAUSE_MS: u64 = 5_000;
-/// From this number on they share a line. People want to see the few that they type, each with its undo.
+/// The minimum number of requests that are collapsed into one line. Fewer are listed separately, each with its undo
+/// command.
 const FOLDED_FROM: u64 = 5;
 /// `rebalance` sends this request again and again, with pauses up to this length.
 const HAND_OVER: (&str, u64) = ("hand-over", 60_000);
@@ -101,7 +102,7 @@ fn with_rosters(changes: Vec<Change<'_>>) -> Vec<Change<'_>> {
         let is_gone = roster.line.arguments.iter().any(|words| words == ChangeLine::GONE);
         let is_its_order = |order: &&mut Change<'_>| {
             let ChangeLine { request, target, at_ms, outcome, .. } = order.line;
-            // An order that the roster did not have to change for is answered at once.
+            // A request that needs no roster change completes immediately.
             let until_ms = if *outcome == Some(Outcome::Done) { order.until_ms() } else { at_ms + DECIDED_MS.0 };
             order.roster.is_none()
                 && OF_ROSTER.contains(&request.as_str())
@@ -210,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reports_of_one_node_keep_their_lines_and_those_of_a_rack_share_one() {
+    fn reports_are_collapsed_across_nodes_but_not_for_a_single_node() {
         assert_eq!(lines(&reports(["n1"; 6]), false).len(), 6);
         assert_eq!(lines(&reports(["n1", "n2", "n1", "n2", "n1", "n2"]), false).len(), 1);
     }

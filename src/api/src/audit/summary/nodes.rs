@@ -9,7 +9,7 @@ use super::{AuditRecord, LineKind, LogLine, RENAME_NODE, fold_for_text, fold_mem
 
 /// The longest pause within one failover, in milliseconds.
 const TAKEOVER_MS: u64 = 10_000;
-/// The same for states. Monitors spread their looks over a minute.
+/// The same for states. Monitors spread their polls over a minute.
 const STATES_MS: u64 = 60_000;
 
 /// The same thing, as it happened to several nodes at about the same time. `T` is what differs between them.
@@ -27,7 +27,7 @@ impl<K, T> Wave<'_, K, T> {
     }
 }
 
-/// Sorts things into waves. They come in the order of time. A pause ends a wave, and so does a node that comes again.
+/// Groups chronologically ordered events into waves. A pause or a repeated node starts a new wave.
 fn waves<'a, K: Ord + Copy, T>(
     things: impl IntoIterator<Item = (u64, &'a NodeName, K, T)>,
     pause_ms: u64,
@@ -71,9 +71,9 @@ pub(super) fn failovers(records: &[AuditRecord]) -> Vec<LogLine> {
             return None;
         };
         let before = last.insert(node.as_str(), manager);
-        // Only a member itself notes what it manages, so the one before is not known while it is lost.
+        // Each member records only its own nodes, so the previous manager is unknown while it is unreachable.
         let is_later = token.parse::<FencingToken>().is_ok_and(|token| token.term > 1);
-        // Terms go on rising under a new name.
+        // Terms keep increasing after a rename.
         let is_new = renamed.get(node).is_some_and(|since| at_ms.abs_diff(*since) <= TAKEOVER_MS);
         let had_one = before.is_some() || (is_later && !is_new);
         (had_one && before != Some(manager)).then_some((at_ms, node, (), (before, manager)))

@@ -36,7 +36,14 @@ fn begun(id: &str, at_ms: u64, manager: &str, nodes: &[&str]) -> Value {
 }
 
 fn ended(id: &str, at_ms: u64, node: &str, error: Option<&str>) -> Value {
-    json!({"receipt": "ended", "id": id, "at_ms": at_ms, "node": node, "status": i32::from(error.is_some()), "error": error})
+    json!({
+        "receipt": "ended",
+        "id": id,
+        "at_ms": at_ms,
+        "node": node,
+        "status": i32::from(error.is_some()),
+        "error": error
+    })
 }
 
 fn manages(at_ms: u64, node: &str, manager: &str, token: &str) -> Value {
@@ -101,14 +108,23 @@ fn members_are_folded_like_nodes() {
 
 #[test]
 fn equal_states_share_a_line_even_if_their_details_differ() {
-    let found = |node: &str, state: &str| json!({"receipt": "state", "at_ms": 1, "node": node, "manager": "mgt1", "action": "power", "state": state});
+    let found = |node: &str, state: &str| {
+        json!({
+            "receipt": "state",
+            "at_ms": 1,
+            "node": node,
+            "manager": "mgt1",
+            "action": "power",
+            "state": state
+        })
+    };
     let records = [found("n1", "unknown: 10.0.0.1 is silent"), found("n2", "unknown: 10.0.0.2 is silent")];
     assert_eq!(told(&records), ["power finds n[1:2]: unknown"]);
     assert_eq!(told(&records[..1]), ["power finds n1: unknown: 10.0.0.1 is silent"]);
 }
 
 #[test]
-fn a_few_changes_keep_their_lines_and_those_of_a_script_share_one() {
+fn only_long_runs_of_similar_changes_are_collapsed() {
     let removals = |count: u64, pause_ms: u64| -> Vec<_> {
         (1..=count)
             .map(|number| change(number * pause_ms, "remove-nodes", &format!("n{number}"), Some("done")))
