@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn confluents_names_become_our_commands() {
+    fn confluent_command_names_are_translated() {
         for (theirs, ours) in [
             ("/usr/bin/nodeattrib n1 collective.manager=mgt1", "collective attrib n1 collective.manager=mgt1"),
             ("nodeattrib -b n1", "collective attrib -b n1"),
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn other_names_are_left_alone() {
+    fn other_program_names_are_not_translated() {
         assert_eq!(translated("/x/collective show -s /a"), "/x/collective show -s /a");
     }
 }

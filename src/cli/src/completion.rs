@@ -31,7 +31,7 @@ pub(super) fn requesting_shell(environment: &Environment) -> Option<&str> {
     environment.get(SHELL_VARIABLE).map(String::as_str).filter(|shell| !matches!(*shell, "" | "0"))
 }
 
-/// Prints what may stand at the cursor. The words of the line follow `--`.
+/// Prints the completion candidates at the cursor. The words of the line follow `--`.
 pub(super) fn complete(
     command: Command,
     shell: &str,
@@ -50,7 +50,7 @@ pub(super) fn complete(
     completer.write_complete(&mut command, line.to_vec(), std::env::current_dir().ok().as_deref(), out)
 }
 
-/// Prints the script that makes a shell ask.
+/// Prints the shell's completion script.
 pub(super) fn write_script(shell: &str, out: &mut dyn io::Write) -> io::Result<()> {
     let name = "collective";
     let unknown = || io::Error::other(format!("completions are not available for {shell}"));
@@ -138,8 +138,8 @@ fn with_names(command: Command, socket: &Path) -> Command {
         .fold(command, |command, name| command.mut_subcommand(name, |subcommand| with_names(subcommand, socket)))
 }
 
-/// Returns the names that continue what was typed. Whatever goes wrong, the user has a line to finish, so there is no
-/// error.
+/// Returns the names that complete the typed prefix. Errors are ignored, so that they do not disturb the user's command
+/// line.
 fn candidates(kind: Kind, socket: &Path, typed: &OsStr) -> Vec<CompletionCandidate> {
     let Some(typed) = typed.to_str() else { return Vec::new() };
     let start = typed.rfind(BEFORE_A_NAME).map_or(0, |at| at + 1);

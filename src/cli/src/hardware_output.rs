@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn an_inventory_has_counts_and_lists_and_keeps_what_it_does_not_know() {
+    fn inventory_output_is_parsed_and_unknown_fields_are_preserved() {
         let lines = [
             "model: R760: 2U",
             "serial: 0012",
@@ -203,7 +203,11 @@ mod tests {
         let expected = json!({
             "manufacturer": null, "model": "R760: 2U", "part_number": null, "serial": "0012", "uuid": null,
             "bmc": null, "bios": null, "memory_gib": 1.5, "accelerators": [],
-            "processors": [{"count": 2, "model": "Z80, rev. B"}, {"count": 1, "model": "6502"}, {"count": 3, "model": null}],
+            "processors": [
+                {"count": 2, "model": "Z80, rev. B"},
+                {"count": 1, "model": "6502"},
+                {"count": 3, "model": null}
+            ],
             "macs": ["52:54:00:00:00:01", "52:54:00:00:00:02"],
             "other": [
                 {"name": "serial", "value": "second"},

@@ -196,7 +196,7 @@ const fn changes_this_machine(command: &Command) -> bool {
     }
 }
 
-/// Returns whether a command works on this machine itself, so that its answer would pass for that of another member.
+/// Returns whether a command always runs locally, so that its output could be mistaken for that of another member.
 const fn is_about_this_machine(command: &Command) -> bool {
     changes_this_machine(command)
         || matches!(

@@ -8,7 +8,7 @@ use collective_types::name::MemberName;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 
-/// How long another member may take with an answer that only adds to what is shown.
+/// The timeout for optional queries to another member.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a member may take to store a committed roster, and how often this is checked.
 pub(crate) const STORED_WITHIN: Duration = Duration::from_secs(5);
@@ -53,7 +53,8 @@ pub(crate) fn query_members<C: Call + Clone>(
     Ok(answers)
 }
 
-/// Does something to each member that an expression names, one after the other: a name, or as in `collective members`.
+/// Applies an operation to each selected member in turn. The expression is a name, or a noderange as in `collective
+/// members`.
 pub(crate) fn for_each_member(
     cx: &mut Context<'_, '_>,
     expression: &str,
@@ -81,8 +82,8 @@ pub(crate) fn note_even_votes(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
     even_votes(cx, None).map_or(Ok(()), |warning| cx.note(&format!("! {warning}")))
 }
 
-/// Waits while this member shows another one as it was before a change. The change is confirmed when a majority has
-/// accepted it, and this member stores the new roster only then; the next question would get the old one.
+/// Waits until this member's roster reflects a change to another member. It stores the new roster only after a majority
+/// has accepted the change, so an immediate query could return the old one.
 ///
 /// Returns false if the time ran out.
 pub(crate) fn await_roster(

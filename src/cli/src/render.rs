@@ -224,8 +224,7 @@ fn show(show: &Show) -> String {
     text
 }
 
-/// Formats a vote count, and how many servers may fail. If it is not known what that means for the nodes, only votes
-/// are spoken of.
+/// Formats the vote count and the failure tolerance. If the effect on nodes is unknown, it reports only the votes.
 pub(super) fn votes(votes: Votes, tolerance: Option<&Tolerance>) -> String {
     let may_fail = match (tolerance, votes.failure_tolerance) {
         _ if !votes.quorate => String::new(),

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_state_that_cannot_be_meant_gets_a_warning() {
+    fn only_an_impossible_state_filter_gets_a_warning() {
         let ending = |monitor, state| {
             let text = warning(monitor, state, BTreeSet::from(["degraded"]))?;
             Some(text.split_once("; ")?.1.to_owned())

@@ -58,16 +58,33 @@ const WORDS: &[(&str, &str, &str)] = &[
     ("", "rflash", "to update firmware: collective firmware NODES update FILE"),
     ("", "nodeapply", "to update the files of running nodes: collective os sync NODES; to run a script: \
         collective shell NODES COMMAND"),
-    ("", "confluent2hosts,confluent2dnsmasq,confluent2ansible,confluent2xcat,confluent2lxca", "to write the inventory for another tool: collective help node export"),
+    (
+        "",
+        "confluent2hosts,confluent2dnsmasq,confluent2ansible,confluent2xcat,confluent2lxca",
+        "to write the inventory for another tool: collective help node export"
+    ),
     ("", "nodel2traceroute", "for the switch port of a node: collective node show NODE"),
-    ("", "rspconfig,dir2img,nodereseat,nodestorage,nodelicense,nodersync", "this is not built in, but an action can run another tool: collective help actions"),
+    (
+        "",
+        "rspconfig,dir2img,nodereseat,nodestorage,nodelicense,nodersync",
+        "this is not built in, but an action can run another tool: collective help actions"
+    ),
     (",gen", "completion,bash,zsh,fish", "for shell completion: collective gen completions SHELL"),
-    ("node,os", "ssh,power,console,health,sensors,deploy,attrib,reserve,move", "it is a command of its own: collective $WORD NODES"),
+    (
+        "node,os",
+        "ssh,power,console,health,sensors,deploy,attrib,reserve,move",
+        "it is a command of its own: collective $WORD NODES"
+    ),
     ("action", "run", "to run an action: collective run NODES ACTION"),
     ("node", "status", "for the last known states: collective node list -l; to query the BMCs: collective power NODES"),
     ("group", "show,get,info,set,edit", "for its attributes: collective attrib --group GROUP; for its nodes: \
         collective node list GROUP"),
-    ("member", "stop,kill,shutdown,halt,pause,disable,abort,cancel", "to move its nodes away: collective member drain MEMBER; to stop it, run on that server: systemctl stop collectived"),
+    (
+        "member",
+        "stop,kill,shutdown,halt,pause,disable,abort,cancel",
+        "to move its nodes away: collective member drain MEMBER; to stop it, run on that server: systemctl stop \
+         collectived"
+    ),
     ("member", "start,restart", "run on that server: systemctl $WORD collectived"),
     ("member", "replace,rejoin,reinvite", "invite the server under its old name: collective member invite NAME"),
     ("member", "promote,demote", "to change a member's role: collective member role MEMBER ROLE"),
@@ -82,7 +99,11 @@ const WORDS: &[(&str, &str, &str)] = &[
     ("identify", "show,get,status,stat", "the LED can only be set, not read"),
     ("rights grant,rights revoke,token create", "power,reboot", "the right to control power is called switch"),
     ("rights grant,rights revoke,token create", "read,view", "the right to read is called look"),
-    ("rights grant,rights revoke,token create", "write,admin", "the right to change nodes is called edit, and all is every right"),
+    (
+        "rights grant,rights revoke,token create",
+        "write,admin",
+        "the right to change nodes is called edit, and all is every right"
+    ),
 ];
 
 /// Options that people try: the commands, the options, and the hint. `*` is any command.
@@ -94,8 +115,16 @@ const OPTIONS: &[(&str, &str, &str)] = &[
     ("node define", "--group,--groups,-g", "groups are an attribute: collective node define NAMES groups=GROUP"),
     ("node list,restore,node export", "--group,--groups,-g", "a group is a noderange, so write its name without $WORD"),
     ("attrib", "--unset,--delete,--remove", "to clear an attribute: collective attrib NODES -c NAME"),
-    ("power,setboot,health,sensors,inventory,firmware,alive,deploy", "--all,-a", "the noderange for all nodes is `everything`"),
-    ("power,setboot,health,sensors,inventory,eventlog", "-H,-U,-P,-I", "name a node, whose attributes bmc, bmcuser and bmcpass are used"),
+    (
+        "power,setboot,health,sensors,inventory,firmware,alive,deploy",
+        "--all,-a",
+        "the noderange for all nodes is `everything`"
+    ),
+    (
+        "power,setboot,health,sensors,inventory,eventlog",
+        "-H,-U,-P,-I",
+        "name a node, whose attributes bmc, bmcuser and bmcpass are used"
+    ),
     ("leave,drain", "--dry-run", "it has no preview; to predict the effect: collective what-if --lose MEMBER"),
     ("reserve", "--cancel,--release", "to end a reservation: collective release NODES"),
     ("log", "-f,--follow", "to follow events as they happen: collective member events -f"),
@@ -287,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tables_have_real_commands_and_only_words_that_these_reject() {
+    fn suggestion_tables_list_existing_commands_and_only_invalid_arguments() {
         let root = Cli::command();
         for (commands, words, _) in WORDS {
             for command in commands.split(',').map(|path| find(&root, path)) {

@@ -81,7 +81,7 @@ impl Daemon {
 
     fn asked(&self) -> Vec<Request> {
         let mut asked = self.asked.lock().expect("no panic before").clone();
-        // The numbers of runs are drawn, and whether a client looks after one depends on the time.
+        // Run IDs are random, and whether a client polls a run depends on timing.
         asked.retain(|request| !matches!(request, Request::RunSoFar { .. }));
         for request in &mut asked {
             if let Request::Run { number, .. } = request {

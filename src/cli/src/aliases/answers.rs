@@ -109,8 +109,8 @@ pub(crate) fn missing<'n>(found: &Attributes, names: &'n [String]) -> Option<&'n
     })
 }
 
-/// Adds the attributes without a value that Confluent prints for these names: with `all`, `location` or a pattern,
-/// every one that there is. Blanks at the end of a line are left out, as there.
+/// Adds the unset attributes that Confluent prints for these names: every known match of `all`, `location` or a
+/// pattern. Trailing spaces are omitted, as in Confluent.
 pub(crate) fn complete(found: &mut Attributes, names: &[String], is_group: bool) {
     let pattern = |name: &String| {
         let name = schema::resolve(name);

@@ -20,8 +20,8 @@ enum Translation {
     Refused(&'static str),
 }
 
-const REPEAT: &str = "sensors are read once; repeat the command with watch, or scrape the BMCs with Prometheus: collective node \
-     export --help";
+const REPEAT: &str = "sensors are read once; repeat the command with watch, or scrape the BMCs with Prometheus: \
+     collective node export --help";
 const SSH: &str = "set Port or HostName in ~/.ssh/config of the daemon's user on each member";
 const PICTURES: &str = "only the serial console is supported; use the BMC's web interface for the graphical console";
 
@@ -94,7 +94,7 @@ const FLAGS: [char; 5] = ['j', 'c', 'x', 'q', 'y'];
 /// Translates the options in the command line of one of Confluent's commands. The first word is the program.
 ///
 /// # Errors
-/// A refusal with the way out, for an option that cannot be followed.
+/// Fails for an unsupported option, and suggests an alternative.
 pub(crate) fn translate(command: &str, args: &[OsString]) -> Result<Vec<OsString>, Refusal> {
     let options = || OPTIONS.iter().filter(|(of, ..)| *of == command);
     let mut translated = args.iter().take(1).cloned().collect::<Vec<_>>();
@@ -143,8 +143,7 @@ fn split<'a>(word: &'a str, letter: char, name: &str) -> Option<(&'a str, &'a st
     word.strip_prefix('-')?.split_once(letter).filter(|(before, _)| before.chars().all(|flag| FLAGS.contains(&flag)))
 }
 
-/// Returns whether an option is meant as the one that `collective` has by that spelling, to judge by the value after
-/// it.
+/// Returns whether the following value shows that an option has its `collective` meaning.
 fn is_ours(word: &str, letter: char, name: &str, value: &str) -> bool {
     match letter {
         // Confluent takes plain seconds, and the global option needs a unit.

@@ -61,7 +61,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: ActionAction) -> Result<u8, 
     }
 }
 
-/// Prints the definition that counts on a member: its own file, or else the shared one, or else the shipped one.
+/// Prints the effective definition on a member: the local file, else the shared definition, else the built-in one.
 fn show(cx: &mut Context<'_, '_>, action: &str) -> Result<u8, Failure> {
     let found = cx.call(call::Actions, ANSWER_TIMEOUT)?;
     let (mut sources, file) = (found.sources.unwrap_or_default(), format!("{action}.toml"));
@@ -69,7 +69,7 @@ fn show(cx: &mut Context<'_, '_>, action: &str) -> Result<u8, Failure> {
     let missing = |message: String| refuse(ErrorCode::NotFound, message, "list the actions: collective action list");
     let text = if sources.actions.iter().any(|own| own.file == file) {
         let path = sources.actions_dir.join(file);
-        // A file may have a password in it, so only those see it who may read it.
+        // The file may contain a password, so it is shown only to users who can read it.
         if cx.is_remote() {
             let hint = format!("read it on that member: cat {}", path.display());
             return Err(refuse(

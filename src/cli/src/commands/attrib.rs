@@ -195,8 +195,8 @@ fn read(cx: &mut Context<'_, '_>, args: &AttribArgs, target: Target, names: Vec<
     Ok(0)
 }
 
-/// Answers a question with a name that is no attribute: `Owner` is `custom.Owner`, if a node has that, unless a node
-/// is among the names.
+/// Handles a read of an unknown attribute name. `Owner` resolves to `custom.Owner` if a node has that attribute, unless
+/// one of the names is a node.
 fn meant_otherwise(
     cx: &mut Context<'_, '_>,
     request: &Request,

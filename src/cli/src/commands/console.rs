@@ -39,7 +39,7 @@ const MANAGER_EVERY: Duration = Duration::from_millis(500);
 /// The first and the longest pause between polls of a console that is not open yet.
 const OPENING_PAUSE: Duration = Duration::from_millis(25);
 const OPENING_PAUSE_MAX: Duration = Duration::from_secs(3);
-/// A session that ended earlier did not succeed, and how many may fail in a row.
+/// The minimum duration of a successful session, and the maximum number of consecutive failures.
 const SUCCEEDS_AFTER: Duration = Duration::from_secs(5);
 const FAILURES_MAX: u32 = 20;
 /// After the end of the input, how long the node must be silent before the command ends.
@@ -129,7 +129,7 @@ pub(crate) fn console(cx: &mut Context<'_, '_>, args: ConsoleArgs) -> Result<u8,
     ended
 }
 
-/// Where the console is, and what was seen of it.
+/// The location of the console session, and the position in its output.
 #[derive(Debug, Default)]
 struct Place {
     manager: Option<MemberName>,
@@ -140,11 +140,11 @@ struct Place {
     /// When the last text came.
     spoke: Option<Instant>,
     writer: Option<String>,
-    /// Whether this visitor may type; none before the first answer.
+    /// Whether this client has write access; none before the first response.
     may_type: Option<bool>,
 }
 
-/// One visit to a console, which may move from member to member.
+/// A client's attachment to a console, which follows the node across failovers.
 struct Visit<'a> {
     dialer: Dialer,
     /// Whether the daemon is on another host, which may fail without closing the connection.
@@ -153,7 +153,7 @@ struct Visit<'a> {
     viewer: u64,
     name: String,
     watch: bool,
-    /// Whether nothing more is typed, so that others get the keyboard.
+    /// Whether input has ended, so that write access is released.
     is_silent: Cell<bool>,
     has_terminal: bool,
     take: Cell<bool>,
@@ -261,7 +261,7 @@ impl Visit<'_> {
             if has_answer && is_local.is_none() {
                 is_local = Some(!self.is_remote && self.is_session_local(&mut client).await);
             }
-            // Only a poll gets the keyboard once its holder has gone.
+            // Write access is acquired only by a poll, after its holder has disconnected.
             let awaits_keyboard = !self.is_silent.get() && self.place.borrow().may_type != Some(true);
             let wait = if is_local == Some(true) && !awaits_keyboard { LOCAL_WAIT } else { WAIT };
             let ask = self.question(String::new(), wait);
@@ -276,7 +276,8 @@ impl Visit<'_> {
                         continue;
                     }
                     Ok(Response::Error(Refused { error }))
-                        if matches!(error.code, ErrorCode::VersionMismatch | ErrorCode::Permission | ErrorCode::Unauthenticated) =>
+                        if matches!(error.code,
+                        ErrorCode::VersionMismatch | ErrorCode::Permission | ErrorCode::Unauthenticated) =>
                     {
                         return Ok(Next::Fail(error));
                     }
@@ -402,7 +403,7 @@ impl Visit<'_> {
         let mut sending = std::pin::pin!(self.send_all(waiting));
         tokio::select! {
             biased;
-            // Whoever wants to leave does not wait for the machine.
+            // Exiting must not wait for the node.
             leaves = self.read_keys(texts) => if leaves {
                 self.release().await;
                 return Ok(0);
@@ -474,7 +475,7 @@ impl Visit<'_> {
     }
 
     /// Sends text once the console is open, and returns the user with write access if it is another one. Unsent text is
-    /// lost, as on a line that is cut.
+    /// lost, as on a disconnected serial line.
     async fn send(&self, client: &mut Option<Client>, text: String) -> Option<String> {
         while self.place.borrow().session.is_none() {
             sleep(Duration::from_millis(20)).await;
@@ -495,7 +496,7 @@ impl Visit<'_> {
         }
     }
 
-    /// Lets others type at once.
+    /// Releases write access immediately.
     async fn release(&self) {
         self.is_silent.set(true);
         let Some(member) = self.place.borrow().manager.clone() else { return };

@@ -73,7 +73,13 @@ pub(crate) struct DeployArgs {
     #[arg(short, long, alias = "prepareonly", requires = "profile")]
     prepare: bool,
     /// Cancel the deployments of these nodes; an installer that runs already is not stopped
-    #[arg(short, long, alias = "clear", requires = "noderange", conflicts_with_all = ["prepare", "dry_run", "wait", "profile", "maxnodes", "at_once", "every"])]
+    #[arg(
+        short,
+        long,
+        alias = "clear",
+        requires = "noderange",
+        conflicts_with_all = ["prepare", "dry_run", "wait", "profile", "maxnodes", "at_once", "every"]
+    )]
     cancel: bool,
     /// Show the progress until all deployments have ended; the exit code is 1 unless all are done
     #[arg(short, long, conflicts_with_all = ["dry_run", "detach"])]
@@ -82,7 +88,15 @@ pub(crate) struct DeployArgs {
     #[arg(long, value_name = "TIME", value_parser = duration, requires = "profile", conflicts_with = "prepare")]
     install_timeout: Option<Duration>,
     /// Boot from virtual media instead of PXE, for networks without DHCP; HOST is a member as the BMCs reach it
-    #[arg(long, value_name = "HOST", num_args = 0..=1, require_equals = true, value_parser = host, requires = "profile", conflicts_with_all = ["prepare", "cancel"])]
+    #[arg(
+        long,
+        value_name = "HOST",
+        num_args = 0..=1,
+        require_equals = true,
+        value_parser = host,
+        requires = "profile",
+        conflicts_with_all = ["prepare", "cancel"]
+    )]
     media: Option<Option<String>>,
     /// Serve the virtual media over HTTPS, for BMCs that accept nothing else
     #[arg(long, requires = "media")]
@@ -164,7 +178,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     let mode = stored.mode();
     let is_installer = stored.artifact() == Artifact::Installer;
     let machines = machine_range(cx, &noderange)?;
-    // Without a question, the disks are named once the member has accepted the deployment.
+    // Without a prompt, the disks are listed after the member has accepted the deployment.
     let mut erases = None;
     if is_installer && (run_options.dry_run || (is_interactive(cx) && !run_options.yes)) {
         run_options.warning = Some(erased_disks(cx, &machines, mode)?);
@@ -184,7 +198,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     let first =
         ActionCall::new(&noderange, "deploy", [profile.as_str()].into_iter().chain(media.as_ref().map(|_| "--media")));
     let media_url = media.map(|host| media_url(cx, &stored, host, https)).transpose()?;
-    // Plain batches pace the reboots. Whoever wants more than that needs the results of the installers.
+    // Plain batches only pace the reboots. The other rollout options need the results of the installers.
     let is_paced = run_options.is_paced() || rollout.is_set();
     let awaits_installers = rollout.is_set() || install_timeout.is_some() || (wait && is_paced);
     let install_timeout_ms = awaits_installers.then(|| install_timeout.map_or(INSTALL_TIMEOUT_MS, millis));

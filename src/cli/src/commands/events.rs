@@ -71,7 +71,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &EventsArgs) -> Result<u8, Fai
     }
 }
 
-/// Reads events, each time after those of the last time.
+/// Reads events incrementally.
 struct Reader {
     is_of_all: bool,
     kinds: Vec<EventKind>,

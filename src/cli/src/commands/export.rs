@@ -58,8 +58,8 @@ pub(crate) struct ExportArgs {
     stale: bool,
 }
 
-const HELP: &str = "The formats confluent, ansible and csv can be imported again with `collective node import`. The formats \
-     confluent and ansible preserve groups with their attributes, expressions, and empty values that override \
+const HELP: &str = "The formats confluent, ansible and csv can be imported again with `collective node import`. The \
+     formats confluent and ansible preserve groups with their attributes, expressions, and empty values that override \
      inherited ones. The format csv contains the effective values of each node.";
 
 /// For whom nodes are written down.

@@ -1,7 +1,7 @@
 //! The hardware commands, such as `power`, `setboot` and `alive`. Each runs a built-in action on the nodes' managers.
 //!
-//! A site may override a built-in action, and a manager may run an older release. So arguments are passed to the action
-//! as typed, and options operate on the lines that it prints.
+//! An administrator may override a built-in action, and a manager may run an older release. So arguments are passed to
+//! the action as typed, and options operate on the lines that it prints.
 
 mod alive;
 mod bios;
@@ -74,7 +74,7 @@ fn run_with_synonyms(cx: &mut Context<'_, '_>, run: &mut Run, order: &ActionCall
         "disk" => Some("hd"),
         "cdrom" => Some("cd"),
         "none" => Some("default"),
-        // After a device it is the mode.
+        // After a boot device, this argument is the boot mode.
         "bios" if at == 0 => Some("setup"),
         "soft" | "softoff" => Some("shutdown"),
         // An action that takes no word for it has no choice.

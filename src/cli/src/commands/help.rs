@@ -80,10 +80,12 @@ const ACTIONS: &str = "\
 An action is a command that a node's manager runs for that node. It is defined in a file, such as chassis.toml:
 
   description = \"Shows or controls the power with ipmitool\"
-  command = [\"ipmitool\", \"-I\", \"lanplus\", \"-H\", \"{bmc}\", \"-U\", \"admin\", \"-E\", \"chassis\", \"power\", \"{0}\"]
+  command = [\"ipmitool\", \"-I\", \"lanplus\", \"-H\", \"{bmc}\", \"-U\", \"admin\", \"-E\", \"chassis\", \"power\", \
+  \"{0}\"]
   env = { IPMI_PASSWORD = \"{bmcpass}\" }   # secrets are only allowed in env
   timeout = \"1m\"                          # default: 30s
-  reads = [\"status\"]                      # read-only arguments; others are confirmed, audited and respect reservations
+  reads = [\"status\"]                      # read-only arguments; others are confirmed, audited and respect \
+  reservations
 
 Placeholders:
 

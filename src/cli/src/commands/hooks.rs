@@ -60,7 +60,7 @@ struct Hooks {
 #[derive(Serialize)]
 struct Hook {
     hook: String,
-    /// Whether one start takes many events.
+    /// Whether one invocation handles a batch of events.
     batches: bool,
     /// Whether it starts and stops a service.
     service: bool,
@@ -100,7 +100,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: HooksAction) -> Result<u8, F
             Ok(0)
         }
         HooksAction::Add { file, batch, service } => {
-            // Editors on Windows put a mark before the text, and end lines in a way that no shell reads.
+            // Windows editors add a byte-order mark and CRLF line endings, which shells reject.
             let script = cx.read_definition(&file)?.trim_start_matches('\u{feff}').replace("\r\n", "\n");
             let whole = std::path::absolute(&file).unwrap_or_default();
             let is_in = |dir: &str| !(batch || service) && whole.parent().is_some_and(|parent| parent.ends_with(dir));

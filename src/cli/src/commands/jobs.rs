@@ -203,7 +203,7 @@ fn watch(cx: &mut Context<'_, '_>, id: String) -> Result<u8, Failure> {
     Ok(u8::from(job.state != JobState::Done))
 }
 
-/// Gives a job an order, and waits until its driver has applied it.
+/// Sends a control command to a job, and waits until its driver has applied it.
 fn control(cx: &mut Context<'_, '_>, id: String, order: JobOrder) -> Result<u8, Failure> {
     cx.call(call::ControlJob { job: id.clone(), order }, WRITE_TIMEOUT)?;
     await_order(cx, id, order)
@@ -266,7 +266,7 @@ fn overview(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
             }
             // A user with rights for some nodes sees only their own jobs.
             Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission && !stored.is_empty() => break,
-            // Who may not ask about one member may ask about none.
+            // A permission error applies to all members.
             Err(Failure::Refused(refusal)) if refusal.code != ErrorCode::Permission => {
                 cx.note(&format!("{}: {}", member.name, refusal.message))?;
             }

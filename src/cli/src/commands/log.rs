@@ -22,7 +22,7 @@ use crate::render::Form;
 
 /// How long the members may take to read their audit records.
 const LOG_TIMEOUT: Duration = Duration::from_secs(12);
-/// How many lines each member reads at least: without a beginning, and with one.
+/// The minimum number of lines that each member reads, without and with a start time.
 const LINES_MIN: (usize, usize) = (10_000, 50_000);
 /// The default period of a summary.
 const SUMMARY_SINCE: &str = "24h";

@@ -190,7 +190,7 @@ pub(crate) fn select_nodes(
         ));
     }
     let is_in = |machine: &MachineStatus, (monitor, state): &(&str, &str)| {
-        // Without a manager, nobody looks whether the last state still holds.
+        // A node without a manager is not polled, so its state may be stale.
         let current =
             |known: &KnownState| if machine.manager.is_some() { known.state.clone() } else { STATE_UNKNOWN.to_owned() };
         machine.states.get(*monitor).is_some_and(|known| current(known).eq_ignore_ascii_case(state))

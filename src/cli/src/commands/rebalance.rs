@@ -59,7 +59,7 @@ fn at_a_time(text: &str) -> Result<usize, String> {
     number.ok_or_else(|| format!("expected a number from 1 to {HAND_OVER_MAX}"))
 }
 
-/// Plans the moves, asks whether they are many, and makes them.
+/// Plans the moves, asks for confirmation if there are many, and executes them.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: RebalanceArgs) -> Result<u8, Failure> {
     exchange_first(cx)?;
     let request = call::PlanBalance { nodes: args.noderange.clone() };
@@ -267,7 +267,7 @@ impl Work {
     }
 
     fn stays(&mut self, node: NodeName, error: Refusal) {
-        // A node that is busy is no trouble.
+        // A busy node is not an error.
         let error = if error.code == ErrorCode::Failure { error } else { self.trouble.get_or_insert(error).clone() };
         self.stayed.entry(error.message).or_default().push(node);
     }

@@ -102,7 +102,7 @@ impl RunOptions {
         self.at_once.is_some() || self.every.is_some()
     }
 
-    /// Returns what the user sees before the question, or in a dry run.
+    /// Returns what the user sees before the prompt, or in a dry run.
     fn describe(&self, order: &ActionCall, preview: &Preview) -> String {
         let mut text = Text::default();
         if let Some(pace) = job::pace_of(&self.job_of(order), preview.nodes.len()) {
@@ -117,7 +117,7 @@ impl RunOptions {
         preview.text(&self.words_for(order)) + &text.finish()
     }
 
-    /// Names the action that comes first, for the question.
+    /// Names the action that comes first, for the prompt.
     pub(crate) fn preceded_by(self, after: Option<ActionCall>) -> Self {
         Self { after, ..self }
     }
@@ -221,7 +221,7 @@ impl ActionCall {
     }
 }
 
-/// One command that runs actions, from the question whether it may to the exit code.
+/// The state of one command that runs actions, from the confirmation prompt to the exit code.
 pub(crate) struct Run {
     run_options: RunOptions,
     /// The order that the user was asked about.
@@ -230,7 +230,7 @@ pub(crate) struct Run {
     agreed: Option<Preview>,
     /// When the last of the selected nodes got its name. A node that gets one of the names later was not selected.
     named_at: Option<u64>,
-    /// When `--timeout` ends a command that goes at the user's pace.
+    /// The deadline that `--timeout` sets for a paced command.
     deadline: Option<Instant>,
     /// The node whose action runs this command.
     part_of: Option<NodeName>,
@@ -297,7 +297,7 @@ impl Run {
         }
     }
 
-    /// Returns the nodes of a noderange that are to be hit.
+    /// Returns the target nodes of a noderange.
     pub(crate) fn nodes(&mut self, cx: &mut Context<'_, '_>, noderange: &str) -> Result<Vec<NodeName>, Failure> {
         if let Some(nodes) = self.agreed_nodes(noderange) {
             return Ok(nodes.to_vec());
@@ -307,7 +307,7 @@ impl Run {
         Ok(found.nodes)
     }
 
-    /// Adds the results of the nodes that the question has shown as left out.
+    /// Adds the results of the nodes that the prompt has shown as left out.
     fn with_left_out(&self, mut ran: Ran) -> Ran {
         self.agreed.iter().for_each(|agreed| failover::replace(&mut ran, agreed.refusals.clone()));
         ran
@@ -325,14 +325,14 @@ impl Run {
         }
     }
 
-    /// Prints no results as they come, because the caller has yet to work on them.
+    /// Disables streaming of results, because the caller still has to process them.
     pub(crate) fn hold_back(&mut self) {
         if let Some(so_far) = &mut self.so_far {
             so_far.only_count();
         }
     }
 
-    /// Has an order carried out at the user's pace, and returns a result for each node.
+    /// Executes an order with the user's pacing options, and returns a result for each node.
     pub(crate) fn ask(&mut self, cx: &mut Context<'_, '_>, order: &ActionCall) -> Result<Ran, Failure> {
         if self.needs_job(cx, order, false)
             && let Some(ran) = self.try_job(cx, order.to_job())?
@@ -346,7 +346,7 @@ impl Run {
         self.ask_each(cx, &order.action, orders.collect(), None)
     }
 
-    /// Has an order carried out as fast as the managers can, and returns a result for each node.
+    /// Executes an order without pacing, and returns a result for each node.
     pub(crate) fn ask_at_once(&mut self, cx: &mut Context<'_, '_>, order: &ActionCall) -> Result<Ran, Failure> {
         let (start, limit) = (Instant::now(), cx.timeout.unwrap_or(RUN_TIMEOUT));
         let number = self.so_far.as_mut().map(Progress::begin);
@@ -373,7 +373,7 @@ impl Run {
         Ok(self.with_left_out(ran))
     }
 
-    /// Has another action carried out on those nodes whose results are chosen, and takes its results in their place.
+    /// Runs another action on the nodes with the selected results, and replaces those results.
     pub(crate) fn ask_again(
         &mut self,
         cx: &mut Context<'_, '_>,
@@ -483,7 +483,7 @@ impl Run {
             cx.note(&format!("hint: {hint}"))?;
         }
         let left = failures::what_is_left(ran, &self.order.action, &cx.typed, &self.order.nodes);
-        // The same words would be refused again.
+        // A retry with the same arguments would fail again.
         let is_mistyped = exit_code(ran) == ErrorCode::Usage.exit()
             || trailing::has_misplaced_option(&cx.typed, &self.order.arguments);
         if let Some(next_step) = &self.next_step {

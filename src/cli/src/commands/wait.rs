@@ -45,7 +45,8 @@ pub(crate) struct WaitArgs {
 
 /// Waits until all conditions hold. The exit code is 124 if they do not hold in time.
 ///
-/// A wait that lasts says once what it waits for: at once if there is no daemon, because nothing may happen then.
+/// A long wait prints its pending condition once. Without a daemon it does so immediately, because the state may never
+/// change.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: &WaitArgs) -> Result<u8, Failure> {
     let limit = cx.timeout.unwrap_or(WAIT_TIMEOUT);
     let start = Instant::now();
@@ -68,7 +69,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &WaitArgs) -> Result<u8, Failu
                 return Ok(0);
             }
             Ok((_, None)) => {
-                // It is asked for a short time first, so that the wait can say what it waits for.
+                // Use a short timeout first, so that the pending condition can be printed.
                 let left = limit.saturating_sub(start.elapsed()).max(WAIT_INTERVAL);
                 let patience = REPORT_AFTER.saturating_sub(start.elapsed()).max(CONVERGE_MIN);
                 cx.timeout = Some(if is_reported { left } else { left.min(patience) });

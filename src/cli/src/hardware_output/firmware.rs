@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Entry, NOT_READ, split_mark};
 
-/// Not `firmware`, because sites use that name for their own updates.
+/// Not `firmware`, because administrators use that name for their own updates.
 pub(crate) const ACTION: &str = "firmware-versions";
 
 /// One firmware image.

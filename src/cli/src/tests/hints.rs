@@ -211,7 +211,7 @@ fn a_join_warns_that_two_voters_tolerate_no_failure() {
     }
 }
 
-/// Starts a member that shows mgt2 as a voter for so many questions, and then as `afterwards`. It finds two votes once
+/// Starts a member that shows mgt2 as a voter for this many requests, and then as `afterwards`. It finds two votes once
 /// mgt2 is not counted.
 fn slow_to_store(questions: usize, afterwards: Option<Role>) -> Daemon {
     let asked = AtomicUsize::new(0);

@@ -91,7 +91,7 @@ fn changing_very_many_nodes_needs_confirmation_or_a_flag() {
 }
 
 #[test]
-fn a_question_is_asked_again_if_the_noderange_has_grown_before_the_answer() {
+fn confirmation_is_repeated_if_the_noderange_grew_during_the_prompt() {
     for (line, expansions_before_answer) in
         [("node remove rack1", 1), ("node remove rack1 -m 1", 2), ("attrib rack1 custom.a=1 -m 1", 2)]
     {
@@ -193,7 +193,7 @@ fn a_token_is_required_and_can_come_from_several_sources() {
 }
 
 #[test]
-fn a_token_is_recognised_wherever_it_stands() {
+fn a_token_is_recognised_in_any_argument_position() {
     use collective_types::identity::{Fingerprint, InviteId};
     use collective_types::invite_token::{InviteToken, Seed};
     use collective_types::time::WallTime;
@@ -236,7 +236,7 @@ fn a_token_is_recognised_wherever_it_stands() {
 }
 
 #[test]
-fn a_terminal_is_asked_about_an_import_only_if_something_was_guessed() {
+fn an_import_prompts_only_if_it_had_to_guess() {
     let dir = tempfile::tempdir().expect("writable");
     let file = dir.path().join("hosts.csv");
     let guests = "VM,Host\nweb,hv1\ndb,hv1\n";

@@ -29,7 +29,7 @@ fn hints(lines: &[&str]) -> String {
 }
 
 #[test]
-fn a_wrong_option_leads_to_the_one_that_was_meant() {
+fn an_unknown_option_gets_a_suggestion() {
     let lines = [
         "power n1 off --force",
         "power n1 off --dry",
@@ -83,7 +83,7 @@ site change north => give the complete new list with either option or both, as i
 }
 
 #[test]
-fn a_wrong_word_leads_to_the_command_that_was_meant() {
+fn an_unknown_command_or_argument_gets_a_suggestion() {
     let lines = [
         "version",
         "-v",

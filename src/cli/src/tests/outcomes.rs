@@ -51,7 +51,7 @@ COLLECTIVE UNKNOWN - socket /nowhere/admin.sock not found: the daemon is not run
 }
 
 #[test]
-fn wait_ends_when_the_conditions_hold_and_fails_in_time_when_not() {
+fn wait_succeeds_when_its_conditions_hold_and_otherwise_times_out() {
     let looks = Mutex::new(0);
     let daemon = Daemon::start(move |request| {
         if *request == Request::Converge {
@@ -138,7 +138,7 @@ fn wait_for_managers_ends_when_each_node_has_the_one_it_should() {
 }
 
 #[test]
-fn a_wait_for_a_daemon_that_does_not_run_says_so_once() {
+fn wait_reports_a_stopped_daemon_once() {
     let answer = Call::new("collective wait --quorum --timeout 350ms -s /nowhere/x").run();
     assert_eq!(answer.code, 124);
     let told = answer.err.matches("waiting for collectived: socket /nowhere/x not found").count();
@@ -148,7 +148,7 @@ fn a_wait_for_a_daemon_that_does_not_run_says_so_once() {
 }
 
 #[test]
-fn actions_print_by_node_and_one_failure_is_a_failure() {
+fn action_output_is_per_node_and_any_failure_fails_the_command() {
     let daemon = Daemon::start(|_| {
         let result = |text: &str, status, error| ActionResult {
             node: node(text),
@@ -195,7 +195,7 @@ fn equal_answers_fold_and_the_worst_health_is_the_exit_code() {
 }
 
 #[test]
-fn words_after_an_action_are_its_arguments_but_for_options_of_collective() {
+fn arguments_after_an_action_are_passed_on_except_collective_options() {
     let daemon = Daemon::start(|_| Response::Ran(Ran::default()));
     for (typed, arguments) in [
         ("anna", &["anna"][..]),
@@ -348,7 +348,7 @@ fn events_are_filtered_by_kind_and_time() {
 }
 
 #[test]
-fn follow_goes_on_after_the_last_event_it_saw() {
+fn follow_resumes_after_the_last_event() {
     let daemon = Daemon::start(|request| match request {
         Request::Events { after: None, .. } => {
             let event = LoggedEvent {

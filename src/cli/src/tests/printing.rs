@@ -8,7 +8,8 @@ fn show_prints_the_format_of_confluent() {
     let answer = daemon.run("collective show");
     assert_eq!(
         answer.out,
-        "Quorum: True\nLeader: mgt1\nActive collective members:\n    mgt2\nOffline collective members:\n    mgt3 (nonvoting)\n"
+        "Quorum: True\nLeader: mgt1\nActive collective members:\n    mgt2\nOffline collective members:\n    mgt3 \
+            (nonvoting)\n"
     );
     assert_eq!((answer.code, answer.err.as_str()), (0, ""));
 }
@@ -32,7 +33,7 @@ fn show_in_json_is_the_fixed_document() {
 }
 
 #[test]
-fn status_says_the_state_in_words() {
+fn status_prints_a_readable_summary() {
     let daemon = status_daemon(sample_status());
     let answer = daemon.run("collective status");
     assert_data_eq!(
@@ -57,7 +58,7 @@ mgt3    down   4m12s  no    0        -      -    -        -
 }
 
 #[test]
-fn a_view_without_quorum_says_so_first() {
+fn loss_of_quorum_is_reported_first() {
     let quorum = Votes { quorate: false, votes: 1, expected: 3, needed: 2, failure_tolerance: 0 };
     let status = Status { standing: Standing::Isolated, quorum, no_quorum_for_ms: Some(61_000), ..sample_status() };
     let text = status_daemon(status).run("collective status").out;
@@ -106,7 +107,7 @@ fn without_quorum_the_managers_are_unknown_and_not_missing() {
 }
 
 #[test]
-fn a_member_that_has_left_says_so_first_and_once() {
+fn a_member_that_has_left_reports_it_first_and_only_once() {
     let finding = || Health {
         code: "removed".to_owned(),
         severity: "critical".to_owned(),
@@ -159,7 +160,7 @@ fn sample_managers() -> Response {
 }
 
 #[test]
-fn a_member_of_very_many_nodes_takes_one_line_that_can_be_read() {
+fn a_member_with_many_nodes_fits_on_one_line() {
     let daemon = Daemon::start(|_| {
         let Response::Managers(mut managers) = sample_managers() else { panic!("a sample") };
         let one = managers.nodes.remove(0);
@@ -258,14 +259,14 @@ fn attributes_print_as_nodeattrib_does() {
 }
 
 #[test]
-fn a_stale_read_says_so_beside_the_data() {
+fn a_stale_read_prints_a_warning_with_the_data() {
     let daemon = Daemon::start(|_| sample_attributes(true));
     let answer = daemon.run("collective attrib n1 --stale");
     assert!(answer.out.starts_with("n1: ") && answer.err.starts_with("! STALE: no quorum for 5s"), "{answer:?}");
 }
 
 #[test]
-fn nothing_that_is_printed_forges_a_line_or_controls_the_terminal() {
+fn output_cannot_inject_lines_or_terminal_control_sequences() {
     let forged = "ok\u{1b}[2J\nn2: forged";
     let daemon = Daemon::start(move |request| match request {
         Request::Events { .. } => {

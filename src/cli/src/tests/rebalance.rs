@@ -79,7 +79,7 @@ fn nodes_move_a_stated_number_at_a_time() {
 }
 
 #[test]
-fn a_node_whose_action_does_not_end_is_left_out_and_named() {
+fn rebalance_skips_and_reports_a_node_with_a_stuck_action() {
     let busy = |node: &str| (node == "n2").then(|| Refusal::new(ErrorCode::Failure, "an action is running", ""));
     let daemon = daemon(3, busy);
     let answer = daemon.run("collective rebalance");
@@ -149,13 +149,13 @@ fn many_nodes_move_only_after_a_confirmation() {
 }
 
 #[test]
-fn an_even_spread_is_left_alone() {
+fn rebalance_moves_nothing_if_nodes_are_balanced() {
     let answer = daemon(0, |_| None).run("collective rebalance");
     assert_eq!((answer.code, answer.out.as_str()), (0, "nothing to move; mgt[1-2]: 0 nodes each\n"), "{answer:?}");
 }
 
 #[test]
-fn a_member_that_is_slow_to_catch_up_is_named_and_the_plan_is_made() {
+fn rebalance_reports_a_lagging_member_and_still_plans() {
     let daemon = Daemon::start(|request| match request {
         Request::Converge => Refusal::new(ErrorCode::TimedOut, "the data has not been synced with mgt3 yet", "").into(),
         _ => Response::Balance(plan(5)),

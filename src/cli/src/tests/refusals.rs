@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn every_refusal_has_its_exit_code_and_its_two_lines() {
+fn every_error_has_an_exit_code_a_message_and_a_hint() {
     use ErrorCode::*;
     for (code, exit) in [
         (Failure, 1),
@@ -92,7 +92,7 @@ fn exit_codes_in_the_help_are_those_of_the_program() {
 }
 
 #[test]
-fn a_wrong_name_is_bad_data_and_is_not_sent() {
+fn an_invalid_name_is_rejected_before_it_is_sent() {
     let daemon = Daemon::start(|_| done(""));
     for line in [
         "collective delete m!",

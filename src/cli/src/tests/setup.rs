@@ -89,7 +89,7 @@ the configuration is valid
 }
 
 #[test]
-fn the_check_finds_listeners_with_which_the_daemon_does_not_start() {
+fn config_check_detects_listeners_that_prevent_startup() {
     let file = tempfile::NamedTempFile::new().expect("writable");
     let check = |text: &str| {
         std::fs::write(file.path(), format!("name = 'mgt1'\n{text}")).expect("writable");
@@ -103,7 +103,7 @@ fn the_check_finds_listeners_with_which_the_daemon_does_not_start() {
 }
 
 #[test]
-fn hooks_are_listed_with_what_keeps_them_from_running() {
+fn the_hook_list_shows_why_a_hook_cannot_run() {
     use std::os::unix::fs::PermissionsExt;
     let dir = tempfile::tempdir().expect("writable");
     let hooks = dir.path().join("hooks.d");
@@ -251,7 +251,7 @@ fn wrong_variables_are_usage_errors() {
 }
 
 #[test]
-fn the_tab_key_offers_commands_and_names() {
+fn completion_offers_commands_and_names() {
     let daemon = Daemon::start(|request| match request {
         Request::ListGroups { .. } => {
             let group = |name: &str| GroupSummary { group: GroupName::new(name).expect("valid"), nodes: 1 };

@@ -44,7 +44,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &HistoryArgs) -> Result<u8, Fa
     Ok(0)
 }
 
-/// Returns the node or group that is meant, and the attributes. Without any, a whole change is meant.
+/// Returns the target node or group, and the attributes. Without a target, the whole change is selected.
 pub(super) fn subject(group: Option<&String>, words: &[String]) -> Result<(Target, Vec<String>), Failure> {
     let (target, names) = match (group, words.split_first()) {
         (Some(group), _) => {

@@ -66,7 +66,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
     }
     let is_of_other = plan.undone.as_ref().is_some_and(|it| owner_of(&author(it)) != owner_of(&cx.signature()));
     let mut reasons = Vec::new();
-    // Scripts cannot answer, and go on.
+    // Scripts cannot confirm, so they proceed.
     if let Some(undone) = &undone
         && is_of_other
         && is_interactive(cx)

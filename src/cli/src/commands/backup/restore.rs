@@ -93,8 +93,7 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
     settings.map(|()| 0)
 }
 
-/// Shows what a restore would set back, and asks. A new collective has nothing to lose, and one node was named on
-/// purpose.
+/// Previews a restore and asks for confirmation, unless the collective is empty or a single node was named.
 fn ask_first(cx: &mut Context<'_, '_>, backup: &Backup, noderange: Option<&str>, here: &Status) -> Result<(), Failure> {
     let preview = |cx: &mut Context<'_, '_>| {
         let (would, settings) = send(cx, backup, noderange, here, true)?;
@@ -124,7 +123,7 @@ fn ask_first(cx: &mut Context<'_, '_>, backup: &Backup, noderange: Option<&str>,
     ))
 }
 
-/// Has nodes and groups restored, and then the settings. Returns what was done, and why some settings were not.
+/// Restores nodes and groups, and then the settings. Returns the result, and any error from restoring the settings.
 fn send(
     cx: &mut Context<'_, '_>,
     backup: &Backup,

@@ -66,7 +66,7 @@ fn text_of(bytes: &mut Vec<u8>) -> Option<Key> {
 pub(super) struct RawTerminal(Termios);
 
 impl RawTerminal {
-    /// Changes the terminal; returns none if standard input is none.
+    /// Enables raw mode; returns none if standard input is not a terminal.
     pub(super) fn enter() -> Option<Self> {
         let before = termios::tcgetattr(rustix::stdio::stdin()).ok()?;
         let mut raw = before.clone();

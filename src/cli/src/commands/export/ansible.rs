@@ -24,7 +24,7 @@ use super::formats::{Fleet, Node, pretty};
 /// Attributes by their names.
 type Texts<'s> = BTreeMap<&'s str, Cow<'s, str>>;
 
-/// Names as Ansible allows them: letters, digits and underscores. The real ones are kept beside them.
+/// Maps names to those that Ansible allows (letters, digits and underscores), and remembers the originals.
 #[derive(Default)]
 struct Names {
     is_exact: bool,
@@ -49,7 +49,7 @@ impl Names {
         allowed
     }
 
-    /// Gives the keys of an object such names.
+    /// Converts the keys of an object to valid Ansible names.
     fn rename(&mut self, object: &mut Json) {
         if let Json::Object(entries) = object {
             *entries = std::mem::take(entries).into_iter().map(|(name, value)| (self.of(&name), value)).collect();
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ansible_finds_the_same_values_though_it_ranks_groups_otherwise() {
+    fn an_export_preserves_values_despite_ansible_group_precedence() {
         let inventory: Json = serde_json::from_str(&ansible(&fleet(), true)).expect("JSON");
         assert_eq!(inventory["all"]["vars"], json!({"collective.failback": "prefer", "dns.domain": "example.org"}));
         assert_eq!(inventory["rack1"], json!({"hosts": ["n1", "n2"], "vars": {"location.rack": "1-2"}}));
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_those_that_ansible_allows_and_come_back_as_they_were() {
+    fn exported_names_are_valid_in_ansible_and_round_trip() {
         let text = ansible(&fleet(), false);
         let inventory: Json = serde_json::from_str(&text).expect("JSON");
         assert_eq!(inventory["rack1"]["vars"], json!({"location_rack": "1-2"}));

@@ -148,7 +148,7 @@ impl Writer<'_> {
 
     /// Returns an attribute in the form that an import into Collective reads.
     fn own(&mut self, attribute: &str, typed: &str) -> Json {
-        // Confluent writes a blank password so. With an empty hash, nodes would get one that nobody knows.
+        // This is how Confluent stores a blank password. An empty hash would give nodes an unknown password.
         if attribute.starts_with("crypted.") && typed.is_empty() {
             return json!({});
         }
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_follow_a_noderange_that_confluent_reads_alike() {
+    fn a_group_noderange_is_exported_if_confluent_interprets_it_identically() {
         let follows = |noderange: &str, nodes: &[&str]| Group {
             attributes: texts(&[(NODERANGE, noderange)]),
             nodes: nodes.iter().map(|node| (*node).to_owned()).collect(),

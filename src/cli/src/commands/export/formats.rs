@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_dump_keeps_everything_and_has_only_what_confluent_knows_where_it_looks() {
+    fn a_dump_is_lossless_and_compatible_with_confluent() {
         let text = pretty(&confluent::dump(&fleet(), None).main);
         assert_eq!(read_back(&text, "main.json"), everything());
 

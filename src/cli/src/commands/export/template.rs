@@ -50,7 +50,7 @@ pub(super) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs, file: &Path) -
     Ok(0)
 }
 
-/// Returns what a template knows on a member, given the candidates of each node.
+/// Returns the template context on a member, given the candidates of each node.
 fn variables(
     fleet: &Fleet,
     is_stale: bool,

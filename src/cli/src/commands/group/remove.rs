@@ -11,7 +11,7 @@ use crate::prompts::{Question, is_interactive};
 use crate::text::Text;
 use crate::timeouts::WRITE_TIMEOUT;
 
-/// How many groups a question describes.
+/// How many groups a prompt describes.
 const GROUPS_SHOWN_MAX: usize = 10;
 
 #[derive(Debug, Args)]
@@ -48,7 +48,7 @@ fn question(cx: &mut Context<'_, '_>, groups: &str) -> Result<Question<Vec<Strin
     })
 }
 
-/// Returns what goes with groups: for each that is not empty, the number of its nodes and its values.
+/// Describes what removing the groups would lose: the node count and the values of each non-empty group.
 fn losses(cx: &mut Context<'_, '_>, groups: &str) -> Result<Vec<String>, Failure> {
     let names = noderange::parse(groups).and_then(|parsed| noderange::expand_names(&parsed)).unwrap_or_default();
     let mut found = cx.call(call::ListGroups { stale: false }, ANSWER_TIMEOUT)?;

@@ -153,8 +153,8 @@ fn by_setting(results: &[ActionResult], shows_all: bool) -> (String, usize) {
     (text.finish(), hidden)
 }
 
-/// Submits the job that decides which nodes to reboot. Those that are known to conform are left out, so that the
-/// question names only the others, and because a job reboots all of its nodes while a member runs release 0.6.
+/// Submits the job that decides which nodes to reboot. Those that are known to conform are left out, so that the prompt
+/// names only the others, and because a job reboots all of its nodes while a member runs release 0.6.
 fn apply_with_reboot(
     cx: &mut Context<'_, '_>,
     mut options: RunOptions,

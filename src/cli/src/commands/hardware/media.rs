@@ -27,8 +27,8 @@ pub(crate) struct MediaArgs {
     url: Option<String>,
 }
 
-/// Lists or changes virtual media. The action is not called `media`, so that the right `switch` covers no site's own
-/// action.
+/// Lists or changes virtual media. The action is not called `media`, so that the right `switch` does not cover a custom
+/// action of that name.
 pub(crate) fn media(cx: &mut Context<'_, '_>, args: MediaArgs) -> Result<u8, Failure> {
     let MediaArgs { options, noderange, action, url } = args;
     let usage =

@@ -102,7 +102,7 @@ pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Fai
     let states: BTreeMap<_, _> =
         states.filter_map(|result| Some((&result.node, result.lines(false).next()?))).collect();
     for result in ran.results.iter_mut().filter(|result| trouble(result).is_none()) {
-        // `on->reset` has the state before already.
+        // `on->reset` already includes the previous state.
         if let (Some(state), [line]) = (states.get(&result.node), &mut result.output[..])
             && !line.contains("->")
         {

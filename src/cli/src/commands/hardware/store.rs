@@ -25,7 +25,7 @@ use crate::timeouts::MANY_TIMEOUT;
 
 /// The facts that have one attribute each.
 const IDENTITY: [(&str, &str); 3] = [("model", "id.model"), ("serial", "id.serial"), ("uuid", "id.uuid")];
-/// The networks that are made for addresses without one, before their number.
+/// The name prefix of the networks that are created for unassigned MAC addresses.
 const NETWORK: &str = "net.nic";
 
 /// The values that were stored, and those that were skipped.
@@ -58,8 +58,8 @@ struct Remark<'a> {
 
 /// Stores the inventory of the nodes that responded, and prints the new and changed values.
 pub(super) fn store(cx: &mut Context<'_, '_>, ran: &Ran, dry_run: bool) -> Result<(), Failure> {
-    let site = read_site(cx)?;
-    let mut stored = Stored { schema: "collective.stored/1", dry_run, ..compare(ran, &site) };
+    let all_nodes = read_all_nodes(cx)?;
+    let mut stored = Stored { schema: "collective.stored/1", dry_run, ..compare(ran, &all_nodes) };
     if !dry_run {
         stored.change = write(cx, &stored.values)?;
     }
@@ -91,9 +91,9 @@ pub(crate) struct Identities {
 
 /// Stores the inventory of newly adopted nodes, and prints only notes.
 pub(crate) fn store_identities(cx: &mut Context<'_, '_>, mut ran: Ran) -> Result<Identities, Failure> {
-    let site = read_site(cx)?;
+    let all_nodes = read_all_nodes(cx)?;
     let mut mismatches = BTreeSet::new();
-    for Value { node, attribute, old, new } in compare(&ran, &site).values {
+    for Value { node, attribute, old, new } in compare(&ran, &all_nodes).values {
         if attribute == SERIAL
             && let Some(old) = old
             && Key::serial(old).is_some_and(|old| Some(old) != Key::serial(&new))
@@ -103,7 +103,7 @@ pub(crate) fn store_identities(cx: &mut Context<'_, '_>, mut ran: Ran) -> Result
         }
     }
     ran.results.retain(|result| !mismatches.contains(result.node.as_str()));
-    let stored = compare(&ran, &site);
+    let stored = compare(&ran, &all_nodes);
     if let Some(change) = write(cx, &stored.values)? {
         let values = count(stored.values.len(), "value");
         cx.note(&format!("stored {values} from the BMCs; to undo that: collective attrib undo --change {change}"))?;
@@ -118,7 +118,7 @@ pub(crate) fn store_identities(cx: &mut Context<'_, '_>, mut ran: Ran) -> Result
 }
 
 /// Reads the identities of all nodes, because another node may have a machine's address.
-fn read_site(cx: &mut Context<'_, '_>) -> Result<Vec<EntityAttributes>, Failure> {
+fn read_all_nodes(cx: &mut Context<'_, '_>) -> Result<Vec<EntityAttributes>, Failure> {
     let names = ["id.*", "net.*hwaddr", &format!("{NETWORK}*")].map(str::to_owned).to_vec();
     let target = Target::Nodes(format!("@{EVERYTHING}"));
     Ok(cx.call(call::Attributes { target, names, blame: false, stale: false }, MANY_TIMEOUT)?.nodes)
@@ -133,10 +133,10 @@ fn write(cx: &mut Context<'_, '_>, values: &[Value<'_>]) -> Result<Option<String
 }
 
 /// Returns what to store, given the attributes of all nodes.
-fn compare<'a>(ran: &'a Ran, site: &'a [EntityAttributes]) -> Stored<'a> {
-    let known: BTreeMap<_, _> = site.iter().map(|node| (node.node.as_str(), node)).collect();
+fn compare<'a>(ran: &'a Ran, all_nodes: &'a [EntityAttributes]) -> Stored<'a> {
+    let known: BTreeMap<_, _> = all_nodes.iter().map(|node| (node.node.as_str(), node)).collect();
     let mut holders = BTreeMap::new();
-    for node in site {
+    for node in all_nodes {
         holders.extend(stored_macs(node).map(|(attribute, mac)| (mac, (node.node.as_str(), attribute))));
     }
     let mut claims: BTreeMap<String, usize> = BTreeMap::new();
@@ -254,7 +254,7 @@ fn free_network(node: &EntityAttributes, after: usize) -> usize {
     (after + 1..).find(|number| !is_used(number)).unwrap_or_default()
 }
 
-/// Returns whether an attribute gives this text back as it is.
+/// Returns whether this text round-trips through an attribute unchanged.
 fn can_be_stored(attribute: &str, text: &str) -> bool {
     schema::check_value(attribute, &Expression::literal(text.to_owned())).is_ok()
 }

@@ -8,7 +8,7 @@ use super::LOG_TIMEOUT;
 use crate::context::clock::ms_of;
 use crate::context::{ANSWER_TIMEOUT, Context};
 
-/// For how many nodes the history is read. Each is a question of its own.
+/// The maximum number of nodes whose history is read. Each needs a separate request.
 const NODES_MAX: usize = 20;
 /// How far the time of a value may be from that of its audit record, in milliseconds. It has whole seconds only.
 const NEAR_MS: u64 = 2_000;

@@ -9,7 +9,7 @@ use crate::context::{Context, Failure};
 use crate::timeouts::{BULK_TIMEOUT, WRITE_TIMEOUT};
 use crate::warnings::confirm_warnings;
 
-/// From how many nodes on it takes longer to define them.
+/// The number of nodes from which a definition needs a longer timeout.
 const MANY_NODES: usize = 1_000;
 
 #[derive(Debug, Args)]

@@ -103,9 +103,13 @@ pub(crate) struct ImportArgs {
 }
 
 const HELP: &str =
-    "The import first shows the column mapping (-v shows all columns) and, on a terminal, asks for confirmation if it had to guess. It defines nodes and groups and sets attributes; it removes nothing without --prune. A known machine under a new name is offered as a rename. Invalid names and values are skipped with a warning. Values that look like secrets are stored encrypted and shown as ********.
+    "The import first shows the column mapping (-v shows all columns) and, on a terminal, asks for confirmation if it \
+    had to guess. It defines nodes and groups and sets attributes; it removes nothing without --prune. A known \
+    machine under a new name is offered as a rename. Invalid names and values are skipped with a warning. Values that \
+    look like secrets are stored encrypted and shown as ********.
 
-For Ansible, import the output of `ansible-inventory --list --export`. Without --export, group variables are copied to every host, so later changes to a group do not affect its nodes.";
+For Ansible, import the output of `ansible-inventory --list --export`. Without --export, group variables are copied \
+    to every host, so later changes to a group do not affect its nodes.";
 
 /// Formats of an inventory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
@@ -192,7 +196,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     if let Ok((inventory, kinds)) = read_classified(&import, &Allowance::default()) {
         told = show(cx, args, &file, &inventory, &kinds)?;
         has_invalid_entries = kinds.has_invalid_entries;
-        // A reading file may serve several files, but what is typed is meant for this one.
+        // A `reading` file may apply to several inventories, but command-line options are meant for this one.
         let columns = args.column.iter().filter_map(|text| Some((text.rsplit_once('=')?.0, "--column")));
         let mut typed = columns.chain(args.group_by.iter().map(|word| (word.as_str(), "--group-by")));
         if let Some((message, flag)) = typed.find_map(|(name, flag)| Some((inventory.absent.get(name.trim())?, flag))) {
@@ -269,7 +273,7 @@ fn show(
     if !can_ask(cx, args) && !cx.io.stdout_is_terminal {
         return Ok(told);
     }
-    // The reading shows where secrets go.
+    // The column mapping shows where secrets go.
     let mut lines = inventory.warnings.clone();
     lines.retain(|line| !kinds.secret_names.contains(line));
     cut(cx, &mut lines, WARNINGS_MAX);
@@ -278,7 +282,7 @@ fn show(
     Ok(told)
 }
 
-/// Shortens lines that would push the reading off a terminal.
+/// Shortens lines that would push the column mapping off a terminal.
 fn cut(cx: &Context<'_, '_>, lines: &mut Vec<String>, most: usize) {
     if cx.io.stdout_is_terminal && !cx.verbose && lines.len() > most + 1 {
         let more = lines.drain(most..).count();
@@ -307,7 +311,7 @@ fn confirm(cx: &mut Context<'_, '_>, args: &ImportArgs, question: &str) -> Resul
     Ok(read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
-/// Adds the command that takes a change back. The daemon names it only for changes of several nodes.
+/// Adds the command that undoes a change. The daemon names it only for changes of several nodes.
 pub(crate) fn note_undo(done: &mut Done) {
     if let Some(note) = done.change.as_deref().map(undo_note)
         && !done.notes.contains(&note)
@@ -320,8 +324,8 @@ pub(crate) fn note_undo(done: &mut Done) {
 fn dump_file(folder: &Path) -> Result<PathBuf, Failure> {
     DUMP_FILES.iter().map(|name| folder.join(name)).find(|file| file.is_file()).ok_or_else(|| {
         let message = format!("{} is a directory, but not a Confluent dump: it has no main.json", folder.display());
-        let hint = "specify a file; for an Ansible directory, first run: ansible-inventory -i DIRECTORY --list --export \
-             >FILE";
+        let hint = "specify a file; for an Ansible directory, first run: ansible-inventory -i DIRECTORY --list \
+             --export >FILE";
         refuse(ErrorCode::BadData, message, hint)
     })
 }

@@ -102,7 +102,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: ShowArgs) -> Result<u8, Failur
 fn ask_boot_services(cx: &mut Context<'_, '_>, node: &str, candidates: &[MemberName]) -> Result<Boot, Failure> {
     let mut profiles = cx.call(call::Profiles, ANSWER_TIMEOUT)?;
     profiles.servers.retain(|member, _| candidates.contains(member));
-    // Without a profile, nobody has meant to boot nodes from here.
+    // Without a profile, network boot is not in use.
     if profiles.servers.is_empty() && !profiles.profiles.is_empty() {
         cx.note("no candidate of this node runs a boot service; to start one: collective os enable NETWORK")?;
     }

@@ -76,7 +76,7 @@ pub(crate) struct FlashArgs {
     words: Vec<String>,
 }
 
-/// Becomes `bmc update`, with the file as its standard input.
+/// Replaces this process with `bmc update`, with the file as its standard input.
 pub(super) fn flash(cx: &mut Context<'_, '_>, args: &FlashArgs) -> Result<u8, Failure> {
     let beside = std::env::current_exe()?.with_file_name("bmc");
     let mut bmc = Command::new(if beside.exists() { beside } else { "bmc".into() });

@@ -76,7 +76,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     };
     let mut publisher = Publisher::prepare(cx, &profile.name, true)?;
     publisher.only_for_deployments = args.stage;
-    // A wrong name or a profile in use shows before the slow work.
+    // Report an invalid name or a profile in use before the slow work starts.
     cx.call(
         call::Preview { question: Box::new(call::StageProfile { profile: profile.clone() }.into()) },
         MANY_TIMEOUT,

@@ -1,4 +1,5 @@
-//! `collective os overlay`: stores the overlay of an image, or a named one. Also stores and loads overlays for other commands.
+//! `collective os overlay`: stores the overlay of an image, or a named one. Also stores and loads overlays for other
+//! commands.
 
 use std::collections::BTreeMap;
 use std::io::Write;

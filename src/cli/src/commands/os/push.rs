@@ -1,7 +1,8 @@
-//! `collective os push`: the work of the action `os-sync` on a node's manager. It logs in to the node and runs the script that
-//! writes its overlay.
+//! `collective os push`: the work of the action `os-sync` on a node's manager. It logs in to the node and runs the
+//! script that writes its overlay.
 //!
-//! The login accepts only the host key in `pubkeys.ssh`. Secrets and a host certificate go only to a key that is also trusted.
+//! The login accepts only the host key in `pubkeys.ssh`. Secrets and a host certificate go only to a key that is also
+//! trusted.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -104,7 +105,7 @@ impl Access {
         if self.is_trusted() {
             unseal(cx, &mut preview.overlay)?;
         }
-        // These take as long as there are nodes, and all of those may boot at once.
+        // The cost of these grows with the number of nodes, and all nodes may boot at once.
         if part != Part::Boot || !preview.overlay.templates(true).is_empty() {
             preview.load_hosts(cx)?;
             preview.load_other_nodes(cx)?;
@@ -296,8 +297,8 @@ impl Keys {
         fs::write(&known_hosts, format!("* {host_key}\n"))?;
         let mut options = vec![format!("HostName={address}"), format!("UserKnownHostsFile={}", known_hosts.display())];
         // Neither other known keys nor a shared connection may stand in for that host key.
-        let fixed = "BatchMode=yes ConnectTimeout=15 StrictHostKeyChecking=yes GlobalKnownHostsFile=/dev/null UpdateHostKeys=no \
-                     VerifyHostKeyDNS=no ControlPath=none IdentitiesOnly=yes ServerAliveInterval=10";
+        let fixed = "BatchMode=yes ConnectTimeout=15 StrictHostKeyChecking=yes GlobalKnownHostsFile=/dev/null \
+                     UpdateHostKeys=no VerifyHostKeyDNS=no ControlPath=none IdentitiesOnly=yes ServerAliveInterval=10";
         options.extend(fixed.split(' ').map(str::to_owned));
         for (index, authority) in authorities.enumerate() {
             let key = self.0.path().join(format!("login{index}"));

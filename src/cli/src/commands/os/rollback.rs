@@ -42,7 +42,8 @@ pub(super) fn run(
     Ok(0)
 }
 
-/// Returns the commands that make the nodes with a profile or overlay run their assigned revisions, each with its nodes.
+/// Returns the commands that make the nodes with a profile or overlay run their assigned revisions, each with its
+/// nodes.
 fn repairs(cx: &mut Context<'_, '_>, name: &str) -> Result<BTreeMap<String, Vec<String>>, Failure> {
     let revisions = cx.call_optional(call::Revisions { nodes: None }, MANY_TIMEOUT).map(|found| found.nodes);
     let revisions: BTreeMap<_, _> = revisions.iter().flatten().map(|node| (node.node.as_str(), node)).collect();

@@ -76,7 +76,8 @@ pub(super) fn show(cx: &mut Context<'_, '_>, args: &ShowArgs) -> Result<u8, Fail
     let templates: Vec<_> = profile.templates.keys().collect();
     let image = load_record(cx, &profile)?.map(|record| {
         json!({
-            "architecture": record.architecture, "kernel": record.kernel, "kernels": record.kernels, "drivers": record.drivers,
+            "architecture": record.architecture, "kernel": record.kernel, "kernels": record.kernels,
+            "drivers": record.drivers,
             "masked_units": record.masked_units, "missing_for_disk": record.missing_for_disk,
             "selinux_enforcing": record.is_selinux_enforcing,
         })

@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn never_more_nodes_are_under_way_than_were_allowed() {
+    fn the_concurrency_limit_is_never_exceeded() {
         for at_once in (1..2_000).chain([usize::MAX]) {
             let (nodes, requests) = shares(NonZeroUsize::new(at_once));
             assert!((1..=at_once).contains(&(nodes * requests)) && requests <= REQUESTS_MAX, "{at_once}");

@@ -28,7 +28,7 @@ pub(super) fn ask_first(
     Ok(None)
 }
 
-/// Shows what the order would hit and asks, if somebody is there and it changes more machines than are allowed.
+/// Shows the affected nodes and prompts, if the session is interactive and their number exceeds the limit.
 fn ask_at_terminal(
     cx: &mut Context<'_, '_>,
     order: &ActionCall,
@@ -73,7 +73,7 @@ fn ask_at_terminal(
     Ok(Some(preview))
 }
 
-/// Refuses an order that changes more than [`NODES_UNASKED_MAX`] machines, unless a yes comes.
+/// Refuses an order that changes more than [`NODES_UNASKED_MAX`] machines, unless the user confirms it.
 fn refuse_very_many(cx: &mut Context<'_, '_>, order: &ActionCall) -> Result<(), Failure> {
     let found = cx.call_in_advance(call::Expand { expression: order.nodes.clone(), stale: false })?;
     let nodes = found.map_or(0, |found| found.nodes.len() - found.not_machines.len());

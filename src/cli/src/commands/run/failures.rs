@@ -58,7 +58,7 @@ fn is_own(word: &str, node: &NodeName) -> bool {
     has_name || word == node.as_str() || (has_digit && word.trim_end_matches(')').parse::<u64>().is_err())
 }
 
-/// Returns whether the action may have had its effect although it did not end well.
+/// Returns whether the action may have had its effect although it failed.
 pub(super) fn is_in_doubt(result: &ActionResult) -> bool {
     // Only an action that had begun has a token.
     let was_ended = |code| result.token.is_some() && [ErrorCode::NoQuorum, ErrorCode::Failure].contains(&code);
@@ -75,8 +75,8 @@ fn was_not_sent(result: &ActionResult) -> bool {
     result.status.is_none_or(|code| ExitStatus::from_code(code).is_some_and(ExitStatus::is_not_sent))
 }
 
-/// Returns the last words about an action that changes machines: which ones are left, and how to go on with exactly
-/// those. `typed` is the command line, with `range` as its noderange.
+/// Returns the final summary of an action that changes nodes: which nodes remain, and how to retry only those. `typed`
+/// is the command line, and `range` is its noderange.
 pub(super) fn what_is_left(ran: &Ran, action: &str, typed: &[String], range: &str) -> Vec<String> {
     let failed = ran.results.iter().filter(|result| trouble(result).is_some());
     let (doubtful, failed): (Vec<_>, Vec<_>) = failed.partition(|result| is_in_doubt(result));
@@ -102,7 +102,7 @@ pub(super) fn what_is_left(ran: &Ran, action: &str, typed: &[String], range: &st
 fn repeated(typed: &[String], range: &str, nodes: &str) -> String {
     let Some((program, words)) = typed.split_first() else { return String::new() };
     let program = Path::new(program).file_name().unwrap_or_default().to_string_lossy();
-    // A group may be called as the command is.
+    // A group may have the same name as the command.
     let first = usize::from(program == "collective");
     let at = words.iter().skip(first).position(|word| word == range).map(|at| at + first);
     let words = words.iter().enumerate().map(|(place, word)| shell_word(if Some(place) == at { nodes } else { word }));
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn causes_fold_whatever_the_address_but_not_across_codes() {
+    fn failures_are_grouped_across_addresses_but_not_across_error_codes() {
         let nodes = ["n1", "n2", "alpha", "n4", "n5"].map(|name| NodeName::new(name).expect("a name"));
         let said = [
             "10.0.0.1:623: no answer in 5 s",

@@ -46,7 +46,7 @@ impl RunOptions {
         }
         spec.every_ms = self.every.map(millis);
         spec.anyway = self.anyway;
-        // The question shows the defaults, and a member of an older release lacks some of them.
+        // The prompt shows the defaults, and a member of an older release lacks some of them.
         spec.with_defaults()
     }
 
@@ -56,7 +56,7 @@ impl RunOptions {
     }
 }
 
-/// Has the member validate the job of a command before anybody is asked, and prints its notes.
+/// Validates the job on the member before the confirmation prompt, and prints its notes.
 pub(super) fn check(cx: &mut Context<'_, '_>, options: &RunOptions, order: &ActionCall) -> Result<(), Failure> {
     let job = options.job_of(order);
     if !(job.is_paced() || Operation::from_job(&job).requires_job() || options.rollout.is_set()) {
@@ -90,7 +90,7 @@ pub(super) fn check(cx: &mut Context<'_, '_>, options: &RunOptions, order: &Acti
     }
 }
 
-/// Returns how a job goes through so many nodes; none if it takes them all at once and never pauses.
+/// Describes the pacing of a job with this many nodes; none if it runs them all at once and never pauses.
 pub(super) fn pace_of(job: &JobSpec, nodes: usize) -> Option<String> {
     if !job.is_paced() && !job.is_rollout() {
         return None;
@@ -363,7 +363,7 @@ fn fetch_output(
     }
 }
 
-/// Pauses a job, and returns the last words of the command.
+/// Pauses a job, and returns the final message of the command.
 fn pause_on_signal(cx: &mut Context<'_, '_>, job: &JobReport) -> String {
     let id = &job.id;
     let when = if order(cx, id, JobOrder::Pause) { "now" } else { "shortly" };
@@ -387,7 +387,7 @@ fn result_of(node: JobNode, job: &JobReport, abort: Option<&Abort>) -> ActionRes
     ActionResult::not_run(node.node, None, refusal)
 }
 
-/// Returns what to tell the user about a job that has not got through its nodes.
+/// Returns the message for a job that has not finished all its nodes.
 fn next_step(job: &JobReport, abort: Option<&Abort>) -> Option<String> {
     let (id, reason) = (&job.id, job.reason.as_deref().unwrap_or_default());
     match (abort, job.state) {
@@ -401,7 +401,7 @@ fn next_step(job: &JobReport, abort: Option<&Abort>) -> Option<String> {
     }
 }
 
-/// Returns the command with which a job that has stopped goes on.
+/// Returns the command that resumes a stopped job.
 fn way_forward(job: &JobReport) -> String {
     let id = &job.id;
     if job.counts.failed > 0 {

@@ -34,7 +34,7 @@ pub(super) struct Preview {
     schema: &'static str,
     action: String,
     arguments: Vec<String>,
-    /// The nodes that it would hit.
+    /// The affected nodes.
     pub(super) nodes: Vec<NodeName>,
     /// When the last of them got its name.
     #[serde(skip)]
@@ -57,7 +57,7 @@ pub(super) struct Preview {
 }
 
 impl Preview {
-    /// Looks at the nodes of an order. `known` are the actions of this member.
+    /// Builds the preview of an order. `known` are the actions of this member.
     pub(super) fn of(
         cx: &mut Context<'_, '_>,
         order: &ActionCall,
@@ -187,7 +187,7 @@ fn power(cx: &mut Context<'_, '_>, nodes: &[NodeName], known: &[ActionSummary]) 
         }
     }
     let last_known = nodes.len().saturating_sub(unknown.len());
-    // An own action may stand in the place of the shipped one, and switch with any word.
+    // A custom action may override the built-in one, and change the power state with any argument.
     let may_ask = known.iter().any(|known| known.action == POWER && known.reads.iter().any(|word| word == "status"));
     let question = call::Run {
         nodes: failover::fold(unknown.iter().copied()),

@@ -22,7 +22,7 @@ pub(super) struct Progress {
     number: u64,
     /// Whether results are printed as they come. Equal ones are printed once, when all are there.
     prints: bool,
-    /// Whether a person sees it, and so gets a line that counts.
+    /// Whether a user is watching, so that a progress counter is shown.
     is_seen: bool,
     colored: bool,
     has_line: bool,
@@ -103,7 +103,7 @@ impl Progress {
         self.has_line = true;
     }
 
-    /// Takes the line with the count away.
+    /// Erases the progress counter.
     pub(super) fn erase(&mut self) {
         if std::mem::take(&mut self.has_line) {
             let _ = write!(std::io::stderr(), "\r\x1b[K");

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pace_is_a_number_or_a_share() {
+    fn a_pace_is_a_count_or_a_percentage() {
         assert_eq!(AtOnce::parse("10%"), Ok(AtOnce::Percent(10)));
         assert_eq!(AtOnce::parse("1"), Ok(AtOnce::Nodes(NonZeroUsize::MIN)));
         for text in ["0", "0%", "101%", "%", "1.5%", "-1"] {

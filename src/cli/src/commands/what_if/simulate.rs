@@ -16,11 +16,11 @@ use crate::format::fold_for_people;
 use crate::options::Format;
 use crate::text::Text;
 
-/// The program that plays them.
+/// The simulator program.
 const SIMULATOR: &str = "collective-sim";
-/// Where it reads them.
+/// The path from which the simulator reads the scenario.
 const STDIN: &str = "/dev/stdin";
-/// Its exit code for a file that is wrong.
+/// The simulator's exit code for an invalid scenario.
 const WRONG_FILE: i32 = 1;
 /// When the partition of `--cut` begins, and for how many leases it lasts.
 const CUT_AT_S: u32 = 5;

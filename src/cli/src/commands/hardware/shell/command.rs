@@ -31,7 +31,7 @@ enum Part {
     Value { typed: String, expression: Expression, place: Place },
 }
 
-/// Where in a command a value stands.
+/// The position of a substituted value in a command.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     /// The quotes around it; empty outside of any.
@@ -209,7 +209,8 @@ fn is_of_name(sign: char) -> bool {
     sign.is_ascii_alphanumeric() || sign == '_'
 }
 
-/// Returns the expression with which `rest` begins, and its text; none if these braces are somebody else's.
+/// Returns the expression with which `rest` begins, and its text; none if these braces belong to the shell or another
+/// program.
 fn expression_at<'a>(before: &str, rest: &'a str, is_quoted: bool) -> Result<Option<(&'a str, Expression)>, Refusal> {
     let Some((inner, _)) = rest.strip_prefix('{').and_then(|rest| rest.split_once('}')) else { return Ok(None) };
     if before.ends_with(['$', '{', '\\']) || inner.starts_with(' ') || inner.contains('{') {
@@ -268,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn other_braces_stay() {
+    fn braces_that_are_not_node_expressions_are_preserved() {
         for text in [
             "awk '{print $1}' f | awk '{print}' | awk '{n++} END {print n}' | awk '{{print $2}}'",
             "echo ${HOME} ${node} ${n1:-x} {a,b} {1..3} {n1,n2} \\{node} {} { } é{",
@@ -281,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shell_takes_any_value_as_text() {
+    fn substituted_values_are_quoted_for_the_shell() {
         for note in ["a  b", "$(echo x) `echo y` $HOME", "'; echo x; '", "\"; echo x; \"", "\\", "\\'", "* ~ {a,b} #"] {
             for place in ["{info.note}", "\"{info.note}\"", "'{info.note}'", "${NONE}\"\"''{info.note}"] {
                 let command = filled(&format!("printf %s/ {place}"), note).expect("it can be quoted");

@@ -42,8 +42,7 @@ pub(super) fn named_groups(args: &ImportArgs) -> Vec<String> {
     words.filter(|word| *word != EVERYTHING && GroupName::new(word).is_ok()).map(str::to_owned).collect()
 }
 
-/// Shows which nodes are to be removed, and returns them. A terminal asks first. A script goes on, unless the file
-/// seems to be incomplete.
+/// Lists and returns the nodes to remove. Prompts on a terminal. A script proceeds unless the file appears incomplete.
 pub(super) fn plan(
     cx: &mut Context<'_, '_>,
     args: &ImportArgs,

@@ -60,7 +60,7 @@ pub(super) struct Watch<'a> {
     /// What is printed when the first stage has its network, and when it has applied the overlay.
     pub(super) first_stage_detail: String,
     pub(super) overlay_detail: String,
-    /// Why the kernel may end without a word.
+    /// The likely cause if the kernel exits without output.
     pub(super) suspicion: Option<String>,
 }
 
