@@ -10,7 +10,7 @@ const NEXT_RESULT: &[u8] = br#",{"node":""#;
 /// How much text is collected between two attempts to decode results.
 const STEP_BYTES: usize = 1 << 20;
 
-/// From how many lines on a result is packed.
+/// The minimum number of lines for which a result is packed.
 const PACKED_FROM: usize = 10_000;
 
 /// A body that is being received.

@@ -185,7 +185,7 @@ pub struct Client {
     read_only: bool,
     /// The user's command, for the history of changes.
     command: Option<HeaderValue>,
-    /// The person for whom root asks.
+    /// The user on whose behalf root sends requests.
     user: Option<HeaderValue>,
     precondition: Option<HeaderValue>,
     undoes: Option<HeaderValue>,
@@ -278,7 +278,7 @@ impl Client {
         self.precondition = precondition.and_then(|text| HeaderValue::from_str(text).ok());
     }
 
-    /// Has long output of actions packed, for a caller that reads it only with `ActionResult::lines`.
+    /// Enables packing of long action output, for a caller that reads it only with `ActionResult::lines`.
     #[doc(hidden)]
     pub const fn pack_output(&mut self) {
         self.packs_output = true;
@@ -555,7 +555,10 @@ mod tests {
 
     #[test]
     fn a_large_response_is_decoded_like_a_small_one() {
-        let attributes = r#"{"schema":"collective.attributes/1","stale":true,"stale_for_ms":5,"nodes":[{"node":"n1","attributes":{}}]}"#;
+        let attributes = concat!(
+            r#"{"schema":"collective.attributes/1","stale":true,"stale_for_ms":5,"#,
+            r#""nodes":[{"node":"n1","attributes":{}}]}"#
+        );
         let managers = r#"{"schema":"collective.managers/1","stale":true,"nodes":[]}"#;
         for text in [attributes, managers, r#"{"schema":"collective.range/1","nodes":["n1"],"folded":"n1"}"#] {
             let any: Response = serde_json::from_str(text).expect("an answer");

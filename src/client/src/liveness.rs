@@ -127,7 +127,7 @@ mod tests {
         let mut client = Client::connect(&path).await.expect("listening");
         let serve = async {
             let (mut waiting, _) = listener.accept().await.expect("a client");
-            // These take longer than a silence may.
+            // These take longer than the liveness timeout.
             for _ in 0..5 {
                 drop(listener.accept().await.expect("a probe"));
             }

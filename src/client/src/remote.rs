@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_read_follows_a_broken_connection_to_the_next_host_but_a_dry_run_does_not() {
+    async fn a_read_fails_over_after_a_broken_connection_but_a_dry_run_does_not() {
         let import = Request::Import(Import { format: ImportFormat::Csv, document: String::new(), dry_run: true });
         let preview = Request::Preview { question: Box::new(Request::RemoveProfile { profile: "os".to_owned() }) };
         for (request, fails_over) in [(Request::Status, true), (import, false), (preview, false)] {

@@ -10,7 +10,7 @@ pub const STATUS_SOCKET: &str = "status.sock";
 pub const DEADLINE_HEADER: &str = "collective-deadline-ms";
 /// The header with the client's command, for the history of changes.
 pub const COMMAND_HEADER: &str = "collective-command";
-/// The header with the person for whom root asks, as sudo names it.
+/// The header with the user on whose behalf root sends a request, as reported by sudo.
 pub const USER_HEADER: &str = "collective-user";
 /// The header with the label of the change that a request undoes.
 pub const UNDOES_HEADER: &str = "collective-undoes";

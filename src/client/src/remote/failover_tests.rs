@@ -184,7 +184,7 @@ async fn an_action_is_repeated_only_if_it_lacked_quorum_for_all_nodes() {
 }
 
 #[tokio::test]
-async fn a_request_about_one_member_is_sent_only_if_the_list_has_just_that_one() {
+async fn a_member_specific_request_requires_a_single_host() {
     assert_eq!(send(&Request::Leave, [succeed(), succeed()]).await, (Some(ErrorCode::Usage), [0, 0]));
     let member = Member::start(succeed()).await;
     let mut client = Client::connect_remote(&remote(&[&member], &[&member])).await.expect("a connection");
