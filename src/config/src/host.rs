@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_name_becomes_a_name_that_a_member_can_have() {
+    fn a_host_name_is_converted_to_a_valid_member_name() {
         for (host, name) in [
             ("mgt1", "mgt1"),
             ("MGT1.site-a.example.org", "MGT1"),
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_without_a_name_of_its_own_is_called_after_its_machine_id() {
+    fn a_default_host_name_falls_back_to_the_machine_id() {
         let first = member_name("localhost", "0123456789abcdef0123456789abcdef");
         assert!(first.as_str().starts_with("member-"), "{first}");
         for host in ["", "(none)", "localhost.localdomain", "LOCALHOST", "...", "日本"] {

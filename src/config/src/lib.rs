@@ -241,7 +241,7 @@ keys! {
     state_dir: PathBuf, "COLLECTIVE_STATE_DIR";
     /// The directory of the sockets.
     runtime_dir: PathBuf, "COLLECTIVE_RUNTIME_DIR";
-    /// The TCP address of the metrics, the health check and the web page.
+    /// The TCP address of the metrics, the health check and the dashboard.
     #[serde(default, deserialize_with = "address::deserialize")]
     http: SocketAddr, "COLLECTIVE_HTTP";
     /// The TCP address of the HTTPS API.
@@ -315,7 +315,7 @@ pub struct Config {
     pub state_dir: PathBuf,
     /// The directory of the sockets.
     pub runtime_dir: PathBuf,
-    /// The TCP address of the metrics, the health check and the web page. If none, they are not served.
+    /// The TCP address of the metrics, the health check and the dashboard. If none, they are not served.
     pub http: Option<SocketAddr>,
     /// The TCP address of the HTTPS API. If none, it is not served.
     pub https: Option<SocketAddr>,
