@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_reads_back_from_its_text() {
+    fn an_id_round_trips_through_text() {
         let id = MemberId([7; 16]);
         assert_eq!(id.to_string().parse(), Ok(id));
         assert!("07".parse::<MemberId>().is_err());

@@ -107,7 +107,7 @@ pub enum TokenError {
 impl InviteToken {
     /// Returns whether the server with that key is the inviter, or has shown that it knows the invitation.
     pub fn trusts(&self, cluster: ClusterId, server: Fingerprint, shown: Option<[u8; 32]>) -> bool {
-        // Comparing hashes takes a time that says nothing about the right value.
+        // Comparing hashes keeps the timing from revealing the expected value.
         let hash = |value: [u8; 32]| digest(&SHA256, &value);
         let right = hash(voucher(&self.seed.public(), cluster, self.id, server));
         server == self.inviter || shown.is_some_and(|shown| hash(shown).as_ref() == right.as_ref())
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_one_short_line_that_no_shell_and_no_option_parser_touches() {
+    fn a_token_is_one_short_line_that_needs_no_quoting() {
         for (addresses, characters) in [(&[][..], 122), (&["10.0.0.1:1"], 131), (&["10.0.0.1:1", "10.0.0.2:1"], 140)] {
             let text = token("mgt2", addresses).reveal();
             assert_eq!(text.len(), characters);
@@ -368,12 +368,16 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_token_reads_back(token in any_token()) {
+        fn every_token_round_trips(token in any_token()) {
             prop_assert_eq!(InviteToken::parse(&token.reveal()), Ok(token));
         }
 
         #[test]
-        fn every_change_of_one_character_is_noticed(token in any_token(), at in any::<prop::sample::Index>(), to in any::<char>()) {
+        fn every_change_of_one_character_is_noticed(
+            token in any_token(),
+            at in any::<prop::sample::Index>(),
+            to in any::<char>()
+        ) {
             let text = token.reveal();
             let at = at.index(text.len());
             for to in "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_ =".chars().chain([to]) {
@@ -384,7 +388,11 @@ mod tests {
         }
 
         #[test]
-        fn no_text_makes_the_parser_panic(text in any::<String>(), ascii in "[A-Za-z0-9_-]{0,300}", body in any::<Vec<u8>>()) {
+        fn no_text_makes_the_parser_panic(
+            text in any::<String>(),
+            ascii in "[A-Za-z0-9_-]{0,300}",
+            body in any::<Vec<u8>>()
+        ) {
             for text in [text, format!("AQ{ascii}"), ascii, sealed(&body), sealed(&[&[1], &body[..]].concat())] {
                 let _ = InviteToken::parse(&text);
             }

@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_reads_back_from_its_text() {
+    fn a_manager_record_round_trips_through_text() {
         let longest = "mgt2 auto 0.4.2 despite mgt1 to mgt3";
         let shorter = ["mgt2 auto 0.4.2", "mgt2 auto 0.4.2 despite mgt1", "mgt2 auto 0.4.2 to mgt1"];
         for text in shorter.into_iter().chain(["mgt1 admin 1.0.18446744073709551615", longest]) {
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn the_highest_token_counts() {
+    fn the_record_with_the_highest_token_wins() {
         let records: Vec<ManagerRecord> = ["mgt3 auto 0.9.9", "mgt1 auto 1.0.0", "mgt2 admin 0.10.1"]
             .iter()
             .map(|text| text.parse().expect("a record"))

@@ -97,7 +97,7 @@ pub fn natural_cmp(left: &str, right: &str) -> Ordering {
     l.len().cmp(&r.len()).then_with(|| left.cmp(right))
 }
 
-/// Returns the length of the part that two texts begin with. Compares eight bytes at a time: a member with thousands of
+/// Returns the length of the common prefix of two strings. Compares eight bytes at a time: a member with thousands of
 /// nodes compares their names all the time.
 fn common_prefix(left: &[u8], right: &[u8]) -> usize {
     let mut same = 0;
@@ -246,7 +246,7 @@ name!(
 );
 
 impl MemberName {
-    /// Returns the name under which a member's own answers travel. They have the form of the results of actions.
+    /// Returns the node name that labels a member's own responses, which use the format of action results.
     pub fn as_node(&self) -> NodeName {
         NodeName(self.0.clone())
     }

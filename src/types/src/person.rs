@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A user of a server, as its system knows them.
+/// An operating system account.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Person {
     /// The name of the user.
@@ -16,8 +16,8 @@ pub struct Person {
     pub aliases: Vec<String>,
 }
 
-/// Returns who owns the reservations that `user@member` makes: the user, on whatever member. Root is nobody in
-/// particular, so it is another owner on each member.
+/// Returns the owner of the reservations that `user@member` makes. A user is the same owner on all members. Root is a
+/// shared account, so it is a separate owner on each member.
 pub fn owner_of(by: &str) -> &str {
     match by.rsplit_once('@') {
         Some((user, _)) if user != "root" => user,

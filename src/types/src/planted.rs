@@ -54,7 +54,8 @@ macro_rules! bug_enum {
 macro_rules! bugs {
     ([$($released:tt)*] $($later:tt)*) => {
         bug_enum! {
-            /// The planted bugs of release 0.5: a safety rule that is switched off, or a mistake known from other systems.
+            /// The planted bugs of release 0.5: a safety rule that is switched off, or a mistake known from other
+            /// systems.
             Bug: $($released)*
         }
         bug_enum! {
@@ -164,7 +165,7 @@ bugs! {
     NotSticky = "not-sticky",
     /// After a power cut, whoever is ready first takes the nodes of the others, and the losers never learn who won.
     RacedAfterPowerCut = "raced-after-power-cut",
-    /// A member that could manage nodes once is believed able for ever.
+    /// The record that a member can manage nodes never expires.
     DeadStayAvailable = "dead-stay-available",
     /// Requests that arrive while an epoch changes are never answered.
     DeferredForgotten = "deferred-forgotten",

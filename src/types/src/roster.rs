@@ -311,8 +311,7 @@ impl Roster {
         if self.by_name(name).is_some() { None } else { self.members().find(is_same) }
     }
 
-    /// Returns the other member that keeps the member `name` from being called `to`, if any: names must differ in more
-    /// than letter case.
+    /// Returns the member whose name prevents renaming `name` to `to`, if any. Names are compared ignoring case.
     pub fn rival(&self, name: &MemberName, to: &MemberName) -> Option<&Member> {
         let found = self.by_name(to).or_else(|| self.namesake(to));
         found.filter(|member| member.name != *name)

@@ -156,7 +156,7 @@ safeguards! {
     LOOK_AGAIN = PassedOverForGood,
     /// No node moves without need.
     HOLDER_KEEPS_NODE = NotSticky,
-    /// After a power cut or a cut link, the last manager of a node may claim it again first.
+    /// After a power failure or a network partition, the last manager of a node may claim it again first.
     HOLDER_MAY_RETURN = RacedAfterPowerCut,
     /// A member also knows the managers that its own voter refuses.
     REFUSED_ARE_KNOWN = RacedAfterPowerCut,

@@ -15,16 +15,16 @@ pub struct Subnet {
 /// Why a text is not a network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubnetError {
-    /// The part before the slash is no address, or there is no slash.
+    /// The part before the slash is not an address, or there is no slash.
     #[error("expected CIDR notation, such as 10.0.0.0/24")]
     Address,
-    /// The part after the slash is no number up to this one.
+    /// The prefix length is not a number, or exceeds this maximum.
     #[error("the prefix length must be a number from 0 to {0}")]
     Length(u8),
 }
 
 impl Subnet {
-    /// Returns the network of the first `bits` bits of an address. More bits than it has stand for all.
+    /// Returns the network of the first `bits` bits of an address. `bits` is capped at the length of the address.
     pub fn of(address: IpAddr, bits: u8) -> Self {
         let bits = bits.min(length_of(address));
         let free = u32::from(length_of(address) - bits);

@@ -179,7 +179,7 @@ impl Change {
         }
     }
 
-    /// Returns whether `roster` is as the change wants it, because of this change or another one.
+    /// Returns whether `roster` already reflects this change, whichever proposal caused that.
     pub fn is_made_in(&self, roster: &Roster) -> bool {
         let subject = roster.member(self.subject());
         let phase = |name| roster.sites.get(name).map(|site| site.phase);

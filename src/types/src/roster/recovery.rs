@@ -29,8 +29,8 @@ impl Roster {
     ///
     /// No majority decides it, because only administrators can know that the others are gone. Its higher generation
     /// takes precedence over every epoch of an older one. A member that returns with an older roster is therefore
-    /// notified that it was removed, and stops acting. The generation is the time in seconds since 1970: when two sites
-    /// recover independently, the later recovery counts.
+    /// notified that it was removed, and stops acting. The generation is the time in seconds since 1970: when two
+    /// groups of members recover independently, the later recovery counts.
     ///
     /// `me` is the member that makes the roster, and `keep` are the members that continue. If none of them votes, `me`
     /// gets a vote.

@@ -204,12 +204,12 @@ impl Roster {
         self.voters().iter().chain(of_site).copied().collect()
     }
 
-    /// Returns whether the members with a property include a majority of the voters.
+    /// Returns whether the members that satisfy a predicate include a majority of the voters.
     pub fn is_majority(&self, has: impl Fn(MemberId) -> bool) -> bool {
         self.voters().iter().filter(|id| has(**id)).count() >= majority(self.voters().len())
     }
 
-    /// Returns whether the members with a property include a quorum of a site.
+    /// Returns whether the members that satisfy a predicate include a quorum of a site.
     pub fn is_quorum_of(&self, site: &Site, has: impl Fn(MemberId) -> bool) -> bool {
         let held = site.members.iter().filter(|id| has(**id)).count();
         is_site_quorum(held, site.members.len(), self.is_majority(has))

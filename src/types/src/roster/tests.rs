@@ -70,7 +70,7 @@ fn a_nonvoting_joiner_has_nothing_to_be_promoted_to() {
 }
 
 #[test]
-fn an_invitation_is_used_up_by_the_epoch_that_adds() {
+fn adding_a_member_consumes_its_invitation() {
     // I6.
     let joined = after(&voters(1), &add(member(2, Role::Voter), 7));
     assert_eq!(joined.uses(InviteId([7; 8])), 1);
@@ -116,7 +116,7 @@ fn a_renamed_member_keeps_its_identity() {
 }
 
 #[test]
-fn a_namesake_is_found_whatever_its_letter_case() {
+fn duplicate_names_are_detected_ignoring_case() {
     let named = |text: &str| MemberName::new(text).expect("valid");
     let roster = voters(3);
     assert_eq!(roster.namesake(&named("M2")).map(|member| member.id), Some(id(2)));
@@ -194,7 +194,7 @@ fn a_new_member_has_exactly_one_key() {
 }
 
 #[test]
-fn a_key_is_rotated_in_two_halves() {
+fn a_key_is_rotated_in_two_steps() {
     let second = Change::AddFingerprint { id: id(1), fingerprint: key(50) };
     let both = after(&voters(1), &second);
     assert_eq!(both.by_fingerprint(key(1)), both.by_fingerprint(key(50)));
@@ -210,7 +210,7 @@ fn a_key_is_rotated_in_two_halves() {
 }
 
 #[test]
-fn a_role_that_votes_keeps_the_vote_and_one_that_gains_it_learns_first() {
+fn a_role_change_keeps_an_existing_vote_and_a_new_voter_starts_as_a_learner() {
     let set = |role| Change::SetRole { id: id(3), role };
     let witness = after(&voters(3), &set(Role::Witness));
     assert_eq!(witness.voters().len(), 3);
@@ -223,7 +223,7 @@ fn a_role_that_votes_keeps_the_vote_and_one_that_gains_it_learns_first() {
 }
 
 #[test]
-fn a_full_roster_takes_nobody_and_forgets_the_oldest_removal_first() {
+fn a_full_roster_rejects_joins_and_evicts_the_oldest_removal_first() {
     let mut roster = voters(1);
     for n in 0..MEMBERS_MAX as u16 - 1 {
         let mut id = [0; 16];
@@ -293,7 +293,7 @@ fn an_invalid_roster_fails_its_check() {
 }
 
 #[test]
-fn a_roster_reads_back_and_keeps_its_hash() {
+fn a_roster_round_trips_with_the_same_hash() {
     let roster = after(&voters(3), &Change::Remove { id: id(2) });
     let bytes = minicbor::to_vec(&roster).expect("encodes");
     let back: Roster = minicbor::decode(&bytes).expect("decodes");

@@ -44,7 +44,7 @@ impl Timing {
         suspicion_mult: 2,
         gossip_interval_ms: 500,
     };
-    /// For sites on one campus; the default.
+    /// For members on one campus; the default.
     pub const LAN: Self = Self {
         lease_ms: 2_000,
         margin_permille: 50,
@@ -53,7 +53,7 @@ impl Timing {
         suspicion_mult: 2,
         gossip_interval_ms: 1_000,
     };
-    /// For sites far apart.
+    /// For members connected over a WAN.
     pub const WAN: Self = Self {
         lease_ms: 6_000,
         margin_permille: 50,
