@@ -14,7 +14,8 @@ fn program() -> Vec<u8> {
 /// Writes the root. Its `/usr/bin/busybox` serves as the BusyBox of the first stage.
 pub fn write_root_file_system(dir: &Path) {
     let modules = "kernel/fs/squashfs.ko:\nkernel/fs/overlay.ko:\nkernel/loop.ko:\n\
-                   kernel/drivers/net/ethernet/nic.ko: kernel/lib/helper.ko\nkernel/lib/helper.ko:\nkernel/sound/card.ko:\n";
+                   kernel/drivers/net/ethernet/nic.ko: kernel/lib/helper.ko\nkernel/lib/helper.ko:\n\
+                   kernel/sound/card.ko:\n";
     let texts = [
         ("etc/os-release", "ID=tiny\n"),
         ("etc/passwd", "root:x:0:0::/root:/bin/sh\nmunge:x:101:101::/:/bin/false\n"),
