@@ -165,7 +165,7 @@ bugs! {
     NotSticky = "not-sticky",
     /// After a power cut, whoever is ready first takes the nodes of the others, and the losers never learn who won.
     RacedAfterPowerCut = "raced-after-power-cut",
-    /// The record that a member can manage nodes never expires.
+    /// A member that could manage nodes once is believed able for ever.
     DeadStayAvailable = "dead-stay-available",
     /// Requests that arrive while an epoch changes are never answered.
     DeferredForgotten = "deferred-forgotten",
