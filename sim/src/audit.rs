@@ -191,7 +191,7 @@ mod tests {
 "#;
 
     #[test]
-    fn two_that_act_at_once_are_seen_and_two_in_turn_are_not() {
+    fn concurrent_managers_are_detected_and_successive_ones_are_accepted() {
         let other =
             |t: f64| format!("{STARTS}{{\"t\":{t},\"m\":\"b\",\"is\":\"acts\",\"node\":\"n1\",\"until\":{}}}", t + 1.8);
         assert_eq!(rules(&other(2.9)), []);
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn acting_without_a_majority_is_seen() {
+    fn acting_without_a_majority_is_detected() {
         assert_eq!(
             rules(&format!("{STARTS}{}", r#"{"t":3.5,"m":"a","is":"acts","node":"n2","until":4}"#)),
             [Rule::LockDown]
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sound_run_is_sound_in_its_trace_too() {
+    fn the_trace_of_a_clean_run_passes_the_offline_check() {
         for (name, seed) in [("split-minority", 1), ("random", 3), ("cold-start", 2)] {
             let options = Options { trace: true, ..Options::default() };
             let report = run_with(&find(name).expect("a scenario"), seed, &options);

@@ -100,7 +100,7 @@ mod tests {
     use crate::scenario::find;
 
     #[test]
-    fn a_case_is_read_as_it_was_written() {
+    fn a_case_round_trips() {
         let scenario = find("random").expect("in the library");
         let (code, hash, violates) = (CODE.to_owned(), "ab".repeat(32), Some(Rule::OneManager));
         let kept = Kept { format: 1, seed: u64::MAX, code, hash, violates };

@@ -409,7 +409,7 @@ pub(crate) struct Final {
     pub(crate) seated: bool,
 }
 
-/// What one member tells about the managers of the nodes.
+/// The managers of the nodes, as one member reports them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Told {
     pub(crate) member: usize,
@@ -422,11 +422,11 @@ pub(crate) struct Told {
 /// The manager that `collective managers` names, and the one that `collective run` asks.
 type Named = [Option<MemberName>; 2];
 
-/// I7: returns the nodes about which these members do not tell the truth, each with what they tell. `acting` returns the
+/// I7: returns the nodes whose manager these members report wrongly, each with the reports. `acting` returns the
 /// members that act for a node.
 ///
-/// A member without a vote reads the managers from their records. These stay when a manager gives up a node that nobody
-/// else can manage, so what such a member tells about unmanaged nodes is not checked.
+/// A non-voter reads the managers from their records. A record remains when a manager releases a node that no other
+/// member can manage, so a non-voter's reports about unmanaged nodes are not checked.
 pub(crate) fn untruths<'a>(
     told: &[Told],
     acting: impl Fn(&NodeName) -> Vec<&'a MemberName>,
@@ -499,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_that_does_not_rise_is_seen() {
+    fn a_non_increasing_fencing_token_is_detected() {
         let mut checker = Checker::default();
         checker.token(1, "n1", 0, [0, 3, 7]);
         checker.token(2, "n1", 0, [0, 3, 7]);
@@ -513,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn grants_of_an_earlier_life_count_for_nothing() {
+    fn grants_from_before_a_restart_are_ignored() {
         let all = voters(0..3);
         let actor = Authority { member: 0, me: MemberId([0; 16]), voters: &all, timing: Timing::LAN };
         let mut checker = Checker::default();
@@ -524,7 +524,7 @@ mod tests {
     }
 
     #[test]
-    fn an_incarnation_told_before_it_is_durable_or_used_twice_is_seen() {
+    fn a_reused_or_prematurely_published_incarnation_is_detected() {
         let mut checker = Checker::default();
         checker.incarnation(1, 0, 3, 3, true);
         checker.incarnation(2, 0, 3, 3, false);
@@ -536,7 +536,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_differs_in_the_end_is_seen() {
+    fn any_divergence_at_the_end_is_detected() {
         let member = |member, roster: &str, documents: &str| {
             let (roster, documents) = (("0.4".to_owned(), roster.to_owned()), documents.to_owned());
             Final { member, roster, documents, seated: true }
@@ -552,7 +552,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_tells_another_manager_than_the_one_that_acts_is_seen() {
+    fn a_member_that_reports_the_wrong_manager_is_detected() {
         let name = |text: &str| MemberName::new(text).expect("a name");
         let (node, m1, m2) = (NodeName::new("n1").expect("a name"), name("m1"), name("m2"));
         let tells = |member, named: Option<&MemberName>, asked: Option<&MemberName>| Told {

@@ -169,7 +169,12 @@ enum Command {
     /// Measure the idle resource usage of a member at different collective sizes
     Bench {
         /// Member counts, separated by commas
-        #[arg(long, value_delimiter = ',', default_value = "3,10,100,300,1000", value_parser = clap::value_parser!(u16).range(1..=1_000))]
+        #[arg(
+            long,
+            value_delimiter = ',',
+            default_value = "3,10,100,300,1000",
+            value_parser = clap::value_parser!(u16).range(1..=1_000)
+        )]
         members: Vec<u16>,
         /// Simulated time to measure, such as 60s
         #[arg(long = "for", value_parser = units::read_duration, default_value = "10s")]
@@ -414,7 +419,7 @@ fn compare(seed: u64, first: &Report, second: &Report) -> anyhow::Result<u8> {
         return Ok(first.exit);
     }
     println!("seed {seed}: traces {} and {} differ", first.hash, second.hash);
-    tell_difference(&first.story.join("\n"), &second.story.join("\n"));
+    print_difference(&first.story.join("\n"), &second.story.join("\n"));
     Ok(NOT_DETERMINISTIC)
 }
 
@@ -436,7 +441,7 @@ fn replay(path: &Path, other: Option<&Path>, story: bool) -> anyhow::Result<u8> 
             println!("the code has changed: it was {}, and is now {CODE}", case.kept.code);
         }
         match std::fs::read_to_string(trace_of(path)) {
-            Ok(kept) => tell_difference(&kept, &trace),
+            Ok(kept) => print_difference(&kept, &trace),
             Err(error) => println!("no trace was saved with the case: {error}"),
         }
     }
@@ -445,12 +450,12 @@ fn replay(path: &Path, other: Option<&Path>, story: bool) -> anyhow::Result<u8> 
             Ok(case) => case.run(false)?.1,
             Err(_) => std::fs::read_to_string(other).with_context(|| format!("cannot read {}", other.display()))?,
         };
-        tell_difference(&trace, &theirs);
+        print_difference(&trace, &theirs);
     }
     Ok(if is_same { report.exit } else { NOT_DETERMINISTIC })
 }
 
-fn tell_difference(a: &str, b: &str) {
+fn print_difference(a: &str, b: &str) {
     match difference(a, b) {
         Some((number, a, b)) => println!("first difference, line {number}:\n  {a}\n  {b}"),
         None => println!("the traces show no observable difference"),

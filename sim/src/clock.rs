@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wish_to_wake_comes_true_when_the_clock_reads_it() {
+    fn a_timer_fires_when_the_local_clock_reaches_its_deadline() {
         for drift in [-20_000, -7, 0, 13, 20_000] {
             let clock = Clock::new(987_654_321, drift, 0);
             for time in [0, 1, 999_999_999, 77_000_000_123] {

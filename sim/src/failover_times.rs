@@ -238,7 +238,7 @@ impl World {
         those.iter().all(|at| these.iter().filter(|other| *other != at).all(|other| self.believes(*at, *other, states)))
     }
 
-    /// Returns whether one of these members takes another one for gone.
+    /// Returns whether one of these members considers another one gone.
     fn blames(&self, those: &[usize]) -> bool {
         those.iter().any(|at| (0..self.hosts.len()).any(|other| self.believes(*at, other, GONE)))
     }

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_the_same_on_every_machine_and_however_it_is_told() {
+    fn the_hash_is_independent_of_platform_and_input_chunking() {
         let mut whole = Hash::default();
         whole.update(b"what happened");
         let mut pieces = Hash::default();

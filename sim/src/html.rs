@@ -301,7 +301,7 @@ mod tests {
 
     /// Opens a page in a real browser, if one is installed.
     #[test]
-    fn a_browser_shows_the_page_and_its_words() {
+    fn a_browser_renders_the_html_report() {
         let browsers = ["chromium", "chromium-browser", "google-chrome"];
         let is_there = |name: &&&str| Command::new(**name).arg("--version").output().is_ok();
         let Some(browser) = browsers.iter().find(is_there) else {

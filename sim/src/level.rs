@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_manual_has_the_same_table() {
+    fn the_manual_matches_the_table_of_levels() {
         let manual = include_str!("../../docs/scenarios.md");
         for (keys, levels, _) in LIMITED {
             let cells: Vec<_> = ALL.iter().map(|level| if levels.contains(level) { "Yes" } else { "No" }).collect();
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_level_refuses_what_it_cannot_play_with_its_line() {
+    fn a_level_rejects_an_unsupported_key_with_its_line() {
         for (text, line, levels) in [
             ("[mesh]\nrestored = 1", 2, CORE),
             ("[mesh]\nrestored = 5", 2, ALL),

@@ -106,7 +106,8 @@ pub(crate) struct Machine {
     /// The state that an accepted command leads to, and when.
     pending: Option<(u64, State)>,
     busy_until: u64,
-    /// When it reboots by itself, unless an action has started on it by then. No job could tell that boot from its own.
+    /// When it reboots by itself, unless an action has started on it by then. A job could not distinguish that reboot
+    /// from one that it caused.
     own_reboot_at: Option<u64>,
 }
 
@@ -345,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reboot_of_its_own_is_not_the_fault_of_an_action() {
+    fn a_spontaneous_reboot_is_not_attributed_to_an_action() {
         let mut machine = machine(None);
         machine.reboot_at(SECOND);
         machine.advance(SECOND);

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_narrow_way_carries_one_after_the_other_and_overflows() {
+    fn a_link_with_limited_bandwidth_queues_packets_and_overflows() {
         let mut narrow = Narrow::default();
         // 1,000 bytes at 8 kbit/s take a second.
         assert_eq!(narrow.carry((0, 1), 0, 1_000, 8), 1_000_000_000);

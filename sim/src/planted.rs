@@ -134,12 +134,15 @@ const DIRECTED: &[(&str, &str)] = &scenarios! { "planted":
     "forgetful" "unsaved-promises" "half-told" "lonely-decision" "votes-in-a-row" "slow-to-learn" "left-behind"
     "deleted-while-away" "old-disk" "two-machines" "rush" "returning" "overtaken" "shortened-lease" "released-unseen"
     "site-manager-away" "site-cancelled" "site-behind" "site-two-writers" "name-overruled" "name-used-twice"
-    "renamed-unheard" "write-under-old-name" "deployed-before-recovery" "deployed-unconfirmed" "job-failovers" "rollouts"
-    "operators"
+    "renamed-unheard" "write-under-old-name" "deployed-before-recovery" "deployed-unconfirmed" "job-failovers"
+    "rollouts" "operators"
 };
 
 /// Scenarios with concurrent commands of all kinds.
-const COMMANDS: &[(&str, &str)] = &scenarios! { "consistency": "no-faults" "full-disk" "late-writes" "unconfirmed-write" "large-commands" "fast-clock-once" "site-clock-set-back" };
+const COMMANDS: &[(&str, &str)] = &scenarios! { "consistency":
+    "no-faults" "full-disk" "late-writes" "unconfirmed-write" "large-commands" "fast-clock-once"
+    "site-clock-set-back"
+};
 
 /// All bugs, and how to find each. `collective-sim selftest` tests them.
 ///

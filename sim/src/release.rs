@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_map_of_fields_and_a_choice_get_one_more_and_data_does_not() {
+    fn the_next_release_extends_structs_and_enums_but_not_data() {
         // [1, {0: 7, 1: 9}]; [3, [5]]; {h'aa': 1}; [7, 8], which is a version; [], an empty list.
         assert_eq!(next(&[0x82, 1, 0xa2, 0, 7, 1, 9]), [0x82, 1, 0xa3, 0, 7, 1, 9, 0x18, 200, 0x63, b'n', b'e', b'w']);
         let choice = next(&[0x82, 3, 0x81, 5]);

@@ -128,7 +128,7 @@ pub(crate) trait Platform: Clone + Send + Sync + 'static {
         via: usize,
         token: String,
     ) -> impl Future<Output = Result<(), String>> + Send;
-    /// Recovers the collective with the members in `keep`, using the shipped code (R11). The process must not be
+    /// Recovers the collective with the members in `keep`, using the production code (R11). The process must not be
     /// running.
     ///
     /// # Errors

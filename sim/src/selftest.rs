@@ -178,7 +178,7 @@ pub(crate) fn run() -> u8 {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn every_checker_is_alive() {
+    fn every_checker_detects_its_violation() {
         assert_eq!(super::run(), 0);
     }
 }

@@ -45,7 +45,7 @@ pub(crate) struct Line {
 }
 
 impl Line {
-    /// Returns the line in the words of the story, unless it is too frequent to be told.
+    /// Formats the line for `--story`. Returns `None` for events that are too frequent to print.
     pub(crate) fn told(&self) -> Option<String> {
         let is_frequent = matches!(self.seen, Seen::Granted { .. } | Seen::Acts { .. });
         (!is_frequent).then(|| self.seen.words(self.member.as_deref().unwrap_or_default()))

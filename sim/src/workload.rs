@@ -91,7 +91,7 @@ pub(crate) struct Errand {
 }
 
 impl Errand {
-    /// Draws the clients of a turn. Either one client writes a new attribute again and again, or several put a node into
+    /// Draws the clients of a turn. Either one client writes a new attribute repeatedly, or several put a node into
     /// groups, and take it out again, at the same time.
     pub(crate) fn draw(mix: Mix, turn: u64, nodes: &[(NodeName, Vec<usize>)], members: usize) -> Vec<Self> {
         let draw = |index, of: usize| (mix.bits(Purpose::Client, index) as usize).checked_rem(of).unwrap_or(0);
@@ -111,7 +111,7 @@ impl Errand {
         (0..AT_ONCE).map(errand).collect()
     }
 
-    /// Draws a client that writes one attribute again and again.
+    /// Draws a client that writes one attribute repeatedly.
     pub(crate) fn rewriting(mix: Mix, node: &str, name: &str, first: usize) -> Self {
         let draw = |index, of: u64| mix.bits(Purpose::Client, index) % of;
         let edits = (0..2 + draw(4, 3)).map(|nth| match draw(10 + nth, 6) {

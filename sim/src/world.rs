@@ -103,7 +103,7 @@ pub(crate) struct World {
     joins_made: JoinId,
     keys_made: u64,
     /// Copies of disks and their keys, by the fault that restores them and the member.
-    past: BTreeMap<(usize, usize), (Disk, Fingerprint)>,
+    disk_snapshots: BTreeMap<(usize, usize), (Disk, Fingerprint)>,
     /// The numbers of the actions that each process started.
     invocations: BTreeMap<(usize, InvocationId), u64>,
     /// The actions that wait for their turn, by the member, the life of its process and their ID.

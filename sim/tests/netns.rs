@@ -146,7 +146,7 @@ fn run_alone() -> MutexGuard<'static, ()> {
 }
 
 #[test]
-fn shipped_daemons_hold_every_rule_while_one_is_cut_off_and_a_doctored_trace_of_them_does_not() {
+fn a_partition_of_real_daemons_is_clean_and_a_modified_trace_fails() {
     if is_impossible() {
         return;
     }
@@ -223,7 +223,7 @@ fn a_daemon_without_the_quiet_start_is_caught_and_the_shipped_one_is_clean() {
 }
 
 #[test]
-fn a_run_that_is_interrupted_takes_everything_away() {
+fn an_interrupted_run_cleans_up() {
     if is_impossible() {
         return;
     }

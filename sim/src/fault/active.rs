@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn members_may_meet_unless_they_are_apart_for_ever() {
+    fn only_permanent_faults_make_members_permanently_unreachable() {
         let mut active = Active::without(&[(1, 2)]);
         active.begin(0, 0, Some(5), Kind::Isolate(0));
         assert!(!active.may_meet(2, 1) && !active.may_meet(1, 2));
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn each_cut_cuts_what_its_name_says() {
+    fn each_kind_of_partition_blocks_the_expected_links() {
         let split = active(Kind::Split(vec![vec![0], vec![1, 2]]));
         assert!(!split.passes(0, 1, 5) && !split.passes(2, 0, 5) && split.passes(1, 2, 5));
         let deaf = active(Kind::Deaf(1));
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn where_there_never_was_a_way_nothing_passes() {
+    fn members_without_a_connection_exchange_no_traffic() {
         let active = Active::without(&[(1, 2)]);
         assert!(!active.passes(1, 2, 0) && !active.passes(2, 1, 9) && active.passes(0, 1, 9) && active.passes(2, 0, 9));
     }
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ended_fault_cuts_nothing() {
+    fn a_healed_fault_blocks_no_traffic() {
         let mut active = active(Kind::Isolate(0));
         active.end(0);
         assert!(active.passes(0, 1, 1));

@@ -86,7 +86,7 @@ pub(crate) fn plan(mix: Mix, members: usize, window_ms: u64, random: &Random, pr
             kind => vec![Fault::new(at, length, kind)],
         })
         .collect();
-    // Most requests meet a fault that is over before anybody notices it.
+    // Short faults: most requests overlap a fault that ends before any member detects it.
     let short = ["isolate", "link", "pause"].into_iter().filter(|kind| enabled.contains(kind)).collect::<Vec<_>>();
     let short_count = if short.is_empty() { 0 } else { count.div_ceil(2) };
     faults.extend((0..short_count).map(|number| {
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_else_goes_wrong_around_a_clone() {
+    fn no_other_fault_is_scheduled_around_a_clone() {
         let mut clones = 0;
         for seed in 0..300 {
             let faults = plan(Mix::new(seed), 5, 600_000, &Random::default(), Some(Profile::Lan));
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_comes_up() {
+    fn random_plans_cover_every_kind_of_fault() {
         let seen: BTreeSet<_> = (0..300)
             .flat_map(|seed| plan(Mix::new(seed), 5, 60_000, &Random::default(), Some(Profile::Lan)))
             .map(|fault| fault.kind.word())

@@ -363,7 +363,7 @@ enum Message {
     Accept(usize, usize),
 }
 
-/// The previous roster, the ballots and the proposed rosters, as values of the shipped code.
+/// The previous roster, the ballots and the proposed rosters, as values of the production code.
 struct Shipped {
     roster: Roster,
     /// The ballots in order, each with a proposer that has just begun it.

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn every_state_is_looked_at_once_and_like_states_count_once() {
+    fn each_state_is_visited_once_and_symmetric_states_are_merged() {
         let explored = explore(&Counters { top: 9, forbids: false }, 1_000);
         assert!(explored.is_complete && explored.counterexample.is_none());
         assert_eq!((explored.states, explored.depth), (55, 18));
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_that_is_cut_short_says_so() {
+    fn a_truncated_search_is_reported_as_incomplete() {
         let explored = explore(&Counters { top: 200, forbids: false }, 100);
         assert!(!explored.is_complete);
     }

@@ -192,8 +192,8 @@ impl State {
     /// has too much. A member that has fewer grants than these is not noticed.
     pub(super) fn note_grants(&mut self, always: bool) {
         let now = self.time();
-        // On a busy machine nobody may have looked for seconds. No fault began or ended meanwhile: each calls this
-        // first.
+        // On a busy host, the last call may be seconds ago. No fault began or ended since, because each fault change
+        // calls this function first.
         while self.grants_noted + GRANTED_EVERY < now {
             self.grants_noted += GRANTED_EVERY;
             self.note_grants_at(self.grants_noted, false);
@@ -263,8 +263,9 @@ impl State {
         let (has_moved, has_roster) = (host.standing != Some(standing), host.roster.as_ref() != Some(&roster));
         let mut observed = Vec::new();
         if is_born {
-            let past = if self.held[at].set_back.is_some() { ", set back" } else { "" };
-            observed.push(Seen::Start { id: format!("{}{past}", status.id), incarnation: status.incarnation });
+            let rollback_suffix = if self.held[at].set_back.is_some() { ", set back" } else { "" };
+            observed
+                .push(Seen::Start { id: format!("{}{rollback_suffix}", status.id), incarnation: status.incarnation });
         }
         if is_born && let Some(invite) = self.hosts[at].joined_by.take() {
             observed.push(Seen::Joined { invite, id: status.id.clone() });
@@ -399,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn only_voters_that_run_are_past_their_quiet_start_and_can_be_heard_may_have_granted() {
+    fn a_possible_grant_needs_a_running_reachable_voter_after_its_quiet_start() {
         let cluster = cluster();
         let mut state = cluster.lock();
         all_up(&mut state);
@@ -418,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_held_from_the_first_answer_to_the_second_question_and_only_under_one_token() {
+    fn a_claim_is_recorded_only_between_two_polls_with_the_same_token() {
         let cluster = cluster();
         let mut state = cluster.lock();
         all_up(&mut state);

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packets_that_are_more_than_dropped_need_a_switch() {
+    fn faults_other_than_packet_drops_need_the_user_space_switch() {
         let between = |more: &str| {
             let text = format!("name = \"x\"\nabout = \"y\"\n[mesh]\nmembers = 3\n{more}");
             between(&Scenario::parse(&text).expect("sound"))

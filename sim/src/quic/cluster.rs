@@ -49,7 +49,7 @@ impl Cluster {
             requests: BTreeMap::new(),
             wanted: BTreeSet::new(),
             found: BTreeMap::new(),
-            past: BTreeMap::new(),
+            disk_snapshots: BTreeMap::new(),
         })))
     }
 
@@ -80,7 +80,7 @@ pub(super) struct State {
     pub(super) wanted: BTreeSet<usize>,
     pub(super) found: BTreeMap<usize, Vec<Option<String>>>,
     /// Copies of disks, by the fault that restores them and the member.
-    pub(super) past: BTreeMap<(usize, usize), DiskSnapshot>,
+    pub(super) disk_snapshots: BTreeMap<(usize, usize), DiskSnapshot>,
 }
 
 impl State {
@@ -156,10 +156,10 @@ impl Host {
     }
 
     /// Replaces the disk with a copy. The process must have ended.
-    pub(super) fn put_back(&mut self, past: &DiskSnapshot) {
+    pub(super) fn put_back(&mut self, snapshot: &DiskSnapshot) {
         self.forget();
-        self.disk.become_copy_of(&past.disk);
-        self.durable = past.durable.clone();
+        self.disk.become_copy_of(&snapshot.disk);
+        self.durable = snapshot.durable.clone();
     }
 
     /// Erases the disk, and with it the member's identity. The process must have ended.

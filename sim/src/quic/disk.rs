@@ -84,7 +84,7 @@ impl Disk {
         self.lock().identities[slot] = identity;
     }
 
-    /// Removes a store file that was never completed, as the shipped code does before it creates another.
+    /// Removes a store file that was never completed, as the production code does before it creates another.
     pub(super) fn remove_unnamed(&self) {
         let mut contents = self.lock();
         if !contents.named {
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn half_a_store_is_not_taken_for_one() {
+    fn an_incomplete_store_file_is_ignored() {
         let disk = Disk::default();
         disk.open().write(0, b"half").expect("written");
         disk.detach();

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_without_a_seed_gets_what_nobody_can_foresee() {
+    fn an_unseeded_thread_gets_unpredictable_bytes() {
         let draws = [(), ()].map(|()| {
             let mut bytes = [0; 16];
             assert!(fill(&mut bytes));

@@ -18,7 +18,7 @@ use super::process::Process;
 use crate::runner::View as _;
 use crate::runner::actions::Action;
 
-/// How often to look whether a service has stopped.
+/// How often to check whether a service has stopped.
 const SERVICE_LOOK: Duration = Duration::from_millis(20);
 
 /// The actions and services that one process of a member started.

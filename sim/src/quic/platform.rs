@@ -166,14 +166,14 @@ impl Platform for Simulated {
 
     fn keep_disk(&self, member: usize, fault: usize) {
         let mut state = self.cluster.lock();
-        let past = state.hosts[member].copied();
-        state.past.insert((fault, member), past);
+        let snapshot = state.hosts[member].copied();
+        state.disk_snapshots.insert((fault, member), snapshot);
     }
 
     fn roll_back(&self, member: usize, fault: usize) {
         let mut state = self.cluster.lock();
-        match state.past.remove(&(fault, member)) {
-            Some(past) => state.hosts[member].put_back(&past),
+        match state.disk_snapshots.remove(&(fault, member)) {
+            Some(snapshot) => state.hosts[member].put_back(&snapshot),
             None => state.violate(Rule::NothingLost, format!("nobody copied the disk of {}", name(member))),
         }
     }

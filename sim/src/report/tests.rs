@@ -77,7 +77,7 @@ fn repeated_outages_are_added_up() {
 }
 
 #[test]
-fn what_has_no_end_or_no_answer_is_not_made_up() {
+fn unfinished_outages_and_unanswered_probes_are_not_guessed() {
     let endless = measured(["w..", "w.."], ["000"; 3]);
     assert_eq!(notices(&endless), [(true, "from 1 s onwards no member can write")]);
     assert_eq!(endless.summary[0].text, "Nobody could write from 1 s on (not running).");

@@ -63,8 +63,8 @@ pub(crate) struct Reserved {
 }
 
 impl Run {
-    /// I10, I14: checks an action that starts now against what was acknowledged before its request. Its arguments are the
-    /// time of the request and, in a round, the name that the request used and its own arguments.
+    /// I10, I14: checks an action that starts now against what was acknowledged before its request. Its arguments are
+    /// the time of the request and, in a round, the name that the request used and its own arguments.
     pub(crate) fn check_action_data(&mut self, time: u64, member: usize, invocation: &Invocation) {
         let Invocation { node, work: Work::Run { arguments, .. }, token, attributes } = invocation else { return };
         let Some(requested) = arguments.first().and_then(|time| time.parse().ok()) else { return };

@@ -13,7 +13,7 @@ use crate::host::Death;
 const LOOKS_AT_ALL: Duration = Duration::from_secs(1);
 
 impl<P: Platform> Runner<P> {
-    /// Looks after the first `members` members until the run ends.
+    /// Monitors and repairs the first `members` members until the run ends.
     pub(super) fn start_admin(&self, members: usize) {
         self.lock().has_admin = true;
         self.watch_joins();
@@ -98,7 +98,7 @@ impl<P: Platform> Runner<P> {
         }
     }
 
-    /// Stops the copy. The original shares its past with the copy, and must be reinstalled.
+    /// Stops the clone. The original shares its history with the clone, and must be reinstalled.
     pub(super) fn end_clone(&self, member: usize, on: usize, fault: usize) {
         let was_up = {
             let state = self.lock();

@@ -1,7 +1,7 @@
 //! I29: checks that an acknowledged assignment of a manager takes effect once its member is available.
 //!
-//! An assignment is awaited from its request until its member takes the node. It is due only while that member has it as
-//! the current value, because a concurrent one may have won. Other invariants cover lost writes.
+//! An assignment is awaited from its request until its member takes the node. It is due only while that member has it
+//! as the current value, because a concurrent one may have won. Other invariants cover lost writes.
 
 use std::collections::BTreeMap;
 
@@ -70,7 +70,8 @@ impl Assignments {
 }
 
 impl Assignment {
-    /// Returns whether the member has recorded a new claim. It has the node from then on, even if it fails before it acts.
+    /// Returns whether the member has recorded a new claim. It has the node from then on, even if it fails before it
+    /// acts.
     fn is_recorded(&mut self, view: CoreView<'_>) -> bool {
         let texts = view.documents().all_ahead(&Entity::Node(self.node.clone()), ManagerRecord::ATTRIBUTE);
         let records: Vec<ManagerRecord> = texts.iter().filter_map(|text| text.parse().ok()).collect();

@@ -55,8 +55,8 @@ impl<P: Platform> Runner<P> {
         }
     }
 
-    /// Starts a client whenever a member misses a moment of the network: the member is asked second, and does not know
-    /// the first write. Clients at random times rarely meet such a moment.
+    /// Starts a client whenever a member is briefly partitioned. That member gets the second write without having
+    /// received the first. Clients that start at random times rarely hit this window.
     fn meet_short_cuts(&self, begin: u64, end: u64) {
         let state = self.lock();
         for (number, fault) in state.faults.iter().enumerate() {
@@ -66,7 +66,7 @@ impl<P: Platform> Runner<P> {
             let Some((node, _)) = state.nodes.get(number % state.nodes.len().max(1)) else { continue };
             let first = (member + state.members() - 1) % state.members();
             let mut errand = Errand::rewriting(mix, node.as_str(), &format!("custom.short{number}"), first);
-            // A third write would be made above both.
+            // A third write would supersede both.
             errand.edits.truncate(2);
             let (runner, at) = (self.clone(), begin + fault.at + MS);
             tokio::spawn(async move {
@@ -114,8 +114,8 @@ impl<P: Platform> Runner<P> {
         }
     }
 
-    /// Makes the edits of a client one after the other, each through another member. If a member refuses one, or nobody
-    /// knows what became of it, the client asks the next member.
+    /// Sends a client's edits in sequence, each through a different member. If an edit is rejected or its outcome is
+    /// unknown, the client retries on the next member.
     async fn run_errand(self, errand: Errand, end: u64) {
         let mut next = errand.first;
         for edit in errand.edits {

@@ -18,7 +18,7 @@ use crate::scenario::Scenario;
 use crate::step::What;
 use crate::trace::Seen;
 
-/// How many seconds may pass before a quiet moment, when members were invited again until the end.
+/// How many seconds may pass before a quiescent period, when members were invited again until the end.
 const QUIET_WITHIN_S: u64 = 60;
 /// How long the members must stay converged, because they may diverge again.
 const STABLE_FOR: u64 = 5 * SECOND;
@@ -99,7 +99,7 @@ impl<P: Platform> Runner<P> {
         }
     }
 
-    /// I7: waits for a quiet moment after `since`, at which all members tell who manages the nodes.
+    /// I7: waits for a quiescent period after `since`, in which all members report the managers of the nodes.
     async fn check_truth(&self, since: u64) {
         // In real time, cores are not observed.
         if !P::IS_REAL && self.lock().active.is_quiet() {

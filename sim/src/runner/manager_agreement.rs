@@ -15,7 +15,7 @@ use collective_types::time::Instant;
 use super::run::Run;
 use crate::check::{Rule, Told, untruths};
 
-/// The quiet moments of a run, and what members told at the present one.
+/// Tracks the quiescent periods of a run, and the members' reports in the current one.
 #[derive(Debug, Default)]
 pub(crate) struct Quiet {
     /// Whether something has happened since the last event.
@@ -23,9 +23,9 @@ pub(crate) struct Quiet {
     /// When to ask the members next.
     ask_at: u64,
     told: Vec<Told>,
-    /// The nodes whose managers were told differently last time.
+    /// The nodes on whose managers the members disagreed in the last check.
     doubtful: BTreeMap<NodeName, String>,
-    /// When all members last told the truth.
+    /// When the reports of all members were last correct.
     pub(crate) true_at: Option<u64>,
 }
 
@@ -44,8 +44,8 @@ impl Run {
         self.quiet.is_disturbed = true;
     }
 
-    /// Asks a member who manages the nodes, if this is a quiet moment, and compares the answers once all have told.
-    /// `now` reads the clock of each member.
+    /// In a quiescent period, records which managers a member reports, and compares the reports once it has all of
+    /// them. `now` reads the clock of each member.
     pub(super) fn ask_for_truth(&mut self, time: u64, at: usize, core: &Core, now: &dyn Fn(usize) -> Instant) {
         let view = core.view();
         let timing = view.roster().longest_timing();

@@ -89,7 +89,7 @@ impl<P: Platform> Runner<P> {
     /// How long after each full second the probe is made, so that it meets the faults of that second.
     const PROBE_DELAY: u64 = if P::IS_REAL { 200 * MS } else { 20 * MS };
 
-    /// Probes from `begin` until the scenario has ended, and then until all is well that can be.
+    /// Probes from `begin` until the scenario has ended and everything that can recover has recovered.
     pub(super) async fn probe(&self, begin: u64) {
         for second in 0.. {
             let time = begin + second as u64 * SECOND + Self::PROBE_DELAY;
@@ -181,7 +181,7 @@ fn sample_member(state: &impl View, member: usize, voters: &[usize]) -> MemberSa
     let was_member = before.map_or(state.is_enrolled(member), |before| before.is_member);
     let is_member = match state.is_on_roster(member) {
         Some(true) => state.held[member].cloned_by.is_none(),
-        // A member that lost its disk is still missed.
+        // A member that lost its disk still counts as a member.
         Some(false) => was_member && state.faults.iter().any(|fault| fault.kind.forgets().contains(&member)),
         None => was_member,
     };

@@ -312,7 +312,8 @@ impl<P: Platform> Runner<P> {
         self.wait(within_s, |state| state.fleets[&plan.turn].machines.values().all(has_reported)).await.then_some(())
     }
 
-    /// Adds a version of the profile. Gives up if a member does not answer, because it may still add it after a later one.
+    /// Adds a version of the profile. Gives up if a member does not answer, because it may still add it after a later
+    /// one.
     async fn add_profile(&self, plan: &Plan, release: Release) -> Option<()> {
         let members = self.lock().members();
         for member in (plan.member..).map(|member| member % members) {
@@ -383,7 +384,8 @@ impl<P: Platform> Runner<P> {
     async fn stop_rollout(&self, plan: &Plan, id: &str, order: JobOrder) -> Option<()> {
         let request = Request::ControlJob { job: id.to_owned(), order };
         let (member, _) = self.first_answer_about_job(plan.member + 1, &request, plan.end).await?;
-        // Like the command line, it waits on the same member. Another one shows no pending order before it has received it.
+        // Like the command line, it waits on the same member. Another one shows no pending order before it has received
+        // it.
         loop {
             let (answerer, report) = self.first_answer_about_job(member, &report_request(id), plan.deadline).await?;
             if answerer == member && report.pending.is_none() {

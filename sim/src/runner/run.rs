@@ -180,7 +180,7 @@ impl Run {
             self.count("violated as expected");
             self.expected = std::mem::take(&mut self.checker.violations);
         }
-        // What an unexpected violation has prevented is no further failure.
+        // An expectation that is unmet because of an unexpected violation is not reported separately.
         if !is_whole || (was_stopped && !is_expected) {
             return;
         }
@@ -266,8 +266,8 @@ impl Write {
         if is_done { rewrites.counts_since(self.names(), self.asked, self.answered) } else { None }
     }
 
-    /// Checks what a member holds for this write at the end of the run: an acknowledged value must be present, a refused
-    /// one must not.
+    /// Checks what a member holds for this write at the end of the run: an acknowledged value must be present, a
+    /// refused one must not.
     pub(super) fn judge(&self, rewrites: &Rewrites, member: usize, found: Option<&str>) -> Option<(Rule, String)> {
         let Self { key, value, outcome, .. } = self;
         match outcome {

@@ -209,7 +209,7 @@ pub(crate) trait View: DerefMut<Target = Run> {
         if named.is_empty() { site } else { named }
     }
 
-    /// Notes the managers that nodes have once what was forecast has happened.
+    /// Records the managers that a forecast predicts for the nodes.
     fn foresee(&mut self, forecast: &Forecast) {
         let then = |node: &NodeName, now: Option<usize>| {
             if forecast.stranded.iter().any(|stranded| stranded.nodes.contains(node)) {

@@ -58,7 +58,8 @@ fn compare_forecasts(cases: u64) {
             .collect();
         let text = format!(
             "name = \"foresight\"\nabout = \"Some members crash, and others were asked before what happens then.\"\n\
-             [mesh]\nmembers = {members}\nnodes = 12\ncandidates = [{}]\n[workload]\nfor = \"16s\"\nevery = \"0s\"\n{crashes}\
+             [mesh]\nmembers = {members}\nnodes = 12\ncandidates = [{}]\n[workload]\nfor = \"16s\"\nevery = \"0s\"\n\
+             {crashes}\
              [[step]]\nat = \"2s\"\nwhat-if = {{ via = \"m{asked}\", lose = {}, answer = \"done\", within = \"1s\" }}\n\
              [[step]]\nat = \"10s\"\nfor = \"3s\"\nmanagers = \"same\"\n",
             candidates.join(", "),

@@ -357,7 +357,8 @@ mod tests {
 
     #[test]
     fn the_text_form_with_names_round_trips() {
-        let text = "name = \"x\"\nabout = \"m1 is Rome\"\n[mesh]\nmembers = [\"oslo\", \"rome\", \"paris-2\"]\nspare = 1\n\
+        let text = "name = \"x\"\nabout = \"m1 is Rome\"\n[mesh]\nmembers = [\"oslo\", \"rome\", \"paris-2\"]\n\
+            spare = 1\n\
             candidates = [[\"rome\"], [\"m0\", \"paris-2\"]]\nunlinked = [[\"rome\", \"paris-2\"]]\n\
             [[fault]]\nat = \"1s\"\nfor = \"2s\"\nclone = { member = \"rome\", on = \"m3\" }\n\
             [[step]]\nat = \"2s\"\nlocked = [\"oslo\"]\nwrite = { via = \"paris-2\" }\n";

@@ -15,7 +15,7 @@ use crate::runner::actions::Action;
 use crate::runner::services::Served;
 use crate::trace::{Seen, seconds};
 
-/// How long a service takes to start, and how often to look whether it has stopped.
+/// How long a service takes to start, and how often to check whether it has stopped.
 const SERVICE_LOOK: u64 = 20 * MS;
 
 impl World {
@@ -44,7 +44,7 @@ impl World {
         self.then(SERVICE_LOOK, move |world| world.look_at_service((at, life), id, ServiceNews::Started));
     }
 
-    /// Tells a core that its service has started, and then looks again and again until it has stopped.
+    /// Notifies a core that its service has started, and then polls until the service stops.
     fn look_at_service(&mut self, (at, life): (usize, u64), id: InvocationId, news: ServiceNews) {
         let Some(number) = self.invocations.get(&(at, id)).copied() else { return };
         if self.hosts[at].life != life || !self.hosts[at].is_up() {

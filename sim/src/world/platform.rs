@@ -102,13 +102,13 @@ impl Platform for Cores {
     fn keep_disk(&self, at: usize, fault: usize) {
         let mut world = self.lock();
         let kept = (world.hosts[at].disk.copied(), world.hosts[at].fingerprint);
-        world.past.insert((fault, at), kept);
+        world.disk_snapshots.insert((fault, at), kept);
     }
 
     fn roll_back(&self, at: usize, fault: usize) {
         let mut world = self.lock();
         let before = world.copies_at(at);
-        let put_back = match world.past.remove(&(fault, at)) {
+        let put_back = match world.disk_snapshots.remove(&(fault, at)) {
             Some((disk, key)) => world.hosts[at].put_back(disk, key),
             None => Err(anyhow::anyhow!("nobody copied it")),
         };

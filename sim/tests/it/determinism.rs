@@ -69,7 +69,7 @@ fn heavy_failure_detection_meets_its_targets_without_false_positives() {
 }
 
 #[test]
-fn other_seeds_are_other_runs() {
+fn different_seeds_give_different_runs() {
     let runs = ["1", "2"].map(|seed| text(&sim(&["run", "healthy-three", "--seed", seed])));
     assert_ne!(runs[0], runs[1]);
 }

@@ -167,7 +167,7 @@ fn a_closed_output_pipe_causes_no_panic() {
 }
 
 #[test]
-fn a_run_stops_when_it_is_told_to() {
+fn a_run_stops_at_the_requested_time() {
     let run = |until| serde_json::from_slice(&sim(&["run", "split-minority", "-o", "json", "--until", until]).stdout);
     let [short, long] = ["3s", "6s"].map(|until| run(until).unwrap_or(serde_json::Value::Null));
     assert_eq!(short["schema"], "collective.sim.report/1");

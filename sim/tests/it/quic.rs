@@ -82,7 +82,7 @@ fn heavy_a_member_that_lost_its_disk_or_identity_is_invited_again() {
 }
 
 #[test]
-fn an_acknowledged_write_is_looked_for_on_the_disks() {
+fn acknowledged_writes_are_verified_on_disk() {
     let report = report("healthy-three", "1");
     let seen = |what: &str| report["coverage"][what].as_u64();
     assert!(seen("acknowledged") > Some(20));

@@ -64,7 +64,7 @@ struct Walk {
     ticks: u64,
     terms: u64,
     sessions: u8,
-    /// How often the shipped code did what the model allows, and how often it did not.
+    /// How often the production code did what the model allows, and how often it did not.
     followed: u64,
     declined: u64,
     acted: u64,
@@ -141,7 +141,7 @@ impl Walk {
         self.compare();
     }
 
-    /// A holder sends a request to a voter, in the model and in the shipped code. The model must confirm what the
+    /// A holder sends a request to a voter, in the model and in the production code. The model must confirm what the
     /// shipped voter confirms.
     fn exchange(&mut self, at: usize, to: usize, is_answer_lost: bool) {
         let epoch = self.state.holders[at].epoch;
@@ -198,7 +198,7 @@ impl Walk {
         self.voters[to].on_request(roster, STAMP, id(10 + at), request, &|_| Recorded::default(), now)
     }
 
-    /// Compares both sides: a holder that acts in the shipped code must act in the model, and the shipped voters and
+    /// Compares both sides: a holder that acts in the production code must act in the model, and the shipped voters and
     /// the model must agree on who holds the node.
     fn compare(&mut self) {
         let node = NodeName::new("n1").expect("a valid name");

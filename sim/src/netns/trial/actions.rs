@@ -44,14 +44,14 @@ mod tests {
     }
 
     #[test]
-    fn two_members_that_work_on_one_node_are_found_and_one_after_the_other_is_right() {
+    fn overlapping_actions_on_a_node_are_detected_and_sequential_ones_are_accepted() {
         assert_eq!(wrong(&[("m0", "0.3.1", 1, 9), ("m1", "0.3.2", 5, 12)]), 1);
         assert_eq!(wrong(&[("m0", "0.3.1", 1, 9), ("m1", "0.3.2", 10, 12)]), 0);
         assert_eq!(wrong(&[("m0", "0.3.1", 1, 9), ("m0", "0.3.1", 5, 12)]), 0, "one manager may do two things");
     }
 
     #[test]
-    fn a_token_that_does_not_rise_is_found() {
+    fn an_action_with_a_non_increasing_fencing_token_is_detected() {
         assert_eq!(wrong(&[("m0", "0.3.2", 1, 2), ("m1", "0.3.1", 5, 6)]), 1);
         assert_eq!(wrong(&[("m0", "0.3.2", 1, 2), ("m1", "0.3.2", 5, 6)]), 1);
     }

@@ -18,7 +18,7 @@ use crate::history::{Answer, Cluster, Histories, Reply, SERIAL, VALUE, play_roun
 use crate::mix::{Mix, Purpose};
 use crate::step::{run_action, set};
 
-/// How often each member is asked what it shows.
+/// How often each member's values are polled.
 const READ_EVERY: Duration = Duration::from_millis(100);
 /// How long a request for many nodes may take.
 const CROWD_WITHIN: Duration = Duration::from_secs(15);
@@ -27,10 +27,10 @@ const SITE_WITHIN: Duration = Duration::from_secs(8);
 const SITE_ROUNDS: u64 = 600;
 /// How long any other request may take.
 const WITHIN: Duration = Duration::from_secs(5);
-/// How long a member goes on missing the network once a client writes through it.
+/// How long a member stays partitioned after a client sends it a write.
 const MISSES: Duration = Duration::from_millis(100);
 
-/// The clients, and all that they recorded since the last quiet moment.
+/// The clients, and what they have recorded since the last consistency check.
 #[derive(Debug)]
 pub(super) struct Clients {
     members: Arc<Members>,
@@ -193,7 +193,7 @@ impl Clients {
         }
     }
 
-    /// Changes a node through one member, and then through another one that has not heard of it, again and again.
+    /// Repeatedly changes a node through one member, and then through another that has not received the change.
     pub(super) async fn hand_on(&self, mix: Mix, window: Duration) -> anyhow::Result<()> {
         let end = Instant::now() + window;
         for turn in 0.. {
@@ -207,7 +207,7 @@ impl Clients {
             let asks = match draw(3, 4) {
                 0 => [first, requests::write(&node, Some(&self.label()))],
                 1 => [first, requests::write(&node, None)],
-                // What the other member still shows when it is told to set it.
+                // The stale value that the second member has when it receives the write.
                 2 => {
                     let shown = self.read(other, &node).await;
                     [first, requests::write(&node, shown.first().and_then(|node| value_of(node, VALUE)))]
@@ -223,8 +223,8 @@ impl Clients {
         Ok(())
     }
 
-    /// Changes a node through the first member, and then through the second one, which misses the network until a
-    /// moment after it was asked. The first one may be killed after its answer.
+    /// Changes a node through the first member, and then through the second, which stays partitioned until shortly
+    /// after the request. The first member may be killed after it responds.
     async fn change_twice(
         &self,
         id: u64,
@@ -255,7 +255,7 @@ impl Clients {
         missed.and(written)
     }
 
-    /// Lets three clients put the same `nodes` into racks, or take them out, at the same moment, again and again.
+    /// Lets three clients put the same `nodes` into racks, or take them out, at the same moment, repeatedly.
     pub(super) async fn crowd(&self, nodes: u64, mix: Mix, window: Duration) {
         let end = Instant::now() + window;
         for turn in 0.. {

@@ -22,7 +22,7 @@ const DECIDED_WITHIN: Duration = Duration::from_secs(8);
 /// The size of a member's disk in kilobytes.
 const DISK_KB: u64 = 256 << 10;
 
-/// One thing that goes wrong.
+/// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     /// The process is killed.
@@ -52,18 +52,18 @@ enum Fault {
 /// A fault, and its times in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Plan {
-    /// How long nothing happens before it.
+    /// The delay before the fault begins.
     after: u64,
     fault: Fault,
     lasts: u64,
 }
 
-/// How much goes wrong at once.
+/// The severity of the faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Force {
-    /// Anything, for seconds.
+    /// Faults of any kind, which last for seconds.
     Any,
-    /// What a network or a busy machine does now and then. It comes on top of other faults.
+    /// Brief disturbances of a network or a busy host, in addition to other faults.
     Slight,
 }
 
@@ -87,7 +87,7 @@ impl Plan {
             93..96 => (Fault::Leave(one), (100, 1_000)),
             _ => (Fault::Delete(one, other), (100, 1_000)),
         };
-        // Now and then nothing happens for a while, so that members find together.
+        // Occasional pauses let the members converge.
         let pause = if draw(4, 0, 3) == 0 { 4_000 } else { 1_000 };
         Self { after: draw(5, 0, pause), fault, lasts: draw(6, lasts.0, lasts.1) }
     }
@@ -111,7 +111,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// Applies faults, and notes them.
+/// Injects and records faults.
 #[derive(Debug)]
 pub(super) struct Faults {
     members: Arc<Members>,
@@ -133,7 +133,7 @@ impl Faults {
         std::mem::take(&mut *self.noted.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Makes one fault after the other for `window`, and ends the last one. Several may do so at once.
+    /// Injects faults in sequence for `window`, and heals the last one. Several calls may run concurrently.
     pub(super) async fn make(&self, mix: Mix, force: Force, window: Duration) -> anyhow::Result<()> {
         let end = Instant::now() + window;
         for number in 0.. {
@@ -153,7 +153,7 @@ impl Faults {
         Ok(())
     }
 
-    /// Cuts a member off from all others while `work` goes on. `id` must differ from that of any fault at that time.
+    /// Isolates a member while `work` runs. `id` must differ from that of every active fault.
     pub(super) async fn cut_off(&self, id: u64, at: usize, work: impl Future<Output = ()>) -> anyhow::Result<()> {
         self.during(id, Fault::Isolate(at), work).await
     }
@@ -213,7 +213,7 @@ impl Faults {
             Fault::Fill(at, _) => {
                 self.disks[at].resize(DISK_KB)?;
                 let mut machine = self.members.machine(at);
-                // It ends by itself if it finds no room at its start.
+                // The daemon exits if its disk is full at startup.
                 if machine.ended().is_some() {
                     machine.start()?;
                 }
@@ -225,7 +225,7 @@ impl Faults {
         Ok(())
     }
 
-    /// Invites a removed member again. If that fails now, it is done at the next quiet moment.
+    /// Invites a removed member again. If that fails now, it is done at the next quiescent period.
     async fn come_back(&self, at: usize, via: usize) {
         if self.members.status(at).await.is_some_and(|status| status.me.is_none()) {
             drop(self.members.join(at, via).await);
@@ -259,7 +259,7 @@ impl Faults {
     }
 }
 
-/// A small disk in memory. It is taken away when this is dropped.
+/// A small in-memory disk, which is unmounted on drop.
 #[derive(Debug)]
 pub(super) struct Disk(PathBuf);
 

@@ -33,7 +33,7 @@ const LOOK: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(super) struct Members {
     machines: Vec<Mutex<Machine>>,
-    /// Whether a member is joining: it is not one that clients could ask.
+    /// Whether each member is joining, and therefore unavailable to clients.
     is_joining: Vec<AtomicBool>,
     /// How many joins have begun. A member that joins replaces its data.
     joins: AtomicU64,
@@ -79,7 +79,7 @@ impl Members {
         self.acknowledged.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Waits until clients are told "ok" again, but not for long.
+    /// Waits a limited time until writes are acknowledged again.
     pub(super) async fn work_again(&self) {
         let (end, before) = (Instant::now() + WORK_AGAIN_WITHIN, self.acknowledged.load(Ordering::Relaxed));
         while Instant::now() < end && self.acknowledged.load(Ordering::Relaxed) < before + WORK_AGAIN {
@@ -128,7 +128,7 @@ impl Members {
         for at in 0..self.count() {
             let mut machine = self.machine(at);
             machine.pause(false);
-            // One that gave up, because its disk was full, is started again.
+            // Restarts a daemon that exited because its disk was full.
             let _ = machine.ended();
             machine.start()?;
         }
@@ -189,7 +189,7 @@ impl Members {
             for at in 0..self.count() {
                 statuses.push(self.status(at).await);
             }
-            let missing = self.mend(&statuses).await;
+            let missing = self.repair(&statuses).await;
             let heads: Vec<_> = statuses.iter().flatten().map(|status| status.data.heads.clone()).collect();
             settled = settled.filter(|(before, _)| missing.is_none() && *before == heads);
             if missing.is_none() {
@@ -209,10 +209,10 @@ impl Members {
         }
     }
 
-    /// Does what an administrator would do next to have all members back. Returns what is missing, if anything is.
-    async fn mend(&self, statuses: &[Option<Status>]) -> Option<String> {
+    /// Takes the next step that an administrator would take to restore all members. Returns what is still missing.
+    async fn repair(&self, statuses: &[Option<Status>]) -> Option<String> {
         let seated = |at: &usize| statuses[*at].as_ref().is_some_and(|status| status.standing == Standing::Seated);
-        // A member that was removed may not know it yet, and one on its own has a seat, too.
+        // A removed member may not know of its removal yet, and a member of its own collective is also seated.
         let size = |at: &usize| statuses[*at].as_ref().map_or(0, |status| status.members.len());
         let Some(via) = (0..self.count()).filter(seated).max_by_key(size) else {
             return Some("no member accepts writes".to_owned());

@@ -22,16 +22,16 @@ use crate::history::{Facts, Histories, cleanup, read_facts};
 use crate::member::name;
 use crate::mix::{Mix, Purpose};
 
-/// The exit codes: something is lost, hidden or doubled; members did not recover in time.
+/// The exit codes for a safety violation, and for members that did not recover in time.
 const WRONG: u8 = 2;
 const NOT_RECOVERED: u8 = 3;
-/// How long clients work until the next quiet moment, at least and at most, in milliseconds.
+/// How long clients work until the next quiescent period, at least and at most, in milliseconds.
 const ROUND_MS: (u64, u64) = (10_000, 25_000);
 /// How long members may take to create the collective, or to recover after the last fault.
 const RECOVERED_WITHIN: Duration = Duration::from_secs(90);
 /// How long a member may take to show its data. One that lacks processor time loses quorum for moments.
 const READ_WITHIN: Duration = Duration::from_secs(30);
-/// How many stories are printed. The first one is the important one.
+/// How many violations are printed. The first is the most important.
 const STORIES_MAX: usize = 3;
 
 /// What a trial has seen so far.
@@ -108,7 +108,7 @@ impl Rounds {
         let (client, crowd) = (self.clients.clone(), self.crowd);
         clients.spawn(async move { client.crowd(crowd, mix, window).await });
         let mut faults = JoinSet::new();
-        // Most of the time a majority goes on, or clients would be told little that could turn out to be wrong.
+        // A majority usually stays available. Otherwise there would be few acknowledged requests to check.
         let forces = [Force::Any].repeat((self.members.count() - 1) / 2).into_iter().chain([Force::Slight]);
         for (number, force) in (0..).zip(forces) {
             let (makes, mix) = (self.faults.clone(), mix.fork(Purpose::Faults, number));
@@ -155,7 +155,7 @@ impl Rounds {
         }
         let Ok(mut shown) = shown else { return Ok(NOT_RECOVERED) };
         for request in cleanup(&shown[0]) {
-            // What stays only takes memory: no name is used again.
+            // Names are never reused, so old entries would only waste memory.
             drop(self.members.ask(0, &request, READ_WITHIN).await);
         }
         self.clients.recorded().histories = Histories::starting_from(shown.swap_remove(0));
@@ -196,7 +196,7 @@ impl Rounds {
         Ok(self.actions.violations.iter().map(ToString::to_string).collect())
     }
 
-    /// Adds all requests and faults to a file, for whoever looks for the cause of a finding.
+    /// Appends all requests and faults to a file, for debugging a violation.
     fn note(&self, mut lines: Vec<(u64, String)>) -> anyhow::Result<()> {
         lines.sort();
         let mut file = File::options().create(true).append(true).open(&self.requests)?;

@@ -91,7 +91,8 @@ impl<P: Platform> Runner<P> {
         self.during(boot, |machine| machine.version.clone_from(&version))?;
         let is_slow = self.during(boot, |machine| machine.was_switched && machine.one_in(10))?;
         self.spend(boot, 300, if is_slow { 25_000 } else { 3_000 }).await?;
-        // An assumption of the model: a boot that a reset overtakes does not end first, or it would pass for the new one.
+        // The model assumes that a boot never completes while a reset is pending. Otherwise it would be mistaken for
+        // the boot after the reset.
         if self.during(boot, |machine| machine.awaits_reset())? {
             return None;
         }

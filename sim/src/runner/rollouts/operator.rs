@@ -1,7 +1,8 @@
 //! A seeded operator, who gives one order after another while machines reboot by themselves and members fail.
 //!
-//! Some images and overlays hang at boot, and some boot with a failed unit. The invariants are in `ledger.rs`. An order whose
-//! outcome is unknown may take effect at any later time, so it ends the operator's play unless it can be repeated safely.
+//! Some images and overlays hang at boot, and some boot with a failed unit. The invariants are in `ledger.rs`. An order
+//! whose outcome is unknown may take effect at any later time, so it ends the operator's play unless it can be repeated
+//! safely.
 
 mod boots;
 mod ledger;

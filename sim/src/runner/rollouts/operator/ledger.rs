@@ -50,7 +50,8 @@ struct Exposure {
     machines: BTreeSet<NodeName>,
 }
 
-/// The orders of one operator. A permission is entered before its order is sent, and a prohibition once it is acknowledged.
+/// The orders of one operator. A permission is entered before its order is sent, and a prohibition once it is
+/// acknowledged.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ledger {
     /// By the names of their versions.
