@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn blades_sites_and_placeholders_are_no_duplicates() {
+    fn blades_sites_and_placeholders_are_not_duplicates() {
         for (n1, n2) in [
             ("groups=rack", "groups=rack"),
             ("bmc=b1 hardwaremanagement.deviceid=1", "bmc=https://b1/redfish/v1/Systems/2"),

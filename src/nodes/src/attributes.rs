@@ -230,7 +230,11 @@ pub enum Problem {
     #[error("{}", crate::noderange::NoderangeProblem::TooDeep)]
     TooDeep,
     /// A command sets too much at once.
-    #[error("one command may set at most {} values and {} MiB; split it, or set the values on a group", plan::VALUES_MAX, plan::TEXT_BYTES_MAX >> 20)]
+    #[error(
+        "one command may set at most {} values and {} MiB; split it, or set the values on a group",
+        plan::VALUES_MAX,
+        plan::TEXT_BYTES_MAX >> 20
+    )]
     TooLarge,
     /// The text is not an assignment.
     #[error("{text:?} is not an assignment; write NAME=VALUE, NAME,=ITEM or NAME^=ITEM")]

@@ -214,7 +214,10 @@ pub struct NoderangeError {
 #[non_exhaustive]
 pub enum NoderangeProblem {
     /// There is no node or group, or no member, with that name.
-    #[error("{name} is not a {kind}{}", nearest.as_ref().map_or_else(String::new, |near| format!("; did you mean {near}?")))]
+    #[error(
+        "{name} is not a {kind}{}",
+        nearest.as_ref().map_or_else(String::new, |near| format!("; did you mean {near}?"))
+    )]
     Unknown {
         /// The name, cut to 80 characters.
         name: String,

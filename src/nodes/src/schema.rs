@@ -105,7 +105,7 @@ pub enum Values {
     Addresses,
     /// A length of time, such as `30s`.
     Time,
-    /// How often a monitor looks, or `off`.
+    /// The polling interval of a monitor, or `off`.
     Interval,
 }
 
@@ -150,7 +150,7 @@ pub fn time(value: &str) -> Option<Duration> {
     humantime::parse_duration(value).ok().filter(|time| time.as_secs() <= 86_400)
 }
 
-/// Returns the beginning of an attribute whose end is the name of a monitor, a service, a BIOS setting or a firmware component.
+/// Returns the prefix of an attribute that ends in the name of a monitor, service, BIOS setting or firmware component.
 fn named_family(name: &str) -> Option<&'static str> {
     [MONITOR, SERVICE, BIOS, FIRMWARE].into_iter().find(|family| name.starts_with(family))
 }
@@ -363,8 +363,8 @@ pub fn nearest_attribute(name: &str) -> Option<String> {
     near.or_else(|| by_last_word(name)).map(str::to_owned)
 }
 
-/// Returns the attribute that somebody meant who wrote a name where only attributes stand. A short name may be mistyped, too:
-/// `rakc` is `location.rack`. For a name that suggests a secret, the result is always an encrypted attribute.
+/// Suggests an attribute for an unknown name. It also corrects short names: `rakc` gives `location.rack`. For a name
+/// that suggests a secret, the result is always an encrypted attribute.
 pub fn meant_attribute(name: &str) -> Option<String> {
     let letters = secrets::names::words(name).concat();
     if ["bmcpass", "bmcpassword", "ipmipass", "ipmipassword"].iter().any(|ending| letters.ends_with(ending)) {
@@ -390,8 +390,8 @@ pub fn meant_attribute(name: &str) -> Option<String> {
     }
 }
 
-/// Returns the name that differs from `name` in letter case only, or else the one with the fewest edits from it, if these are
-/// at most a third of its letters.
+/// Returns the name that differs from `name` in letter case only, or else the one with the fewest edits from it, if
+/// these are at most a third of its letters.
 ///
 /// If several are equally close, the first is returned, so the result is the same everywhere.
 pub fn nearest<'a>(name: &str, among: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
@@ -415,8 +415,9 @@ pub fn nearest<'a>(name: &str, among: impl IntoIterator<Item = &'a str>) -> Opti
     found
 }
 
-/// Like [`nearest`], for the names of nodes, groups and members. Another number means another machine, not a typing error:
-/// `n4` is never suggested for `n49`, but `n1` is for `n01`. Nor is `n1` for `x1`, which has too few letters to judge by.
+/// Like [`nearest`], for the names of nodes, groups and members. Another number means another machine, not a typing
+/// error: `n4` is never suggested for `n49`, but `n1` is for `n01`. Nor is `n1` for `x1`, which has too few letters to
+/// judge by.
 pub fn nearest_name<'a>(name: &str, among: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     fn numbers(name: &str) -> impl Iterator<Item = &str> {
         let digits = name.split(|letter: char| !letter.is_ascii_digit()).filter(|digits| !digits.is_empty());
@@ -463,8 +464,8 @@ fn edits(from: &[u8], to: &[u8], rows: &mut Rows) -> usize {
     rows.last[to.len()]
 }
 
-/// Returns whether a name matches a pattern of a shell: `*` stands for any characters, `?` for one, `[a-c]` for one of these
-/// and `[!a-c]` for any other one.
+/// Returns whether a name matches a pattern of a shell: `*` stands for any characters, `?` for one, `[a-c]` for one of
+/// these and `[!a-c]` for any other one.
 ///
 /// The time is linear in the pattern for each star, because a mismatch only returns to the last star.
 pub fn matches(pattern: &str, name: &str) -> bool {
@@ -585,7 +586,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistyped_name_finds_the_one_that_was_meant() {
+    fn a_mistyped_name_gets_a_suggestion() {
         assert_eq!(nearest_attribute("location.rak").as_deref(), Some("location.rack"));
         assert_eq!(nearest_attribute("colective.manager").as_deref(), Some("collective.manager"));
         assert_eq!(nearest_attribute("net.eth0.swich").as_deref(), Some("net.eth0.switch"));

@@ -216,7 +216,7 @@ impl<'d, 'a> Derivation<'d, 'a> {
     }
 }
 
-/// Returns a computed value if the attribute accepts it. The numbers of an address lose the zeros in front:
+/// Returns a computed value if the attribute accepts it. The numbers of an address lose the leading zeros:
 /// `10.0.1.{custom.place}` is 10.0.1.3 if that attribute is 03.
 fn fitting(attribute: &str, value: String) -> Result<String, Failure> {
     let Some(values) = schema::definition(attribute).map(|found| found.values) else { return Ok(value) };

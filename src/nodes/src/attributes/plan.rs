@@ -128,7 +128,10 @@ fn removed_as_in_confluent(left: &str) -> Option<&str> {
 
 /// Returns whether an assignment sets a secret.
 pub fn sets_secret(text: &str) -> bool {
-    matches!(parse_assignment(text), Ok(Assignment::Set { attribute, value }) if !value.is_empty() && schema::is_sealed(attribute.as_str()))
+    matches!(
+        parse_assignment(text),
+        Ok(Assignment::Set { attribute, value }) if !value.is_empty() && schema::is_sealed(attribute.as_str())
+    )
 }
 
 /// Parses the name of an attribute to clear, or a pattern with `*`.
@@ -580,7 +583,8 @@ mod tests {
             ("location.rak=1", "location.rak: unknown attribute; did you mean location.rack?"),
             (
                 "!present=1",
-                "\"!present\" is not a valid attribute name: it must be words of letters, digits, dashes and underscores joined by dots, such as custom.owner, at most 128 bytes",
+                "\"!present\" is not a valid attribute name: it must be words of letters, digits, dashes and \
+                 underscores joined by dots, such as custom.owner, at most 128 bytes",
             ),
         ] {
             assert_eq!(parse_assignment(text).expect_err(text).to_string(), message);

@@ -12,7 +12,10 @@ use crate::schema::VALUE_BYTES_MAX;
 #[non_exhaustive]
 pub enum Failure {
     /// The name contains fewer numbers.
-    #[error("the name {node} has {}", if *numbers == 0 { "no number".to_owned() } else { format!("no number {wanted}, only {numbers}") })]
+    #[error(
+        "the name {node} has {}",
+        if *numbers == 0 { "no number".to_owned() } else { format!("no number {wanted}, only {numbers}") }
+    )]
     FewNumbers {
         /// The name of the node.
         node: String,
@@ -131,7 +134,7 @@ fn written(value: Value<'_>, format: &Format, text: &mut String) -> Result<(), F
 
 impl Term {
     /// Returns whether the term cuts something out of a text. Digits from a name are a number then, as in `{n1}` and as
-    /// in Confluent: they lose the zeros in front.
+    /// in Confluent: they lose the leading zeros.
     pub(super) fn cuts_out(&self) -> bool {
         matches!(self, Self::Letter(..) | Self::Slice(..) | Self::Call(Function::Replace, ..))
     }

@@ -160,7 +160,7 @@ impl Number {
         Some(Self { value, width: digits.len() })
     }
 
-    /// Returns whether both can stand in one bracket: written with the same width, or without zeros in front.
+    /// Returns whether both can stand in one bracket: written with the same width, or without leading zeros.
     fn fits(self, other: Self) -> bool {
         let is_plain = |number: Self| number.value.to_string().len() == number.width;
         self.value > other.value && (self.width == other.width || is_plain(self) && is_plain(other))

@@ -330,7 +330,7 @@ fn an_invalid_noderange_is_rejected_with_the_cause() {
 }
 
 #[test]
-fn too_many_names_are_refused_before_they_are_made() {
+fn too_many_names_are_rejected_before_expansion() {
     for text in [
         "a[1-999999999]",
         "a[1-999999999999999999]",
@@ -378,7 +378,10 @@ proptest! {
     }
 
     #[test]
-    fn a_folded_set_expands_to_itself(names in proptest::collection::btree_set("[nr]{0,1}[0-2]{1,3}[u.x]{0,1}[0-9]{0,2}", 0..40)) {
+    fn a_folded_set_expands_to_itself(names in proptest::collection::btree_set(
+        "[nr]{0,1}[0-2]{1,3}[u.x]{0,1}[0-9]{0,2}",
+        0..40
+    )) {
         let memory = inventory(&names.iter().map(String::as_str).collect::<Vec<_>>(), &[]);
         let folded = fold(names.iter().map(String::as_str));
         if !names.is_empty() {
@@ -389,7 +392,10 @@ proptest! {
 
     /// Every part is a set, and the operators are set operations.
     #[test]
-    fn operators_match_set_operations(parts in proptest::collection::vec((0..3_usize, "n[1-9]|r[12]|\\(n1,r2\\)|~[1-4]"), 1..8)) {
+    fn operators_match_set_operations(parts in proptest::collection::vec(
+        (0..3_usize, "n[1-9]|r[12]|\\(n1,r2\\)|~[1-4]"),
+        1..8
+    )) {
         let nodes: Vec<String> = (1..10).map(|number| format!("n{number}")).collect();
         let names: Vec<&str> = nodes.iter().map(String::as_str).collect();
         let memory = inventory(&names, &[("r1", &names[..5]), ("r2", &names[3..])]);

@@ -34,44 +34,101 @@ attributes! {
     Management: any("collective.manager", "Preferred manager of the node"),
     Management: any("collective.managercandidates", "Members that may manage the node after a failover, \
         in noderange syntax"),
-    Management: one_of("collective.managerpolicy", &["spread", "ordered"], "How a candidate is chosen: spread evenly, or in the listed order"),
-    Management: one_of("collective.failback", &["none", "prefer", "balance"], "Automatic failback: move the node back to its preferred manager, or keep the nodes balanced"),
-    Management: Definition { name: SINGLE_MANAGER, about: "Whether the node is allowed to have no standby manager", values: Values::Boolean },
-    Management: Definition { name: "collective.monitor.NAME", about: "Interval at which the manager polls the node with the action NAME", values: Values::Interval },
+    Management: one_of(
+        "collective.managerpolicy",
+        &["spread", "ordered"],
+        "How a candidate is chosen: spread evenly, or in the listed order",
+    ),
+    Management: one_of(
+        "collective.failback",
+        &["none", "prefer", "balance"],
+        "Automatic failback: move the node back to its preferred manager, or keep the nodes balanced",
+    ),
+    Management: Definition {
+        name: SINGLE_MANAGER,
+        about: "Whether the node is allowed to have no standby manager",
+        values: Values::Boolean,
+    },
+    Management: Definition {
+        name: "collective.monitor.NAME",
+        about: "Interval at which the manager polls the node with the action NAME",
+        values: Values::Interval,
+    },
     Management: any("collective.service.NAME", "Value for the hook service.d/NAME, which runs a service such as a \
         virtual IP on the node's manager"),
-    Management: Definition { name: SERVICE_TIMEOUT, about: "How long a new manager waits for the services of a lost manager to stop; default: half a lease", values: Values::Time },
+    Management: Definition {
+        name: SERVICE_TIMEOUT,
+        about: "How long a new manager waits for the services of a lost manager to stop; default: half a lease",
+        values: Values::Time,
+    },
     Management: any("bios.NAME", "Desired value of the BIOS setting NAME; collective bios --apply sets it"),
     Management: one_of("console.logging", &["full", "memory", "interactive", "none"], "Console logging mode"),
-    Management: one_of("console.method", &["ssh", "ipmi", "openbmc", "tsmsol", "vcenter", "proxmox"], "Console access method"),
+    Management: one_of(
+        "console.method",
+        &["ssh", "ipmi", "openbmc", "tsmsol", "vcenter", "proxmox"],
+        "Console access method",
+    ),
     None: any("crypted.grubpassword", "Hash of the GRUB boot menu password"),
     Image: any("crypted.rootpassword", "Hash of the root password"),
     None: any("crypted.selfapikey", "Hash of the API key with which the node authenticates itself"),
-    Management: one_of("deployment.apiarmed", &["once", "continuous"], "Deployment: with continuous, a diskless node also gets its secrets after an unattended reboot"),
+    Management: one_of(
+        "deployment.apiarmed",
+        &["once", "continuous"],
+        "Deployment: with continuous, a diskless node also gets its secrets after an unattended reboot",
+    ),
     Information: address("deployment.client_ip", "Deployment: IP address from which the node deploys"),
-    None: one_of("deployment.encryptboot", &["tpm2", "tpm2:*", "none"], "Deployment: encryption method for the boot volume"),
+    None: one_of(
+        "deployment.encryptboot",
+        &["tpm2", "tpm2:*", "none"],
+        "Deployment: encryption method for the boot volume",
+    ),
     Management: any("deployment.ignoreunits", "Deployment: failed units that do not stop a rollout, \
         separated by commas, or all"),
-    Management: some_of("deployment.lock", &["autolock", "locked", "unlocked"], "Deployment: blocks new deployments, immediately (locked) or after the current one (autolock)"),
+    Management: some_of(
+        "deployment.lock",
+        &["autolock", "locked", "unlocked"],
+        "Deployment: blocks new deployments, immediately (locked) or after the current one (autolock)",
+    ),
     Image: any("deployment.overlays", "Deployment: named overlays for the image, separated by commas; \
         a later one takes precedence"),
     Management: any("deployment.pendingprofile", "Deployment: profile for the next network boot (PXE)"),
     Management: any("deployment.profile", "Deployment: last deployed profile"),
     None: any("deployment.sealedapikey", "Deployment: the node's API key, sealed to its TPM"),
     Information: any("deployment.stagedprofile", "Deployment: profile that is installed and awaits its final boot"),
-    Boot: Definition { name: "deployment.secureboot", about: "Deployment: whether the node boots through a signed shim and GRUB", values: Values::Boolean },
+    Boot: Definition {
+        name: "deployment.secureboot",
+        about: "Deployment: whether the node boots through a signed shim and GRUB",
+        values: Values::Boolean,
+    },
     Information: any("deployment.state", "Deployment: last state reported by the profile"),
     Information: any("deployment.state_detail", "Deployment: details of the last reported state"),
     Information: any("deployment.state_last_updated", "Deployment: time of the last state report"),
     Boot: any("deployment.storage", "Deployment: target disk, by name or by a path such as /dev/disk/by-id/ID; \
         two of them, separated by a comma, make a mirror"),
-    Management: Definition { name: "deployment.timeout", about: "Deployment: how long each state of a boot or installation may last", values: Values::Time },
-    None: some_of("deployment.useinsecureprotocols", &["always", "firmware", "never"], "Deployment: boot phases that may use TFTP and plain HTTP"),
+    Management: Definition {
+        name: "deployment.timeout",
+        about: "Deployment: how long each state of a boot or installation may last",
+        values: Values::Time,
+    },
+    None: some_of(
+        "deployment.useinsecureprotocols",
+        &["always", "firmware", "never"],
+        "Deployment: boot phases that may use TFTP and plain HTTP",
+    ),
     Management: any("deployment.wipedisks", "Deployment: disks that --wipe erases, separated by commas; default: \
         local, for all local disks"),
     None: any("discovery.nodeconfig", "Discovery: settings to apply to a discovered node"),
-    None: Definition { name: "discovery.passwordrules", about: "Discovery: password rules for a discovered BMC", values: Values::Keys(&["expiration", "loginfailures", "complexity", "reuse"]) },
-    Management: some_of("discovery.policy", &["manual", "permissive", "pxe", "open", "verified"], "Automatic adoption of a matching machine: pxe for its boot NIC, permissive or open for its BMC too; default: manual"),
+    None: Definition {
+        name: "discovery.passwordrules",
+        about: "Discovery: password rules for a discovered BMC",
+        values: Values::Keys(&["expiration", "loginfailures", "complexity", "reuse"]),
+    },
+    Management: some_of(
+        "discovery.policy",
+        &["manual", "permissive", "pxe", "open", "verified"],
+        "Automatic adoption of a matching machine: pxe for its boot NIC, permissive or open for its BMC too; default: \
+         manual",
+    ),
     Image: any("disk.NAME.device", "Disk for the scratch or swap partition NAME, by name or by a path such as \
         /dev/disk/by-id/ID"),
     Image: one_of("disk.NAME.format", &["ext4", "xfs", "swap"], "File system of that partition; default: ext4"),
@@ -86,7 +143,11 @@ attributes! {
     Information: any("enclosure.manager", "Manager of the node's enclosure"),
     Management: any("firmware.NAME", "Baseline version of the firmware component NAME, \
         which the monitor firmware-drift compares"),
-    Management: Definition { name: "groups", about: "Groups of the node, in order of precedence; everything is always last", values: Values::Groups },
+    Management: Definition {
+        name: "groups",
+        about: "Groups of the node, in order of precedence; everything is always last",
+        values: Values::Groups,
+    },
     Management: any("hardwaremanagement.deviceid", "ID of the device on its hardware manager"),
     Management: address("hardwaremanagement.manager", "BMC address, with an optional prefix length or port, \
         or BMC URL"),
@@ -110,13 +171,21 @@ attributes! {
     Information: any("location.room", "Room"),
     Information: any("location.row", "Rack row"),
     Information: any("location.u", "Position in the rack, in rack units"),
-    Boot: Definition { name: "net.bootable", about: "Whether the interface is used for network boot", values: Values::Boolean },
+    Boot: Definition {
+        name: "net.bootable",
+        about: "Whether the interface is used for network boot",
+        values: Values::Boolean,
+    },
     None: any("net.connection_name", "Name of the connection or team"),
     Image: any("net.extra_settings", "Additional connection settings, as KEY=VALUE separated by semicolons; \
         only ipv4.routes and ipv6.routes are applied"),
     Boot: any("net.hostname", "Host names of the node on this network"),
     Boot: any("net.hwaddr", "MAC address, or InfiniBand port GUID"),
-    Image: one_of("net.infiniband_mode", &["datagram", "connected"], "IPoIB mode; default: connected for an MTU above 4092"),
+    Image: one_of(
+        "net.infiniband_mode",
+        &["datagram", "connected"],
+        "IPoIB mode; default: connected for an MTU above 4092",
+    ),
     Image: any("net.interface_names", "Names of the interfaces that belong to this network"),
     Boot: address("net.ipv4_address", "IPv4 address, with an optional prefix length"),
     Boot: address("net.ipv4_gateway", "IPv4 gateway"),
@@ -128,14 +197,22 @@ attributes! {
     Image: any("net.routes", "Static routes, as NETWORK via GATEWAY [metric N] separated by commas"),
     Management: any("net.switch", "Switch to which the interface is connected"),
     Management: any("net.switchport", "Port on that switch"),
-    Image: one_of("net.team_mode", &["lacp", "loadbalance", "roundrobin", "activebackup", "none"], "Teaming (bonding) mode"),
+    Image: one_of(
+        "net.team_mode",
+        &["lacp", "loadbalance", "roundrobin", "activebackup", "none"],
+        "Teaming (bonding) mode",
+    ),
     Image: one_of("net.type", &["ethernet", "infiniband"], "Link type; default: by the hardware address, or else by \
         the name"),
     Image: any("net.vlan_id", "VLAN ID, or InfiniBand partition key in hexadecimal"),
     Boot: Definition { name: "ntp.servers", about: "NTP servers", values: Values::Addresses },
     Information: any("power.outlet", "PDU outlet that powers the node"),
     Information: any("power.pdu", "Power distribution unit (PDU) that powers the node"),
-    None: one_of("pubkeys.addpolicy", &["tofu", "manual", "ca", "ca-only", "automatic"], "Policy for unknown public keys: trust on first use, manual approval, or a trusted CA"),
+    None: one_of(
+        "pubkeys.addpolicy",
+        &["tofu", "manual", "ca", "ca-only", "automatic"],
+        "Policy for unknown public keys: trust on first use, manual approval, or a trusted CA",
+    ),
     Management: any("pubkeys.ssh", "Fingerprint of the node's SSH host key"),
     Management: any("pubkeys.ssh_hardwaremanager", "The fingerprint of the BMC's SSH host key"),
     None: any("pubkeys.tls", "Fingerprint of the node's TLS certificate"),
