@@ -99,10 +99,19 @@ fn is_accounted_for(inventory: &Inventory, path: &str, value: &str) -> bool {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2_000, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 2_000,
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
-    fn every_value_is_imported_or_listed_as_skipped(format in 0..9_usize, fields in fields(shape()), around in fields(shape())) {
+    fn every_value_is_imported_or_listed_as_skipped(
+        format in 0..9_usize,
+        fields in fields(shape()),
+        around in fields(shape())
+    ) {
         let mut generated = Generated::default();
         let mut file = generated.file(format, &fields);
         if format == 0 {
@@ -118,7 +127,11 @@ proptest! {
     }
 
     #[test]
-    fn a_column_option_reaches_every_path(format in 0..9_usize, fields in fields(shape()), pick in any::<proptest::sample::Index>()) {
+    fn a_column_option_reaches_every_path(
+        format in 0..9_usize,
+        fields in fields(shape()),
+        pick in any::<proptest::sample::Index>()
+    ) {
         let mut generated = Generated::default();
         let file = generated.file(format, &fields);
         let (path, value) = pick.get(&generated.values);

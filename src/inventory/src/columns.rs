@@ -45,7 +45,7 @@ fn are_apart(one: &[(usize, &str)], other: &[(usize, &str)]) -> bool {
     !one.iter().any(|(row, _)| other.binary_search_by_key(row, |(row, _)| *row).is_ok())
 }
 
-/// Returns whether values differ, apart from a few slips.
+/// Returns whether the values are distinct, apart from a few duplicates.
 fn differ<T: Ord>(values: impl Iterator<Item = T> + Clone) -> bool {
     let all = values.clone().count();
     values.collect::<BTreeSet<_>>().len() >= all - all / 20

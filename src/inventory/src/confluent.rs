@@ -86,7 +86,7 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
     }
     for (section, is_group) in [("usergroups", true), ("users", false)] {
         each(tree, section, |name, tree, _| {
-            // Confluent takes somebody without a role for an administrator. That is too much to be guessed.
+            // Confluent treats a user without a role as an administrator. That is too much access to grant implicitly.
             let role = tree.get("role").and_then(|role| role.text()).map_or_else(|| "(none)".to_owned(), String::from);
             builder.plan.roles.push(UserRole { name: name.to_owned(), is_group, role });
             Ok(())
@@ -202,7 +202,7 @@ mod tests {
     }"#;
 
     #[test]
-    fn a_dump_is_taken_with_its_groups_and_expressions() {
+    fn a_dump_is_imported_with_its_groups_and_expressions() {
         assert_eq!(
             read(DUMP),
             [
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_restore_takes_back_what_an_earlier_release_let_a_collective_store() {
+    fn only_a_restore_accepts_invalid_values_from_earlier_releases() {
         let dump = r#"{"collective": {"backup": 1}, "nodegroups": {},
             "nodes": {"n1": {"groups": [], "hardwaremanagement.manager": {"value": "10.0.0.4 (old)"}}}}"#;
         let reading = Reading { replace: Replace::All, ..Reading::of(FileFormat::Confluent) };
@@ -272,7 +272,10 @@ mod tests {
 
     #[test]
     fn an_empty_secret_masks_the_inherited_one() {
-        let dump = r#"{"nodegroups": {}, "nodes": {"n1": {"groups": [], "crypted.rootpassword": {}, "secret.ipmikg": {"value": ""}}}}"#;
+        let dump = concat!(
+            r#"{"nodegroups": {}, "nodes": {"n1": {"groups": [], "crypted.rootpassword": {}, "#,
+            r#""secret.ipmikg": {"value": ""}}}}"#,
+        );
         assert_eq!(read(dump), ["node n1: crypted.rootpassword= secret.ipmikg="]);
     }
 

@@ -30,7 +30,7 @@ pub(super) fn recognise(text: &str, reading: &Reading) -> Option<(Split, usize)>
         (known > 0 || is_even).then_some((split, known, if is_even { width } else { 0 }))
     });
     let best = judged.min_by_key(|(_, known, width)| std::cmp::Reverse((*known, *width)));
-    // Colons are in addresses, too, so only the user's word makes a table of lines that have nothing else.
+    // Colons also occur in addresses, so they are a separator only if the user says that the file is a table.
     let has_colons = || reading.names_nodes() && text.lines().all(|line| !line.contains(": ")) && text.contains(':');
     best.map(|(split, known, _)| (split, known)).or_else(|| has_colons().then_some((Split::At(':'), 0)))
 }
@@ -184,7 +184,8 @@ mod tests {
     fn each_csv_row_defines_a_node() {
         assert_eq!(
             read(
-                "node,groups,location.rack,info.note,owner\r\nn1,\"rack1,compute\",1,\"a \"\"b\"\",\nc\",ann\r\n\r\nn2,rack1;rack1 everything,,,\n"
+                "node,groups,location.rack,info.note,owner\r\nn1,\"rack1,compute\",1,\"a \"\"b\"\",\nc\",ann\r\n\r\n\
+                 n2,rack1;rack1 everything,,,\n"
             ),
             [
                 "group compute:",

@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn every_meaning_is_found_and_leads_to_an_attribute() {
+    fn every_known_column_name_maps_to_an_attribute() {
         let spelled = |word: &str| {
             let (_, spellings) = WORDS.iter().find(|(known, _)| *known == word).expect("a word");
             spellings.split(' ').next().expect("a spelling")

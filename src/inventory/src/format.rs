@@ -18,7 +18,7 @@ type Reader = fn(&str, &mut InventoryBuilder) -> Result<(), InventoryError>;
 /// Returns whether a text is in one format.
 type Mark = fn(&str) -> bool;
 
-/// The formats that show what they are.
+/// The formats that can be recognized unambiguously.
 const MARKED: [(Mark, Reader); 6] = [
     (slurm::is_one, slurm::read),
     (lists::are_ethers, lists::read_ethers),
@@ -358,7 +358,8 @@ mod tests {
 
     #[test]
     fn warnings_before_a_json_document_are_skipped() {
-        let text = "[WARNING]: Invalid characters were found in group names but not replaced, use\n-vvvv to see details\n{\n\"web\": {\"hosts\": [\"web01\"]}}\n";
+        let text = "[WARNING]: Invalid characters were found in group names but not replaced, use\n\
+            -vvvv to see details\n{\n\"web\": {\"hosts\": [\"web01\"]}}\n";
         assert_eq!(read(text), ["group web:", "node web01 [web]:"]);
     }
 
@@ -366,7 +367,8 @@ mod tests {
     fn a_hosts_file_is_recognized_despite_an_invalid_line() {
         let two = ["node n1: net.ipv4_address=10.0.0.1", "node n2: net.ipv4_address=10.0.0.2"];
         for text in [
-            "127.0.0.1\tlocalhost\n255.255.255.255\tbroadcasthost\nfe80::1%lo0\tlocalhost\n10.0.0.1\tn1\n10.0.0.2\tn2\n",
+            "127.0.0.1\tlocalhost\n255.255.255.255\tbroadcasthost\nfe80::1%lo0\tlocalhost\n10.0.0.1\tn1\n\
+             10.0.0.2\tn2\n",
             "10.0.0.1 n1\n10.0.0.2/24 n2\n",
             "<<<<<<< HEAD\n10.0.0.1 n1\n=======\n10.0.0.2 n2\n10.0.0.1 n1\n>>>>>>> new\n10.0.0.2 n2\n",
             "10.0.0.1 n1\n10.0.0.2 n2\n10.0.0.3\n",
@@ -434,9 +436,13 @@ line 3: this line is not a name, unlike the others; correct it, or skip it with 
         }
         assert_data_eq!(
             refusal("Dear Ann, here are the servers that we spoke of\n"),
-            str![[
-                r#"unrecognized inventory format. It begins with "Dear". Supported formats: Ansible (JSON, YAML, INI), tables with a header, xlsx, records in JSON or YAML, Confluent dumps, xCAT's lsdef -z, Slurm, Warewulf, Ironic, Metal3, MAAS, NetBox, /etc/hosts, one name per line, ClusterShell and genders. Specify the format with --format, the column of node names with --column 'NAME=node', or the list of records with --part PATH"#
-            ]]
+            str![[concat!(
+                r#"unrecognized inventory format. It begins with "Dear". Supported formats: Ansible (JSON, "#,
+                r#"YAML, INI), tables with a header, xlsx, records in JSON or YAML, Confluent dumps, "#,
+                r#"xCAT's lsdef -z, Slurm, Warewulf, Ironic, Metal3, MAAS, NetBox, /etc/hosts, "#,
+                r#"one name per line, ClusterShell and genders. Specify the format with --format, "#,
+                r#"the column of node names with --column 'NAME=node', or the list of records with --part PATH"#,
+            )]]
         );
         assert!(refusal("Asset,Owner\n17,ann\n").ends_with("--column 'NAME=node'. Columns: Asset, Owner"));
         assert!(!refusal("web01,root,hush\n").contains("hush"));

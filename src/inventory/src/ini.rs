@@ -144,7 +144,8 @@ mod tests {
 
     #[test]
     fn ini_groups_hosts_children_and_variables_are_read() {
-        let text = "# mine\nlone\n[web]\nweb[01:02] owner=\"ann b\" ansible_host=192.0.2.1 # old\n\n[site:children]\nweb\n[site:vars]\nntp.servers = '10.0.0.1'  # ours\nnote = a # b\n";
+        let text = "# mine\nlone\n[web]\nweb[01:02] owner=\"ann b\" ansible_host=192.0.2.1 # old\n\n[site:children]\n\
+            web\n[site:vars]\nntp.servers = '10.0.0.1'  # ours\nnote = a # b\n";
         let read = read(text);
         assert_eq!(
             read,
@@ -161,7 +162,8 @@ mod tests {
     #[test]
     fn the_group_with_the_higher_priority_comes_first() {
         let ini = "[a]\nn1\n[b]\nn1\n[a:vars]\nansible_group_priority=10\nrack=r1\n[b:vars]\nrack=r2\n";
-        let yaml = "a:\n  hosts: {n1: }\n  vars: {ansible_group_priority: 10, rack: r1}\nb:\n  hosts: {n1: }\n  vars: {rack: r2}\n";
+        let yaml = "a:\n  hosts: {n1: }\n  vars: {ansible_group_priority: 10, rack: r1}\n\
+            b:\n  hosts: {n1: }\n  vars: {rack: r2}\n";
         for text in [ini, yaml] {
             assert_eq!(
                 read(text),

@@ -285,7 +285,8 @@ mod tests {
 
     #[test]
     fn hosts_are_called_by_their_short_names() {
-        let text = "127.0.0.1 localhost\n::1 localhost ip6-localhost\nff02::1 ip6-allnodes\n192.0.2.11 web01.example.com web01 # front\n2001:db8::11\tweb01\n192.0.2.12 old.example.com\n";
+        let text = "127.0.0.1 localhost\n::1 localhost ip6-localhost\nff02::1 ip6-allnodes\n\
+            192.0.2.11 web01.example.com web01 # front\n2001:db8::11\tweb01\n192.0.2.12 old.example.com\n";
         assert_eq!(
             read(text),
             [
@@ -312,7 +313,8 @@ mod tests {
 
     #[test]
     fn printed_attribute_listings_are_read() {
-        let text = "pine1: bmc: 198.51.100.81\npine1: groups: rack1,everything\npine1: secret.hardwaremanagementuser: ********\npine1: info.note: a: b\n";
+        let text = "pine1: bmc: 198.51.100.81\npine1: groups: rack1,everything\n\
+            pine1: secret.hardwaremanagementuser: ********\npine1: info.note: a: b\n";
         assert_eq!(
             read(text),
             ["group rack1:", "node pine1 [rack1]: hardwaremanagement.manager=198.51.100.81 info.note=a: b"]
@@ -321,7 +323,9 @@ mod tests {
 
     #[test]
     fn printed_values_may_be_blank_or_have_several_lines() {
-        let text = "n1: custom.owner:\nn1: custom.none:\nn1: groups: rack1,everything\nn1: info.note: one\n  two: 2\nn2: custom.owner: ops (inherited from group rack1)\nn2: custom.site: (inherited from group rack1)\nn2: groups: rack1,everything\n";
+        let text = "n1: custom.owner:\nn1: custom.none:\nn1: groups: rack1,everything\nn1: info.note: one\n  two: 2\n\
+            n2: custom.owner: ops (inherited from group rack1)\nn2: custom.site: (inherited from group rack1)\n\
+            n2: groups: rack1,everything\n";
         assert_eq!(
             read(text),
             [
@@ -387,7 +391,8 @@ n1: custom.x: *ERROR* BROKEN EXPRESSION: the name n1 has no number 2, only 1 (de
         );
         assert_eq!(
             read(
-                "Host n1 alias\n  HostName 10.0.0.1\n  User root\nHost *\n  HostName %h.lan\nHost n2\n  HostName=n2.lan\n"
+                "Host n1 alias\n  HostName 10.0.0.1\n  User root\nHost *\n  HostName %h.lan\n\
+                 Host n2\n  HostName=n2.lan\n"
             ),
             ["node n1: net.ipv4_address=10.0.0.1", "node n2: net.hostname=n2.lan"]
         );

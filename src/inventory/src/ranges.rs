@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_stands_for_its_names() {
+    fn a_host_pattern_expands_to_its_names() {
         for (pattern, names) in [
             ("web01", "web01"),
             ("web[01:03]", "web01 web02 web03"),

@@ -226,7 +226,7 @@ fn are_machines(path: &str, records: &[Record<'_>], reading: &Reading) -> bool {
         }
         return shown > 0 && (shown + records.iter().take(LOOKED_AT).filter(is_bare).count()) * 2 > rows.len();
     }
-    // A list by itself needs less than one that was searched for.
+    // A top-level list needs less evidence than a nested one.
     let is_ours = |name: &String| schema::is_known(name) || fields::column(name) == Some(fields::ADDRESS);
     shown > 0
         || named_list(path).is_some() && names.iter().any(|name| fields::rank(name).is_some())
@@ -317,16 +317,20 @@ mod tests {
 
     #[test]
     fn the_configuration_of_a_program_is_refused() {
-        let text = "SERVER keepalive=ON\nGLOBAL opts=\"U:ops,P:hush\"\nCONSOLE name=\"n1\"\nCONSOLE name=\"n2\"\nCONSOLE name=\"n3\"\n";
+        let text = "SERVER keepalive=ON\nGLOBAL opts=\"U:ops,P:hush\"\nCONSOLE name=\"n1\"\nCONSOLE name=\"n2\"\n\
+            CONSOLE name=\"n3\"\n";
         let refusal = refusal(text);
         assert!(refusal.contains("CONSOLE") && !refusal.contains("hush"), "{refusal}");
     }
 
     #[test]
-    fn answers_of_programs_are_no_inventory() {
+    fn unrelated_api_responses_are_rejected() {
         for text in [
             r#"{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "web"}, "data": {"host": "n1"}}"#,
-            r#"{"version": 4, "serial": 7, "outputs": {}, "resources": [{"type": "vm", "name": "web", "instances": []}]}"#,
+            concat!(
+                r#"{"version": 4, "serial": 7, "outputs": {}, "resources": [{"type": "vm", "name": "web", "#,
+                r#""instances": []}]}"#,
+            ),
             r#"{"id": "n1", "class": "system", "children": [{"id": "core", "class": "bus", "children": []}]}"#,
             r#"{"status": "ok", "data": [{"name": "ann", "address": "Main street 3"}, {"name": "bob"}]}"#,
             r#"{"configuration": {"rows": 5}, "spec": {"x": "y"}, "metadata": {}}"#,

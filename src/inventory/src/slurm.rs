@@ -361,7 +361,9 @@ mod tests {
 
     #[test]
     fn nodes_partitions_and_switches_are_read() {
-        let text = "ClusterName=c1\nNodeName=DEFAULT CPUs=64 State=UNKNOWN\nNodeName=n[01-02] NodeAddr=10.0.0.[1-2] \\\n  Feature=ib # new\nNodeName=gpu1 Gres=gpu:4 CPUs=8\nPartitionName=batch Nodes=n[01-02] Default=YES\nPartitionName=all Nodes=ALL\nSwitchName=s1 Nodes=gpu1\n";
+        let text = "ClusterName=c1\nNodeName=DEFAULT CPUs=64 State=UNKNOWN\n\
+            NodeName=n[01-02] NodeAddr=10.0.0.[1-2] \\\n  Feature=ib # new\nNodeName=gpu1 Gres=gpu:4 CPUs=8\n\
+            PartitionName=batch Nodes=n[01-02] Default=YES\nPartitionName=all Nodes=ALL\nSwitchName=s1 Nodes=gpu1\n";
         assert_eq!(
             read(text),
             [
@@ -376,7 +378,8 @@ mod tests {
 
     #[test]
     fn node_sets_define_no_nodes_and_included_files_are_reported() {
-        let text = "include /etc/slurm/more.conf\nNodeName=y[1-2] Feature=ib\nNodeSet=ys Nodes=y1\nNodeSet=fast Feature=ib\nPartitionName=yp Nodes=ys\nPartitionName=fp Nodes=fast\n";
+        let text = "include /etc/slurm/more.conf\nNodeName=y[1-2] Feature=ib\nNodeSet=ys Nodes=y1\n\
+            NodeSet=fast Feature=ib\nPartitionName=yp Nodes=ys\nPartitionName=fp Nodes=fast\n";
         assert_eq!(
             read(text),
             ["group fp:", "group yp:", "node y1 [yp,fp]: custom.Feature=ib", "node y2 [fp]: custom.Feature=ib"]
@@ -392,12 +395,14 @@ mod tests {
 
     #[test]
     fn the_output_of_slurm_commands_is_read() {
-        let nodes = "NodeName=n1 Arch=x86_64 CoresPerSocket=1\n   CPUAlloc=0 CPUTot=4 Gres=(null)\n   NodeAddr=10.0.0.1 NodeHostName=n1\n   OS=Linux 5.14 #1 SMP\n   Partitions=batch,long\n";
+        let nodes = "NodeName=n1 Arch=x86_64 CoresPerSocket=1\n   CPUAlloc=0 CPUTot=4 Gres=(null)\n   \
+            NodeAddr=10.0.0.1 NodeHostName=n1\n   OS=Linux 5.14 #1 SMP\n   Partitions=batch,long\n";
         assert_eq!(
             read(nodes),
             ["group batch:", "group long:", "node n1 [long,batch]: custom.CPUTot=4 net.ipv4_address=10.0.0.1"]
         );
-        let table = "PARTITION AVAIL  TIMELIMIT  NODES  STATE NODELIST\nbatch*       up   infinite      2   idle n[1-2]\nlong         up 1-00:00:00      0    n/a\n";
+        let table = "PARTITION AVAIL  TIMELIMIT  NODES  STATE NODELIST\n\
+            batch*       up   infinite      2   idle n[1-2]\nlong         up 1-00:00:00      0    n/a\n";
         assert_eq!(read(table), ["group batch:", "node n1 [batch]:", "node n2 [batch]:"]);
     }
 }

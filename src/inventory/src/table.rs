@@ -267,7 +267,7 @@ fn take(
     match &cell.tree {
         Some(_) if to == Some(GROUPS) => builder.set(owner, name, to, &format!("{text},"), place),
         Some(tree) if is_whole => builder.value(owner, name, tree, place),
-        // Only who writes the name of an attribute means a blank, or a word such as `none`.
+        // A blank or a word such as `none` is a value only in a column that is named after an attribute.
         _ if !(column.is_own && name.contains('.')) && values::is_no_value(text) && cell.tree.is_none() => {}
         _ if to == Some("") && !column.is_told => {
             builder.show(name, "", "");

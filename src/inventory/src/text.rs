@@ -206,7 +206,8 @@ mod tests {
         assert_data_eq!(
             old.assumed.expect("told"),
             str![
-                "line 2: not valid UTF-8, so the file was read as windows-1252; if characters look wrong, specify --encoding"
+                "line 2: not valid UTF-8, so the file was read as windows-1252; if characters look wrong, specify \
+                 --encoding"
             ]
         );
         assert_eq!(read(b"Zo\xc3\xab \xc5\x81uk\xeb", None).expect("a text").text, "Zoë Łukë", "two encodings in one");

@@ -113,7 +113,7 @@ impl<'a> Tree<'a> {
             let place = format!("line {}, column {}", error.line(), error.column());
             let cause = error.to_string();
             let cause = cause.split(" at line ").next().unwrap_or_default();
-            // The comma after the last entry is the usual slip, and other formats allow it.
+            // A trailing comma is the most common mistake, because other formats allow it.
             let above: usize = text.split_inclusive('\n').take(error.line() - 1).map(str::len).sum();
             let before = text.get(..above + error.column()).and_then(|text| text.trim_end().strip_suffix([']', '}']));
             let is_comma = before.is_some_and(|before| before.trim_end().ends_with(','));

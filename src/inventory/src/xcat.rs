@@ -217,7 +217,10 @@ mod tests {
 
     use super::super::testing::{read, told};
 
-    const TEXT: &str = "# <xCAT data object stanza file>\n\nn1:\n    objtype=node\n    bmc=192.0.2.101\n    bmcpassword=hush\n    groups=compute,all\n    ip=192.0.2.1\n    mac=02:00:00:00:01:01!n1|02:00:00:00:01:02!n1-ib\n    arch=x86_64\n\nrack1:\n    objtype=group\n    members=n1\n    rack=r1\n    bmc=|n(\\d+)|10.0.0.($1)|\n";
+    const TEXT: &str = "# <xCAT data object stanza file>\n\n\
+        n1:\n    objtype=node\n    bmc=192.0.2.101\n    bmcpassword=hush\n    groups=compute,all\n    \
+        ip=192.0.2.1\n    mac=02:00:00:00:01:01!n1|02:00:00:00:01:02!n1-ib\n    arch=x86_64\n\n\
+        rack1:\n    objtype=group\n    members=n1\n    rack=r1\n    bmc=|n(\\d+)|10.0.0.($1)|\n";
 
     #[test]
     fn stanzas_are_nodes_and_groups() {
@@ -242,7 +245,8 @@ mod tests {
 
     #[test]
     fn kernel_arguments_bonds_and_vlans_become_attributes() {
-        let text = "n1:\n addkcmdline=quiet\n nictypes.bond0=bond\n nicdevices.bond0=eth0|eth1\n nictypes.bond0.12=vlan\n \
+        let text = "n1:\n addkcmdline=quiet\n nictypes.bond0=bond\n nicdevices.bond0=eth0|eth1\n \
+            nictypes.bond0.12=vlan\n \
                     nicdevices.bond0.12=bond0\n nicips.bond0.12=10.4.0.2\n provmethod=rocky9\n";
         let node = read(text).concat();
         for expected in [
@@ -257,7 +261,8 @@ mod tests {
 
     #[test]
     fn stanzas_for_mkdef_have_defaults_and_quotes() {
-        let text = "default-node:\n    mgt=ipmi\n    groups=\"compute,all\"\n\nn1:\n    objtype=node\n    bmc=10.0.0.1\n\nn2:\n    objtype=node\n    mgt=openbmc\n";
+        let text = "default-node:\n    mgt=ipmi\n    groups=\"compute,all\"\n\n\
+            n1:\n    objtype=node\n    bmc=10.0.0.1\n\nn2:\n    objtype=node\n    mgt=openbmc\n";
         assert_eq!(
             read(text),
             [
@@ -271,7 +276,8 @@ mod tests {
     #[test]
     fn rows_about_groups_set_their_attributes() {
         let list = "#node,groups,status,comments,disable\n\"n1\",\"compute,all\",,,\n";
-        let ipmi = "#node,bmc,username,password,comments,disable\n\"all\",,\"admin\",,,\n\"compute\",\"|\\D+(\\d+)|10.0.0.($1)|\",,\"hush\",,\n";
+        let ipmi = "#node,bmc,username,password,comments,disable\n\"all\",,\"admin\",,,\n\
+            \"compute\",\"|\\D+(\\d+)|10.0.0.($1)|\",,\"hush\",,\n";
         let mac = "#node,interface,mac,comments,disable\n\"n1\",,\"02:00:00:00:00:01!n1|02:00:00:00:00:02!n1-ib\",,\n";
         let site = "#key,value,comments,disable\n\"domain\",\"example.org\",,\n";
         let text = format!("{ipmi}{site}{mac}{list}");
@@ -297,7 +303,8 @@ line 4: skipped: this table does not describe nodes
         assert_data_eq!(
             &other[0],
             str![
-                "line 3, bmc: skipped: only regular expressions that use the numbers in node names can be converted; set an expression such as 10.0.0.{n1} instead"
+                "line 3, bmc: skipped: only regular expressions that use the numbers in node names can be converted; \
+                 set an expression such as 10.0.0.{n1} instead"
             ]
         );
     }

@@ -12,8 +12,8 @@ use crate::secrets;
 use crate::tree::{Place, Tree, Value};
 
 /// Why an encrypted value is left out.
-const VAULT: &str = "it is encrypted with Ansible Vault; decrypt the file first: ansible-vault decrypt FILE; or show one value: \
-     ansible HOST -m debug -a var=NAME";
+const VAULT: &str = "it is encrypted with Ansible Vault; decrypt the file first: ansible-vault decrypt FILE; or show \
+    one value: ansible HOST -m debug -a var=NAME";
 /// Maximum depth of lists and maps in one value.
 const DEPTH_MAX: usize = 32;
 

@@ -319,7 +319,7 @@ nodes:
     }
 
     #[test]
-    fn exactly_what_is_not_mapped_is_named() {
+    fn exactly_the_unmapped_settings_are_reported() {
         let expected = "without effect: filesystems.*.wipe_filesystem, future.setting, ipmi.template, \
                         network devices.campus.onboot, network devices.campus.type, tags.zone, \
                         the host name warewulf, the overlay localtime";

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cell_is_written_as_it_is_seen() {
+    fn a_cell_is_converted_to_its_displayed_text() {
         let date = |days, kind| Data::DateTime(ExcelDateTime::new(days, kind, false));
         for (cell, format, seen) in [
             (Data::Float(7.0), None, "7"),

@@ -48,7 +48,7 @@ fn takes_numbers_in_order(pattern: &str) -> bool {
 
 /// Converts the second part of a formula. Arithmetic stands in parentheses.
 ///
-/// Without them `$1` keeps the zeros in front, so `bmc$1` is `bmc007` for n007. In an address they do not matter.
+/// Without them `$1` keeps the leading zeros, so `bmc$1` is `bmc007` for n007. In an address they do not matter.
 fn expression(template: &str) -> Option<String> {
     let is_address = template.chars().all(|sign| sign.is_ascii_digit() || ". $()+-*/%".contains(sign));
     // A number by itself in parentheses is as it stands in the name, too.
