@@ -11,9 +11,9 @@ use collective_types::name::{AttributeName, GroupName, NodeName};
 
 use super::{Inventory, InventoryError, InventoryProblem};
 
-/// From how many nodes on nobody sees at a glance what has changed.
+/// The number of nodes from which an import summarizes its differences.
 const LARGE: usize = 100;
-/// How many nodes are named that may be there already.
+/// Maximum number of possible duplicates that are listed.
 const DOUBLES_TOLD: usize = 3;
 
 /// Describes under which name a secret is kept.
@@ -133,8 +133,8 @@ impl Inventory {
         }
     }
 
-    /// Removes what only looks like a secret if the node or group has the same value already, in the attribute with the
-    /// name that it has in the file. Who set that wanted to see it.
+    /// Removes a suspected secret if the node or group already has that value under the attribute name in the file. The
+    /// user chose to store it in clear text.
     pub fn leave_visible(&mut self, source: &impl Source) {
         let mut kept = BTreeSet::new();
         for (owner, attributes) in &mut self.assignments {

@@ -33,7 +33,7 @@ const SECOND: char = '!';
 #[derive(Clone, PartialEq, Eq)]
 pub struct DumpKey {
     key: Zeroizing<[u8; 32]>,
-    /// The key that proves who sealed a value of three parts.
+    /// The HMAC key that authenticates values of three parts.
     integrity: Option<Zeroizing<Vec<u8>>>,
 }
 
@@ -202,7 +202,7 @@ fn open(
     }
 }
 
-/// Opens what was sealed with AES-CBC. The first releases left the start out of the code.
+/// Decrypts an AES-CBC value. The first releases omitted the IV from the HMAC.
 fn open_chained(key: &[u8], integrity: &[u8], start: &[u8], text: &[u8], code: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let integrity = hmac::Key::new(HMAC_SHA256, integrity);
     let proves = |covered: &[u8]| hmac::verify(&integrity, covered, code).is_ok();
@@ -224,11 +224,14 @@ mod tests {
     use super::*;
 
     /// Written by Confluent.
-    const PROTECTED: &str = r#"{"cryptkey": "Gctf5+FJZTm3ifbAjSuoqWHxW7dYA0G4FeztkHCj0C8=!WXVQ2mi1JoKx8sFd!RuWEaW9kttTzpqMZNnSKFKT8QUN6/sIA+J1cGz8zyJg=!v9/XnTg+oD2L++x/i5/YRA==!Ag=="}"#;
+    const PROTECTED: &str = concat!(
+        r#"{"cryptkey": "Gctf5+FJZTm3ifbAjSuoqWHxW7dYA0G4FeztkHCj0C8=!WXVQ2mi1JoKx8sFd!"#,
+        r#"RuWEaW9kttTzpqMZNnSKFKT8QUN6/sIA+J1cGz8zyJg=!v9/XnTg+oD2L++x/i5/YRA==!Ag=="}"#,
+    );
     const SECRET: &str = "XTCTIh/KsjwDlxO1!ziNQxibVLvE2KqTZYwc=!GZUe77yxKyEcycbbEbACsA==!Ag==";
 
     #[test]
-    fn a_password_opens_the_key_and_the_key_the_secrets() {
+    fn a_password_decrypts_the_key_which_decrypts_the_secrets() {
         let key = DumpKey::of_file(PROTECTED, Some("Kupfer & Öl 42")).expect("the right password");
         assert_eq!(key.open(SECRET).as_deref(), Ok("gpu pass: ü!\""));
         let same = format!("cryptkey: '*unencrypted:{}'\n", key.to_text());
@@ -249,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_key_opens_nothing_and_says_why() {
+    fn decryption_with_a_wrong_key_fails_with_the_reason() {
         assert_eq!(DumpKey::of_file(PROTECTED, None), Err(DumpKeyError::PasswordNeeded));
         assert_eq!(DumpKey::of_file(PROTECTED, Some("Kupfer")), Err(DumpKeyError::WrongPassword));
         for text in ["", "{}", "[", r#"{"cryptkey": 1}"#, r#"{"cryptkey": "*unencrypted:AA=="}"#] {
@@ -260,7 +263,14 @@ mod tests {
     }
 
     /// Made by a program of its own, after the format of Confluent from before July 2019.
-    const TWO_KEYS: &str = r#"{"cryptkey": "Y0ea1poJCyWCd+yPum+ZQZov+ySJgVEGV8lEzNEUjpc=!V8KMp3bF/hACdaLz4WFhWQ==!3byvBpftkh4hjASUjZ+3gN7t17BwIGxXtc0fOS+ISwWBKQcj7oYrvlPvyk5iJpFB!E5HGH0jsUZaVHxRDsnz3RVkbDKJdxD5bZZ9LwEMkfFU=", "integritykey": "Y0ea1poJCyWCd+yPum+ZQZov+ySJgVEGV8lEzNEUjpc=!EIhYXlrViIhy0qqYuiR7Xg==!hPXXSmyf2BGuWQjY1uQN5OCBDEkNS+huJWCIQyycRTtMA58w/6O2rR5Ms9FaOALKzfSNpODwPwZwo3LtvSKQDLrTz+pF5GtMuF2ClErsXqg=!vfOhGnuqjrtHZmCSXVpUoEYHEdaJT4LL1LcXrbkMFmw="}"#;
+    const TWO_KEYS: &str = concat!(
+        r#"{"cryptkey": "Y0ea1poJCyWCd+yPum+ZQZov+ySJgVEGV8lEzNEUjpc=!V8KMp3bF/hACdaLz4WFhWQ==!"#,
+        r#"3byvBpftkh4hjASUjZ+3gN7t17BwIGxXtc0fOS+ISwWBKQcj7oYrvlPvyk5iJpFB!"#,
+        r#"E5HGH0jsUZaVHxRDsnz3RVkbDKJdxD5bZZ9LwEMkfFU=", "#,
+        r#""integritykey": "Y0ea1poJCyWCd+yPum+ZQZov+ySJgVEGV8lEzNEUjpc=!EIhYXlrViIhy0qqYuiR7Xg==!"#,
+        r#"hPXXSmyf2BGuWQjY1uQN5OCBDEkNS+huJWCIQyycRTtMA58w/6O2rR5Ms9FaOALKzfSNpODwPwZwo3LtvSKQDLrTz+pF5GtMuF2ClErsXqg=!"#,
+        r#"vfOhGnuqjrtHZmCSXVpUoEYHEdaJT4LL1LcXrbkMFmw="}"#,
+    );
     const OLDER: [&str; 2] = [
         "awtmtQM9w6Xn9vGrLfEAgg==!sjyWPSTIDVPL76jml2PApQ==!wz6sX3o9pezqtO//SwszreWLmUGmAVYG2FQTmHKGZmw=",
         "pMPImArWoxuDLnZ8UIxIkw==!lVJNThxAFBNz7p5zdd+eHw==!fvhmFKDX9SOd3CfK/XOwgGEeITdHOLEA9aKpG2yeXPM=",

@@ -4,7 +4,10 @@ use collective_types::memory::Shortage;
 
 /// An inventory that cannot be imported. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{place}{}{problem}", match problem { _ if place.is_empty() => "", InventoryProblem::Misfits(_) => ":\n  ", _ => ": " })]
+#[error(
+    "{place}{}{problem}",
+    match problem { _ if place.is_empty() => "", InventoryProblem::Misfits(_) => ":\n  ", _ => ": " }
+)]
 pub struct InventoryError {
     /// The place of the problem: a JSON path such as `$.web.hosts[3]`, or a line.
     pub place: String,

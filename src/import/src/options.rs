@@ -55,8 +55,8 @@ pub struct Reading {
     /// Whether the nodes that cannot be written because of a partition are left out, instead of failing the import.
     #[serde(skip_serializing_if = "is_default")]
     pub skip_unreachable: bool,
-    /// Whether the nodes of the inventory lose the groups and values that it has, or had in earlier imports of `file`, but
-    /// no longer gives them.
+    /// Whether the nodes of the inventory lose the groups and values that it has, or had in earlier imports of `file`,
+    /// but no longer gives them.
     #[serde(skip_serializing_if = "is_default")]
     pub regroup: bool,
     /// Further groups that they leave with `regroup`, unless the inventory lists them there.

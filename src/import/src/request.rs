@@ -7,8 +7,8 @@ use super::{FileFormat, Reading};
 
 /// An inventory to import.
 ///
-/// The JSON form has more keys than this structure has fields: those of [`Reading`]. So programs that create this structure
-/// with three fields still compile.
+/// The JSON form has more keys than this structure has fields: those of [`Reading`]. So programs that create this
+/// structure with three fields still compile.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(from = "Form<String>")]
 #[schemars(inline, with = "Form<String>")]
