@@ -117,7 +117,8 @@ fn line(bios: &Bios, name: &str, desired: Option<&str>) -> Line {
     }
     let value = json!({
         "setting": name, "current": text_of(current), "pending": pending, "desired": desired,
-        "drifts": desired.is_some_and(|desired| !is_same(current, desired)), "identifies_machine": identifies_machine(name, current),
+        "drifts": desired.is_some_and(|desired| !is_same(current, desired)),
+        "identifies_machine": identifies_machine(name, current),
     });
     Line::Item { text, value }
 }
@@ -153,7 +154,7 @@ fn has_address(text: &str) -> bool {
         || parts.iter().any(|part| is_hex(part.trim_start_matches("MAC"), 12))
 }
 
-/// Returns whether a setting only describes the hardware, as far as its name shows. A registry knows better.
+/// Returns whether a setting's name suggests that it only describes the hardware. A registry is more reliable.
 fn looks_read_only(name: &str) -> bool {
     ["version", "firmware", "brand", "modelname"].iter().any(|end| plain(name).ends_with(end))
 }

@@ -28,7 +28,7 @@ pub(crate) fn attribute_key(name: &str) -> String {
     words.map(|word| word.replace(is_foreign, "_")).collect::<Vec<_>>().join(".")
 }
 
-/// Returns the letters and digits of a name, in small letters: `P0 temp` and `p0_temp` are the same.
+/// Returns the letters and digits of a name, in lowercase: `P0 temp` and `p0_temp` are the same.
 pub(crate) fn plain(name: &str) -> String {
     name.chars().filter(char::is_ascii_alphanumeric).map(|letter| letter.to_ascii_lowercase()).collect()
 }

@@ -2,13 +2,13 @@
 
 use collective_types::bmc::ExitStatus;
 
-/// Why a BMC did not do what it was asked for.
+/// Why a BMC command failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BmcError {
-    /// It refused, or cannot do this.
+    /// The BMC rejected the command, or does not support it.
     #[error("{0}")]
     Refused(String),
-    /// It did not answer.
+    /// The BMC did not respond.
     #[error("{0}")]
     Silent(String),
     /// User or password are wrong.
@@ -20,7 +20,7 @@ pub enum BmcError {
         attrib NODE -p secret.ipmikg"
     )]
     Key,
-    /// No user is set, and the BMC wants one.
+    /// No user is set, but the BMC requires one.
     #[error(
         "no user is set for the BMC; run collective attrib NODE bmcuser=NAME, then collective attrib NODE -p bmcpass"
     )]

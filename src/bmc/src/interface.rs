@@ -61,12 +61,12 @@ pub(super) enum Device {
     Http,
 }
 
-/// The kind of firmware that starts a machine.
+/// The firmware's boot mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
     Bios,
     Uefi,
-    /// The one that the machine shows. An installed system starts in only one of them.
+    /// The mode that the node currently reports. An installed OS boots in only one mode.
     AsShown,
 }
 
@@ -74,7 +74,7 @@ pub(super) enum Mode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Boot {
     pub(super) device: Device,
-    /// For every start, not only for the next one.
+    /// Whether it applies to every boot, instead of only the next one.
     pub(super) persistent: bool,
     pub(super) mode: Mode,
 }
@@ -99,9 +99,9 @@ pub(super) trait Controller {
     fn power_state(&mut self) -> Result<PowerState, CommandError>;
     /// Returns whether the power state shows transitions. If not, a machine that is about to come on shows as off.
     fn reports_transitions(&self) -> bool;
-    /// Sends a command for the power. The machine may follow later.
+    /// Sends a power command. The power state may change later.
     fn switch(&mut self, power: Power) -> Result<(), CommandError>;
-    /// Returns what shows that firmware is being updated; none also if the BMC cannot tell.
+    /// Returns evidence of a running firmware update; `None` if there is none or the BMC does not report it.
     fn running_update(&mut self) -> Option<String> {
         None
     }
@@ -113,10 +113,10 @@ pub(super) trait Controller {
     fn can_reset(&mut self) -> Result<bool, CommandError> {
         Ok(true)
     }
-    /// Returns what the machine starts from next; none for a device that has no word here.
+    /// Returns the next boot device; `None` if the device is not a known one.
     fn device(&mut self) -> Result<Option<Device>, CommandError>;
     fn set_device(&mut self, boot: Boot) -> Result<(), CommandError>;
-    /// Returns whether it shows in which mode the machine starts. If not, it may take a device and ignore the mode.
+    /// Returns whether the BMC reports the boot mode. If not, it may accept a boot device and ignore the mode.
     fn has_modes(&mut self) -> Result<bool, CommandError> {
         Ok(true)
     }

@@ -3,7 +3,7 @@
 //!
 //! | modules | purpose |
 //! |---|---|
-//! | `sensors`, `sel`, `fru`, `sol`, `users` | sensor readings, System Event Log, FRU inventory, Serial over LAN, passwords |
+//! | `sensors`, `sel`, `fru`, `sol`, `users` | sensors, event log, FRU inventory, Serial over LAN, passwords |
 //! | `states`, `sensor_types`, `scale`, `text` | decoding of discrete states, readings and strings |
 //! | `sdr`, `list`, `sdr_cache` | Sensor Data Records, and how record repositories are read and cached |
 //! | `session`, `message` | requests and responses, with pipelining and retransmission |

@@ -11,12 +11,13 @@
 //! | `BMC_NEXT_PASSWORD` | the password of an unfinished change; it is tried once if the other is rejected |
 //! | `BMC_METHOD` | `ipmi` or `redfish`; the default is the scheme of the URL, or else `ipmi` |
 //! | `BMC_KG` | IPMI: the key K_G, if the BMC has one |
-//! | `BMC_CACHE` | the directory for cached SDRs and Redfish authentication schemes; the default is `~/.cache/collective` |
+//! | `BMC_CACHE` | the cache of SDRs and Redfish authentication schemes; the default is `~/.cache/collective` |
 //! | `BMC_PIN` | Redfish: the fingerprint of the BMC's certificate |
 //! | `BMC_SYSTEM` | Redfish: the `Id` of the system, if the BMC manages several |
 //! | `BMC_CONSOLE` | the console protocol, `ipmi` (SOL) or `ssh`; the default is the one that the BMC offers |
 //! | `BMC_SSH_PIN` | the fingerprint of the BMC's SSH host key |
-//! | `BMC_OUTPUT` | `typed` adds a JSON value after each sensor, inventory item, firmware image and BIOS setting; `assignments` prints the BIOS settings that other machines may share as `NAME=VALUE` |
+//! | `BMC_OUTPUT` | `typed` adds a JSON value after each sensor, inventory item, firmware image and BIOS setting |
+//! | | `assignments` prints the BIOS settings that other machines may share as `NAME=VALUE` |
 //! | `BMC_DESIRED` | the desired BIOS settings or firmware versions, as a JSON object of texts |
 //! | `BMC_IMAGE`, `BMC_IMAGE_NAME` | the path and the name of the file that `update` uploads |
 //! | `BMC_DURING_UPDATE` | `refuse` or `proceed`; by default, only `power off` interrupts a firmware update |
@@ -90,7 +91,7 @@ enum Method {
 /// How long to wait for a BMC and its machine.
 #[derive(Clone, Copy, Debug)]
 struct Timeouts {
-    /// For one answer. Some BMCs think for ten seconds.
+    /// For one response. Some BMCs take ten seconds.
     answer: Duration,
     /// For a BMC that is busy or starts.
     recovery: Duration,
@@ -98,9 +99,9 @@ struct Timeouts {
     machine: Duration,
     /// For a whole reading. Then what was read is printed, before the action is ended.
     reading: Duration,
-    /// For a reading with the documents that it can do without.
+    /// For a read that includes optional resources.
     extras: Duration,
-    /// Between two questions.
+    /// The polling interval.
     pause: Duration,
 }
 
@@ -114,7 +115,7 @@ const TIMEOUTS: Timeouts = Timeouts {
     pause: Duration::from_millis(500),
 };
 
-/// Where a BMC is, and who logs in. It has no `Debug`, because it contains the password.
+/// The address and credentials of a BMC. It does not implement `Debug`, because it contains the password.
 #[derive(Clone)]
 struct Access {
     method: Method,
@@ -126,7 +127,7 @@ struct Access {
     next_password: Option<String>,
     /// The key K_G of IPMI, as it was typed.
     key: Option<String>,
-    /// The directory for what need not be read each time.
+    /// The cache directory.
     cache: Option<PathBuf>,
     pin: Option<String>,
     system: Option<String>,
@@ -329,8 +330,8 @@ fn perform(words: &[&str], access: &Access) -> Result<Answer, CommandError> {
     if is_verdict { as_verdict(result) } else { result }
 }
 
-/// Turns a refusal into the verdict `unknown`, because its exit code would mean a warning. Those of other errors are no
-/// verdicts.
+/// Converts a rejection to the verdict `unknown`, because its exit code would mean a warning. The exit codes of other
+/// errors do not collide with verdicts.
 fn as_verdict(result: Result<Answer, CommandError>) -> Result<Answer, CommandError> {
     match result {
         Err(CommandError::Refused(why)) => Ok(model::unknown(&why)),
@@ -379,8 +380,13 @@ fn lines(lines: impl IntoIterator<Item = String>) -> String {
 }
 
 fn printable(text: &str) -> String {
-    // These turn the direction of writing, or begin a line.
-    let steers = |letter| matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    // Bidirectional control characters and line separators.
+    let steers = |letter| {
+        matches!(
+            letter,
+            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
+        )
+    };
     text.chars().filter(|letter| !letter.is_control() && !steers(*letter)).collect()
 }
 

@@ -17,7 +17,7 @@ pub(super) use inventory::{Fact, Inventory, Mac, Uuid};
 pub(super) use line::Line;
 pub(super) use parts::{Kind, Limits, Part, Quantity, SensorReport, State, unknown};
 
-/// How bad a state or an event is. The number is the exit code of `health`.
+/// The severity of a state or an event. The number is the exit code of `health`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub(super) enum Severity {
     #[display("ok")]
@@ -29,7 +29,7 @@ pub(super) enum Severity {
 }
 
 impl Severity {
-    /// Returns what follows a line about something that is this bad.
+    /// Returns the suffix that marks a line with this severity.
     const fn mark(self) -> &'static str {
         match self {
             Self::Good => "",
@@ -48,12 +48,12 @@ pub(super) struct Unread {
 }
 
 impl Unread {
-    /// The BMC does not give it, and will not the next time. It is named, and does not change an exit code.
+    /// The BMC never provides the resource. This is reported, but does not change the exit code.
     pub(super) fn missing(what: impl Into<String>) -> Self {
         Self { what: what.into(), failure: None }
     }
 
-    /// Reading it went wrong. A fault may hide there, so the machine is not called ok.
+    /// The read failed. The resource may show a fault, so the node is not reported as ok.
     pub(super) fn failed(what: impl Into<String>, why: impl fmt::Display) -> Self {
         Self { what: what.into(), failure: Some(why.to_string()) }
     }

@@ -242,7 +242,8 @@ const fn is_silent(error: &CommandError) -> bool {
     matches!(error, CommandError::Unreachable(_) | CommandError::Unanswered(_))
 }
 
-/// Like [`is_silent`], except for a command without an answer. Outside a cycle, that is reported as an unknown outcome.
+/// Like [`is_silent`], except for a command without a response. Outside a cycle, that is reported as an unknown
+/// outcome.
 const fn is_busy(error: &CommandError) -> bool {
     matches!(error, CommandError::Unreachable(_))
 }
@@ -259,7 +260,7 @@ mod tests {
 
     /// A node that first goes through some states, whatever it is told. Afterwards it follows commands at once.
     struct Node {
-        /// The answers to the next polls; none for a poll that gets no answer.
+        /// The responses to the next polls; none for a poll that gets no response.
         script: VecDeque<Option<PowerState>>,
         state: PowerState,
         reports_transitions: bool,

@@ -141,7 +141,7 @@ impl<'a> Machine<'a> {
             // The root is needed next, and comes in the same time.
             let (_, gaps) =
                 self.tree.gather(&mut self.service, |tree| tree.find(Some(path)).is_some() & tree.root().is_some());
-            // Asking again would only lock the account, or wait as long once more.
+            // A retry would only lock the account, or time out again.
             if let Err(error @ (CommandError::Login | CommandError::Unreachable(_))) = first_error(&gaps) {
                 return Err(error);
             }
@@ -361,7 +361,7 @@ impl Controller for Machine<'_> {
     }
 
     fn inventory(&mut self) -> Result<Inventory, CommandError> {
-        // Nobody waits for an inventory as for the health.
+        // An inventory is less urgent than a health check.
         self.tree.budget = self.tree.budget.map(|budget| Budget { usual: budget.usual * 2, ..budget });
         let (inventory, gaps) = self.gather(inventory::read)?;
         Ok(Inventory { unread: unread(&gaps), ..inventory })

@@ -90,7 +90,7 @@ impl Selection {
     }
 }
 
-/// Returns a name as Confluent compares it: in small letters, with underscores for blanks.
+/// Returns a name as Confluent compares it: in lowercase, with underscores for blanks.
 fn plain(name: &str) -> String {
     name.trim().to_lowercase().replace(' ', "_")
 }

@@ -53,9 +53,9 @@ impl DuringUpdate {
 pub(super) enum Task {
     Status,
     Switch(Power),
-    /// Reset a machine that is on, or switch it on.
+    /// Reset a node that is on, or else power it on.
     Boot,
-    /// Switch a machine off if it is on, and then on.
+    /// Power cycle a node, or power it on if it is off.
     Cycle,
     ShowDevice,
     SetDevice(Boot),

@@ -17,7 +17,7 @@ const READ_RECORD: u8 = 0x11;
 
 /// How many bytes are read at once. Small buffers are common.
 const PIECE_BYTES: usize = 16;
-/// The record counts places and lengths in this many bytes, and its header is that long.
+/// The unit of offsets and lengths in FRU data, in bytes. It is also the size of the header.
 const BLOCK_BYTES: usize = 8;
 
 /// The text areas, each as the index of its offset in the header and the number of bytes before its first text.
@@ -25,7 +25,7 @@ const CHASSIS: (usize, usize) = (2, 3);
 const BOARD: (usize, usize) = (3, 6);
 const PRODUCT: (usize, usize) = (4, 3);
 
-/// Reads what the BMC knows.
+/// Reads the hardware inventory.
 pub(super) fn read(source: &mut impl Source) -> Result<Inventory, CommandError> {
     let [size, guid, device] = source.read([
         Request::new(STORAGE, RECORD_SIZE, &[0]),
@@ -48,7 +48,7 @@ pub(super) fn read(source: &mut impl Source) -> Result<Inventory, CommandError> 
         part_number: first(&[product.get(2), board.get(3)]),
         serial: first(&[product.get(4), chassis.get(1), board.get(2)]),
         uuid: guid.good().and_then(<[u8]>::first_chunk).and_then(|bytes| Uuid::new(in_order(*bytes))),
-        // The part after the point is written in decimal digits of four bits each.
+        // The minor version is encoded as BCD.
         bmc: firmware.and_then(|(major, minor)| Fact::new(&format!("{major}.{minor:02x}"))),
         unread: unread.into_iter().collect(),
         ..Inventory::default()
@@ -59,7 +59,7 @@ pub(super) fn read(source: &mut impl Source) -> Result<Inventory, CommandError> 
 struct Record<'a, S> {
     source: &'a mut S,
     bytes: usize,
-    /// How many bytes the BMC counts as one.
+    /// The BMC's access unit, in bytes.
     word_bytes: usize,
     /// The status with which the BMC refused a part of it.
     refusal: Option<u8>,

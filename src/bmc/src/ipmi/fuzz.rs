@@ -6,7 +6,7 @@ use super::packet::{Keys, SUITES, decode, encode};
 use super::{fru, sdr, sel, sensors};
 use crate::CommandError;
 
-/// Takes the bytes for a packet: as they are, with a valid authentication code, and as its payload.
+/// Treats the bytes as a packet: as they are, with a valid authentication code, and as its payload.
 pub fn ipmi_packet(bytes: &[u8]) {
     let kind = bytes.get(5).map_or(0, |kind| kind & 0x3f);
     decode(bytes, kind, None);
@@ -24,7 +24,7 @@ pub fn ipmi_packet(bytes: &[u8]) {
     }
 }
 
-/// Takes the bytes for a reading, an event, and the record of their sensor.
+/// Treats the bytes as a reading, an event, and the record of their sensor.
 pub fn ipmi_record(bytes: &[u8]) {
     let Some((reading, rest)) = bytes.split_first_chunk::<4>() else { return };
     let Some((entry, record)) = rest.split_first_chunk() else { return };
@@ -35,7 +35,7 @@ pub fn ipmi_record(bytes: &[u8]) {
     sel::describe(entry, &described);
 }
 
-/// Takes the bytes for all answers to one command, which the first byte chooses.
+/// Treats the bytes as all answers to one command, which the first byte chooses.
 pub fn ipmi_answers(bytes: &[u8]) {
     let Some((&first, rest)) = bytes.split_first() else { return };
     let mut script = Script { rest, width: usize::from(first >> 2 & 3) + 1 };
@@ -46,7 +46,7 @@ pub fn ipmi_answers(bytes: &[u8]) {
     };
 }
 
-/// A BMC whose answers are given: each is a byte for its length and then its data, or the status of a refusal.
+/// A BMC whose responses are given: each is a byte for its length and then its data, or the status of a refusal.
 struct Script<'a> {
     rest: &'a [u8],
     width: usize,

@@ -17,14 +17,14 @@ use crate::interrupt::Interrupt;
 
 const CLOSE_SESSION: u8 = 0x3c;
 const PACKET_BYTES_MAX: usize = 1_024;
-/// How many packets are remembered, to know one that the network has doubled.
+/// How many packets are remembered for duplicate detection.
 const REMEMBERED: usize = 128;
 
-/// The way to a BMC. If it has keys, their session ends when it is dropped.
+/// The connection to a BMC. Dropping it closes the session, if there is one.
 pub(super) struct Link {
     socket: Arc<UdpSocket>,
     interrupt: Arc<Interrupt>,
-    /// The BMC's number for the session, and its keys.
+    /// The BMC's session ID, and the session keys.
     session: Option<(u32, Arc<Keys>)>,
     /// The number of the last packet that was sent with keys.
     pub(super) sequence: u32,
@@ -82,14 +82,14 @@ impl Link {
         Ok(())
     }
 
-    /// Waits for a packet of the login, and returns its payload; none if the time is up.
+    /// Waits for a packet of the login, and returns its payload; none on timeout.
     pub(super) fn receive_in_clear(&self, kind: u8, until: Instant) -> Option<Vec<u8>> {
         self.wait(until, |packet| decode(packet, kind, None))
     }
 
-    /// Waits for a message of the session; none if the time is up.
+    /// Waits for a message of the session; none on timeout.
     pub(super) fn receive(&mut self, until: Instant) -> Option<Vec<u8>> {
-        // The tag of a doubled answer may belong to another request by now, and a reading does not name its sensor.
+        // The tag of a duplicated response may have been reused by now, and a reading does not identify its sensor.
         let is_new = |packet: &[u8]| self.seen.iter().all(|seen| seen != packet);
         let read =
             |packet: &[u8]| if is_new(packet) { Some((self.open(packet, MESSAGE)?, packet.to_vec())) } else { None };
@@ -136,7 +136,7 @@ impl AsFd for Link {
 
 impl Drop for Link {
     fn drop(&mut self) {
-        // A BMC has few sessions, and keeps one that was not closed for a minute. Nobody waits for the answer.
+        // A BMC has few sessions, and keeps an unclosed one for a minute. The response is not awaited.
         if let Some((id, _)) = self.session {
             let _ = self.send(MESSAGE, &close_session(id));
             *self.interrupt.logout() = None;

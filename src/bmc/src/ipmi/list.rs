@@ -17,7 +17,7 @@ use super::message::{
 use crate::CommandError;
 use crate::model::Unread;
 
-/// The numbers that ask for the first record, and that follow the last.
+/// The special record IDs for the first record and for the end of the list.
 const FIRST: u16 = 0;
 const END: u16 = 0xffff;
 /// The size of a record's header, which contains its length.
@@ -42,7 +42,7 @@ pub(super) struct List {
     read: u8,
     /// The length of each record; `None` if it is in the record's header.
     record_bytes: Option<usize>,
-    /// Whether it changes so seldom that it is kept for the next time.
+    /// Whether the list changes rarely enough to be cached.
     is_kept: bool,
 }
 
@@ -80,7 +80,7 @@ pub(super) struct Records {
 }
 
 impl List {
-    /// Reads the list, or as much of it as can be had until then.
+    /// Reads as much of the list as the deadline allows.
     pub(super) fn read(&self, source: &mut impl Source, until: Option<Instant>) -> Result<Records, CommandError> {
         let cache = if self.is_kept { source.cache().cloned() } else { None };
         let mut reader =
@@ -187,7 +187,7 @@ impl<S: Source> Reader<'_, S> {
         begun: &mut Vec<Begun>,
     ) -> Result<(), CommandError> {
         let (mut seen, mut steps) = (BTreeSet::new(), Steps::default());
-        // Guesses that miss cost the BMC time, so their number follows that of the hits.
+        // Wrong predictions waste the BMC's time, so the number of predictions depends on how many were right.
         let (mut id, mut hits) = (FIRST, self.source.width());
         while id != END && seen.insert(id) {
             if asked.contains_key(&id) {
@@ -258,7 +258,7 @@ impl<S: Source> Reader<'_, S> {
         Ok(Beginning { count, first: if self.first_size == 0 { whole } else { piece }.clone(), stamp })
     }
 
-    /// Asks in other ways for a record that was refused: for less of it, and with a reservation.
+    /// Retries a rejected record with a smaller read size, and with a reservation.
     fn insist(&mut self, id: u16, mut reply: Reply) -> Result<Reply, CommandError> {
         let before = (self.first_size, self.reservation);
         for _ in 0..RESERVATIONS_MAX {
@@ -336,7 +336,7 @@ impl<S: Source> Reader<'_, S> {
                 self.reserve()?;
                 size = 0;
             } else {
-                // No size helps these. The others may still be read.
+                // These records are unreadable at any size. The others may still be read.
                 let is_refused = |id: &u16| refusals.get(id).is_some_and(|reply| reply.status != RESERVATION_LOST);
                 let hopeless: BTreeSet<_> = pieces.iter().map(|(_, id, ..)| *id).filter(is_refused).collect();
                 begun.retain(|record| !hopeless.contains(&record.id));
@@ -372,7 +372,7 @@ impl<S: Source> Reader<'_, S> {
     fn ask(&mut self, ids: &[u16]) -> Result<Vec<(u16, Reply)>, CommandError> {
         let requests: Vec<_> = ids.iter().map(|id| self.request(*id, 0, FIRST_BYTES[self.first_size])).collect();
         let replies = ids.iter().copied().zip(self.source.read_all(&requests)?);
-        // A guess that was refused is asked for again if the list leads to it: the reservation may be another by then.
+        // A rejected prediction is requested again if the list leads to it, because the reservation may have changed.
         Ok(replies.filter(|(id, reply)| Some(id) == ids.first() || content(reply).is_some()).collect())
     }
 
@@ -386,7 +386,7 @@ impl<S: Source> Reader<'_, S> {
     }
 }
 
-/// Stands for an answer without the bytes that were asked for.
+/// Stands for a response without the bytes that were asked for.
 static NOTHING: Reply = Reply::refusal(0);
 
 #[cfg(test)]
@@ -394,7 +394,7 @@ mod tests {
     use super::*;
     use crate::ipmi::sdr_cache::Cache;
 
-    /// A BMC with a list of records about sensors.
+    /// A BMC with a list of SDRs.
     #[derive(Default)]
     struct Shelf {
         ids: Vec<u16>,
@@ -402,7 +402,7 @@ mod tests {
         room: Option<usize>,
         /// The records that it refuses.
         bad: Vec<u16>,
-        /// After how many requests somebody else makes a reservation, again and again.
+        /// After how many requests somebody else makes a reservation, repeatedly.
         disturbed: Option<usize>,
         /// The number that its last record names as the next.
         last: Option<u16>,
@@ -474,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn records_in_even_steps_are_read_together_and_without_a_reservation() {
+    fn evenly_numbered_records_are_read_in_parallel_without_a_reservation() {
         for ids in
             [(1..=150).collect(), (0..150).collect(), (0..150).map(|n| 4 + n * 67).collect(), (1..=150).rev().collect()]
         {

@@ -14,20 +14,20 @@ pub(super) const STORAGE: u8 = 0x0a;
 pub(super) const DEVICE_ID: u8 = 0x01;
 pub(super) const SYSTEM_GUID: u8 = 0x37;
 
-// The statuses of an answer that callers act on.
+// The completion codes that callers handle.
 pub(super) const UNKNOWN_COMMAND: u8 = 0xc1;
 pub(super) const TIMED_OUT: u8 = 0xc3;
-/// Stands for an answer that there was no time to wait for. The standard leaves this status unused.
+/// A pseudo completion code for a request that missed the deadline. The specification does not use it.
 pub(super) const TOO_LATE: u8 = 0xfe;
 pub(super) const RESERVATION_LOST: u8 = 0xc5;
 pub(super) const NOT_PRESENT: u8 = 0xcb;
 pub(super) const FORBIDDEN: u8 = 0xd4;
 
-/// The address of the BMC that is asked, on the bus of its machine.
+/// The BMC's address on the IPMB.
 pub(super) const CONTROLLER: u8 = 0x20;
-/// The address of a program that asks over the network.
+/// The software ID of a remote console.
 const PROGRAM: u8 = 0x81;
-/// The command that passes a request on, and its flag for "bring the answer back".
+/// The Send Message command, which bridges a request, and its flag for response tracking.
 const SEND_MESSAGE: u8 = 0x34;
 const TRACKED: u8 = 0x40;
 
@@ -45,12 +45,12 @@ impl Owner {
         Self { address, channel: if address == CONTROLLER { 0 } else { more >> 4 }, unit: more & 3 }
     }
 
-    /// Returns whether requests for it have to be passed on.
+    /// Returns whether requests to it must be bridged.
     pub(super) const fn is_behind(self) -> bool {
         self.address != CONTROLLER
     }
 
-    /// Returns whether it is a program of the machine, such as its firmware. Those report events and answer nothing.
+    /// Returns whether it is system software, such as the BIOS, which reports events but accepts no requests.
     pub(super) const fn is_software(self) -> bool {
         self.address & 1 == 1
     }
@@ -69,7 +69,7 @@ pub(super) struct Request {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Heard {
     Reply(Reply),
-    /// The request has arrived, and its answer will follow.
+    /// The request has arrived, and its response will follow.
     Later,
 }
 
@@ -79,7 +79,7 @@ impl Request {
         Self { owner: Owner::read(CONTROLLER, 0), function, command, data: data.to_vec() }
     }
 
-    /// Returns its message. The answer repeats the `tag`, which has six bits.
+    /// Returns its message. The response repeats the `tag`, which has six bits.
     pub(super) fn encode(&self, tag: u8) -> Vec<u8> {
         if !self.owner.is_behind() {
             return self.encode_from(PROGRAM, tag);
@@ -116,7 +116,7 @@ pub(super) fn tag_of(message: &[u8]) -> Option<u8> {
     message.get(4).map(|tag| tag >> 2)
 }
 
-/// Returns the function and the command that a message answers, and the answer.
+/// Returns the function and the command that a message answers, and the response.
 fn split(message: &[u8]) -> Option<((u8, u8), Reply)> {
     let [_, function, _, _, _, command, status, data @ .., _] = message else { return None };
     Some(((function >> 2, *command), Reply { status: *status, data: data.to_vec() }))
@@ -127,10 +127,10 @@ fn sum(bytes: &[u8]) -> u8 {
     bytes.iter().fold(0, |sum, byte| sum.wrapping_sub(*byte))
 }
 
-/// The answer to a request.
+/// The response to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Reply {
-    /// Zero, or why it was refused.
+    /// The completion code; zero on success.
     pub(super) status: u8,
     pub(super) data: Vec<u8>,
 }
@@ -179,25 +179,25 @@ pub(super) fn reason(status: u8) -> String {
     known.to_owned()
 }
 
-/// Whoever answers requests that only read.
+/// A responder to read-only requests.
 pub(super) trait Source {
-    /// Returns an answer for each request, in their order. Requests may arrive twice, and in any order.
+    /// Returns a response for each request, in their order. Requests may arrive twice, and in any order.
     fn read_all(&mut self, requests: &[Request]) -> Result<Vec<Reply>, CommandError>;
 
-    /// Returns how many requests take no longer than one.
+    /// Returns how many requests can be in flight at once.
     fn width(&self) -> usize;
 
-    /// Returns where its records about sensors are kept, if anywhere.
+    /// Returns the SDR cache, if there is one.
     fn cache(&self) -> Option<&Cache> {
         None
     }
 
-    /// Returns from when on it answers everything with [`TOO_LATE`], if it does.
+    /// Returns the deadline, if any, after which every request fails with [`TOO_LATE`].
     fn end(&self) -> Option<std::time::Instant> {
         None
     }
 
-    /// Returns the answers to some requests.
+    /// Returns the responses to some requests.
     fn read<const N: usize>(&mut self, requests: [Request; N]) -> Result<[Reply; N], CommandError> {
         self.read_all(&requests)?.try_into().map_err(|_| CommandError::cut_short())
     }
@@ -212,13 +212,13 @@ mod tests {
     }
 
     #[test]
-    fn a_request_for_another_controller_is_wrapped() {
+    fn a_request_to_a_satellite_controller_is_bridged() {
         let inner = [0x2c, 0x11, 0xc3, 0x20, 0x14, 0x2d, 8, 0x97];
         assert_eq!(behind().encode(5), [&[0x20, 0x18, 0xc8, 0x81, 0x14, 0x34, 0x46][..], &inner, &[0xf1]].concat());
     }
 
     #[test]
-    fn the_answer_of_another_controller_comes_wrapped_or_by_itself() {
+    fn a_bridged_response_may_be_embedded_or_separate() {
         let inner = [0x20, 0x14, 0, 0x2c, 0x15, 0x2d, 0, 41, 0xc0, 0];
         let wrapped = |status: u8, inner: &[u8]| [&[0x81, 0x1c, 0, 0x20, 0x14, 0x34, status], inner, &[0]].concat();
         let value = Some(Heard::Reply(Reply { status: 0, data: vec![41, 0xc0] }));

@@ -12,7 +12,7 @@ const RMCP_PLUS: u8 = 6;
 const SEALED: u8 = 0xc0;
 const BLOCK_BYTES: usize = 16;
 
-/// The kind of payload that carries commands and their answers.
+/// The kind of payload that carries commands and their responses.
 pub(super) const MESSAGE: u8 = 0;
 
 /// A cipher suite: the algorithms of a session. All of them encrypt with AES-128.

@@ -21,17 +21,17 @@ const OPEN: u8 = 0x10;
 const RAKP_1: u8 = 0x12;
 const RAKP_3: u8 = 0x14;
 
-// Statuses of their answers.
+// Statuses of their responses.
 const NO_ROOM: [u8; 2] = [0x01, 0x0b];
 const NO_SUCH_SESSION: [u8; 2] = [0x02, 0x08];
 const LEVEL_REFUSED: [u8; 2] = [0x09, 0x0a];
 const NAME_REFUSED: u8 = 0x0d;
 const WRONG_PROOF: u8 = 0x0f;
 
-/// The privilege levels that are asked for. An operator may switch the power.
+/// The requested privilege levels. The operator level is sufficient for power control.
 const ADMINISTRATOR: u8 = 4;
 pub(super) const OPERATOR: u8 = 3;
-/// The longest password and key that IPMI knows. BMCs cut longer ones without a word.
+/// The maximum length of an IPMI password or key. BMCs silently truncate longer ones.
 const PASSWORD_BYTES_MAX: usize = 20;
 const USER_BYTES_MAX: usize = 16;
 /// The timeout of the first login attempt. It doubles with each restart, up to the following limit.
@@ -39,7 +39,7 @@ const WAIT_FIRST: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_secs(4);
 /// Maximum number of restarts of a login.
 const LATE_MAX: u32 = 3;
-/// How long a BMC without a free session is asked again.
+/// How long to retry while the BMC has no free session.
 const FULL_MAX: Duration = Duration::from_secs(4);
 
 /// A login that has succeeded.
@@ -51,16 +51,16 @@ pub(super) struct Login {
     pub(super) delay: Duration,
 }
 
-/// Why a login did not succeed this way.
+/// Why a login attempt failed.
 #[derive(derive_more::From)]
 enum LoginFailure {
-    /// An answer did not come in time.
+    /// A response did not come in time.
     Late,
     /// The BMC has no session left.
     Full,
     /// The BMC wants other algorithms.
     OtherSuite,
-    /// The user has fewer rights.
+    /// The requested privilege level exceeds the user's.
     OtherLevel,
     #[from]
     Failed(CommandError),
@@ -120,7 +120,7 @@ fn log_in_at(address: SocketAddr, access: &Access, key: Option<&[u8]>) -> Result
     for suite in &SUITES {
         let mut level = ADMINISTRATOR;
         loop {
-            // From a port of its own, so that the answers to an earlier attempt do not arrive.
+            // From a port of its own, so that the responses to an earlier attempt do not arrive.
             let link = Link::new(address, access.interrupt.clone()).map_err(|error| unreachable(access, &error))?;
             let wait = WAIT_MAX.min(WAIT_FIRST * (1 << late));
             match (Attempt { link, level, wait, delay: wait, tag: &mut tag }).run(suite, access, key) {
@@ -149,18 +149,18 @@ fn log_in_at(address: SocketAddr, access: &Access, key: Option<&[u8]>) -> Result
 struct Attempt<'a> {
     link: Link,
     level: u8,
-    /// How long an answer may take.
+    /// How long a response may take.
     wait: Duration,
     /// How long the quickest one took.
     delay: Duration,
-    /// The number of the last message, which its answer repeats.
+    /// The number of the last message, which its response repeats.
     tag: &'a mut u8,
 }
 
 impl Attempt<'_> {
     fn run(mut self, offer: &'static Suite, access: &Access, key: Option<&[u8]>) -> Result<Login, LoginFailure> {
         let (user, password) = (access.user.as_bytes(), access.password.as_bytes());
-        // Zero is no number for a session.
+        // Zero is not a valid session ID.
         let ours = (u32::from_le_bytes(random()?) | 1).to_le_bytes();
         let (theirs, suite) = self.open(offer, ours)?;
 
@@ -185,7 +185,7 @@ impl Attempt<'_> {
         // A key may be set for a group in which not all BMCs have one.
         let secrets = [key.unwrap_or(password), password];
         let keys = secrets.map(|secret| suite.code(secret, &[&our_random, &their_random, &role, user]));
-        // If only the last answer is lost, there is a session to close.
+        // If only the last response is lost, there is a session to close.
         self.link.seal(u32::from_le_bytes(theirs), Keys::new(suite, &keys[0]));
         let proof = suite.code(password, &[&their_random, &ours, &role, user]);
         let answer = self.exchange(RAKP_3, &[&[0, 0, 0], &theirs[..], &proof].concat())?;
@@ -227,7 +227,7 @@ impl Attempt<'_> {
         self.link.send_in_clear(kind, &[&[*self.tag], payload].concat());
     }
 
-    /// Sends a message once, and waits for its answer.
+    /// Sends a message once, and waits for its response.
     fn exchange(&mut self, kind: u8, payload: &[u8]) -> Result<Vec<u8>, LoginFailure> {
         let began = Instant::now();
         self.send(kind, payload);
@@ -238,13 +238,13 @@ impl Attempt<'_> {
                 self.delay = self.delay.min(began.elapsed());
                 return Ok(answer);
             }
-            // The answer to an earlier offer: the BMC is there, and slow.
+            // This responds to an earlier offer, so the BMC is reachable but slow.
             self.wait = WAIT_MAX;
         }
     }
 }
 
-/// Returns the status of an answer, unless it means the same in each step.
+/// Returns the status of a response, unless it means the same in each step.
 fn status(answer: &[u8]) -> Result<u8, LoginFailure> {
     match answer.get(1) {
         Some(status) if NO_ROOM.contains(status) => Err(LoginFailure::Full),
@@ -255,7 +255,7 @@ fn status(answer: &[u8]) -> Result<u8, LoginFailure> {
     }
 }
 
-/// Returns a part of an answer that has a fixed length.
+/// Returns a part of a response that has a fixed length.
 fn part<const N: usize>(answer: &[u8], at: usize) -> Result<[u8; N], CommandError> {
     answer.get(at..at + N).and_then(|part| part.try_into().ok()).ok_or_else(CommandError::cut_short)
 }

@@ -19,7 +19,7 @@ const RATES: [&str; 7] = ["", "/microsecond", "/ms", "/s", "/minute", "/hour", "
 /// The numbers of the curves whose factors depend on the reading.
 const UNEVEN: std::ops::RangeInclusive<u8> = 0x70..=0x7f;
 
-/// The formula of a sensor: a straight line, and then a curve.
+/// A sensor's conversion formula: a linear function, followed by a linearization function.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Scale {
     /// Whether the byte has no sign (0), or is in ones' (1) or two's complement (2).
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn units_are_put_together() {
+    fn compound_units_are_formatted() {
         for (bytes, expected) in [
             ((0x00, 18, 0), "RPM"),
             ((0x20, 18, 0), "RPM"),

@@ -11,7 +11,7 @@ use super::text;
 use crate::CommandError;
 use crate::model::{Limits, Unread};
 
-// The kinds of records about sensors. The others describe boards and controllers.
+// The kinds of SDRs. The others describe boards and controllers.
 const FULL: u8 = 1;
 const COMPACT: u8 = 2;
 const EVENTS_ONLY: u8 = 3;
@@ -42,7 +42,7 @@ pub(super) struct Sensor {
     pub(super) name: String,
     pub(super) place: String,
     pub(super) class: Class,
-    /// Whether it can be asked. Others only report events.
+    /// Whether the sensor is readable, as opposed to event-only.
     pub(super) is_readable: bool,
     /// A bit for each state that it can show.
     pub(super) shows: u16,

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_is_old_or_cut_short_is_not_used() {
+    fn a_stale_or_truncated_cache_file_is_ignored() {
         let directory = tempfile::tempdir().expect("a directory");
         let cache = Cache::new(&directory.path().join("new"), "../bmc", 623);
         let records = vec![vec![1, 2], vec![3]];

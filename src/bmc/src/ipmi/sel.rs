@@ -15,10 +15,10 @@ use crate::model::{Event, Log, Severity, State, When};
 const CLEAR: u8 = 0x47;
 const CLOCK: u8 = 0x48;
 
-// The kinds of records: from the first on they are the manufacturer's, from the second on they have no time.
+// The first OEM record type, and the first OEM record type without a timestamp.
 const OF_MANUFACTURER: u8 = 0xc0;
 const WITHOUT_TIME: u8 = 0xe0;
-/// The kind in which Linux writes its last words.
+/// The record type in which Linux logs a kernel panic.
 const PANIC: u8 = 0xf0;
 
 // The meanings of the second and third byte of an event's data.
@@ -107,7 +107,7 @@ fn times(stamps: &[u32], clock: Option<u32>, now: u64) -> Vec<When> {
     times
 }
 
-/// Returns an entry in words, and how bad it is.
+/// Returns the description and severity of an entry.
 pub(super) fn describe(entry: &Entry, sensors: &[Sensor]) -> (String, Severity) {
     let [_, _, kind, _, _, _, _, address, more, third, subject, number, how, data @ ..] = *entry;
     let private = |what: String, from: usize| (format!("{what}: {}", text::hex(&entry[from..])), Severity::Good);
@@ -139,8 +139,7 @@ pub(super) fn describe(entry: &Entry, sensors: &[Sensor]) -> (String, Severity) 
 /// Interprets the data of an event without the rest of its record. Returns `None` if the specification does not define
 /// it.
 ///
-/// Without the kind of reading, it is a crossed limit if the data have a reading, and else a state of that kind of
-/// sensor.
+/// The reading type is unknown. Data with a reading indicate a threshold event, and other data a sensor-specific one.
 pub(crate) fn meaning(subject: u8, reading: Option<u8>, data: [u8; 3]) -> Option<(String, Severity)> {
     let has_reading = data[0] >> 4 == TRIGGER << 2 | TRIGGER;
     let class = Class { subject, reading: reading.unwrap_or(if has_reading { THRESHOLD } else { SPECIFIC }) };
@@ -173,7 +172,7 @@ fn name_among(sensor: &Sensor, sensors: &[Sensor]) -> String {
     if is_shared { format!("{} ({})", sensor.name.trim(), sensor.place) } else { sensor.name.trim().to_owned() }
 }
 
-/// Returns the words for a limit that was crossed. Each has two numbers: for a falling reading, and for a rising one.
+/// Describes a threshold event. Each threshold has two offsets: going low and going high.
 fn crossing(number: u8, class: Class) -> (String, State) {
     if number >= 12 {
         return (format!("state {number}"), State::Unrated);
@@ -232,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_was_never_set_dates_what_came_after_its_last_start() {
+    fn with_an_unset_clock_only_events_since_the_last_bmc_start_are_dated() {
         let earlier = When::SinceStart(Duration::from_secs(700));
         assert_eq!(times(&[700, 30, 0, 900], Some(1_000), NOW.into()), [earlier, at(970), When::Unknown, at(100)]);
     }

@@ -12,7 +12,7 @@ const ABSENT: State = State::Absent;
 const OFF: State = State::Off;
 const UNUSED: State = State::NotInUse;
 
-/// States by their numbers. One without words is not defined.
+/// States, indexed by offset. A state without a description is undefined.
 pub(super) type States = &'static [(&'static str, State)];
 
 /// The limits that a reading may be beyond.
@@ -25,7 +25,7 @@ pub(super) const LIMITS: States = &[
     ("above the non-recoverable limit", CRITICAL),
 ];
 
-/// Returns the states of a kind of reading that any sensor may have.
+/// Returns the states of a reading type that any sensor may have.
 pub(super) const fn generic(reading: u8) -> States {
     match reading {
         0x02 => &[("idle", GOOD), ("active", GOOD), ("busy", GOOD)],
@@ -74,7 +74,7 @@ pub(super) const fn generic(reading: u8) -> States {
     }
 }
 
-/// Returns what a kind of sensor watches, and the states that only this kind has.
+/// Returns the name of a sensor type, and its sensor-specific states.
 pub(super) const fn specific(subject: u8) -> (&'static str, States) {
     match subject {
         0x01 => ("temperature", &[]),

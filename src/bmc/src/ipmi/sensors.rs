@@ -94,7 +94,7 @@ fn ask_behind(source: &mut impl Source, requests: &[Request]) -> Vec<Reply> {
     replies
 }
 
-/// Returns what the answer about a sensor means.
+/// Returns what the response about a sensor means.
 pub(super) fn part(sensor: &Sensor, reading: &Reply) -> Part {
     let mut part = Part::new(sensor.class.kind(), &sensor.name, State::Unrated);
     part.place = Some(sensor.place.clone());

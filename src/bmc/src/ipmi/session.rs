@@ -14,21 +14,21 @@ const SET_LEVEL: u8 = 0x3b;
 
 /// The number of tags that are available to match responses to requests.
 const TAGS: u8 = 64;
-/// How many requests are under way at most: a BMC keeps track of that many numbers of packets.
+/// Maximum number of requests in flight, which is the size of a BMC's sequence number window.
 const WIDTH_MAX: usize = 32;
 /// Maximum number of requests in flight to a satellite controller, whose bus is slow.
 const WIDTH_BEHIND: usize = 4;
-/// One more request is under way for each such time that an answer takes, so a quick BMC is not flooded.
+/// The window grows by one request per this much latency, so that a nearby BMC is not flooded.
 const DELAY_A_REQUEST: Duration = Duration::from_millis(8);
 /// How far a packet's number may be ahead of the last that the BMC got.
 const AHEAD_MAX: u32 = 15;
 
-/// After how much silence a request is sent again, at first and at most. The pause doubles each time.
+/// The initial and the maximum retransmission timeout. It doubles with each retransmission.
 const PAUSE_MIN: Duration = Duration::from_millis(400);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// How many pauses in a row a BMC may be silent, if one request is lost and if many are.
+/// How many consecutive timeouts are tolerated if one request is lost, and if many are.
 const SILENCES_MAX: (u32, u32) = (4, 7);
-/// How long the answer to a command that is sent only once may take.
+/// How long the response to a command that is sent only once may take.
 const ONCE_WITHIN: Duration = Duration::from_secs(4);
 /// How long requests to a busy BMC are retried: if it answers nothing else, and if it does.
 const BUSY_MAX: (Duration, Duration) = (Duration::from_secs(8), Duration::from_secs(1));
@@ -36,22 +36,22 @@ const BUSY_MAX: (Duration, Duration) = (Duration::from_secs(8), Duration::from_s
 /// A session with a BMC. It ends when it is dropped.
 pub(crate) struct Session {
     pub(super) link: Link,
-    /// The privilege level that is still to be taken. A session begins with the right to read.
+    /// The privilege level that has yet to be requested. A session starts with read-only privileges.
     level: Option<u8>,
-    /// How many requests may be under way.
+    /// How many requests may be in flight.
     pub(super) width: usize,
-    /// After how much silence a request is sent again.
+    /// The retransmission timeout.
     pause: Duration,
-    /// The tags that no answer is expected for, the longest unused first.
+    /// The tags that no response is expected for, the longest unused first.
     free: VecDeque<u8>,
-    /// The others, the oldest first. They are used last, because their answers may still come.
+    /// The others, the oldest first. They are used last, because their responses may still come.
     taken: VecDeque<u8>,
     /// The highest number of a packet that is known to have arrived.
     arrived: u32,
     cache: Option<Cache>,
-    /// When a reading must end.
+    /// The deadline for long reads.
     reading_ends: Instant,
-    /// The same while one goes on. Consoles and the power have no such end.
+    /// The deadline of the read in progress. Console and power commands have none.
     end: Option<Instant>,
 }
 
@@ -69,9 +69,9 @@ struct Batch {
     tags: BTreeMap<u8, (usize, u32)>,
     /// How many replies there were at the last pause without one.
     replies_before: usize,
-    /// The most that were under way at once.
+    /// The most that were in flight at once.
     widest: usize,
-    /// How many pauses have passed since the last answer.
+    /// How many pauses have passed since the last response.
     silences: u32,
     /// The highest number of a packet that was sent.
     highest: u32,
@@ -96,7 +96,7 @@ impl Session {
         })
     }
 
-    /// Reads something long, and lets it end in time with what it has.
+    /// Runs a long read, which returns partial results at the deadline.
     pub(super) fn in_time<T>(&mut self, read: impl FnOnce(&mut Self) -> T) -> T {
         self.end = Some(self.reading_ends);
         let result = read(self);
@@ -104,32 +104,32 @@ impl Session {
         result
     }
 
-    /// Sends a command that may arrive twice without harm, and returns the data of its answer.
+    /// Sends an idempotent command, and returns the data of its response.
     pub(super) fn call(&mut self, function: u8, command: u8, data: &[u8]) -> Result<Vec<u8>, CommandError> {
         self.ask(function, command, data)?.accepted()
     }
 
-    /// Sends a command that may arrive twice without harm, and returns its answer.
+    /// Sends an idempotent command, and returns its response.
     pub(super) fn ask(&mut self, function: u8, command: u8, data: &[u8]) -> Result<Reply, CommandError> {
         self.take_level()?;
         self.exchange_one(Request::new(function, command, data), true)
     }
 
-    /// Sends a command that must not arrive twice. If no answer comes, nobody knows whether it was carried out.
+    /// Sends a command at most once. Without a response, its outcome is unknown.
     pub(super) fn call_once(&mut self, function: u8, command: u8, data: &[u8]) -> Result<Vec<u8>, CommandError> {
         self.take_level()?;
         self.exchange_one(Request::new(function, command, data), false)?.accepted()
     }
 
-    /// Sends a packet without waiting for an answer.
+    /// Sends a packet without waiting for a response.
     pub(super) fn post(&mut self, kind: u8, payload: &[u8]) -> Result<(), CommandError> {
         self.link.send(kind, payload)?;
-        // Nothing will tell, and its number must not be used again.
+        // No response will confirm this packet, and its sequence number must not be reused.
         self.arrived = self.link.sequence;
         Ok(())
     }
 
-    /// Sends a command without waiting for its answer.
+    /// Sends a command without waiting for its response.
     pub(super) fn post_command(&mut self, function: u8, command: u8) -> Result<(), CommandError> {
         let tag = self.take_tag();
         self.post(MESSAGE, &Request::new(function, command, &[]).encode(tag))
@@ -151,7 +151,7 @@ impl Session {
         self.exchange(&[request], repeats)?.pop().ok_or_else(CommandError::cut_short)
     }
 
-    /// Sends requests and returns their answers. `repeats` sends them again if none comes.
+    /// Sends requests and returns their responses. `repeats` sends them again if none comes.
     fn exchange(&mut self, requests: &[Request], repeats: bool) -> Result<Vec<Reply>, CommandError> {
         let mut batch = Batch { unsent: (0..requests.len()).collect(), ..Batch::default() };
         let mut answered = Instant::now();
@@ -190,7 +190,7 @@ impl Session {
         Ok(batch.replies.into_values().collect())
     }
 
-    /// Sends as many requests as may be under way: one, while the BMC is silent.
+    /// Sends as many requests as may be in flight: one, while the BMC is silent.
     fn send_more(&mut self, requests: &[Request], batch: &mut Batch) -> Result<(), CommandError> {
         while let Some((&index, request)) = batch.unsent.front().and_then(|index| Some((index, requests.get(*index)?)))
         {
@@ -215,7 +215,7 @@ impl Session {
         tag
     }
 
-    /// Waits for the answer to a request that has none yet; none if the time is up.
+    /// Waits for the response to a request that has none yet; none on timeout.
     fn receive(&mut self, requests: &[Request], batch: &mut Batch, until: Instant) -> Option<(usize, Reply)> {
         loop {
             let message = self.link.receive(until)?;
@@ -244,7 +244,7 @@ impl Session {
         }
     }
 
-    /// Prepares to send again what is under way, after a pause without an answer.
+    /// Prepares to retransmit the requests in flight after a timeout.
     fn recover(&mut self, requests: &[Request], batch: &mut Batch) -> Result<(), CommandError> {
         batch.silences += 1;
         let lost = std::mem::take(&mut batch.under_way);

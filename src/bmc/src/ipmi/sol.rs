@@ -39,7 +39,7 @@ const TEXT_BYTES: (usize, usize) = (8, 128);
 /// After how long a packet is sent again, and how often.
 const AGAIN_AFTER: Duration = Duration::from_millis(500);
 const TRIES_MAX: u32 = 12;
-/// A BMC ends a session after half a minute or a minute without a command, and the console's own packets are none.
+/// A BMC closes a session after 30 to 60 seconds without a command. SOL packets do not count as commands.
 const ASK_EVERY: Duration = Duration::from_secs(10);
 const SILENT_AFTER: Duration = Duration::from_secs(40);
 
@@ -48,7 +48,7 @@ const SILENT_AFTER: Duration = Duration::from_secs(40);
 struct Typed {
     number: u8,
     text: Vec<u8>,
-    /// How often it was sent again without an answer.
+    /// How often it was sent again without a response.
     tries: u32,
     /// How often the BMC has answered that it takes none of it.
     refusals: u32,
@@ -61,15 +61,15 @@ struct Typed {
 pub(crate) fn relay(session: &mut Session, input: BorrowedFd<'_>, output: &mut dyn Write) -> Result<(), CommandError> {
     let room = activate(session)?;
     let ended = exchange(session, room, input, output);
-    // If it was taken by somebody else, it is theirs.
+    // If another session has taken over the console, it must stay active.
     if ended.is_ok() {
         let _ = session.ask(APP, DEACTIVATE, &[CONSOLE, 1, 0, 0, 0, 0]);
     }
     ended
 }
 
-/// Opens the console, and returns how much text a packet takes. The manager before this one may not have closed it, and
-/// if an answer is lost, this session itself has it.
+/// Activates the console, and returns the maximum text size of a packet. It may be active already, for the previous
+/// manager or, after a lost response, for this session.
 fn activate(session: &mut Session) -> Result<usize, CommandError> {
     let mut answer = session.ask(APP, ACTIVATE, &WANTED)?;
     for _ in 0..ACTIVATIONS_MAX {
@@ -133,7 +133,7 @@ fn exchange(
                 (typed.tries, typed.refusals) = (0, if accepted == 0 { typed.refusals + 1 } else { 0 });
                 has_told &= accepted == 0;
                 if let Some(why) = why_dropped(&typed, *state) {
-                    // Kept for later, it would be typed into whatever runs then.
+                    // Buffered input would reach whichever program runs later.
                     typed.text.clear();
                     if !std::mem::replace(&mut has_told, true) {
                         write(output, format!("\r\n[{why}]\r\n").as_bytes())?;

@@ -67,15 +67,15 @@ impl Class {
         (words.to_owned(), state)
     }
 
-    /// Returns how a part is whose sensor has these bits set, and the words for them. `shows` has those that it can
-    /// set.
+    /// Returns the state and the descriptions for these asserted bits. `shows` is the mask of the bits that the sensor
+    /// supports.
     pub(super) fn judge(self, bits: u16, shows: u16) -> (State, Vec<String>) {
         let good = State::Rated(Severity::Good);
         let numbers = if self.reading == THRESHOLD { 0..LIMITS.len() as u8 } else { 0..15 };
         let (mut words, states): (Vec<_>, Vec<_>) =
             numbers.filter(|number| bits >> number & 1 == 1).map(|number| self.state(number)).unzip();
         if self.reading == THRESHOLD {
-            // Whatever is beyond a limit is beyond the milder ones, too.
+            // A reading that crosses a threshold also crosses the less severe ones.
             words.drain(..words.len().saturating_sub(1));
         }
         words.dedup();

@@ -34,9 +34,9 @@ struct Fake {
     loses: Option<usize>,
     /// The packets of a session that it has no room for, counted from 1.
     drops: std::ops::Range<usize>,
-    /// Whether the network sends each answer again, just before the one that has the same tag.
+    /// Whether the network sends each response again, just before the one that has the same tag.
     is_echoed: bool,
-    /// The statuses of its next answers.
+    /// The statuses of its next responses.
     statuses: Vec<u8>,
     /// The level that the session has taken.
     taken: u8,
@@ -249,7 +249,7 @@ fn run(arguments: &[String], variable: impl Fn(&str) -> Option<String>) -> Resul
 }
 
 #[test]
-fn power_is_switched_with_either_cipher_suite_and_any_password() {
+fn power_control_works_with_either_cipher_suite_and_any_password() {
     for authentications in [&[3_u8][..], &[1], &[1, 3]] {
         let (port, fake) = Fake { authentications, ..Fake::default() }.start();
         for (line, answer) in [
@@ -290,10 +290,10 @@ fn the_next_boot_device_is_set_and_shown() {
 }
 
 #[test]
-fn a_controller_may_lose_packets_be_busy_and_refuse_the_highest_level() {
+fn packet_loss_a_busy_bmc_and_a_denied_privilege_level_are_tolerated() {
     let (port, fake) = Fake { loses: Some(3), statuses: vec![0xc0, 0xd2, 0xcf], level: 3, ..Fake::default() }.start();
     assert_eq!(ask(port, "power"), said("off"));
-    // The answer to a command that must not be repeated may be the one that is lost.
+    // The response to a command that must not be repeated may be the one that is lost.
     let switched = ask(port, "power on");
     assert!(switched == said("on") || matches!(switched, Err(CommandError::Unreachable(_))), "{switched:?}");
     let sent = fake.lock().expect("whole").got.iter().filter(|command| **command == (0, 2)).count();
@@ -301,7 +301,7 @@ fn a_controller_may_lose_packets_be_busy_and_refuse_the_highest_level() {
 }
 
 #[test]
-fn a_wrong_password_and_a_silent_controller_are_told_apart() {
+fn a_wrong_password_is_distinguished_from_an_unresponsive_bmc() {
     let (port, _fake) = Fake::default().start();
     assert_eq!(ask_as(port, "other", "power"), Err(CommandError::Login));
     let refused = ask_as(port, "more than twenty characters", "power").expect_err("IPMI cannot take it");
@@ -366,7 +366,7 @@ fn the_algorithms_of_the_bmc_are_accepted_unless_they_are_weaker() {
 }
 
 #[test]
-fn an_operator_gets_in_however_the_highest_level_is_refused() {
+fn login_falls_back_to_the_operator_level() {
     for too_high in [0, 0x09, 0x0d] {
         let (port, _fake) = Fake { level: 3, too_high, ..Fake::default() }.start();
         assert_eq!(ask(port, "power on"), said("on"), "{too_high:#x}");
@@ -387,7 +387,7 @@ fn a_wrong_key_is_not_called_a_wrong_password() {
 }
 
 #[test]
-fn many_requests_get_their_own_answers_whatever_is_lost() {
+fn pipelined_responses_match_their_requests_despite_packet_loss() {
     let requests: Vec<_> = (0..100).map(|number| Request::new(SENSOR, 0x2d, &[number])).collect();
     for fake in [
         Fake { is_echoed: true, ..Fake::default() },

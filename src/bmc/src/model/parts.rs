@@ -36,14 +36,14 @@ pub(crate) enum Quantity {
     Other,
 }
 
-/// How a part is.
+/// The state of a component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
     /// The BMC reports the component's health.
     Rated(Severity),
     /// The BMC reports no health, so a reading is compared with its thresholds.
     Unrated,
-    /// Its place is empty.
+    /// The slot is empty.
     Absent,
     /// The component has no power, as when the machine is off.
     Off,
@@ -53,7 +53,7 @@ pub(crate) enum State {
     Unreadable,
 }
 
-/// The readings at which a part is no longer well, in the unit of the reading.
+/// The thresholds of a sensor, in the unit of its reading.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Limits {
     pub(crate) low_critical: Option<f64>,
@@ -90,9 +90,9 @@ pub(crate) struct Part {
     pub(crate) unit: String,
     pub(crate) limits: Limits,
     pub(crate) state: State,
-    /// Its state in words, such as `present` and `input lost`. Beside a reading they are shown only if it is not well.
+    /// Its state in words, such as `present` and `input lost`. Beside a reading they are shown only if it is unhealthy.
     pub(crate) words: Vec<String>,
-    /// How bad the BMC calls it although it is absent or not in use. That may be left over, so it is only a hint.
+    /// The severity that the BMC reports for an absent or unused component. It may be stale, so it is only a hint.
     pub(crate) mark: Option<Severity>,
     /// Its serial number, which identifies a part that the BMC lists in several places.
     pub(crate) serial: Option<Fact>,
@@ -136,7 +136,7 @@ impl Part {
         self.reading.filter(|reading| is_working && reading.is_finite()).map(|reading| rounded(reading, 3))
     }
 
-    /// Returns how well it is; none if nothing is known. What is absent, off or not in use has not failed.
+    /// Returns the health; `None` if it is unknown. An absent, unpowered or unused component has not failed.
     pub(crate) fn severity(&self) -> Option<Severity> {
         match self.state {
             State::Rated(severity) => Some(severity),
@@ -187,7 +187,7 @@ impl Part {
         Line::Item { text: self.line(), value }
     }
 
-    /// Returns the words that are shown. Beside a reading, they matter only if the part is not well.
+    /// Returns the words that are shown. Beside a reading, they matter only if the part is unhealthy.
     fn detail(&self) -> Option<String> {
         let is_shown = self.value().is_none() || self.severity() > Some(Severity::Good);
         let words: Vec<_> = self.words.iter().map(|words| one_line(words)).collect();

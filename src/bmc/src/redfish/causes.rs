@@ -7,7 +7,7 @@ use super::tree::Tree;
 use super::{health, inventory, part, sensors};
 use crate::model::{Kind, Part, SensorReport, Severity, State};
 
-/// More marked places than this are a habit of the firmware.
+/// If more slots than this are marked as bad, the marks are a firmware quirk.
 const SUSPECTS_MAX: usize = 3;
 
 /// Reads the components that the usual resources leave out, or describe a second time.
@@ -98,7 +98,7 @@ fn read_card(card: Document<'_>) -> Part {
     }
 }
 
-/// Returns words for the parts that are absent or not in use, and that the BMC calls as bad as a verdict.
+/// Describes the absent or unused components whose reported severity is as bad as a verdict.
 ///
 /// Firmware marks the bay of a removed fan like this, but also bays that were always empty, so they are not reported as
 /// failed.

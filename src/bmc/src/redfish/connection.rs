@@ -81,7 +81,7 @@ impl Connection {
         }
     }
 
-    /// Reads the answer to a request that the other side did not take to its end.
+    /// Reads the response to a request that the other side did not take to its end.
     pub(super) fn early_answer(&mut self, timeout: Duration) -> io::Result<Answer> {
         let tls = self.stream.get_mut();
         tls.sock.until = Instant::now() + timeout;
@@ -92,17 +92,17 @@ impl Connection {
         Answer::read(&mut BufReader::new(tls.conn.reader()))
     }
 
-    /// Sends a request and returns its answer.
+    /// Sends a request and returns its response.
     pub(super) fn exchange(&mut self, request: &[u8], timeout: Duration) -> io::Result<Answer> {
         let tls = self.stream.get_mut();
         tls.sock.until = Instant::now() + timeout;
-        // Everything that is waiting in the system when this process dies must die with it: the next manager may
-        // already act when the network recovers.
+        // The kernel must discard unsent data when this process dies, because another manager may have taken over by
+        // the time the network recovers.
         rustix::net::sockopt::set_socket_linger(&tls.sock.socket, Some(Duration::ZERO))?;
         tls.write_all(request)?;
         tls.flush()?;
         let answer = Answer::read(&mut self.stream)?;
-        // Nothing is waiting, so the connection may end politely.
+        // There is no unsent data, so the connection may close gracefully.
         rustix::net::sockopt::set_socket_linger(&self.stream.get_ref().sock.socket, None)?;
         Ok(answer)
     }
@@ -128,7 +128,7 @@ fn is_pin_of(pin: &str, certificate: &[u8]) -> bool {
     })
 }
 
-/// Connects and agrees on keys. Returns the certificate that the other side has proved to own.
+/// Connects and performs the TLS handshake. Returns the certificate whose key the server has proved to own.
 fn shake_hands(access: &Access, offer: &mut Offer, timeout: Duration) -> Result<(Stream, Vec<u8>), CommandError> {
     let mut outcome = agree(access, *offer, timeout)?;
     // A short key shows only when its signature cannot be checked, or when it cannot make the one that was asked for.
@@ -160,7 +160,7 @@ fn agree(access: &Access, offer: Offer, timeout: Duration) -> Result<Result<Stre
                 continue;
             }
         };
-        // Requests are small, and each waits for its answer.
+        // Requests are small, and each waits for its response.
         let _ = socket.set_nodelay(true);
         let socket = Bounded { socket, until: Instant::now() + timeout };
         let config = Arc::new(config(offer).map_err(refused)?);
@@ -191,7 +191,7 @@ fn config(offer: Offer) -> Result<ClientConfig, TlsError> {
     Ok(config)
 }
 
-/// Explains why no keys were agreed on, and what helps.
+/// Explains why the TLS handshake failed, and how to fix it.
 fn refused(error: TlsError) -> CommandError {
     let what = match error {
         TlsError::InvalidMessage(_) => {

@@ -43,7 +43,7 @@ pub(super) trait Fields {
         self.links(place).into_iter().any(|link| bare(link) == bare(path))
     }
 
-    /// Returns whether this is a machine of that manufacturer, which is given in small letters.
+    /// Returns whether this is a machine of that manufacturer, which is given in lowercase.
     fn is_made_by(&self, maker: &str) -> bool {
         let extensions = self.at("/Oem").and_then(Value::as_object).into_iter().flat_map(|oem| oem.keys());
         let mut names = extensions.map(String::as_str).chain(self.text("/Manufacturer"));

@@ -126,7 +126,7 @@ pub(super) fn chassis<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Document<'a
     }
     rest.sort_by_key(|chassis| is_small(*chassis));
     own.extend(rest);
-    // A link that leads nowhere is common, and no loss if the machine is found from the other side.
+    // Dangling links are common, and harmless if the chassis links back to the system.
     tree.report(gaps.into_iter().filter(|gap| gap.error.is_some() || own.is_empty() && !links.is_empty()));
     if system.has_neighbours() && !all.is_empty() && own.is_empty() {
         tree.lacks("sensors: no chassis names this system");

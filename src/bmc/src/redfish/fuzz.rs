@@ -20,7 +20,7 @@ const SYSTEM: &str = "/redfish/v1/Systems/1";
 /// How deep a field may lie. The parser of JSON has such a limit, too.
 const DEPTH_MAX: usize = 20;
 
-/// Takes the bytes for an answer of HTTP.
+/// Treats the bytes as a response of HTTP.
 pub fn redfish_http(mut bytes: &[u8]) {
     let variable = |name: &str| ["BMC_HOST", "BMC_PASSWORD"].contains(&name).then(|| "bmc".to_owned());
     let (Ok(answer), Ok(access)) = (Answer::read(&mut bytes), Access::read(variable)) else { return };
@@ -34,7 +34,7 @@ pub fn redfish_http(mut bytes: &[u8]) {
     }
 }
 
-/// Takes the bytes for a certificate, and their end for a signature.
+/// Treats the bytes as a certificate, and their end for a signature.
 pub fn redfish_certificate(bytes: &[u8]) {
     let algorithms = default_provider().signature_verification_algorithms;
     let verifier = OwnerOnly { algorithms, schemes: algorithms.supported_schemes() };
@@ -43,7 +43,7 @@ pub fn redfish_certificate(bytes: &[u8]) {
     }
 }
 
-/// Takes the bytes for all documents of a service.
+/// Treats the bytes as all documents of a service.
 ///
 /// Most changes to JSON only break its syntax. So here a line `@PATH` begins a document, and each other line has the
 /// place of a field and its value, such as `/Fans/0/Reading 900`.
@@ -76,7 +76,7 @@ pub fn redfish_documents(bytes: &[u8]) {
     unread(&gaps);
 }
 
-/// Takes the bytes for the documents of a recording, in the format of [`redfish_documents`].
+/// Treats the bytes as the documents of a recording, in the format of [`redfish_documents`].
 pub fn redfish_recording(bytes: &[u8]) {
     let variable = |name: &str| ["BMC_HOST", "BMC_PASSWORD"].contains(&name).then(|| "hush-bmc".to_owned());
     let access = Access::read(variable).expect("a host and a password suffice");

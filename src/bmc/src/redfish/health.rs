@@ -72,7 +72,7 @@ fn add_components<'a>(tree: &'a Tree, system: System<'a>, chassis: &[Document<'a
     }
 }
 
-/// Reads how well a BMC itself is. One that starts has not failed yet.
+/// Reads the health of the BMC itself. A BMC that is starting does not count as failed.
 fn read_controller(manager: Document<'_>) -> Option<Part> {
     let said = part::read(Kind::Chassis, &manager, "");
     let part = Part { name: format!("Controller {}", manager.id()), place: None, ..said };
@@ -83,7 +83,7 @@ fn read_controller(manager: Document<'_>) -> Option<Part> {
     Some(Part { state: State::Rated(severity.min(Severity::Warning)), words: vec!["starting".to_owned()], ..part })
 }
 
-/// Reads what is read of every node.
+/// Reads the components that are checked on every node.
 fn usual_parts<'a>(tree: &'a Tree, system: System<'a>, chassis: &[Document<'a>]) -> Vec<Part> {
     // The sensors come first: a slow BMC may have no time for more.
     let mut parts = sensors::read(tree, system, chassis);
@@ -137,7 +137,7 @@ fn add_words(parts: &mut Vec<Part>, name: &str, severity: Severity, text: String
     }
 }
 
-/// Reads processors, memory and disks. A summary that calls them well stands in for modules and disks if time is short.
+/// Reads processors, memory and disks. If time is short, a healthy summary replaces the modules and disks.
 fn inner_parts<'a>(tree: &'a Tree, system: Document<'a>, is_bad: bool) -> Vec<Part> {
     let link = |place| system.json.link(place);
     let members = |kind, link| tree.members(link).into_iter().map(move |member| part::read_member(kind, &member));

@@ -4,7 +4,7 @@ use std::io::{self, BufRead, ErrorKind, Read as _};
 
 use crate::CommandError;
 
-/// The longest head of an answer, and the longest body. Event logs are the longest.
+/// The longest head of a response, and the longest body. Event logs are the longest.
 const HEAD_BYTES_MAX: u64 = 64 * 1024;
 pub(super) const BODY_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// The most JSON values in a body. Parsed, each takes up to 700 bytes, however short its text is.
@@ -12,7 +12,7 @@ pub(super) const VALUES_MAX: usize = 250_000;
 /// The kind of error for a body that exceeds a limit.
 pub(super) const TOO_LARGE: ErrorKind = ErrorKind::FileTooLarge;
 
-/// An answer.
+/// A response.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Answer {
     pub(super) status: u16,
@@ -45,7 +45,7 @@ impl Answer {
         } else {
             answer.keeps_open = false;
             stream.by_ref().take(BODY_BYTES_MAX + 1).read_to_end(&mut answer.body).or_else(|error| {
-                // Many close without the farewell of TLS.
+                // Many BMCs close the connection without a TLS `close_notify`.
                 if error.kind() == ErrorKind::UnexpectedEof { Ok(0) } else { Err(error) }
             })?;
             if answer.body.len() as u64 > BODY_BYTES_MAX {

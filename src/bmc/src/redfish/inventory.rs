@@ -9,7 +9,7 @@ use crate::model::{Fact, Inventory, Mac, Uuid};
 
 /// Where iLO lists the cards of a chassis.
 pub(super) const HPE_DEVICES: &str = "/Oem/Hpe/Links/Devices";
-/// More processors than this are a wrong number.
+/// A higher processor count is implausible.
 const PROCESSORS_MAX: f64 = 1_024.0;
 
 fn fact(json: &Value, place: &str) -> Option<Fact> {
@@ -177,7 +177,7 @@ fn accelerator_cards<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Option<Fact>
 
 /// Returns whether a card is a GPU or another accelerator, and not the baseboard or a switch between several.
 fn is_accelerator<'a>(tree: &'a Tree, card: Document<'a>) -> bool {
-    /// The PCI vendor IDs of NVIDIA and of AMD's graphics. The display BMC of a BMC has neither.
+    /// The PCI vendor IDs of NVIDIA and of AMD's graphics. The display controller of a BMC has neither.
     const GPU_VENDORS: [&str; 2] = ["0x10de", "0x1002"];
     let words = ["/Name", "/Model", "/Location"].map(|place| plain(card.text(place).unwrap_or_default()));
     if words.iter().any(|text| ["baseboard", "switch", "retimer", "bridge"].iter().any(|word| text.contains(word))) {
@@ -274,7 +274,7 @@ fn macs_of_cards<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Mac> {
     let own = chassis(tree, system).into_iter().filter(|chassis| system.owns(*chassis));
     for card in own.flat_map(|chassis| tree.members(chassis.json.link("/NetworkAdapters"))) {
         let functions = tree.members(card.json.link("/NetworkDeviceFunctions"));
-        // A card that can be divided lists all its parts, also while it is not.
+        // A partitionable NIC lists all its functions, even while partitioning is disabled.
         let in_use = functions.iter().filter(|function| function.at("/DeviceEnabled") != Some(&Value::Bool(false)));
         macs.extend(in_use.filter_map(|function| address(function.at("/Ethernet")?)));
         if !functions.is_empty() {
@@ -292,7 +292,7 @@ fn macs_of_cards<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Mac> {
     macs
 }
 
-/// Returns whether an interface is the link between machine and BMC, over which nothing starts.
+/// Returns whether an interface is the host interface to the BMC, which is never used for network boot.
 fn leads_to_controller(interface: Document<'_>) -> bool {
     let mut names =
         [Some(interface.id()), interface.text("/Id"), interface.text("/Name")].into_iter().flatten().map(plain);

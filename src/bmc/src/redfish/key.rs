@@ -151,7 +151,7 @@ mod tests {
     cdJRUQeCfYNYTFcwuj1IHf7LfrpQjfZhsr2JDJWkuAjsv+fTyuJTxt6TFD1w4=";
 
     #[test]
-    fn a_short_key_in_an_old_certificate_proves_only_what_it_has_signed() {
+    fn signatures_of_a_short_key_in_an_old_certificate_are_verified() {
         let [certificate, signature] =
             [CERTIFICATE, SIGNATURE].map(|text| BASE64.decode(text.as_bytes()).expect("Base64"));
         let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;

@@ -17,7 +17,7 @@ const SLOW: Duration = Duration::from_secs(2);
 pub(super) struct Pace {
     width: usize,
     most: usize,
-    /// How long the first answer took, with its connection.
+    /// How long the first response took, with its connection.
     alone: Duration,
 }
 

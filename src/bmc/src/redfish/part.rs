@@ -15,7 +15,7 @@ pub(super) fn severity(word: Option<&str>) -> Option<Severity> {
     }
 }
 
-/// Returns how well something is with all that is in it.
+/// Returns the health of a resource, including its subcomponents.
 pub(super) fn rollup(json: &Value) -> Option<Severity> {
     let places = ["/Status/Health", "/Status/HealthRollup", "/Status/HealthRollUp"];
     places.into_iter().filter_map(|place| severity(json.text(place))).max()
@@ -78,7 +78,7 @@ pub(super) fn read(kind: Kind, json: &Value, unnamed: &str) -> Part {
 
 pub(super) const INPUT_LOST: &str = "input lost";
 
-/// Adds that the input of a supply is not right, unless nobody expects it to work. If it is called well, that is a
+/// Records an input fault of a power supply that is expected to work. If the BMC reports it as healthy, this is a
 /// warning.
 pub(super) fn with_bad_input(mut supply: Part, json: &Value, words: &str, severity: Severity) -> Part {
     supply.state = match supply.state {
@@ -95,7 +95,7 @@ pub(super) fn with_bad_input(mut supply: Part, json: &Value, words: &str, severi
 
 fn state(kind: Kind, state: Option<&str>, health: Option<Severity>) -> State {
     let rated = health.map_or(State::Unrated, State::Rated);
-    // Firmware takes a failed part out of service: then its state is the result of the failure, and no excuse.
+    // Firmware disables a failed component, so its state must not hide the failure.
     let is_broken = health > Some(Severity::Good) && kind != Kind::Sensor;
     match state.unwrap_or_default() {
         "Absent" => State::Absent,

@@ -13,7 +13,7 @@ use crate::{CommandError, printable};
 /// The reset types that restart a running node.
 const RESETS: [&str; 2] = ["ForceRestart", "PowerCycle"];
 
-/// Returns the kinds of reset for what is wanted, the best first. Shutting down never forces the machine: the button is
+/// Returns the reset types for what is wanted, the best first. Shutting down never forces the machine: the button is
 /// only pressed for a moment, which its operating system may ignore.
 const fn kinds_for(power: Power) -> &'static [&'static str] {
     match power {
@@ -62,13 +62,13 @@ pub(super) fn can_reset(machine: &mut Machine<'_>) -> Result<bool, CommandError>
     Ok(kinds.is_none_or(|kinds| RESETS.iter().any(|reset| kinds.iter().any(|kind| kind == reset))))
 }
 
-/// Sends a command for the power.
+/// Sends a power command.
 pub(super) fn switch(machine: &mut Machine<'_>, power: Power) -> Result<(), CommandError> {
     let system = machine.system()?;
     let known = kinds(&mut machine.service, system.document(), "ComputerSystem.Reset")?;
     let knows = |kind: &str| known.iter().flatten().any(|known| known == kind);
     let kind = match choose(kinds_for(power), known.as_deref()) {
-        // Beside `ForceOff`, this one asks the operating system. Alone, it is the only way to switch off.
+        // If `ForceOff` is also offered, this type requests an OS shutdown. Otherwise it is the only way to power off.
         Err(_) if knows("Off") && power == if knows("ForceOff") { Power::ShutDown } else { Power::Off } => "Off",
         kind => kind?,
     };
@@ -119,7 +119,7 @@ pub(super) fn kinds(
     Ok(parameter.map(|parameter| parameter.texts("/AllowableValues")).filter(|values| !values.is_empty()))
 }
 
-/// Returns the first kind of reset that is allowed.
+/// Returns the first reset type that is allowed.
 pub(super) fn choose(wanted: &[&'static str], known: Option<&[String]>) -> Result<&'static str, CommandError> {
     let Some(known) = known else { return Ok(wanted.first().copied().unwrap_or_default()) };
     wanted.iter().copied().find(|kind| known.iter().any(|known| known == kind)).ok_or_else(|| {

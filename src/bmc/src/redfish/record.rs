@@ -61,10 +61,11 @@ const PRIVATE: [&str; 25] = [
     "nodeid",
 ];
 /// The endings of the names of properties whose texts describe a product or a state, and neither a site nor a person.
-const HARMLESS: &str = "action actioninfo allowablevalues architecture class code context created date datetime description \
-    enabled etag family format health healthrollup id label led link manufacturer message messageargs method mode model name \
-    offset origin partnumber policy producer product protocol resolution revision severity slot socket state status string \
-    supported target technology time timestamp type types unit units uri use vendor version";
+const HARMLESS: &str = "action actioninfo allowablevalues architecture class code context created date datetime \
+    description enabled etag family format health healthrollup id label led link manufacturer message messageargs \
+    method mode model name offset origin partnumber policy producer product protocol resolution revision severity slot \
+    socket state status string supported target technology time timestamp type types unit units uri use vendor \
+    version";
 /// The objects that describe where a machine is, or who is responsible for it.
 const PERSONAL: [&str; 4] = ["postaladdress", "contacts", "physicaladdress", "placement"];
 /// Stands for a text that is not known to be harmless.
@@ -263,7 +264,8 @@ mod tests {
     #[test]
     fn only_the_texts_of_known_properties_are_kept() {
         let mut document = json!({
-            "Model": "R650", "Status": {"Health": "OK"}, "NTPServers": ["time.example.org"], "Passphrase": "open sesame",
+            "Model": "R650", "Status": {"Health": "OK"}, "NTPServers": ["time.example.org"],
+            "Passphrase": "open sesame",
             "ImageUri": "https://files/a.iso?token=abc", "Oem": {"Phone": "555 0100", "ServerName": "payroll"},
             "Location": {"PostalAddress": {"City": "Leeds", "Name": "Head office"}},
         });

@@ -3,8 +3,8 @@
 //! | resources | requests | when they are read |
 //! |---|---|---|
 //! | `Thermal` and `Power`, with arrays of readings | two | always |
-//! | `Sensors`, with a resource for each | up to several hundred | for what the arrays lack or get wrong; the rest if there is time |
-//! | `ThermalSubsystem` and `PowerSubsystem` | one for each fan and supply | if the arrays have none; leak detectors always |
+//! | `Sensors`, one resource each | up to hundreds | for what the arrays lack or get wrong; the rest if time allows |
+//! | `ThermalSubsystem`, `PowerSubsystem` | one per fan and supply | if the arrays have none; leak detectors always |
 
 use std::collections::{BTreeMap, BTreeSet};
 

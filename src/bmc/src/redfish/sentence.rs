@@ -20,7 +20,7 @@ const SUBJECTS: [&str; 0x2c] = [
     "Session Audit", "Version Change", "FRUState",
 ];
 
-/// Returns what happened, and how bad it is.
+/// Returns what happened, and its severity.
 ///
 /// `is_worded` means that the log's messages name the component and describe the change. Other logs name only a state,
 /// even when it ends.
@@ -173,8 +173,16 @@ mod tests {
     }
 
     #[test]
-    fn codes_have_words_and_the_end_of_a_fault_is_no_fault() {
-        let entry = |kind: &str, message: &str, code: &str, severity: &str| json!({ "SensorType": kind, "SensorNumber": 4, "Message": message, "EntryCode": code, "Severity": severity });
+    fn event_codes_are_described_and_a_cleared_fault_is_not_a_fault() {
+        let entry = |kind: &str, message: &str, code: &str, severity: &str| {
+            json!({
+                "SensorType": kind,
+                "SensorNumber": 4,
+                "Message": message,
+                "EntryCode": code,
+                "Severity": severity,
+            })
+        };
         let (good, bad) = (Severity::Good, Severity::Critical);
         for (entry, is_worded, text, severity) in [
             (entry("Memory", "0xA10001", "Assert", "OK"), false, "Memory sensor 4: uncorrectable error, 0xA10001", bad),

@@ -36,7 +36,7 @@ pub(super) struct Resource {
 }
 
 impl Resource {
-    /// Returns the document in an answer, if it has one.
+    /// Returns the document in a response, if it has one.
     pub(super) fn of(path: &str, answer: &Answer) -> Option<Self> {
         let body = String::from_utf8_lossy(&answer.body);
         let mut json = serde_json::from_str(body.trim_start_matches('\u{feff}')).ok().filter(Value::is_object)?;
@@ -115,7 +115,7 @@ impl Reply {
     }
 }
 
-/// Why there is no answer.
+/// Why there is no response.
 #[derive(derive_more::From)]
 enum Trouble {
     /// Nothing that can be understood came back, though the request may have arrived.
@@ -124,7 +124,7 @@ enum Trouble {
     Failed(CommandError),
 }
 
-/// Proof of a session, and the place to end it.
+/// The token of a session, and the path at which it is deleted.
 struct Session {
     token: String,
     path: Option<String>,
@@ -154,7 +154,7 @@ pub(super) struct Service<'a> {
     busy_since: Option<Instant>,
 }
 
-/// Returns why a document was not asked for.
+/// Returns why a document was not requested.
 pub(super) fn too_late() -> CommandError {
     CommandError::Unreachable("the BMC is too slow".to_owned())
 }
@@ -225,7 +225,7 @@ impl<'a> Service<'a> {
         has_time
     }
 
-    /// Returns how long the next answer of [`Self::read_some`] may take. What was read by then is printed, before the
+    /// Returns how long the next response of [`Self::read_some`] may take. What was read by then is printed, before the
     /// action is ended.
     fn time_left(&self) -> Duration {
         let timeouts = self.access.timeouts;
@@ -269,7 +269,7 @@ impl<'a> Service<'a> {
         }
         for (path, looks_overrun) in again {
             let found = self.read_alone(path);
-            // If it fails alone, too, the company was not the reason.
+            // If the request also fails alone, concurrency was not the cause.
             if looks_overrun && found.is_ok() {
                 pace.limit(1);
             }
@@ -353,14 +353,14 @@ impl<'a> Service<'a> {
         }
     }
 
-    /// Sends a command. It is not repeated without an answer, because it may have been carried out.
+    /// Sends a command. It is not repeated without a response, because it may have been carried out.
     pub(super) fn post(&mut self, path: &str, body: &Value) -> Result<Reply, CommandError> {
         self.change(path, Call { method: "POST", body: Some(body), ..Call::GET })
     }
 
     /// Changes a document that was just read.
     pub(super) fn patch(&mut self, resource: &Resource, body: &Value) -> Result<Reply, CommandError> {
-        // Some services refuse their own version, some want it without the mark of a weak one, some take only `*`.
+        // Some services reject their own ETag, some require it without the weak prefix `W/`, and some accept only `*`.
         let version = resource.version.as_deref();
         let strong = version.and_then(|version| version.strip_prefix("W/"));
         let call = |version| Call { method: "PATCH", body: Some(body), version, ..Call::GET };
@@ -438,7 +438,7 @@ impl<'a> Service<'a> {
             match answer.status {
                 401 | 403 => return Err(self.turned_away(&answer, answer.status == 401).into()),
                 307 | 308 => {}
-                // These turn a change into a question.
+                // These redirects would turn a write into a GET.
                 301..=303 if call.method == "GET" => {}
                 _ => return Ok(answer),
             }
@@ -623,7 +623,7 @@ fn logout_on_signal(access: &Access, mut offer: Offer, token: &str, path: &str) 
     })
 }
 
-/// Returns the document in an answer, or that there is none; none if the answer says neither.
+/// Returns the document in a response, or that there is none; none if the response says neither.
 fn found(path: &str, answer: &Answer) -> Option<Option<Resource>> {
     let is_missing = matches!(answer.status, 204 | 400 | 404 | 405 | 410 | 501) && !mentions(answer, "SessionLimit");
     if is_missing {
@@ -635,7 +635,7 @@ fn found(path: &str, answer: &Answer) -> Option<Option<Resource>> {
         .or_else(|| (answer.status == 200 && mentions(answer, "ResourceMissing")).then_some(None))
 }
 
-/// Returns whether a list is asked for with its members. If that fails, it is asked for without.
+/// Returns whether a list is requested with its members. If that fails, it is requested without.
 fn is_expanded(path: &str) -> bool {
     path.contains("?$expand=")
 }

@@ -109,7 +109,7 @@ fn redfish_has_the_same_commands_and_output_as_ipmi() {
 }
 
 #[test]
-fn a_mode_that_the_controller_does_not_show_is_not_promised() {
+fn a_boot_mode_that_the_bmc_does_not_report_is_not_confirmed() {
     let fake = Fake::good();
     fake.state().edit(SYSTEM, "/Boot", json!({ "BootSourceOverrideEnabled": "Disabled" }));
     let doubt = "hd\nthe BMC shows no boot mode, so that may not be set";
@@ -384,7 +384,7 @@ fn a_restarting_bmc_need_not_respond() {
 
 /// Quirk 10.
 #[test]
-fn the_state_is_that_of_the_system_and_power_is_no_health() {
+fn the_power_state_comes_from_the_system_and_does_not_imply_health() {
     let fake = Fake::good();
     assert_eq!(fake.state().documents["/redfish/v1/Chassis/1U"]["PowerState"], "On");
     assert_eq!(ask(&fake, "power"), said("off"));
@@ -455,7 +455,8 @@ fn a_recording_has_no_identifiers_and_gives_the_same_answers() {
     let fake = Fake::good();
     let system = json!({
         "Image": "smb://bob:sesame@files.acme/a", "Oem": { "192.0.2.9": "AABBCC001122 at 192.0.2.8:443" },
-        "PowerState": "On", "Model": "R7", "SerialNumber": "CZ2041XY", "HostName": "db7.example.org", "BiosVersion": "2.1.0.4",
+        "PowerState": "On", "Model": "R7", "SerialNumber": "CZ2041XY", "HostName": "db7.example.org",
+        "BiosVersion": "2.1.0.4",
         "Description": "cz2041xy at 192.0.2.77, NIC AA:BB:CC:00:11:22", "Memory": machines::link("CZ2041XY/Memory"),
         "Hosts": { "192.0.2.33": 1 },
     });

@@ -31,7 +31,7 @@ pub(super) struct Gap {
     what: String,
     /// None if the service does not have it.
     pub(super) error: Option<CommandError>,
-    /// Whether it was not asked for, to save time.
+    /// Whether it was not requested, to save time.
     pub(super) is_skipped: bool,
 }
 
@@ -71,7 +71,7 @@ pub(super) struct Budget {
     pub(super) began: Instant,
     /// With a BMC that answers in a fifteenth of it. A slower one gets up to three times as much.
     pub(super) usual: Duration,
-    /// How long the first answer took, with its connection.
+    /// How long the first response took, with its connection.
     pub(super) alone: Duration,
 }
 
@@ -113,7 +113,7 @@ impl Tree {
                 return (result, gaps);
             }
             wanted.sort_by_key(|(need, _)| *need);
-            // Extras would hold up the others at a BMC that answers in turn.
+            // Optional requests would delay the others on a BMC that handles requests serially.
             if (self.widest < 3 || self.is_uneven()) && wanted.iter().any(|(need, _)| *need < Need::IfTime) {
                 wanted.retain(|(need, _)| *need < Need::IfTime);
             }
@@ -145,7 +145,7 @@ impl Tree {
         Err(CommandError::Refused(format!("the BMC's responses are too large: the limit for one command is {limits}")))
     }
 
-    /// Takes a step that a reader can do without, as far as there is time. Links that lead nowhere are no loss in it.
+    /// Runs an optional step of a reader, as far as time allows. Dangling links in it are not reported.
     pub(super) fn if_time<T>(&self, what: &str, step: impl FnOnce() -> T) -> T {
         let before = self.wanted.borrow().len();
         let (result, gaps) = self.apart(step);
@@ -173,12 +173,13 @@ impl Tree {
             .is_none_or(|Budget { began, usual, .. }| began.elapsed() + next < (least * 15).clamp(usual, usual * 3))
     }
 
-    /// Reports that something is not asked for, to save time.
+    /// Reports that something is not requested, to save time.
     fn skips(&self, what: &str) {
         self.report([Gap { what: what.to_owned(), error: None, is_skipped: true }]);
     }
 
-    /// Returns none if a step has missed a document. Whoever decides by what is not there must wait for that.
+    /// Returns `None` if a step needed a resource that is not fetched yet, so that callers do not mistake it for an
+    /// absent one.
     pub(super) fn settled<T>(&self, step: impl FnOnce() -> T) -> Option<T> {
         let before = self.wanted.borrow().len();
         let result = step();

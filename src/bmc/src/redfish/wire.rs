@@ -78,7 +78,7 @@ pub(super) fn local(access: &Access, link: &str) -> Result<String, CommandError>
     }
 }
 
-/// Returns why the service refuses, in its own words if it has some.
+/// Returns why the service rejected a request, with its own message if there is one.
 pub(super) fn reason(access: &Access, answer: &Answer) -> String {
     match (own_words(access, answer), answer.status) {
         (Some(words), 403) => format!("the BMC user has insufficient privileges: {words}"),
@@ -129,7 +129,7 @@ pub(super) fn account_in(answer: &Answer) -> Option<String> {
     named.or_else(|| mentions(answer, "SWC1908").then(|| DELL_ATTRIBUTES.to_owned()))
 }
 
-/// Returns whether an answer has the name of a message.
+/// Returns whether a response has the name of a message.
 pub(super) fn mentions(answer: &Answer, name: &str) -> bool {
     answer.body.windows(name.len()).any(|window| window == name.as_bytes())
 }

@@ -1,4 +1,4 @@
-//! Requests that are sent exactly once, and whose answers the caller interprets.
+//! Requests that are sent exactly once, and whose responses the caller interprets.
 
 use std::io::Read;
 use std::time::Duration;
@@ -24,7 +24,7 @@ impl Service<'_> {
         self.session.is_some()
     }
 
-    /// Reads a path, whatever the status of the answer.
+    /// Reads a path, whatever the status of the response.
     pub(in crate::redfish) fn ask(&mut self, path: &str) -> Result<Answer, CommandError> {
         // The service may have closed an idle connection.
         let sent = match self.send(path, Call::GET) {
@@ -34,7 +34,7 @@ impl Service<'_> {
         answer_of(sent)?.ok_or_else(CommandError::silent)
     }
 
-    /// Sends a command. Without an answer, it may have been carried out.
+    /// Sends a command. Without a response, it may have been carried out.
     pub(in crate::redfish) fn begin(
         &mut self,
         path: &str,

@@ -13,7 +13,11 @@ fn add_bios(fake: &Fake) {
     });
     let settings = json!({ "SettingsObject": { "@odata.id": PENDING } });
     let entries = json!([
-        { "AttributeName": "BootMode", "Type": "Enumeration", "Value": [{ "ValueName": "Legacy" }, { "ValueName": "Uefi" }] },
+        {
+            "AttributeName": "BootMode",
+            "Type": "Enumeration",
+            "Value": [{ "ValueName": "Legacy" }, { "ValueName": "Uefi" }],
+        },
         { "AttributeName": "Delay", "Type": "Integer", "LowerBound": 0, "UpperBound": 60 },
         { "AttributeName": "Owner", "Type": "String", "MaxLength": 3 },
         { "AttributeName": "Cores", "Type": "Integer", "ReadOnly": true },
@@ -180,7 +184,12 @@ fn a_reboot_is_needed_only_for_a_current_value_that_differs() {
 
 #[test]
 fn both_spellings_are_accepted_and_the_shown_one_is_sent() {
-    let values = |words: [&str; 2]| json!([{ "ValueName": "0", "ValueDisplayName": words[0] }, { "ValueName": "1", "ValueDisplayName": words[1] }]);
+    let values = |words: [&str; 2]| {
+        json!([
+            { "ValueName": "0", "ValueDisplayName": words[0] },
+            { "ValueName": "1", "ValueDisplayName": words[1] },
+        ])
+    };
     let entries = json!([
         { "AttributeName": "Cache", "Value": values(["Off", "On"]) },
         { "AttributeName": "Ways", "Value": values(["1", "2"]) },

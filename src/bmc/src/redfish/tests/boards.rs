@@ -20,7 +20,13 @@ fn with_neighbour(fake: &Fake) -> Access {
 #[test]
 fn a_system_that_cannot_be_reset_is_a_board_of_the_only_one_that_can() {
     let fake = with_logs(&[("SEL", Some(1))]);
-    let gpu = json!({ "Id": "GPU_3", "Name": "Processor", "ProcessorType": "GPU", "Model": "G9", "Status": status("Enabled", "Critical") });
+    let gpu = json!({
+        "Id": "GPU_3",
+        "Name": "Processor",
+        "ProcessorType": "GPU",
+        "Model": "G9",
+        "Status": status("Enabled", "Critical"),
+    });
     let xid = json!({ "Created": "2025-01-01T00:00:00Z", "Message": "XID 79" });
     put(&fake, "Tray/EventLog", json!({ "Entries": put_all(&fake, "Tray/Entries", [xid]) }));
     put(&fake, "Tray/Logs", list(&["Tray/EventLog"]));
@@ -43,7 +49,7 @@ fn a_system_that_cannot_be_reset_is_a_board_of_the_only_one_that_can() {
 }
 
 #[test]
-fn a_card_of_no_system_is_shown_and_a_blade_of_no_system_is_named_as_not_read() {
+fn an_unassigned_card_is_shown_and_an_unassigned_blade_is_reported_as_not_read() {
     let fake = well();
     put(
         &fake,
@@ -60,7 +66,14 @@ fn a_card_of_no_system_is_shown_and_a_blade_of_no_system_is_named_as_not_read() 
 #[test]
 fn a_critical_card_is_named_once_although_the_system_is_ok() {
     let fake = well();
-    let card = |name, serial, health| json!({ "Id": "7", "Name": name, "SerialNumber": serial, "Status": status("Enabled", health) });
+    let card = |name, serial, health| {
+        json!({
+            "Id": "7",
+            "Name": name,
+            "SerialNumber": serial,
+            "Status": status("Enabled", health),
+        })
+    };
     in_chassis(
         &fake,
         "/NetworkAdapters",
@@ -84,7 +97,7 @@ fn a_supply_that_several_chassis_list_is_one_supply() {
 }
 
 #[test]
-fn a_dead_drive_and_a_bad_cache_say_what_and_where_they_are() {
+fn failed_drives_and_caches_are_reported_with_their_kind_and_location() {
     let fake = well();
     let place =
         json!({ "PartLocation": { "LocationType": "Bay", "ServiceLabel": "Bay=Unknown", "LocationOrdinalValue": 5 } });
@@ -99,7 +112,7 @@ fn a_dead_drive_and_a_bad_cache_say_what_and_where_they_are() {
 }
 
 #[test]
-fn a_verdict_overrules_a_threshold_and_states_are_no_readings() {
+fn reported_health_overrides_thresholds_and_discrete_states_are_not_readings() {
     let fake = well();
     let fine = status("Enabled", "OK");
     let power = json!({
@@ -138,7 +151,10 @@ fn the_board_of_the_bmc_has_neither_the_label_nor_a_mac_address_of_the_node() {
     put(
         &fake,
         "Managers/BMC",
-        json!({ "Links": { "ManagerInChassis": link("Chassis/1U") }, "HostInterfaces": put_all(&fake, "Hosts", hosts) }),
+        json!({
+            "Links": { "ManagerInChassis": link("Chassis/1U") },
+            "HostInterfaces": put_all(&fake, "Hosts", hosts),
+        }),
     );
     assert_eq!(ask(&fake, "inventory model,mac"), said("model: DPU\nmac: 02:00:00:00:00:01"));
 }
@@ -172,7 +188,12 @@ fn firmware_has_stable_names_and_leaves_out_old_images_and_neighbours() {
         ("Previous-1-6.0__NIC.1", json!({ "Name": "NIC", "Version": "6.0" })),
         (
             "5d08",
-            json!({ "Name": "Software Inventory", "Description": "BMC image", "Version": "2", "Status": { "State": "StandbySpare" } }),
+            json!({
+                "Name": "Software Inventory",
+                "Description": "BMC image",
+                "Version": "2",
+                "Status": { "State": "StandbySpare" },
+            }),
         ),
         ("437XR1138R2.BIOS", json!({ "Version": "1.6" })),
         ("Other.BIOS", json!({ "Version": "1.5" })),

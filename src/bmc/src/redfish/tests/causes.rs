@@ -88,7 +88,7 @@ fn an_empty_bay_marked_as_bad_is_only_a_hint() {
 }
 
 #[test]
-fn an_open_cover_and_an_unhealthy_controller_are_reported() {
+fn an_open_cover_and_an_unhealthy_bmc_are_reported() {
     let fake = well();
     in_chassis(&fake, "/PhysicalSecurity", json!({ "IntrusionSensor": "HardwareIntrusion" }));
     fake.state().edit("/redfish/v1/Managers/BMC", "/Status", status("Enabled", "Critical"));
@@ -97,7 +97,7 @@ fn an_open_cover_and_an_unhealthy_controller_are_reported() {
 }
 
 #[test]
-fn the_zero_of_a_thermometer_without_power_is_no_reading() {
+fn zero_from_an_unpowered_temperature_sensor_is_ignored() {
     let fake = well();
     let cold =
         json!([{ "Name": "A", "ReadingCelsius": 0 }, { "Name": "B", "ReadingCelsius": 0, "Oem": { "Hpe": {} } }]);
@@ -108,7 +108,12 @@ fn the_zero_of_a_thermometer_without_power_is_no_reading() {
 #[test]
 fn addresses_that_only_a_card_has_are_in_the_inventory() {
     let fake = well();
-    let functions = [("0a", true), ("0b", true), ("0c", false)].map(|(end, is_used)| json!({ "DeviceEnabled": is_used, "Ethernet": { "MACAddress": format!("02:00:00:00:00:{end}") } }));
+    let functions = [("0a", true), ("0b", true), ("0c", false)].map(|(end, is_used)| {
+        json!({
+            "DeviceEnabled": is_used,
+            "Ethernet": { "MACAddress": format!("02:00:00:00:00:{end}") },
+        })
+    });
     let card = json!({ "NetworkDeviceFunctions": put_all(&fake, "Fn", functions) });
     in_chassis(&fake, "/NetworkAdapters", put_all(&fake, "Cards", [card]));
     assert_eq!(ask(&fake, "inventory mac"), said("mac: 02:00:00:00:00:0a\nmac: 02:00:00:00:00:0b"));

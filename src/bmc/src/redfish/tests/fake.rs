@@ -40,7 +40,7 @@ impl Request {
     }
 }
 
-/// An answer: status, headers and body. Status 0 is silence.
+/// A response: status, headers and body. Status 0 is silence.
 pub(super) struct Reply(pub(super) u16, pub(super) Vec<(&'static str, String)>, pub(super) String);
 
 pub(super) fn status(status: u16) -> Option<Reply> {
@@ -266,7 +266,11 @@ fn documents() -> BTreeMap<String, Value> {
         (
             "Systems/437XR1138R2/LogServices/SEL/Entries",
             json!({
-                "Members": [{ "Created": "2026-01-02T03:04:05Z", "Message": "Fan\u{1b}[31m stopped", "Severity": "Critical" }],
+                "Members": [{
+                    "Created": "2026-01-02T03:04:05Z",
+                    "Message": "Fan\u{1b}[31m stopped",
+                    "Severity": "Critical",
+                }],
                 "Members@odata.nextLink": "/redfish/v1/older",
             }),
         ),

@@ -12,7 +12,12 @@ fn a_repeated_event_is_listed_at_its_last_occurrence() {
     let again = json!({ "Hpe": { "Count": 2, "Updated": "2026-03-01T00:00:00Z" } });
     let entries = [
         json!({ "Id": "1", "Created": "2026-01-01T00:00:00Z", "Message": "Back", "Oem": again }),
-        json!({ "Id": "2", "Created": "2026-02-01T00:00:00Z", "Message": "Gone", "Oem": { "Hpe": { "Repaired": true } } }),
+        json!({
+            "Id": "2",
+            "Created": "2026-02-01T00:00:00Z",
+            "Message": "Gone",
+            "Oem": { "Hpe": { "Repaired": true } },
+        }),
     ];
     put_all(&fake, "Logs/IML/Entries", entries);
     let lines = "2026-02-01T00:00:00Z Gone (repaired)\n2026-03-01T00:00:00Z Back (2 times, first 2026-01-01T00:00:00Z)";
@@ -20,7 +25,7 @@ fn a_repeated_event_is_listed_at_its_last_occurrence() {
 }
 
 #[test]
-fn an_entry_without_words_gets_the_sensor_of_its_copy() {
+fn an_entry_without_a_message_uses_the_sensor_of_its_copy() {
     let fake = with_logs(&[("SEL", Some(0)), ("EventLog", Some(0))]);
     let mut entry = json!({ "Id": "7", "Created": "2026-01-01T00:00:00Z", "Message": "Acme.0.1" });
     put(&fake, "Logs/EventLog/Entries", json!({ "Members": [entry] }));
@@ -30,7 +35,7 @@ fn an_entry_without_words_gets_the_sensor_of_its_copy() {
 }
 
 #[test]
-fn clearing_twice_leaves_the_controllers_own_log_alone() {
+fn clearing_twice_preserves_the_internal_log_of_the_bmc() {
     let fake = well();
     let logs = ["Managers/BMC/Logs/SEL", "Managers/BMC/Logs/EventLog"];
     put(&fake, &format!("{OWN}/LogServices"), list(&logs));

@@ -60,7 +60,7 @@ fn heated(fake: &Fake, id: &str, mut chassis: Value) {
 }
 
 #[test]
-fn a_machine_has_the_chassis_that_name_it_and_not_those_of_its_neighbour() {
+fn a_node_owns_only_the_chassis_that_link_to_it() {
     let fake = well();
     put(&fake, "Systems", list(&["Systems/Left", "Systems/Right"]));
     put(&fake, "Systems/Left", json!({ "Links": { "Chassis": [link("Chassis/Gone")] } }));
@@ -81,7 +81,7 @@ fn a_machine_has_the_chassis_that_name_it_and_not_those_of_its_neighbour() {
 }
 
 #[test]
-fn a_failed_supply_has_its_bay_and_what_is_off_has_not_failed() {
+fn a_failed_supply_shows_its_bay_and_unpowered_parts_are_not_failures() {
     let fake = well();
     let supply = |bay: u8, status: Value| {
         json!({ "Name": "Supply", "PowerOutputWatts": 5, "LastPowerOutputWatts": 9, "Status": status,
@@ -124,7 +124,7 @@ fn newer_documents_have_supplies_fans_and_leaks_and_correct_the_older_ones() {
 }
 
 #[test]
-fn sensors_that_are_called_after_their_part_all_show_and_fill_what_the_lists_lack() {
+fn sensors_named_after_their_component_are_all_shown_and_fill_missing_readings() {
     let fake = well();
     let listed = [json!({ "Name": "Rail Voltage Input", "ReadingVolts": 0 })];
     let total = [json!({ "Name": "Rail", "PowerConsumedWatts": 96 })];
@@ -158,7 +158,7 @@ fn a_failed_disk_counts_although_the_machine_says_ok() {
 }
 
 #[test]
-fn a_bad_verdict_gets_the_closest_cause() {
+fn a_bad_rollup_is_reported_with_its_closest_cause() {
     let fake = well();
     set(&fake, "/Status", status("Enabled", "Critical"));
     assert_eq!(ask(&fake, "health"), verdict("critical: System (critical)", 2));
@@ -203,11 +203,12 @@ fn the_log_with_the_events_is_shown_and_the_same_is_cleared() {
 }
 
 #[test]
-fn events_come_once_in_their_order_and_those_of_a_neighbour_have_its_name() {
+fn events_are_deduplicated_sorted_and_attributed_to_their_system() {
     let fake = with_logs(&[("SEL", Some(0))]);
     put(&fake, "Systems", list(&[OWN, "Systems/Other"]));
     let entry = |id: &str, origin: &str| {
-        json!({ "@odata.id": format!("/e/{id}"), "Id": id, "Created": "2026-01-01T00:00:00Z", "Message": format!("No. {id}"),
+        json!({ "@odata.id": format!("/e/{id}"), "Id": id, "Created": "2026-01-01T00:00:00Z",
+        "Message": format!("No. {id}"),
             "Links": { "OriginOfCondition": link(origin) } })
     };
     let page = json!({ "Members": [entry("10", "Chassis/Other/Sensors/1"), entry("9", OWN)], "Members@odata.count": 3,
@@ -221,7 +222,7 @@ fn events_come_once_in_their_order_and_those_of_a_neighbour_have_its_name() {
 }
 
 #[test]
-fn the_inventory_is_that_of_the_label_and_of_the_parts() {
+fn the_inventory_combines_the_chassis_label_and_the_components() {
     let fake = well();
     let chip = |kind: &str, model: &str| json!({ "ProcessorType": kind, "Model": model });
     let cards =
@@ -244,7 +245,7 @@ fn the_inventory_is_that_of_the_label_and_of_the_parts() {
 }
 
 #[test]
-fn devices_lights_and_buttons_have_the_words_of_the_machine() {
+fn boot_devices_leds_and_resets_use_the_values_that_the_bmc_supports() {
     let sent = |fake: &Fake, line: &str| {
         ask(fake, line).expect(line);
         fake.state().got.pop().expect("a change")
@@ -272,7 +273,7 @@ fn devices_lights_and_buttons_have_the_words_of_the_machine() {
 }
 
 #[test]
-fn the_controller_of_an_enclosure_has_sensors_but_no_power() {
+fn the_bmc_of_an_enclosure_has_sensors_but_no_power_control() {
     let fake = well();
     fake.state().documents.remove("/redfish/v1/Systems");
     put(&fake, "", json!({ "Chassis": link("Chassis") }));

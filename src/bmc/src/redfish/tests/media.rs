@@ -96,7 +96,7 @@ fn the_next_drive_is_tried_after_a_refusal_even_if_it_shows_a_placeholder() {
 }
 
 #[test]
-fn an_insertion_is_repeated_after_a_refusal_that_passes() {
+fn an_insertion_is_retried_after_a_transient_error() {
     let mut refusals = vec![status(500), error("iLO.2.14.UnableToModifyDuringSystemPOST")];
     let fake = service(&actions(), move |request, state| {
         if request.path != "/insert" {

@@ -29,7 +29,7 @@ fn answer(status: u16, body: &Value) -> Option<Reply> {
 }
 
 #[test]
-fn a_list_comes_with_its_members_or_else_each_document_is_read_once() {
+fn a_collection_is_expanded_or_each_resource_is_read_once() {
     for refusal in [None, Some(400), Some(500), Some(501)] {
         let fake = many(move |request, state| {
             let members = (0..COUNT).map(|at| state.documents.get(&format!("/redfish/v1/S/{at}")));
@@ -110,7 +110,7 @@ fn a_refusal_includes_the_message_of_the_bmc() {
 }
 
 #[test]
-fn answers_are_asked_for_without_compression() {
+fn responses_are_requested_without_compression() {
     let fake = Fake::start(
         |request, _| if request.header("accept-encoding") == Some("identity") { None } else { status(406) },
     );

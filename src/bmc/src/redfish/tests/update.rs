@@ -14,7 +14,7 @@ const BIOS: &str = "/firmware/BIOS";
 const PUSH: &str = "/upload";
 const TASK: &str = "/tasks/1";
 
-/// A BMC whose answer to an update, and to each later request, a test chooses.
+/// A BMC whose response to an update, and to each later request, a test chooses.
 struct Updater {
     fake: Fake,
     /// The bodies of the updates.
@@ -196,7 +196,7 @@ fn an_update_is_followed_through_a_restart_that_reuses_the_id_of_its_task() {
 }
 
 #[test]
-fn an_update_that_is_lost_from_sight_is_unknown_and_is_not_sent_again() {
+fn an_untraceable_update_has_an_unknown_outcome_and_is_not_resent() {
     for later in [404, 503] {
         let updater = Updater::start(
             |_, _| document(202, &task("Running")),
@@ -230,7 +230,10 @@ fn lenovo_hands_over_to_a_job_and_lists_the_version_as_pending() {
 
 #[test]
 fn the_tasks_of_dell_and_supermicro_are_found() {
-    let accepted = json!({ "Accepted": { "code": "Base.v1.Accepted", "@Message.ExtendedInfo": [{ "MessageArgs": ["/redfish/v1/t"] }] } });
+    let accepted = json!({ "Accepted": {
+        "code": "Base.v1.Accepted",
+        "@Message.ExtendedInfo": [{ "MessageArgs": ["/redfish/v1/t"] }],
+    } });
     for (location, body, path) in [
         ("/tasks/JID_1", Value::Null, "/redfish/v1/Managers/iDRAC.Embedded.1/Oem/Dell/Jobs/JID_1"),
         ("/monitor", accepted, "/redfish/v1/t"),

@@ -89,7 +89,7 @@ pub(super) struct UpdateTask {
 }
 
 impl UpdateTask {
-    /// Finds the task in the answer that has accepted an update. A task monitor comes last, because reading one may
+    /// Finds the task in the response that has accepted an update. A task monitor comes last, because reading one may
     /// delete it.
     pub(super) fn named_in(answer: &Answer) -> Option<Self> {
         let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
@@ -121,7 +121,7 @@ impl UpdateTask {
         })
     }
 
-    /// Interprets an answer that is no task, as a task monitor gives.
+    /// Interprets a response that is no task, as a task monitor gives.
     fn interpret_status(&mut self, service: &Service<'_>, answer: &Answer) -> Result<Activity, CommandError> {
         let id = id_of(&self.path);
         match answer.status {
