@@ -436,13 +436,9 @@ line 3: this line is not a name, unlike the others; correct it, or skip it with 
         }
         assert_data_eq!(
             refusal("Dear Ann, here are the servers that we spoke of\n"),
-            str![[concat!(
-                r#"unrecognized inventory format. It begins with "Dear". Supported formats: Ansible (JSON, "#,
-                r#"YAML, INI), tables with a header, xlsx, records in JSON or YAML, Confluent dumps, "#,
-                r#"xCAT's lsdef -z, Slurm, Warewulf, Ironic, Metal3, MAAS, NetBox, /etc/hosts, "#,
-                r#"one name per line, ClusterShell and genders. Specify the format with --format, "#,
-                r#"the column of node names with --column 'NAME=node', or the list of records with --part PATH"#,
-            )]]
+            str![[
+                r#"unrecognized inventory format. It begins with "Dear". Supported formats: Ansible (JSON, YAML, INI), tables with a header, xlsx, records in JSON or YAML, Confluent dumps, xCAT's lsdef -z, Slurm, Warewulf, Ironic, Metal3, MAAS, NetBox, /etc/hosts, one name per line, ClusterShell and genders. Specify the format with --format, the column of node names with --column 'NAME=node', or the list of records with --part PATH"#
+            ]]
         );
         assert!(refusal("Asset,Owner\n17,ann\n").ends_with("--column 'NAME=node'. Columns: Asset, Owner"));
         assert!(!refusal("web01,root,hush\n").contains("hush"));
