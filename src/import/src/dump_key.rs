@@ -268,7 +268,8 @@ mod tests {
         r#"3byvBpftkh4hjASUjZ+3gN7t17BwIGxXtc0fOS+ISwWBKQcj7oYrvlPvyk5iJpFB!"#,
         r#"E5HGH0jsUZaVHxRDsnz3RVkbDKJdxD5bZZ9LwEMkfFU=", "#,
         r#""integritykey": "Y0ea1poJCyWCd+yPum+ZQZov+ySJgVEGV8lEzNEUjpc=!EIhYXlrViIhy0qqYuiR7Xg==!"#,
-        r#"hPXXSmyf2BGuWQjY1uQN5OCBDEkNS+huJWCIQyycRTtMA58w/6O2rR5Ms9FaOALKzfSNpODwPwZwo3LtvSKQDLrTz+pF5GtMuF2ClErsXqg=!"#,
+        r#"hPXXSmyf2BGuWQjY1uQN5OCBDEkNS+huJWCIQyycRTtMA58w/6O2rR5Ms9FaOALK"#,
+        r#"zfSNpODwPwZwo3LtvSKQDLrTz+pF5GtMuF2ClErsXqg=!"#,
         r#"vfOhGnuqjrtHZmCSXVpUoEYHEdaJT4LL1LcXrbkMFmw="}"#,
     );
     const OLDER: [&str; 2] = [
