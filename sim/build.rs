@@ -5,7 +5,7 @@ use std::path::Path;
 
 fn main() {
     let mut hash = 0xcbf2_9ce4_8422_2325;
-    for sources in ["../src", "src"] {
+    for sources in ["../src", "src", "devices/src"] {
         println!("cargo::rerun-if-changed={sources}");
         add(Path::new(sources), &mut hash);
     }

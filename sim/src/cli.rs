@@ -335,7 +335,10 @@ fn carry_out(command: Command) -> anyhow::Result<u8> {
             (Some(bug), None) => planted::look_again(Some(&bug)),
             (None, _) => Ok(selftest::run().max(planted::look_again(None)?)),
         },
-        Command::Model { model, without } => model::run(model.as_deref(), without.as_deref()),
+        Command::Model { model, without } => {
+            let has_passed = model::run(model.as_deref(), without.as_deref())?;
+            Ok(if has_passed { 0 } else { crate::check::Rule::OneManager.exit() })
+        }
         Command::Daemon { planted, guard, daemon } => netns::planted(&planted, guard, *daemon).map(|()| 0),
         Command::Mark { marks } => netns::mark::run(&marks).map(|()| 0),
         Command::Schema { of } => {

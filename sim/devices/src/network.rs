@@ -9,28 +9,28 @@ use std::sync::Arc;
 use collective_protocols::message::Channel;
 
 /// How long an end keeps a silent link, in nanoseconds. Equals `net::limits::IDLE_TIMEOUT`.
-pub(crate) const IDLE_TIMEOUT: u64 = 15_000_000_000;
+pub const IDLE_TIMEOUT: u64 = 15_000_000_000;
 
 /// The encoded bytes of one frame.
-pub(crate) type Frame = Arc<[u8]>;
+pub type Frame = Arc<[u8]>;
 
 /// The size of the IP and UDP headers, in bytes.
-pub(crate) const HEADER_BYTES: usize = 28;
+pub const HEADER_BYTES: usize = 28;
 /// The overhead of QUIC for a frame in a datagram, in bytes: its header, the frame's header, and the authentication
 /// tag.
-pub(crate) const SEAL_BYTES: usize = 40;
+pub const SEAL_BYTES: usize = 40;
 /// The size of the largest datagram that QUIC sends before it discovers a larger MTU, without the IP and UDP headers.
-pub(crate) const PACKET_BYTES_MAX: usize = 1_200;
+pub const PACKET_BYTES_MAX: usize = 1_200;
 /// How much traffic a connection with limited bandwidth queues before it drops datagrams, in nanoseconds.
 const BUFFER: u64 = 500_000_000;
 
 /// Connections with limited bandwidth: when each direction is free again.
 #[derive(Debug, Default)]
-pub(crate) struct Narrow(BTreeMap<(usize, usize), u64>);
+pub struct Narrow(BTreeMap<(usize, usize), u64>);
 
 impl Narrow {
     /// Sends that many bytes in one direction. Returns how long they are queued and transmitted, in nanoseconds.
-    pub(crate) fn carry(&mut self, way: (usize, usize), now: u64, bytes: usize, kbit: u64) -> u64 {
+    pub fn carry(&mut self, way: (usize, usize), now: u64, bytes: usize, kbit: u64) -> u64 {
         let free = self.0.entry(way).or_default();
         let takes = bytes as u64 * 8_000_000 / kbit.max(1);
         *free = now.max(*free) + takes;
@@ -38,30 +38,30 @@ impl Narrow {
     }
 
     /// Returns whether the queue is so full that a datagram is dropped.
-    pub(crate) fn is_full(&self, way: (usize, usize), now: u64) -> bool {
+    pub fn is_full(&self, way: (usize, usize), now: u64) -> bool {
         self.0.get(&way).is_some_and(|free| *free > now + BUFFER)
     }
 }
 
 /// One end of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct End {
+pub struct End {
     /// The number of the link.
-    pub(crate) link: u64,
+    pub link: u64,
     /// When this end last received something, in true time.
-    pub(crate) heard: u64,
+    pub heard: u64,
 }
 
 /// One direction of a stream: frames arrive in order, and none is lost while the link is up.
 #[derive(Debug, Default)]
-pub(crate) struct Pipe {
-    pub(crate) link: u64,
-    pub(crate) frames: VecDeque<(u64, Frame)>,
+struct Pipe {
+    link: u64,
+    frames: VecDeque<(u64, Frame)>,
 }
 
 /// All links between a number of hosts.
 #[derive(Debug, Default)]
-pub(crate) struct Network {
+pub struct Network {
     hosts: usize,
     /// The ends of links, by their host and the other host.
     ends: Vec<Option<End>>,
@@ -71,11 +71,12 @@ pub(crate) struct Network {
     /// How many packets each direction has carried, so that each packet gets its own random draws.
     packets: Vec<u64>,
     /// The queues of connections with limited bandwidth.
-    pub(crate) narrow: Narrow,
+    pub narrow: Narrow,
 }
 
 impl Network {
-    pub(crate) fn new(hosts: usize) -> Self {
+    /// Creates a network without links.
+    pub fn new(hosts: usize) -> Self {
         Self { hosts, ends: vec![None; hosts * hosts], packets: vec![0; hosts * hosts], ..Self::default() }
     }
 
@@ -84,18 +85,18 @@ impl Network {
     }
 
     /// Returns the end at `at` of a link to `to`.
-    pub(crate) fn end(&self, at: usize, to: usize) -> Option<End> {
+    pub fn end(&self, at: usize, to: usize) -> Option<End> {
         self.ends[self.place(at, to)]
     }
 
     /// Returns the number of the link between two hosts, if it is up at both ends.
-    pub(crate) fn link(&self, a: usize, b: usize) -> Option<u64> {
+    pub fn link(&self, a: usize, b: usize) -> Option<u64> {
         let (here, there) = (self.end(a, b)?, self.end(b, a)?);
         (here.link == there.link).then_some(here.link)
     }
 
     /// Opens a new link at both ends.
-    pub(crate) fn connect(&mut self, a: usize, b: usize, now: u64) {
+    pub fn connect(&mut self, a: usize, b: usize, now: u64) {
         self.links += 1;
         let end = End { link: self.links, heard: now };
         for place in [self.place(a, b), self.place(b, a)] {
@@ -104,7 +105,7 @@ impl Network {
     }
 
     /// Closes one end. Returns whether it was open.
-    pub(crate) fn drop_end(&mut self, at: usize, to: usize) -> bool {
+    pub fn drop_end(&mut self, at: usize, to: usize) -> bool {
         for channel in Channel::ALL {
             self.pipes.remove(&(at, to, channel));
         }
@@ -113,7 +114,7 @@ impl Network {
     }
 
     /// Notes that an end received something.
-    pub(crate) fn received(&mut self, at: usize, from: usize, now: u64) {
+    pub fn received(&mut self, at: usize, from: usize, now: u64) {
         let place = self.place(at, from);
         if let Some(end) = &mut self.ends[place] {
             end.heard = now;
@@ -121,13 +122,13 @@ impl Network {
     }
 
     /// Returns the hosts to which a host has an open link end.
-    pub(crate) fn linked(&self, at: usize) -> Vec<usize> {
+    pub fn linked(&self, at: usize) -> Vec<usize> {
         let ends = &self.ends[self.place(at, 0)..self.place(at + 1, 0)];
         ends.iter().enumerate().filter(|(_, end)| end.is_some()).map(|(to, _)| to).collect()
     }
 
     /// Returns a unique number for a new packet in that direction.
-    pub(crate) fn packet(&mut self, from: usize, to: usize) -> u64 {
+    pub fn packet(&mut self, from: usize, to: usize) -> u64 {
         let place = self.place(from, to);
         self.packets[place] += 1;
         // The direction is in the upper bits. Two bytes suffice for most runs.
@@ -136,15 +137,7 @@ impl Network {
     }
 
     /// Queues a frame on a stream. Returns whether the queue was empty.
-    pub(crate) fn push(
-        &mut self,
-        from: usize,
-        to: usize,
-        channel: Channel,
-        link: u64,
-        ready: u64,
-        frame: Frame,
-    ) -> bool {
+    pub fn push(&mut self, from: usize, to: usize, channel: Channel, link: u64, ready: u64, frame: Frame) -> bool {
         let pipe = self.pipes.entry((from, to, channel)).or_default();
         if pipe.link != link {
             *pipe = Pipe { link, frames: VecDeque::new() };
@@ -155,13 +148,13 @@ impl Network {
     }
 
     /// Returns the first frame of a stream without removing it.
-    pub(crate) fn first(&self, from: usize, to: usize, channel: Channel, link: u64) -> Option<Frame> {
+    pub fn first(&self, from: usize, to: usize, channel: Channel, link: u64) -> Option<Frame> {
         let pipe = self.pipes.get(&(from, to, channel)).filter(|pipe| pipe.link == link)?;
         pipe.frames.front().map(|(_, frame)| frame.clone())
     }
 
     /// Removes and returns the first frame of a stream if it has arrived. Also returns when the next frame is ready.
-    pub(crate) fn pop(
+    pub fn pop(
         &mut self,
         from: usize,
         to: usize,

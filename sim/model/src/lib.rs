@@ -374,14 +374,14 @@ const fn majority(voters: u32) -> u32 {
     voters / 2 + 1
 }
 
-/// Runs the searches of one model or of all models, or those with a rule off, and prints the results. Returns the exit
-/// code.
+/// Runs the searches of one model or of all models, or those with a rule off, and prints the results. Returns whether
+/// each had the expected result.
 ///
 /// `without` is the number of a rule (`R5`) or the name of one of its parts (`R5-margin`).
 ///
 /// # Errors
 /// Fails if no search matches.
-pub(crate) fn run(model: Option<&str>, without: Option<&str>) -> anyhow::Result<u8> {
+pub fn run(model: Option<&str>, without: Option<&str>) -> anyhow::Result<bool> {
     // R14, the read barrier, is part of the model of the lock. Its own model and rules keep their names as aliases.
     let model = if model == Some("above") { Some("lock") } else { model };
     let without = without.map(|rule| if rule.starts_with("R14") { "lock-barrier" } else { rule });
@@ -392,7 +392,7 @@ pub(crate) fn run(model: Option<&str>, without: Option<&str>) -> anyhow::Result<
     let (checks, is_off) = if without.is_some() { (ABLATIONS, true) } else { (CHECKS, false) };
     let mut checks = checks.iter().filter(is_asked).peekable();
     anyhow::ensure!(checks.peek().is_some(), "there is no such model or rule; the rules are {}", rules().join(", "));
-    let mut exit = 0;
+    let mut has_passed = true;
     for check in checks {
         let explored = check.explore();
         println!("{:18} {}", check.name, check.about);
@@ -403,11 +403,9 @@ pub(crate) fn run(model: Option<&str>, without: Option<&str>) -> anyhow::Result<
             None => {}
         }
         let is_expected = explored.counterexample.is_some() == is_off && (is_off || explored.is_complete);
-        if !is_expected {
-            exit = crate::check::Rule::OneManager.exit();
-        }
+        has_passed &= is_expected;
     }
-    Ok(exit)
+    Ok(has_passed)
 }
 
 /// Returns the names of the rules that can be disabled.

@@ -10,7 +10,7 @@ const MILLION: i128 = 1_000_000;
 
 /// The relation between a member's clocks and the true time, in nanoseconds since the run began.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Clock {
+pub struct Clock {
     /// What CLOCK_BOOTTIME read when the run began. Negative after a reboot.
     offset: i128,
     /// How much faster than true time the clock runs, in millionths.
@@ -21,7 +21,7 @@ pub(crate) struct Clock {
 
 impl Clock {
     /// Draws the clocks of a machine. The drift is only drawn if `drift_ppm` is not given.
-    pub(crate) fn draw(mix: Mix, number: usize, drift_ppm: Option<i64>) -> Self {
+    pub fn draw(mix: Mix, number: usize, drift_ppm: Option<i64>) -> Self {
         let index = 3 * number as u64;
         let drift = mix.range(Purpose::Clock, index, 0, 40_000) as i64 - 20_000;
         let offset = mix.range(Purpose::Clock, index + 1, 10, 5_000_000) * 1_000_000_000;
@@ -39,14 +39,14 @@ impl Clock {
     }
 
     /// Reads both clocks.
-    pub(crate) fn now(self, time: u64) -> Now {
+    pub fn now(self, time: u64) -> Now {
         let boot = u64::try_from(self.nanos(time)).unwrap_or(0);
         let wall = (EPOCH_MS + time / 1_000_000).saturating_add_signed(self.wall_skew_ms);
         Now { boot: Instant::from_nanos(boot), wall: WallTime(wall) }
     }
 
     /// Returns the first true time at which the boot clock reads `at` or more.
-    pub(crate) fn when(self, at: Instant) -> u64 {
+    pub fn when(self, at: Instant) -> u64 {
         let target = i128::from(at.as_nanos());
         let estimate = (target - self.offset) * MILLION / (MILLION + self.drift_ppm);
         let mut time = u64::try_from(estimate - 2).unwrap_or(0);
@@ -57,18 +57,18 @@ impl Clock {
     }
 
     /// Restarts the boot clock near zero, as a power cut does.
-    pub(crate) fn reboot(&mut self, time: u64) {
+    pub fn reboot(&mut self, time: u64) {
         self.offset += 5_000_000_000 - self.nanos(time);
     }
 
     /// Moves the wall clock forward or back.
-    pub(crate) const fn set_wall(&mut self, by_ms: i64) {
+    pub const fn set_wall(&mut self, by_ms: i64) {
         self.wall_skew_ms += by_ms;
     }
 
     /// Stops the clock from `since` until `now`, as on a frozen virtual machine. This breaks an assumption of the
     /// leases.
-    pub(crate) fn freeze(&mut self, since: u64, now: u64) {
+    pub fn freeze(&mut self, since: u64, now: u64) {
         self.offset -= self.nanos(now) - self.nanos(since);
     }
 }

@@ -5,7 +5,8 @@
 
 /// The purpose of a random draw.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
+#[expect(missing_docs, reason = "the variants only keep the sequences of draws apart")]
+pub enum Purpose {
     Identity = 1,
     Start,
     Clock,
@@ -33,30 +34,31 @@ pub(crate) enum Purpose {
 
 /// The source of all random draws of a run.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Mix(u64);
+pub struct Mix(u64);
 
 impl Mix {
-    pub(crate) const fn new(seed: u64) -> Self {
+    /// Creates the source for a seed.
+    pub const fn new(seed: u64) -> Self {
         Self(scramble(seed ^ 0x9e37_79b9_7f4a_7c15))
     }
 
     /// Draws 64 bits.
-    pub(crate) const fn bits(self, purpose: Purpose, index: u64) -> u64 {
+    pub const fn bits(self, purpose: Purpose, index: u64) -> u64 {
         scramble(scramble(self.0 ^ (purpose as u64).wrapping_mul(0xd6e8_feb8_6659_fd93)) ^ index)
     }
 
     /// Draws a number in `low..=high`.
-    pub(crate) const fn range(self, purpose: Purpose, index: u64, low: u64, high: u64) -> u64 {
+    pub const fn range(self, purpose: Purpose, index: u64, low: u64, high: u64) -> u64 {
         low + self.bits(purpose, index) % (high - low + 1)
     }
 
     /// Returns true with a probability in thousandths.
-    pub(crate) const fn chance(self, purpose: Purpose, index: u64, permille: u64) -> bool {
+    pub const fn chance(self, purpose: Purpose, index: u64, permille: u64) -> bool {
         self.bits(purpose, index) % 1_000 < permille
     }
 
     /// Draws bytes.
-    pub(crate) fn bytes<const N: usize>(self, purpose: Purpose, index: u64) -> [u8; N] {
+    pub fn bytes<const N: usize>(self, purpose: Purpose, index: u64) -> [u8; N] {
         std::array::from_fn(|i| {
             let word = self.bits(purpose, scramble(index).wrapping_add(i as u64 / 8));
             word.to_le_bytes()[i % 8]
@@ -64,7 +66,7 @@ impl Mix {
     }
 
     /// Returns an independent source of draws for one part of the run.
-    pub(crate) const fn fork(self, purpose: Purpose, index: u64) -> Self {
+    pub const fn fork(self, purpose: Purpose, index: u64) -> Self {
         Self(self.bits(purpose, index))
     }
 }

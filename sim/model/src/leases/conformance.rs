@@ -10,14 +10,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use collective_protocols::lease::{Holder, LeaseRequest, Recorded, Stamp, Verdict, Voter};
+use collective_sim_devices::mix::{Mix, Purpose};
 use collective_types::identity::{ClusterId, MemberId, SessionId};
 use collective_types::name::NodeName;
 use collective_types::roster::{Change, Role, Roster, Timing};
 use collective_types::time::Instant;
 
 use super::*;
-use crate::mix::{Mix, Purpose};
-use crate::model::epochs::{self, after};
+use crate::epochs::{self, after};
 
 const STAMP: Stamp = Stamp { incarnation: 1, sequence: 1 };
 

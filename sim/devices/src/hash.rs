@@ -10,15 +10,16 @@ use twox_hash::XxHash3_128;
 /// A hash for many small inputs.
 #[derive(Clone, derive_more::Debug, Default)]
 #[debug("{}", self.text())]
-pub(crate) struct Hash(XxHash3_128);
+pub struct Hash(XxHash3_128);
 
 impl Hash {
-    pub(crate) fn update(&mut self, bytes: &[u8]) {
+    /// Adds input.
+    pub fn update(&mut self, bytes: &[u8]) {
         self.0.write(bytes);
     }
 
     /// Returns the hash of all input so far, in hexadecimal.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         format!("{:032x}", self.0.finish_128())
     }
 }
