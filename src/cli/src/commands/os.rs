@@ -2,6 +2,7 @@
 
 mod add;
 mod authority;
+mod certificates;
 mod firmware;
 mod import;
 mod login;

@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use clap::{Args, ValueEnum};
@@ -19,7 +18,8 @@ use collective_nodes::interfaces::interfaces;
 use collective_nodes::interfaces::names::{DOMAIN, host_names};
 use tempfile::TempDir;
 
-use super::authority::{new_key, ssh_keygen};
+use super::authority::ssh_keygen;
+use super::certificates::{Claims, certify, new_key_pair};
 use super::overlay::unseal;
 use super::preview::Preview;
 use crate::commands::export::node_template::render_here;
@@ -28,7 +28,7 @@ use crate::text::Text;
 
 const HOST_KEY: &str = "pubkeys.ssh";
 /// A manager renews the certificate every two weeks, so a node may miss many renewals.
-const HOST_CERTIFICATE_VALIDITY: &str = "-1d:+180d";
+const HOST_CERTIFICATE_DAYS: u64 = 180;
 const ROOT_PASSWORD: &str = "crypted.rootpassword";
 
 #[derive(Debug, Args)]
@@ -266,22 +266,27 @@ impl Keys {
         builder.tempdir_in("/dev/shm").or_else(|_| builder.tempdir()).map(Self)
     }
 
-    /// Signs a public key, and returns the path of the certificate.
-    fn sign(&self, authority: &str, key: &Path, options: &[&str]) -> io::Result<PathBuf> {
+    /// Returns the certificate of a public key. An administrator may have stored keys that only `ssh-keygen` knows.
+    fn sign(&self, authority: &str, key: &str, claims: &Claims<'_>) -> io::Result<String> {
+        certify(authority, key, claims).map_or_else(|| self.sign_with_ssh_keygen(authority, key, claims), Ok)
+    }
+
+    fn sign_with_ssh_keygen(&self, authority: &str, key: &str, claims: &Claims<'_>) -> io::Result<String> {
         let mut private = tempfile::NamedTempFile::new_in(self.0.path())?;
         writeln!(private, "{authority}")?;
-        ssh_keygen(
-            Command::new("ssh-keygen").arg("-qs").arg(private.path()).args(options).arg(key.with_extension("pub")),
-        )?;
-        Ok(format!("{}-cert.pub", key.display()).into())
+        let public = self.0.path().join("subject.pub");
+        fs::write(&public, format!("{key}\n"))?;
+        let mut command = Command::new("ssh-keygen");
+        command.arg("-qs").arg(private.path()).args(claims.is_host.then_some("-h"));
+        command.args(["-I", claims.identity, "-n", &claims.principals.join(",")]);
+        ssh_keygen(command.args(["-V", &format!("-1d:+{}d", claims.valid_days)]).arg(public))?;
+        fs::read_to_string(self.0.path().join("subject-cert.pub"))
     }
 
     /// Returns the certificate of a host key for these names. The first is that of the node.
     pub(super) fn certify_host(&self, authority: &str, host_key: &str, principals: &[String]) -> io::Result<String> {
-        let key = self.0.path().join("host");
-        fs::write(key.with_extension("pub"), format!("{host_key}\n"))?;
-        let options = ["-h", "-I", &principals[0], "-n", &principals.join(","), "-V", HOST_CERTIFICATE_VALIDITY];
-        fs::read_to_string(self.sign(authority, &key, &options)?)
+        let claims = Claims { is_host: true, identity: &principals[0], principals, valid_days: HOST_CERTIFICATE_DAYS };
+        self.sign(authority, host_key, &claims)
     }
 
     /// Returns the command that logs in to the node as root. `more` are further options of ssh.
@@ -300,14 +305,17 @@ impl Keys {
         let fixed = "BatchMode=yes ConnectTimeout=15 StrictHostKeyChecking=yes GlobalKnownHostsFile=/dev/null \
                      UpdateHostKeys=no VerifyHostKeyDNS=no ControlPath=none IdentitiesOnly=yes ServerAliveInterval=10";
         options.extend(fixed.split(' ').map(str::to_owned));
-        for (index, authority) in authorities.enumerate() {
-            let key = self.0.path().join(format!("login{index}"));
-            // A rehearsal logs in more than once.
-            if !key.exists() {
-                new_key(&key)?;
-            }
-            self.sign(authority, &key, &["-I", "collective os-sync", "-n", "root", "-V", "-1d:+1d"])?;
-            options.push(format!("IdentityFile={}", key.display()));
+        let principals = &["root".to_owned()];
+        let claims = Claims { is_host: false, identity: "collective os-sync", principals, valid_days: 1 };
+        for authority in authorities {
+            let (private, public) = new_key_pair()?;
+            let (mut file, key) = tempfile::NamedTempFile::new_in(self.0.path())?.keep()?;
+            file.write_all(private.as_bytes())?;
+            let key = key.display();
+            fs::write(format!("{key}.pub"), &public)?;
+            fs::write(format!("{key}-cert.pub"), self.sign(authority, &public, &claims)?)?;
+            // Unless the certificate is named, ssh first offers the bare key, in vain.
+            options.extend([format!("IdentityFile={key}"), format!("CertificateFile={key}-cert.pub")]);
         }
         let mut ssh = Command::new("ssh");
         ssh.args(options.iter().flat_map(|option| ["-o", option])).args(more).args(["-l", "root", "--", node]);
@@ -329,4 +337,35 @@ fn principals(node: &NodeSettings) -> Vec<String> {
     let addresses = found.iter().flat_map(|interface| [interface.ipv4.address, interface.ipv6.address]).flatten();
     names.extend(addresses.map(|address| address.to_string()));
     names
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns how `ssh-keygen`, which verifies the signature, describes a certificate. It omits the times.
+    fn describe(keys: &Keys, certificate: &str) -> Vec<String> {
+        let path = keys.0.path().join("shown");
+        fs::write(&path, certificate).expect("our directory");
+        let output = Command::new("ssh-keygen").arg("-Lf").arg(path).output().expect("ssh-keygen is installed");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stdout).lines().filter(|it| !it.contains("Valid:")).map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn certificates_equal_those_of_ssh_keygen_which_signs_with_other_types_of_keys() {
+        let keys = Keys::new().expect("a directory");
+        let (own, key) = new_key_pair().expect("a key");
+        let [usual, other] = ["ed25519", "ecdsa"].map(|kind| {
+            let path = keys.0.path().join(kind);
+            ssh_keygen(Command::new("ssh-keygen").args(["-q", "-t", kind, "-N", "", "-f"]).arg(&path)).expect("a key");
+            fs::read_to_string(path).expect("a key")
+        });
+        for (authority, is_host) in [(&*own, false), (&usual, true)] {
+            let claims = Claims { is_host, identity: "n1", principals: &["a".into(), "b".into()], valid_days: 1 };
+            let expected = describe(&keys, &keys.sign_with_ssh_keygen(authority, &key, &claims).expect("it signs"));
+            assert_eq!(describe(&keys, &certify(authority, &key, &claims).expect("it signs")), expected);
+            assert!(describe(&keys, &keys.sign(&other, &key, &claims).expect("it signs")).concat().contains("ECDSA"));
+        }
+    }
 }
