@@ -1,14 +1,19 @@
 #!/usr/bin/env python3
 """Measures the morning after a power cut: all nodes boot at once, until each is running with its secrets.
 
-usage: BIN=target/release benches/power-cut.py ROOT
+usage: BIN=target/release benches/power-cut.py ROOT [--kill]
 
 ROOT is a root file system, such as that of packaging/examples/images/debian-compute. NODES (1000) makes a run shorter. It needs
 root and sshd. A node is a source address that sends the requests of a boot. One real sshd answers for all nodes, and only stores
 what it receives. The baseline is `ssh` with 64 logins at a time, which sends the same bytes.
+
+With --kill, one of the three members is killed when half of the nodes have their secrets. Its nodes turn to the next member, as
+an image does. That run has no target for its time.
 """
 
+import argparse
 import http.client
+import itertools
 import json
 import os
 import re
@@ -20,11 +25,12 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests/boot"))
-from network import Lab, Member, run, until
+from network import Failure, Lab, Member, run, stop, until
 
 NODES = range(int(os.environ.get("NODES", "1000")))
 NODE_NETWORK, SWITCH = "10.88.64.0/18", "10.88.0.250"
-RATIO_MAX = 1.5
+RATIO_MAX = 1.15
+KILLED: list[Member] = []
 
 
 def address(number: int) -> str:
@@ -61,19 +67,24 @@ def prepare(lab: Lab, first: Member, root: str) -> None:
     first.collective("wait", "--converged", "--managed", "--timeout", "5m")
 
 
-def boot(member: Member, number: int, host_key: str) -> int:
+def boot(lab: Lab, members: list[Member], number: int, host_key: str) -> int:
     """Boots one node, and returns how many of its requests have failed."""
     failures = 0
+    servers = itertools.cycle(members[number % 3 :] + members[: number % 3])
+    member = next(servers)
 
     def send(path: str, body: str | None = None) -> str:
-        nonlocal failures
+        nonlocal failures, member
         while True:
-            connection = http.client.HTTPConnection(member.address, 7463, timeout=600, source_address=(address(number), 0))
+            connection = http.client.HTTPConnection(member.address, 7463, timeout=90, source_address=(address(number), 0))
             try:
                 connection.request("GET" if body is None else "POST", path, body)
                 response = connection.getresponse()
                 text = response.read().decode()
             except OSError as error:
+                if member in KILLED:
+                    member = next(servers)
+                    continue
                 text = str(error)
             else:
                 if response.status == 200:
@@ -81,16 +92,27 @@ def boot(member: Member, number: int, host_key: str) -> int:
             finally:
                 connection.close()
             failures += 1
-            if number % 100 == 0:
-                print(f"  n{number}: {text.strip()}", flush=True)
+            print(f"  n{number}, {path.rsplit('/', 1)[1]}: {text.strip()}", flush=True)
+            member = next(servers)
             time.sleep(5)
 
     while not (own := re.search(r"collective\.self=(\S+)", send("/boot"))):
         time.sleep(5)
     send(f"{own[1]}/overlay.sh")
     send(f"{own[1]}/hostkey", host_key)
-    send(f"{own[1]}/state", "running")
+    while send(f"{own[1]}/sync", "poll").strip() == "queued":
+        time.sleep(1)
+    if not (lab.dir / "received" / address(number)).exists():
+        raise Failure(f"n{number} was told too early that it has its secrets")
+    send(f"{own[1]}/observed", "")
     return failures
+
+
+def kill_halfway(lab: Lab, member: Member) -> None:
+    until("half of the nodes have secrets", lambda: len(os.listdir(lab.dir / "received")) >= len(NODES) // 2, 3600)
+    KILLED.append(member)
+    stop(member.service)
+    stop(member.daemon)
 
 
 def send_plainly(lab: Lab, first: Member, number: int) -> None:
@@ -100,6 +122,10 @@ def send_plainly(lab: Lab, first: Member, number: int) -> None:
 
 
 def main() -> int:
+    parser = argparse.ArgumentParser()
+    parser.add_argument("root")
+    parser.add_argument("--kill", action="store_true")
+    options = parser.parse_args()
     with Lab() as lab:
         lab.switch.enter()
         members = lab.start_members(3)
@@ -107,14 +133,17 @@ def main() -> int:
         lab.switch.ip(f"route add local {NODE_NETWORK} dev lo")
         for member in members:
             member.ip(f"route add {NODE_NETWORK} via {SWITCH}")
-        prepare(lab, first, sys.argv[1])
+        prepare(lab, first, options.root)
         start_sshd(lab, first.collective("os", "ca").strip())
         host_key = (lab.dir / "host.pub").read_text()
         (lab.dir / "known").write_text(f"* {host_key}")
 
         began = time.monotonic()
         with ThreadPoolExecutor(len(NODES)) as pool:
-            failures = sum(pool.map(lambda number: boot(members[number % 3], number, host_key), NODES))
+            boots = pool.map(lambda number: boot(lab, members, number, host_key), NODES)
+            if options.kill:
+                kill_halfway(lab, members[-1])
+            failures = sum(boots)
         own = time.monotonic() - began
         nodes = json.loads(first.collective("deploy", "everything", "-o", "json"))["nodes"]
         running = sum(node["phase"] == "running" for node in nodes)
@@ -125,11 +154,13 @@ def main() -> int:
         with ThreadPoolExecutor(64) as pool:
             list(pool.map(lambda number: send_plainly(lab, first, number), NODES))
         plain = time.monotonic() - began
+    target = "none" if options.kill else RATIO_MAX
+    times = f"{own:.0f} s, ssh {plain:.0f} s: {own / plain:.2f} times (target: {target})"
     results = [
         (running == with_secrets == len(NODES), f"{running} nodes are running, {with_secrets} have their secrets"),
         (failures == 0, f"{failures} requests failed"),
         (losses == 0, f"quorum was lost {losses} times"),
-        (own <= plain * RATIO_MAX, f"{own:.0f} s, ssh {plain:.0f} s: {own / plain:.2f} times (target: {RATIO_MAX})"),
+        (options.kill or own <= plain * RATIO_MAX, times),
     ]
     for is_met, text in results:
         print("ok    " if is_met else "MISSED", text)

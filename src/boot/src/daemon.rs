@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use collective_api::call::{self, Call};
-use collective_api::{ErrorCode, Ran, Refusal, Request};
+use collective_api::{Ran, Refusal, Request};
 use collective_client::Client;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
@@ -15,27 +15,21 @@ use crate::lock;
 
 /// How many requests for nodes the daemon gets at a time, however many nodes boot.
 const IN_FLIGHT_MAX: usize = 16;
-/// The maximum number of concurrent actions. They wait for nodes, so they do not count against the other limit.
-const ACTIONS_MAX: usize = 16;
 /// How long the daemon may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 const ACTION_WITHIN: Duration = Duration::from_secs(60);
-/// How long an action waits for its turn. A node waits 90 s for the answer.
-const TURN_WITHIN: Duration = Duration::from_secs(75);
 
 pub(crate) struct Daemon {
     socket: PathBuf,
     runtime: Runtime,
     idle: Mutex<Vec<Client>>,
     permits: Semaphore,
-    actions: Semaphore,
 }
 
 impl Daemon {
     pub(crate) fn new(socket: PathBuf) -> io::Result<Self> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let (permits, actions) = (Semaphore::new(IN_FLIGHT_MAX), Semaphore::new(ACTIONS_MAX));
-        Ok(Self { socket, runtime, idle: Mutex::default(), permits, actions })
+        Ok(Self { socket, runtime, idle: Mutex::default(), permits: Semaphore::new(IN_FLIGHT_MAX) })
     }
 
     /// Serves a node's request within the concurrency limit. Waiting threads use little of their stacks, and do not
@@ -49,11 +43,8 @@ impl Daemon {
         C::parse(self.runtime.block_on(self.request(call.into(), ANSWER_WITHIN))?)
     }
 
-    /// Runs an action when its turn comes. It is refused before the node gives up waiting, and the node then asks
-    /// again.
+    /// Runs an action. It waits for a node, so it must not count against the limit of [`Self::admit`].
     pub(crate) fn run(&self, call: call::Run) -> Result<Ran, Refusal> {
-        let turn = self.runtime.block_on(async { tokio::time::timeout(TURN_WITHIN, self.actions.acquire()).await });
-        let _permit = turn.map_err(|_| Refusal::new(ErrorCode::TryAgain, "this member is busy", ""))?;
         call::Run::parse(self.runtime.block_on(self.request(call.into(), ACTION_WITHIN))?)
     }
 

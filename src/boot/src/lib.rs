@@ -5,6 +5,7 @@
 
 mod daemon;
 mod deadlines;
+mod deliveries;
 mod dhcp;
 mod follow;
 pub mod fuzz;
@@ -102,6 +103,7 @@ struct Service {
     peers: peers::Peers,
     leases: pool::Leases,
     recent: recent::Recent,
+    deliveries: deliveries::Queue,
 }
 
 /// The profiles and boot services that a member knows.
@@ -145,6 +147,7 @@ pub fn serve(options: Options) -> io::Result<std::convert::Infallible> {
         peers: peers::Peers::default(),
         leases: pool::Leases::default(),
         recent: recent::Recent::default(),
+        deliveries: deliveries::Queue::default(),
         addresses: RwLock::new(networks::local_addresses(&options.networks)?),
         options,
     });
@@ -160,6 +163,9 @@ pub fn serve(options: Options) -> io::Result<std::convert::Infallible> {
     service.spawn("follow", |service| follow::run(service))?;
     service.spawn("replicate", |service| replicate::run(service))?;
     service.spawn("deadlines", |service| deadlines::run(service))?;
+    for _ in 0..deliveries::WORKERS {
+        service.spawn("deliveries", |service| deliveries::run(service))?;
+    }
     eprintln!("serving HTTP on {}", service.listen);
     service.spawn("http", move |service| http::accept(service, &listener))?;
     loop {

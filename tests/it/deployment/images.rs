@@ -161,6 +161,28 @@ fn a_node_is_not_running_until_its_manager_can_log_in() {
 }
 
 #[test]
+fn a_request_for_secrets_is_acknowledged_before_their_delivery() {
+    let Some(rack) = Rack::start() else { return };
+    ok(&rack.member, "deploy n1 compute");
+    let own = rack.begin_boot(1);
+    assert_eq!(rack.service.post(&format!("{own}/hostkey"), &rack.new_host_key()), 200);
+    let poll = || {
+        let (status, text) = rack.service.curl("127.0.0.99", &format!("{own}/sync"), &["--data-binary", "poll"]);
+        format!("{status} {}", text.trim())
+    };
+    fs::write(rack.member.home().join("down"), "").expect("our directory");
+    assert_eq!(poll(), "200 queued");
+    assert_eq!(rack.service.post(&format!("{own}0/sync"), "poll"), 403, "another ticket");
+    wait_until("the node hears of the failure", PATIENCE, || poll().starts_with("502"));
+    fs::remove_file(rack.member.home().join("down")).expect("our directory");
+    assert_eq!(poll(), "200 queued");
+    wait_until("the secrets arrive", PATIENCE, || poll() == "200 synced");
+    assert!(rack.has_sent_secrets() && phase(&rack.member, "n1") == "booting");
+    assert_eq!(rack.service.post(&format!("{own}/observed"), ""), 200);
+    assert_eq!(phase(&rack.member, "n1"), "running");
+}
+
+#[test]
 fn deploy_touches_no_node_unless_the_overlay_renders_for_all() {
     let Some(rack) = Rack::start() else { return };
     let error = refuses(&rack.member, "deploy n[1-4] compute", 65);

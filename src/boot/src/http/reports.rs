@@ -1,21 +1,42 @@
 //! `POST /self/...`: passes the reports of installers and of booting systems on to the daemon.
 
-use collective_api::{BootNode, ErrorCode, InstallerReport, Refusal, SYNC_ACTION, call};
+use std::time::Duration;
+
+use collective_api::{BootNode, ErrorCode, InstallerReport, Refusal};
 
 use super::boot::start_boot;
 use super::nodes::{NodeRequest, refused};
 use super::wire::Response;
+use crate::deliveries::{Outcome, Queue};
 
 /// Tells an image that its manager could not log in, or could not deliver its secrets.
 pub(crate) const SYNC_FAILED: u16 = 502;
+/// The answers to a request for secrets; see `stage/report` in the image crate.
+const QUEUED: &str = "queued";
+const SYNCED: &str = "synced";
+/// How long a request waits for a delivery. A node waits 90 s for the answer.
+const HELD_MAX: Duration = Duration::from_secs(80);
+/// The same for a poll, after which the node keeps its place in the queue.
+const POLL_HELD_MAX: Duration = Duration::from_secs(30);
 
 /// What a node asks for.
 enum Message {
     Report(InstallerReport),
-    /// An image wants its secrets, and reports later.
+    /// An image wants its secrets, and asks again for as long as the answer is [`QUEUED`].
+    PollsForSecrets,
+    /// An image of release 0.6 wants its secrets, and takes any success to mean that it has them.
     WantsSecrets,
     /// An image that has its secrets is running. The text names its failed units, and then their causes.
     Observed(String),
+}
+
+/// What a node has booted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum System {
+    Image,
+    /// No member can log in to it.
+    ImageWithoutAuthority,
+    Other,
 }
 
 pub(super) fn answer(request: &NodeRequest<'_>, name: &str, text: &str) -> Response {
@@ -23,6 +44,7 @@ pub(super) fn answer(request: &NodeRequest<'_>, name: &str, text: &str) -> Respo
     let message = match name {
         "state" => Message::Report(parse_state(text)),
         "hostkey" => Message::Report(InstallerReport::HostKey(text.to_owned())),
+        "sync" if text.trim() == "poll" => Message::PollsForSecrets,
         "sync" => Message::WantsSecrets,
         "observed" => Message::Observed(text.to_owned()),
         "ticket" => return daemon.admit(|| late_ticket(request, text.trim())),
@@ -46,29 +68,83 @@ struct Reporter<'a> {
 impl Reporter<'_> {
     fn handle(&self, message: Message) -> Result<Response, Refusal> {
         let answer = match message {
+            Message::PollsForSecrets => return self.poll_for_secrets(),
             Message::Observed(note) => self.report_running(note)?,
             Message::Report(InstallerReport::Running) | Message::WantsSecrets => {
-                let settings =
-                    self.request.service.daemon.admit(|| self.request.settings(self.node, Some(self.ticket)))?;
-                let is_image = settings.profile.is_some_and(|profile| profile.is_image());
-                // Without an authority, no member can log in.
-                if is_image
-                    && settings.ssh_authority.is_some()
-                    && let Some(failure) = sync(self.request, self.node)?
+                let system = self.system()?;
+                if system == System::Image
+                    && let Some(failure) = self.await_secrets()?
                 {
-                    // The node hears the reason below, whether or not this note is stored.
-                    let _ = self.send(InstallerReport::Progress(failure.clone()));
+                    self.note(&failure);
                     return Ok(Response::line(SYNC_FAILED, failure));
                 }
                 match message {
-                    Message::WantsSecrets => "synced".to_owned(),
-                    _ if is_image => self.report_running(String::new())?,
+                    Message::WantsSecrets => SYNCED.to_owned(),
+                    _ if system != System::Other => self.report_running(String::new())?,
                     _ => self.send(InstallerReport::Running)?,
                 }
             }
             Message::Report(report) => self.send(report)?,
         };
         Ok(Response::line(200, answer))
+    }
+
+    /// Verifies the ticket, and returns what the node has booted with it.
+    fn system(&self) -> Result<System, Refusal> {
+        let settings = self.request.service.daemon.admit(|| self.request.settings(self.node, Some(self.ticket)))?;
+        Ok(match settings.profile {
+            Some(profile) if profile.is_image() && settings.ssh_authority.is_some() => System::Image,
+            Some(profile) if profile.is_image() => System::ImageWithoutAuthority,
+            _ => System::Other,
+        })
+    }
+
+    /// Acknowledges the first request at once. A further one waits a while for the outcome.
+    fn poll_for_secrets(&self) -> Result<Response, Refusal> {
+        let queue = &self.request.service.deliveries;
+        let Some(delivery) = queue.find(&self.node.node, self.ticket) else {
+            if self.system()? != System::Image {
+                return Ok(Response::line(200, SYNCED));
+            }
+            queue.add(&self.node.node, self.ticket)?;
+            return Ok(Response::line(200, QUEUED));
+        };
+        let within = if queue.can_hold_polls() { POLL_HELD_MAX } else { Duration::ZERO };
+        match queue.take_outcome(&delivery, within) {
+            None => Ok(Response::line(200, QUEUED)),
+            Some(Outcome::Delivered) => Ok(Response::line(200, SYNCED)),
+            // The next poll queues it for the next manager.
+            Some(Outcome::AwaitsManager(why)) => {
+                self.note(&why);
+                Ok(Response::line(200, QUEUED))
+            }
+            Some(Outcome::Failed(why)) => {
+                self.note(&why);
+                Ok(Response::line(SYNC_FAILED, why))
+            }
+            Some(Outcome::Refused(refusal)) => Err(refusal),
+        }
+    }
+
+    /// Waits for the delivery to an image that does not poll. Returns why it has failed, if it has.
+    fn await_secrets(&self) -> Result<Option<String>, Refusal> {
+        let queue = &self.request.service.deliveries;
+        let delivery = queue.add(&self.node.node, self.ticket)?;
+        match queue.take_outcome(&delivery, HELD_MAX) {
+            Some(Outcome::Delivered) => Ok(None),
+            Some(Outcome::Failed(why) | Outcome::AwaitsManager(why)) => Ok(Some(why)),
+            Some(Outcome::Refused(refusal)) => Err(refusal),
+            // The node turns to the next member, which would deliver a second time.
+            None => {
+                queue.withdraw(&delivery);
+                Err(Queue::busy())
+            }
+        }
+    }
+
+    /// Shows in the node's state why it has no secrets. The node gets its answer whether or not that is stored.
+    fn note(&self, why: &str) {
+        let _ = self.send(InstallerReport::Progress(why.to_owned()));
     }
 
     /// An image keeps its last note when it becomes running, so nobody sees that state without the failed units.
@@ -85,31 +161,6 @@ impl Reporter<'_> {
     fn send(&self, report: InstallerReport) -> Result<String, Refusal> {
         self.request.service.daemon.admit(|| self.request.send_report(self.node, self.ticket, report))
     }
-}
-
-/// Has the manager of an image log in and deliver the secrets. Returns why that has failed on the node, if it has.
-///
-/// The node repeats its request until this succeeds, so the delivery survives the failure of any member.
-fn sync(request: &NodeRequest<'_>, node: &BootNode) -> Result<Option<String>, Refusal> {
-    let ran = request.service.daemon.run(call::Run {
-        nodes: node.node.to_string(),
-        action: SYNC_ACTION.to_owned(),
-        arguments: vec!["boot".to_owned()],
-        number: None,
-        // The owner of a reservation needs the node to boot, too.
-        anyway: true,
-        part_of: None,
-    })?;
-    let Some(result) = ran.results.first() else {
-        return Err(Refusal::new(ErrorCode::TryAgain, "the node is gone", ""));
-    };
-    Ok(match (&result.error, result.status) {
-        (None, Some(0)) => None,
-        (Some(error), _) => Some(error.message.clone()),
-        (None, _) => {
-            Some(result.lines(true).next().unwrap_or("os-sync failed").trim_start_matches("collective: ").to_owned())
-        }
-    })
 }
 
 /// Records a diskless boot that began without quorum, and returns its ticket. This allows no more than `/boot` does.
