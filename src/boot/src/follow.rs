@@ -11,7 +11,7 @@ use crate::{Catalog, Pool, Service, lock, read, write};
 
 /// How often the daemon is asked whether anything has changed.
 const POLL_EVERY: Duration = Duration::from_millis(40);
-/// The pause after the daemon did not answer.
+/// The pause after the daemon did not answer, and while deliveries wait for their turn.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 pub(crate) fn run(service: &Service) {
@@ -24,8 +24,10 @@ pub(crate) fn run(service: &Service) {
         if error != last_error {
             eprintln!("{}", error.as_deref().unwrap_or("the daemon is reachable again"));
         }
+        // In a mass boot, each report changes the database, and each update makes the daemon hash all nodes.
+        let slows_down = error.is_some() || service.deliveries.has_backlog();
         // While the database changes all the time, the daemon spends at most half of a processor on this.
-        sleep(if error.is_some() { RETRY_AFTER } else { POLL_EVERY.max(began.elapsed()).min(RETRY_AFTER) });
+        sleep(if slows_down { RETRY_AFTER } else { POLL_EVERY.max(began.elapsed()).min(RETRY_AFTER) });
         last_error = error;
     }
 }

@@ -84,6 +84,10 @@ impl Queue {
         Refusal::new(ErrorCode::TryAgain, "this member is busy", "")
     }
 
+    pub(crate) fn has_backlog(&self) -> bool {
+        !lock(&self.state).waiting.is_empty()
+    }
+
     pub(crate) fn can_hold_polls(&self) -> bool {
         lock(&self.state).waiting.len() <= HELD_POLLS_MAX
     }
@@ -141,9 +145,9 @@ mod tests {
     #[test]
     fn a_full_queue_refuses_until_a_delivery_has_ended() {
         let queue = Queue::default();
-        assert!(queue.can_hold_polls());
+        assert!(queue.can_hold_polls() && !queue.has_backlog());
         assert!((0..DELIVERIES_MAX).all(|number| queue.add(&node(number), "a").is_ok()));
-        assert!(queue.add(&node(DELIVERIES_MAX), "a").is_err() && !queue.can_hold_polls());
+        assert!(queue.add(&node(DELIVERIES_MAX), "a").is_err() && !queue.can_hold_polls() && queue.has_backlog());
         queue.serve_next(|_| Outcome::Delivered);
         assert!(queue.add(&node(DELIVERIES_MAX), "a").is_ok());
     }
