@@ -196,7 +196,7 @@ fn upload(service: &Service, hash: &str, body: impl Read) -> Response {
         return Response::line(503, refusal);
     }
     let Some(file) = used_file(service, hash) else { return Response::line(404, "no profile has this file") };
-    match service.store.receive(&file, 0, body) {
+    match service.store.receive_in_turn(&file, body) {
         Ok(()) => Response::line(200, "stored"),
         Err(error) => Response::line(500, error),
     }

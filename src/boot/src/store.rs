@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::sync::{Condvar, Mutex, PoisonError};
 
 use collective_api::{ProfileFile, is_sha256};
 use data_encoding::HEXLOWER;
@@ -88,6 +88,7 @@ pub(crate) struct Store {
     dir: PathBuf,
     /// The hashes of the files that are being written.
     receiving: Mutex<BTreeSet<String>>,
+    transfer_ended: Condvar,
     errors: Mutex<BTreeMap<String, String>>,
 }
 
@@ -95,7 +96,7 @@ impl Store {
     pub(crate) fn open(state_dir: &Path) -> io::Result<Self> {
         let dir = state_dir.join("files");
         fs::create_dir_all(&dir)?;
-        Ok(Self { dir, receiving: Mutex::default(), errors: Mutex::default() })
+        Ok(Self { dir, receiving: Mutex::default(), transfer_ended: Condvar::new(), errors: Mutex::default() })
     }
 
     /// Opens a complete file.
@@ -136,12 +137,23 @@ impl Store {
         if !lock(&self.receiving).insert(file.sha256.clone()) {
             return Err(io::Error::new(ErrorKind::ResourceBusy, "the file is already being received"));
         }
-        let result = self.write_and_verify(file, offset, source);
+        self.end_transfer(file, self.write_and_verify(file, offset, source))
+    }
+
+    /// Writes a whole file. It first waits for another transfer of that file, which may yet fail.
+    pub(crate) fn receive_in_turn(&self, file: &ProfileFile, source: impl Read) -> io::Result<()> {
+        let waited = self.transfer_ended.wait_while(lock(&self.receiving), |hashes| hashes.contains(&file.sha256));
+        waited.unwrap_or_else(PoisonError::into_inner).insert(file.sha256.clone());
+        self.end_transfer(file, self.write_and_verify(file, 0, source))
+    }
+
+    fn end_transfer(&self, file: &ProfileFile, result: io::Result<()>) -> io::Result<()> {
         match &result {
             Ok(()) => lock(&self.errors).remove(&file.sha256),
             Err(error) => lock(&self.errors).insert(file.sha256.clone(), error.to_string()),
         };
         lock(&self.receiving).remove(&file.sha256);
+        self.transfer_ended.notify_all();
         result
     }
 
@@ -248,6 +260,21 @@ mod tests {
         assert!(store.has(&file));
         store.retain(|_| false).expect("writable");
         assert!(!store.has(&file));
+    }
+
+    #[test]
+    fn simultaneous_uploads_of_one_file_all_succeed() {
+        let (_dir, store, file) = store();
+        let start = std::sync::Barrier::new(8);
+        std::thread::scope(|scope| {
+            for _ in 0..8 {
+                scope.spawn(|| {
+                    start.wait();
+                    store.receive_in_turn(&file, CONTENT).expect("its turn comes");
+                });
+            }
+        });
+        assert!(store.has(&file));
     }
 
     #[test]
