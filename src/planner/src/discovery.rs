@@ -15,7 +15,7 @@ use collective_nodes::schema::CONTROLLER;
 use collective_types::name::{MemberName, NodeName};
 
 use crate::deployment::interfaces::model_of;
-use crate::deployment::networks::is_in_boot_network;
+use crate::deployment::networks::BootNetworks;
 use crate::discovery::leases::temporary_lease;
 use crate::lookups::fold;
 use crate::stored_values::Stored;
@@ -159,7 +159,8 @@ fn hwaddr_attribute(values: &Values, node: &NodeName, sighting: &Sighting) -> St
 /// Returns the attribute that gives a MAC address to an interface in a boot network. The primary one gets `net.hwaddr`.
 fn boot_hwaddr_attribute(values: &Values, interfaces: &[Interface]) -> String {
     let can_boot = |interface: &Interface| {
-        let is_served = interface.ipv4.static_address().is_some_and(|address| is_in_boot_network(values, address));
+        let is_served =
+            interface.ipv4.static_address().is_some_and(|address| BootNetworks::new(values).contains(address));
         is_served && interface.is_bootable() && !interface.is_infiniband()
     };
     let primary_can_boot = primary(interfaces).is_some_and(|index| can_boot(&interfaces[index]));

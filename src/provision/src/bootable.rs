@@ -1,6 +1,7 @@
 //! Checks before a deployment that the boot services could boot each node.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use collective_api::text::{fold_for_people, shortened};
 use collective_api::{ErrorCode, GRUB_SCRIPT, NodeSettings, OsProfile, Refusal, SECURE_BOOT, call};
@@ -77,15 +78,35 @@ fn networks_of(services: &[&Status]) -> Vec<Network> {
     services.iter().flat_map(|status| &status.networks).filter_map(|text| text.parse().ok()).collect()
 }
 
+/// Returns the host at which the members log in to a node. Asks the boot services only if it has several addresses.
+pub fn login_host(session: &mut dyn Session, node: &NodeSettings) -> Result<String, Refusal> {
+    let mut networks = Vec::new();
+    if !login::alternatives(attributes_of(node), |_| false).is_empty() {
+        let profiles = session.call(call::Profiles)?;
+        let servers = poll_servers(session, &profiles);
+        networks = networks_of(&servers.values().flatten().map(|answer| &answer.1).collect::<Vec<_>>());
+    }
+    Ok(login_address(node, &networks).map_or_else(|| node.node.to_string(), |login| login.host))
+}
+
+fn login_address(node: &NodeSettings, networks: &[Network]) -> Option<login::LoginAddress> {
+    let is_served = |address| matches!(address, IpAddr::V4(it) if networks.iter().any(|network| network.contains(it)));
+    login::in_boot_network(attributes_of(node), is_served).or_else(|| login::address(attributes_of(node)))
+}
+
+fn attributes_of(node: &NodeSettings) -> impl Iterator<Item = (&str, &str)> {
+    node.settings.attributes.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+}
+
 /// An image becomes running only after a login, and the members may have no route to another network.
 fn login_warning(node: &NodeSettings, services: &[&Status]) -> Option<String> {
-    let login = login::address(node.settings.attributes.iter().map(|(name, value)| (name.as_str(), value.as_str())))?;
-    let address = login.host.parse().ok()?;
     let networks = networks_of(services);
+    let login = login_address(node, &networks)?;
+    let address = login.host.parse().ok()?;
     if networks.is_empty() || networks.iter().any(|network| network.contains(address)) {
         return None;
     }
-    let remedy = "give the interface from which the node boots bootable=true";
+    let remedy = "give the interface from which the node boots an address and bootable=true";
     Some(format!("{}: the members log in at this address, which is in no boot network; {remedy}", login.attribute))
 }
 
@@ -119,7 +140,7 @@ fn obstacle(profile: &OsProfile, node: &NodeSettings, services: &[&Status]) -> O
     let mut outside = None;
     for interface in &found {
         match interface.ipv4.static_address() {
-            Some(std::net::IpAddr::V4(address)) if !networks.iter().any(|network| network.has_host(address)) => {
+            Some(IpAddr::V4(address)) if !networks.iter().any(|network| network.has_host(address)) => {
                 outside.get_or_insert(address);
             }
             _ => return None,

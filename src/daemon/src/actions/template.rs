@@ -146,7 +146,7 @@ impl Template {
 /// Returns the value of an attribute for an action. `{address}`, `{bios}` and `{firmware}` are derived from several.
 pub(crate) fn look_up(attributes: &BTreeMap<String, String>, name: &str) -> Option<String> {
     match name {
-        ADDRESS => login_host(attributes),
+        ADDRESS => attributes.get(login::BOOT_ADDRESS).cloned().or_else(|| login_host(attributes)),
         "bios" => Some(family_as_json(attributes, schema::BIOS)),
         "firmware" => Some(family_as_json(attributes, schema::FIRMWARE)),
         _ => attributes.get(name).cloned(),

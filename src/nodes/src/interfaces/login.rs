@@ -9,6 +9,8 @@ use crate::schema::address;
 
 /// The attributes that come before the named interfaces, unless `bootable` says otherwise. They may hold a host name.
 pub const UNNAMED_ADDRESSES: [&str; 2] = ["net.ipv4_address", "net.ipv6_address"];
+/// The key under which the attributes of an action have the result of [`in_boot_network`]. It is never stored.
+pub const BOOT_ADDRESS: &str = "!boot-address";
 /// The last words of the attributes that decide among the interfaces.
 const INPUTS: [&str; 9] = [
     "ipv4_address",
@@ -60,7 +62,8 @@ pub fn depends_on(attribute: &str) -> bool {
     attribute.strip_prefix("net.").and_then(|rest| rest.rsplit('.').next()).is_some_and(|last| INPUTS.contains(&last))
 }
 
-/// Returns the address of a node, given its effective attributes; none if only its name is known.
+/// Returns the address of a node by its effective attributes alone; none if only its name is known.
+/// [`in_boot_network`] takes precedence.
 pub fn address<'a>(attributes: impl IntoIterator<Item = (&'a str, &'a str)>) -> Option<LoginAddress> {
     let attributes: Vec<_> = attributes.into_iter().filter(|(name, _)| depends_on(name)).collect();
     let unnamed = unnamed_address(&attributes);
@@ -72,13 +75,49 @@ pub fn address<'a>(attributes: impl IntoIterator<Item = (&'a str, &'a str)>) -> 
         return unnamed;
     };
     // Another DHCP server may assign an address that is not stored.
-    let stored = stored_address(best)
-        .map(|(last, address)| LoginAddress { attribute: best.attribute(last), host: address.to_string() });
+    let stored = login_at(best);
     let boots_elsewhere = match interfaces.iter().find(|it| it.name.is_empty()).and_then(|it| it.bootable) {
         Some(is_bootable) => !is_bootable,
         None => best.bootable == Some(true),
     };
     if boots_elsewhere { stored.or(unnamed) } else { unnamed.or(stored) }
+}
+
+/// Returns the node's address in a boot network, if its usual [`address`](fn@address) is in none.
+pub fn in_boot_network<'a>(
+    attributes: impl IntoIterator<Item = (&'a str, &'a str)>,
+    is_served: impl Fn(IpAddr) -> bool,
+) -> Option<LoginAddress> {
+    alternatives(attributes, &is_served).into_iter().find(|it| it.host.parse().is_ok_and(&is_served))
+}
+
+/// Returns the addresses among which [`in_boot_network`] chooses, the best first. `is_served` tells whether an address
+/// is in a boot network, and is called only if the node has several.
+pub fn alternatives<'a>(
+    attributes: impl IntoIterator<Item = (&'a str, &'a str)>,
+    is_served: impl Fn(IpAddr) -> bool,
+) -> Vec<LoginAddress> {
+    let attributes: Vec<_> = attributes.into_iter().filter(|(name, _)| depends_on(name)).collect();
+    if attributes.iter().filter(|(name, _)| name.ends_with("_address")).count() < 2 {
+        return Vec::new();
+    }
+    let Some(usual) = address(attributes.iter().copied()) else { return Vec::new() };
+    let mut interfaces = interfaces_of("", &entries(attributes), &mut Vec::new());
+    interfaces.retain(is_candidate);
+    // The user's choice stands, because another server may boot the node.
+    if interfaces.iter().any(|it| it.bootable == Some(true)) {
+        interfaces.retain(|it| it.bootable == Some(true));
+    }
+    interfaces.sort_by_key(Rank::of);
+    let others: Vec<_> = interfaces.iter().filter_map(login_at).filter(|it| it.attribute != usual.attribute).collect();
+    // A host name may stand for an address in any network.
+    let is_outside = !others.is_empty() && usual.host.parse().is_ok_and(|address| !is_served(address));
+    if is_outside { others } else { Vec::new() }
+}
+
+fn login_at(interface: &Interface) -> Option<LoginAddress> {
+    let (last, address) = stored_address(interface)?;
+    Some(LoginAddress { attribute: interface.attribute(last), host: address.to_string() })
 }
 
 fn unnamed_address(attributes: &[(&str, &str)]) -> Option<LoginAddress> {
@@ -144,6 +183,26 @@ mod tests {
             let named = all.iter().find(|it| it.names.first().is_some_and(|name| name == "n1"));
             let named = named.and_then(stored_address).map(|(_, address)| address.to_string());
             assert!(host.is_none() || host == named, "{attributes}");
+        }
+    }
+
+    #[test]
+    fn an_address_in_a_boot_network_replaces_one_outside() {
+        for (others, is_chosen) in [
+            ("net.ipv4_address=192.0.2.1/24", true),
+            ("net.ipv6_address=2001:db8::1", true),
+            ("net.a.ipv4_address=192.0.2.1 net.b.ipv4_address=192.0.2.2", true),
+            ("net.ipv4_address=192.0.2.1 net.bootable=true net.prov.bootable=true", true),
+            ("net.ipv4_address=192.0.2.1 net.bootable=true", false),
+            ("net.ipv4_address=192.0.2.1 net.prov.bootable=false", false),
+            ("net.ipv4_address=192.0.2.1 net.prov.ipv4_method=none net.bmc.ipv4_address=10.0.0.3", false),
+            ("net.ipv4_address=10.0.0.2", false),
+            ("net.ipv4_address=login.example", false),
+        ] {
+            let pairs = others.split(' ').filter_map(|word| word.split_once('='));
+            let attributes = pairs.chain([("net.prov.ipv4_address", "10.0.0.1/24")]);
+            let found = in_boot_network(attributes, |address| address.to_string().starts_with("10."));
+            assert_eq!(found.map(|it| it.host).as_deref(), is_chosen.then_some("10.0.0.1"), "{others}");
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The boot networks and address pools that the boot services have published, and the addresses of their members.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -68,12 +69,33 @@ impl MemberNetworks {
     }
 }
 
-/// Returns whether an address is in a network that some boot service has published.
-pub(crate) fn is_in_boot_network(values: &Values, address: IpAddr) -> bool {
-    let stored = values.stored_attributes(&Entity::Settings).filter(|(key, _)| key.starts_with(BOOT_SERVER_PREFIX));
-    let records = stored.filter_map(|(_, json)| serde_json::from_str::<NetworksRecord>(json).ok());
-    let mut networks = records.flat_map(|record| record.networks).filter_map(|text| text.parse::<Subnet>().ok());
-    networks.any(|network| network.contains(address))
+/// The networks that any boot service has published. They are read when they are first needed.
+pub(crate) struct BootNetworks<'a> {
+    values: &'a Values,
+    networks: OnceCell<Vec<Subnet>>,
+}
+
+impl<'a> BootNetworks<'a> {
+    pub(crate) const fn new(values: &'a Values) -> Self {
+        Self { values, networks: OnceCell::new() }
+    }
+
+    pub(crate) fn contains(&self, address: IpAddr) -> bool {
+        self.all().iter().any(|network| network.contains(address))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.all().is_empty()
+    }
+
+    fn all(&self) -> &[Subnet] {
+        self.networks.get_or_init(|| {
+            let settings = self.values.stored_attributes(&Entity::Settings);
+            let stored = settings.filter(|(key, _)| key.starts_with(BOOT_SERVER_PREFIX));
+            let records = stored.filter_map(|(_, json)| serde_json::from_str::<NetworksRecord>(json).ok());
+            records.flat_map(|record| record.networks).filter_map(|text| text.parse().ok()).collect()
+        })
+    }
 }
 
 /// Returns the put that publishes the networks and pools of a member's boot service.

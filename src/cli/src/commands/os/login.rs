@@ -2,7 +2,7 @@
 
 use clap::Args;
 use collective_api::{ErrorCode, OLD_SSH_AUTHORITY};
-use collective_nodes::interfaces::login;
+use collective_provision::bootable::login_host;
 
 use super::push::{Access, Keys};
 use crate::context::{Context, Failure, one_node, refuse};
@@ -22,8 +22,7 @@ pub(crate) struct SshArgs {
 pub(crate) fn ssh(cx: &mut Context<'_, '_>, args: &SshArgs) -> Result<u8, Failure> {
     let name = one_node(&args.node)?;
     let access = Access::load(cx, name.as_str())?;
-    let attributes = access.node.settings.attributes.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-    let address = login::address(attributes).map_or_else(|| name.to_string(), |login| login.host);
+    let address = login_host(cx, &access.node)?;
     let failed = |error| refuse(ErrorCode::Failure, format!("cannot run ssh: {error}"), "");
     let keys = Keys::new().map_err(failed)?;
     let authorities = [&access.authority].into_iter().chain(access.secrets.get(OLD_SSH_AUTHORITY));

@@ -139,3 +139,24 @@ fn an_import_reports_equal_addresses_only_within_one_network() {
         assert_eq!(response.matches("the same BMC").count(), count, "{response}");
     }
 }
+
+#[test]
+fn an_address_in_a_boot_network_is_a_destination_of_secrets() {
+    let mut bench = Bench::with_boot_service();
+    bench.prepare(&[
+        "define-group empty net.ipv4_address=192.0.2.{n1} secret.snmpcommunity=hush",
+        "define n2 net.ipv4_address=192.0.2.2",
+        "set n[1-2] secret.snmpcommunity=hush",
+        "grant user:ann edit",
+    ]);
+    bench.expect(
+        "ann",
+        &[
+            ("set n1 net.prov.ipv4_address=10.0.0.11", OK),
+            ("set n2 net.prov.ipv4_address=10.5.0.2", OK),
+            ("set n2 net.prov.ipv4_address=10.0.0.2", DENIED),
+            ("set-group empty net.prov.ipv4_address=10.0.0.{n1}", DENIED),
+            ("set-group empty net.prov.ipv4_address=10.0.0.{n1} net.prov.bootable=false", OK),
+        ],
+    );
+}
