@@ -11,9 +11,6 @@ chown() { command chown "$@" 2>/dev/null || :; }
 
 permissions_of() { stat -L -c '%a %u:%g' "$1"; }
 
-# `trust_authority` rewrites these files after the overlays, with a mode of its own.
-has_authority_line() { [ "$path" = "$root_keys" ] || [ "$path" = /etc/ssh/ssh_known_hosts ]; }
-
 # Prints a file without the differences that do not count: the collective's own lines, and the order of a table.
 comparable() { # FILE
     if is_table; then
@@ -69,3 +66,7 @@ install_directory() { # MODE OWNER
 }
 
 remove_directory() { :; }
+
+report_conflict() { echo "conflict: $path (a sync fails, because $conflict)"; }
+
+restore_root_hash() { echo "to be removed: the root password"; }

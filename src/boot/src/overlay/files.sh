@@ -211,9 +211,8 @@ commit_draft() {
 }
 
 install_draft() {
-    if is_directory "$path"; then
-        fail "cannot write $path: it is a directory on the node; if an overlay has filled it, add --prune"
-    fi
+    # `check_conflicts` does not cover an original that returns.
+    ! is_directory "$path" || fail "cannot write $path: it is a directory on the node"
     replace_file "$path" "$draft"
     if $is_pruned; then echo "restored: $path"; fi
 }
@@ -303,6 +302,8 @@ withdraw_unwanted() {
 }
 
 apply() {
+    follow_links
+    check_conflicts
     # The other files may belong to accounts that these define.
     update_accounts
     withdraw_unwanted

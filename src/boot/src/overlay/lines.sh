@@ -74,6 +74,24 @@ find_block() { # FILE
     return 1
 }
 
+# Prints the public SSH keys in some lines, without their options and comments.
+ssh_keys_in() { filter -v '^\s*#' "$1" | filter -oE '(^|\s)(ssh|ecdsa|sk)-\S+\s+[A-Za-z0-9+/]+' | sed 's/.*\s//'; }
+
+# Handles the added lines that the draft no longer has as they were written. An SSH key is recognized whatever its
+# options and comment are. Any other line cannot be told from one that was added on the node.
+remove_edited_lines() {
+    filter -vxFf "$draft" "$record+lines" >"$work/missing"
+    [ -s "$work/missing" ] || return 0
+    case $path in
+        */authorized_keys*)
+            ssh_keys_in "$work/missing" >"$work/missing-keys"
+            filter -wFf "$work/missing-keys" "$draft" | filter -vxFf "$record+base" >"$work/copies"
+            edit_draft filter -vxFf "$work/copies"
+            ;;
+        *) echo "edited: $path (appended lines were changed or deleted on the node; the changed ones stay)" ;;
+    esac
+}
+
 remove_block() {
     if find_block "$record+lines" && [ "$(surplus_of "$first")" -gt 0 ]; then
         edit_draft sed "$position,${last}d"
@@ -81,6 +99,7 @@ remove_block() {
     fi
     # Somebody has edited the block. Its lines go one by one, but the file keeps its own copies of a line such as `fi`.
     position=
+    remove_edited_lines
     filter -vxFf "$record+base" "$record+lines" | sort | uniq -u >"$work/candidates"
     filter -xFf "$work/candidates" "$draft" | sort | uniq -u >"$work/unique"
     start=$(filter -m1 -nxFf "$work/unique" "$draft" | cut -d: -f1)
@@ -122,8 +141,9 @@ remove_unrecorded_lines() {
     fi
 }
 
-# Turns a draft that is a symbolic link into a copy of its target.
-follow_link() {
+# Turns a draft that is a symbolic link into a copy of its target. `follow_links` has left only such links.
+copy_link_target() {
+    [ ! -L "$path" ] || echo "copied: $path (a copy of its target with the appended lines replaces this link)"
     target=$(readlink "$draft")
     case $target in /*) ;; *) target=${path%/*}/$target ;; esac
     mv "$draft" "$wanted+link"
@@ -141,7 +161,7 @@ add_shadow_rows() {
 
 # Adds the wanted lines of all parts to the draft. A file that they create gets the mode and owner of the first.
 add_wanted_lines() {
-    [ ! -L "$draft" ] || follow_link
+    [ ! -L "$draft" ] || copy_link_target
     : >"$wanted+lines"
     for part in $all_parts; do
         [ -e "$wanted+$part" ] || continue

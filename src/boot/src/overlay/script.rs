@@ -13,6 +13,8 @@ const FUNCTIONS: &str = concat!(
     include_str!("functions.sh"),
     include_str!("files.sh"),
     include_str!("lines.sh"),
+    include_str!("paths.sh"),
+    include_str!("password.sh"),
     include_str!("services.sh")
 );
 const COMPARISON: &str = include_str!("comparison.sh");
@@ -26,6 +28,8 @@ pub struct Delivery {
     pub private: Option<Files>,
     /// Whether files that no overlay has any more are removed, instead of named.
     pub prunes: bool,
+    /// Whether a root password that an earlier delivery has set is taken back.
+    pub withdraws_root_password: bool,
 }
 
 /// What only a trusted node receives, beside the private files.
@@ -71,9 +75,10 @@ pub fn for_delivery(delivery: Delivery, authority: &str, secrets: Option<&HostCr
     // The certificate is installed afterwards, which reloads sshd.
     commands.push(r#"trust_authority "$authority"; configure_services; trap finish EXIT"#.to_owned());
     if let Some(secrets) = secrets {
-        commands.extend(
-            secrets.root_password.iter().map(|hash| format!("printf 'root:%s\\n' {} | chpasswd -e", quoted(hash))),
-        );
+        if let Some(hash) = secrets.root_password.as_deref().map(quoted) {
+            commands.push(format!("record_root_password {hash}"));
+            commands.push(format!("printf 'root:%s\\n' {hash} | chpasswd -e"));
+        }
         commands.push(format!("install_certificate {}", quoted(secrets.host_certificate.trim())));
         commands.push(format!("write_text {SECRETS_MARK} </dev/null"));
     }
@@ -99,12 +104,17 @@ pub fn for_sync(files: Files, authority: &str, secrets: Option<&Secrets>) -> Str
         host_certificate: secrets.host_certificate.clone(),
         root_password: secrets.root_password.clone(),
     });
-    for_delivery(Delivery { public: unless_empty(files), private, prunes: false }, authority, credentials.as_ref())
+    let delivery = Delivery { public: unless_empty(files), private, ..Delivery::default() };
+    for_delivery(delivery, authority, credentials.as_ref())
 }
 
 /// Returns the script that prints what [`for_sync`] would change.
 pub fn for_comparison(public: Files, private: &Files) -> String {
-    for_dry_run(Delivery { public: unless_empty(public), private: unless_empty(private.clone()), prunes: false })
+    for_dry_run(Delivery {
+        public: unless_empty(public),
+        private: unless_empty(private.clone()),
+        ..Delivery::default()
+    })
 }
 
 /// An empty part of a [`Delivery`] would withdraw the files that the node has.
@@ -130,6 +140,9 @@ fn deliver(delivery: Delivery) -> Vec<String> {
     }
     let mut commands = vec![format!("prunes={}", delivery.prunes)];
     commands.extend(apply(&parts));
+    if delivery.withdraws_root_password {
+        commands.push("withdraw_root_password".to_owned());
+    }
     commands
 }
 

@@ -26,10 +26,14 @@ trust_authority() { # PUBLIC-KEY
     echo "$1" | write_text /etc/ssh/collective_ca.pub
 }
 
-has_own_block() { # FILE
+# `trust_authority` rewrites these files after the overlays, with a mode of its own.
+has_authority_line() { [ "$path" = $root_keys ] || [ "$path" = /etc/ssh/ssh_known_hosts ]; }
+
+may_have_own_block() { # FILE
     case $1 in /etc/ssh/sshd_config | /etc/ssh/ssh_config | /etc*/chrony.conf) ;; *) return 1 ;; esac
-    grep -qsx '# BEGIN collective' "$1"
 }
+
+has_own_block() { may_have_own_block "$1" && grep -qsx '# BEGIN collective' "$1"; } # FILE
 
 without_own_block() { sed '/^# BEGIN collective$/,/^# END collective$/d'; }
 

@@ -43,7 +43,7 @@ fn can_run() -> bool {
 
 fn delivery(files: &Files, prunes: bool) -> Delivery {
     let (private, public) = files.clone().into_iter().partition(|(_, entry)| entry.is_private());
-    Delivery { public: Some(public), private: Some(private), prunes }
+    Delivery { public: Some(public), private: Some(private), prunes, withdraws_root_password: true }
 }
 
 /// Returns files with these texts. A path after `!` is private.
@@ -100,6 +100,12 @@ impl Node {
 
     fn prune(&self, files: &Files) -> String {
         self.deliver(delivery(files, true))
+    }
+
+    fn refusal(&self, files: &Files, prunes: bool) -> String {
+        let output = self.try_run(&for_delivery(delivery(files, prunes), AUTHORITY, None));
+        assert!(!output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stderr).into_owned()
     }
 
     fn compare(&self, files: &Files) -> String {
@@ -175,7 +181,7 @@ fn check_random_changes(seed: u64) {
     for step in 0..3 {
         node.run(&format!("echo local{step} >>/etc/profile; echo local{step}:x:5{step}: >>/etc/group"));
         if pick(random, &[false, true]) {
-            // Without --prune, a file cannot take the place of a full directory, so this sync may stop halfway.
+            // Without --prune, a file cannot take the place of a full directory, so this sync may be refused.
             node.try_run(&for_delivery(delivery(&random_overlay(random), false), AUTHORITY, None));
         }
         let overlay = random_overlay(random);
@@ -231,7 +237,7 @@ fn a_sync_leaves_omitted_parts_unchanged() {
     let network = "/etc/systemd/network/10-collective-eth0.network";
     let node = Node::boot(&files(&[("!/etc/key", "hush"), ("!/etc/profile.append", "B=2"), (network, "[Match]")]));
     let before = node.run(LIST);
-    assert_eq!(node.deliver(Delivery { public: Some(Files::new()), private: None, prunes: true }), "");
+    assert_eq!(node.deliver(Delivery { public: Some(Files::new()), prunes: true, ..Delivery::default() }), "");
     assert_eq!(node.run(LIST), before);
 }
 
@@ -332,4 +338,74 @@ fn the_script_writes_any_name_and_content_and_nothing_if_it_is_truncated() {
     assert_eq!(node.run("stat -c '%a %u' /opt/*/*"), "4751 5\n");
     node.prune(&Files::new());
     assert_eq!(node.run("find /opt -type f"), "");
+}
+
+#[test]
+fn lines_for_a_link_go_to_the_file_behind_it() {
+    if !can_run() {
+        return;
+    }
+    let mut node = Node::boot(&files(&[("/etc/issue.append", "more"), ("/etc/release.append", "own")]));
+    assert_eq!(node.run("readlink /etc/issue; cat /etc/release"), "release\nTiny\nown\nmore\n");
+    node.run("mkdir /share; echo user >/share/keys; cd /opt; ln -s ../home/keys /run/volatile .; ln -s loop loop");
+    node.mounts = "mount --bind share home";
+    let output = node.sync(&files(&[("/opt/keys.append", "key"), ("/opt/volatile.append", "line")]));
+    assert!(output.contains("skipped: /home/keys") && output.contains("copied: /opt/volatile"), "{output}");
+    assert_eq!(node.run("cat /etc/release /opt/keys /opt/volatile"), "Tiny\nuser\nline\n");
+    assert!(node.refusal(&files(&[("/opt/loop.append", "line")]), false).contains("loop of symbolic links"));
+}
+
+#[test]
+fn a_conflict_shows_in_the_dry_run_and_changes_no_file() {
+    if !can_run() {
+        return;
+    }
+    let node = Node::boot(&files(&[("/opt/d/x", "x"), ("/opt/f", "f"), ("/etc/group.append", "old:x:9:")]));
+    let swapped = files(&[("/opt/d", "d"), ("/opt/f/y", "y")]);
+    let before = node.run(LIST);
+    assert!(node.compare(&swapped).starts_with("conflict: /opt/d "));
+    assert!(node.refusal(&swapped, false).contains("/opt/d: it is a directory on the node; --prune"));
+    assert!(node.refusal(&files(&[("/etc/motd/a", "")]), true).contains("/etc/motd: it is no directory"));
+    node.run("touch /opt/d/.local");
+    assert!(node.refusal(&swapped, true).contains("move it away"));
+    node.run("rm /opt/d/.local");
+    assert_eq!(node.run(LIST), before);
+    node.prune(&swapped);
+    assert_eq!(node.run("cat /opt/d /opt/f/y"), "dy");
+}
+
+#[test]
+fn an_edited_key_is_withdrawn_and_another_edited_line_is_reported() {
+    if !can_run() {
+        return;
+    }
+    let keys = ("/root/.ssh/authorized_keys.append", "ssh-ed25519 AAA1 ann\nssh-rsa AA/2== bob");
+    let node = Node::boot(&files(&[keys, ("/etc/profile.append", "B=2")]));
+    node.run("sed -i 's/.*bob/no-pty &@laptop/; 1i ssh-ed25519 AAA3 bob' /root/.ssh/authorized_keys");
+    node.run("sed -i s/B=2/B=3/ /etc/profile");
+    assert!(node.sync(&Files::new()).starts_with("edited: /etc/profile "));
+    assert_eq!(node.run("grep -v collective-ca /root/.ssh/authorized_keys"), "ssh-ed25519 AAA3 bob\n");
+    assert!(node.text("etc/profile").ends_with("B=3\n"));
+}
+
+#[test]
+fn only_a_delivered_root_password_is_withdrawn() {
+    if !can_run() {
+        return;
+    }
+    let none = Files::new();
+    let node = Node::boot(&none);
+    for hash in ["$6$first", "$6$second"] {
+        let secrets = HostCredentials { host_certificate: String::new(), root_password: Some(hash.to_owned()) };
+        let delivery = Delivery { withdraws_root_password: false, ..delivery(&none, false) };
+        node.run(&for_delivery(delivery, AUTHORITY, Some(&secrets)));
+    }
+    assert_eq!(node.compare(&none), "to be removed: the root password\n");
+    node.sync(&files(&[("!/etc/shadow.append", "root:$6$second:1::::::")]));
+    assert!(node.text("etc/shadow").contains("root:$6$second:"));
+    assert_eq!(node.sync(&none), "removed: the root password\n");
+    assert_eq!(node.run("cut -d: -f-2 /etc/shadow; stat -c %a /etc/shadow"), "root:*\nmunge:!\n600\n");
+    node.run("sed -i 's/^root:[*]/root:own/' /etc/shadow");
+    node.sync(&none);
+    assert!(node.text("etc/shadow").starts_with("root:own:"));
 }

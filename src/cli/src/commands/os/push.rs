@@ -116,6 +116,7 @@ impl Access {
             delivery.public = Some(preview.overlay.public_files_noting(&target, render_here, omitted).map_err(wrong)?);
         }
         if self.is_trusted() {
+            delivery.withdraws_root_password = !self.node.secrets.iter().any(|name| name == ROOT_PASSWORD);
             let target = preview.target(&self.node, |name| self.secrets.get(name).cloned());
             delivery.private =
                 Some(preview.overlay.private_files_noting(&target, render_here, omitted).map_err(wrong)?);
