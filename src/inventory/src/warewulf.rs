@@ -55,8 +55,9 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
         let own_layers: Vec<_> = profiles.iter().filter_map(|profile| layers.get(profile)).collect();
         let mut attributes =
             settings::of_node(&name, &node, own_layers.iter().map(|(profile, _)| profile), &mut unused);
-        for attribute in own_layers.iter().flat_map(|(_, it)| it.keys()).filter(|it| !attributes.contains_key(*it)) {
-            unused.features.insert(format!("the removal of an inherited {attribute}"));
+        // An empty value hides what the node has removed, such as a partition, and would otherwise inherit.
+        for attribute in own_layers.iter().flat_map(|(_, it)| it.keys()) {
+            attributes.entry(attribute.clone()).or_default();
         }
         // Warewulf joins the lists of all profiles, and here the first group wins.
         attributes.retain(|name, value| own_layers.iter().find_map(|(_, it)| it.get(name)) != Some(value));

@@ -65,6 +65,12 @@ impl<'a> Layers<'a> {
         self.used.borrow_mut().insert(self.path_of(key));
     }
 
+    pub(super) fn mark_all_used(&self) {
+        for key in self.keys() {
+            self.mark_used(&key);
+        }
+    }
+
     /// Adds the paths of all settings that have a value and were not used.
     pub(super) fn collect_unused(&self, unused: &mut BTreeSet<Path>) {
         for tree in &self.trees {

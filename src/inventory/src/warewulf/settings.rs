@@ -95,14 +95,8 @@ fn primary_network(node: &str, layers: &Layers<'_>) -> Option<(String, String)> 
     if name == "default" || names.len() == 1 || !has_address {
         return None;
     }
-    let kind = network.peek("type").unwrap_or_default().to_ascii_lowercase();
-    let can_boot = !["infiniband", "vlan"].contains(&kind.as_str()) && !name.starts_with("ib");
-    if chosen.is_some() && can_boot {
-        // The members then log in there, too.
-        Some((attribute_of(name, "bootable"), "true".to_owned()))
-    } else {
-        Some((attribute_of(name, "hostname"), node.to_owned()))
-    }
+    // The node need not boot from it, so it is not marked as bootable.
+    Some((attribute_of(name, "hostname"), node.to_owned()))
 }
 
 fn common(layers: &Layers<'_>) -> Attributes {
@@ -145,7 +139,13 @@ fn add_disks(layers: &Layers<'_>, attributes: &mut Attributes) {
         let partitions = disks.below(&device).below("partitions");
         for name in partitions.keys() {
             let file_system = layers.below("filesystems").below(&format!("/dev/disk/by-partlabel/{name}"));
-            if file_system.peek("path").as_deref() == Some("/") || is_off(&partitions.below(&name), "should_exist") {
+            if is_off(&partitions.below(&name), "should_exist") {
+                // Its other settings have no effect in Warewulf either.
+                partitions.below(&name).mark_all_used();
+                file_system.mark_all_used();
+                continue;
+            }
+            if file_system.peek("path").as_deref() == Some("/") {
                 continue;
             }
             let Some(format) = file_system.text("format") else { continue };
@@ -308,7 +308,7 @@ nodes:
         let all = read(LOGIN).join("\n");
         for expected in [
             "node n1 [login,default]",
-            "net.cluster.bootable=true",
+            "net.cluster.hostname=n1",
             "disk.scratch.options=nosuid,nodev",
             "ntp.servers=10.0.0.1",
             "net.fast.hostname=n2",
@@ -316,6 +316,7 @@ nodes:
         ] {
             assert!(all.contains(expected), "{expected} is not in {all}");
         }
+        assert!(!all.contains("bootable"), "the primary network may be a public one: {all}");
     }
 
     #[test]
@@ -331,5 +332,24 @@ nodes:
         assert!(values_of("group default").contains("deployment.overlays=site dns.servers=10.0.0.2"));
         assert!(!values_of("node n2").contains("kernelargs"));
         assert!(told(NODES).iter().any(|note| note.contains("without effect: image name")), "{:?}", told(NODES));
+    }
+
+    #[test]
+    fn a_node_does_not_inherit_what_it_has_removed() {
+        let text = "\
+nodeprofiles:
+  base:
+    runtime overlay: [site]
+    disks: {/dev/sdb: {partitions: {tmp: {size_mib: 9}}}}
+    filesystems: {/dev/disk/by-partlabel/tmp: {format: xfs, path: /tmp}}
+nodes:
+  n1: {profiles: [base]}
+  n2: {profiles: [base], runtime overlay: [~site], disks: {/dev/sdb: {partitions: {tmp: {should_exist: false}}}}}
+";
+        let masks = "deployment.overlays= disk.tmp.device= disk.tmp.format= disk.tmp.mount= disk.tmp.size=";
+        let lines = read(text);
+        let masked: Vec<_> = lines.iter().filter(|line| line.contains(masks)).collect();
+        assert!(matches!(masked[..], [line] if line.starts_with("node n2")), "{lines:?}");
+        assert!(!told(text).concat().contains("without effect"), "{:?}", told(text));
     }
 }
