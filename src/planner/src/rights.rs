@@ -8,6 +8,7 @@
 pub mod address_changes;
 pub mod effect;
 pub mod grants;
+mod hidden_overlays;
 pub mod identities;
 pub mod inherited_secrets;
 pub mod kernel_arguments;

@@ -17,7 +17,9 @@ use crate::availability::require_server;
 use crate::fit::{Findings, image_obstacles, load_record, print_warnings};
 use crate::layers::{self, Layers};
 use crate::preview::{Preview, check_overlay, check_templates, nodes_of_image, nodes_of_overlay, stored_profile};
-use crate::readiness::{require_architecture, require_encryption, require_image, warn_about_settings};
+use crate::readiness::{
+    require_architecture, require_disk_names, require_encryption, require_image, warn_about_settings,
+};
 use crate::templates::node::check_syntax;
 use crate::{Session, bootable};
 
@@ -136,6 +138,7 @@ fn check_deployment(
 fn check_nodes(session: &mut dyn Session, name: &str, nodes: &str, boot: BootMethod) -> Result<(), Refusal> {
     let all = Preview::without_overlay(session, name, Some(nodes))?;
     require_encryption(&all)?;
+    require_disk_names(&all)?;
     let warnings = bootable::check(session, &all.profile, &all.nodes, boot != BootMethod::VirtualMedia)?;
     let record = load_record(session, &all.profile)?;
     // A wipe applies no overlay and no setting.

@@ -17,6 +17,7 @@ use crate::Session;
 use crate::fit::{Findings, image_obstacles, print_warnings};
 use crate::preview::Preview;
 use crate::services::BootServices;
+use crate::templates::engine::device;
 
 /// The attribute that names the disk to install on, or the two of a mirror.
 pub const STORAGE: &str = "deployment.storage";
@@ -57,6 +58,24 @@ pub fn require_encryption(preview: &Preview) -> Result<(), Refusal> {
     let nodes = shortened(&fold_for_people(nodes));
     let hint = format!("to install without encryption: collective attrib {} {ENCRYPTION}=none", shell_word(&nodes));
     Err(Refusal::new(ErrorCode::BadData, format!("nothing was deployed: {nodes}: {why}"), hint))
+}
+
+/// Refuses a list of disks that the boot script of an image cannot pass on. That script is not the user's to correct.
+pub(crate) fn require_disk_names(preview: &Preview) -> Result<(), Refusal> {
+    let (attribute, hint) = match preview.profile.mode() {
+        DeployMode::Boot => return Ok(()),
+        DeployMode::Disk => (STORAGE, "name a disk such as sda, or two with a comma between them"),
+        DeployMode::Wipe => (WIPE_DISKS, "list disks with commas, such as sda,sdb; local stands for all local disks"),
+    };
+    for node in &preview.nodes {
+        let Some(list) = node.settings.attributes.get(attribute).filter(|list| !list.is_empty()) else { continue };
+        // `all` would pass for a device, and a user may mean it to include shared disks.
+        if let Some(word) = list.split(',').find(|word| device(word).is_err() || word.trim() == "all") {
+            let why = format!("{:?} in {attribute} is not the name or path of a disk", shortened(word));
+            return Err(Refusal::new(ErrorCode::BadData, format!("nothing was deployed: {}: {why}", node.node), hint));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses a deployment that the image or its overlay cannot carry out.

@@ -101,6 +101,10 @@ fn a_wipe_gets_the_disks_that_its_node_names() {
         assert!(named.contains(" collective.disks=/dev/sdb,/dev/disk/by-id/wwn-0x5 "), "{named}");
         assert!(ok(member, &format!("os render compute/wipe n2 {script}")).contains(" collective.disks=all "));
     }
+    for disks in ["sda sdb", "sd[a-c]", ",", "all"] {
+        member.ok(&["attrib", "n1", &format!("deployment.wipedisks={disks}")]);
+        assert!(refuses(member, "deploy n1 compute --wipe", 65).contains("in deployment.wipedisks is not"), "{disks}");
+    }
     for (disks, cause) in [("sdb;reboot".to_owned(), "not the name"), (["sdb"; 300].join(","), "1000 characters")] {
         ok(member, &format!("attrib n1 deployment.wipedisks={disks}"));
         assert!(refuses(member, "deploy n1 compute --wipe", 65).contains(cause), "{disks}");
@@ -152,10 +156,43 @@ fn an_administrator_logs_in_with_a_short_lived_certificate_and_the_reported_host
 }
 
 #[test]
+fn a_node_with_a_public_address_is_reached_in_its_boot_network() {
+    let Some(rack) = Rack::start() else { return };
+    let member = &rack.member;
+    ok(member, "attrib n1 net.hwaddr=02:00:00:00:07:01 net.ipv4_address=192.0.2.9/24");
+    ok(member, "attrib n1 net.prov.hwaddr=02:00:00:00:00:01 net.prov.ipv4_address=127.0.0.101");
+    ok(member, "deploy n1 compute");
+    assert!(rack.boot(1));
+    let bin = member.home().join("bin");
+    script(&bin.join("ssh"), r#"echo "$*""#);
+    assert!(ok(member, "os sync n1").contains("HostName=127.0.0.101"));
+    let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap_or_default());
+    assert!(run(member.client().env("PATH", path).args(["ssh", "n1"])).good().contains("HostName=127.0.0.101"));
+}
+
+#[test]
+fn a_write_warns_once_if_a_group_hides_the_overlays_of_another() {
+    let (member, _service, _machines) = one_member_with_machines();
+    for (line, warns) in [
+        ("attrib --group everything deployment.overlays=base", false),
+        ("group define gpu nodes=n2 deployment.overlays=base,cuda", false),
+        ("attrib --group gpu deployment.overlays=cuda", true),
+        ("attrib --group gpu custom.cpus=64", false),
+        ("attrib n1 groups=gpu", true),
+        ("attrib n3 groups=gpu deployment.overlays=cuda", false),
+    ] {
+        let answer = member.run(&line.split(' ').collect::<Vec<_>>());
+        let has_warned = answer.stderr.contains("the overlay base of the group everything does not reach");
+        assert_eq!((answer.code, has_warned), (0, warns), "{line}: {answer:?}");
+    }
+}
+
+#[test]
 fn disks_that_cannot_hold_the_system_are_refused_before_the_boot() {
     let Some(rack) = Rack::start() else { return };
     for (attributes, cause) in [
         ("deployment.storage=sda,/dev/sda", "two different ones"),
+        ("deployment.storage=sd[a-b]", "in deployment.storage is not"),
         ("deployment.storage=sda,sdb,sdc", "two different ones"),
         (
             "deployment.storage=sda disk.x.device=sda disk.x.mount=/a",

@@ -2,7 +2,8 @@
 
 use std::net::Ipv4Addr;
 
-use collective_api::BootNode;
+use collective_api::{BootInterface, BootNode};
+use collective_nodes::interfaces::WITHOUT_DHCP;
 use serde::{Deserialize, Serialize};
 
 use super::wire::{Request, Response};
@@ -70,6 +71,11 @@ fn needed_loaders(service: &Service) -> std::collections::BTreeSet<&'static str>
     booting.map(|node| loaders::for_uefi(is_arm(node), node.secure_boot)).collect()
 }
 
+/// The daemon lists such an interface twice: with its MAC addresses, and with its IP address.
+fn is_without_dhcp(node: &BootNode, interface: &BootInterface) -> bool {
+    node.interfaces.iter().any(|it| it.address.is_some() && it.hwaddrs.is_empty() && it.names == interface.names)
+}
+
 fn offers(service: &Service, node: &BootNode) -> Vec<Offer> {
     let table = read(&service.table);
     let networks = &service.options.networks;
@@ -89,6 +95,9 @@ fn offers(service: &Service, node: &BootNode) -> Vec<Offer> {
                         (Some(address), true) => format!("{address} and a boot file"),
                         (Some(address), false) => format!("{address}, without a boot file"),
                         (None, true) => "only a boot file; another DHCP server must assign the address".to_owned(),
+                        (None, false) if is_without_dhcp(node, chosen) => {
+                            format!("nothing: its ipv4_method is {WITHOUT_DHCP}")
+                        }
                         (None, false) => "nothing: it has no address".to_owned(),
                     }
                 }

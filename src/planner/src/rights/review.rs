@@ -29,8 +29,8 @@ use crate::lookups::{nodes_of, some_of};
 use crate::placement::eligibility::RosterPlacement;
 use crate::rights::effect::{AffectedNode, Effect};
 use crate::rights::{
-    Grant, Held, address_changes, all_grants, covered, identities, inherited_secrets, kernel_arguments, lost_leases,
-    names, private_files, secret_routes,
+    Grant, Held, address_changes, all_grants, covered, hidden_overlays, identities, inherited_secrets,
+    kernel_arguments, lost_leases, names, private_files, secret_routes,
 };
 
 /// The circumstances of a write.
@@ -126,6 +126,7 @@ pub(crate) fn review(before: &Values, puts: &[Put], context: ReviewContext<'_>) 
     if compares_identities {
         review.compared = Compared::Everything;
     }
+    review.warnings.extend(hidden_overlays::warning(&effect));
     review.warnings.extend(widened_rights(&effect));
     if let Some(keyring) = context.replay_keys {
         review.warnings.extend(replaced_credentials(&effect, keyring));

@@ -130,7 +130,7 @@ impl Engine {
 
 /// The filter that makes `/dev/sda` of `sda`, and leaves a path such as `/dev/disk/by-path/pci-0000:00:17.0-ata-1` as
 /// it is.
-fn device(name: &str) -> Result<String, Error> {
+pub(crate) fn device(name: &str) -> Result<String, Error> {
     let name = name.trim().trim_start_matches("/dev/");
     let is_path = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/:._-+@".contains(&byte));
     // Confluent also takes these kinds of disks.
