@@ -89,6 +89,10 @@ pub(super) fn switch(machine: &mut Machine<'_>, power: Power) -> Result<(), Comm
         if matches!(reply, Reply::Refused { status: 502 | 504, .. }) {
             return Err(CommandError::unanswered());
         }
+        // An internal error can occur before or after the command has taken effect.
+        if let Reply::Refused { status: 500, reason } = &reply {
+            return Err(CommandError::Unanswered(format!("{reason}; it may have executed the command all the same")));
+        }
         // It was not carried out: the machine is in that state already, or the last change is too fresh.
         if !matches!(reply, Reply::Refused { status: 400 | 409, .. }) {
             return reply.accepted();

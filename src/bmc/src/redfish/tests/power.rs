@@ -109,7 +109,7 @@ fn the_boot_progress_needs_one_of_its_properties() {
 
 #[test]
 fn a_reset_is_sent_once_and_is_either_refused_or_unanswered() {
-    for (code, exit_code) in [(405, 1), (502, 109), (504, 109)] {
+    for (code, exit_code) in [(405, 1), (500, 109), (502, 109), (504, 109)] {
         let fake = Fake::start(move |request, _| if request.method == "POST" { status(code) } else { None });
         fake.state().edit(SYSTEM, "/PowerState", "On".into());
         assert_eq!(ask(&fake, "power reset").map_err(|error| error.exit_code()), Err(exit_code));
