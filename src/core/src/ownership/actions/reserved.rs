@@ -18,7 +18,7 @@ use collective_types::safeguards::ONE_CHANGE;
 use crate::calls::encoding::Task;
 use crate::context::Context;
 use crate::data::Data;
-use crate::ownership::actions::{Actions, AuditStage, Batch};
+use crate::ownership::actions::{Actions, AuditStage, Batch, Lane};
 
 impl Batch {
     /// Returns the operation of a batch that runs an action.
@@ -92,9 +92,11 @@ impl Actions {
             let message = format!("{user} has powered the node off during the job");
             return Some(Refusal::new(ErrorCode::ConditionFailed, message, ""));
         }
-        let is_own_step = batch.by.part_of.as_ref() == Some(node);
-        if !is_own_step
-            && let Some(hold) = self.job_holds.get(data.documents.values().node_id(node))
+        // Any client can send `part_of`, so it counts only while an action runs, and never against a flash.
+        let mut actions = self.invocations.values().filter(|it| !matches!(it.lane, Lane::Consoles | Lane::Monitors));
+        let is_own_step = batch.by.part_of.as_ref() == Some(node) && actions.any(|it| it.name == *node);
+        if let Some(hold) = self.job_holds.get(data.documents.values().node_id(node))
+            && (hold.is_firmware_update || !is_own_step)
             && batch.heeds(hold)
         {
             return Some(hold.refusal());

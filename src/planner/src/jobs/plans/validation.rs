@@ -150,8 +150,9 @@ impl Planner {
 /// Runs the checks that need no stored data.
 pub(super) fn validate(spec: &JobSpec, key: Option<&str>) -> Result<(), Refusal> {
     check_form(spec, key).map_err(|why| Refusal::new(ErrorCode::Usage, why, "collective help jobs"))?;
-    let command = spec.run.as_ref().and_then(|run| run.arguments.get(1));
-    let reboots = Operation::from_job(spec) == Operation::Shell && command.is_some_and(|line| is_reboot_command(line));
+    let calls = spec.run.iter().map(|run| &run.arguments).chain(spec.node_arguments.values());
+    let mut commands = calls.filter_map(|arguments| arguments.get(1));
+    let reboots = Operation::from_job(spec) == Operation::Shell && commands.any(|line| is_reboot_command(line));
     if reboots && waits_for_other_jobs(spec) && !spec.anyway {
         let message =
             "nothing was done: `shell` returns before a node has rebooted, so neither the pace nor a check would hold";
