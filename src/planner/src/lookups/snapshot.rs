@@ -370,7 +370,7 @@ impl ReadSnapshot {
         let Some(past) = &self.past else { return Err(unserved()) };
         let only = self.named_nodes(nodes.unwrap_or_default())?;
         let undo = Undo { now: &self.values, returning: BTreeSet::new() };
-        Ok(undo.takeback(past, change, only.as_ref())?.inventory)
+        Ok(undo.takeback(past, change, only.as_ref())?.into_inventory())
     }
 
     /// Returns the condition that the values which an inventory sets or clears are still as in this snapshot.

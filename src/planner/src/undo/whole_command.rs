@@ -238,6 +238,20 @@ fn check_undoable<'a>(entity: &Entity, mut of_command: impl Iterator<Item = &'a 
 }
 
 impl CommandUndo {
+    /// Returns what the request `undo` writes, with a note on everything that it leaves as it is.
+    pub(crate) fn into_inventory(self) -> Inventory {
+        let Self { mut inventory, defined: (nodes, groups), notes, .. } = self;
+        inventory.warnings.extend(notes);
+        if !nodes.is_empty() || !groups.is_empty() {
+            inventory.warnings.push(format!(
+                "the change also defined {} and {}, whose removal is a separate step of `plan-undo`",
+                count(nodes.len(), "node"),
+                count(groups.len(), "group")
+            ));
+        }
+        inventory
+    }
+
     /// Returns the plan that an administrator sees before anything is written.
     pub(crate) fn into_plan(self, change: &str, nodes: Option<String>) -> UndoPlan {
         let Self { defined: (nodes_defined, groups_defined), restored, label, notes, .. } = &self;

@@ -51,11 +51,12 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
         undone.iter().try_for_each(|undone| cx.note(&format!("would be undone: {undone}")))?;
         // For a plain attribute change, the response already describes everything.
         if !matches!(plan.requests[..], [Request::SetAttributes { .. }]) {
-            cx.print_text(&Text::of_lines([plan.message]))?;
+            cx.print_text(&Text::of_lines([&plan.message]))?;
         }
         // The message of the plan already describes definitions and renames, on which later steps may depend.
         for request in plan.requests.iter().map(Request::to_dry_run).filter(|dry_run| dry_run.question().is_none()) {
-            cx.change(&request, HISTORY_TIMEOUT)?;
+            let response = cx.request(&request, HISTORY_TIMEOUT)?;
+            cx.print_change(&without_notes_of(&plan, response))?;
         }
         return Ok(0);
     }
@@ -106,7 +107,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
             (answer, _) => answer,
         }?;
         is_idle &= matches!(&response, Response::Done(done) if done.changed == Some(false));
-        cx.print_change(&response)?;
+        cx.print_change(&without_notes_of(&plan, response))?;
     }
     if let Some(undone) = undone
         && !is_idle
@@ -115,6 +116,14 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
         cx.note(&format!("undone: {undone}{whose}"))?;
     }
     Ok(0)
+}
+
+/// Removes the notes that were printed with the plan.
+fn without_notes_of(plan: &UndoPlan, mut response: Response) -> Response {
+    if let Response::Done(done) = &mut response {
+        done.notes.retain(|note| !plan.notes.contains(note));
+    }
+    response
 }
 
 fn fetch_plan(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<UndoPlan, Failure> {
