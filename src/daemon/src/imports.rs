@@ -20,20 +20,18 @@ pub(super) fn read(import: &Import, stored: &Stored, machine: &dyn Machine) -> R
         let hint = match error.problem {
             InventoryProblem::Memory(shortage) => return shortage.into(),
             InventoryProblem::Misfits(_) if import.format.reading().strict => {
-                let message = error.to_string().replace(": skipped: ", ": ");
-                let hint =
-                    "nothing was changed; correct these entries, or import the file without them by omitting --strict";
-                return Refusal::new(ErrorCode::BadData, message, hint);
+                "nothing was changed; correct these entries, or import the file without them by omitting --strict"
             }
             _ => "nothing was changed; correct the inventory and try again",
         };
         Refusal::new(ErrorCode::BadData, error.to_string(), hint)
     };
     let memory = memory::allowance();
-    let mut inventory = collective_inventory::read_within(import, &memory).map_err(refuse)?;
+    let (mut inventory, kinds) = collective_inventory::read_classified(import, &memory).map_err(refuse)?;
     inventory.leave_circles(&stored.values).map_err(refuse)?;
     inventory.find_groups(&stored.values);
-    inventory.leave_visible(&stored.values);
+    let removed = inventory.remove_visible_secrets(&stored.values);
+    inventory.warnings.retain(|warning| kinds.secret_names.get(warning).is_none_or(|name| !removed.contains(name)));
     inventory.note_doubles(&stored.values);
     // A restore brings back the BMC addresses and secrets, too.
     let moved =

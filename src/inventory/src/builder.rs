@@ -109,7 +109,17 @@ impl InventoryBuilder {
 
     /// Reports that something is left out, and why.
     pub(super) fn leave_out(&mut self, place: impl Display, why: impl Display) {
-        self.report(Severity::Misfit, place, format!("skipped: {why}"));
+        self.report(Severity::Misfit, place, format!("{}{why}", self.consequence()));
+    }
+
+    /// Like [`Self::leave_out`], for a value with a name.
+    pub(super) fn leave_out_named(&mut self, place: impl Display, name: impl Display, why: impl Display) {
+        self.report(Severity::Misfit, place, format!("{name}: {}{why}", self.consequence()));
+    }
+
+    /// Returns what becomes of an invalid entry. A strict import skips nothing, because it is refused as a whole.
+    const fn consequence(&self) -> &'static str {
+        if self.reading.strict { "" } else { "skipped: " }
     }
 
     /// Checks that there is room for further values with that many bytes. A range multiplies the values of its row, so
@@ -331,7 +341,7 @@ impl InventoryBuilder {
             return self.leave_secret(name, &format!("a secret {rule}"), place);
         }
         if found.as_str() != name {
-            self.report(Severity::SecretName, place, format!("{}: {}", cut(name), kept_as(&found)));
+            self.report(Severity::SecretName(found.clone()), place, format!("{}: {}", cut(name), kept_as(&found)));
             let plain = attribute.or(known.custom.as_deref()).filter(|plain| !schema::is_sealed(plain));
             let plain = plain.and_then(|plain| self.attribute(plain));
             self.plan.supposed.extend(plain.map(|plain| (found.clone(), plain)));
@@ -376,8 +386,7 @@ impl InventoryBuilder {
             value = values::hardware_address(&value).unwrap_or(value);
         }
         let Some(found) = self.attribute(target) else {
-            let message = format!("{:?}: skipped: invalid attribute name", cut(name));
-            return self.report(Severity::Misfit, place, message);
+            return self.leave_out_named(place, format_args!("{:?}", cut(name)), "invalid attribute name");
         };
         if value.contains('{')
             && schema::definition(target).is_some()
@@ -437,7 +446,7 @@ impl InventoryBuilder {
         self.count_value(value);
         self.show(name, "", "");
         self.name(name).has_invalid_values.set(true);
-        self.report(Severity::Misfit, place, format!("{}: skipped: {:?} {rule}", cut(name), cut(value)));
+        self.leave_out_named(place, cut(name), format_args!("{:?} {rule}", cut(value)));
     }
 
     /// Returns whether a node has a value that one of its groups sets in this inventory.

@@ -144,15 +144,14 @@ fn take_attributes(owner: &Owner, tree: &Tree<'_>, place: &Place<'_>, builder: &
             (None, Some(value)) if name == NODERANGE => match noderange::parse(&value) {
                 Ok(_) => value,
                 Err(error) => {
-                    builder.report(Severity::Misfit, place, format!("{name}: skipped: {}", error.problem));
+                    builder.leave_out_named(place, name, error.problem);
                     continue;
                 }
             },
             (None, Some(value)) if builder.is_secret(name, Some(name), &value) => value,
             (None, Some(value)) => Expression::literal(value),
             (None, None) => {
-                let message = format!("{name}: skipped: it has neither a value nor an expression");
-                builder.report(Severity::Misfit, place, message);
+                builder.leave_out_named(place, name, "it has neither a value nor an expression");
                 continue;
             }
         };

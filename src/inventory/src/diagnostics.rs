@@ -3,18 +3,20 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
+use collective_types::name::AttributeName;
+
 /// Maximum number of places that are listed for one finding. The others are counted.
 const PLACES_MAX: usize = 5;
 /// Maximum number of findings that are listed. The others are counted.
 const FINDINGS_MAX: usize = 1_000;
 
 /// The importance of a finding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(super) enum Severity {
     /// Information for the user, such as why a secret is left out.
     Note,
     /// The name under which a secret is stored.
-    SecretName,
+    SecretName(AttributeName),
     /// Something that is not valid. A strict import is then refused.
     Misfit,
 }
@@ -25,8 +27,8 @@ pub(super) enum Severity {
 pub struct WarningKinds {
     /// Whether an entry is invalid, so that a strict import would be refused.
     pub has_invalid_entries: bool,
-    /// The warnings that only say under which name a secret is stored.
-    pub secret_names: Vec<String>,
+    /// The warnings that only say under which name a secret is stored, each with that name.
+    pub secret_names: BTreeMap<String, AttributeName>,
 }
 
 /// A message, with all places to which it applies.
@@ -74,15 +76,19 @@ impl Findings {
 
     /// Returns what is not valid.
     pub(super) fn misfits(&self) -> Vec<String> {
-        self.texts(Severity::Misfit)
+        self.found.iter().filter(|finding| finding.weight == Severity::Misfit).map(Finding::to_string).collect()
     }
 
     pub(super) fn kinds(&self) -> WarningKinds {
-        WarningKinds { has_invalid_entries: !self.misfits().is_empty(), secret_names: self.texts(Severity::SecretName) }
-    }
-
-    fn texts(&self, severity: Severity) -> Vec<String> {
-        self.found.iter().filter(|finding| finding.weight == severity).map(Finding::to_string).collect()
+        let mut kinds = WarningKinds::default();
+        for finding in &self.found {
+            match &finding.weight {
+                Severity::Note => {}
+                Severity::SecretName(name) => drop(kinds.secret_names.insert(finding.to_string(), name.clone())),
+                Severity::Misfit => kinds.has_invalid_entries = true,
+            }
+        }
+        kinds
     }
 
     /// Returns all findings as text.

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use collective_nodes::attributes::EVERYTHING;
 use collective_types::name::NodeName;
 
-use super::builder::{InventoryBuilder, Severity};
+use super::builder::InventoryBuilder;
 use super::{InventoryError, InventoryProblem, too_many};
 
 pub(super) const ALL: &str = "all";
@@ -78,8 +78,7 @@ impl Hierarchy {
         match (self.groups.get_mut(group), priority.trim().parse()) {
             (Some(members), Ok(priority)) => members.priority = Some(priority),
             _ => {
-                let message = format!("{GROUP_PRIORITY}: skipped: {priority:?} is not an integer");
-                builder.report(Severity::Misfit, place, message);
+                builder.leave_out_named(place, GROUP_PRIORITY, format_args!("{priority:?} is not an integer"));
             }
         }
     }

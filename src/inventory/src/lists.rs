@@ -7,7 +7,7 @@ use collective_nodes::attributes::{GROUPS, Owner};
 use collective_nodes::expression::Expression;
 use collective_nodes::schema;
 
-use super::builder::{InventoryBuilder, Severity};
+use super::builder::InventoryBuilder;
 use super::fields::KEY;
 use super::table::Table;
 use super::{InventoryError, values};
@@ -193,7 +193,7 @@ pub(super) fn read_attributes(text: &str, builder: &mut InventoryBuilder) -> Res
             Printed::Nothing if is_inherited => builder.set_named(&owner, attribute, "", place),
             Printed::Nothing => blanks.push((node, attribute.to_owned(), place)),
             Printed::Problem(problem) => {
-                builder.report(Severity::Misfit, place, format!("{attribute}: skipped: it had no value: {problem}"));
+                builder.leave_out_named(place, attribute, format_args!("it had no value: {problem}"));
             }
             Printed::Expression(expression) => builder.set_named(&owner, attribute, expression, place),
             Printed::Value(value) if attribute == GROUPS => builder.set_named(&Owner::Node(node), GROUPS, value, place),

@@ -275,7 +275,7 @@ fn show(
     }
     // The column mapping shows where secrets go.
     let mut lines = inventory.warnings.clone();
-    lines.retain(|line| !kinds.secret_names.contains(line));
+    lines.retain(|line| !kinds.secret_names.contains_key(line));
     cut(cx, &mut lines, WARNINGS_MAX);
     lines.iter().try_for_each(|line| cx.note(line))?;
     told.extend_from_slice(&inventory.warnings);
