@@ -3,11 +3,14 @@
 //! The released forms are text: the name of an action with its arguments, or the name of a profile with a suffix. This
 //! module parses them, and other code decides by the result. It is not part of the library's public API.
 
+mod class;
+
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use collective_nodes::schema;
 
+pub use self::class::ActionClass;
 use crate::{
     BIOS_APPLY_ACTION, BIOS_DRIFT_ACTION, DISK_SUFFIX, FIRMWARE_INSTALL_ACTION, JobAction, JobSpec, OsProfile,
     ProfileKind, REBOOT, Right, SYNC_ACTION, WIPE_SUFFIX,
@@ -15,7 +18,7 @@ use crate::{
 
 /// The built-in action for power control.
 pub const POWER_ACTION: &str = "power";
-/// In the response to `capabilities`: the member runs the preflight checks of deployments.
+/// In the response to `capabilities`: the member runs the checks of deployments, drains and SSH authorities.
 pub const PREFLIGHT_CAPABILITY: &str = "preflight";
 /// How many nodes get firmware at a time by default. The manager of each keeps a copy of the file.
 const UPDATES_AT_ONCE: NonZeroUsize = NonZeroUsize::new(16).expect("not zero");
@@ -199,6 +202,17 @@ impl Operation {
     /// Returns whether only a job may carry it out: it has several steps, or the node needs a job's protection.
     pub const fn requires_job(self) -> bool {
         self.reboot().is_some() || matches!(self, Self::UpdateFirmware { .. } | Self::Deploy(_))
+    }
+
+    /// Returns whether it runs as a job if one can be stored. If a manager fails between off and on, only a job powers
+    /// the node on again.
+    pub const fn prefers_job(self) -> bool {
+        matches!(self, Self::Power(PowerCommand::Cycle))
+    }
+
+    /// Returns whether it makes a node boot whatever is armed for it.
+    pub const fn boots(self) -> bool {
+        self.is_restart() || self.reboot().is_some() || matches!(self, Self::Power(PowerCommand::On))
     }
 
     /// Returns whether it does no harm to run it again, because it only reads or only ensures a state. `is_declared` is

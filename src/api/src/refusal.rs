@@ -82,6 +82,13 @@ impl Refusal {
         Self { code, exit: code.exit(), message: message.into(), hint: hint.into(), needs_flag: false }
     }
 
+    /// Returns whether a limit on open consoles is reached.
+    #[doc(hidden)]
+    pub fn is_console_limit(&self) -> bool {
+        // Release 0.6 neither sends nor relays this cause, so its message is part of the protocol.
+        self.code == ErrorCode::ConsoleLimit || self.message.contains(crate::TOO_MANY_CONSOLES)
+    }
+
     /// Returns whether the daemon runs a release that does not know the request.
     pub fn is_unknown_request(&self) -> bool {
         // Those releases have no code for it, so their message is part of the protocol.
@@ -151,6 +158,10 @@ pub enum ErrorCode {
     #[doc(hidden)]
     #[schemars(skip)]
     BmcUnreached,
+    /// A limit on open consoles is reached.
+    #[doc(hidden)]
+    #[schemars(skip)]
+    ConsoleLimit,
 }
 
 impl ErrorCode {
@@ -162,6 +173,7 @@ impl ErrorCode {
             Self::NoRecord => Self::Indeterminate,
             Self::NodeBusy => Self::NeedsForce,
             Self::BmcUnreached => Self::Unreachable,
+            Self::ConsoleLimit => Self::TryAgain,
             code => code,
         }
     }
@@ -174,7 +186,7 @@ impl ErrorCode {
             Self::BadData => 65,
             Self::Unreachable => 69,
             Self::Internal => 70,
-            Self::TryAgain => 75,
+            Self::TryAgain | Self::ConsoleLimit => 75,
             Self::VersionMismatch => 76,
             Self::Permission | Self::Unauthenticated => 77,
             Self::Configuration => 78,
@@ -205,7 +217,7 @@ pub const fn http_status(code: ErrorCode) -> u16 {
         ErrorCode::BadData => 422,
         ErrorCode::Failure | ErrorCode::Internal | ErrorCode::Configuration => 500,
         ErrorCode::Unreachable => 502,
-        ErrorCode::NoQuorum | ErrorCode::TryAgain => 503,
+        ErrorCode::NoQuorum | ErrorCode::TryAgain | ErrorCode::ConsoleLimit => 503,
         ErrorCode::Indeterminate | ErrorCode::TimedOut => 504,
         ErrorCode::Withdrawn | ErrorCode::NoRecord | ErrorCode::NodeBusy | ErrorCode::BmcUnreached => {
             http_status(code.general())
@@ -218,6 +230,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn the_console_limit_is_recognized_by_its_cause_or_the_message_of_release_0_6() {
+        assert!(Refusal::new(ErrorCode::ConsoleLimit, "any words", "").is_console_limit());
+        assert!(Refusal::new(ErrorCode::TryAgain, "too many open consoles: the limit is 9", "").is_console_limit());
+        assert!(!Refusal::new(ErrorCode::TryAgain, "too many connections", "").is_console_limit());
+    }
 
     #[test]
     fn an_error_cause_is_sent_with_the_general_code_for_older_members() {

@@ -223,7 +223,7 @@ fn was_not_executed(request: &Request, response: &Response) -> bool {
         Response::Managers(found) => return found.stale && found.nodes.iter().all(|node| node.manager.is_none()),
         _ => return false,
     };
-    match refused.error.code {
+    match refused.error.code.general() {
         ErrorCode::NoQuorum | ErrorCode::TryAgain => true,
         // A member that shuts down also returns this error for actions that were already running.
         ErrorCode::Unreachable => request.is_write() || request.is_repeatable(),

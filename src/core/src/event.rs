@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
+use collective_api::operation::ActionClass;
 use collective_api::{ActionResult, AuditQuery, LoggedEvent, Request, Response};
 use collective_db::{Actor, Documents, EncodedSnapshot, LogicalTime, PastChange, Requester, ShardId, SnapshotDraft};
 use collective_nodes::secrets::{self, MemberKey};
@@ -465,11 +466,11 @@ pub enum Work {
 
 impl Work {
     /// The answer to [`Work::Classify`] for an action that must not wait behind long ones.
-    pub const URGENT: &str = "urgent";
+    pub const URGENT: &str = ActionClass::URGENT;
     /// The answer to [`Work::Classify`] for a BMC request, which mostly waits.
-    pub const LIGHT: &str = "light";
+    pub const LIGHT: &str = ActionClass::LIGHT;
     /// The answer to [`Work::Classify`] for a graceful shutdown, behind which no forced operation may wait.
-    pub const SHUTDOWN: &str = "shutdown";
+    pub const SHUTDOWN: &str = ActionClass::SHUTDOWN;
     /// The message in the result of an action whose BMC did not answer the login, so that nothing was done. The core
     /// removes it.
     pub const BMC_UNREACHED: &str = "the BMC was not reached";

@@ -118,7 +118,7 @@ impl Consoles {
     /// outcome of the session, or success if the user detached earlier.
     ///
     /// # Errors
-    /// [`Busy`] when too many invocations are queued already.
+    /// When too many consoles are open, or too many invocations are queued.
     pub(super) async fn hold(
         self: &Arc<Self>,
         runner: &Runner,
@@ -126,11 +126,8 @@ impl Consoles {
         session: Session,
         unwanted: impl Future<Output = ()>,
         mut on_line: impl FnMut(Stream, &str),
-    ) -> Result<Outcome, Busy> {
-        let holder = match self.enter(runner, node, session) {
-            Ok(holder) => holder,
-            Err(reason) => return Ok(Outcome::not_started(reason, None)),
-        };
+    ) -> Result<Outcome, Refusal> {
+        let holder = self.enter(runner, node, session)?;
         let mut ended = holder.0.ended.subscribe();
         let left = Outcome { status: Status::Exited(0), stopped: None, truncated: false, survived: false };
         tokio::select! {
@@ -138,7 +135,7 @@ impl Consoles {
             found = ended.wait_for(Option::is_some) => match found.ok().and_then(|ended| ended.clone()) {
                 Some(Ended { outcome, errors }) => {
                     errors.iter().for_each(|line| on_line(Stream::Stderr, line));
-                    outcome
+                    Ok(outcome?)
                 }
                 None => Ok(left),
             },
@@ -147,7 +144,7 @@ impl Consoles {
     }
 
     /// Joins the session of a node, or starts it. The error names the limit that a new session would exceed.
-    fn enter(self: &Arc<Self>, runner: &Runner, node: &NodeName, session: Session) -> Result<Holder, String> {
+    fn enter(self: &Arc<Self>, runner: &Runner, node: &NodeName, session: Session) -> Result<Holder, Refusal> {
         let Session { mut command, login, is_recorded } = session;
         let mut open = self.open();
         if let Some(console) = open.get(node).filter(|console| console.ended.borrow().is_none()) {
@@ -155,9 +152,10 @@ impl Consoles {
             return Ok(Holder(console.clone()));
         }
         if open.len() >= SESSIONS_MAX {
-            return Err(format!("{TOO_MANY_CONSOLES}: the limit is {SESSIONS_MAX} nodes per manager"));
+            let message = format!("{TOO_MANY_CONSOLES}: the limit is {SESSIONS_MAX} nodes per manager");
+            return Err(Refusal::new(ErrorCode::ConsoleLimit, message, "close some of them"));
         }
-        let files = FileReservation::for_console().map_err(|refusal| refusal.message)?;
+        let files = FileReservation::for_console()?;
         let (typed, keys) = mpsc::channel(TYPED_MAX);
         let console = Arc::new(Console {
             session: crate::clock::now().wall.0,

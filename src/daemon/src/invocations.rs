@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use collective_api::operation::ActionClass;
 use collective_api::{
     ActionDescription, ActionResult, ActionSummary, AuditRecord, CONSOLE_ACTION, ErrorCode, EventKind, JobAction,
     LoggedEvent, Refusal,
@@ -167,6 +168,12 @@ impl Commands {
     }
 }
 
+impl From<actions::Busy> for Refusal {
+    fn from(busy: actions::Busy) -> Self {
+        Self::new(ErrorCode::TryAgain, busy.to_string(), "try again shortly")
+    }
+}
+
 impl Invoker for Commands {
     fn run(&mut self, id: InvocationId, invocation: Invocation, member: MemberName, until: Instant, done: Done) {
         let authority = Authority { member: member.clone(), token: invocation.token.clone(), deadline: until };
@@ -179,21 +186,13 @@ impl Invoker for Commands {
             }
             Work::Classify { action, arguments } => {
                 // An action that cannot run is refused when it is to begin.
-                let action = Actions::find(&self.actions_dir, &self.shared, action);
-                let changes = action.as_ref().is_ok_and(|action| action.changes_with(arguments));
-                let words = action.iter().flat_map(|action| {
-                    [
-                        (Work::URGENT, action.is_urgent_with(arguments)),
-                        (Work::LIGHT, action.is_light_with(arguments)),
-                        (Work::SHUTDOWN, action.is_shutdown_with(arguments)),
-                    ]
+                let class = Actions::find(&self.actions_dir, &self.shared, action).map(|action| ActionClass {
+                    changes: action.changes_with(arguments),
+                    is_urgent: action.is_urgent_with(arguments),
+                    is_light: action.is_light_with(arguments),
+                    is_shutdown: action.is_shutdown_with(arguments),
                 });
-                let output = words.filter(|(_, applies)| *applies).map(|(word, _)| word.to_owned()).collect();
-                return done(ActionResult {
-                    status: Some(i32::from(changes)),
-                    output,
-                    ..result_of(invocation, member)
-                });
+                return done(class.unwrap_or_default().encode(result_of(invocation, member)));
             }
             Work::PingBmc { action, arguments } => {
                 return self.ping_bmc(&invocation, action, arguments, &authority, done);
@@ -287,11 +286,11 @@ impl Invoker for Commands {
                     if outcome.as_ref().is_ok_and(Outcome::is_success) {
                         on_line(Stream::Stdout, &summary);
                     }
-                    outcome
+                    outcome.map_err(Refusal::from)
                 }
-                None => {
-                    logins::run(&runner, command, login.as_ref(), withdrawn.notified(), until_unwanted, on_line).await
-                }
+                None => logins::run(&runner, command, login.as_ref(), withdrawn.notified(), until_unwanted, on_line)
+                    .await
+                    .map_err(Refusal::from),
             };
             let (status, error) = match outcome {
                 Ok(outcome) => {
@@ -304,7 +303,7 @@ impl Invoker for Commands {
                     };
                     judge(&outcome, &member, cause)
                 }
-                Err(busy) => (None, Some(Refusal::new(ErrorCode::TryAgain, busy.to_string(), "try again shortly"))),
+                Err(refusal) => (None, Some(refusal)),
             };
             let (manager, token) = (Some(member), Some(invocation.token));
             let (output, stderr) = captured.into_lines();

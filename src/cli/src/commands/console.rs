@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use clap::Args;
 use collective_api::{
-    CONSOLE_ACTION, ConsoleAsk, ConsoleText, ErrorCode, Ran, Refusal, Refused, Request, Response, TOO_MANY_CONSOLES,
-    call,
+    CONSOLE_ACTION, ConsoleAsk, ConsoleText, ErrorCode, Ran, Refusal, Refused, Request, Response, call,
 };
 use collective_client::Client;
 use collective_types::name::{MemberName, NodeName};
@@ -182,7 +181,7 @@ impl Visit<'_> {
                 Next::Leave => return Ok(0),
                 Next::Fail(refusal) => return Err(refusal.into()),
                 // Only a console that was open before waits for a free slot.
-                Next::Again(refusal) if is_over_limit(&refusal) && !was_open => {
+                Next::Again(refusal) if refusal.is_console_limit() && !was_open => {
                     return Err(refuse(ErrorCode::TryAgain, refusal.message, refusal.hint));
                 }
                 Next::Again(refusal) => {
@@ -281,7 +280,7 @@ impl Visit<'_> {
                     {
                         return Ok(Next::Fail(error));
                     }
-                    Ok(Response::Error(Refused { error })) if is_over_limit(&error) => return Ok(Next::Again(error)),
+                    Ok(Response::Error(Refused { error })) if error.is_console_limit() => return Ok(Next::Again(error)),
                     // It is about to open.
                     Ok(_) => {
                         sleep(pause).await;
@@ -525,7 +524,7 @@ fn next(ran: Ran) -> Next {
 
 /// Returns what follows an error: most come from a change of the manager.
 fn after(error: Refusal) -> Next {
-    match error.code {
+    match error.code.general() {
         ErrorCode::TryAgain
         | ErrorCode::NoQuorum
         | ErrorCode::Unreachable
@@ -534,11 +533,6 @@ fn after(error: Refusal) -> Next {
         | ErrorCode::Failure => Next::Again(error),
         _ => Next::Fail(error),
     }
-}
-
-/// Returns whether this member or the manager has reached a limit on open consoles.
-fn is_over_limit(refusal: &Refusal) -> bool {
-    refusal.message.contains(TOO_MANY_CONSOLES)
 }
 
 /// Returns what comes from standard input. It is read without the lock that the command line holds.

@@ -105,15 +105,19 @@ impl Kind {
         }
     }
 
+    const fn code(self) -> ErrorCode {
+        if matches!(self, Self::Console | Self::ConsoleOutput) { ErrorCode::ConsoleLimit } else { ErrorCode::TryAgain }
+    }
+
     fn over_limit(self, limit: u64, scope: &str) -> Refusal {
         let message = format!("{}: the limit is {limit} {scope}", self.too_many());
-        Refusal::new(ErrorCode::TryAgain, message, "close some of them, or use another member")
+        Refusal::new(self.code(), message, "close some of them, or use another member")
     }
 
     fn out_of_files(self) -> Refusal {
         let message = format!("{} for the daemon's limit of {} open files", self.too_many(), open_file_limit());
         let hint = "close some of them, or start the daemon with a higher limit (LimitNOFILE, ulimit -n)";
-        Refusal::new(ErrorCode::TryAgain, message, hint)
+        Refusal::new(self.code(), message, hint)
     }
 }
 

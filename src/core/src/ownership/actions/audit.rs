@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use collective_api::operation::ActionClass;
 use collective_api::{ActionResult, AuditRecord, ErrorCode, Refusal, Reservation};
 use collective_protocols::message::RemoteResponse;
 use collective_types::identity::MemberId;
@@ -124,12 +125,12 @@ impl Actions {
         match duty {
             Duty::Classify(key) => {
                 if let Some(batch) = self.batches.get_mut(&key) {
-                    batch.audit_stage = if succeeded { AuditStage::Unneeded } else { AuditStage::Needed };
-                    let is = |word| result.output.iter().any(|line| line == word);
-                    if is(Work::URGENT) && batch.lane == Lane::Usual {
-                        batch.lane = if is(Work::SHUTDOWN) { Lane::Shutdowns } else { Lane::Urgent };
+                    let class = ActionClass::decode(&result);
+                    batch.audit_stage = if class.changes { AuditStage::Needed } else { AuditStage::Unneeded };
+                    if class.is_urgent && batch.lane == Lane::Usual {
+                        batch.lane = if class.is_shutdown { Lane::Shutdowns } else { Lane::Urgent };
                     }
-                    if is(Work::LIGHT) {
+                    if class.is_light {
                         batch.weight = Weight::Light;
                     }
                     // The daemon refuses a monitor that would change the machine.
