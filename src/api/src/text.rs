@@ -1,6 +1,10 @@
 //! Words for messages and hints that both members and clients write. It is not part of the library's public API.
 
-use collective_types::name::natural_cmp;
+use collective_nodes::noderange::with_dashes;
+use collective_types::count::count;
+use collective_types::name::{MemberName, SiteName, natural_cmp};
+
+use crate::{Deployment, StrandedNodes};
 
 /// Folds names into one noderange, in natural order: `mgt[1-2],x`.
 pub fn fold_for_people<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
@@ -64,6 +68,51 @@ pub fn quoted(text: &str) -> String {
 /// Returns the note with the command that undoes a change.
 pub fn undo_note(change: &str) -> String {
     format!("to undo it: collective attrib undo --change {change}")
+}
+
+/// Returns the warning that some nodes of a noderange would be reinstalled at their next network boot.
+pub fn armed_note(deployments: &[Deployment], noderange: &str) -> Option<String> {
+    let armed = fold_for_people(deployments.iter().filter(|it| it.is_armed()).map(|it| it.node.as_str()));
+    if armed.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "! a deployment is armed on {}: the next network boot starts an installer, which erases the disk; \
+         to disarm: collective deploy {} --cancel",
+        shortened(&armed),
+        shell_word(noderange)
+    ))
+}
+
+/// Returns the note on nodes that would have no manager.
+pub fn stranded_note(group: &StrandedNodes) -> String {
+    let nodes = count(group.nodes.len(), "node");
+    let names = shortened(&with_dashes(&group.folded));
+    let get = if group.nodes.len() == 1 { "gets" } else { "get" };
+    if let Some(site) = &group.site {
+        return format!("{nodes} {get} no manager because site {site} loses its quorum: {names}");
+    }
+    if !group.draining.is_empty() {
+        let draining = fold_for_people(group.draining.iter().map(MemberName::as_str));
+        let is = if group.draining.len() == 1 { "is" } else { "are" };
+        return format!(
+            "{nodes} {get} no manager because {draining} {is} draining: {names}; to stop draining: \
+             collective member undrain {draining}"
+        );
+    }
+    format!(
+        "{nodes} {get} no manager because the candidates are limited to {}: {names}; to add candidates: \
+         collective attrib '{names}' collective.managercandidates=MEMBERS",
+        with_dashes(&group.allowed)
+    )
+}
+
+/// Returns the note that no other member of a site can take over the nodes of a drained one.
+pub fn last_of_site_note(site: &SiteName, nodes: usize, member: &MemberName) -> String {
+    format!(
+        "site {site} has no other member to manage its {}; to stop draining: collective member undrain {member}",
+        count(nodes, "node")
+    )
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 //! Over HTTPS, the rights of an API token take the place of the user's.
 
 mod api;
+mod armed_nodes;
 mod boot_relay;
 mod caller;
 mod certificate;

@@ -85,6 +85,9 @@ pub(crate) struct RunOptions {
     /// The line that says what is at stake, such as the disks that the command erases. It then asks even for one node.
     #[arg(skip)]
     pub(crate) warning: Option<String>,
+    /// A note that the command has printed, and that the preview of its job may repeat.
+    #[arg(skip)]
+    pub(crate) printed_note: Option<String>,
     #[arg(skip)]
     rollout: RolloutOptions,
     /// The operation of the command's job, if that is not just the action which the user confirms.

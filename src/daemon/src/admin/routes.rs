@@ -26,6 +26,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::api::{Access, Api, Handler};
+use super::armed_nodes;
 use super::caller::Caller;
 use super::json_stream::{Pieces, json};
 use super::limits::{Connection, Kind};
@@ -259,7 +260,10 @@ async fn requests(
     if request.is_write() || !request.is_repeatable() {
         caller.notice_disconnect().await;
     }
-    answer_with_warnings(api.ask(request, &caller).await, warnings)
+    // The lookup runs beside the request, so that it never delays a power command.
+    let armed = armed_nodes::warning(&api, &caller, armed_nodes::booted_by(&request));
+    let (armed, outcome) = tokio::join!(armed, api.ask(request, &caller));
+    answer_with_warnings(outcome, warnings.into_iter().chain(armed).collect())
 }
 
 /// Copies the header `Idempotency-Key` into a request that submits a job.

@@ -15,6 +15,7 @@ use collective_types::name::NodeName;
 use collective_types::time::{Instant, millis};
 use tokio::sync::{Semaphore, oneshot};
 
+use super::run_as_job::runs_as_job;
 use super::{EventLoop, LoopEvent, internal};
 use crate::actions::check_script;
 use crate::admin::ServerCertificate;
@@ -152,8 +153,8 @@ impl EventLoop {
             Request::Run { nodes, action, .. } if nodes.is_empty() && action == LIST_ACTIONS => {
                 self.list_actions(answer);
             }
-            Request::Run { ref nodes, ref action, ref arguments, anyway, .. }
-                if Operation::from_call(action, arguments).requires_job() =>
+            Request::Run { ref nodes, ref action, ref arguments, anyway, ref part_of, .. }
+                if runs_as_job(Operation::from_call(action, arguments), part_of.is_some()) =>
             {
                 let run = Some(JobAction { action: action.clone(), arguments: arguments.clone() });
                 let spec = JobSpec { nodes: nodes.clone(), run, anyway, ..JobSpec::default() };

@@ -1,9 +1,10 @@
-//! Serves the request `run` for an operation that requires a job: submits one, and collects its results.
+//! Serves the request `run` for an operation that runs as a job: submits one, and collects its results.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use collective_api::{ActionResult, ErrorCode, JobReport, JobSpec, Ran, Refusal, Response, StoredJobs, call};
+use collective_api::operation::Operation;
+use collective_api::{ActionResult, ErrorCode, JobReport, JobSpec, Ran, Refusal, Request, Response, StoredJobs, call};
 use collective_types::name::{MemberName, NodeName};
 use tokio::time::{sleep, timeout_at};
 
@@ -13,6 +14,11 @@ use crate::handler::PendingRequest;
 
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
+/// Returns whether the request `run` submits a job. The steps of an action end with that action, if they can.
+pub(super) const fn runs_as_job(operation: Operation, is_step_of_action: bool) -> bool {
+    operation.requires_job() || (operation.prefers_job() && !is_step_of_action)
+}
+
 impl EventLoop {
     /// Runs a job in place of a request. The job is attached, so it pauses once the client has stopped waiting.
     pub(super) fn run_as_job(&self, spec: JobSpec, mut asked: PendingRequest) {
@@ -21,7 +27,7 @@ impl EventLoop {
             tokio::select! {
                 biased;
                 () = asked.answer.closed() => {}
-                ran = run(&delegate, JobSpec { attached: true, ..spec }) => {
+                ran = run(&delegate, JobSpec { attached: true, ..spec }, asked.request) => {
                     let _ = asked.answer.send(ran.map_or_else(Response::from, Response::Ran).into());
                 }
             }
@@ -29,8 +35,16 @@ impl EventLoop {
     }
 }
 
-async fn run(delegate: &Delegate, spec: JobSpec) -> Result<Ran, Refusal> {
-    let id = only_job(delegate.call(call::SubmitJob { job: Box::new(spec), idempotency_key: None }).await?)?.id;
+async fn run(delegate: &Delegate, spec: JobSpec, request: Request) -> Result<Ran, Refusal> {
+    let is_optional = !Operation::from_job(&spec).requires_job();
+    let id = match delegate.call(call::SubmitJob { job: Box::new(spec), idempotency_key: None }).await {
+        Ok(stored) => only_job(stored)?.id,
+        // A power cycle must work whenever other power commands do, but not beside a job that may be stored.
+        Err(refusal) if is_optional && !matches!(refusal.code, ErrorCode::Indeterminate | ErrorCode::TimedOut) => {
+            return Ran::try_from(delegate.pass_to_core(request).await);
+        }
+        Err(refusal) => return Err(refusal),
+    };
     let hint = format!("collective jobs show {id}");
     let mut fetched = BTreeMap::new();
     // At the deadline, the stored state of each node takes the place of its result.

@@ -4,16 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
+use collective_api::text::armed_note;
 use collective_api::{ErrorCode, REBOOT, Ran, call};
 use collective_types::power::POWER_QUERIES;
 
 use super::{MachineArgs, run_with_synonyms};
 use crate::commands::run::{ActionCall, RolloutOptions, Run, trouble};
 use crate::context::{Context, Failure, refuse};
-use crate::format::fold_for_people;
-use crate::hints::shell_word;
 use crate::options::duration;
-use crate::render::shortened;
 
 /// How long the warning about armed nodes may delay a power command.
 const WARNING_TIMEOUT: Duration = Duration::from_secs(1);
@@ -80,7 +78,7 @@ impl RebootArgs {
 
 /// Controls or shows the power of nodes.
 pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Failure> {
-    let PowerArgs { machines: MachineArgs { run_options, noderange, word }, showprevious, reboot, rollout } = args;
+    let PowerArgs { machines: MachineArgs { mut run_options, noderange, word }, showprevious, reboot, rollout } = args;
     let switches = word.as_deref().is_some_and(|word| !POWER_QUERIES.contains(&word));
     let options = reboot.words();
     if !options.is_empty() && word.as_deref() != Some(REBOOT) {
@@ -89,7 +87,7 @@ pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Fai
     }
     let order = ActionCall::new(&noderange, "power", word.into_iter().chain(options));
     if switches {
-        warn_of_armed_nodes(cx, &noderange)?;
+        run_options.printed_note = warn_of_armed_nodes(cx, &noderange)?;
     }
     let Some(mut run) = Run::allow(cx, run_options.with_rollout(rollout), &order)? else { return Ok(0) };
     let mut before = Ran::default();
@@ -112,21 +110,13 @@ pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Fai
     run.finish(cx, &ran)
 }
 
-/// Warns if some of the nodes would be reinstalled at their next network boot.
-pub(super) fn warn_of_armed_nodes(cx: &mut Context<'_, '_>, noderange: &str) -> Result<(), Failure> {
+/// Warns before the prompt if some of the nodes would be reinstalled at their next network boot. Returns the warning.
+pub(super) fn warn_of_armed_nodes(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Option<String>, Failure> {
     if cx.quiet {
-        return Ok(());
+        return Ok(None);
     }
     let request = call::Deployments { nodes: Some(noderange.to_owned()) };
-    let deployments = cx.call_optional(request, WARNING_TIMEOUT).map(|found| found.nodes).unwrap_or_default();
-    let armed = fold_for_people(deployments.iter().filter(|it| it.is_armed()).map(|it| it.node.as_str()));
-    if armed.is_empty() {
-        return Ok(());
-    }
-    cx.note(&format!(
-        "! a deployment is armed on {}: the next network boot starts an installer, which erases the disk; \
-         to disarm: collective deploy {} --cancel",
-        shortened(&armed),
-        shell_word(noderange)
-    ))
+    let warning = cx.call_optional(request, WARNING_TIMEOUT).and_then(|found| armed_note(&found.nodes, noderange));
+    warning.iter().try_for_each(|warning| cx.note(warning))?;
+    Ok(warning)
 }

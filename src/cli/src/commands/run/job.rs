@@ -6,7 +6,7 @@ use std::num::NonZeroUsize;
 use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
-use collective_api::operation::{Operation, PowerCommand};
+use collective_api::operation::Operation;
 use collective_api::{
     ActionResult, BOOT_ID_ACTION, ErrorCode, JobNode, JobNodeState, JobOrder, JobReport, JobSpec, JobState,
     NOT_BEGUN_IN_TIME, Ran, Refusal, Response, RunSoFar, StoredJobs, call,
@@ -81,7 +81,10 @@ pub(super) fn check(cx: &mut Context<'_, '_>, options: &RunOptions, order: &Acti
     }
     let question = Box::new(call::SubmitJob { job: Box::new(job), idempotency_key: None }.into());
     match cx.call(call::Preview { question }, MANY_TIMEOUT) {
-        Ok(done) => done.notes.iter().try_for_each(|note| cx.note(note)),
+        Ok(mut done) => {
+            done.notes.retain(|note| Some(note) != options.printed_note.as_ref());
+            done.notes.iter().try_for_each(|note| cx.note(note))
+        }
         // Nobody must agree to a deployment that has not passed its checks.
         Err(failure) if is_deployment => Err(failure),
         // The submission waits for these to pass, or reports them.
@@ -118,9 +121,8 @@ impl Run {
         if self.part_of.is_some() {
             return false;
         }
-        // If the manager fails between off and on, only a job powers the node on again.
-        let is_cycle = operation == Operation::Power(PowerCommand::Cycle);
-        is_cycle || ((is_batched || self.run_options.is_paced()) && order.changes(&known_actions(cx)) != Some(false))
+        operation.prefers_job()
+            || ((is_batched || self.run_options.is_paced()) && order.changes(&known_actions(cx)) != Some(false))
     }
 
     /// Runs an operation as a job. Returns none if no job was stored, and the command can do without one.

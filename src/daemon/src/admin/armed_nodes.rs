@@ -1,0 +1,35 @@
+//! Warns a client whose request boots nodes on which an installer is armed.
+
+use std::time::Duration;
+
+use collective_api::operation::Operation;
+use collective_api::text::armed_note;
+use collective_api::{Request, Response};
+use tokio::time::Instant;
+
+use super::api::Api;
+use super::caller::Caller;
+
+/// How long the lookup may take. The warning is only advice, so the response does without it after that.
+const LOOKUP_WITHIN: Duration = Duration::from_secs(1);
+
+/// Returns the noderange that a request, or the job that it previews, would boot.
+pub(super) fn booted_by(request: &Request) -> Option<String> {
+    match request.previewed() {
+        Request::Run { nodes, action, arguments, .. } if Operation::from_call(action, arguments).boots() => {
+            Some(nodes.clone())
+        }
+        Request::SubmitJob { job, .. } if Operation::from_job(job).boots() => Some(job.nodes.clone()),
+        _ => None,
+    }
+}
+
+/// Returns the warning for the result of [`booted_by`], if one of these nodes is armed.
+pub(super) async fn warning(api: &Api, caller: &Caller, booted: Option<String>) -> Option<String> {
+    let noderange = booted?;
+    let request = Request::Deployments { nodes: Some(noderange.clone()) };
+    match api.ask(request, &caller.until(Instant::now() + LOOKUP_WITHIN)).await.whole() {
+        Response::Deployments(found) => armed_note(&found.nodes, &noderange),
+        _ => None,
+    }
+}
