@@ -230,6 +230,7 @@ calls! {
         TrustHostKeys { nodes: String },
         RollBackProfile { profile: String, version: Option<String> },
         RecordSync { node: NodeName, revision: String, omitted: String },
+        RecordAuthority { node: NodeName, public_key: String },
         AllowPrivateFiles { profile: String, nodes: String },
         ReportInstallation { node: NodeName, ticket: TokenText, report: crate::InstallerReport },
         LeaseAddress { hwaddr: [u8; 6], address: std::net::Ipv4Addr, declined: bool },

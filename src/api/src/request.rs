@@ -392,7 +392,7 @@ pub enum Request {
         /// Whether to only report what would change.
         #[serde(default)]
         dry_run: bool,
-        /// Whether more than 500 nodes may be changed.
+        /// Whether more than 500 nodes may be changed, and an old SSH authority deleted that nodes may still need.
         #[serde(default)]
         yes: bool,
     },
@@ -414,7 +414,7 @@ pub enum Request {
         /// Whether to only report what would change.
         #[serde(default)]
         dry_run: bool,
-        /// Whether more than 500 nodes may be changed.
+        /// Whether more than 500 nodes may be changed, and an old SSH authority deleted that nodes may still need.
         #[serde(default)]
         yes: bool,
     },
@@ -1008,6 +1008,14 @@ pub enum Request {
         profile: String,
         /// The nodes.
         nodes: String,
+    },
+    /// Records that a node trusts an SSH certificate authority. The action `os-sync` sends it during a rotation. Needs
+    /// quorum.
+    RecordAuthority {
+        /// The node.
+        node: NodeName,
+        /// The public key that it has received.
+        public_key: String,
     },
     /// Arms or disarms the deployment of the next nodes of a job. Needs quorum. Clients cannot send it.
     #[doc(hidden)]

@@ -314,6 +314,7 @@ table! {
     Revisions { .. }                   => "revisions",            Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
     RollBackProfile { .. }             => "roll-back-profile",    Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
     RecordSync { .. }                  => "record-sync",          Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
+    RecordAuthority { .. }             => "record-authority",     Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
     AllowPrivateFiles { .. }           => "allow-private-files",  Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
     TrustHostKeys { .. }               => "trust-host-keys",      Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
     Deployments { .. }                 => "deployments",          Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
@@ -441,6 +442,7 @@ macro_rules! fields {
             | StartBoot { node, .. }
             | ExpireDeployment { node }
             | RecordSync { node, .. }
+            | RecordAuthority { node, .. }
             | ReportInstallation { node, .. } => Fields { named: Named::Node(node), ..none },
             Adopt { machines, dry_run, .. } => {
                 Fields { dry_run: Some(dry_run), named: Named::Machines(machines.as_slice()), ..none }

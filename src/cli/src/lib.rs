@@ -7,6 +7,7 @@
 mod aliases;
 mod args;
 mod attribute_names;
+mod capabilities;
 mod changes;
 mod commands;
 mod completion;

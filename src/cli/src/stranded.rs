@@ -1,13 +1,10 @@
 //! Describes the nodes that would have no manager if a member failed, was drained or left.
 
+use collective_api::text::stranded_note;
 use collective_api::{Forecast, call};
-use collective_nodes::noderange::with_dashes;
-use collective_types::count::count;
 use collective_types::name::MemberName;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
-use crate::format::fold_for_people;
-use crate::render::shortened;
 
 /// Notes which nodes nobody can take over from a member, before it gives them up.
 pub(crate) fn note_stranded(cx: &mut Context<'_, '_>, name: &MemberName, keeps_vote: bool) -> Result<(), Failure> {
@@ -31,25 +28,5 @@ fn is_needed_for_its_vote(cx: &mut Context<'_, '_>, forecast: &Forecast, name: &
 
 /// Returns one line for each group of nodes that would have no manager.
 pub(crate) fn describe_stranded(forecast: &Forecast) -> Vec<String> {
-    let line = |group: &collective_api::StrandedNodes| {
-        let (nodes, names) = (count(group.nodes.len(), "node"), shortened(&with_dashes(&group.folded)));
-        let get = if group.nodes.len() == 1 { "gets" } else { "get" };
-        if let Some(site) = &group.site {
-            return format!("{nodes} {get} no manager because site {site} loses its quorum: {names}");
-        }
-        if !group.draining.is_empty() {
-            let draining = fold_for_people(group.draining.iter().map(|member| member.as_str()));
-            let is = if group.draining.len() == 1 { "is" } else { "are" };
-            return format!(
-                "{nodes} {get} no manager because {draining} {is} draining: {names}; to stop draining: \
-                 collective member undrain {draining}"
-            );
-        }
-        format!(
-            "{nodes} {get} no manager because the candidates are limited to {}: {names}; to add candidates: \
-             collective attrib '{names}' collective.managercandidates=MEMBERS",
-            with_dashes(&group.allowed)
-        )
-    };
-    forecast.stranded.iter().map(line).collect()
+    forecast.stranded.iter().map(stranded_note).collect()
 }

@@ -2,6 +2,7 @@
 
 pub mod address_cache;
 pub mod advice;
+pub mod authorities;
 pub mod boot_columns;
 pub mod conditions;
 pub mod credentials;
@@ -16,6 +17,7 @@ pub mod node_states;
 pub mod overridden;
 pub mod overview;
 pub mod rename;
+pub mod replacement;
 pub mod reservations;
 pub mod resources;
 pub mod restore;

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use collective_api::change_line::{self, ChangeLine};
 use collective_api::{ErrorCode, Refusal, Request, Response, StateChange, Target, Wait};
-use collective_db::internal_keys::DRAIN_PREFIX;
 use collective_db::{Entity, PRESENT, Put, Values};
 use collective_nodes::attributes::plan::Draft;
 use collective_nodes::attributes::{self, Assignment, Owner, Source};
@@ -18,10 +17,10 @@ use crate::attributes::advice::{notes_on_change, notes_on_expressions};
 use crate::attributes::credentials::Replay;
 use crate::attributes::names::{note_on_case, note_on_dashes, owners_of, refuse_shared_name, spelt_names};
 use crate::attributes::overridden::notes_on_overrides;
+use crate::attributes::replacement::note_on_replacement;
 use crate::attributes::restore::called;
 use crate::deployment as boot;
 use crate::lookups::{owners, place, some_of, unserved};
-use crate::placement::candidates::DRAIN_NOW;
 use crate::placement::manager_records::put_record;
 use crate::planner::{Planner, footprint};
 use crate::refusals::{member_named, refuse_attribute};
@@ -195,6 +194,7 @@ impl Planner {
             Request::CreateToken { name, rights, nodes, ttl_ms } => {
                 self.plan_token(name, rights, nodes.as_deref(), *ttl_ms)
             }
+            Request::RecordAuthority { node, public_key } => self.plan_authority_record(node, public_key),
             Request::RevokeToken { name } => self.plan_token_revocation(name),
             Request::LeaseAddress { hwaddr, address, declined } => self.plan_lease(*hwaddr, *address, *declined),
             Request::AddProfile { .. }
@@ -248,8 +248,11 @@ impl Planner {
         notes.extend(notes_on_expressions(stored, &owners, &parsed, &changes));
         let mut plan = self.plan_of(changes, ask.describe(&what, "set"))?;
         plan.notes.extend(notes);
-        // The assignments of an undo were not typed, so they contain no mistakes to point out.
+        // The assignments of an undo were not typed, so they contain no mistakes to point out. `keep_credentials`
+        // protects the authorities from it.
         if !self.is_undo() {
+            plan.notes.extend(self.guard_authorities(&plan.puts, ask.yes)?);
+            plan.notes.extend(note_on_replacement(stored, &plan.puts));
             plan.notes.extend(notes_on_change(stored, target, &owners, &parsed));
         }
         Ok(PlannedWrite { unchanged: self.unchanged_values(&owners, &parsed, &plan.puts), ..plan })
@@ -320,18 +323,6 @@ impl Planner {
         )?;
         plan.unchanged = self.unchanged_values(&owners, &[assignment], &plan.puts);
         Ok(plan)
-    }
-
-    fn plan_drain(&self, name: &MemberName, drain: bool, now: bool) -> Result<PlannedWrite, Refusal> {
-        let member = member_named(&self.roster, name)?;
-        let value = drain.then(|| if now { DRAIN_NOW } else { "1" }.to_owned());
-        let put = Put::setting(format!("{DRAIN_PREFIX}{member}"), value);
-        let message = if drain {
-            format!("{name} is draining: it hands over its nodes and accepts no new ones")
-        } else {
-            format!("{name} can manage nodes again")
-        };
-        Ok(PlannedWrite { puts: vec![put], message, ..PlannedWrite::default() })
     }
 
     /// Starts the changes of a request that names its values. An undo may name any that were once stored.

@@ -170,6 +170,181 @@ fn the_request_run_reboots_cleanly_and_returns_the_results_of_its_job() {
 }
 
 #[test]
+fn every_route_runs_a_power_cycle_as_a_job() {
+    let (member, machines) = crate::jobs::one_member();
+    let mut cycle = Forms::action("power", "cycle");
+    for route in [Cli, Request, Resource, Direct] {
+        assert_eq!(outcome(&member, &start_job(&member, &cycle, route).0), "done: done done", "{route:?}");
+    }
+    cycle.direct["part_of"] = json!("n1");
+    cycle.send(&member, Direct);
+    assert_eq!(job_ids(&member).len(), 4, "the step of an action gets no job");
+    assert_eq!(machines.calls().iter().filter(|call| *call == "n1 power cycle").count(), 5);
+}
+
+#[test]
+fn every_route_refuses_to_pace_a_reboot_in_the_command_of_one_node() {
+    let (member, _machines) = crate::jobs::one_member();
+    ok(&member, "attrib n[1-2] custom.command=true");
+    for (command, code) in [("reboot", 64), ("uptime", 0)] {
+        ok(&member, &format!("attrib n2 custom.command={command}"));
+        let run = json!({ "action": "shell", "arguments": ["root", "true"] });
+        let forms = Forms {
+            command: "shell --at-once 1 n[1-2] {custom.command}".to_owned(),
+            job: json!({ "nodes": "n[1-2]", "run": run, "at_once": 1, "node_arguments": { "n2": ["root", command] } }),
+            direct: Value::Null,
+        };
+        for route in [Cli, Request, Resource, Preview] {
+            let (found, text) = forms.send(&member, route);
+            assert_eq!(found, code, "{command} by {route:?}: {text}");
+        }
+    }
+}
+
+/// Makes the BMC of n1 report that it needs a change, and those of the other nodes that they conform. Firmware updates
+/// appear as the call `update`.
+fn let_n1_differ(member: &TestMember) {
+    let bin = member.home().join("bin");
+    let machine = bin.join("machine");
+    fs::rename(bin.join("bmc"), &machine).expect("our directory");
+    let machine = machine.display();
+    script(&bin.join("collective"), &format!("exec {machine} update"));
+    let [differs, conforms] = [("differs", "reboot"), ("conforms", "unneeded")].map(
+        |(conformance, activation)| json!({ "conformance": conformance, "activation": activation, "checkpoint": "" }),
+    );
+    let program = format!(
+        r"case $COLLECTIVE_NODE:$COLLECTIVE_ACTION in
+        n1:*-compare) printf '\036%s\n' '{differs}' ;;
+        *-compare) printf '\036%s\n' '{conforms}' ;;
+        *-drift) [ $COLLECTIVE_NODE != n1 ] ;;
+        *) exec {machine} $* ;;
+        esac"
+    );
+    script(&bin.join("bmc"), &program);
+}
+
+#[test]
+fn every_route_reboots_only_the_nodes_whose_bios_settings_differ() {
+    let (member, machines) = crate::jobs::one_member();
+    let_n1_differ(&member);
+    let apply = Forms { command: "bios n[1-2] --apply".to_owned(), ..Forms::action("bios-apply", "reboot") };
+    for route in [Cli, Request, Resource, Direct] {
+        let (id, text) = start_job(&member, &apply, route);
+        assert!(outcome(&member, &id).starts_with("done: "), "{route:?}: {text}");
+    }
+    let mut calls = machines.calls();
+    calls.retain(|call| call.starts_with("n2") || call.ends_with("shutdown"));
+    assert_eq!(calls, ["n1 power shutdown"; 4]);
+}
+
+#[test]
+fn the_step_of_an_action_passes_a_job_but_not_its_firmware_update() {
+    let (member, machines) = crate::jobs::one_member();
+    let_n1_differ(&member);
+    machines.set("hold n1 before");
+    machines.set("hold n1 update");
+    ok(&member, "run --detach --before before n1 firmware-install http://127.0.0.1/good.bin");
+    let step = json!({ "request": "run", "nodes": "n1", "action": "power", "arguments": ["reset"], "part_of": "n1" });
+    machines.wait_for("n1 before");
+    assert_eq!(request(&member, &step)["results"][0]["status"], 0);
+    machines.clear("hold n1 before");
+    machines.wait_for("n1 update");
+    assert_eq!(request(&member, &step)["results"][0]["error"]["exit"], 107);
+    assert_eq!(machines.calls(), ["n1 before", "n1 power reset", "n1 update"]);
+    machines.clear("hold n1 update");
+}
+
+#[test]
+fn the_command_and_the_request_give_the_same_warnings() {
+    let (member, _service, _machines) = one_member_with_machines();
+    ok(&member, "deploy n1 tiny --prepare");
+    ok(&member, "reserve n1 --for 1h repair");
+    ok(&member, "attrib n[1-2] id.serial=old{n1}");
+    member.ok(&["attrib", "n1", "pubkeys.ssh=ssh-ed25519 AAAA"]);
+    for (node, warnings) in [("n1", 1), ("n2", 0)] {
+        let job = json!({ "nodes": node, "run": { "action": "power", "arguments": ["reset"] } });
+        let table = [
+            (
+                format!("power {node} reset"),
+                json!({ "request": "run", "nodes": node, "action": "power", "arguments": ["reset"] }),
+                "a deployment is armed",
+            ),
+            (
+                format!("power {node} reset --at-once 1 --dry-run"),
+                json!({ "request": "preview", "question": { "request": "submit-job", "job": job } }),
+                "a deployment is armed",
+            ),
+            (
+                format!("attrib {node} id.serial=new --dry-run"),
+                json!({ "request": "set-attributes", "target": { "nodes": node }, "assignments": ["id.serial=new"] }),
+                "but keeps pubkeys.ssh",
+            ),
+            (
+                format!("node remove {node} --dry-run"),
+                json!({ "request": "remove-nodes", "nodes": node, "dry_run": true }),
+                "ends the reservation",
+            ),
+        ];
+        for (command, direct, warning) in table {
+            let forms = Forms { command, job: Value::Null, direct };
+            for route in [Cli, Direct] {
+                let (code, text) = forms.send(&member, route);
+                assert_eq!((code, text.matches(warning).count()), (0, warnings), "{route:?}: {text}");
+            }
+        }
+    }
+    let replaced = member.run(&["node", "replace", "n1", "id.serial=third", "--no-inventory"]);
+    assert!(replaced.code == 0 && !replaced.stderr.contains("but keeps"), "{replaced:?}");
+}
+
+#[test]
+fn every_client_learns_which_nodes_a_drain_leaves_without_a_manager() {
+    let (members, _machines) = crate::jobs::three_members();
+    let drain = |name| json!({ "request": "drain", "member": name, "drain": true });
+    assert_eq!(request(&members[0], &drain("mgt2"))["notes"], json!([]));
+    let note = "3 nodes get no manager because mgt2 is draining";
+    let preview = request(&members[0], &json!({ "request": "preview", "question": drain("mgt3") }));
+    assert!(preview["notes"].to_string().contains(note), "{preview}");
+    assert_eq!(members[0].run(&["drain", "mgt3"]).stderr.matches(note).count(), 1);
+}
+
+#[test]
+fn no_client_deletes_the_old_authority_before_all_nodes_have_the_new_one() {
+    let Some(rack) = Rack::start() else { return };
+    let member = &rack.member;
+    let clear = |name: &str, yes: bool| {
+        let target = json!({ "group": "everything" });
+        let write =
+            json!({ "request": "set-attributes", "target": target, "assignments": [], "clear": [name], "yes": yes });
+        request(member, &write)
+    };
+    ok(member, "deploy n1 compute");
+    rack.boot(1);
+    // The record of the first rotation must not count for the second.
+    for _ in 0..2 {
+        ok(member, "os ca rotate");
+        assert_eq!(clear("secret.old*", false)["error"]["exit"], 107);
+        ok(member, "os sync n1");
+        assert_eq!(clear("secret.old*", false)["changed"], true);
+    }
+
+    ok(member, "os ca rotate");
+    ok(member, "attrib n1 --clear pubkeys.ssh");
+    assert!(refuses(member, "os ca retire", 107).contains("n1 may trust only"));
+    // The command of release 0.6 sends this.
+    assert!(clear("secret.oldsshauthority", true)["notes"].to_string().contains("n1 may trust only"));
+    assert!(clear("secret.sshauthority", false)["notes"].to_string().contains("members log in to n1"));
+}
+
+#[test]
+fn the_request_undo_says_that_it_removes_no_nodes() {
+    let (member, _machines) = crate::jobs::one_member();
+    let defined = request(&member, &json!({ "request": "define-nodes", "nodes": "y[1-5]" }));
+    let undone = request(&member, &json!({ "request": "undo", "change": defined["change"] }));
+    assert!(undone["changed"] == false && undone["notes"].to_string().contains("defined 5 nodes"), "{undone}");
+}
+
+#[test]
 fn a_retry_is_checked_again_and_a_repeated_submission_is_not() {
     let (member, _service, machines) = one_member_with_machines();
     let member = &member;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use collective_api::operation::{Artifact, DeployMode, INSTALL_TIMEOUT_MS, PREFLIGHT_CAPABILITY};
+use collective_api::operation::{Artifact, DeployMode, INSTALL_TIMEOUT_MS};
 use collective_api::{
     DeploymentState, Deployments, Done, ErrorCode, JobDeployment, JobSpec, NODES_UNASKED_MAX, OsProfile, Phase, Ran,
     Request, Response, Target, call,
@@ -24,6 +24,7 @@ use serde_json::json;
 
 use super::os::progress::ProgressLine;
 use super::run::{ActionCall, RolloutOptions, Run, RunOptions, trouble};
+use crate::capabilities::has_preflight;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, refuse};
 use crate::format::fold_for_people;
 use crate::hints::shell_word;
@@ -231,15 +232,6 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         return Ok(code);
     }
     if wait { follow(cx, Some(&fold(&agreed)), agreed.len()) } else { Ok(0) }
-}
-
-/// Returns whether the member runs the preflight checks. One of release 0.6 or earlier leaves them to its clients.
-fn has_preflight(cx: &mut Context<'_, '_>) -> Result<bool, Failure> {
-    match cx.call(call::Capabilities, ANSWER_TIMEOUT) {
-        Ok(found) => Ok(found.changes.iter().any(|capability| capability == PREFLIGHT_CAPABILITY)),
-        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::VersionMismatch => Ok(false),
-        Err(failure) => Err(failure),
-    }
 }
 
 fn arming(nodes: &str, profile: &str, options: &RunOptions, dry_run: bool) -> Request {

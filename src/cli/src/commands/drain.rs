@@ -3,11 +3,13 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use collective_api::{ErrorCode, MemberStatus, Request, SiteState, call};
+use collective_api::text::last_of_site_note;
+use collective_api::{Done, ErrorCode, MemberStatus, Request, Response, SiteState, call};
 use collective_types::count::count;
 use collective_types::name::MemberName;
 use collective_types::roster::Role;
 
+use crate::capabilities::has_preflight;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, member, refuse};
 use crate::membership::for_each_member;
 use crate::prompts::is_interactive;
@@ -72,10 +74,15 @@ fn can_take_over(member: &MemberStatus) -> bool {
 /// Makes a member hand over its nodes, and waits until it has none. Unless they are cancelled `now`, running actions
 /// there end first.
 fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure> {
-    note_stranded(cx, &member(name)?, true)?;
-    note_last_of_site(cx, &member(name)?)?;
+    let target = member(name)?;
+    if !has_preflight(cx)? {
+        note_stranded(cx, &target, true)?;
+        note_last_of_site(cx, &target)?;
+    }
     let (start, limit) = (Instant::now(), cx.timeout.unwrap_or(DRAIN_TIMEOUT));
-    let drained = cx.request(&Request::Drain { member: member(name)?, drain: true, now }, EPOCH_TIMEOUT)?;
+    let mut drained = Done::try_from(cx.request(&Request::Drain { member: target, drain: true, now }, EPOCH_TIMEOUT)?)?;
+    // The user may want to stop draining, so these must not wait for its end.
+    std::mem::take(&mut drained.notes).iter().try_for_each(|note| cx.note(note))?;
     let mut told = Vec::new();
     loop {
         let running = if now { Vec::new() } else { running_on(cx, name)? };
@@ -84,7 +91,7 @@ fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure>
         }
         let nodes = managed_by(cx, name)?;
         if running.is_empty() && nodes == 0 {
-            return cx.print_change(&drained);
+            return cx.print_change(&Response::Done(drained));
         }
         if start.elapsed() + DRAIN_INTERVAL > limit {
             let left = if running.is_empty() { count(nodes, "node") } else { running.join(", ") };
@@ -107,11 +114,7 @@ fn note_last_of_site(cx: &mut Context<'_, '_>, name: &MemberName) -> Result<(), 
     if site.defined == 0 || others.any(can_take_over) {
         return Ok(());
     }
-    let nodes = count(site.defined, "node");
-    cx.note(&format!(
-        "site {} has no other member to manage its {nodes}; to stop draining: collective member undrain {name}",
-        site.name
-    ))
+    cx.note(&last_of_site_note(&site.name, site.defined, name))
 }
 
 /// Returns the running actions of a member. A member that is down reports none.

@@ -9,7 +9,7 @@ use collective_types::roster::{Site, SitePhase};
 
 use crate::lookups::fold;
 use crate::lookups::snapshot::ReadSnapshot;
-use crate::placement::election::{Exclusion, Expressions, Ranked};
+use crate::placement::election::{ElectionResult, Exclusion, Expressions, Ranked};
 
 /// How a node's candidates are shown if it has none.
 const NOBODY: &str = "no member";
@@ -62,13 +62,7 @@ impl ReadSnapshot {
             match verdict.desired {
                 Some(to) if !lost.contains(&to) => moves.entry((now.name.clone(), to)).or_default().push(node.clone()),
                 _ => {
-                    let names = verdict.ranked.iter().map(|ranked| ranked.member.as_str()).collect::<BTreeSet<_>>();
-                    let names = names.into_iter().collect::<Vec<_>>().join(",");
-                    let allowed = if names.is_empty() { NOBODY.to_owned() } else { names };
-                    let is_draining = |ranked: &&Ranked| ranked.ruled_out == Some(Exclusion::Draining);
-                    let draining = verdict.ranked.iter().filter(is_draining).map(|ranked| ranked.member.clone());
-                    let mut draining: Vec<_> = draining.filter(|name| !lost.contains(name)).collect();
-                    draining.sort();
+                    let (allowed, draining) = obstacles(&verdict, lost);
                     stranded.entry((allowed, draining, None)).or_default().push(node.clone());
                 }
             }
@@ -98,4 +92,15 @@ impl ReadSnapshot {
             ..Forecast::default()
         })
     }
+}
+
+/// Returns why an election finds no manager: the candidates as a list, and those beside `lost` that are draining.
+pub(super) fn obstacles(verdict: &ElectionResult, lost: &[MemberName]) -> (String, Vec<MemberName>) {
+    let names: BTreeSet<_> = verdict.ranked.iter().map(|ranked| ranked.member.as_str()).collect();
+    let allowed = if names.is_empty() { NOBODY.to_owned() } else { Vec::from_iter(names).join(",") };
+    let is_draining = |ranked: &&Ranked| ranked.ruled_out == Some(Exclusion::Draining);
+    let draining = verdict.ranked.iter().filter(is_draining).map(|ranked| ranked.member.clone());
+    let mut draining: Vec<_> = draining.filter(|name| !lost.contains(name)).collect();
+    draining.sort();
+    (allowed, draining)
 }

@@ -5,15 +5,14 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use clap::{Args, ValueEnum};
-use collective_api::{
-    DeploymentState, ErrorCode, OLD_SSH_AUTHORITY, Request, SSH_AUTHORITY, SYNC_ACTION, Target, Wait, call,
-};
+use collective_api::{DeploymentState, ErrorCode, OLD_SSH_AUTHORITY, SSH_AUTHORITY, SYNC_ACTION, Target, Wait, call};
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::noderange::fold;
 use collective_provision::layers::read_common_secret;
 use collective_types::name::{GroupName, NodeName};
 use serde_json::json;
 
+use crate::capabilities::has_preflight;
 use crate::commands::run::{ActionCall, Run, RunOptions, trouble};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
@@ -72,26 +71,37 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &CaArgs) -> Result<u8, Failure
         CaAction::Retire if read_common_secret(cx, OLD_SSH_AUTHORITY)?.is_none() => {
             cx.print_change(&collective_api::Response::unchanged("no rotation is in progress"))?;
         }
-        CaAction::Retire => {
-            let booting = booting_nodes(cx)?;
-            if !booting.is_empty() && !args.force {
-                let message = format!("the old authority stays, because {booting} may be booting with only that one");
-                return Err(refuse(ErrorCode::NeedsForce, message, "wait for them: collective deploy --wait"));
-            }
-            let failed = sync_all(cx)?;
-            if !failed.is_empty() && !args.force {
-                let message = format!("the old authority stays, because {failed} may trust only that one");
-                return Err(refuse(ErrorCode::NeedsForce, message, "fix these nodes, or lock them out with --force"));
-            }
-            let clear = vec![OLD_SSH_AUTHORITY.to_owned()];
-            let (assignments, wait) = (Vec::new(), Wait::Majority);
-            let request =
-                Request::SetAttributes { target: everything(), assignments, clear, wait, dry_run: false, yes: true };
-            cx.request(&request, WRITE_TIMEOUT)?;
-            cx.print_change(&collective_api::Response::done("members no longer log in with the old authority"))?;
-        }
+        CaAction::Retire => retire(cx, args.force)?,
     }
     Ok(0)
+}
+
+/// Syncs all nodes, and asks the member to delete the old authority.
+fn retire(cx: &mut Context<'_, '_>, force: bool) -> Result<(), Failure> {
+    if !force && !has_preflight(cx)? {
+        let booting = booting_nodes(cx)?;
+        if !booting.is_empty() {
+            let message = format!("the old authority stays, because {booting} may be booting with only that one");
+            return Err(refuse(ErrorCode::NeedsForce, message, "wait for them: collective deploy --wait"));
+        }
+    }
+    // A manager of release 0.6 records no sync, so the member cannot always know of this failure.
+    let failed = sync_all(cx)?;
+    if !failed.is_empty() && !force {
+        let message = format!("the old authority stays, because {failed} may trust only that one");
+        return Err(refuse(ErrorCode::NeedsForce, message, "fix these nodes, or lock them out with --force"));
+    }
+    let request = call::SetAttributes {
+        target: everything(),
+        assignments: Vec::new(),
+        clear: vec![OLD_SSH_AUTHORITY.to_owned()],
+        wait: Wait::Majority,
+        dry_run: false,
+        yes: force,
+    };
+    cx.call(request, WRITE_TIMEOUT)?.warnings().try_for_each(|warning| cx.note(warning))?;
+    cx.print_change(&collective_api::Response::done("members no longer log in with the old authority"))?;
+    Ok(())
 }
 
 /// Returns the nodes that may have fetched an authority, and have no host key with which they could be synced yet.

@@ -157,6 +157,11 @@ fn sync(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Keys)
         delivered = Some(HostCredentials { host_certificate: access.certificate(keys)?, root_password });
     }
     let notes = access.run(keys, &args.address, &for_delivery(delivery, &access.public_key, delivered.as_ref()))?;
+    // The old authority is kept until every node has this record.
+    if access.secrets.contains_key(OLD_SSH_AUTHORITY) {
+        let record = call::RecordAuthority { node: access.node.node.clone(), public_key: access.public_key.clone() };
+        cx.call(record, crate::timeouts::MANY_TIMEOUT)?;
+    }
     if !notes.is_empty() {
         cx.print_text(&Text::of_lines(notes.lines()))?;
     }

@@ -77,7 +77,7 @@ pub(super) fn of(request: &Request, me: &MemberName, command: &str) -> (String, 
         Request::RollBackProfile { profile, version } => (profile.clone(), Vec::from_iter(version.clone())),
         Request::RecordSync { node, revision, .. } => (node.to_string(), vec![revision.clone()]),
         Request::AllowPrivateFiles { profile, nodes } => (nodes.clone(), vec![profile.clone()]),
-        Request::ExpireDeployment { node } => (node.to_string(), Vec::new()),
+        Request::ExpireDeployment { node } | Request::RecordAuthority { node, .. } => (node.to_string(), Vec::new()),
         Request::TrustHostKeys { nodes } => (nodes.clone(), flag(true, "--trust")),
         // The notes of a wipe have the serial numbers of the disks.
         Request::ReportInstallation { node, report: InstallerReport::Progress(note), .. } => {

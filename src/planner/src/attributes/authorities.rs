@@ -1,0 +1,130 @@
+//! Keeps a write from deleting an SSH certificate authority without which members could not log in to a node.
+//!
+//! During a rotation, each sync records that its node has the new authority. The old one may go once every node that
+//! could have received it has that record.
+
+use collective_api::operation::DeployMode;
+use collective_api::{DeploymentState, ErrorCode, OLD_SSH_AUTHORITY, Refusal, SSH_AUTHORITY, WARNING_PREFIX};
+use collective_db::{Entity, Put};
+use collective_nodes::attributes::{EVERYTHING, Source, effective};
+use collective_nodes::ssh::public_key;
+use collective_types::name::{GroupName, NodeName};
+use zeroize::Zeroizing;
+
+use crate::deployment::{put, short_hash, value_of};
+use crate::lookups::some_of;
+use crate::planner::Planner;
+use crate::plans::PlannedWrite;
+
+/// The internal attribute of a node with the hash of the public key that it has received during the last rotation.
+const RECEIVED_AUTHORITY: &str = "!received-authority";
+
+/// Why a node may trust an authority.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Dependence {
+    /// It may have fetched the authority, and cannot be synced yet.
+    Booting,
+    /// It has a host key, so it can be synced.
+    HostKey,
+    /// Its profile may have installed the authority, but it has no host key.
+    Deployed,
+}
+
+impl Planner {
+    pub(crate) fn plan_authority_record(&self, node: &NodeName, key: &str) -> Result<PlannedWrite, Refusal> {
+        if !self.values.node_exists(node) {
+            return Err(Refusal::new(ErrorCode::NotFound, format!("node {node} not found"), "collective node list"));
+        }
+        let puts = vec![put(node, RECEIVED_AUTHORITY, Some(&short_hash(key.as_bytes())))];
+        Ok(PlannedWrite { puts, message: format!("{node} trusts the authority"), ..PlannedWrite::default() })
+    }
+
+    /// Refuses to delete the old authority of `everything` too early, unless that is confirmed. Returns a warning for
+    /// each authority that the puts take from nodes. Their values must not be sealed yet.
+    pub(crate) fn guard_authorities(&self, puts: &[Put], is_confirmed: bool) -> Result<Vec<String>, Refusal> {
+        let mut warnings = Vec::new();
+        if self.drops_authority(puts, OLD_SSH_AUTHORITY)
+            && let Some((reason, hint)) = self.why_old_authority_is_needed()
+        {
+            if !is_confirmed {
+                let message = format!("the old authority stays, because {reason}");
+                return Err(Refusal { needs_flag: true, ..Refusal::new(ErrorCode::NeedsForce, message, hint) });
+            }
+            warnings.push(format!("{WARNING_PREFIX}this deletes the old authority, although {reason}"));
+        }
+        if self.drops_authority(puts, SSH_AUTHORITY) {
+            let nodes: Vec<_> = self.values.nodes().filter(|node| self.dependence(node).is_some()).cloned().collect();
+            if !nodes.is_empty() {
+                warnings.push(format!(
+                    "{WARNING_PREFIX}this deletes the SSH certificate authority with which members log in to {}; to \
+                     replace it safely: collective os ca rotate",
+                    some_of(&nodes)
+                ));
+            }
+        }
+        Ok(warnings)
+    }
+
+    /// Returns whether puts replace an authority of `everything`, and keep it under neither name.
+    fn drops_authority(&self, puts: &[Put], attribute: &str) -> bool {
+        let written = |name: &str| puts.iter().find(|put| &*put.attribute == name && put.entity == everything());
+        if written(attribute).is_none() {
+            return false;
+        }
+        let Some(key) = self.common_authority(attribute) else { return false };
+        let mut new = [SSH_AUTHORITY, OLD_SSH_AUTHORITY].into_iter().filter_map(written);
+        !new.any(|put| put.value.as_deref().and_then(public_key).as_ref() == Some(&key))
+    }
+
+    /// Returns the public key of an authority of `everything`.
+    fn common_authority(&self, attribute: &str) -> Option<String> {
+        let stored = self.values.get(&everything(), attribute)?;
+        public_key(&Zeroizing::new(self.sealer().keyring().read(attribute, stored)?))
+    }
+
+    /// Returns the reason and the remedy, if a node is not known to have the current authority.
+    fn why_old_authority_is_needed(&self) -> Option<(String, &'static str)> {
+        let current = self.common_authority(SSH_AUTHORITY).map(|key| short_hash(key.as_bytes())).unwrap_or_default();
+        let mut booting = Vec::new();
+        let mut unsynced = Vec::new();
+        for node in self.values.nodes() {
+            if self.values.node_attribute(node, RECEIVED_AUTHORITY) == Some(&current) {
+                continue;
+            }
+            match self.dependence(node) {
+                Some(Dependence::Booting) => booting.push(node.clone()),
+                // A manager of release 0.6 records no sync, so only the client knows whether it has succeeded.
+                Some(Dependence::HostKey) if self.others.lacks_revisions => {}
+                Some(Dependence::HostKey | Dependence::Deployed) => unsynced.push(node.clone()),
+                None => {}
+            }
+        }
+        if !booting.is_empty() {
+            let reason = format!("{} may be booting with only that one", some_of(&booting));
+            return Some((reason, "wait for them: collective deploy --wait"));
+        }
+        let hint = "sync these nodes, which needs their pubkeys.ssh, or lock them out: collective os ca retire --force";
+        (!unsynced.is_empty()).then(|| (format!("{} may trust only that one", some_of(&unsynced)), hint))
+    }
+
+    fn dependence(&self, node: &NodeName) -> Option<Dependence> {
+        // A node with an authority of its own, or with a blank one, has never received that of `everything`.
+        let own = effective(&self.values, node, SSH_AUTHORITY).map(|found| found.value);
+        if own != self.values.get(&everything(), SSH_AUTHORITY) {
+            return None;
+        }
+        let deployment = self.boot_data().deployment(node);
+        if deployment.as_ref().is_some_and(|it| it.state == DeploymentState::Installing) {
+            return Some(Dependence::Booting);
+        }
+        if !value_of(&self.values, node, "pubkeys.ssh").is_empty() {
+            return Some(Dependence::HostKey);
+        }
+        let done = deployment.filter(|it| it.state == DeploymentState::Done)?;
+        (DeployMode::from_name(&done.profile) != DeployMode::Wipe).then_some(Dependence::Deployed)
+    }
+}
+
+fn everything() -> Entity {
+    Entity::Group(GroupName::new(EVERYTHING).expect("a valid name"))
+}
