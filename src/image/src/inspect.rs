@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::architecture::Elf;
 use crate::drivers::Modules;
 use crate::kernel::{self, Kernel};
-use crate::record::{Record, account_ids, account_names, denies_root_login};
+use crate::record::{FullRecord, Record, account_ids, account_names, denies_root_login};
 use crate::root::Root;
 use crate::survey::Survey;
 use crate::{Error, Options, excludes};
@@ -42,7 +42,7 @@ pub(crate) struct System {
     pub(crate) has_zstd: bool,
     pub(crate) selinux: Selinux,
     /// It lacks the drivers and the architecture of the kernel, which the build finds out.
-    pub(crate) record: Record,
+    pub(crate) record: FullRecord,
     pub(crate) notes: Vec<String>,
 }
 
@@ -69,8 +69,6 @@ impl System {
             modules: modules.names(),
             users: account_names(&root.text("etc/passwd")),
             groups: account_names(&root.text("etc/group")),
-            user_ids: account_ids(&root.text("etc/passwd")),
-            group_ids: account_ids(&root.text("etc/group")),
             late_accounts: late_accounts(root),
             has_directory_service: has_directory_service(root),
             masked_units: masked_units(root),
@@ -92,8 +90,13 @@ impl System {
         notes.extend(notes_on_system(root, &record, selinux));
         notes.extend(notes_on_files(root, &survey));
         record.directories = survey.directories;
-        record.filled_directories = survey.filled_directories;
         record.files = survey.files;
+        let record = FullRecord {
+            base: record,
+            user_ids: account_ids(&root.text("etc/passwd")),
+            group_ids: account_ids(&root.text("etc/group")),
+            filled_directories: survey.filled_directories,
+        };
         let config =
             root.text(&format!("boot/config-{}", kernel.release)) + &root.text(&format!("{}/config", kernel.modules));
         let has_zstd = config.lines().any(|line| line == "CONFIG_SQUASHFS_ZSTD=y");

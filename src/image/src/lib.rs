@@ -27,7 +27,7 @@ use std::time::Instant;
 
 pub use self::architecture::Architecture;
 use self::inspect::{Selinux, System};
-pub use self::record::{Record, account_names, denies_root_login, is_private_key};
+pub use self::record::{FullRecord, Record, account_names, denies_root_login, is_private_key};
 use self::source::Unpacked;
 pub use self::work_dir::WorkDir;
 
@@ -59,6 +59,9 @@ pub struct Options<'a> {
 pub struct Image {
     /// The properties of the image.
     pub record: Record,
+    /// The same, with the facts that only the checks of deployments need.
+    #[doc(hidden)]
+    pub full_record: FullRecord,
     /// The same, as JSON.
     pub record_file: PathBuf,
     /// The kernel.
@@ -135,20 +138,21 @@ fn build_in(work_dir: WorkDir, options: Options<'_>) -> Result<Image, Error> {
         ["linux", "initrd", "rootfs", "record"].map(|name| work_dir.path().join(name));
     // iPXE cannot start the compressed kernel that some distributions ship for ARM.
     fs::write(&kernel, decompress::read_all(&system.kernel.file)?).map_err(Error::at(&kernel))?;
-    system.record.kernel_architecture = Architecture::of_kernel(&kernel);
+    system.record.base.kernel_architecture = Architecture::of_kernel(&kernel);
     // A mistyped driver shows before the slow work.
     system.modules.require(&root, &system.kernel, options.drivers)?;
     let excluded = excludes::for_mksquashfs(&excludes::patterns(&root));
     squashfs::write(root.path(), &excluded, system.has_zstd, &rootfs, options.progress)?;
     let image_bytes = fs::metadata(&rootfs).map_err(Error::at(&rootfs))?.len();
-    system.record.drivers = first_stage::write(&root, &system, &busybox, image_bytes, &first_stage, options)?;
-    system.record.drivers.extend(system.modules.builtin_names());
+    system.record.base.drivers = first_stage::write(&root, &system, &busybox, image_bytes, &first_stage, options)?;
+    system.record.base.drivers.extend(system.modules.builtin_names());
     let json = serde_json::to_vec(&system.record).expect("strings and numbers can be serialized");
     fs::write(&record_file, json).map_err(Error::at(&record_file))?;
     Ok(Image {
         boot_script: boot_template(include_str!("stage/boot.ipxe"), &system),
         grub_script: boot_template(include_str!("stage/boot.grub"), &system),
-        record: system.record,
+        record: system.record.base.clone(),
+        full_record: system.record,
         record_file,
         kernel,
         first_stage,

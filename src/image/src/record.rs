@@ -2,6 +2,7 @@
 //! deployments are checked against it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +14,7 @@ const SSH_UNITS: [&str; 2] = ["ssh.service", "sshd.service"];
 /// No network service configures a NIC that udev has not seen.
 const UDEV_UNITS: [&str; 2] = ["systemd-udevd.service", "systemd-udev-trigger.service"];
 
-/// The facts about one image. A later release may add fields.
+/// The facts about one image. Its JSON form may have further keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Record {
@@ -33,10 +34,6 @@ pub struct Record {
     pub users: BTreeSet<String>,
     /// The names in `/etc/group`.
     pub groups: BTreeSet<String>,
-    /// The IDs of those users. Release 0.6 has recorded none.
-    pub user_ids: BTreeMap<String, u32>,
-    /// The IDs of those groups.
-    pub group_ids: BTreeMap<String, u32>,
     /// The users and groups that systemd-sysusers creates during the boot.
     pub late_accounts: BTreeSet<String>,
     /// Whether it also looks accounts up in a directory service.
@@ -55,10 +52,42 @@ pub struct Record {
     pub unpacked_bytes: u64,
     /// Its directories near the top, where an overlay cannot put a file.
     pub directories: BTreeSet<String>,
-    /// Those of them that are not empty.
-    pub filled_directories: BTreeSet<String>,
     /// Its files in `/etc`, where an overlay cannot put a directory.
     pub files: BTreeSet<String>,
+}
+
+/// A [`Record`] with the facts that release 0.6 has not recorded. Both are stored as one JSON object.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FullRecord {
+    /// The released type, which cannot gain fields because programs may construct it.
+    #[serde(flatten)]
+    pub base: Record,
+    /// The IDs of the users in `/etc/passwd`.
+    pub user_ids: BTreeMap<String, u32>,
+    /// The IDs of the groups in `/etc/group`.
+    pub group_ids: BTreeMap<String, u32>,
+    /// Those of its directories that are not empty.
+    pub filled_directories: BTreeSet<String>,
+}
+
+impl Deref for FullRecord {
+    type Target = Record;
+
+    fn deref(&self) -> &Record {
+        &self.base
+    }
+}
+
+impl FullRecord {
+    /// Returns whether a directory is known to have entries.
+    pub fn has_files_in(&self, dir: &str) -> bool {
+        // A record of release 0.6 shows only subdirectories.
+        let prefix = format!("{dir}/");
+        let next = self.directories.range(prefix.clone()..).next();
+        self.filled_directories.contains(dir) || next.is_some_and(|path| path.starts_with(&prefix))
+    }
 }
 
 impl Record {
@@ -85,14 +114,6 @@ impl Record {
     pub fn has_time_service(&self) -> bool {
         let units = ["chrony.service", "chronyd.service", "systemd-timesyncd.service"];
         units.into_iter().any(|unit| self.services.contains(unit) && !self.masked_units.contains(unit))
-    }
-
-    /// Returns whether a directory is known to have entries.
-    pub fn has_files_in(&self, dir: &str) -> bool {
-        // A record of release 0.6 shows only subdirectories.
-        let prefix = format!("{dir}/");
-        let next = self.directories.range(prefix.clone()..).next();
-        self.filled_directories.contains(dir) || next.is_some_and(|path| path.starts_with(&prefix))
     }
 
     pub(crate) fn has_network_service(&self) -> bool {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use collective_api::{ErrorCode, OsProfile, Refusal};
 use collective_boot::RECORD_FILE;
 use collective_boot::overlay::{Content, Entry, Overlay, appends_to, is_reserved, is_warewulf_template};
-use collective_image::{Record, account_names, denies_root_login, is_private_key};
+use collective_image::{FullRecord, account_names, denies_root_login, is_private_key};
 
 use crate::Session;
 use crate::services::fetch_small;
@@ -29,7 +29,7 @@ pub struct Findings {
 }
 
 /// Fetches the record of an image. One that release 0.5 has imported has none.
-pub fn load_record(session: &mut dyn Session, profile: &OsProfile) -> Result<Option<Record>, Refusal> {
+pub fn load_record(session: &mut dyn Session, profile: &OsProfile) -> Result<Option<FullRecord>, Refusal> {
     let Some(file) = profile.files.get(RECORD_FILE) else { return Ok(None) };
     let Some(stored) = fetch_small(session, file)? else {
         session.note(&format!("! {} is not checked, because no reachable boot service has its record", profile.name));
@@ -42,7 +42,7 @@ pub fn load_record(session: &mut dyn Session, profile: &OsProfile) -> Result<Opt
 }
 
 /// Returns why no node could run an image, given the units that its overlay masks or replaces.
-pub fn image_obstacles(record: &Record, overlay: &Overlay) -> Vec<String> {
+pub fn image_obstacles(record: &FullRecord, overlay: &Overlay) -> Vec<String> {
     let mut record = record.clone();
     for (path, entry) in &overlay.entries {
         let Some(unit) = path.strip_prefix(UNITS) else { continue };
@@ -59,10 +59,10 @@ pub fn image_obstacles(record: &Record, overlay: &Overlay) -> Vec<String> {
 impl Findings {
     /// Runs the checks that do not depend on an image.
     pub fn of_content(overlay: &Overlay) -> Self {
-        Self::of_files(overlay, &Record::default())
+        Self::of_files(overlay, &FullRecord::default())
     }
 
-    fn of_files(overlay: &Overlay, record: &Record) -> Self {
+    fn of_files(overlay: &Overlay, record: &FullRecord) -> Self {
         let mut findings = Self::default();
         findings.warnings.extend(overlay.id_conflicts("/etc/passwd", &record.user_ids));
         findings.warnings.extend(overlay.id_conflicts("/etc/group", &record.group_ids));
@@ -74,8 +74,8 @@ impl Findings {
     }
 
     /// Compares an overlay with its image. What is wrong with the image alone does not count.
-    pub fn of(overlay: &Overlay, record: Option<&Record>) -> Self {
-        let mut findings = Self::of_files(overlay, record.unwrap_or(&Record::default()));
+    pub fn of(overlay: &Overlay, record: Option<&FullRecord>) -> Self {
+        let mut findings = Self::of_files(overlay, record.unwrap_or(&FullRecord::default()));
         let Some(record) = record else {
             if overlay.entries.values().any(|entry| entry.owner != "root:root") {
                 findings
@@ -151,7 +151,7 @@ impl Findings {
         }
     }
 
-    fn check_place(&mut self, path: &str, entry: &Entry, record: &Record) {
+    fn check_place(&mut self, path: &str, entry: &Entry, record: &FullRecord) {
         let is_directory = matches!(entry.content, Content::Directory { .. });
         if is_directory && record.files.contains(path) {
             self.obstacles.push(format!("{path} is a directory in the overlay, but a file in the image"));
@@ -164,7 +164,7 @@ impl Findings {
         &mut self,
         path: &str,
         entry: &Entry,
-        record: &Record,
+        record: &FullRecord,
         (kind, name): (&str, &str),
         known: Option<&BTreeSet<String>>,
     ) {
@@ -206,7 +206,7 @@ fn accounts(overlay: &Overlay, path: &str, of_image: &BTreeSet<String>) -> Optio
 }
 
 /// Returns whether the node gives an entry its owner.
-fn sets_owner(path: &str, entry: &Entry, record: &Record) -> bool {
+fn sets_owner(path: &str, entry: &Entry, record: &FullRecord) -> bool {
     match entry.content {
         Content::Link(_) => false,
         Content::Directory { is_enforced } => is_enforced || !record.directories.contains(path),
@@ -216,14 +216,16 @@ fn sets_owner(path: &str, entry: &Entry, record: &Record) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use collective_image::Record;
+
     use super::*;
 
     fn names(words: &str) -> BTreeSet<String> {
         words.split(' ').map(str::to_owned).collect()
     }
 
-    fn image() -> Record {
-        Record {
+    fn image() -> FullRecord {
+        let base = Record {
             users: names("root sshd munge"),
             groups: names("root munge"),
             late_accounts: names("late"),
@@ -231,7 +233,8 @@ mod tests {
             directories: names("/etc /etc/slurm"),
             files: names("/etc/motd"),
             ..Record::default()
-        }
+        };
+        FullRecord { base, ..FullRecord::default() }
     }
 
     /// Returns an overlay of lines `MODE OWNER PATH CONTENT`. The content `/` is a directory, and `->TARGET` a link.
@@ -274,7 +277,8 @@ mod tests {
 
     #[test]
     fn a_risky_file_has_a_warning() {
-        let record = Record { has_directory_service: true, ..image() };
+        let mut record = image();
+        record.base.has_directory_service = true;
         for (line, warning) in [
             ("644 root:root /etc/munge/munge.key x", "boot network"),
             ("644 root:root /opt/tls.pem -----BEGIN EC PRIVATE KEY-----", "boot network"),

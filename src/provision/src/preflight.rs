@@ -7,7 +7,7 @@ use collective_api::revision::Revision;
 use collective_api::text::shortened;
 use collective_api::{ErrorCode, IMAGE_FILE, JobDeployment, OVERLAY_FILE, OsProfile, Refusal, Request, call};
 use collective_boot::overlay::Overlay;
-use collective_image::Record;
+use collective_image::FullRecord;
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::noderange::fold;
 use collective_types::name::NodeName;
@@ -202,7 +202,12 @@ fn check_version(session: &mut dyn Session, profile: &OsProfile) -> Result<(), R
 }
 
 /// Refuses an image that its overlay does not fit, or that the nodes which would get it at their next boot cannot run.
-pub fn check_image(session: &mut dyn Session, name: &str, record: &Record, overlay: &Overlay) -> Result<(), Refusal> {
+pub fn check_image(
+    session: &mut dyn Session,
+    name: &str,
+    record: &FullRecord,
+    overlay: &Overlay,
+) -> Result<(), Refusal> {
     Findings::of(overlay, Some(record)).report(session, "nothing was changed")?;
     let obstacles = image_obstacles(record, overlay);
     let nodes = nodes_of_image(session, name)?;

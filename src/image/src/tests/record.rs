@@ -24,8 +24,8 @@ fn the_excludes_of_warewulf_are_left_out_and_the_rest_is_recorded() {
     let image = import_with(&dir, "@root", &Choices::default()).expect("the import succeeds");
     let packed = output_of("unsquashfs -l $1 | cut -d/ -f2- | grep -E '^(opt|boot)/' | xargs", &image.rootfs);
     assert_eq!(packed, "boot/vmlinuz-6.9 opt/app opt/app/kept opt/cache\n");
-    assert!(image.record.has_files_in("/opt/app") && !image.record.has_files_in("/opt/cache"));
-    assert_eq!(image.record.user_ids["munge"], 101);
+    assert!(image.full_record.has_files_in("/opt/app") && !image.full_record.has_files_in("/opt/cache"));
+    assert_eq!(image.full_record.user_ids["munge"], 101);
 }
 
 #[test]

@@ -123,7 +123,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         };
         refuse(code, error.to_string(), "nothing was changed")
     })?;
-    check_image(cx, &args.name, &image.record, &overlay)?;
+    check_image(cx, &args.name, &image.full_record, &overlay)?;
 
     let built = [
         ("linux", &image.kernel),
