@@ -329,6 +329,12 @@ impl Values {
         self.record(entity)?.cell(attribute).map(|cell| self.written(cell))
     }
 
+    /// Returns the logical time of the visible value of an attribute.
+    #[doc(hidden)]
+    pub fn written_at(&self, entity: &Entity, attribute: &str) -> Option<LogicalTime> {
+        self.record(entity)?.cell(attribute).map(|cell| cell.time)
+    }
+
     /// Returns the logical time of a concurrent version that hides the one that `actor` wrote to the entity with this
     /// ID.
     pub fn overruled_at(&self, id: &Entity, attribute: &str, actor: Actor) -> Option<LogicalTime> {

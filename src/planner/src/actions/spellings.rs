@@ -23,7 +23,8 @@ pub(crate) fn remove_overridden(values: &Values, node: &NodeName, attributes: &m
                 Origin::Own => (None, Entity::Node(node.clone())),
                 Origin::Group(group) => (groups.iter().position(|it| it == group), Entity::Group(group.clone())),
             };
-            let written = values.author(&owner, name).map(|(_, time)| time.0);
+            // The wall clock has only seconds, and orders only the writes that have no logical time.
+            let written = (values.written_at(&owner, name), values.author(&owner, name).map(|(_, time)| time.0));
             ranked.push(((distance, Reverse(written)), name));
         }
         ranked.sort_unstable();
