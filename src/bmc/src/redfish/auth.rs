@@ -38,8 +38,13 @@ impl Scheme {
 }
 
 fn path(access: &Access) -> Option<PathBuf> {
+    cache_file(access, "auth")
+}
+
+/// Returns the file in the cache for one fact about this BMC.
+pub(super) fn cache_file(access: &Access, subject: &str) -> Option<PathBuf> {
     let host = access.host.replace(|letter: char| !letter.is_ascii_alphanumeric() && !".:-".contains(letter), "_");
-    Some(access.cache.as_ref()?.join(format!("auth-{host}-{}", access.port)))
+    Some(access.cache.as_ref()?.join(format!("{subject}-{host}-{}", access.port)))
 }
 
 /// Returns whether a 401 response invites HTTP Basic authentication.

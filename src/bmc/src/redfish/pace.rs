@@ -36,6 +36,11 @@ impl Pace {
         Duration::from_secs(1) + self.alone * 3
     }
 
+    /// Returns how long a response takes at most if it is as prompt as the first one.
+    pub(super) fn answers_promptly_within(self) -> Duration {
+        Duration::from_millis(100) + self.alone
+    }
+
     /// Notes how long some requests took that were sent together, and how many documents still wait.
     pub(super) fn answered(&mut self, together: usize, took: Duration, waiting: usize) {
         if took > self.alone * 3 {

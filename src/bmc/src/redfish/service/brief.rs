@@ -4,11 +4,19 @@ use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
 use super::{Found, Pace, Resource, Service};
+use crate::redfish::auth::cache_file;
+
+/// For how long a document that has hung gets no more time than a prompt one.
+const HANG_REMEMBERED: Duration = Duration::from_secs(3_600);
+/// The cache file with the path of that document.
+const HANGING: &str = "hanging";
 
 /// The time for a series of optional reads.
 pub(in crate::redfish) struct BriefTime {
     per_request: Duration,
     until: Instant,
+    /// The document that an earlier command has waited for in vain.
+    hanging: Option<String>,
 }
 
 impl Service<'_> {
@@ -16,7 +24,22 @@ impl Service<'_> {
     pub(in crate::redfish) fn brief_time(&self) -> BriefTime {
         let answer = self.access.timeouts.answer;
         let per_request = self.pace.map_or(answer, Pace::connects_within).min(answer / 3);
-        BriefTime { per_request, until: Instant::now() + (per_request * 4).min(answer) }
+        BriefTime { per_request, until: Instant::now() + (per_request * 4).min(answer), hanging: self.load_hanging() }
+    }
+
+    fn load_hanging(&self) -> Option<String> {
+        let file = cache_file(self.access, HANGING)?;
+        let age = file.metadata().ok()?.modified().ok()?.elapsed().ok()?;
+        if age < HANG_REMEMBERED { std::fs::read_to_string(file).ok() } else { None }
+    }
+
+    /// Remembers the document that hangs, or that none does. The cache is optional, so errors are ignored.
+    fn store_hanging(&self, path: Option<&str>) {
+        let (Some(directory), Some(file)) = (&self.access.cache, cache_file(self.access, HANGING)) else { return };
+        let _ = match path {
+            Some(path) => std::fs::create_dir_all(directory).and_then(|()| std::fs::write(file, path)),
+            None => std::fs::remove_file(file),
+        };
     }
 
     /// Reads the first few of some documents, each with one attempt. One that cannot be read counts as missing.
@@ -32,7 +55,18 @@ impl Service<'_> {
         // Further connections pay off only for a long list, and some BMCs serve only one.
         let width = self.pace.map_or(1, Pace::width);
         let batch = &paths[..if paths.len() > width { width } else { 1 }];
-        let outcomes = self.ask_together(batch, time.per_request, time.per_request);
+        let has_hung = time.hanging.as_deref().is_some_and(|path| batch == [path]);
+        let within = match self.pace {
+            Some(pace) if has_hung => pace.answers_promptly_within().min(time.per_request),
+            _ => time.per_request,
+        };
+        let outcomes = self.ask_together(batch, time.per_request, within);
+        // A short wait does not renew the record, so a BMC that is only slow gets its full time again.
+        match outcomes[..] {
+            [Some(Err(ErrorKind::TimedOut))] if !has_hung => self.store_hanging(Some(batch[0])),
+            [Some(Ok(_))] if has_hung => self.store_hanging(None),
+            _ => {}
+        }
         let mut read = Vec::new();
         for (path, outcome) in batch.iter().zip(outcomes) {
             let is_hopeless = match &outcome {

@@ -52,3 +52,21 @@ fn a_bmc_that_cannot_list_its_tasks_is_asked_once_and_then_reset() {
         assert_eq!(fake.state().read.iter().filter(|path| *path == "/tasks").count(), 1, "{code}");
     }
 }
+
+#[test]
+fn a_hanging_task_list_is_remembered_until_it_answers_and_protects_again() {
+    let hangs = |request: &Request, state: &mut State| {
+        if request.path == "/tasks" && state.documents["/tasks"]["Hangs"] == true { status(0) } else { None }
+    };
+    let fake = node_with_task("Firmware Update", "Running", Fake::start(hangs));
+    let cache = tempfile::tempdir().expect("a directory");
+    let access = Access { cache: Some(cache.path().to_owned()), ..access(&fake) };
+    let record = crate::redfish::auth::cache_file(&access, "hanging").expect("a cache");
+    fake.state().edit("/tasks", "/Hangs", true.into());
+    assert_eq!(ask_as(&access, "power reset"), said("on->reset"));
+    assert!(record.exists());
+    fake.state().edit("/tasks", "/Hangs", false.into());
+    // An overloaded host may miss the short wait.
+    assert!((0..20).any(|_| matches!(ask_as(&access, "power reset"), Err(CommandError::Updating(_)))));
+    assert!(!record.exists());
+}
