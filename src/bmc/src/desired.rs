@@ -7,7 +7,7 @@ use collective_types::bmc::{Comparison, RECORD_SEPARATOR};
 use crate::{Access, Answer, CommandError, lines};
 
 /// Desired values, by the names of their attributes without `bios.` or `firmware.`.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Desired(pub(crate) BTreeMap<String, String>);
 
 impl Desired {

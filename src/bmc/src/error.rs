@@ -58,6 +58,9 @@ pub(crate) enum CommandError {
     /// The command was not sent, because it would interrupt this firmware update.
     #[error("nothing was sent: the BMC is updating firmware ({0}); only `power NODE off --anyway` interrupts that")]
     Updating(String),
+    /// The BMC shows this evidence that it has got the wrong firmware.
+    #[error("the file is not the baseline: {0}")]
+    WrongFile(String),
     #[error("{}", BmcError::Login)]
     Login,
     #[error("{}", BmcError::Key)]
@@ -101,6 +104,7 @@ impl CommandError {
         match self {
             Self::Unanswered(_) => ExitStatus::Unanswered as u8,
             Self::Updating(_) => ExitStatus::Updating as u8,
+            Self::WrongFile(_) => ExitStatus::WrongFile as u8,
             _ => BmcError::from(self.clone()).exit_code(),
         }
     }
@@ -109,7 +113,9 @@ impl CommandError {
 impl From<CommandError> for BmcError {
     fn from(error: CommandError) -> Self {
         match error {
-            CommandError::Refused(_) | CommandError::Updating(_) => Self::Refused(error.to_string()),
+            CommandError::Refused(_) | CommandError::Updating(_) | CommandError::WrongFile(_) => {
+                Self::Refused(error.to_string())
+            }
             CommandError::Unreachable(why) | CommandError::Unanswered(why) => Self::Silent(why),
             CommandError::Login => Self::Login,
             CommandError::Key => Self::Key,

@@ -69,7 +69,7 @@ usage: bmc power [status|on|off|shutdown|reset|cycle|boot|diag]
        bmc health | firmware | restart | certificate | ping | record
        bmc bios show [NAME,...] | bios drift|compare|verify | bios apply [JSON]
        bmc firmware drift | firmware compare [component=NAME] [since=CHECKPOINT]
-       bmc update [URL] [component=NAME] [allow-staged] [reboot]
+       bmc update [URL] [component=NAME] [allow-staged] [reboot] [replace]
        bmc update watch since=CHECKPOINT [component=NAME] [allow-staged] [reboot|verify=TIME]
        bmc events [clear]
        bmc media [list|attach URL|detach]
@@ -253,7 +253,7 @@ pub fn run_as_program(arguments: &[String]) -> Result<Answer, BmcError> {
     let interrupt = Arc::<Interrupt>::default();
     Arc::clone(&interrupt).watch();
     match run_with(arguments, |name| std::env::var(name).ok(), interrupt) {
-        Err(error @ (CommandError::Unanswered(_) | CommandError::Updating(_))) => {
+        Err(error @ (CommandError::Unanswered(_) | CommandError::Updating(_) | CommandError::WrongFile(_))) => {
             eprintln!("{error}");
             Ok((String::new(), error.exit_code()))
         }

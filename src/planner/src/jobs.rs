@@ -4,6 +4,7 @@
 //! `rollout` makes all decisions of a driver as a pure state machine. The driver itself is in the core.
 
 pub mod convergence;
+mod firmware_files;
 pub mod holds;
 pub mod outcome;
 pub mod plans;

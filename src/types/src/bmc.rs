@@ -12,6 +12,9 @@ pub const PROCEED: &str = "proceed";
 /// The exit status of a verification that has failed for good. With 1, the node may still reach its desired state.
 pub const CHANGE_REJECTED: u8 = 2;
 
+/// The option of an update which says that a scheduled task has another file, and so is to be deleted.
+pub const REPLACE_SCHEDULED: &str = "replace";
+
 /// Begins a line of output that holds a JSON value (RFC 7464).
 pub const RECORD_SEPARATOR: char = '\u{1e}';
 
@@ -24,6 +27,8 @@ pub enum ExitStatus {
     Refused = 1,
     /// The arguments or the environment are invalid.
     Usage = 64,
+    /// The BMC has taken the firmware file, and shows that it is not the baseline.
+    WrongFile = 65,
     /// The BMC could not be reached, or stayed busy.
     Unreachable = 69,
     /// The command was held back, because the BMC is updating firmware.
@@ -37,7 +42,15 @@ pub enum ExitStatus {
 impl ExitStatus {
     /// Interprets the exit status of a process.
     pub fn from_code(code: i32) -> Option<Self> {
-        let all = [Self::Refused, Self::Usage, Self::Unreachable, Self::Updating, Self::Login, Self::Unanswered];
+        let all = [
+            Self::Refused,
+            Self::Usage,
+            Self::WrongFile,
+            Self::Unreachable,
+            Self::Updating,
+            Self::Login,
+            Self::Unanswered,
+        ];
         all.into_iter().find(|status| *status as i32 == code)
     }
 
@@ -80,4 +93,7 @@ pub struct Comparison {
     pub activation: Activation,
     /// A short digest of the BMC's versions and tasks, with which another process can watch an update.
     pub checkpoint: String,
+    /// A short hash of the firmware versions that the update has to reach; none without a baseline.
+    #[serde(default)]
+    pub baseline: Option<u32>,
 }

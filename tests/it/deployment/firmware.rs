@@ -79,6 +79,7 @@ impl Board {
                 json!({ "MultipartHttpPushUri": "/push", "Actions": actions, "FirmwareInventory": link("/images") })
             }
             ("GET", "/task") => json!({ "Name": "Firmware Update: BIOS", "JobState": self.task_state() }),
+            ("DELETE", "/task") => self.staged.take().map(|_| json!({}))?,
             ("PATCH", "/bios/Settings") => {
                 self.pending = serde_json::from_str::<Value>(body).ok()?["Attributes"].take();
                 json!({})
@@ -240,7 +241,7 @@ fn the_odd_machine_stands_out_and_is_the_only_one_that_reboots() {
     assert_eq!(ok(member, "bios n[1-2] delay"), "n2: Delay: 5 (as desired)\nn1: Delay: 5 (pending: 9) (desired: 9)\n");
     assert_eq!(member.json(&["bios", "n1", "delay"])["results"][0]["bios"][0]["pending"], "9");
     // The node's spelling overrides the group's, and a later one overrides that.
-    for (setting, is_drift) in [("turbo=Off", true), ("TURBO=On", false)] {
+    for (setting, is_drift) in [("turbo=Off", true), ("TURBO=On", false), ("turbo=Off", true)] {
         ok(member, &format!("bios n2 {setting}"));
         let drift = if is_drift { "n2: warning: Turbo is On, not Off (pending until a reboot)\n" } else { "n2: ok\n" };
         assert_eq!(member.run(&["run", "n2", "bios-drift"]).stdout, drift);
@@ -341,6 +342,53 @@ fn staged_firmware_is_sent_once_and_is_protected_while_a_boot_flashes_it() {
     assert_eq!((files(&servers), servers[0].board().resets_while_flashing), (vec![1], 0));
     ok(member, "power n1 off --anyway");
     assert!(servers[0].board().is_off);
+}
+
+fn update_bios(member: &TestMember, version: &str, options: &[&str]) -> (i32, String) {
+    let url = format!("http://images.invalid/version-{version}");
+    let answer = member.run(&[&["firmware", "rack", "update", &url, "--component", "BIOS"], options].concat());
+    (answer.code, answer.stderr)
+}
+
+#[test]
+fn a_job_with_a_wrong_file_can_only_be_cancelled() {
+    let member = &start_member();
+    let servers = rack(member, 2);
+    ok(member, "attrib --group rack firmware.BIOS=2.0");
+    let (_, advice) = update_bios(member, "0.9", &["--reboot"]);
+    let id = advice.split_once("collective jobs cancel ").expect(&advice).1.trim();
+    for order in [format!("retry {id}"), format!("resume {id}"), format!("continue {id} n1")] {
+        assert!(refuses(member, &format!("jobs {order}"), 111).contains("not the baseline"));
+    }
+    ok(member, &format!("jobs cancel {id}"));
+    assert_eq!((update_bios(member, "2.0", &[]).0, files(&servers), boots(&servers)), (0, vec![2, 1], vec![0, 0]));
+}
+
+#[test]
+fn a_scheduled_file_is_replaced_by_another_one_but_not_by_itself() {
+    let member = &start_member();
+    let servers = rack(member, 1);
+    servers[0].board().vendor = Vendor::Dell;
+    ok(member, "attrib n1 firmware.BIOS=2.0");
+    for (version, options, sent) in [("0.9", &[][..], 1), ("2.0", &[], 2), ("2.0", &["--reboot"], 2)] {
+        let (code, error) = update_bios(member, version, options);
+        assert_eq!((code, files(&servers)), (0, vec![sent]), "{error}");
+    }
+    assert_eq!(servers[0].board().version, "2.0");
+}
+
+#[test]
+fn no_file_is_sent_while_the_outdated_nodes_have_different_baselines() {
+    let member = &start_member();
+    let servers = rack(member, 2);
+    ok(member, "attrib --group rack firmware.BIOS=2.0");
+    ok(member, "attrib n2 firmware.BIOS=1.5");
+    let (code, error) = update_bios(member, "2.0", &[]);
+    assert!(code != 0 && error.contains("different baselines") && files(&servers) == [0, 0], "{error}");
+    let id = error.split_once("collective jobs resume ").expect(&error).1.trim();
+    ok(member, "attrib n2 firmware.BIOS=1.0");
+    ok(member, &format!("jobs resume {id}"));
+    assert_eq!((outcome(member, id).as_str(), files(&servers)), ("done: done done", vec![1, 0]));
 }
 
 #[test]

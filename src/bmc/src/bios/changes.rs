@@ -141,8 +141,12 @@ pub(crate) fn drift(access: &Access, open: Open<'_, '_>) -> Result<Answer, Comma
 /// Validates the desired values, and tells a job whether to stage them and whether to reboot.
 pub(super) fn compare(access: &Access, open: Open<'_, '_>) -> Result<Answer, CommandError> {
     let desired = Desired::of(access)?;
-    let mut found =
-        Comparison { conformance: Conformance::Conforms, activation: Activation::Unneeded, checkpoint: String::new() };
+    let mut found = Comparison {
+        conformance: Conformance::Conforms,
+        activation: Activation::Unneeded,
+        checkpoint: String::new(),
+        baseline: None,
+    };
     if desired.0.is_empty() {
         return Ok(comparison(vec![NOTHING_DESIRED.to_owned()], &found, access));
     }

@@ -358,6 +358,10 @@ impl<'a> Service<'a> {
         self.change(path, Call { method: "POST", body: Some(body), ..Call::GET })
     }
 
+    pub(super) fn delete(&mut self, path: &str) -> Result<Reply, CommandError> {
+        self.change(path, Call::DELETE)
+    }
+
     /// Changes a document that was just read.
     pub(super) fn patch(&mut self, resource: &Resource, body: &Value) -> Result<Reply, CommandError> {
         // Some services reject their own ETag, some require it without the weak prefix `W/`, and some accept only `*`.

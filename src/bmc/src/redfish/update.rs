@@ -14,19 +14,20 @@ mod watch;
 
 use std::time::Duration;
 
-use collective_types::bmc::{Activation, Comparison, Conformance};
+use collective_types::bmc::{Activation, Comparison, Conformance, REPLACE_SCHEDULED};
 
-use self::baseline::Scope;
-use self::checkpoint::Checkpoint;
+use self::baseline::{Scope, names_component};
+use self::checkpoint::{Checkpoint, hash_baseline};
 use self::survey::Survey;
 pub(super) use self::task::Activity;
 use self::watch::Watch;
 use super::Open;
+use super::tasks::ListedTask;
 use crate::desired::{Desired, comparison};
 use crate::{Access, Answer, CommandError, lines, printable, usage};
 
 /// The arguments of the update commands.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Order {
     /// Where the BMC can download the file.
     url: Option<String>,
@@ -36,6 +37,8 @@ pub(crate) struct Order {
     allows_staged: bool,
     /// Whether the caller reboots the node afterwards, and verifies the version then.
     will_reboot: bool,
+    /// Whether the caller knows that a scheduled update has another file. The BMC does not show that.
+    replaces_scheduled: bool,
     /// After that reboot: how long the BMC may take to show the running version.
     verify_within: Option<Duration>,
     checkpoint: Option<Checkpoint>,
@@ -53,18 +56,35 @@ impl Order {
                 Some(("verify", time)) => {
                     order.verify_within = Some(humantime::parse_duration(time).map_err(|_| invalid())?);
                 }
-                None if *word == "allow-staged" => order.allows_staged = true,
-                None if *word == "reboot" => order.will_reboot = true,
                 _ if word.contains("://") => order.url = Some((*word).to_owned()),
-                _ => return Err(invalid()),
+                // An action has a fixed number of arguments, so a job joins flags with commas.
+                _ => word.split(',').try_for_each(|flag| order.set_flag(flag)).ok_or_else(invalid)?,
             }
         }
         Ok(order)
+    }
+
+    fn set_flag(&mut self, flag: &str) -> Option<()> {
+        match flag {
+            "allow-staged" => self.allows_staged = true,
+            "reboot" => self.will_reboot = true,
+            REPLACE_SCHEDULED => self.replaces_scheduled = true,
+            "" => {}
+            _ => return None,
+        }
+        Some(())
     }
 }
 
 fn not_sent(why: impl std::fmt::Display) -> CommandError {
     CommandError::Refused(printable(&format!("nothing was sent: {why}")))
+}
+
+fn still_scheduled(task: &ListedTask, why: impl std::fmt::Display) -> CommandError {
+    let name = task.name();
+    not_sent(format_args!(
+        "another file is scheduled ({name}); delete that task on the BMC before the node boots: {why}"
+    ))
 }
 
 /// Compares the BMC with its baseline. Before an update, it fails if the BMC needs one and cannot take it.
@@ -79,7 +99,9 @@ pub(crate) fn compare(order: &Order, access: &Access, open: Open<'_, '_>) -> Res
         }
     };
     let checkpoint = Checkpoint::take(&scope).to_string();
-    Ok(comparison(scope.report(), &Comparison { conformance: scope.conformance(), activation, checkpoint }, access))
+    let found =
+        Comparison { conformance: scope.conformance(), activation, checkpoint, baseline: hash_baseline(&scope) };
+    Ok(comparison(scope.report(), &found, access))
 }
 
 /// Sends the update unless the BMC has its baseline, and watches it.
@@ -95,6 +117,17 @@ pub(crate) fn install(order: &Order, access: &Access, open: Open<'_, '_>) -> Res
         return Err(not_sent(
             "the BMC lists no firmware versions, so the update cannot be verified; use --allow-staged without --reboot",
         ));
+    }
+    if let Some(obsolete) = &before.obsolete_task {
+        task::delete(&mut machine.service, &obsolete.path).map_err(|error| still_scheduled(obsolete, error))?;
+        // It would answer from the documents that it has read.
+        drop(machine);
+        if Survey::read(&mut open()?, order)?.obsolete_task.is_some() {
+            return Err(still_scheduled(obsolete, "the BMC has kept the task"));
+        }
+        // From here on, a scheduled task is that of this file.
+        let (output, code) = install(&Order { replaces_scheduled: false, ..order.clone() }, access, open)?;
+        return Ok((format!("deleted the scheduled update of another file ({})\n{output}", obsolete.name()), code));
     }
     let watch = Watch::new(access, order, Checkpoint::take(&scope));
     let sent = request::send(&mut machine, &scope)?;
@@ -130,6 +163,15 @@ fn check_ready(scope: &Scope<'_>) -> Result<(), CommandError> {
             "an update is scheduled already ({}); reboot the node, or delete that task on the BMC",
             task.name()
         )));
+    }
+    if let Some(task) = &survey.obsolete_task {
+        // The task of another component must stay.
+        if scope.order.component.is_none() {
+            return Err(still_scheduled(task, "it is replaced only with --component"));
+        }
+        if !names_component(task) {
+            return Err(still_scheduled(task, "it does not name its component"));
+        }
     }
     if survey.service.is_null() || survey.service["ServiceEnabled"] == false {
         return Err(not_sent("the BMC has no update service, or it is disabled"));

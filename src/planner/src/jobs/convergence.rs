@@ -20,6 +20,8 @@ use crate::jobs::steps::{BOOT_WITHIN, Layout, Role, Step, operation_steps};
 
 /// One verification ends after this time unless the BMC is flashing, so that the job can be cancelled in between.
 const VERIFY_BRIEFLY: &str = "verify=20s";
+/// The index of the argument with flags, in both `firmware-compare` and `firmware-install`.
+const FLAGS_ARGUMENT: usize = 3;
 
 /// A step that only reads the BMC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +48,7 @@ pub struct Convergence {
     /// For firmware: the BMC's checkpoint before the update.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub checkpoint: String,
-    /// For BIOS settings: the hash of the values that the job rolls out.
+    /// The hash of the BIOS values or of the firmware baseline that the job rolls out.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) pinned: Option<String>,
     /// Whether the job may have drained or changed it, so that it needs the remaining steps even if it conforms.
@@ -127,6 +129,14 @@ pub(crate) fn steps(spec: &JobSpec, run: &JobAction, layout: Layout) -> Vec<Step
     let verify = if is_firmware { watch(VERIFY_BRIEFLY) } else { JobAction::new(BIOS_COMPARE_ACTION, &["verify"]) };
     steps.push(inspect(Inspection::Verify(within), verify));
     steps
+}
+
+/// Adds a node's own flags of `bmc update` to the action that compares or sends firmware.
+pub(crate) fn with_flags(mut action: JobAction, flags: &[String]) -> JobAction {
+    action.arguments.resize(action.arguments.len().max(FLAGS_ARGUMENT + 1), String::new());
+    let own = &mut action.arguments[FLAGS_ARGUMENT];
+    *own = if own.is_empty() { flags.join(",") } else { format!("{own},{}", flags.join(",")) };
+    action
 }
 
 fn inspect(inspection: Inspection, action: JobAction) -> Step {

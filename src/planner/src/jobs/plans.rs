@@ -12,11 +12,13 @@ use collective_api::{
     ActionDescription, Done, ErrorCode, JobSpec, Refusal, Request, Response, StoredJobs, WARNING_PREFIX, Wait,
 };
 use collective_db::{Put, WriteOptions};
+use collective_types::bmc::REPLACE_SCHEDULED;
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
 use crate::deployment::short_hash;
 use crate::jobs::convergence::{can_converge, may_flash};
+use crate::jobs::firmware_files::nodes_with_other_file;
 use crate::jobs::plans::validation::validate;
 use crate::jobs::reads::{find_job, report};
 use crate::jobs::record::{Definition, JobName, Progress, StoredJob, Target, one_line};
@@ -183,8 +185,7 @@ impl Planner {
                 ..Done::default()
             })));
         }
-        let target = |node| Target(self.values.node_id(node).clone(), spec.node_arguments.get(node).cloned());
-        let targets: Vec<_> = nodes.iter().map(target).collect();
+        let targets = self.targets_of(spec, layout, &nodes);
         let assigns = spec.deploy.is_some() || layout.assigns_overlays;
         let parts = if assigns { self.boot_data().parts_of_job(spec, &nodes) } else { BTreeSet::new() };
         let mut definition = Definition {
@@ -214,6 +215,21 @@ impl Planner {
         check_capacity(&self.values, &puts)?;
         let message = format!("job {id} started: {}", count(nodes.len(), "node"));
         self.write_job(puts, nodes, message, &job)
+    }
+
+    fn targets_of(&self, spec: &JobSpec, layout: Layout, nodes: &[NodeName]) -> Vec<Target> {
+        let with_other_file = nodes_with_other_file(&self.values, self.roster.version.generation, spec);
+        let mut targets = Vec::new();
+        for node in nodes {
+            let id = self.values.node_id(node);
+            let arguments = if layout.converges && with_other_file.contains(id) {
+                Some(vec![REPLACE_SCHEDULED.to_owned()])
+            } else {
+                spec.node_arguments.get(node).cloned()
+            };
+            targets.push(Target(id.clone(), arguments));
+        }
+        targets
     }
 
     fn layout_of(&self, spec: &JobSpec, actions: &[ActionDescription]) -> Layout {

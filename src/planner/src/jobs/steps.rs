@@ -226,6 +226,11 @@ impl Step {
             (Self::Run(Role::Operation, Call { operation: Operation::Shell, action }), Some(arguments)) => {
                 Some(JobAction { action: action.action.clone(), arguments: arguments.clone() })
             }
+            (Self::Run(_, call), Some(flags))
+                if self.is_firmware_update() || self.inspection().is_some_and(Inspection::is_initial) =>
+            {
+                Some(convergence::with_flags(call.action.clone(), flags))
+            }
             (Self::Run(_, call), _) => Some(call.action.clone()),
             (Self::Attach(url), _) => Some(JobAction::new(MEDIA, &["attach", &format!("{url}/{node}.iso")])),
             (Self::Arm(_) | Self::Assign | Self::Install(_) | Self::NoteBoot(_) | Self::AwaitBoot { .. }, _) => None,

@@ -76,6 +76,9 @@ impl<'a> Scope<'a> {
             return targets.map(|it| format!("{}: {}, without a baseline", it.name, it.version)).collect();
         }
         let mut report: Vec<_> = self.goals.iter().flat_map(|goal| goal.report(self.survey)).collect();
+        if let Some(task) = &self.survey.obsolete_task {
+            report.push(format!("another file is scheduled for the next boot ({})", task.name()));
+        }
         if !is_named && self.order.checkpoint.is_none() && self.conformance() != Conformance::Differs {
             report.push("skipped; if the file is for another component, name that with --component".to_owned());
         }
@@ -139,6 +142,12 @@ impl Goal<'_> {
 fn scheduled_task<'s>(survey: &'s Survey, images: &[&Image]) -> Option<&'s ListedTask> {
     let mut scheduled = survey.tasks().filter(|task| task.activity.is_scheduled() && task.is_update());
     scheduled.find(|task| images.iter().any(|image| may_update(task, image)))
+}
+
+/// Returns whether the name of a task says which component it is for.
+pub(super) fn names_component(task: &ListedTask) -> bool {
+    let name = task.name();
+    Role::mentioned_in(&name).is_some() || name.split_once(':').is_some_and(|(_, subject)| !plain(subject).is_empty())
 }
 
 /// Returns whether a scheduled task may be for an image, as far as a name such as `Firmware Update: NIC` shows.

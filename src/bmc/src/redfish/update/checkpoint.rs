@@ -8,6 +8,7 @@ use ring::digest::{SHA256, digest};
 use super::baseline::Scope;
 use crate::model::{Firmware, Role};
 use crate::redfish::document::Fields as _;
+use crate::redfish::tasks::ListedTask;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Checkpoint {
@@ -23,13 +24,13 @@ pub(super) struct Checkpoint {
     bmc_version: usize,
     /// A hash that identifies the update task which has ended last.
     pub(super) last_task: usize,
+    /// The same for the scheduled task that the update replaces. A watcher must not take it for the new one.
+    pub(super) obsolete_task: usize,
 }
 
 impl Checkpoint {
     pub(super) fn take(scope: &Scope<'_>) -> Self {
         let survey = scope.survey;
-        let task = survey.last_ended_task();
-        let task = task.map(|task| format!("{} {}", task.path, task.json.text("/StartTime").unwrap_or_default()));
         Self {
             goals: scope.goals.len(),
             staged_goals: scope.count_at_least(Conformance::Pending),
@@ -39,7 +40,8 @@ impl Checkpoint {
             staged_versions: hash_versions(survey.versions().filter(|image| image.is_staged())),
             bios_version: hash_versions(survey.versions().filter(|image| image.is_running_as(Role::Bios))),
             bmc_version: hash_versions(survey.versions().filter(|image| image.is_running_as(Role::Bmc))),
-            last_task: hash(&task.unwrap_or_default()),
+            last_task: survey.last_ended_task().map_or(0, hash_task),
+            obsolete_task: survey.obsolete_task.as_ref().map_or(0, hash_task),
         }
     }
 
@@ -55,6 +57,7 @@ impl Checkpoint {
             bios_version: numbers.next()??,
             bmc_version: numbers.next()??,
             last_task: numbers.next()??,
+            obsolete_task: numbers.next()??,
         })
     }
 
@@ -94,7 +97,7 @@ impl fmt::Display for Checkpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:x}-{:x}-{:x}-{:x}-", self.goals, self.staged_goals, self.met_goals, self.targets)?;
         write!(f, "{:x}-{:x}-", self.target_versions, self.staged_versions)?;
-        write!(f, "{:x}-{:x}-{:x}", self.bios_version, self.bmc_version, self.last_task)
+        write!(f, "{:x}-{:x}-{:x}-{:x}", self.bios_version, self.bmc_version, self.last_task, self.obsolete_task)
     }
 }
 
@@ -103,6 +106,18 @@ fn hash_versions<'a>(images: impl Iterator<Item = &'a Firmware>) -> usize {
     let mut versions: Vec<_> = images.map(|image| image.version.to_string()).collect();
     versions.sort_unstable();
     hash(&versions.join("\n"))
+}
+
+pub(super) fn hash_task(task: &ListedTask) -> usize {
+    hash(&format!("{} {}", task.path, task.json.text("/StartTime").unwrap_or_default()))
+}
+
+/// Returns a hash of the versions that an update has to reach; none without a baseline.
+pub(super) fn hash_baseline(scope: &Scope<'_>) -> Option<u32> {
+    let mut versions: Vec<_> = scope.goals.iter().map(|goal| goal.version.trim().to_lowercase()).collect();
+    versions.sort_unstable();
+    versions.dedup();
+    (!versions.is_empty()).then(|| hash(&versions.join("\n")) as u32)
 }
 
 fn hash(text: &str) -> usize {

@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 
+use super::baseline::Scope;
+use super::checkpoint::hash_task;
 use super::{Activity, Order};
 use crate::CommandError;
 use crate::desired::plain;
@@ -27,6 +29,8 @@ pub(super) struct Survey {
     pub(super) shared_system_path: Option<String>,
     /// None if the BMC does not list its tasks.
     tasks: Option<Vec<ListedTask>>,
+    /// The scheduled task that has another file. It is not among the tasks, so it makes no baseline pending.
+    pub(super) obsolete_task: Option<ListedTask>,
 }
 
 /// How the versions differ from earlier ones.
@@ -44,7 +48,7 @@ impl Survey {
     /// Fails if a resource that the order may concern cannot be read, because a comparison might then go wrong.
     pub(super) fn read(machine: &mut Machine<'_>, order: &Order) -> Result<Self, CommandError> {
         machine.tree.budget = None;
-        let (survey, gaps) = machine.gather(Self::from_tree)?;
+        let (mut survey, gaps) = machine.gather(Self::from_tree)?;
         let is_found = |name: &String| survey.named(name).iter().any(|image| image.path.is_some());
         let has_targets = match &order.component {
             Some(name) => is_found(name),
@@ -56,7 +60,18 @@ impl Survey {
                 gap.require()?;
             }
         }
+        survey.obsolete_task = survey.take_obsolete_task(order);
         Ok(survey)
+    }
+
+    fn take_obsolete_task(&mut self, order: &Order) -> Option<ListedTask> {
+        let scheduled = hash_task(Scope::new(self, order).scheduled_task()?);
+        if !order.replaces_scheduled && order.checkpoint.is_none_or(|before| before.obsolete_task != scheduled) {
+            return None;
+        }
+        let tasks = self.tasks.as_mut()?;
+        let index = tasks.iter().position(|task| hash_task(task) == scheduled)?;
+        Some(tasks.remove(index))
     }
 
     fn from_tree<'a>(tree: &'a Tree, system: System<'a>) -> Self {
@@ -72,6 +87,7 @@ impl Survey {
             system: system.document.json.clone(),
             shared_system_path: system.has_neighbours().then(|| system.document.path.to_owned()),
             tasks: tree.apart(|| tasks::read(tree)).0,
+            obsolete_task: None,
         }
     }
 

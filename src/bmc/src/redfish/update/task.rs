@@ -81,6 +81,15 @@ fn message_name(message: &Value) -> &str {
     message.text("/MessageId").and_then(|id| id.rsplit('.').next()).unwrap_or_default()
 }
 
+/// Deletes a task that waits for the next boot. An iDRAC may allow that only in its job queue.
+pub(super) fn delete(service: &mut Service<'_>, path: &str) -> Result<(), CommandError> {
+    let id = id_of(path);
+    match service.delete(path)?.done() {
+        Err(CommandError::Refused(_)) if id.starts_with("JID_") => service.delete(&format!("{DELL_JOBS}/{id}"))?.done(),
+        result => result,
+    }
+}
+
 /// Where an update is followed.
 pub(super) struct UpdateTask {
     path: String,

@@ -20,6 +20,7 @@ const WHY_UNCHANGED: &str = "it may have had this version, or need a reboot";
 pub(super) enum Verdict {
     Succeeded(Vec<String>),
     Failed(String),
+    WrongFile(String),
     /// The BMC does not run the version after a restart, but may still come to.
     Inactive(String),
     Unknown(String),
@@ -50,7 +51,7 @@ impl Evidence<'_> {
             return Some(Verdict::Failed(format!("the update failed: {why}")));
         }
         if let Some(what) = self.wrong_version() {
-            return Some(Verdict::Failed(format!("the file is not the baseline: {what}")));
+            return Some(Verdict::WrongFile(what));
         }
         if let Some(within) = order.verify_within {
             let state = if self.has_baseline() { self.differences() } else { "no version has changed".to_owned() };

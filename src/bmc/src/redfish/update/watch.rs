@@ -90,6 +90,7 @@ impl<'a> Watch<'a> {
     pub(super) fn follow(mut self, open: Open<'_, '_>) -> Result<Answer, CommandError> {
         match self.await_verdict(open) {
             Verdict::Succeeded(report) => Ok((lines(report), 0)),
+            Verdict::WrongFile(what) => Err(CommandError::WrongFile(printable(&what))),
             Verdict::Failed(why) if self.order.verify_within.is_some() => Ok((lines([why]), CHANGE_REJECTED)),
             Verdict::Failed(why) | Verdict::Inactive(why) => Err(CommandError::Refused(printable(&why))),
             // Callers of the library get this outcome as an exit code, not as an error.

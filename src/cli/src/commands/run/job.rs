@@ -215,6 +215,10 @@ impl Run {
             order(cx, &job.id, JobOrder::Cancel);
         }
         self.interrupt.defer(false);
+        if job.spec.is_firmware_update() && job.counts.failed > 0 {
+            // The advice depends on why they have failed.
+            job.nodes = read(cx, &job.id, true).map(|job| job.nodes).unwrap_or_default();
+        }
         if results.len() != job.counts.total() {
             let mut abort = abort;
             match read(cx, &job.id, true) {
@@ -406,7 +410,10 @@ fn next_step(job: &JobReport, abort: Option<&Abort>) -> Option<String> {
 /// Returns the command that resumes a stopped job.
 fn way_forward(job: &JobReport) -> String {
     let id = &job.id;
-    if job.counts.failed > 0 {
+    let wrong_file = Some(collective_types::bmc::ExitStatus::WrongFile as i32);
+    if job.spec.is_firmware_update() && job.nodes.iter().any(|node| node.status == wrong_file) {
+        format!("end it, and start a new job with the right file: collective jobs cancel {id}")
+    } else if job.counts.failed > 0 {
         format!("to try again: collective jobs retry {id}")
     } else if job.counts.unknown > 0 {
         format!(

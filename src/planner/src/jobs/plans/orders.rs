@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use collective_api::{ErrorCode, JobOrder, JobState, Refusal, Request};
 use collective_db::Put;
 
+use crate::jobs::firmware_files::has_wrong_file;
 use crate::jobs::plans::response;
 use crate::jobs::reads::find_job;
 use crate::jobs::record::{Order, Progress, Selected, StoredJob};
@@ -52,6 +53,10 @@ impl Planner {
             return Ok(Plan::Reply(response(&job)));
         }
         if !matches!(order.kind(), JobOrder::Pause | JobOrder::Cancel) {
+            if has_wrong_file(&self.values, &job) {
+                let hint = format!("end it, and start a new job with the right file: collective jobs cancel {id}");
+                return Err(Refusal { hint, ..refuse("its firmware file is not the baseline") });
+            }
             let parts = job.versions().into_iter().flat_map(|own| own.parts.keys());
             let present = self.boot_data().versions_for(&job.definition.spec, parts);
             let replacement = job.versions().and_then(|own| own.replacement(&present, &job.definition.spec));

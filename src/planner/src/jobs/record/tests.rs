@@ -28,7 +28,7 @@ fn a_page_of_the_longest_failures_fits_into_a_value() {
         convergence: Convergence {
             found: Some(collective_types::bmc::Conformance::Differs),
             checkpoint: "f".repeat(64),
-            pinned: None,
+            pinned: Some("f".repeat(8)),
             is_begun: true,
             is_sent: true,
             needs_boot: true,

@@ -17,6 +17,8 @@ use crate::jobs::steps::{BootSource, Role, Step};
 const SCREENED_MAX: usize = 128;
 /// Early in a boot, a BMC may still show why an earlier one has rejected a setting.
 const REJECTION_COUNTS_AFTER: Duration = Duration::from_secs(6);
+/// How long a cancelled job waits for an idle BMC to show the change. It holds the node, which may need a repair.
+const CANCELLED_VERIFY_WITHIN: Duration = Duration::from_secs(60);
 
 impl Rollout {
     pub(super) fn converges(&self) -> bool {
@@ -89,8 +91,19 @@ impl Rollout {
             return self.activate(node, step, found.activation, now);
         }
         let enough = if self.verify_step().is_some() { Conformance::Conforms } else { Conformance::Pending };
+        let is_in_order = found.conformance <= enough && !self.facts[node].convergence.is_begun;
+        if self.updates_firmware() {
+            let baseline = if is_in_order { None } else { found.baseline };
+            self.facts_mut(node).convergence.pinned = baseline.map(|hash| format!("{hash:x}"));
+            if inspection == Some(Inspection::Compare) && self.has_other_baseline(node) {
+                self.pause(
+                    "one file cannot meet the different baselines of its nodes; start one job for each baseline",
+                );
+                return self.take_back(node);
+            }
+        }
         let facts = self.facts_mut(node);
-        if found.conformance <= enough && !facts.convergence.is_begun {
+        if is_in_order {
             facts.convergence.proves_nothing = true;
             // Unlike `end`, this causes no pause between batches.
             self.set(node, Progress::Done);
@@ -105,6 +118,12 @@ impl Rollout {
             facts.convergence.checkpoint = found.checkpoint;
             self.enter(node, step + 1, now);
         }
+    }
+
+    /// Returns whether the job is to bring another node to other firmware versions than this one.
+    fn has_other_baseline(&self, node: usize) -> bool {
+        let Some(own) = &self.facts[node].convergence.pinned else { return false };
+        self.facts.iter().filter_map(|facts| facts.convergence.pinned.as_ref()).any(|other| other != own)
     }
 
     /// Continues with the step that puts the staged change into effect.
@@ -186,8 +205,7 @@ impl Rollout {
                 return Some(Outcome::Failed(unknown(failure)));
             }
             (Inspection::Verify(within), Outcome::Failed(failure)) => {
-                let is_rejected = failure.status == Some(CHANGE_REJECTED.into());
-                if has_expired(running, if is_rejected { REJECTION_COUNTS_AFTER } else { within }, now) {
+                if has_expired(running, self.verification_limit(&failure, within), now) {
                     // A retry has to send the file again.
                     self.facts_mut(node).convergence.is_sent = false;
                     return Some(Outcome::Failed(failure));
@@ -197,6 +215,18 @@ impl Rollout {
             (_, outcome) => return Some(outcome),
         }
         None
+    }
+
+    /// Returns for how long a verification that fails in this way is repeated.
+    fn verification_limit(&self, failure: &Failure, usual: Duration) -> Duration {
+        match failure.status.and_then(ExitStatus::from_code) {
+            _ if failure.status == Some(CHANGE_REJECTED.into()) => REJECTION_COUNTS_AFTER,
+            Some(ExitStatus::WrongFile) => REJECTION_COUNTS_AFTER,
+            Some(ExitStatus::Refused) if self.status.is_cancelled && self.updates_firmware() => {
+                usual.min(CANCELLED_VERIFY_WITHIN)
+            }
+            _ => usual,
+        }
     }
 
     /// Returns whether a node still has the BIOS values with this hash, which it had first. If not, the job pauses,
@@ -215,7 +245,7 @@ impl Rollout {
         false
     }
 
-    /// Lets a job that is resumed roll out the present BIOS values, unless a node has had the former ones.
+    /// Lets a job that is resumed roll out the present desired values, unless a node has had the former ones.
     pub(super) fn accept_desired(&mut self) {
         if self.successes.changed > 0 || !self.running.is_empty() {
             return;

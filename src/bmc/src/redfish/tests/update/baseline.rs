@@ -161,5 +161,20 @@ fn a_wrong_version_after_the_boot_is_a_final_failure() {
     let updater = Updater::doing(install);
     let verify = format!("update watch verify=1h since={}", updater.compared().checkpoint);
     updater.fake.state().edit(BIOS, "/Version", "0.9".into());
-    assert_eq!(exit_code(updater.for_bios(&verify)), 2);
+    assert_eq!(exit_code(updater.for_bios(&verify)), 65);
+}
+
+#[test]
+fn a_scheduled_task_of_another_file_is_no_success_for_a_sender_or_a_watcher() {
+    let updater = Updater::doing(install);
+    schedule(&mut updater.fake.state());
+    let before = comparison_in(updater.for_bios("firmware compare replace"));
+    assert_eq!((before.conformance, updater.compared().conformance), (Conformance::Differs, Conformance::Pending));
+    assert_eq!(exit_code(updater.for_bios(&format!("update watch since={}", before.checkpoint))), 109);
+    // This BMC deletes no task.
+    assert!(trouble(updater.for_bios("update allow-staged,replace")).contains("another file is scheduled"));
+    assert!(trouble(updater.update("replace")).contains("only with --component"));
+    add_task(&mut updater.fake.state(), 1, "Firmware Update", "Scheduled");
+    assert!(trouble(updater.for_bios("update replace")).contains("does not name its component"));
+    assert!(updater.sent().is_empty());
 }

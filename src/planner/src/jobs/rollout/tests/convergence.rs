@@ -69,7 +69,7 @@ impl Harness {
 }
 
 fn comparison(conformance: Conformance, activation: Activation) -> Comparison {
-    Comparison { conformance, activation, checkpoint: "1-2".to_owned() }
+    Comparison { conformance, activation, checkpoint: "1-2".to_owned(), baseline: None }
 }
 
 #[test]
@@ -203,4 +203,18 @@ fn an_update_needs_the_right_for_power_control_only_with_a_reboot() {
         }
         assert_eq!(actions.join(" "), expected);
     }
+}
+
+#[test]
+fn only_a_cancelled_job_soon_gives_up_on_firmware_that_does_not_show() {
+    let mut job = Harness::sending(UPDATE);
+    job.reboot_until_the_wait(Activation::Reboot);
+    job.succeed(0);
+    for _ in 0..8 {
+        assert_eq!(job.exit_with(1), ["0 verification"]);
+    }
+    job.order(JobOrder::Cancel);
+    assert_eq!(job.exit_with(69), ["0 verification"], "a silent BMC may be flashing");
+    assert_eq!(job.exit_with(1), NONE);
+    assert_eq!(job.states(), ["failed", "waiting"]);
 }
