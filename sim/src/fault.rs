@@ -222,6 +222,20 @@ impl Kind {
         }
     }
 
+    /// Returns whether the fault happens once, so that nothing is undone when it ends.
+    pub(crate) const fn is_momentary(&self) -> bool {
+        matches!(self, Self::Rotate(_) | Self::Timing { .. } | Self::JoinCrash { .. })
+    }
+
+    /// Returns whether the process of a member does not run while the fault lasts.
+    pub(crate) fn keeps_down(&self, at: usize) -> bool {
+        match self {
+            Self::Crash(member) | Self::Stop(member) | Self::Restore { member, .. } => *member == at,
+            Self::Power { members, .. } => members.contains(&at),
+            _ => false,
+        }
+    }
+
     /// Returns the members whose disk the fault erases or rolls back. They must be invited again.
     pub(crate) fn forgets(&self) -> Vec<usize> {
         match self {
@@ -395,7 +409,7 @@ impl TryFrom<Written> for Fault {
         let until = match (length, forever, &kind) {
             (Some(_), true, _) => return Err("a fault is either `for` some time or `forever`".to_owned()),
             (Some(length), false, _) => Some(at + length),
-            (None, false, Kind::Rotate(_) | Kind::Timing { .. }) => Some(at),
+            (None, false, kind) if kind.is_momentary() => Some(at),
             (None, false, _) => return Err("[[fault]] needs `for`, or `forever = true`".to_owned()),
             (None, true, Kind::Jam(..)) => return Err("a jam must end; a `link` can stay cut".to_owned()),
             (None, true, Kind::Stall(_)) => return Err("a stall must end; a `split` can stay".to_owned()),

@@ -118,6 +118,8 @@ pub(crate) struct Histories {
     scopes: BTreeMap<Scope, History>,
     /// The state before the first command.
     initial: Facts,
+    /// The time from which timestamps count.
+    origin: u64,
     /// The latest timestamp.
     clock: u64,
     /// Scopes with commands that began earlier are not checked.
@@ -131,6 +133,12 @@ impl Histories {
     /// Creates empty histories that start from a state on which all members agree.
     pub(crate) fn starting_from(initial: Facts) -> Self {
         Self { initial, ..Self::default() }
+    }
+
+    /// Counts time from `origin`, so that findings use the clock of the scenario file.
+    pub(crate) fn count_from(&mut self, origin: u64) {
+        debug_assert_eq!(self.clock, 0, "all timestamps must have the same origin");
+        self.origin = origin;
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -148,7 +156,7 @@ impl Histories {
 
     /// Returns a unique timestamp, so that events at the same virtual time keep their order.
     fn stamp(&mut self, time: u64) -> u64 {
-        self.clock = time.max(self.clock + 1);
+        self.clock = time.saturating_sub(self.origin).max(self.clock + 1);
         self.clock
     }
 
@@ -215,7 +223,9 @@ impl Histories {
         if let Some(user) = action.option.and_then(|option| option.strip_prefix("user:")) {
             observations.push(Observation::Permitted { user: user.into() });
         }
-        let ActionStart { member, requested: began, started: ended, .. } = action;
+        let member = action.member;
+        let began = action.requested.saturating_sub(self.origin);
+        let ended = action.started.saturating_sub(self.origin);
         history.observed.extend(observations.into_iter().map(|what| Observed { member, what, began, ended }));
     }
 
@@ -230,7 +240,8 @@ impl Histories {
         shown.push(value.map(str::to_owned));
         if has_returned {
             let values: Vec<_> = shown.iter().map(|value| value.as_deref().unwrap_or("nothing")).collect();
-            let (member, values, time) = (name(member), values.join(", "), seconds(time));
+            let (member, values) = (name(member), values.join(", "));
+            let time = seconds(time.saturating_sub(self.origin));
             let what = format!("by {time:.3} s, {member} has shown {VALUE} of machine {serial} as {values}");
             self.regressions.push((Rule::Monotonic, what));
         }

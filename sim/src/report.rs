@@ -25,8 +25,11 @@ use crate::runner::probes::{Cause, Probe};
 use crate::runner::run::Run;
 use crate::scenario::Scenario;
 
-/// The longest list of names in a sentence or a table, in characters.
+/// The longest list of nodes in a sentence or a table, in characters, unless it has only `FEW_PARTS`.
 const LIST_WIDTH: usize = 40;
+const FEW_PARTS: usize = 4;
+/// The longest list of members. Which members are affected is what tells one outage from another.
+const MEMBERS_WIDTH: usize = 200;
 
 /// One statement at the top of a report.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -208,16 +211,20 @@ fn total_outage(probe: &Probe) -> Option<Cause> {
 
 fn list_members(members: &[usize]) -> String {
     let names: Vec<_> = members.iter().map(|member| name(*member)).collect();
-    list(&names.iter().map(String::as_str).collect::<Vec<_>>(), "member")
+    list_within(&names.iter().map(String::as_str).collect::<Vec<_>>(), "member", MEMBERS_WIDTH)
 }
 
 /// Folds names into a noderange. A long one is cut, and preceded by their number.
 pub(crate) fn list(names: &[&str], thing: &str) -> String {
+    list_within(names, thing, LIST_WIDTH)
+}
+
+fn list_within(names: &[&str], thing: &str, width: usize) -> String {
     let folded = fold_for_people(names.iter().copied());
-    if folded.len() <= LIST_WIDTH {
+    if folded.len() <= width || folded.split(',').count() <= FEW_PARTS {
         return folded;
     }
-    format!("{} ({})", count(names.len(), thing), shortened(&folded, LIST_WIDTH / 2))
+    format!("{} ({})", count(names.len(), thing), shortened(&folded, width / 2))
 }
 
 /// Cuts a noderange at the first comma after that many characters.
@@ -264,6 +271,11 @@ pub(crate) fn verdict(run: &Run) -> Vec<Finding> {
     }
     findings.extend(run.expected.first().map(|violation| describe(violation, ", as the scenario expects")));
     findings.extend(violations.iter().map(|violation| describe(violation, "")));
+    for (fault, why) in &run.refused_faults {
+        let fault = &run.faults[*fault];
+        let text = format!("The fault `{}` at {} was not played: {why}.", fault.what(), in_seconds(fault.at / MS));
+        findings.push(Finding::new(Label::Note, text));
+    }
     if let Some(why) = run.no_recovery {
         findings.push(Finding::new(Label::Note, format!("The collective does not recover fully, because {why}.")));
     } else if run.played.is_none() && violations.is_empty() && run.expected.is_empty() {

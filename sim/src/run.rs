@@ -40,7 +40,7 @@ pub(crate) struct Report {
     pub(crate) verdict: Vec<Finding>,
     /// The result of each step.
     pub(crate) steps: Vec<StepResult>,
-    /// How many of the faults began before the run ended.
+    /// How many of the faults took effect before the run ended.
     pub(crate) faults_played: usize,
     /// The hash of everything that happened, in hexadecimal.
     pub(crate) hash: String,
@@ -91,7 +91,7 @@ impl Report {
             availability: Availability::of(scenario, &run.probes),
             verdict: report::verdict(run),
             steps: run.steps.clone(),
-            faults_played: run.faults_played,
+            faults_played: run.faults_begun - run.refused_faults.len(),
             hash: run.hash.text(),
             exit: violations.first().map_or(0, |first| first.rule.exit()),
             first: violations.first().map(|first| first.rule),

@@ -217,6 +217,7 @@ impl<P: Platform> Runner<P> {
         }
         let begin = self.lock().time();
         self.lock().begun = Some(begin);
+        self.lock().histories.count_from(begin);
         self.lock().note(None, Seen::Begin);
         let faults = self.schedule(scenario.faults.clone());
         if scenario.needs_admin() {
@@ -241,7 +242,12 @@ impl<P: Platform> Runner<P> {
         self.wait(WITHIN.as_secs(), |_| faults.is_finished()).await;
         let played = self.lock().time();
         self.lock().played = Some(played);
-        if let Some(probing) = probing {
+        if let Some(mut probing) = probing
+            && self.in_time(Duration::from_millis(scenario.expect.converge_ms), &mut probing).await.is_none()
+        {
+            if !options.skips_final_checks {
+                self.check_recovery_while_probing(scenario).await;
+            }
             let _ = probing.await;
         }
         if options.skips_final_checks {

@@ -530,6 +530,9 @@ pub(crate) fn of_what_if(path: &str, file: &str) -> anyhow::Result<Scenario> {
     if !scenario.source.has("name") {
         "what-if".clone_into(&mut scenario.name);
     }
+    if scenario.faults.is_empty() && scenario.steps.is_empty() && scenario.random.is_none() {
+        scenario.source.warnings.push(Mistake::of_all("there is no fault and no step to simulate"));
+    }
     admit(scenario, Level::Core, file)
 }
 
@@ -544,6 +547,9 @@ fn admit(scenario: Scenario, level: Level, file: &str) -> anyhow::Result<Scenari
 
 fn parse_file(file: &str, text: &str) -> anyhow::Result<Scenario> {
     let mut scenario = Scenario::parse(text).map_err(|mistake| anyhow!("{file}:{mistake}"))?;
+    if scenario.source.places.is_empty() {
+        bail!("{file}:1:1: the scenario is empty; add a [mesh] section with your members, and a [[fault]]");
+    }
     scenario.source.file = Some(file.to_owned());
     Ok(scenario)
 }
@@ -585,6 +591,12 @@ mod tests {
     fn an_unknown_name_is_reported_with_the_nearest_one() {
         let message = find("split-minorty").expect_err("no such scenario").to_string();
         assert!(message.contains("did you mean split-minority?"), "{message}");
+    }
+
+    #[test]
+    fn an_empty_file_is_refused() {
+        assert!(parse_file("x.toml", "# nothing\n").is_err_and(|error| error.to_string().contains("is empty")));
+        assert!(parse_file("x.toml", "[random]").is_ok());
     }
 
     fn first_violation(scenario: &Scenario, seeds: u64) -> Option<Rule> {

@@ -190,3 +190,13 @@ fn the_value_of_a_failed_command_is_never_shown() {
         assert_eq!(violated(&histories, &[]), rule);
     }
 }
+
+#[test]
+fn findings_use_the_clock_of_the_scenario() {
+    let mut histories = Histories::default();
+    histories.count_from(7_000_000_000);
+    let ticket = histories.begin_edit(9_000_000_000, 0, &crate::step::set("n1", "custom.a=1"));
+    histories.end(9_500_000_000, ticket, &Answer::Response(Box::new(collective_api::Response::done("1 node set"))));
+    let findings = histories.check(&Facts::default(), |_| false).findings;
+    assert!(findings[0].1.contains(" 2.000 -   2.500 s"), "{findings:?}");
+}

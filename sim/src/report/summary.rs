@@ -16,22 +16,35 @@ struct Total {
     is_maximum: bool,
     /// The seconds of the longest gap.
     longest: usize,
-    /// The cause of the longest gap.
+    /// The cause of the gap that never ended, or else of the longest.
     cause: Cause,
     /// When a gap began that lasted until the end of the run.
     endless_from: Option<usize>,
+    /// The seconds of the gaps that ended.
+    ended_seconds: usize,
+    /// When the first gap began, and when the last one ended.
+    from: usize,
+    to: usize,
+    /// Whether others in the same group were affected only before or after that period.
+    is_staggered: bool,
 }
 
 impl Total {
     fn of(samples: &Samples<'_>, gaps: &[Gap]) -> Option<Self> {
         let last = gaps.last()?;
         let longest = gaps.iter().max_by_key(|gap| gap.seconds())?;
+        let seconds = gaps.iter().map(Gap::seconds).sum();
+        let is_endless = last.to == samples.probes.len();
         Some(Self {
-            seconds: gaps.iter().map(Gap::seconds).sum(),
+            seconds,
             is_maximum: false,
             longest: longest.seconds(),
-            cause: longest.cause,
-            endless_from: (last.to == samples.probes.len()).then_some(last.from),
+            cause: if is_endless { last.cause } else { longest.cause },
+            endless_from: is_endless.then_some(last.from),
+            ended_seconds: if is_endless { seconds - last.seconds() } else { seconds },
+            from: gaps[0].from,
+            to: last.to,
+            is_staggered: false,
         })
     }
 
@@ -43,13 +56,14 @@ impl Total {
 
     /// Returns the duration and the cause, such as `for 22 s (not running)`.
     fn words(&self) -> String {
-        let Self { seconds, longest, cause, .. } = self;
+        let Self { seconds, ended_seconds, longest, cause, .. } = self;
         let about = if self.is_maximum { "up to " } else { "" };
+        let each = if self.is_staggered { " each, at different times" } else { "" };
         match self.endless_from {
-            Some(from) if longest == seconds => format!("from {from} s on ({cause})"),
-            Some(from) => format!("for a while, and again from {from} s on ({cause})"),
-            None if longest == seconds => format!("for {about}{seconds} s ({cause})"),
-            None => format!("for {about}{seconds} s in total, at most {longest} s at a time ({cause})"),
+            Some(from) if *ended_seconds == 0 => format!("from {from} s on ({cause})"),
+            Some(from) => format!("for {about}{ended_seconds} s, and again from {from} s on ({cause})"),
+            None if longest == seconds => format!("for {about}{seconds} s{each} ({cause})"),
+            None => format!("for {about}{seconds} s in total{each}, at most {longest} s at a time ({cause})"),
         }
     }
 }
@@ -109,6 +123,7 @@ fn sentences<T>(mut totals: Vec<(T, Total)>, predicate: &str, list: impl Fn(&[T]
                 subjects.push(subject);
                 worst.longest = worst.longest.max(total.longest);
                 worst.is_maximum |= total.seconds < worst.seconds;
+                worst.is_staggered |= total.from > worst.to || total.to < worst.from;
             }
             None => groups.push((vec![subject], total)),
         }
@@ -116,6 +131,12 @@ fn sentences<T>(mut totals: Vec<(T, Total)>, predicate: &str, list: impl Fn(&[T]
     let others = groups.split_off(groups.len().min(GROUPS_MAX));
     let mut sentences: Vec<_> =
         groups.iter().map(|(subjects, total)| format!("{} {predicate} {}.", list(subjects), total.words())).collect();
+    // A duration would suggest that the outage has ended.
+    let (endless, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|(_, total)| total.endless_from.is_some());
+    if let Some(from) = endless.iter().filter_map(|(_, total)| total.endless_from).max() {
+        let subjects: Vec<_> = endless.into_iter().flat_map(|(subjects, _)| subjects).collect();
+        sentences.push(format!("{} {predicate} from {from} s on at the latest.", list(&subjects)));
+    }
     if let Some(seconds) = others.iter().map(|(_, total)| total.seconds).max() {
         let subjects: Vec<_> = others.into_iter().flat_map(|(subjects, _)| subjects).collect();
         sentences.push(format!("{} {predicate} for up to {seconds} s.", list(&subjects)));

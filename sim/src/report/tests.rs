@@ -83,3 +83,16 @@ fn unfinished_outages_and_unanswered_probes_are_not_guessed() {
     assert_eq!(endless.summary[0].text, "Nobody could write from 1 s on (not running).");
     assert_eq!(notices(&measured(["w??", "w.."], ["000"; 3])), []);
 }
+
+#[test]
+fn outages_before_an_endless_one_have_a_duration() {
+    let found = measured(["w..w.w.."; 2], ["00000000"; 3]);
+    assert_eq!(found.summary[0].text, "Nobody could write for 3 s, and again from 6 s on (not running).");
+}
+
+#[test]
+fn only_a_list_of_many_names_is_cut() {
+    let names = ["a.ams.example.com", "b.ams.example.com", "c.ams.example.com", "d.ams.example.com", "e"];
+    assert_eq!(list(&names[..4], "node"), names[..4].join(","));
+    assert_eq!(list(&names, "node"), "5 nodes (a.ams.example.com,b.ams.example.com,...)");
+}

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Samples, list_members};
+use super::{LIST_WIDTH, Samples, list_members};
 use crate::fault::{MS, SECOND};
 use crate::runner::probes::{MemberSample, Probe};
 
@@ -26,9 +26,12 @@ pub(super) fn of(samples: &Samples<'_>) -> Vec<Row> {
     let mut planned = Vec::new();
     for fault in &samples.scenario.faults {
         planned.push((fault.at, fault.what()));
-        planned.extend(
-            fault.until.filter(|until| *until > fault.at).map(|until| (until, format!("end of {}", fault.what()))),
-        );
+        if let Some(until) = fault.until
+            && until > fault.at
+            && !fault.kind.is_momentary()
+        {
+            planned.push((until, format!("end of {}", fault.what())));
+        }
     }
     // A request may explain the rows after it. One that follows conditions has no fixed time.
     for step in samples.scenario.steps.iter().filter(|step| step.checks.is_empty()) {
@@ -47,7 +50,7 @@ pub(super) fn of(samples: &Samples<'_>) -> Vec<Row> {
             can_write: writers(probe),
             unmanaged: unmanaged(samples, probe),
         };
-        if events.is_empty() && rows.last().is_none_or(|last| !last.has_state_of(&state)) {
+        if events.is_empty() && (second == 0 || availability_differs(before, probe)) {
             events.push((now, String::new()));
         }
         rows.extend(events.into_iter().map(|(at, event)| Row { at_ms: at / MS, event, ..state.clone() }));
@@ -55,10 +58,14 @@ pub(super) fn of(samples: &Samples<'_>) -> Vec<Row> {
     rows
 }
 
-impl Row {
-    fn has_state_of(&self, other: &Self) -> bool {
-        self.can_write == other.can_write && self.unmanaged == other.unmanaged
-    }
+/// Compares probes rather than rows, because different lists may be shortened to the same text.
+fn availability_differs(before: &Probe, now: &Probe) -> bool {
+    let [failed_before, failed_now] = [before, now].map(|probe| {
+        probe.members_with(Some(false)).into_iter().map(move |member| (member, probe.members[member].writes_in_site))
+    });
+    let [waiting_before, waiting_now] =
+        [before, now].map(|probe| probe.nodes.iter().filter(|(_, manager)| manager.is_err()));
+    failed_before.ne(failed_now) || waiting_before.ne(waiting_now)
 }
 
 /// Tells from two successive samples whether something has happened to a member.
@@ -101,6 +108,9 @@ fn writers(probe: &Probe) -> String {
     }
     let able = probe.members_with(Some(true));
     let mut text = if able.is_empty() { "nobody".to_owned() } else { list_members(&able) };
+    if text.len() > LIST_WIDTH && failed.len() < able.len() && probe.members_with(None).is_empty() {
+        text = format!("all except {}", list_members(&failed));
+    }
     failed.retain(|member| probe.members[*member].writes_in_site);
     if !failed.is_empty() {
         text += &format!("; within the site: {}", list_members(&failed));

@@ -95,6 +95,9 @@ impl<P: Platform> Runner<P> {
             self.copy_disk(member, on, fault);
             self.lock().held[on].cloned_by = Some(fault);
             self.boot(on);
+        } else {
+            let why = format!("{} was in use, or {} was not a member", name(on), name(member));
+            self.lock().refused_faults.insert(fault, why);
         }
     }
 

@@ -4,6 +4,7 @@ use collective_types::count::count;
 use collective_types::name::NodeName;
 
 use super::View;
+use super::probes::why_unmanaged;
 use crate::member::{name, names};
 use crate::notation::units::in_seconds;
 use crate::step::{Check, Managers};
@@ -20,19 +21,18 @@ pub(super) fn evaluate(state: &mut impl View, check: &Check, can_decrypt: &[usiz
             each(members, |at| can_decrypt.contains(&at), "should have secrets and be able to decrypt them")
         }
         Check::Idle(_) | Check::Managers(_) if state.nodes.is_empty() => Err("there are no nodes".to_owned()),
-        Check::Idle(members) => each(members, |at| !manages_any(state, at), "should manage no node"),
-        Check::Managing(members) => each(members, |at| manages_any(state, at), "should manage a node"),
+        Check::Idle(members) => members.iter().try_for_each(|at| match first_managed(state, *at) {
+            Some(node) => Err(format!("{} should manage no node, but manages {node}", name(*at))),
+            None => Ok(()),
+        }),
+        Check::Managing(members) => each(members, |at| first_managed(state, at).is_some(), "should manage a node"),
         Check::Voters { of, count: wanted } => match of.iter().find(|at| state.voters_at(**at) != *wanted) {
             Some(at) => {
                 Err(format!("{} should see {}, but sees {}", name(*at), count(*wanted, "voter"), state.voters_at(*at)))
             }
             None => Ok(()),
         },
-        Check::LongestLease { of, lease_ms } => {
-            let longest = |at: usize| state.watched[at].roster.as_ref().map(|roster| roster.longest_timing().lease_ms);
-            let expectation = format!("should have a longest lease of {}", in_seconds(*lease_ms));
-            each(of, |at| longest(at).map(u64::from) == Some(*lease_ms), &expectation)
-        }
+        Check::LongestLease { of, lease_ms } => of.iter().try_for_each(|at| has_longest_lease(state, *at, *lease_ms)),
         Check::ManagedBy(members) => managed_by(state, members),
         Check::Managed(nodes) => have_managers(state, nodes, true),
         Check::Unmanaged(nodes) => have_managers(state, nodes, false),
@@ -57,8 +57,19 @@ fn has_quorum(state: &impl View, member: usize) -> bool {
     state.is_running(member) && state.is_quorate(member)
 }
 
-fn manages_any(state: &impl View, member: usize) -> bool {
-    state.is_running(member) && state.nodes.iter().any(|(node, _)| state.acts(member, node))
+fn first_managed(state: &impl View, member: usize) -> Option<&NodeName> {
+    state.nodes.iter().map(|(node, _)| node).find(|node| state.is_running(member) && state.acts(member, node))
+}
+
+fn has_longest_lease(state: &impl View, member: usize, wanted_ms: u64) -> Result<(), String> {
+    let roster = state.watched[member].roster.as_ref();
+    let found = match roster.map(|roster| u64::from(roster.longest_timing().lease_ms)) {
+        _ if !state.is_running(member) => "is not running".to_owned(),
+        Some(lease_ms) if lease_ms == wanted_ms => return Ok(()),
+        Some(lease_ms) => format!("has {}", in_seconds(lease_ms)),
+        None => "is not a member".to_owned(),
+    };
+    Err(format!("{} should have a longest lease of {}, but {found}", name(member), in_seconds(wanted_ms)))
 }
 
 fn managed_by(state: &impl View, members: &[usize]) -> Result<(), String> {
@@ -81,7 +92,11 @@ fn have_managers(state: &impl View, nodes: &[NodeName], should_have: bool) -> Re
     for node in nodes {
         match managers.get(node) {
             None => return Err(format!("there is no node {node}")),
-            Some(None) if should_have => return Err(format!("{node} should have a manager")),
+            Some(None) if should_have => {
+                let (_, candidates) = state.nodes.iter().find(|(known, _)| known == node).expect("it is in `managers`");
+                let cause = why_unmanaged(state, node, candidates);
+                return Err(format!("{node} should have a manager, but has none ({cause})"));
+            }
             Some(Some(manager)) if !should_have => {
                 return Err(format!("{node} should have no manager, but is managed by {}", name(*manager)));
             }

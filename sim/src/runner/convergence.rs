@@ -22,12 +22,23 @@ use crate::trace::Seen;
 const QUIET_WITHIN_S: u64 = 60;
 /// How long the members must stay converged, because they may diverge again.
 const STABLE_FOR: u64 = 5 * SECOND;
+/// How often the members are compared.
+const COMPARED_EVERY: u64 = 250 * MS;
 /// The worst permanent conditions under which members must converge: lost packets per thousand, and kbit/s.
 const LOSS_MAX: u64 = 100;
 const BANDWIDTH_MIN: u64 = 1_000;
 
 const NO_MAJORITY: &str = "the faults leave no member with a majority of the voters";
+const NO_DISKS: &str = "no member reaches a majority of voters whose disks are intact and have space";
 const UNRELIABLE: &str = "a link or a member stays unreliable";
+
+/// What is demanded of the data of the members.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Data {
+    Equal,
+    /// Nothing, because probes are still writing.
+    Changing,
+}
 
 impl<P: Platform> Runner<P> {
     /// Waits until the members hold equal data, have quorum and manage their nodes. Returns how long that took.
@@ -42,7 +53,8 @@ impl<P: Platform> Runner<P> {
         let end = healed + scenario.expect.converge_ms * MS;
         let mut since = None;
         let (core, obstacle) = loop {
-            self.sleep(Duration::from_millis(250)).await;
+            let left = end.saturating_sub(self.lock().time());
+            self.sleep(Duration::from_nanos(left.min(COMPARED_EVERY))).await;
             self.look_after_processes();
             let core = with_majority(&*self.lock(), &healthy);
             // A step whose outcome was unknown may have taken effect by now.
@@ -56,7 +68,7 @@ impl<P: Platform> Runner<P> {
             if state.is_over() {
                 return None;
             }
-            let obstacle = obstacle(&*state, &core);
+            let obstacle = obstacle(&*state, &core, Data::Equal);
             let now = state.time();
             since = if obstacle.is_none() { since.or(Some(now)) } else { None };
             if now >= end || since.is_some_and(|since| now >= since + STABLE_FOR) {
@@ -64,13 +76,11 @@ impl<P: Platform> Runner<P> {
             }
         };
         if core.is_empty() || (obstacle.is_some() && stays_unreliable(scenario)) {
-            self.lock().no_recovery = Some(if stays_unreliable(scenario) { UNRELIABLE } else { NO_MAJORITY });
+            self.lock().no_recovery = Some(why_no_recovery(scenario));
             return None;
         }
         if let Some(why) = obstacle {
-            self.post_mortem(&core).await;
-            let limit = in_seconds(scenario.expect.converge_ms);
-            self.fail(Rule::Convergence, format!("{limit} after the end of the scenario, {why}"));
+            self.fail_to_converge(scenario, &core, &why).await;
             return None;
         }
         self.lock().note(None, Seen::Converged);
@@ -79,6 +89,30 @@ impl<P: Platform> Runner<P> {
         self.wait(QUIET_WITHIN_S, |state| !state.assignments.are_due_at(&core)).await;
         self.check_histories(&core).await;
         since.map(|since| since - healed)
+    }
+
+    /// Checks quorum and managers when the time limit of the recovery ends before the probes do.
+    pub(super) async fn check_recovery_while_probing(&self, scenario: &Scenario) {
+        let healthy = self.lock().healthy();
+        let core = with_majority(&*self.lock(), &healthy);
+        if let Some(first) = core.first()
+            && scenario.requests().any(What::changes_placement)
+        {
+            self.refresh_nodes(*first).await;
+        }
+        let obstacle = obstacle(&*self.lock(), &core, Data::Changing);
+        if let Some(why) = obstacle
+            && !stays_unreliable(scenario)
+            && !self.is_over()
+        {
+            self.fail_to_converge(scenario, &core, &why).await;
+        }
+    }
+
+    async fn fail_to_converge(&self, scenario: &Scenario, core: &[usize], why: &str) {
+        self.post_mortem(core).await;
+        let limit = in_seconds(scenario.expect.converge_ms);
+        self.fail(Rule::Convergence, format!("{limit} after the end of the scenario, {why}"));
     }
 
     fn has_survivors(&self) -> bool {
@@ -152,12 +186,17 @@ fn reached(state: &impl View, member: usize, voters: &[usize], usable: &[usize])
 }
 
 /// Returns why these members have not converged, or `None` if they have.
-fn obstacle(state: &impl View, core: &[usize]) -> Option<String> {
+fn obstacle(state: &impl View, core: &[usize], data: Data) -> Option<String> {
     let core = state.still_members(core);
-    let finals = match core.iter().map(|at| state.final_of(*at)).collect::<Result<Vec<_>, _>>() {
+    let mut finals = match core.iter().map(|at| state.final_of(*at)).collect::<Result<Vec<_>, _>>() {
         Ok(finals) => finals,
         Err(why) => return Some(why),
     };
+    if data == Data::Changing {
+        for member in &mut finals {
+            member.documents.clear();
+        }
+    }
     let first = *core.first()?;
     let can_manage = |node: &NodeName, at: usize| {
         // R20: together with the collective, half of a site's members are its quorum.
@@ -165,6 +204,21 @@ fn obstacle(state: &impl View, core: &[usize]) -> Option<String> {
         core.contains(&at) && state.lets_manage(first, at) && has_quorum
     };
     unconverged(&finals, &state.managers_of(can_manage))
+}
+
+/// Returns why the members of a scenario did not have to converge.
+fn why_no_recovery(scenario: &Scenario) -> &'static str {
+    let ruins_a_disk = |fault: &Fault| match fault.kind {
+        Kind::DiskFull(_) | Kind::FsyncError(_) => fault.until.is_none(),
+        _ => !fault.kind.forgets().is_empty(),
+    };
+    if stays_unreliable(scenario) {
+        UNRELIABLE
+    } else if scenario.faults.iter().any(ruins_a_disk) {
+        NO_DISKS
+    } else {
+        NO_MAJORITY
+    }
 }
 
 /// Returns whether a permanent condition may keep leases from being renewed, without separating members for good.

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use collective_api::{Request, Response};
-use collective_config::Profile;
+use collective_api::Request;
 use tokio::task::JoinHandle;
 
 use super::{Platform, Runner, View};
 use crate::fault::{Fate, Fault, Kind, MS, SECOND};
 use crate::host::Death;
+use crate::member::name;
+use crate::outcome::{Outcome, failure_of};
 use crate::step::set_timing;
 use crate::trace::Seen;
 
@@ -68,7 +69,7 @@ impl<P: Platform> Runner<P> {
             let what = state.faults[number].what();
             let fault = state.faults[number].clone();
             let kind = fault.kind.clone();
-            state.faults_played += 1;
+            state.faults_begun += 1;
             if fault.until.is_none() {
                 state.voters_before_loss = state.voters();
             }
@@ -95,8 +96,8 @@ impl<P: Platform> Runner<P> {
             }
             Kind::DiskFull(member) | Kind::FsyncError(member) => self.update_disk(*member),
             Kind::WallClock { member, by_ms } => self.set_wall_clock(*member, *by_ms),
-            Kind::Rotate(member) => self.rotate(*member),
-            Kind::Timing { via, profile } => self.change_timing(*via, *profile),
+            Kind::Rotate(member) => self.request_for_fault(number, *member, Request::Gencert { rotate: true }),
+            Kind::Timing { via, profile } => self.request_for_fault(number, *via, set_timing(*profile)),
             Kind::Clone { member, on } => self.start_clone(*member, *on, number),
             Kind::JoinCrash { joiner, via, step } => {
                 self.reinstall(*joiner);
@@ -170,22 +171,26 @@ impl<P: Platform> Runner<P> {
         self.lock().clock(member).into_iter().for_each(|clock| clock.set_wall(by_ms));
     }
 
-    /// Asks a member to change its key.
-    fn rotate(&self, member: usize) {
+    /// Sends the request of which a fault consists, and records it if that certainly had no effect.
+    fn request_for_fault(&self, fault: usize, member: usize, request: Request) {
         let runner = self.clone();
         tokio::spawn(async move {
-            let rotated = runner.request(member, Request::Gencert { rotate: true }, P::DECIDED_WITHIN).await;
-            // Elsewhere, the change itself is seen.
-            if P::IS_REAL && matches!(rotated, Some(Response::Done(_))) {
-                runner.lock().count("key switched");
+            let is_rotation = matches!(request, Request::Gencert { .. });
+            let was_up = runner.lock().is_up(member);
+            let response = runner.request(member, request, P::DECIDED_WITHIN).await;
+            let mut state = runner.lock();
+            match response.as_ref().map(Outcome::of) {
+                // Elsewhere, the change itself is seen.
+                Some(Outcome::Done) if P::IS_REAL && is_rotation => state.count("key switched"),
+                Some(Outcome::Refused(_)) => {
+                    state.refused_faults.insert(fault, failure_of(response));
+                }
+                None if !was_up => {
+                    state.refused_faults.insert(fault, format!("{} was not running", name(member)));
+                }
+                _ => {}
             }
         });
-    }
-
-    /// Asks a member to change the timing.
-    fn change_timing(&self, via: usize, profile: Profile) {
-        let runner = self.clone();
-        tokio::spawn(async move { runner.request(via, set_timing(profile), P::DECIDED_WITHIN).await });
     }
 
     pub(crate) fn bring_down(&self, member: usize) {

@@ -62,8 +62,12 @@ pub(crate) enum Cause {
     Votes { reached: usize, voters: usize },
     #[display("disk full")]
     DiskFull,
+    #[display("full disks on {full} of {voters} voters")]
+    VotersFull { full: usize, voters: usize },
     #[display("waiting for quorum")]
     Recovering,
+    #[display("slow disks")]
+    SlowDisks,
     #[display("writes not confirmed in time")]
     Unconfirmed,
     #[display("no member may manage them")]
@@ -186,6 +190,8 @@ fn sample_member(state: &impl View, member: usize, voters: &[usize]) -> MemberSa
         None => was_member,
     };
     let reached = reachable(state, member, voters);
+    let mut storing = voters.to_vec();
+    storing.retain(|voter| !state.active.has(&Kind::DiskFull(*voter)));
     let obstacle = if has_lost_disk(state, member) {
         Cause::DiskLost
     } else if !state.is_running(member) {
@@ -196,8 +202,13 @@ fn sample_member(state: &impl View, member: usize, voters: &[usize]) -> MemberSa
         Cause::Votes { reached, voters: voters.len() }
     } else if state.active.has(&Kind::DiskFull(member)) {
         Cause::DiskFull
+    } else if reachable(state, member, &storing) < majority(voters.len()) {
+        Cause::VotersFull { full: voters.len() - storing.len(), voters: voters.len() }
     } else if state.is_seated(member) && state.is_quorate(member) {
-        Cause::Unconfirmed
+        storing.retain(|voter| !has_slow_disk(state, *voter));
+        let waits_for_disks =
+            has_slow_disk(state, member) || reachable(state, member, &storing) < majority(voters.len());
+        if waits_for_disks { Cause::SlowDisks } else { Cause::Unconfirmed }
     } else {
         Cause::Recovering
     };
@@ -210,6 +221,11 @@ fn sample_member(state: &impl View, member: usize, voters: &[usize]) -> MemberSa
         obstacle,
         ..MemberSample::default()
     }
+}
+
+/// Returns whether a disk alone can make a write time out. A write waits for the running save, and then for its own.
+fn has_slow_disk(state: &impl View, member: usize) -> bool {
+    state.active.fsync_ms(member).is_some_and(|fsync_ms| u128::from(2 * fsync_ms) >= WITHIN.as_millis())
 }
 
 fn has_lost_disk(state: &impl View, member: usize) -> bool {
@@ -225,7 +241,8 @@ fn reachable(state: &impl View, member: usize, voters: &[usize]) -> usize {
     running.filter(|voter| passes(member, *voter) && passes(*voter, member)).count()
 }
 
-fn why_unmanaged(state: &impl View, node: &NodeName, candidates: &[usize]) -> Cause {
+/// Returns the cause for a node that has no manager now.
+pub(super) fn why_unmanaged(state: &impl View, node: &NodeName, candidates: &[usize]) -> Cause {
     let mut candidates = state.candidates(node, candidates);
     // A member whose state is unknown cannot be ruled out.
     candidates.retain(|at| state.final_of(*at).is_err() || state.lets_manage(*at, *at));

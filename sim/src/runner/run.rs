@@ -93,7 +93,9 @@ pub(crate) struct Run {
     pub(super) roles: Vec<Role>,
     pub(crate) steps: Vec<StepResult>,
     /// How many faults have begun.
-    pub(crate) faults_played: usize,
+    pub(crate) faults_begun: usize,
+    /// Why some of them had no effect, by their position in `faults`.
+    pub(crate) refused_faults: BTreeMap<usize, String>,
     /// The voters when the latest permanent fault began.
     pub(super) voters_before_loss: Vec<usize>,
     /// When the workload, the faults and the steps had all ended.

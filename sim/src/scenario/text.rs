@@ -300,6 +300,20 @@ mod tests {
     }
 
     #[test]
+    fn a_fault_or_duration_without_effect_gets_a_warning() {
+        for (fault, warnings) in [
+            ("rotate = 'm1'", 0),
+            ("rotate = 'm1', for = '1s'", 1),
+            ("timing = { via = 'm1', profile = 'wan' }, for = '1s'", 1),
+            ("pause = 'm0', for = '1s'", 1),
+            ("pause = 'm0', for = '9s'", 0),
+        ] {
+            let text = format!("fault = [{{ at = '1s', for = '5s', crash = 'm0' }}, {{ at = '2s', {fault} }}]");
+            assert_eq!(read(&text).expect(fault).source.warnings.len(), warnings, "{fault}");
+        }
+    }
+
+    #[test]
     fn errors_are_reported_with_their_location() {
         let fault = |more: &str| wrong(&format!("[[fault]]\nat = \"1s\"\nfor = \"2s\"\n{more}"));
         assert_eq!(fault("isolate = \"m3\""), "8:11: there is no member \"m3\"; this mesh has \"m0\" to \"m2\"");

@@ -35,6 +35,22 @@ pub(super) fn warnings(scenario: &Scenario) -> Vec<Mistake> {
                 .push(Mistake::at(step.place, "the step has no conditions, so only its request's `within` applies"));
         }
     }
+    for fault in scenario.faults.iter().filter(|fault| fault.number == UNNUMBERED) {
+        if fault.kind.is_momentary() && fault.until.is_some_and(|until| until > fault.at) {
+            let message = format!("`{}` happens once and is not undone; remove its `for`", tag(&fault.kind));
+            warnings.push(Mistake::at(fault.place, message));
+        }
+        // The member is out of service as the file demands, so the verdict is still true.
+        if let Kind::Crash(member)
+        | Kind::Stop(member)
+        | Kind::Pause(member)
+        | Kind::Upgrade(member)
+        | Kind::SlowCpu { member, .. } = fault.kind
+            && let Err(why) = check_running(scenario, fault, member)
+        {
+            warnings.push(Mistake::at(fault.place, why));
+        }
+    }
     if scenario.workload.churn && !scenario.workload.moves {
         let message = "`churn` removes members and changes roles only together with `moves = true`";
         warnings.push(Mistake::at(scenario.source.place("workload.churn"), message));
@@ -170,6 +186,7 @@ fn check_fault(scenario: &Scenario, fault: &Fault) -> Result<(), String> {
         Kind::Clone { on, .. } if *on < scenario.joined() => {
             return Err("a clone runs on a spare host; add one with `spare` in [mesh]".to_owned());
         }
+        Kind::Rotate(member) | Kind::Timing { via: member, .. } => return check_running(scenario, fault, *member),
         Kind::Power { members, .. } => !members.is_empty(),
         Kind::WallClock { by_ms, .. } => *by_ms != 0,
         kind if kind.amount().is_some() => kind.amount() != Some(0) && fault.until != Some(fault.at),
@@ -183,6 +200,22 @@ fn check_fault(scenario: &Scenario, fault: &Fault) -> Result<(), String> {
         Ok(())
     } else {
         Err(format!("this `{word}` has no effect; check its members, amount and duration"))
+    }
+}
+
+/// Returns an error if an earlier fault keeps a member down until after this one.
+fn check_running(scenario: &Scenario, fault: &Fault, member: usize) -> Result<(), String> {
+    let end = if fault.kind.is_momentary() { fault.at } else { fault.until.unwrap_or(u64::MAX) };
+    let covers = |other: &Fault| other.at < fault.at && other.until.is_none_or(|until| until > end);
+    match scenario.faults.iter().find(|other| other.kind.keeps_down(member) && covers(other)) {
+        Some(other) => Err(format!(
+            "this `{}` has no effect, because the `{}` in line {} keeps {} down",
+            tag(&fault.kind),
+            tag(&other.kind),
+            other.place.line,
+            name(member)
+        )),
+        None => Ok(()),
     }
 }
 
