@@ -43,6 +43,8 @@ struct State<'a> {
     voters: BTreeMap<usize, BTreeSet<MemberId>>,
     sites: BTreeMap<usize, BTreeSet<MemberId>>,
     ids: BTreeMap<usize, MemberId>,
+    /// The numbers of the faults that bring an old disk back when they end.
+    rollbacks: BTreeSet<u64>,
 }
 
 impl<'a> Auditor<'a> {
@@ -60,7 +62,7 @@ impl<'a> Auditor<'a> {
     fn line(&mut self, line: &'a Line) {
         let at = (line.t * 1e9) as u64;
         let position = line.member.as_deref().and_then(|name| self.head.members.iter().position(|other| other == name));
-        let Some(member) = position else { return };
+        let Some(member) = position else { return self.fault(&line.seen) };
         match &line.seen {
             Seen::Start { id, incarnation } => {
                 self.count("start");
@@ -120,6 +122,20 @@ impl<'a> Auditor<'a> {
             Seen::Joined { invite, id } => {
                 self.count("join");
                 self.checker.consumed(at, InviteId(key(invite)), MemberId(key(id)));
+            }
+            _ => {}
+        }
+    }
+
+    /// Follows the faults that roll a disk back. That disk may have completed the majority that stored a fencing token,
+    /// and a trace does not show which disks did. The tokens of managers that keep acting are recorded again.
+    fn fault(&mut self, seen: &Seen) {
+        match seen {
+            Seen::Fault { number, kind, .. } if ["restore", "power-stale"].contains(&kind.as_str()) => {
+                self.state.rollbacks.insert(*number);
+            }
+            Seen::Healed { number, .. } if self.state.rollbacks.contains(number) => {
+                self.state.acting.keys().for_each(|node| self.checker.forget_token(node));
             }
             _ => {}
         }
@@ -233,6 +249,12 @@ mod tests {
         assert_eq!(rules(&format!("{STARTS}{}{}", acts(1.5, "a", first), acts(2.0, "b", second))), []);
         assert_eq!(rules(&format!("{STARTS}{}{}", acts(1.5, "a", second), acts(2.0, "b", first))), [Rule::OneManager]);
         assert_eq!(rules(&format!("{STARTS}{}{}", acts(1.5, "a", ""), acts(2.0, "b", ""))), []);
+        for (kind, violated) in [("restore", &[][..]), ("crash", &[Rule::OneManager])] {
+            let begins = format!(r#"{{"t":1.7,"is":"fault","number":0,"kind":"{kind}","what":""}}"#);
+            let ends = r#"{"t":1.8,"is":"healed","number":0,"what":""}"#;
+            let trace = format!("{STARTS}{}{begins}\n{ends}\n{}", acts(1.5, "a", first), acts(2.0, "b", first));
+            assert_eq!(rules(&trace), violated, "{kind}");
+        }
     }
 
     #[test]

@@ -206,10 +206,10 @@ impl State {
         let mut lines = Vec::new();
         for (at, host) in self.hosts.iter().enumerate().filter(|(at, _)| self.is_awake(*at)) {
             let Some(status) = &host.status else { continue };
-            for voter in
-                status.said.members.iter().filter(|member| member.votes && Some(&member.id) != host.id.as_ref())
-            {
-                if self.may_grant(at, &voter.id, time) {
+            for voter in status.said.members.iter().filter(|member| Some(&member.id) != host.id.as_ref()) {
+                // R20: the members of a site grant leases even without a vote in the collective.
+                let grants = voter.votes || status.said.sites.iter().any(|site| site.members.contains(&voter.name));
+                if grants && self.may_grant(at, &voter.id, time) {
                     lines.push((at, voter.id.clone()));
                 }
             }
