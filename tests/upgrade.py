@@ -3,7 +3,7 @@
 
 usage: OLD=DIRECTORY [UNSUPPORTED=DIRECTORY] BIN=target/release tests/upgrade.py
 
-OLD contains the programs of the last release. Every acknowledged change must survive, also the rollback of a member, its backup
+OLD contains the programs of the last release. Every acknowledged change must survive, also a downgrade, its backup
 must restore, and joining must work in both directions. UNSUPPORTED contains the programs of release 0.3. Its members must be
 refused with upgrade advice, and their data must survive when they are upgraded.
 """
@@ -174,6 +174,22 @@ def check_rolling_upgrade(members: list[Member], spare: Member) -> None:
     for client in clients:
         print(f"{client.name}: {len(client.writes)} writes, {len(client.edits)} list edits, {len(client.renames)} renames kept")
     verify_backup(first.home / "backup.tar", spare, backed_up)
+    check_downgrade(members, clients)
+
+
+def check_downgrade(members: list[Member], clients: list[Client]) -> None:
+    """Returns all members to the last release, one at a time."""
+    for member in members:
+        member.stop()
+        member.start(OLD, ready="wait --quorum --converged --managed")
+        member.expect(f"attrib kept custom.{member.name}=downgraded")
+    for member in members:
+        member.expect("wait --converged --managed")
+        assert member.expect("attrib kept custom").count("downgraded") == len(members)
+        for client in clients:
+            client.verify(member)
+        verify_set_up(member)
+    print("all changes kept after the downgrade")
 
 
 def check_upgrade_with_site(members: list[Member], is_site_first: bool) -> None:
