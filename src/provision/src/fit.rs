@@ -43,7 +43,7 @@ pub fn load_record(session: &mut dyn Session, profile: &OsProfile) -> Result<Opt
 
 /// Returns why no node could run an image, given the units that its overlay masks or replaces.
 pub fn image_obstacles(record: &FullRecord, overlay: &Overlay) -> Vec<String> {
-    let mut record = record.clone();
+    let mut record = record.base.clone();
     for (path, entry) in &overlay.entries {
         let Some(unit) = path.strip_prefix(UNITS) else { continue };
         match &entry.content {
