@@ -1,5 +1,6 @@
 """The members of the trials and benchmarks that are written in Python. Shell scripts call `start-member` directly."""
 
+import json
 import os
 import subprocess
 import time
@@ -60,4 +61,7 @@ class Daemon:
         )
 
     def quorum_losses(self) -> int:
-        return self.log.read_text().count("quorum is lost")
+        """Returns how often the daemon has lost quorum since it started."""
+        found = self.ask("-o", "jsonl", "events", "--kind", "quorum-lost")
+        found.check_returncode()
+        return sum(json.loads(line)["kind"] == "quorum-lost" for line in found.stdout.splitlines())
