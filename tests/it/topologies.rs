@@ -267,3 +267,19 @@ fn a_learner_that_reaches_too_few_voters_names_the_remedy() {
     head.ok(&["role", "mgt2", "nonvoting"]);
     right.ok(&["wait", "--quorum"]);
 }
+
+#[test]
+fn learners_of_two_segments_get_their_votes_together() {
+    let Some(lab) = Lab::build(3) else { return };
+    lab.cut(1, 2);
+    // The first of them that gets a vote becomes the leader.
+    let [left, right, head] = [1, 2, 3].map(|number| lab.plan(number).start());
+    left.join_with(&head, "--nonvoting");
+    right.join_with(&head, "--nonvoting");
+    right.ok(&["wait", "--members", "3"]);
+    assert!(head.ok(&["role", "mgt1", "voter"]).contains("mgt2 would survive fewer failures"));
+    head.ok(&["role", "mgt2", "voter"]);
+    for member in [&left, &right, &head] {
+        member.ok(&["wait", "--voters", "3", "--quorum"]);
+    }
+}

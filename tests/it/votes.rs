@@ -36,6 +36,8 @@ fn a_fourth_member_gets_no_vote_while_one_of_three_is_down() {
     let joined = fourth.run(&["join", "-i", members[0].ok(&["invite", "mgt4"]).trim()]);
     assert!(joined.code == 0 && joined.stderr.contains("as long as mgt3 cannot vote"), "{joined:?}");
     assert!(members[0].ok(&["role", "mgt4", "voter"]).contains("as long as mgt3 cannot vote"));
+    assert!(!joined.stderr.contains("4 voters"), "{joined:?}");
+    assert!(!members[0].run(&["voters"]).stderr.contains("4 voters"));
 
     fourth.kill();
     wait_until("it is missed", PATIENCE, || members[0].member("mgt4")["state"] == "down");
@@ -44,4 +46,5 @@ fn a_fourth_member_gets_no_vote_while_one_of_three_is_down() {
     fourth.start();
     members[2].start();
     members[0].ok(&["wait", "--voters", "4"]);
+    assert!(members[0].run(&["voters"]).stderr.contains("4 voters"));
 }

@@ -29,3 +29,9 @@ fn heavy_the_regression_scenarios_are_clean() {
 fn heavy_the_regression_scenarios_of_whole_daemons_are_clean() {
     sweep_all("seldom/quic", &["--level", "quic", "--seeds", "10..12", "-j", "2"]);
 }
+
+#[test]
+fn voters_of_isolated_segments_can_join_at_once() {
+    let output = sim(&["run", concat!(env!("CARGO_MANIFEST_DIR"), "/seldom/voting-segments.toml"), "--no-probe"]);
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
+}

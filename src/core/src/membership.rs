@@ -131,10 +131,10 @@ impl Membership {
             self.want_change(cx, change, Origin::Housekeeping);
             return self.update_changes(cx, peers, leases, data);
         }
-        if self.rotate_identity(cx, peers) || self.leader != cx.name {
+        if self.rotate_identity(cx, peers) {
             return;
         }
-        if timing::may_drop_former(cx, leases) {
+        if self.leader == cx.name && timing::may_drop_former(cx, leases) {
             self.want_change(cx, Change::DropFormerTiming, Origin::Housekeeping);
             self.update_changes(cx, peers, leases, data);
         } else {

@@ -2,13 +2,16 @@
 //!
 //! `elastic.rs` chooses each step. The desired number is in the settings document, where all members can read it. The
 //! leader takes one step per epoch, so R1 to R3 apply as to any other roster change.
+//!
+//! Only a voter that reaches a learner knows when that is ready. Where links are missing, other voters therefore
+//! promote learners too.
 
 use collective_db::internal_keys::{IDEAL_VOTERS, NONVOLUNTEER_PREFIX, ORDERED_VOTER_PREFIX, STANDBY_PREFIX};
 use collective_db::{Entity, Put};
 use collective_planner::placement::elastic::{self, Slot, Status, Step};
-use collective_planner::placement::vote_obstacles::obstacle_to_promotion;
+use collective_planner::placement::vote_obstacles::{dependent_promotions, obstacle_to_promotion};
 use collective_planner::placement::voters::VoterSettings;
-use collective_types::identity::MemberId;
+use collective_types::identity::{MemberId, SessionId};
 use collective_types::roster::{Change, Member, Role, Version};
 use collective_types::time::Instant;
 
@@ -32,6 +35,8 @@ pub(crate) struct Voters {
     look_at: Instant,
     /// The roster under which a promotion was last due, and since when.
     promotion_due: Option<(Version, Instant)>,
+    /// The learners on whose votes this member's last promotion depends, each with the session in which it was ready.
+    dependent: Vec<(MemberId, SessionId)>,
     pub(crate) requests: Vec<VoteRequest>,
 }
 
@@ -49,18 +54,34 @@ pub(crate) struct VoteRequest {
 
 impl Voters {
     pub(crate) fn new(intent: Intent) -> Self {
-        Self { intent, is_published: false, look_at: Instant::ZERO, promotion_due: None, requests: Vec::new() }
+        Self {
+            intent,
+            is_published: false,
+            look_at: Instant::ZERO,
+            promotion_due: None,
+            dependent: Vec::new(),
+            requests: Vec::new(),
+        }
     }
 }
 
 impl Membership {
-    /// Takes the next step towards the wanted voters, at most once a round. Called by the leader.
+    /// Takes the next step towards the wanted voters, at most once a round.
     pub(crate) fn update_voters(&mut self, cx: &mut Context, peers: &mut Peers, leases: &Leases, data: &mut Data) {
         let now = cx.now.boot;
-        if now < self.voter_set.look_at {
+        let is_leader = self.leader == cx.name;
+        self.voter_set.dependent.retain(|(id, _)| cx.roster.learners().contains(id));
+        if now < self.voter_set.look_at || (!is_leader && cx.roster.learners().is_empty()) {
             return;
         }
         self.voter_set.look_at = now + cx.roster.timing.renewal();
+        if let Some(id) = self.next_dependent(cx, peers, leases) {
+            self.want_change(cx, Change::Promote { id }, Origin::Housekeeping);
+            return self.update_changes(cx, peers, leases, data);
+        }
+        if !is_leader && !is_first_to_reach_learners(cx, peers, leases) {
+            return;
+        }
         // A member that does not want a vote gets none automatically, not even the one that new members get.
         let unwilling =
             cx.roster.learners().iter().find(|id| !VoterSettings(data.documents.values()).volunteers(**id)).copied();
@@ -68,13 +89,18 @@ impl Membership {
         let slots = self.slots(cx, peers, leases, data);
         match unwilling.map(Step::Standby).or_else(|| elastic::next(policy, &slots)) {
             Some(Step::Promote(id)) => {
-                if self.awaits_link_reports(cx, peers, leases)
-                    || obstacle_to_promotion(policy, &slots, &leases.reach(cx, peers)).is_some()
+                let reach = leases.reach(cx, peers);
+                if self.awaits_link_reports(cx, peers, leases, id)
+                    || obstacle_to_promotion(policy, &slots, &reach).is_some()
                 {
                     return;
                 }
+                let Some(dependent) = dependent_promotions(policy, &slots, &reach, id) else { return };
+                let with_session = |id| Some((id, leases.voter.session(id, now)?.0));
+                self.voter_set.dependent.extend(dependent.into_iter().filter_map(with_session));
                 self.want_change(cx, Change::Promote { id }, Origin::Housekeeping);
             }
+            Some(_) if !is_leader => return,
             Some(Step::Nominate(id)) => {
                 self.want_change(cx, Change::SetRole { id, role: Role::Voter }, Origin::Housekeeping);
             }
@@ -92,14 +118,37 @@ impl Membership {
         self.update_changes(cx, peers, leases, data);
     }
 
+    /// Returns a learner that has to vote before all members have quorum again. It may have lost its seat, but R3 holds
+    /// because it was ready in the same session.
+    fn next_dependent(&mut self, cx: &Context, peers: &Peers, leases: &Leases) -> Option<MemberId> {
+        // The effect of the last promotion shows only once its roster is in force.
+        if self.voter_set.dependent.is_empty() || self.is_adopting(cx) {
+            return None;
+        }
+        if leases.reach(cx, peers).without_quorum().is_empty() {
+            self.voter_set.dependent.clear();
+        }
+        let found = self.voter_set.dependent.iter().find(|(id, session)| {
+            leases.voter.session(*id, cx.now.boot).is_some_and(|(current, _)| current == *session)
+        });
+        found.map(|(id, _)| *id)
+    }
+
     /// Returns whether a member has yet to report if it reaches the learners of this roster. Gossip is only advisory,
     /// so it delays a promotion by at most one lease.
-    fn awaits_link_reports(&mut self, cx: &Context, peers: &Peers, leases: &Leases) -> bool {
+    fn awaits_link_reports(&mut self, cx: &Context, peers: &Peers, leases: &Leases, learner: MemberId) -> bool {
         let since = match self.voter_set.promotion_due {
             Some((version, since)) if version == cx.roster.version => since,
             _ => cx.now.boot,
         };
         self.voter_set.promotion_due = Some((cx.roster.version, since));
+        // Noticing and reporting a missing link can take longer than a new learner needs to get ready. That matters
+        // most to other members without a vote, which may depend on each voter that they reach.
+        let has_other_nonvoters = cx.roster.len() > cx.roster.voters().len() + 1;
+        let is_new = leases.ready_at(cx, learner).is_some_and(|at| cx.now.boot < at + cx.roster.timing.lease());
+        if has_other_nonvoters && is_new {
+            return true;
+        }
         let is_behind = |id: MemberId| peers.facts.get(&id).is_some_and(|(facts, _)| facts.version < cx.roster.version);
         cx.now.boot < since + cx.roster.timing.lease()
             && cx.roster.ids().any(|id| is_behind(id) && leases.is_live(cx, peers, id))
@@ -182,4 +231,16 @@ impl Membership {
             .then(|| Put::setting(format!("{ORDERED_VOTER_PREFIX}{id}"), votes.then(|| "1".into())));
         standby.into_iter().chain(asked).collect()
     }
+}
+
+/// Returns whether this member is the first working voter, by name, that has links to all learners.
+fn is_first_to_reach_learners(cx: &Context, peers: &Peers, leases: &Leases) -> bool {
+    if !cx.is_voter() {
+        return false;
+    }
+    let reach = leases.reach(cx, peers);
+    let reaches_all = |id: &&MemberId| {
+        reach.unreached.get(*id).is_none_or(|missing| !cx.roster.learners().iter().any(|it| missing.contains(it)))
+    };
+    cx.roster.voters_by_name().iter().filter(|id| !reach.failed.contains(*id)).find(reaches_all) == Some(&cx.me)
 }

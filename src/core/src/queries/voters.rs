@@ -60,8 +60,7 @@ impl CoreView<'_> {
     /// Returns the cause and the remedy of an obstacle to the vote of a learner.
     pub(crate) fn explain_obstacle(&self, learner: &MemberName, obstacle: &VoteObstacle) -> (String, String) {
         const SEGMENTS: &str = "allow UDP between them, or let only those vote that all members reach";
-        let (VoteObstacle::NoQuorum(ids) | VoteObstacle::FailedVoters(ids) | VoteObstacle::Endangers(ids)) = obstacle;
-        let names = sorted_names(&self.cx.roster, ids);
+        let names = sorted_names(&self.cx.roster, obstacle.members());
         let first = names.first().copied().unwrap_or("NAME");
         let names = names.join(", ");
         match obstacle {

@@ -18,6 +18,14 @@ pub enum VoteObstacle {
     Endangers(BTreeSet<MemberId>),
 }
 
+impl VoteObstacle {
+    /// Returns the members that it is about.
+    pub fn members(&self) -> &BTreeSet<MemberId> {
+        let (Self::NoQuorum(ids) | Self::FailedVoters(ids) | Self::Endangers(ids)) = self;
+        ids
+    }
+}
+
 /// Returns the voters after all steps of a policy, if each live learner that reaches a majority catches up.
 pub(crate) fn resulting_voters(policy: VoterPolicy, slots: &[Slot], reach: &Reach) -> BTreeSet<MemberId> {
     let learner =
@@ -59,6 +67,32 @@ pub fn obstacle_to_promotion(policy: VoterPolicy, slots: &[Slot], now: &Reach) -
     (!endangered.is_empty()).then_some(VoteObstacle::Endangers(endangered))
 }
 
+/// Returns the learners that have to be promoted directly after `first`, because its vote alone takes the quorum from a
+/// member that does not reach it. Returns `None` while one of them is not ready: without quorum, it never would be.
+pub fn dependent_promotions(
+    policy: VoterPolicy,
+    slots: &[Slot],
+    now: &Reach,
+    first: MemberId,
+) -> Option<Vec<MemberId>> {
+    let mut then = now.clone();
+    then.voters.insert(first);
+    let mut learners = Vec::new();
+    if then.without_quorum().is_subset(&now.without_quorum()) {
+        return Some(learners);
+    }
+    let voters = resulting_voters(policy, slots, now);
+    for slot in slots.iter().filter(|slot| slot.id != first && voters.contains(&slot.id)) {
+        match slot.status {
+            Status::Learner { is_ready: true } => learners.push(slot.id),
+            Status::Learner { is_ready: false } => return None,
+            // A standby becomes a learner only after these promotions, so waiting for it would never end.
+            Status::Voter | Status::Standby => {}
+        }
+    }
+    Some(learners)
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -96,6 +130,26 @@ mod tests {
         }
         let replacing = VoterPolicy { ideal: 3, replace_after: Some(Duration::from_secs(10)) };
         assert_eq!(obstacle("vvdl", replacing, &[]), None, "the failed voter loses its vote next");
+    }
+
+    #[test]
+    fn a_vote_that_takes_a_quorum_waits_until_those_that_restore_it_are_ready() {
+        for (unreached, is_ready, expected) in
+            [(ids(&[]), false, Some(vec![])), (ids(&[2]), false, None), (ids(&[2]), true, Some(vec![id(3)]))]
+        {
+            let slots =
+                [(1, Status::Voter), (2, Status::Learner { is_ready: true }), (3, Status::Learner { is_ready })].map(
+                    |(number, status)| Slot {
+                        id: id(number),
+                        status,
+                        dead_for: None,
+                        volunteers: true,
+                        is_fixed: false,
+                    },
+                );
+            let reach = Reach { voters: ids(&[1]), failed: ids(&[]), unreached: [(id(3), unreached)].into() };
+            assert_eq!(dependent_promotions(ALL, &slots, &reach, id(2)), expected);
+        }
     }
 
     #[test]

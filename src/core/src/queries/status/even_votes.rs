@@ -49,8 +49,10 @@ impl CoreView<'_> {
     pub(crate) fn even_votes(&self, gone: &BTreeSet<MemberId>) -> Option<Health> {
         let settings = VoterSettings(self.data.documents.values());
         let members = || self.cx.roster.members().filter(|member| !gone.contains(&member.id));
+        let mut withheld = self.vote_obstacles();
+        withheld.retain(|_, obstacle| !obstacle.members().is_subset(gone));
         let will_vote = |member: &&Member| {
-            let is_next = member.learner || settings.is_standby(member.id);
+            let is_next = (member.learner || settings.is_standby(member.id)) && !withheld.contains_key(&member.id);
             member.is_voter() || (is_next && settings.volunteers(member.id) && self.is_live(member.id))
         };
         let (ideal, voters): (_, Vec<_>) = (settings.policy().ideal, members().filter(will_vote).collect());
