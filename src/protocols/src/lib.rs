@@ -24,6 +24,8 @@ pub mod message;
 #[cfg(test)]
 mod pinned;
 pub mod record;
+#[doc(hidden)]
+pub mod restore_proof;
 pub mod routes;
 pub mod swim;
 pub mod sync;

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use collective_api::{Done, Refusal, Request, Response};
 use collective_protocols::key_mismatch::KeyMismatch;
 use collective_protocols::record::Record;
+use collective_protocols::restore_proof;
 use collective_types::invite_token::InviteToken;
 use collective_types::time::Now;
 
@@ -15,7 +16,6 @@ use crate::core::Core;
 use crate::core::batch::Dirty;
 use crate::event::RequestId;
 use crate::life_cycle::{Milestone, SeedIntent, Stage};
-use crate::membership::restore_proof;
 use crate::queries::stage::JoinPermit;
 
 impl Core {
