@@ -1,6 +1,7 @@
 //! Tests that setting `collective.manager` moves nodes, whatever has happened to them or to the member before.
 
 use crate::actions::manager;
+use crate::lab::Lab;
 use crate::test_member::{PATIENCE, TestMember, settle, three, wait_until};
 
 #[track_caller]
@@ -37,6 +38,8 @@ fn the_same_value_moves_a_node_back_unless_it_is_imported() {
     std::fs::write(&file, "name,collective.manager\nn4,mgt3\n").expect("a writable directory");
     first.ok(&["node", "import", &file.to_string_lossy()]);
 
+    let preview = first.ok(&["attrib", "n1", "collective.manager=mgt3", "--dry-run"]);
+    assert_eq!(preview, "node n1: returns to mgt3\n1 node would be set\n");
     first.ok(&["attrib", "n1", "collective.manager=mgt3"]);
     third.ok(&["claim", "n2"]);
     first.ok(&["attrib", "n3", "collective.manager=mgt1"]);
@@ -81,4 +84,33 @@ fn a_member_that_is_down_gets_its_nodes_when_it_returns() {
     for node in ["n1", "n5"] {
         assert_eq!(members[0].json(&["managers", node])["nodes"][0]["desired"], "mgt1");
     }
+}
+
+#[test]
+fn a_group_assignment_takes_effect_at_a_partitioned_site_when_it_reconnects() {
+    let Some(lab) = Lab::build(3) else { return };
+    let [office, standby, mut assigned] = [1, 2, 3].map(|number| lab.plan(number).start());
+    standby.join_with(&office, "--nonvoting");
+    assigned.join_with(&office, "--nonvoting");
+    office.ok(&["group", "define", "fra", "collective.manager=mgt3"]);
+    office.ok(&["node", "define", "fra1", "groups=fra"]);
+    office.ok(&["wait", "--members", "3", "--converged"]);
+    office.ok(&["site", "add", "north", "--members", "mgt[2-3]", "--nodes", "fra1"]);
+    assigned.ok(&["wait", "--managed", "--converged"]);
+    let assign = ["attrib", "--group", "fra", "collective.manager=mgt3"];
+
+    assigned.kill();
+    wait_until("it fails over", PATIENCE, || standby.ok(&["managers", "fra1"]).contains("in a failover"));
+    assigned.start();
+    wait_until("the node stays", PATIENCE, || standby.ok(&["managers", "fra1"]).contains("available again"));
+    lab.isolate(1);
+    wait_until("the site is missed", PATIENCE, || office.ok(&["site", "list"]).contains("unreachable"));
+    let notes = office.run(&assign).stderr;
+    assert!(notes.contains("may not be in effect at site north") && notes.contains("when it reconnects"), "{notes}");
+    assert!(!notes.contains("already") && !notes.contains("is down"), "{notes}");
+
+    lab.heal();
+    await_manager(&assigned, "fra1", "mgt3");
+    office.ok(&["wait", "--managed", "--converged"]);
+    assert_eq!(office.json(&assign)["changed"], false);
 }

@@ -31,6 +31,7 @@ impl Planner {
         }
         let mut assigned: BTreeMap<MemberName, BTreeSet<NodeName>> = BTreeMap::new();
         let mut repeated = Vec::new();
+        let mut reported = Vec::new();
         for put in plan.puts.iter().chain(&plan.unchanged).filter(|put| &*put.attribute == MANAGER) {
             let Some(member) = put.value.as_deref().and_then(|name| MemberName::new(name).ok()) else { continue };
             let is_repeated = self.values.get(&put.entity, MANAGER) == put.value.as_deref();
@@ -41,9 +42,14 @@ impl Planner {
             if is_repeated {
                 repeated.extend(nodes.iter().cloned());
             }
-            // A new node has had no failover, and needs no label.
-            if !matches!(put.entity, Entity::Node(_)) || self.values.entity(&put.entity).is_some() {
-                plan.unreported.push(Put::new(put.entity.clone(), ASSIGNMENT, Some(self.label())));
+            let label = Put::new(put.entity.clone(), ASSIGNMENT, Some(self.label()));
+            if is_repeated && nodes.iter().any(|node| self.is_unreachable(node)) {
+                // Only their site knows whether these nodes have failed over, so this counts as a change.
+                plan.changes.push(format!("{}: assigned to {member} again", put.entity));
+                reported.push(label);
+            } else if !matches!(put.entity, Entity::Node(_)) || self.values.entity(&put.entity).is_some() {
+                // A new node has had no failover, and needs no label.
+                plan.unreported.push(label);
             }
             assigned.entry(member).or_default().extend(nodes);
         }
@@ -53,8 +59,12 @@ impl Planner {
         {
             check_may_move(&self.values, person, &repeated)?;
         }
+        plan.puts.extend(reported);
         for (name, nodes) in assigned {
-            plan.puts.extend(nodes.iter().filter_map(|node| self.end_failover(node, &name)));
+            for put in nodes.iter().filter_map(|node| self.end_failover(node, &name)) {
+                plan.changes.push(format!("{}: returns to {name}", put.entity));
+                plan.puts.push(put);
+            }
             if let Some(member) = self.roster.by_name(&name) {
                 plan.notes.extend(self.notes_on_assignment(member, nodes, plan.dry_run));
             }
@@ -97,8 +107,15 @@ impl Planner {
         if self.values.get(&Entity::Settings, &format!("{DRAIN_PREFIX}{id}")).is_some() {
             notes.push(format!("{name} is draining, and takes no nodes until: collective member undrain {name}"));
         }
-        if self.down.contains(id) {
-            let nodes_move = if dry_run { "the nodes would move" } else { "its nodes move" };
+        let nodes_move = if dry_run { "the nodes would move" } else { "its nodes move" };
+        if let Some(site) = self.roster.sites().of_member(*id)
+            && self.sites.unreachable.contains_key(&site.name)
+        {
+            notes.push(format!(
+                "{name} is at the unreachable site {}; {nodes_move} to it when it reconnects",
+                site.name
+            ));
+        } else if self.down.contains(id) {
             notes.push(format!("{name} is down; {nodes_move} to it when it returns"));
         }
         notes

@@ -377,6 +377,9 @@ pub enum Reason {
     /// The candidate expression cannot be read.
     #[display("collective.managercandidates is invalid: {_0}")]
     Unreadable(String),
+    /// The member took the node over from the pinned member, which still cannot manage it. No assignment is pending.
+    #[display("it took over from {_0} in a failover; {_0}: {_1}")]
+    HoldsDuringFailover(MemberName, Exclusion),
 }
 
 impl ElectionResult {
@@ -522,6 +525,9 @@ pub(crate) fn elect_as(
             (Some(holder.clone()), Reason::HoldsAfterFailover(pin.clone()))
         }
         (Some(pin), None, _) => (Some(pin.clone()), Reason::Pinned),
+        (Some(pin), Some(why), Some(holder)) if was_overruled => {
+            (Some(holder.clone()), Reason::HoldsDuringFailover(pin.clone(), why))
+        }
         // Without candidates, the holder keeps a node that is pinned to another member until that member can claim it.
         (Some(pin), Some(why), Some(holder)) if is_candidate || candidates.is_none() => {
             (Some(holder.clone()), Reason::HoldsUntilPinned(pin.clone(), why))

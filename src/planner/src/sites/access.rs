@@ -11,6 +11,7 @@ use collective_types::name::{NodeName, SiteName};
 use collective_types::roster::{Roster, Site};
 
 use crate::attributes::targets::spelt_out;
+use crate::placement::assignment_records::ASSIGNMENT;
 use crate::planner::Planner;
 use crate::planning::{Owners, Plan, PreparedWrite, Subject};
 use crate::plans::PlannedWrite;
@@ -242,7 +243,7 @@ impl Planner {
         let is_of_settings = plan.puts.iter().all(|put| put.entity == Entity::Settings);
         let is_shared = |put: &Put| match put.entity {
             Entity::Node(_) => false,
-            Entity::Group(_) => &*put.attribute == PRESENT || !schema::is_internal(&put.attribute),
+            Entity::Group(_) => matches!(&*put.attribute, PRESENT | ASSIGNMENT) || !schema::is_internal(&put.attribute),
             Entity::Settings => is_of_settings,
         };
         if let Some(site) = &self.sites.alone_at {

@@ -219,6 +219,7 @@ fn a_failover_is_undone_only_when_that_is_preferred() {
     assert_eq!((kept.desired.clone(), kept.preferred.clone()), (Some(name("mgt2")), Some(name("mgt1"))));
     assert_eq!(kept.reason, Reason::HoldsAfterFailover(name("mgt1")));
     assert_eq!(kept.fail_back_to, None);
+    assert_eq!(run(&back, "1-23").reason.to_string(), "it took over from mgt1 in a failover; mgt1: not available");
 
     let preferring = ElectionInput { fail_back: FailBack::Prefer, ..back };
     assert_eq!(run(&preferring, "123").fail_back_to, Some(name("mgt1")));
