@@ -50,7 +50,7 @@ fn two_daemons_on_one_runtime_directory_are_refused() {
 fn two_daemons_on_one_address_are_refused() {
     let one = TestMember::on_loopback("mgt1");
     let two = Plan::new("mgt2").listening(&one.address()).prepare();
-    said_why(&two.fails_to_start(), 1, &["cannot listen on UDP address"]);
+    said_why(&two.fails_to_start(), 1, &["cannot listen on UDP address", "(--listen)"]);
     one.shows("Quorum: True\nLeader: mgt1\n");
 }
 

@@ -107,7 +107,7 @@ pub(super) fn is_here(address: IpAddr) -> bool {
 }
 
 fn unusable(address: SocketAddr) -> String {
-    format!("cannot listen on UDP address {address}")
+    format!("cannot listen on UDP address {address} (--listen)")
 }
 
 fn is_without_family(error: Errno) -> bool {
