@@ -76,7 +76,7 @@ fn only_read_only_actions_run_without_quorum() {
     std::fs::remove_file(&asked).expect("it was asked");
     members[1].kill();
     members[2].kill();
-    wait_until("both are missed", PATIENCE, || members[0].ok(&["members"]).matches(" down ").count() == 2);
+    wait_until("both are missed", PATIENCE, || members[0].ok(&["members"]).matches(" unreachable  ").count() == 2);
     wait_until("quorum is lost", PATIENCE, || members[0].run(&["quorum"]).code == 1);
 
     let looked = members[0].run(&["power", "n1", "status"]);

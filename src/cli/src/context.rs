@@ -438,7 +438,10 @@ impl<'a, 'io> Context<'a, 'io> {
     /// `--quiet` suppresses it only together with `--stale`, because otherwise the user does not expect old data.
     pub(super) fn note_stale(&mut self, for_ms: Option<u64>, what: &str) -> Result<(), Failure> {
         let since = for_ms.map(|ms| format!(" for {}", age(ms))).unwrap_or_default();
-        let cause = self.unreachable_sites().unwrap_or_else(|| "no quorum".to_owned());
+        let cause = match self.call_optional(call::Status, ANSWER_TIMEOUT) {
+            Some(status) if status.standing == Standing::Rejoining => "still resyncing".to_owned(),
+            status => status.and_then(|it| Self::unreachable_sites_in(&it)).unwrap_or_else(|| "no quorum".to_owned()),
+        };
         if !(self.quiet && self.typed.iter().any(|word| word == "--stale")) {
             writeln!(self.io.stderr, "! STALE: {cause}{since}; {what}")?;
         }
@@ -448,7 +451,14 @@ impl<'a, 'io> Context<'a, 'io> {
     /// Returns a phrase that names the unreachable sites; none if there are none, or if this member has no quorum
     /// itself.
     pub(super) fn unreachable_sites(&mut self) -> Option<String> {
-        let status = self.call_optional(call::Status, ANSWER_TIMEOUT).filter(|it| it.standing == Standing::Seated)?;
+        let status = self.call_optional(call::Status, ANSWER_TIMEOUT)?;
+        Self::unreachable_sites_in(&status)
+    }
+
+    fn unreachable_sites_in(status: &collective_api::Status) -> Option<String> {
+        if status.standing != Standing::Seated {
+            return None;
+        }
         let sites = status.sites.iter().filter(|site| site.state == SiteState::Unreachable);
         match sites.map(|site| site.name.as_str()).collect::<Vec<_>>()[..] {
             [] => None,

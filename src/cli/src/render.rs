@@ -348,7 +348,7 @@ fn members(members: &Members, style: Style) -> String {
     let removal = members.health.iter().find(|finding| finding.is_out_of_service());
     findings(&mut text, removal);
     if !members.quorum && removal.is_none() {
-        text.line("! NO QUORUM: showing this member's last known state");
+        text.line("! NO QUORUM: members that this one cannot reach may still be running");
     }
     text.lines(&members_table(&members.members, None, members.quorum, style));
     findings(&mut text, members.health.iter().filter(|finding| !finding.is_out_of_service()));
@@ -371,11 +371,13 @@ fn members_table(members: &[MemberStatus], me: Option<&str>, has_quorum: bool, s
     let rows = members.iter().map(|member| {
         let star = if me == Some(member.name.as_str()) { " *" } else { "" };
         let draining = if member.draining { " (draining)" } else { "" };
+        // Without quorum, the fault may be this member's own.
+        let state = if !has_quorum && member.state == "down" { "unreachable" } else { state_word(&member.state) };
         let is_known = has_quorum || member.manages > 0 || matches!(&*member.state, "alive" | "left");
         let manages = if is_known { member.manages.to_string() } else { unknown() };
         let mut row = vec![
             format!("{}{star}", member.name),
-            state_word(&member.state).to_owned(),
+            state.to_owned(),
             maybe_age(member.since_ms),
             member.vote().to_owned(),
             format!("{manages}{draining}"),
@@ -585,7 +587,11 @@ fn no_manager(node: &ManagerStatus, is_stale: bool) -> &'static str {
 }
 
 fn managers(managers: &Managers, style: Style) -> String {
-    let first = if managers.stale { "! STALE: no quorum; showing this member's last known state\n" } else { "" };
+    let first = if managers.stale {
+        "! STALE: no quorum, or still resyncing; showing this member's last known state\n"
+    } else {
+        ""
+    };
     let body = match style.form {
         Form::Why => managers.nodes.iter().map(|node| why(node, managers.stale)).collect(),
         Form::ByMember => by_member(managers, style),

@@ -1,6 +1,6 @@
 //! `collective show`: lists the members in the format of Confluent.
 
-use collective_api::Request;
+use collective_api::{Request, Response};
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::options::Format;
@@ -8,7 +8,12 @@ use crate::render::Form;
 
 /// Prints the members in Confluent's format.
 pub(crate) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
-    cx.request_and_print(&Request::Show, Form::Plain)?;
+    let response = cx.request(&Request::Show, ANSWER_TIMEOUT)?;
+    cx.print(&response, Form::Plain)?;
+    // Confluent's format has no word for an unknown state.
+    if matches!(&response, Response::Show(show) if !show.quorum && !show.offline.is_empty()) {
+        cx.note("this member has no quorum, so the members that it lists as offline may still be running")?;
+    }
     if cx.verbose && matches!(cx.format, Format::Table | Format::Wide) {
         let members = cx.request(&Request::Members { expression: None }, ANSWER_TIMEOUT)?;
         cx.print_text("\n")?;

@@ -180,6 +180,7 @@ fn missing(args: &WaitArgs, status: &Status) -> Option<String> {
         return Some(missing);
     }
     match status.standing {
+        Standing::Rejoining if args.quorum => Some("this member is still resyncing its data".to_owned()),
         _ if !args.converged && args.managed.is_none() => None,
         Standing::Seated => None,
         _ if !args.converged && partitioned_site(status).is_some() => None,
