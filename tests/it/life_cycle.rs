@@ -1,8 +1,10 @@
 //! Tests of a member's life cycle: the table in the manual, and the ways into and out of each stage.
 
 use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader};
 use std::net::UdpSocket;
 use std::path::Path;
+use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
@@ -74,6 +76,48 @@ impl Table {
             code => code.to_string(),
         }
     }
+}
+
+/// Delays each `fsync` of a daemon until this is dropped.
+struct StalledDisk(Child);
+
+impl StalledDisk {
+    /// Returns `None` if strace is missing, or may not attach.
+    fn of(member: &TestMember) -> Option<Self> {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", member.process_id())).expect("our own child");
+        let store = threads.flatten().find(|thread| {
+            std::fs::read_to_string(thread.path().join("comm")).is_ok_and(|name| name.trim() == "store")
+        });
+        let mut strace = clean("strace");
+        strace.args(["-o", "/dev/null", "-e", "inject=fsync,fdatasync:delay_enter=600s", "-p"]);
+        strace.arg(store.expect("the thread that writes the database").file_name());
+        let mut stalled = Self(strace.stderr(Stdio::piped()).spawn().ok()?);
+        let first_line = BufReader::new(stalled.0.stderr.as_mut()?).lines().next()?.ok()?;
+        first_line.ends_with("attached").then_some(stalled)
+    }
+}
+
+impl Drop for StalledDisk {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+/// Checks a member that regains quorum, but cannot finish storing a write of the others.
+fn check_syncing(table: &mut Table, member: &TestMember, others: [&TestMember; 2]) {
+    let Some(_disk) = StalledDisk::of(member) else {
+        table.rows.remove("Syncing");
+        return test_support::skip("the stage Syncing needs strace, and the permission to attach it");
+    };
+    others[0].ok(&["attrib", "n1", "custom.missed=1"]);
+    others.into_iter().for_each(TestMember::pause);
+    reports(member, "no-quorum");
+    others.into_iter().for_each(TestMember::resume);
+    wait_until("it syncs with all votes", PATIENCE, || {
+        member.status().is_some_and(|status| status["standing"] == "rejoining" && status["quorum"]["votes"] == 3)
+    });
+    table.check("Syncing", member);
+    assert!(member.run(&["node", "list", "--stale"]).stderr.contains("STALE: still resyncing"));
 }
 
 fn readiness(member: &TestMember) -> String {
@@ -177,12 +221,15 @@ fn heavy_every_stage_reports_and_accepts_what_the_manual_says_and_has_a_way_out(
     three.join(&one);
     settle(&[&one, &two, &three]);
     table.check("Active", &three);
+    check_syncing(&mut table, &three, [&one, &two]);
+    settle(&[&one, &two, &three]);
 
     one.stop();
     two.stop();
     table.check("Isolated", &three);
     assert_eq!(three.json(&["status"])["data"]["converged"], false);
     assert!(three.ok(&["status"]).contains("Data      possibly stale"));
+    assert!(three.run(&["show"]).stderr.contains("may still be running"));
 
     // The others have the proof on their disks.
     two.start();
@@ -194,6 +241,7 @@ fn heavy_every_stage_reports_and_accepts_what_the_manual_says_and_has_a_way_out(
     one.start();
     assert!(health_check(&one, "superseded").is_some(), "the stage is stored");
     table.check("Superseded", &one);
+    assert!(one.refuses(&["init"], 106).contains("join --replace"));
     one.ok(&["join", "--replace", "-i", &invite(&two, "mgt1")]);
     settle(&[&one, &two, &three]);
 
@@ -209,6 +257,7 @@ fn heavy_every_stage_reports_and_accepts_what_the_manual_says_and_has_a_way_out(
 
     two.ok(&["leave"]);
     table.check("Removed", &two);
+    assert!(two.ok(&["init"]).contains("no longer a member"));
     write(&file, &invite(&one, "mgt2"));
     settle(&[&one, &two, &three]);
     assert_eq!(two.ok(&["node", "list"]), "n1\n");
@@ -229,6 +278,16 @@ fn servers_with_one_configuration_form_one_collective() {
     settle(&[&one, &two, &three]);
     assert_eq!(health_check(&one, "not-joined"), None);
     assert_eq!(three.ok(&["node", "list"]), "n1\n");
+
+    // The first seed is reinstalled, and does not remain a collective of its own.
+    drop(one);
+    std::fs::remove_file(&file).expect("our own file");
+    let one = Plan::new("mgt1").listening(&seed).seeded(&seed, &file).start();
+    wait_until("it waits", PATIENCE, || one.run(&["check"]).code == 2);
+    assert!(one.run(&["check"]).stdout.contains("reject this server's key"));
+    assert!(one.refuses(&["node", "define", "n1"], 75).contains("expects a member at this address"));
+    let joined = one.run(&["join", "-i", &invite(&two, "mgt1")]);
+    assert!(joined.code == 0 && joined.stderr.contains("the invitation for all was revoked"), "{joined:?}");
 }
 
 #[test]
@@ -273,6 +332,7 @@ fn a_reinstalled_member_is_recognized_and_inherits_its_role_and_drain() {
 
     let output = three.run(&["join", &two.address(), "-i", &invite(&one, "mgt3")]);
     assert!(output.code == 0 && output.stderr.contains("collective undrain mgt3"), "{output:?}");
+    assert!(!output.stderr.contains("revoked"), "{output:?}");
     settle(&[&one, &two, &three]);
     assert_eq!(one.member("mgt3")["role"], "witness");
     assert_eq!(one.member("mgt3")["draining"], true);

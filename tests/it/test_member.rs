@@ -354,6 +354,11 @@ impl TestMember {
             .expect("a limit");
     }
 
+    /// Returns the ID of the daemon's process.
+    pub(crate) fn process_id(&self) -> u32 {
+        self.child.as_ref().expect("the daemon runs").id()
+    }
+
     /// Pauses the daemon's process. Its sockets stay open.
     pub(crate) fn pause(&self) {
         self.signal(Signal::STOP);

@@ -82,9 +82,11 @@ pub enum Milestone {
 /// What the configured seeds and the token file ask of a server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SeedIntent {
-    /// Nothing: it is not configured to join, or it is the one that the others join.
+    /// Nothing: it is not configured to join, or the token is one of its own collective.
     #[default]
     Stay,
+    /// It is the first seed and has no token, so it starts the collective unless that seems to exist already.
+    Found,
     /// It is configured to join, but has no token yet.
     AwaitToken,
     /// It has a token from another server.

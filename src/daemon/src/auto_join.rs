@@ -36,8 +36,9 @@ pub(super) fn read_token(config: &Config, machine: &dyn Machine) -> Result<Invit
 /// Servers may share one configuration. The first seed is then the one that the others join, so it does not wait.
 pub(super) fn intent_without_token(config: &Config, addresses: &[SocketAddr]) -> SeedIntent {
     match config.seeds.first() {
-        Some(seed) if config.token_file.is_some() && !is_this_server(seed, config, addresses) => SeedIntent::AwaitToken,
-        _ => SeedIntent::Stay,
+        Some(seed) if is_this_server(seed, config, addresses) => SeedIntent::Found,
+        Some(_) => SeedIntent::AwaitToken,
+        None => SeedIntent::Stay,
     }
 }
 
@@ -124,10 +125,11 @@ mod tests {
     fn only_the_first_seed_does_not_wait_for_a_token() {
         for (seeds, has_file, expected) in [
             ("", true, SeedIntent::Stay),
-            ("mgt2", false, SeedIntent::Stay),
-            ("mgt1 mgt2", true, SeedIntent::Stay),
-            ("MGT1.example.org:99", true, SeedIntent::Stay),
-            ("127.0.0.1", true, SeedIntent::Stay),
+            ("mgt2", false, SeedIntent::AwaitToken),
+            ("mgt1", false, SeedIntent::Found),
+            ("mgt1 mgt2", true, SeedIntent::Found),
+            ("MGT1.example.org:99", true, SeedIntent::Found),
+            ("127.0.0.1", true, SeedIntent::Found),
             ("127.0.0.1:99", true, SeedIntent::AwaitToken),
             ("mgt2 mgt1", true, SeedIntent::AwaitToken),
             ("mgt10", true, SeedIntent::AwaitToken),

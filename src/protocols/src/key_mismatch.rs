@@ -7,7 +7,8 @@ use collective_types::identity::Fingerprint;
 
 /// A server that is running, but with which no link is possible because of a key.
 ///
-/// The handshake has not completed, so none of this is authenticated. It may raise an alert, and nothing else.
+/// The handshake has not completed, so none of this is authenticated. It may raise an alert, or make an empty server
+/// wait for `init`, and nothing else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyMismatch {
     /// The address of the other server.

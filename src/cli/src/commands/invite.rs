@@ -57,6 +57,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &InviteArgs) -> Result<u8, Fai
         cx.note(&format!("{stale} is already a member; the host that joins with this token will replace it"))?;
         let inherited = if role == Role::Voter { "role and drain state" } else { "drain state" };
         cx.note(&format!("the replacement keeps the {inherited} of {stale}"))?;
+        cx.note(&format!("pending invitations that were created on {stale} are then revoked"))?;
     }
     cx.note(&format!("the token expires at {}", invited.expires))?;
     cx.print(&Response::Invited(invited), Form::Plain)?;

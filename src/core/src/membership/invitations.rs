@@ -196,6 +196,17 @@ fn shared(data: &Data) -> BTreeMap<InviteId, Invite> {
     values.entity(&Entity::Settings).into_iter().flatten().filter_map(read).collect()
 }
 
+/// Returns the names of the invitations that would still be open, had a former member of this name not been removed.
+pub(crate) fn of_predecessor(cx: &Context, data: &Data) -> Vec<String> {
+    let is_lost = |invite: &Invite| {
+        let maker = invite.shared_by.and_then(|id| cx.roster.removed(id));
+        maker.is_some_and(|maker| Some(&maker.name) == cx.name.as_ref())
+            && invite.state(cx.now.wall) == InviteState::Open
+            && cx.roster.uses(invite.id) < invite.uses_max
+    };
+    shared(data).into_values().filter(is_lost).map(|invite| invite.name.to_string()).collect()
+}
+
 fn update(invites: &mut Invites, cx: &Context, data: &Data) {
     let mut shared = shared(data);
     // R8: a member that was removed lets nobody in.

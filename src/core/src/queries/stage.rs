@@ -7,6 +7,7 @@ use collective_types::identity::ClusterId;
 use collective_types::invite_token::InviteToken;
 
 use crate::life_cycle::{JoinRule, Milestone, SeedIntent, Stage};
+use crate::membership::invitations;
 use crate::membership::restore_proof::{self, RestoreProbe};
 use crate::view::CoreView;
 
@@ -85,6 +86,12 @@ impl CoreView<'_> {
         restore_proof::probes(self.cx, self.peers, self.data.documents.values())
     }
 
+    /// Returns the names of the invitations that became invalid with the member that had this one's name (R8).
+    #[doc(hidden)]
+    pub fn invitations_of_predecessor(&self) -> Vec<String> {
+        invitations::of_predecessor(self.cx, self.data)
+    }
+
     pub(crate) fn has_always_been_alone(&self) -> bool {
         self.cx.roster.len() == 1 && self.cx.roster.removed_ids().next().is_none()
     }
@@ -93,6 +100,7 @@ impl CoreView<'_> {
     pub(crate) fn must_wait_to_join(&self) -> bool {
         let is_to_join = match self.cx.life.seeds {
             SeedIntent::Stay => false,
+            SeedIntent::Found => self.cx.life.milestone == Milestone::Created && self.is_taken_for_a_member(),
             SeedIntent::AwaitToken => self.cx.life.milestone == Milestone::Created,
             SeedIntent::Join => true,
         };
@@ -116,8 +124,12 @@ impl CoreView<'_> {
         if self.cx.life.seeds == SeedIntent::Join {
             "to join with another token or address: collective join MEMBER -i TOKEN; to create a new collective \
              instead, delete the token file, then: collective init"
+        } else if self.is_taken_for_a_member() {
+            "a collective expects a member at this address, so invite this server there, then: collective join -i \
+             TOKEN; only to start a separate collective: collective init"
         } else {
-            "put an invitation into the token file; if this is the first server of a new collective: collective init"
+            "put an invitation into the token file, or run: collective join -i TOKEN; if this is the first server of a \
+             new collective: collective init"
         }
     }
 

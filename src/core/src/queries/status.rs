@@ -68,6 +68,13 @@ impl CoreView<'_> {
             let notes = vec![self.waiting_hint().to_owned()];
             return Response::Done(Done { message, notes, ..Done::default() });
         }
+        if self.stage() == Stage::Superseded {
+            return self.no_quorum().into();
+        }
+        if let Some(notice) = &self.cx.removed {
+            let message = format!("{me} is already initialized, but is no longer a member of its collective");
+            return Response::Done(Done { message, notes: vec![notice.clone()], ..Done::default() });
+        }
         let others = self.cx.roster.len() - 1;
         let message = match others {
             0 => format!("{me} is already initialized, as the only member of its collective"),

@@ -90,6 +90,10 @@ impl EventLoop {
                 (auto_join::intent_without_token(&self.config, view.addresses()), None)
             }
         };
+        // A reinstalled first seed must learn of its collective as early as possible.
+        if intent == SeedIntent::Found {
+            self.core.set_key_mismatches(self.net.key_mismatches());
+        }
         self.core.set_seed_intent(intent);
         self.handle(Event::Wake);
         token
@@ -225,6 +229,13 @@ impl EventLoop {
         }
         if view.is_draining(me.id) {
             notes.push(format!("this member is still drained; when it is ready: collective undrain {}", me.name));
+        }
+        for name in view.invitations_of_predecessor() {
+            notes.push(format!(
+                "the invitation for {name} was revoked, because the former {} had created it; to create another: \
+                 collective invite {name}",
+                me.name
+            ));
         }
         notes
     }

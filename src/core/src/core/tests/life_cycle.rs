@@ -261,3 +261,20 @@ fn an_unknown_caller_raises_an_alert_and_stops_nothing() {
         assert_eq!(lone.try_write(), Ok(()));
     }
 }
+
+#[test]
+fn a_first_seed_that_is_taken_for_a_member_waits_unless_it_is_in_use() {
+    let caller = KeyMismatch { address: address(), direction: Direction::Incoming(None), rejected: RejectedKey::Ours };
+    let mut lone = Lone::start();
+    assert_eq!(lone.stage_with(SeedIntent::Found), Stage::Standalone);
+    lone.core.set_key_mismatches(vec![caller]);
+    assert_eq!(lone.stage_with(SeedIntent::Found), Stage::Waiting);
+    assert_eq!(lone.severity_of("unknown-peer").as_deref(), Some("warning"));
+    assert_eq!(lone.try_write(), Err(ErrorCode::TryAgain));
+
+    lone.request(Request::Init { name: None, advertise: None });
+    assert!(lone.last_outcome().is_ok());
+    assert_eq!(lone.stage_with(SeedIntent::Found), Stage::Standalone);
+    assert_eq!(lone.try_write(), Ok(()));
+    assert_eq!(lone.severity_of("unknown-peer").as_deref(), Some("critical"));
+}

@@ -34,7 +34,8 @@ impl CoreView<'_> {
     /// Returns all alerts, the worst first. `of_nodes` are those about nodes without a manager, and about sites.
     pub(crate) fn health(&self, members: &[MemberStatus], of_nodes: Vec<Health>) -> Vec<Health> {
         if let Some(finding) = self.out_of_service() {
-            return vec![finding];
+            let callers = if self.cx.life.is_waiting { self.unknown_callers() } else { None };
+            return [finding].into_iter().chain(callers).collect();
         }
         let votes = self.votes();
         let mut health = of_nodes;

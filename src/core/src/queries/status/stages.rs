@@ -7,7 +7,7 @@ use collective_protocols::key_mismatch::{Direction, KeyMismatch, RejectedKey};
 use collective_types::name::MemberName;
 use collective_types::roster::Member;
 
-use super::health::{CRITICAL, INFO, WARNING, capitalized, finding};
+use super::health::{CRITICAL, WARNING, capitalized, finding};
 use crate::life_cycle::{Milestone, SeedIntent, Stage};
 use crate::view::CoreView;
 
@@ -46,7 +46,7 @@ impl CoreView<'_> {
             return None;
         }
         let mut hint = "To join manually: collective join MEMBER -i TOKEN".to_owned();
-        if !has_token {
+        if !has_token && !self.is_taken_for_a_member() {
             hint.push_str("; if this is the first server of a new collective: collective init");
         }
         Some(finding("not-joined", WARNING, format!("this member has not joined yet: {reason}"), hint))
@@ -82,7 +82,7 @@ impl CoreView<'_> {
             let message = format!("{symptom}; this member may have been restored from an old copy of its disk");
             return Some(finding("unknown-peer", CRITICAL, message, capitalized(&self.rejoin_hint())));
         }
-        if self.stage() != Stage::Standalone {
+        if !matches!(self.stage(), Stage::Standalone | Stage::Waiting) {
             return None;
         }
         let callers = self.callers(RejectedKey::Ours)?;
@@ -91,8 +91,13 @@ impl CoreView<'_> {
              may have been reinstalled or restored"
         );
         // Only a server with nodes can be a second manager.
-        let severity = if self.user_data().is_some() { WARNING } else { INFO };
+        let severity = if self.user_data().is_some() { CRITICAL } else { WARNING };
         Some(finding("unknown-peer", severity, message, capitalized(&self.rejoin_hint())))
+    }
+
+    /// Returns whether other servers dial this one, and expect another key at its address.
+    pub(crate) fn is_taken_for_a_member(&self) -> bool {
+        self.callers(RejectedKey::Ours).is_some()
     }
 
     /// Returns how to regain quorum after a key mismatch, which restarts and network repairs cannot fix.
