@@ -135,8 +135,10 @@ pub(crate) struct WriteLock {
     state: State,
     /// How many claims in a row have failed.
     failures: u32,
-    /// This member's place in the queue, and when it was last announced.
-    own: Option<(LogicalTime, Instant)>,
+    /// This member's place in the queue.
+    own: Option<LogicalTime>,
+    /// The place that the other members know, and when it was announced.
+    announced: Option<(LogicalTime, Instant)>,
     /// The places of other members, and when each expires unless it is announced again.
     waiters: BTreeMap<MemberId, (LogicalTime, Instant)>,
 }
@@ -167,6 +169,7 @@ impl WriteLock {
             state: State::Free { claim_at: Instant::ZERO },
             failures: 0,
             own: None,
+            announced: None,
             waiters: BTreeMap::new(),
         }
     }
@@ -190,13 +193,13 @@ impl WriteLock {
     /// Returns whether this member has the oldest command.
     fn is_next(&self, cx: &Context) -> bool {
         let is_older = |own| self.waiters.iter().all(|(id, (since, _))| (own, cx.me) < (*since, *id));
-        self.own.is_some_and(|(own, _)| is_older(own))
+        self.own.is_some_and(is_older)
     }
 
     fn update(&mut self, cx: &mut Context, holder: &mut Holder, voter: &Voter, demand: Option<Demand>) {
         let now = cx.now.boot;
         self.waiters.retain(|id, (_, expiry)| *expiry > now && cx.links.contains_key(id));
-        self.announce(cx, demand.map(|demand| demand.since));
+        self.own = demand.map(|demand| demand.since);
         if !matches!(self.state, State::Free { .. }) && !holder.is_claimed(&self.node) {
             // R12: quorum was lost, and all claims with it.
             self.state = State::Free { claim_at: now };
@@ -236,16 +239,23 @@ impl WriteLock {
                 }
             }
         }
+        self.announce(cx);
     }
 
     /// Announces this member's place in the queue, if it has changed or is about to expire at the other members.
-    fn announce(&mut self, cx: &mut Context, since: Option<LogicalTime>) {
-        let is_fresh = |(_, at): (_, Instant)| cx.now.boot.since(at) < cx.roster.timing.lease() / 2;
-        if self.own.map(|(own, _)| own) == since && self.own.is_none_or(is_fresh) {
+    fn announce(&mut self, cx: &mut Context) {
+        // The holder's exact place matters only to members that wait, and those announce themselves.
+        let is_uncontended = self.is_granted() && self.waiters.is_empty();
+        let is_known = match self.announced {
+            None => self.own.is_none(),
+            Some((_, at)) if cx.now.boot.since(at) >= cx.roster.timing.lease() / 2 => false,
+            Some((place, _)) => is_uncontended || self.own == Some(place),
+        };
+        if is_known {
             return;
         }
-        self.own = since.map(|since| (since, cx.now.boot));
-        let announcement = LockQueue { lock: self.name.queue(), since };
+        self.announced = self.own.map(|since| (since, cx.now.boot));
+        let announcement = LockQueue { lock: self.name.queue(), since: self.own };
         let peers: Vec<_> = cx.links.keys().copied().collect();
         for peer in peers {
             cx.send(peer, Message::LockQueue(announcement.clone()));
@@ -263,7 +273,7 @@ impl WriteLock {
     }
 
     fn next_due(&self, cx: &Context) -> Option<Instant> {
-        let own = self.own.map(|(_, at)| at + cx.roster.timing.lease() / 2);
+        let own = self.announced.map(|(_, at)| at + cx.roster.timing.lease() / 2);
         let is_ahead = |due: &Instant| *due > cx.now.boot;
         let expiries = self.waiters.values().map(|(_, expiry)| *expiry);
         let waiter = if self.own.is_some() { expiries.filter(is_ahead).min() } else { None };
