@@ -26,6 +26,7 @@ pub struct PlanTask {
     work: Arc<Mutex<Option<Work>>>,
     holds_lock: bool,
     is_bulk: bool,
+    is_quick: bool,
 }
 
 #[doc(hidden)]
@@ -34,7 +35,18 @@ pub use PlanTask as PlanJob;
 impl PlanTask {
     #[doc(hidden)]
     pub fn new(holds_lock: bool, is_bulk: bool, work: impl FnOnce(Allowance) -> PlanResult + Send + 'static) -> Self {
-        Self { work: Arc::new(Mutex::new(Some(Box::new(work)))), holds_lock, is_bulk }
+        Self { work: Arc::new(Mutex::new(Some(Box::new(work)))), holds_lock, is_bulk, is_quick: false }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn quick_if(self, is_quick: bool) -> Self {
+        Self { is_quick, ..self }
+    }
+
+    /// Returns whether the task takes less time than handing it to another thread.
+    pub const fn is_quick(&self) -> bool {
+        self.is_quick
     }
 
     /// Returns whether the command holds a write lock, so that other commands wait for this task.

@@ -9,6 +9,8 @@ use collective_nodes::attributes::derived::Resolver;
 use collective_nodes::attributes::{self, Assignment, NODES, Source};
 use collective_nodes::{noderange, schema};
 use collective_planner::planner::capacity::CHUNK_PUTS;
+use collective_planner::planner::independence::TurnCommand;
+use collective_planner::planning::Subject;
 use collective_planner::rights::needs::edits_unconditionally;
 use collective_planner::rights::review::needs_full_review;
 use collective_types::identity::MemberId;
@@ -67,6 +69,28 @@ impl CoreView<'_> {
         else {
             return None;
         };
+        self.plain_assignments(person, nodes, assignments, clear)
+    }
+
+    /// Returns whether a command reads one node, and would be a plain write without its conditions. The time to plan it
+    /// does not depend on the size of the database.
+    pub(crate) fn is_plain_compare_and_set(&self, command: &TurnCommand) -> bool {
+        let Subject::Request(Request::SetAttributesIf { target: Target::Nodes(nodes), assignments, clear, .. }) =
+            &command.subject
+        else {
+            return false;
+        };
+        // Checking the rights of a user may scan all nodes.
+        self.cx.limited(command.id).is_none() && self.plain_assignments(None, nodes, assignments, clear).is_some()
+    }
+
+    fn plain_assignments(
+        &self,
+        person: Option<&Person>,
+        nodes: &str,
+        assignments: &[String],
+        clear: &[String],
+    ) -> Option<PlainWrite> {
         let values = self.data.documents.values();
         // The migration needs the lock.
         if !values.is_migrated()

@@ -154,7 +154,7 @@ fn is_closed(stream: &UnixStream) -> bool {
 /// Returns whether the answer to a request is small, and its client need not be watched meanwhile.
 fn is_plain(request: &Request) -> bool {
     match request {
-        Request::SetAttributes { dry_run, .. } => !dry_run,
+        Request::SetAttributes { .. } | Request::SetAttributesIf { .. } => !request.is_dry_run(),
         Request::Attributes { target: Target::Nodes(nodes), .. } => NodeName::new(nodes).is_ok(),
         _ => false,
     }

@@ -286,16 +286,17 @@ impl EventLoop {
         self.handle(Event::Request { id, request, requester, within_ms: millis(within), entropy: Box::new(entropy) });
     }
 
-    /// Plans a command outside the loop.
+    /// Plans a command, outside the loop unless that is quick.
     pub(super) fn plan(&self, id: RequestId, task: PlanTask) {
         let (to_loop, holds_lock) = (self.to_loop.clone(), task.holds_lock());
         let permits = if task.is_bulk() { &IMPORT_PLANNERS } else { &RESOLVERS };
+        let runs_here = task.is_quick() || !self.machine.has_threads();
         let work = move || {
             if let Some(plan) = task.run_within(memory::allowance()) {
                 let _ = to_loop.send(LoopEvent::Happened(Event::Planned { id, plan }));
             }
         };
-        if !self.machine.has_threads() {
+        if runs_here {
             work();
         } else if holds_lock {
             // The whole collective waits for the holder of a lock.

@@ -331,9 +331,10 @@ impl Core {
         let time = barrier_began.minus(self.cx.backdating());
         let first = &commands[0];
         let (request, is_bulk) = (first.id, first.subject.is_bulk());
+        let is_quick = commands.len() == 1 && self.view().is_plain_compare_and_set(first);
         let planner = self.view().planner(request, time, first.entropy, locked);
         let job = plan_job(planner, true, is_bulk, move |planner| PlanResult::Turn(id, planner.run_turn(commands)));
-        self.cx.out.push(Effect::Plan { id: request, job });
+        self.cx.out.push(Effect::Plan { id: request, job: job.quick_if(is_quick) });
         self.enter(id, turn, Stage::Planning(self.view().durable_tips()));
     }
 }
