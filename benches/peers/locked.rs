@@ -14,6 +14,8 @@ use crate::{CLIENTS, fleet};
 const LASTING: Duration = Duration::from_secs(2);
 /// With more nodes, the definitions would reach the limit of the database.
 const DEFINE_UP_TO: usize = 80_000;
+/// A prime number, so that a node gets another group each time.
+const GROUPS: usize = 7;
 /// The members through which the clients send, and their description.
 const ROUTES: [(&[usize], &str); 2] = [(&[0], "one member"), (&[0, 1, 2], "three members")];
 
@@ -23,6 +25,8 @@ enum Kind {
     Plain,
     Reserve,
     SetMac,
+    /// Each command moves a node to another group.
+    JoinGroup,
     /// A write with a token for the nodes of one group. Tokens need TLS.
     RackToken,
     /// This comes last, because it adds nodes.
@@ -51,7 +55,8 @@ pub(crate) async fn compare_and_set_rate(side: &impl Side, members: &[usize], ma
 
 /// Prints the rate of each kind of command, and its ratio to that of plain writes.
 pub(crate) async fn print_rates(side: &Collective, nodes: usize) -> anyhow::Result<()> {
-    let mut kinds = vec![Kind::Plain, Kind::Reserve, Kind::SetMac, Kind::Define];
+    let mut kinds = vec![Kind::Plain, Kind::Reserve, Kind::SetMac, Kind::JoinGroup, Kind::Define];
+    side.administer(&Request::DefineGroups { groups: format!("g[0-{GROUPS}]"), assignments: Vec::new() }).await?;
     let mut rack = Vec::new();
     if fleet::uses_tls() {
         rack = rack_remotes(side).await?;
@@ -107,6 +112,7 @@ fn request(kind: Kind, node: String, serial: usize) -> Request {
         Kind::Define => return Request::DefineNodes { nodes: format!("new{serial}"), assignments: Vec::new() },
         Kind::Reserve => return Request::Reserve { nodes: node, for_ms: 1_000, reason: format!("test {serial}") },
         Kind::SetMac => format!("net.hwaddr=5254{serial:08x}"),
+        Kind::JoinGroup => format!("groups=g{}", serial % GROUPS),
         Kind::Plain | Kind::RackToken => format!("custom.rate={kind:?}{serial}"),
     };
     Request::SetAttributes {

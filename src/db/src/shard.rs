@@ -32,7 +32,7 @@ use super::read_map::{Stored, Values};
 use super::requester::Requester;
 use super::snapshot::{COUNTER_MAX, Reach, Reached, Snapshot, Tip, Tips, WrittenValue, changes_of, deletion_of};
 use super::snapshot_draft::{Basis, EncodedSnapshot, SnapshotDraft};
-use super::{Batch, DocumentError, Lacking, Missing, NewChange, REQUESTER, Received, Rejected, Vector};
+use super::{Batch, DocumentError, Lacking, MOVED, Missing, NewChange, REQUESTER, Received, Rejected, Vector};
 
 /// One document of the database.
 #[derive(Clone, Debug)]
@@ -169,12 +169,13 @@ impl Shard {
         self.check_writable(batch.ops.len())?;
         let mut ops = Vec::with_capacity(batch.ops.len() + 1);
         ops.extend_from_slice(&batch.ops);
+        // The commands of one turn are prepared from the same snapshot, and their marks must not pile up as conflicts.
+        for op in ops.iter_mut().filter(|op| op.attribute == MOVED && op.value.is_some()) {
+            op.preds = self.current_versions(read, &op.entity, MOVED);
+        }
         if let Some((requester, first)) = requester.zip(batch.ops.first()) {
             let entity = first.entity.clone();
-            let mut versions = read.versions(&entity, REQUESTER).collect();
-            self.add_pending(&mut versions, &entity, REQUESTER);
-            let mut preds: Preds = versions.into_iter().map(|version| version.op).collect();
-            preds.sort_unstable_by_key(|op| (op.counter, op.actor));
+            let preds = self.current_versions(read, &entity, REQUESTER);
             ops.push(Op {
                 entity,
                 attribute: REQUESTER.into(),
@@ -185,6 +186,15 @@ impl Shard {
         // Automerge's convention for the time of a change is whole seconds.
         let seconds = i64::try_from(wall.0 / 1000).unwrap_or(i64::MAX);
         self.compose(ops, actor, Timestamp { seconds, logical: batch.time })
+    }
+
+    /// Returns all versions of a value, durable or not, in the order that a change requires.
+    fn current_versions(&self, read: &Values, id: &Entity, attribute: &str) -> Preds {
+        let mut versions = read.versions(id, attribute).collect();
+        self.add_pending(&mut versions, id, attribute);
+        let mut preds: Preds = versions.into_iter().map(|version| version.op).collect();
+        preds.sort_unstable_by_key(|op| (op.counter, op.actor));
+        preds
     }
 
     /// Creates the change that Automerge would create from these operations.

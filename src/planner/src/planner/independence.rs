@@ -5,9 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{Named, Request, Wait};
-use collective_db::{Entity, Requester};
+use collective_api::{Named, Request, Target, Wait};
+use collective_db::{Entity, MOVED, Requester};
 use collective_nodes::addresses::Address;
+use collective_nodes::attributes::NODES;
 use collective_types::name::NodeName;
 use collective_types::safeguards::INDEPENDENT_COMMANDS;
 
@@ -34,7 +35,7 @@ pub struct TurnCommand {
 /// The resources that a write needs exclusively.
 #[derive(Clone, Debug)]
 pub(crate) enum Claims {
-    Only { nodes: BTreeSet<NodeName>, addresses: BTreeSet<Address> },
+    Only { nodes: BTreeSet<NodeName>, addresses: BTreeSet<Address>, changes_membership: bool },
     Everything,
 }
 
@@ -45,12 +46,17 @@ impl Claims {
             return Self::Everything;
         }
         let mut nodes = BTreeSet::new();
+        let mut changes_membership = false;
         for put in plan.puts.iter().chain(&plan.unchanged).chain(&plan.redefined) {
-            // Every command reads groups and settings.
-            let Entity::Node(node) = &put.entity else { return Self::Everything };
-            nodes.insert(node.clone());
+            match &put.entity {
+                Entity::Node(node) => drop(nodes.insert(node.clone())),
+                // Membership is stored on the node. The group only gets a mark for its history.
+                Entity::Group(_) if &*put.attribute == MOVED => changes_membership = true,
+                // Every command reads groups and settings.
+                Entity::Group(_) | Entity::Settings => return Self::Everything,
+            }
         }
-        Self::Only { nodes, addresses: addresses.clone() }
+        Self::Only { nodes, addresses: addresses.clone(), changes_membership }
     }
 }
 
@@ -71,12 +77,22 @@ pub fn may_share_turn(subject: &Subject) -> bool {
         request,
         Request::SetAttributes { wait: Wait::All, .. } | Request::SetAttributesIf { wait: Wait::All, .. }
     );
-    let names_few = match request.named() {
-        Named::Range(nodes) => nodes.len() <= NODERANGE_BYTES_MAX,
-        Named::Node(_) => true,
-        Named::Nothing | Named::Rename(..) | Named::Machines(_) | Named::Groups => false,
-    };
-    names_few && !waits_for_all
+    !waits_for_all && noderange_of(request).is_some_and(|nodes| nodes.len() <= NODERANGE_BYTES_MAX)
+}
+
+/// Returns the noderange to which the effect of a request is limited, if there is one.
+fn noderange_of(request: &Request) -> Option<&str> {
+    if let Request::SetAttributes { target: Target::Group(_), assignments, clear, .. } = request
+        && let ([assignment], []) = (&assignments[..], &clear[..])
+    {
+        // Adding nodes to a group writes the group lists of those nodes.
+        return assignment.strip_prefix(NODES)?.strip_prefix(",=");
+    }
+    match request.named() {
+        Named::Range(nodes) => Some(nodes),
+        Named::Node(node) => Some(node.as_str()),
+        Named::Nothing | Named::Rename(..) | Named::Machines(_) | Named::Groups => None,
+    }
 }
 
 impl Planner {
@@ -118,7 +134,11 @@ impl Planner {
         match &plan {
             Plan::Reply(_) | Plan::Queue(..) => {}
             Plan::Write(write) => {
-                let Claims::Only { nodes, addresses } = &write.claims else { return None };
+                let Claims::Only { nodes, addresses, changes_membership } = &write.claims else { return None };
+                // Two such commands could each rely on a membership that the other one changes.
+                if *changes_membership && self.may_read_membership() {
+                    return None;
+                }
                 if !nodes.is_subset(&named) || !INDEPENDENT_COMMANDS.requires(taken.addresses.is_disjoint(addresses)) {
                     return None;
                 }
@@ -131,15 +151,18 @@ impl Planner {
         Some(plan)
     }
 
+    /// Returns whether the rights or the precondition of a command may depend on the groups of other nodes.
+    fn may_read_membership(&self) -> bool {
+        self.requester.as_ref().is_some_and(|by| by.limited.is_some() || by.precondition.is_some())
+    }
+
     /// Returns the nodes of a command, if no stored value decides which those are.
     fn named_directly(&self, subject: &Subject) -> Option<BTreeSet<NodeName>> {
         let Subject::Request(request) = subject else { return None };
-        let text = match request.named() {
-            Named::Node(node) => return Some([node.clone()].into()),
-            Named::Range(text) => text,
-            Named::Nothing | Named::Rename(..) | Named::Machines(_) | Named::Groups => return None,
-        };
-        let nodes = spelt_out(&self.values, text)?;
+        if let Named::Node(node) = request.named() {
+            return Some([node.clone()].into());
+        }
+        let nodes = spelt_out(&self.values, noderange_of(request)?)?;
         (nodes.len() <= NODES_MAX).then_some(nodes)
     }
 }

@@ -1,6 +1,7 @@
 //! Tests of the commands that share a turn of the write lock, and of the address cache that their reviews use.
 
 use collective_api::{ErrorCode, Response};
+use collective_db::{Entity, MOVED};
 
 use super::Lone;
 
@@ -69,6 +70,26 @@ fn commands_on_different_nodes_share_one_turn() {
     requests.push(r#"{"request":"define-nodes","nodes":"new[1-2]"}"#.to_owned());
     assert_eq!(lone.turns_of(&requests), [22]);
     assert_eq!(lone.replies.iter().filter_map(code).collect::<Vec<_>>(), [ErrorCode::ConditionFailed]);
+}
+
+#[test]
+fn additions_of_different_nodes_to_a_group_share_one_turn() {
+    let mut lone = with_nodes();
+    lone.send(r#"{"request":"define-groups","groups":"rack"}"#);
+    lone.finish_saves();
+    let edit = |assignment: &str| {
+        format!(r#"{{"request":"set-attributes","target":{{"group":"rack"}},"assignments":["{assignment}"]}}"#)
+    };
+    assert_eq!(lone.turns_of(&[set("n1", "groups,=rack"), set("n2", "groups,=rack"), edit("nodes,=n[3-4]")]), [3]);
+    let values = lone.core.data.documents.values();
+    for node in ["n1", "n2", "n3", "n4"] {
+        assert_eq!(values.get(&Entity::Node(node.parse().expect("a name")), "groups"), Some("rack"));
+    }
+    assert_eq!(values.all(&Entity::Group("rack".parse().expect("a name")), MOVED).len(), 1);
+
+    // These depend on the first command of their pair.
+    assert_eq!(lone.turns_of(&[set("n5", "groups,=rack"), edit("nodes=n6")]), [1, 1]);
+    assert_eq!(lone.turns_of(&[set("n6", "groups^=rack"), edit("nodes,=n6")]), [1, 1]);
 }
 
 #[test]
