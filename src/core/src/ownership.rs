@@ -11,6 +11,7 @@
 
 pub(crate) mod actions;
 mod assignments;
+mod awaited;
 pub(crate) mod candidates;
 mod claim_expiry;
 mod claims;
@@ -66,6 +67,8 @@ pub(crate) struct Ownership {
     new_records: BTreeSet<NodeName>,
     /// Nodes that are not handed over yet, because an action runs on them.
     busy: BTreeSet<NodeName>,
+    /// Nodes that go first, because a command waits for their failover.
+    awaited: BTreeSet<NodeName>,
     /// The members that could manage nodes at the last check.
     available: BTreeSet<MemberId>,
     replan: bool,
@@ -108,6 +111,7 @@ impl Ownership {
             all_dirty: false,
             new_records: BTreeSet::new(),
             busy: BTreeSet::new(),
+            awaited: BTreeSet::new(),
             available: BTreeSet::new(),
             replan: false,
             is_resting: false,
@@ -246,16 +250,9 @@ impl Ownership {
                 self.dirty.insert(node);
             }
         }
+        self.advance_awaited(cx, peers, leases, data);
         let dirty = take_chunk(&mut self.dirty);
-        if !dirty.is_empty() {
-            let electorate = self.electorate.take().unwrap_or_else(|| self.electorate(cx, data));
-            let mut expressions = std::mem::take(&mut self.expressions);
-            for node in dirty {
-                self.review(cx, leases, data, &node, &electorate, &mut expressions);
-            }
-            self.expressions = expressions;
-            self.electorate = Some(electorate);
-        }
+        self.review_all(cx, leases, data, dirty);
         if self.dirty.is_empty() && self.returning.next_due().is_none() {
             self.cover.on_whole();
         }
@@ -286,6 +283,19 @@ impl Ownership {
         // Such a record changes the next election.
         let is_conditional = record.despite.is_some() || record.to.is_some();
         !is_above && !is_conditional && self.fail_backs.expects(node, &record.value)
+    }
+
+    fn review_all(&mut self, cx: &mut Context, leases: &mut Leases, data: &Data, nodes: BTreeSet<NodeName>) {
+        if nodes.is_empty() {
+            return;
+        }
+        let electorate = self.electorate.take().unwrap_or_else(|| self.electorate(cx, data));
+        let mut expressions = std::mem::take(&mut self.expressions);
+        for node in nodes {
+            self.review(cx, leases, data, &node, &electorate, &mut expressions);
+        }
+        self.expressions = expressions;
+        self.electorate = Some(electorate);
     }
 
     /// Repeats the election for one node, and begins or ends this member's claim accordingly.

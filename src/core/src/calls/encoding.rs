@@ -13,6 +13,7 @@ use collective_types::time::millis;
 
 use crate::event::Work;
 
+const CLAIM_FIRST: &str = "--claim-first";
 const HAND_OVER: &str = "--hand-over";
 const ANSWER: &str = "--answer";
 const MAY_BEGIN: &str = "--may-begin";
@@ -108,6 +109,8 @@ pub(crate) enum RemoteCall {
     Probe(u64),
     /// Cancel the call with this number, because nobody waits for it any more.
     Stop(u64),
+    /// Claim these nodes before others, because a command waits for them. There is no response.
+    ClaimFirst(Vec<NodeName>),
 }
 
 impl Task {
@@ -177,6 +180,11 @@ pub(crate) fn may_begin(call: u64, nodes: Vec<NodeName>) -> RemoteCommand {
     command(MAY_BEGIN, vec![call.to_string()], nodes, Duration::ZERO)
 }
 
+/// Returns the hint to claim nodes first. They are its arguments, so an older release has no node to run it on.
+pub(crate) fn claim_first(nodes: &[NodeName]) -> RemoteCommand {
+    command(CLAIM_FIRST, nodes.iter().map(NodeName::to_string).collect(), None, Duration::ZERO)
+}
+
 /// Returns the command to ping a BMC.
 pub(crate) fn ping_bmc(ping: BmcPing, within: Duration) -> RemoteCommand {
     command(PING_BMC, [vec![ping.action], ping.arguments].concat(), Some(ping.node), within)
@@ -220,6 +228,7 @@ impl From<RemoteCommand> for RemoteCall {
         }
         let task = match (&*action, first.parse(), MemberName::new(first)) {
             (KEEP, ..) => return Self::Keep(arguments, within),
+            (CLAIM_FIRST, ..) => return Self::ClaimFirst(arguments.iter().filter_map(|it| it.parse().ok()).collect()),
             (STOP, Ok(call), _) => return Self::Stop(call),
             (PROBE, Ok(call), _) => return Self::Probe(call),
             (MAY_BEGIN, Ok(call), _) => return Self::MayBegin(call, nodes),

@@ -214,7 +214,7 @@ impl Ownership {
         }
     }
 
-    fn try_claim(
+    pub(super) fn try_claim(
         &mut self,
         cx: &Context,
         peers: &Peers,
@@ -371,10 +371,19 @@ impl Ownership {
         }
         self.confirmed_since = None;
         let count = self.confirmed.len().min(RECORDS_MAX);
+        let confirmed = self.confirmed.drain(..count).collect();
+        self.write_records(cx, leases, data, confirmed);
+    }
+
+    pub(super) fn write_records(
+        &mut self,
+        cx: &mut Context,
+        leases: &mut Leases,
+        data: &mut Data,
+        mut confirmed: Vec<(NodeName, u64)>,
+    ) {
         // A claim that was given up may have been that of a node with another ID.
-        let is_claimed =
-            |(node, term): &(NodeName, u64)| self.claims.get(node) == Some(ClaimState::Recording { term: *term });
-        let confirmed: Vec<_> = self.confirmed.drain(..count).filter(is_claimed).collect();
+        confirmed.retain(|(node, term)| self.claims.get(node) == Some(ClaimState::Recording { term: *term }));
         let Some(me) = cx.name.clone() else { return };
         let with_token = |(node, term)| {
             let token = token_of(&data.documents, &cx.roster, &node, term);

@@ -16,11 +16,12 @@ use collective_types::name::NodeName;
 use collective_types::roster::Member;
 use collective_types::time::Instant;
 
-use crate::calls::encoding::{ActionRequest, Task};
+use crate::calls::encoding::{ActionRequest, Task, claim_first};
 use crate::calls::{self, Arrived, Asker, Call, chunks};
 use crate::context::Context;
 use crate::ownership::actions::starting::vacated;
 use crate::ownership::actions::{ActionInputs, Actions, AuditStage, Batch, Lane, SEE_HOW_FAR};
+use crate::ownership::awaited::AWAITED_MAX;
 
 /// For how many nodes of a batch the manager is looked up in one event.
 const DISPATCHED_PER_EVENT: usize = 5_000;
@@ -113,6 +114,7 @@ impl Actions {
     /// Sends nodes of a batch to their acting managers.
     fn dispatch(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64, nodes: Vec<NodeName>) {
         let mut by_manager: BTreeMap<MemberId, Vec<NodeName>> = BTreeMap::new();
+        let failing_over = self.hurry_failover(cx, inputs, key, &nodes);
         for node in nodes {
             if self.batches.get(&key).is_some_and(|batch| batch.vacated.contains(&node)) {
                 self.close(key, ActionResult::not_run(node.clone(), None, vacated(&node)));
@@ -144,7 +146,11 @@ impl Actions {
                     let had_one = self.batches.get(&key).is_some_and(|batch| batch.strays.times.contains_key(&node));
                     let refusal = inputs.refuse_unmanaged(cx, &node);
                     let result = ActionResult::not_run(node, None, refusal);
-                    if had_one { self.await_manager(cx, key, result) } else { self.close(key, result) }
+                    if had_one || failing_over.contains(&result.node) {
+                        self.await_manager(cx, key, result)
+                    } else {
+                        self.close(key, result)
+                    }
                 }
             }
         }
@@ -157,6 +163,29 @@ impl Actions {
                 self.send_elsewhere(cx, key, member, nodes);
             }
         }
+    }
+
+    /// Asks the next managers of a small command's nodes to claim those first. Returns the nodes that are failing over.
+    fn hurry_failover(
+        &self,
+        cx: &mut Context,
+        inputs: ActionInputs<'_>,
+        key: u64,
+        nodes: &[NodeName],
+    ) -> BTreeSet<NodeName> {
+        if self.batches.get(&key).is_none_or(|batch| batch.open.len() > AWAITED_MAX) {
+            return BTreeSet::new();
+        }
+        let mut by_successor: BTreeMap<MemberId, Vec<NodeName>> = BTreeMap::new();
+        for node in nodes.iter().filter(|node| !inputs.ownership.is_acting(node)) {
+            if let Some(successor) = inputs.ownership.successor(cx, inputs.leases, inputs.data, node) {
+                by_successor.entry(successor).or_default().push(node.clone());
+            }
+        }
+        for (successor, nodes) in &by_successor {
+            calls::send(cx, *successor, claim_first(nodes));
+        }
+        by_successor.into_values().flatten().collect()
     }
 
     fn send_elsewhere(&mut self, cx: &mut Context, key: u64, member: MemberId, nodes: Vec<NodeName>) {
