@@ -188,7 +188,7 @@ impl Data {
                 self.foreign_write_at = Some(cx.now.boot);
             }
             self.barrier.on_stored(id.shard);
-            self.compaction.on_written(id.shard);
+            self.compaction.on_written(id.shard, touched.len(), cx.now.boot);
         }
         // R18: the next write here must be later than every visible one.
         cx.clock.observe(self.documents.latest(), cx.now.boot);

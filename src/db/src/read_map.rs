@@ -223,8 +223,10 @@ impl Values {
 
     /// Returns every stored version in a document with the operation that wrote it, by ID.
     pub(super) fn of_shard(&self, shard: ShardId) -> Vec<WrittenValue> {
-        let mut written = Vec::new();
-        for (entity, record) in self.records_in(shard) {
+        let records = self.records_in(shard);
+        let count = records.iter().map(|(_, record)| record.visible.len() + record.hidden.len()).sum();
+        let mut written = Vec::with_capacity(count);
+        for (entity, record) in records {
             written.extend(record.visible.iter().chain(&record.hidden).map(|cell| self.written_value(&entity, cell)));
         }
         written

@@ -193,7 +193,7 @@ impl Snapshot {
 
 /// Returns changes that write exactly these values, each by its author, at its time and with the id of its operation.
 pub(super) fn changes_of(mut values: Vec<WrittenValue>) -> Vec<Parsed> {
-    values.sort_by_cached_key(|value| (value.id.actor, value.id.counter));
+    values.sort_by_cached_key(|value| (u128::from_be_bytes(value.id.actor.0), value.id.counter));
     let mut changes: Vec<Parsed> = Vec::new();
     let mut bytes = 0;
     for WrittenValue { op, id, time } in values {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_db::{EncodedSnapshot, ShardId};
+use collective_db::{EncodedSnapshot, PUTS_MAX, ShardId};
 use collective_protocols::record::Record;
 use collective_types::time::Instant;
 
@@ -23,24 +23,29 @@ pub(super) struct Compaction {
     stored_at: BTreeMap<ShardId, Instant>,
     /// Whether the daemon is encoding a snapshot. It gets one at a time, which bounds the memory.
     is_encoding: bool,
+    /// The document that a large write has reached last, and when it did.
+    filling: Option<(ShardId, Instant)>,
 }
 
 impl Default for Compaction {
     fn default() -> Self {
-        Self { written: ShardId::all().collect(), stored_at: BTreeMap::new(), is_encoding: false }
+        Self { written: ShardId::all().collect(), stored_at: BTreeMap::new(), is_encoding: false, filling: None }
     }
 }
 
 impl Compaction {
-    pub(super) fn on_written(&mut self, shard: ShardId) {
+    pub(super) fn on_written(&mut self, shard: ShardId, values: usize, now: Instant) {
         self.written.insert(shard);
+        if values > PUTS_MAX / 2 && self.filling.is_none_or(|(filling, _)| filling != shard) {
+            self.filling = Some((shard, now));
+        }
     }
 }
 
 impl Data {
     /// Drops old changes, and begins the next snapshot that is due.
     pub(crate) fn compact(&mut self, cx: &mut Context) {
-        let Compaction { written, stored_at, is_encoding } = &mut self.compaction;
+        let Compaction { written, stored_at, is_encoding, filling } = &mut self.compaction;
         if *is_encoding {
             return;
         }
@@ -55,7 +60,10 @@ impl Data {
         written.retain(|shard| self.documents.is_snapshot_due(*shard));
         // A new snapshot drops the changes of the previous one, so it waits for them to age unless the log is full.
         let is_due = |shard: &ShardId| !stored_at.contains_key(shard) || self.documents.is_log_full(*shard);
-        let Some(shard) = written.iter().copied().find(is_due) else { return };
+        // A large write fills one document after the other, and each needs only one snapshot, at its end.
+        let busy =
+            filling.filter(|(_, since)| cx.now.boot.since(*since) < cx.roster.timing.lease()).map(|(shard, _)| shard);
+        let Some(shard) = written.iter().copied().filter(|shard| Some(*shard) != busy).find(is_due) else { return };
         if cx.out.disk_trouble.is_none() {
             *is_encoding = true;
             cx.out.push(Effect::EncodeSnapshot(Box::new(self.documents.begin_snapshot(shard))));

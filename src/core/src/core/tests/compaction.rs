@@ -36,3 +36,19 @@ fn changes_are_compacted_although_a_member_is_away() {
     let n1 = Entity::Node(NodeName::new("n1").expect("a name"));
     assert_eq!(lone.core.view().documents().get(&n1, "custom.a"), Some("39"));
 }
+
+#[test]
+fn a_large_write_postpones_the_snapshot_of_its_document_for_a_limited_time() {
+    let mut lone = Lone::start_migrated();
+    lone.define("n1");
+    lone.finish_saves();
+    let assignments: Vec<_> = (0..900).map(|number| format!("custom.a{number}=a value of some length")).collect();
+    let request =
+        serde_json::json!({"request": "set-attributes", "target": {"nodes": "n1"}, "assignments": assignments});
+    lone.request(serde_json::from_value(request).expect("a request"));
+    lone.finish_saves();
+    let shard = Entity::Node(NodeName::new("n1").expect("a name")).shard();
+    assert!(lone.core.view().documents().is_snapshot_due(shard));
+    write(&mut lone, 0..3);
+    assert!(!lone.core.view().documents().is_snapshot_due(shard));
+}
