@@ -97,9 +97,11 @@ impl Parsed {
         self.ops.chunk_by(|one, next| one.entity == next.entity).all(|ops| ops[0].entity.shard() == shard)
     }
 
-    /// Returns whether this change, which has these bytes, is far from all limits.
+    /// Returns whether this change, which has these bytes, is certainly within all limits.
     pub(super) fn is_small(&self, bytes: &[u8]) -> bool {
-        bytes.len() <= 1 << 10 && self.ops.len() <= 16 && self.ops.iter().all(|op| op.preds.len() <= 16)
+        // Each predecessor may have another actor.
+        let preds: usize = self.ops.iter().map(|op| op.preds.len()).sum();
+        bytes.len() <= CHANGE_BYTES_MAX && self.ops.len() <= OPS_MAX && self.deps.len().max(preds) < DEPS_MAX
     }
 
     /// Returns what follows the operations: the logical time, unless the change is in document format 1.

@@ -178,11 +178,11 @@ impl Entity {
 
     /// Parses a key and checks the attribute.
     pub(super) fn from_key(key: &str) -> Option<(Self, &str)> {
-        let (entity, attribute) = key.split_once('\0')?;
+        let (entity, attribute) = split_at_byte(key, 0)?;
         if !is_attribute(attribute) {
             return None;
         }
-        let entity = match entity.split_once('/') {
+        let entity = match split_at_byte(entity, b'/') {
             None => Self::Node(NodeName::new(entity).ok()?),
             Some(("g", group)) => Self::Group(GroupName::new(group).ok()?),
             Some(("s", "")) => Self::Settings,
@@ -190,6 +190,12 @@ impl Entity {
         };
         Some((entity, attribute))
     }
+}
+
+/// Like `split_once`, whose search costs more to set up than a short key takes to scan.
+fn split_at_byte(text: &str, separator: u8) -> Option<(&str, &str)> {
+    let position = text.bytes().position(|byte| byte == separator)?;
+    Some((&text[..position], &text[position + 1..]))
 }
 
 /// Returns whether a text is a valid attribute name in a document: an [`AttributeName`], or `!` and printable ASCII for

@@ -157,7 +157,7 @@ impl Values {
         time: Timestamp,
         mut report: impl FnMut(Touched),
     ) -> Vec<Replaced> {
-        let new = op.value.clone().map(|value| Cell {
+        let mut new = op.value.clone().map(|value| Cell {
             attribute: self.intern_attribute(&op.attribute),
             value,
             time: time.logical,
@@ -170,6 +170,12 @@ impl Values {
         bytes.resize(SHARDS, 0);
         let write = |record: &mut Record| {
             let shard = *record.shard.get_or_insert_with(|| op.entity.shard());
+            // The values of a new node arrive in order, and need no search.
+            if let Some(cell) = new.take_if(|cell| record.can_append(cell)) {
+                bytes[shard.index()] += value_bytes(&op.entity, &op.attribute, &cell.value);
+                record.show(record.visible.len(), cell);
+                return (SmallVec::new(), true, false);
+            }
             let before = ValueState::new(record, op);
             let replaced = record.write(&op.attribute, new, &op.preds, actors);
             let after = ValueState::new(record, op);

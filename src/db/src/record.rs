@@ -157,20 +157,33 @@ impl Record {
         if versions.last().is_some_and(|cell| self.may_show(cell))
             && let Some(cell) = versions.pop()
         {
-            if self.visible.len() == self.visible.capacity() {
-                // There are many small records, so doubling their capacity would waste a third of the memory.
-                self.visible.reserve_exact(4);
-            }
             let position = self.position(&cell.attribute);
             debug_assert!(position.is_err(), "an attribute must have at most one visible version");
             let (Ok(at) | Err(at)) = position;
-            self.visible.insert(at, cell);
+            self.show(at, cell);
         }
         if let Some(first) = versions.first() {
             let at = self.hidden_range(&first.attribute).start;
             self.hidden.reserve_exact(versions.len());
             self.hidden.splice(at..at, versions);
         }
+    }
+
+    /// Returns whether a version would be the only one of its attribute, visible, and last in order.
+    pub(super) fn can_append(&self, cell: &Cell) -> bool {
+        self.hidden.is_empty()
+            && self.visible.last().is_some_and(|last| last.attribute < cell.attribute)
+            && &*cell.attribute != PRESENT
+            && self.may_show(cell)
+    }
+
+    /// Inserts a visible version at its position.
+    pub(super) fn show(&mut self, position: usize, cell: Cell) {
+        if self.visible.len() == self.visible.capacity() {
+            // There are many small records, so doubling their capacity would waste a third of the memory.
+            self.visible.reserve_exact(4);
+        }
+        self.visible.insert(position, cell);
     }
 
     fn may_show(&self, cell: &Cell) -> bool {

@@ -292,7 +292,8 @@ impl Shard {
             }
         }
         let mut keys: Vec<_> = parsed.ops.iter().map(|op| (&op.entity, &*op.attribute)).collect();
-        keys.sort_unstable();
+        // The keys are nearly in order, which only the stable sort exploits.
+        keys.sort();
         if keys.windows(2).any(|pair| pair[0] == pair[1]) {
             return Err("writes a value twice");
         }

@@ -51,8 +51,8 @@ fn is_node(text: &str) -> bool {
 fn is_attribute(text: &str) -> bool {
     text.len() <= ATTRIBUTE_NAME_BYTES_MAX
         && text.starts_with(|first: char| first.is_ascii_alphabetic())
-        && text.split('.').all(|word| {
-            !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'))
+        && text.as_bytes().split(|byte| *byte == b'.').all(|word| {
+            !word.is_empty() && word.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-'))
         })
 }
 
