@@ -359,7 +359,8 @@ impl InventoryBuilder {
         place: &dyn Display,
     ) {
         let (known, name) = (self.name(name), name.trim());
-        let mut value = value.replace("\r\n", "\n").replace('\r', "\n");
+        let mut value =
+            if value.contains('\r') { value.replace("\r\n", "\n").replace('\r', "\n") } else { value.to_owned() };
         let mut target = attribute.or(known.custom.as_deref()).unwrap_or_default();
         let is_address = schema::definition(target).is_some_and(|found| found.values == Values::Address);
         let check = if self.reading.is_restore() { schema::check_restored } else { schema::check_value };

@@ -57,14 +57,18 @@ pub(super) fn is_meaningful(value: &str) -> bool {
 
 /// Returns whether a text is or contains a secret: a key, a hash, a URL with a password, `password=...`.
 pub(super) fn is_secret_value(value: &str) -> bool {
-    if MARKS.iter().any(|mark| value.starts_with(mark)) || value.contains("$ANSIBLE_VAULT;") {
-        return true;
-    }
-    if value.contains("-----BEGIN") && value.contains("PRIVATE KEY") {
+    if MARKS.iter().any(|mark| value.starts_with(mark)) {
         return true;
     }
     // A JSON Web Token has three parts, the first of which is an object.
     if value.starts_with("eyJ") && value.matches('.').count() == 2 && !value.contains(' ') {
+        return true;
+    }
+    // Most values are single words, and all other forms of secrets contain a separator.
+    if value.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_')) {
+        return false;
+    }
+    if value.contains("$ANSIBLE_VAULT;") || value.contains("-----BEGIN") && value.contains("PRIVATE KEY") {
         return true;
     }
     // A cell may have JSON as its text.

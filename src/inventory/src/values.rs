@@ -230,7 +230,12 @@ pub fn is_date(text: &str) -> bool {
     let kind = |part: &str| match part.parse::<u16>() {
         Ok(1900..=2099) => 'y',
         Ok(_) if part.len() <= 2 => 'n',
-        _ if MONTHS.split(' ').any(|month| month == part) => 'm',
+        _ if part.len() == 3
+            && part.starts_with(char::is_uppercase)
+            && MONTHS.split(' ').any(|month| month == part) =>
+        {
+            'm'
+        }
         _ => '?',
     };
     let parts = text.split(['-', '/', '.', ' ']).filter(|part| !part.is_empty());

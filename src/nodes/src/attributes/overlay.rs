@@ -39,13 +39,17 @@ impl<'a, S: Source> Changed<'a, S> {
         let mut changed = Self { source, nodes: BTreeMap::new(), groups: BTreeMap::new() };
         // Most owners have as many changes as the one before, and then need no spare capacity.
         let mut last_length = 0;
-        for (owner, attribute, value) in changes {
+        let mut changes = changes.peekable();
+        while let Some((owner, attribute, value)) = changes.next() {
             let new = || Written(Vec::with_capacity(last_length));
-            let written = match owner {
+            let written = match owner.clone() {
                 Owner::Node(node) => changed.nodes.entry(node).or_insert_with(new),
                 Owner::Group(group) => changed.groups.entry(group).or_insert_with(new),
             };
             written.insert(attribute, value);
+            while let Some((_, attribute, value)) = changes.next_if(|(next, ..)| *next == owner) {
+                written.insert(attribute, value);
+            }
             last_length = written.0.len();
         }
         changed

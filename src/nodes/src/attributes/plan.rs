@@ -447,12 +447,7 @@ impl<'a, S: Source> Draft<'a, S> {
                 name
             }
         };
-        if !self.changed.contains_key(entity) {
-            self.changed.insert(entity.clone(), BTreeMap::new());
-        }
-        if let Some(attributes) = self.changed.get_mut(entity) {
-            attributes.insert(name, value);
-        }
+        self.changed.entry(entity.clone()).or_default().insert(name, value);
     }
 
     fn put_groups(&mut self, entity: &Owner, groups: &[GroupName]) {

@@ -8,10 +8,10 @@ mod prune;
 mod renames;
 pub(crate) mod summary;
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -193,6 +193,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     // If it cannot be read, the daemon refuses it, too, and says why.
     let (mut told, mut gone, mut renames) = (Vec::new(), Vec::new(), Vec::new());
     let mut has_invalid_entries = false;
+    let mut nodes = BTreeSet::new();
     if let Ok((inventory, kinds)) = read_classified(&import, &Allowance::default()) {
         told = show(cx, args, &file, &inventory, &kinds)?;
         has_invalid_entries = kinds.has_invalid_entries;
@@ -215,19 +216,20 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         renames = renames::plan(cx, args, &inventory, &missing.nodes)?;
         missing.nodes.retain(|node| renames.iter().all(|rename| rename.from != *node));
         gone = prune::plan(cx, args, &inventory, missing)?;
+        nodes = inventory.nodes.into_keys().collect();
     }
     if !args.dry_run {
         renames::apply(cx, &renames)?;
     } else if let ImportFormat::As(reading) = &mut import.format {
         reading.stored_names = renames.iter().map(|rename| (rename.to.clone(), rename.from.clone())).collect();
     }
-    let request = Arc::new(Request::Import(import));
+    let request = Request::Import(import);
     if !args.yes {
         confirm_warnings(cx, &request, IMPORT_TIMEOUT)?;
     }
     let is_shown = !cx.quiet && matches!(cx.format, Format::Table | Format::Wide);
     let progress =
-        is_shown.then(|| Progress::start(cx.destination.clone(), Arc::clone(&request), file.display().to_string()));
+        is_shown.then(|| Progress::start(cx.destination.clone(), nodes, args.dry_run, file.display().to_string()));
     let answer = cx.request(&request, BULK_TIMEOUT).map_err(|failure| with_skip_hint(cx, failure));
     drop(progress);
     let mut done = Done::try_from(answer?)?;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use collective_api::{Import, Request, Response};
+use collective_api::{Request, Response};
 use collective_client::Client;
 use collective_types::name::NodeName;
 use tokio::runtime::Runtime;
@@ -29,12 +29,12 @@ struct Line {
 }
 
 impl Progress {
-    /// Starts to print the progress of the import in a request.
-    pub(super) fn start(daemon: Destination, request: Arc<Request>, file: String) -> Self {
+    /// Starts to print the progress of an import of these nodes.
+    pub(super) fn start(daemon: Destination, nodes: BTreeSet<NodeName>, is_dry: bool, file: String) -> Self {
         let line = Arc::new(Mutex::new(Line::default()));
         let shown = Arc::clone(&line);
-        // The thread is not joined: it may still be reading a large inventory when the import is done.
-        thread::spawn(move || show(&shown, &daemon, &request, &file));
+        // The thread is not joined: it may still be waiting for the daemon when the import is done.
+        thread::spawn(move || show(&shown, &daemon, &nodes, is_dry, &file));
         Self(line)
     }
 }
@@ -49,8 +49,7 @@ impl Drop for Progress {
     }
 }
 
-fn show(line: &Mutex<Line>, daemon: &Destination, request: &Request, file: &str) {
-    let Request::Import(import) = request else { return };
+fn show(line: &Mutex<Line>, daemon: &Destination, nodes: &BTreeSet<NodeName>, is_dry: bool, file: &str) {
     let is_terminal = std::io::stderr().is_terminal();
     let begun = Instant::now();
     // Prints the progress, and returns whether the import is still running.
@@ -66,11 +65,11 @@ fn show(line: &Mutex<Line>, daemon: &Destination, request: &Request, file: &str)
     };
     let pause = if is_terminal { RENEWED } else { REPEATED };
     thread::sleep(pause);
-    // Most imports have ended by now. The counter has to read the file first, which takes a moment.
+    // Most imports have ended by now. The counter has to list all nodes first, which takes a moment.
     if !print("importing") {
         return;
     }
-    let mut counter = Counter::new(daemon, import);
+    let mut counter = Counter::new(daemon, nodes, is_dry);
     while print(&counter.as_mut().map_or_else(|| "importing".to_owned(), Counter::state)) {
         thread::sleep(pause);
     }
@@ -89,10 +88,12 @@ struct Counter {
 }
 
 impl Counter {
-    /// Creates a counter; none if the file is not an inventory or the daemon does not answer. The import reports such
+    /// Creates a counter; none if the file has no readable nodes or the daemon does not answer. The import reports such
     /// errors.
-    fn new(daemon: &Destination, import: &Import) -> Option<Self> {
-        let wanted: BTreeSet<NodeName> = collective_inventory::read(import).ok()?.nodes.into_keys().collect();
+    fn new(daemon: &Destination, wanted: &BTreeSet<NodeName>, is_dry: bool) -> Option<Self> {
+        if wanted.is_empty() {
+            return None;
+        }
         let runtime = runtime().ok()?;
         let mut client = runtime.block_on(daemon.connect()).ok()?;
         let request = Request::ListNodes { nodes: None, stale: true };
@@ -100,7 +101,7 @@ impl Counter {
             return None;
         };
         let known = found.nodes.iter().filter(|node| wanted.contains(*node)).count();
-        Some(Self { runtime, client, is_dry: import.dry_run, all: wanted.len(), known, nodes: found.nodes.len() })
+        Some(Self { runtime, client, is_dry, all: wanted.len(), known, nodes: found.nodes.len() })
     }
 
     /// Returns a description of the progress.
@@ -125,7 +126,7 @@ impl Counter {
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use collective_api::{ImportFormat, Nodes, Refusal, Status};
+    use collective_api::{Nodes, Refusal, Status};
     use snapbox::{assert_data_eq, str};
 
     use super::*;
@@ -147,16 +148,15 @@ mod tests {
             _ => Refusal::new(collective_api::ErrorCode::Internal, "not expected", "").into(),
         });
         let destination = Destination { socket: daemon.socket(), remote: None, option: None };
-        let import = |dry_run| Import { format: ImportFormat::Csv, document: "node\nn1\nn2\nn3\n".to_owned(), dry_run };
+        let wanted = BTreeSet::from(["n1", "n2", "n3"].map(node));
 
-        let mut counter = Counter::new(&destination, &import(false)).expect("an inventory");
+        let mut counter = Counter::new(&destination, &wanted, false).expect("an inventory");
 
         assert_data_eq!(counter.state(), str!["imported 1 of 3 nodes"]);
         assert_data_eq!(counter.state(), str!["imported 2 of 3 nodes"]);
         assert_data_eq!(counter.state(), str!["imported all 3 nodes; storing their attributes"]);
-        let mut dry = Counter::new(&destination, &import(true)).expect("an inventory");
+        let mut dry = Counter::new(&destination, &wanted, true).expect("an inventory");
         assert_eq!(dry.state(), "comparing 3 nodes");
-        let torn = Import { document: "{".to_owned(), ..import(false) };
-        assert!(Counter::new(&destination, &torn).is_none());
+        assert!(Counter::new(&destination, &BTreeSet::new(), false).is_none());
     }
 }
