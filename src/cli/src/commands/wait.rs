@@ -22,6 +22,10 @@ const REPORT_AFTER: Duration = Duration::from_secs(3);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The shortest timeout of the first request for convergence.
 const CONVERGE_MIN: Duration = Duration::from_secs(1);
+/// Up to this many nodes, their managers are listed in each poll.
+const QUICK_LIST_NODES: usize = 20_000;
+/// After how long without progress those of more nodes are listed.
+const STALLED_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 #[command(group(clap::ArgGroup::new("condition").required(true).multiple(true)))]
@@ -53,12 +57,13 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &WaitArgs) -> Result<u8, Failu
     let mut is_reported = false;
     // Data that was exchanged once needs no further check: the condition is about what was there.
     let mut is_exchanged = !args.converged;
+    let mut progress = FailoverProgress::default();
     loop {
         let left = limit.saturating_sub(start.elapsed());
         // The last request has a minimum timeout, so that even a short limit allows one response.
         cx.timeout = Some(left.clamp(WAIT_INTERVAL, ANSWER_TIMEOUT));
         let polled_at = Instant::now();
-        let found = poll(cx, args);
+        let found = poll(cx, args, &mut progress);
         // The managers of a hundred thousand nodes take a while, and the daemon has other work, too.
         let interval = WAIT_INTERVAL.max(polled_at.elapsed());
         let missing = match found {
@@ -106,10 +111,37 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &WaitArgs) -> Result<u8, Failu
     }
 }
 
+/// Follows a large failover by the number of managed nodes. Listing their managers would slow it down.
+#[derive(Default)]
+struct FailoverProgress {
+    managed: usize,
+    changed_at: Option<Instant>,
+}
+
+impl FailoverProgress {
+    /// Returns whether nodes of a large collective lack a manager, and their number has changed recently. Once it stays
+    /// the same, only the list shows whether any member could manage the rest.
+    fn is_busy(&mut self, status: &Status, now: Instant) -> bool {
+        if std::mem::replace(&mut self.managed, status.managed) != status.managed {
+            self.changed_at = Some(now);
+        }
+        status.data.nodes > QUICK_LIST_NODES
+            && status.managed < status.data.nodes
+            && self.changed_at.is_some_and(|at| now.duration_since(at) < STALLED_AFTER)
+    }
+}
+
 /// Reads the state. Returns it with the condition that does not hold yet, if any.
-fn poll(cx: &mut Context<'_, '_>, args: &WaitArgs) -> Result<(Box<Status>, Option<String>), Failure> {
+fn poll(
+    cx: &mut Context<'_, '_>,
+    args: &WaitArgs,
+    progress: &mut FailoverProgress,
+) -> Result<(Box<Status>, Option<String>), Failure> {
     let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
     let mut missing = missing(args, &status);
+    if missing.is_none() && args.managed == Some(None) && progress.is_busy(&status, Instant::now()) {
+        missing = Some(format!("{} of {} have an active manager", status.managed, count(status.data.nodes, "node")));
+    }
     if let Some(nodes) = &args.managed
         && missing.is_none()
     {
@@ -216,4 +248,27 @@ fn unsettled(managers: &Managers) -> Option<String> {
         None => format!("{to} has not taken over {} yet", first.node),
     };
     Some(if more == 0 { what } else { format!("{what}; {} pending", count(more + 1, "node")) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn managers_are_listed_once_a_large_failover_stalls_or_ends() {
+        let mut progress = FailoverProgress::default();
+        let start = Instant::now();
+        for (nodes, managed, second, is_busy) in [
+            (90_000, 60_000, 0, true),
+            (90_000, 70_000, 2, true),
+            (90_000, 70_000, 4, false),
+            (90_000, 90_000, 5, false),
+            (90, 60, 6, false),
+        ] {
+            let mut status = Status::default();
+            status.data.nodes = nodes;
+            status.managed = managed;
+            assert_eq!(progress.is_busy(&status, start + Duration::from_secs(second)), is_busy, "at {second} s");
+        }
+    }
 }
