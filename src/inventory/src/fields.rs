@@ -1,5 +1,7 @@
 //! Maps the name of a column, key or variable, in any common spelling (`IPMI IPADDR`, `bmcAddress`), to an attribute.
 
+use std::sync::LazyLock;
+
 use collective_nodes::attributes::GROUPS;
 use collective_nodes::schema::{self, CONTROLLER};
 use deunicode::deunicode;
@@ -167,17 +169,24 @@ fn find(name: &str) -> Option<(&'static str, usize)> {
     without(&[]).or_else(in_form).or_else(of_part)
 }
 
+/// Each word with each of its spellings, the longest spellings first.
+static SPELLINGS: LazyLock<Vec<(&str, &str)>> = LazyLock::new(|| {
+    let mut all = Vec::new();
+    for (word, spellings) in WORDS {
+        all.extend(spellings.split(' ').map(|text| (*word, text)));
+    }
+    all.sort_by_key(|(_, text)| std::cmp::Reverse(text.len()));
+    all
+});
+
 /// Splits letters into known words, the longest ones first. Returns false if that is not possible.
 fn split(letters: &str, words: &mut Vec<&'static str>) -> bool {
     if letters.is_empty() {
         return !words.is_empty();
     }
-    let spellings = WORDS.iter().flat_map(|(word, spellings)| spellings.split(' ').map(move |text| (*word, text)));
     // A single letter is a word only by itself.
     let fits = |text: &str| letters.starts_with(text) && (text.len() > 1 || letters.len() == 1);
-    let mut found: Vec<_> = spellings.filter(|(_, text)| fits(text)).collect();
-    found.sort_by_key(|(_, text)| std::cmp::Reverse(text.len()));
-    found.into_iter().any(|(word, text)| {
+    SPELLINGS.iter().filter(|(_, text)| fits(text)).any(|(word, text)| {
         words.push(word);
         let is_split = split(&letters[text.len()..], words);
         if !is_split {
