@@ -99,3 +99,28 @@ fn a_single_member_has_nothing_to_rebalance() {
     let members = vec![MemberLoad { member, manages: 2, then: 2 }];
     assert_eq!(plan, Balance { members, dry_run: true, ..Balance::default() });
 }
+
+#[test]
+fn a_node_that_a_command_waits_for_is_claimed_before_the_others() {
+    let mut lone = Lone::start_migrated();
+    let request = r#"{"request":"define-groups","groups":"rack","assignments":["collective.managercandidates=mgt9"]}"#;
+    lone.request(serde_json::from_str(request).expect("a request"));
+    lone.finish_saves();
+    lone.request(Request::DefineNodes { nodes: "n[1-3000]".into(), assignments: vec!["groups=rack".into()] });
+    lone.finish_saves();
+    let request = r#"{"request":"set-attributes","target":{"group":"rack"},"yes":true,
+        "assignments":["collective.managercandidates=mgt1"]}"#;
+    lone.request(serde_json::from_str(request).expect("a request"));
+    let [awaited, other] = ["n3000", "n2999"].map(|name| NodeName::new(name).expect("a name"));
+    for _ in 0..20 {
+        lone.core.ownership.claim_first(vec![awaited.clone()]);
+        if !lone.finish_save() {
+            lone.wake_after(Duration::from_millis(1));
+        }
+        if lone.core.ownership.is_acting(&awaited) {
+            break;
+        }
+    }
+    assert!(lone.core.ownership.is_acting(&awaited));
+    assert!(!lone.core.ownership.is_acting(&other));
+}
