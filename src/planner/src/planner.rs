@@ -25,6 +25,7 @@ use collective_types::roster::Roster;
 use collective_types::safeguards::UNDO_PRECONDITION;
 use collective_types::time::WallTime;
 
+use crate::actions::spellings::needs_rewrite;
 use crate::attributes::address_cache::AddressCache;
 use crate::attributes::sealer::Sealer;
 use crate::jobs::plans::{OtherMembers, is_job_request};
@@ -190,8 +191,9 @@ impl Planner {
                 return self.write_first(announcements, request);
             }
         }
-        // Values that are set already are written again only to outrank an unconfirmed write that is not here.
-        if !self.expects_late_writes {
+        // Values that are set already are written again only to outrank an unconfirmed write that is not here, or
+        // another spelling.
+        if !self.expects_late_writes && !needs_rewrite(&self.values, &plan.unchanged) {
             plan.unchanged.clear();
         }
         if awaits_sites && self.would_change(&plan) {
@@ -268,7 +270,7 @@ impl Planner {
         let mut plan = self.plan(request)?;
         check_capacity(&self.values, &plan.puts)?;
         // If any value changes, all are written: a concurrent command must win or lose for all of them.
-        if plan.puts.is_empty() && !self.expects_late_writes {
+        if plan.puts.is_empty() && !self.expects_late_writes && !needs_rewrite(&self.values, &plan.unchanged) {
             plan.unchanged.clear();
         }
         self.prepare(plan)

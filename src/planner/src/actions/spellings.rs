@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use collective_db::{Entity, Values};
-use collective_nodes::attributes::{Origin, Shown, groups_of};
+use collective_db::{Entity, Put, Values};
+use collective_nodes::attributes::{Origin, Shown, Source as _, groups_of};
 use collective_nodes::schema::{BIOS, FIRMWARE};
 use collective_types::name::NodeName;
 
@@ -31,5 +31,23 @@ pub(crate) fn remove_overridden(values: &Values, node: &NodeName, attributes: &m
         for (_, name) in ranked.iter().filter(|(rank, _)| *rank != ranked[0].0) {
             attributes.remove(name);
         }
+    }
+}
+
+/// Returns whether one of these unchanged values has to be written all the same, to override another spelling.
+pub(crate) fn needs_rewrite(values: &Values, unchanged: &[Put]) -> bool {
+    unchanged.iter().any(|put| put.value.is_some() && has_later_spelling(values, &put.entity, &put.attribute))
+}
+
+fn has_later_spelling(values: &Values, entity: &Entity, name: &str) -> bool {
+    if !name.starts_with(BIOS) && !name.starts_with(FIRMWARE) {
+        return false;
+    }
+    let written = values.written_at(entity, name);
+    let is_later = |other: &str| other.eq_ignore_ascii_case(name) && values.written_at(entity, other) > written;
+    match entity {
+        Entity::Node(node) => values.node_attributes(node).any(|(other, _)| is_later(other)),
+        Entity::Group(group) => values.group_attributes(group).any(|(other, _)| is_later(other)),
+        _ => false,
     }
 }
