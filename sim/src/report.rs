@@ -276,6 +276,11 @@ pub(crate) fn verdict(run: &Run) -> Vec<Finding> {
         let text = format!("The fault `{}` at {} was not played: {why}.", fault.what(), in_seconds(fault.at / MS));
         findings.push(Finding::new(Label::Note, text));
     }
+    if run.late_polls > 0 {
+        let polls = count(run.late_polls, "poll");
+        let text = format!("Members answered {polls} late. A busy host can cause outages and failed steps.");
+        findings.push(Finding::new(Label::Note, text));
+    }
     if let Some(why) = run.no_recovery {
         findings.push(Finding::new(Label::Note, format!("The collective does not recover fully, because {why}.")));
     } else if run.played.is_none() && violations.is_empty() && run.expected.is_empty() {

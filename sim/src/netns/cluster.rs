@@ -12,7 +12,7 @@ use super::How;
 use super::lab::Cuts;
 use super::machine::Machine;
 use super::switch::Switch;
-use crate::fault::MS;
+use crate::fault::{MS, standstill};
 use crate::host::Death;
 use crate::member::name;
 use crate::runner::View as _;
@@ -303,6 +303,10 @@ impl State {
     /// A claim under one token is held without interruption. So a member that reports the same token twice held the
     /// claim from the first answer to the second request. The trace contains only that interval.
     pub(super) fn on_acting(&mut self, at: usize, answer: Answer<BTreeMap<NodeName, String>>) {
+        // A fault that pauses the member explains a late answer. Otherwise the host is overloaded.
+        if self.begun.is_some() && answer.answered >= answer.asked + PROMPT && standstill(&self.faults, at) == 0 {
+            self.late_polls += 1;
+        }
         let last = self.hosts[at].acting.take();
         *self.coverage.entry("act").or_default() += answer.said.len() as u64;
         if let Some(last) = last {
@@ -416,6 +420,18 @@ mod tests {
         state.held[2].pauses = 0;
         state.hosts[1].began = state.time();
         assert_eq!(granted(&mut state), pairs(&[(0, 2), (1, 0), (1, 2), (2, 0)]));
+    }
+
+    #[test]
+    fn the_verdict_mentions_late_polls() {
+        let cluster = cluster();
+        let mut state = cluster.lock();
+        state.begun = Some(0);
+        for (answered, is_late) in [(PROMPT - 1, false), (PROMPT, true)] {
+            state.on_acting(0, Answer { asked: 0, answered, said: BTreeMap::new() });
+            let verdict = crate::report::verdict(&state.run);
+            assert_eq!(verdict.iter().any(|finding| finding.text.contains("1 poll")), is_late);
+        }
     }
 
     #[test]

@@ -96,6 +96,8 @@ pub(crate) struct Run {
     pub(crate) faults_begun: usize,
     /// Why some of them had no effect, by their position in `faults`.
     pub(crate) refused_faults: BTreeMap<usize, String>,
+    /// How many answers of running members were too late to be used, at level `netns`.
+    pub(crate) late_polls: usize,
     /// The voters when the latest permanent fault began.
     pub(super) voters_before_loss: Vec<usize>,
     /// When the workload, the faults and the steps had all ended.
