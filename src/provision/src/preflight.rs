@@ -7,7 +7,7 @@ use collective_api::revision::Revision;
 use collective_api::text::shortened;
 use collective_api::{ErrorCode, IMAGE_FILE, JobDeployment, OVERLAY_FILE, OsProfile, Refusal, Request, call};
 use collective_boot::overlay::Overlay;
-use collective_image::FullRecord;
+use collective_image::{Architecture, FullRecord};
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::noderange::fold;
 use collective_types::name::NodeName;
@@ -18,7 +18,8 @@ use crate::fit::{Findings, image_obstacles, load_record, print_warnings};
 use crate::layers::{self, Layers};
 use crate::preview::{Preview, check_overlay, check_templates, nodes_of_image, nodes_of_overlay, stored_profile};
 use crate::readiness::{
-    require_architecture, require_disk_names, require_encryption, require_image, warn_about_settings,
+    nodes_of_another_architecture, require_architecture, require_disk_names, require_encryption, require_image,
+    warn_about_settings,
 };
 use crate::templates::node::check_syntax;
 use crate::{Session, bootable};
@@ -221,5 +222,23 @@ pub fn check_image(
         return Err(Refusal::new(ErrorCode::BadData, message, "correct the image, or import it under another name"));
     }
     let nodes = session.call(call::ProfileSettings { profile: None, version: None, nodes: Some(nodes) })?.nodes;
+    let Some(architecture) = record.architecture else { return Ok(()) };
+    let others = nodes_of_another_architecture(session, &nodes, architecture)?;
+    if others.is_empty() {
+        return Ok(());
+    }
+    // These nodes cannot boot the image in any case, and must not keep its new version from the others.
+    if others.len() < nodes.len() && stored_architecture(session, name)? == Some(architecture) {
+        let others = shortened(&fold(others));
+        session.note(&format!("! {others} cannot boot it: the image is for {architecture}; check id.architecture"));
+        return Ok(());
+    }
     require_architecture(session, &nodes, record, "nothing was changed")
+}
+
+/// Returns the architecture of the newest stored version of an image, if that is known.
+fn stored_architecture(session: &mut dyn Session, name: &str) -> Result<Option<Architecture>, Refusal> {
+    let stored = session.call(call::Profiles)?.profiles.into_iter().find(|profile| profile.name == name);
+    let Some(stored) = stored else { return Ok(None) };
+    Ok(load_record(session, &stored)?.and_then(|record| record.architecture))
 }

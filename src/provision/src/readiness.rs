@@ -160,17 +160,7 @@ pub fn require_architecture(
     consequence: &str,
 ) -> Result<(), Refusal> {
     let Some(of_image) = record.architecture else { return Ok(()) };
-    let heard = heard_with_another(session, of_image)?;
-    let mut others = Vec::new();
-    for node in nodes {
-        let is_other = match architecture_of(&node.settings.attributes) {
-            Some(own) => own != of_image,
-            None => heard.contains(node.node.as_str()),
-        };
-        if is_other {
-            others.push(node.node.as_str());
-        }
-    }
+    let others = nodes_of_another_architecture(session, nodes, of_image)?;
     if others.is_empty() {
         return Ok(());
     }
@@ -181,6 +171,20 @@ pub fn require_architecture(
         message,
         "give them an image of their own: collective os import NAME SOURCE --arch ARCH",
     ))
+}
+
+/// Returns the names of those nodes that are known to have another architecture than this one.
+pub(crate) fn nodes_of_another_architecture<'a>(
+    session: &mut dyn Session,
+    nodes: &'a [NodeSettings],
+    architecture: Architecture,
+) -> Result<Vec<&'a str>, Refusal> {
+    let heard = heard_with_another(session, architecture)?;
+    let is_other = |node: &&NodeSettings| match architecture_of(&node.settings.attributes) {
+        Some(own) => own != architecture,
+        None => heard.contains(node.node.as_str()),
+    };
+    Ok(nodes.iter().filter(is_other).map(|node| node.node.as_str()).collect())
 }
 
 /// Returns the architecture that the attributes of a node name.

@@ -54,6 +54,11 @@ fn an_image_reaches_no_node_that_cannot_run_it() {
     assert!(refuses(member, "deploy n[2-3] compute", 65).contains("not the architecture of n3"));
     ok(member, "attrib n3 deployment.profile=compute");
     assert!(rack.import("compute").refused(65).contains("not the architecture of n3"));
+    // One wrong attribute does not keep a new version from the other nodes.
+    ok(member, "attrib n2 deployment.profile=compute");
+    let imported = rack.import("compute");
+    assert!(imported.code == 0 && imported.stderr.contains("n3 cannot boot it"), "{imported:?}");
+    ok(member, "attrib n2 deployment.profile=");
     ok(member, "attrib n3 id.architecture=x86_64");
 
     fs::remove_file(root.join("usr/sbin/mkfs.vfat")).expect("our directory");
