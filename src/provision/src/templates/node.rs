@@ -87,8 +87,8 @@ pub fn render_here(templates: &Texts, input: &TemplateInput) -> Result<Texts, St
         let engine = Engine::new(owned.clone())?;
         let mut texts = Texts::new();
         let mut omitted = BTreeSet::new();
-        for name in owned.into_keys() {
-            let text = omissions::fill(&engine, &name, &input, &variables, &mut omitted)?;
+        for (name, source) in owned {
+            let text = omissions::fill(&engine, &name, &source, &input, &variables, &mut omitted)?;
             texts.insert(name, String::from_utf8_lossy(&text).into_owned());
         }
         if !omitted.is_empty() {
@@ -116,9 +116,9 @@ pub fn check_all(templates: Texts, inputs: Vec<TemplateInput>) -> Result<Checked
         let Checked { mut errors, mut omitted } = Checked::default();
         for input in inputs {
             let variables = variables(&input);
-            let error = templates
-                .keys()
-                .find_map(|name| omissions::fill(&engine, name, &input, &variables, &mut omitted).err());
+            let error = templates.iter().find_map(|(name, source)| {
+                omissions::fill(&engine, name, source, &input, &variables, &mut omitted).err()
+            });
             errors.extend(error.map(|refusal| (input.node, refusal.message)));
         }
         Ok(Checked { errors, omitted })
