@@ -1,0 +1,108 @@
+//! Decides from the stored reports of a node whether its reboot or deployment has succeeded.
+
+use collective_api::{Deployment, DeploymentState, JobSpec, Phase, is_same_system};
+use collective_types::name::NodeName;
+use collective_types::safeguards::JOB_KEEPS_VERSION;
+
+use crate::deployment::evidence::IGNORED_UNITS;
+use crate::deployment::{BootData, BootRecord};
+use crate::jobs::record::{BootMark, Versions};
+use crate::jobs::rollout::outcomes::BootState;
+use crate::jobs::rollout::{Rollout, Task};
+
+/// How much of a hash identifies a boot.
+pub const MARK_CHARS: usize = 16;
+
+/// What a node's reports show.
+#[derive(Debug)]
+pub enum Report {
+    Up,
+    Pending(BootState),
+    Failed(String),
+}
+
+impl BootData<'_> {
+    /// Compares the overlays that a node has booted with those of its job.
+    fn report_of_overlays(self, versions: Option<&Versions>, name: &NodeName) -> Report {
+        let booted = self.last_boot(name).map(|boot| boot.booted_revision());
+        let Some((booted, own)) = booted.zip(versions) else { return Report::Up };
+        let differs = booted.parts().any(|(part, version)| own.parts.get(part).is_some_and(|own| own != version));
+        if JOB_KEEPS_VERSION.forbids(differs) {
+            return Report::Failed(format!("the node runs {booted}, with another overlay than that of the job"));
+        }
+        Report::Up
+    }
+
+    /// Judges a node that has come up in a rollout. It must be no worse than before.
+    pub fn report_of_units(self, rollout: &mut Rollout, task: Task, name: &NodeName) -> Report {
+        let Some(boot) = self.last_boot(name) else { return Report::Up };
+        let mut known = boot.observed().known_units;
+        // The boot before this one may be that of the first attempt.
+        if rollout.facts(task.node).is_retried {
+            known = &known - &rollout.status().broken_units;
+        }
+        let new = Vec::from_iter(&self.failed_units(name, &boot) - &known);
+        if new.is_empty() {
+            return Report::Up;
+        }
+        let message = format!("newly failed units: {} (see deploy --log; {IGNORED_UNITS} accepts them)", new.join(" "));
+        rollout.note_broken_units(new);
+        Report::Failed(message)
+    }
+
+    /// Returns what a node reports of the boot after this one.
+    pub fn report_of_reboot(self, name: &NodeName, old_boot: &BootMark) -> Report {
+        let Some(boot) = self.last_boot(name).filter(|boot| mark_of(boot) != *old_boot) else {
+            return Report::Pending(BootState::Unseen);
+        };
+        match self.deployment(name) {
+            Some(found) if found.state.is_armed() => Report::Pending(BootState::Begun),
+            Some(found) if found.state == DeploymentState::Failed => failure_of(&found),
+            _ if boot.is_untrusted => {
+                Report::Failed("the node got no secrets, because its boot is not trusted".to_owned())
+            }
+            _ => Report::Up,
+        }
+    }
+
+    /// Returns what the node reports of the job's own deployment. Another profile or version is a failure.
+    pub fn report_of_deployment(
+        self,
+        spec: &JobSpec,
+        versions: Option<&Versions>,
+        name: &NodeName,
+        old_boot: Option<&BootMark>,
+    ) -> Report {
+        let Some(found) = self.deployment(name).filter(|found| found.state != DeploymentState::Cancelled) else {
+            return Report::Failed("the deployment was cancelled".to_owned());
+        };
+        if spec.deploy.as_ref().is_some_and(|own| own.profile != found.profile) {
+            return Report::Failed(format!("the deployment was replaced by one of {}", found.profile));
+        }
+        if found.phase() == Phase::Waiting
+            || (old_boot.is_some() && self.last_boot(name).as_ref().map(mark_of).as_ref() == old_boot)
+        {
+            return Report::Pending(BootState::Unseen);
+        }
+        let own_version = versions.and_then(|versions| versions.profile.as_deref());
+        match (found.state, own_version.zip(found.version.as_deref())) {
+            (DeploymentState::Failed, _) => failure_of(&found),
+            (DeploymentState::Done, Some((own, version)))
+                if JOB_KEEPS_VERSION.forbids(!is_same_system(own, version)) =>
+            {
+                Report::Failed(format!("the node runs version {version} instead of {own}"))
+            }
+            (DeploymentState::Done, _) => self.report_of_overlays(versions, name),
+            _ => Report::Pending(BootState::Begun),
+        }
+    }
+}
+
+/// Returns what identifies a reported boot.
+pub fn mark_of(boot: &BootRecord) -> BootMark {
+    BootMark::Report(boot.ticket.chars().take(MARK_CHARS).collect())
+}
+
+fn failure_of(found: &Deployment) -> Report {
+    Report::Failed(format!("the {} failed: {}", if found.diskless { "boot" } else { "installation" }, found.detail))
+}
