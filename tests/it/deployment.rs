@@ -9,6 +9,7 @@ mod interfaces;
 mod overlays;
 mod pool;
 mod readiness;
+mod revisions;
 mod routes;
 mod states;
 mod tickets;

@@ -232,6 +232,7 @@ calls! {
         RecordSync { node: NodeName, revision: String, omitted: String },
         RecordAuthority { node: NodeName, public_key: String },
         AllowPrivateFiles { profile: String, nodes: String },
+        RecordOverlayGroups { profile: String, sha256: String, groups: Vec<GroupName> },
         ReportInstallation { node: NodeName, ticket: TokenText, report: crate::InstallerReport },
         LeaseAddress { hwaddr: [u8; 6], address: std::net::Ipv4Addr, declined: bool },
         RegisterBootNetworks { networks: Vec<String>, pools: Vec<[std::net::Ipv4Addr; 2]> },

@@ -1017,6 +1017,16 @@ pub enum Request {
         /// The public key that it has received.
         public_key: String,
     },
+    /// Records the groups that the templates of an overlay read, so that no tenant joins those of others. `os overlay`
+    /// sends it before it stores the overlay. Needs quorum.
+    RecordOverlayGroups {
+        /// The name of the image or overlay.
+        profile: String,
+        /// The SHA-256 hash of the overlay's file.
+        sha256: String,
+        /// The groups.
+        groups: Vec<GroupName>,
+    },
     /// Arms or disarms the deployment of the next nodes of a job. Needs quorum. Clients cannot send it.
     #[doc(hidden)]
     #[serde(skip)]
@@ -1027,8 +1037,8 @@ pub enum Request {
         job: String,
         /// The profile that it deploys, for the audit log.
         profile: Option<String>,
-        /// Whether to disarm the nodes.
-        disarm: bool,
+        /// What to store on the nodes.
+        write: crate::revision::JobWrite,
     },
 }
 

@@ -28,6 +28,17 @@ pub const OMITTED_NODES: &str = "omitted nodes: ";
 /// The state of the monitor `boot` for a node that was left out.
 pub const STATE_INCOMPLETE: &str = "incomplete";
 
+/// What the driver of a job stores on a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum JobWrite {
+    /// Arms the deployment, or assigns the overlays of a sync.
+    Arm,
+    /// Takes that back.
+    Disarm,
+    /// Records that the running revision has failed the job's check.
+    Reject,
+}
+
 /// One version of a profile, and one of each named overlay. Its text is `compute@VERSION+slurm@VERSION`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revision {

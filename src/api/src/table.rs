@@ -316,6 +316,7 @@ table! {
     RecordSync { .. }                  => "record-sync",          Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
     RecordAuthority { .. }             => "record-authority",     Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
     AllowPrivateFiles { .. }           => "allow-private-files",  Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
+    RecordOverlayGroups { .. }         => "record-overlay-groups", Seat,        NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
     TrustHostKeys { .. }               => "trust-host-keys",      Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
     Deployments { .. }                 => "deployments",          Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
     BootVersion                        => "boot-version",         Nothing,      View,      Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
@@ -508,6 +509,7 @@ macro_rules! fields {
             | AddProfileForDeployment { .. }
             | Revisions { .. }
             | RollBackProfile { .. }
+            | RecordOverlayGroups { .. }
             | JobOutput { .. }
             | ShareHook { .. }
             | Monitor { .. }

@@ -101,6 +101,7 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"record-sync","node":"n1","revision":"compute@3f2a9c01d4.77b0e51a2c"}
 {"request":"record-authority","node":"n1","public_key":"ssh-ed25519 AAAA"}
 {"request":"allow-private-files","profile":"debian12","nodes":"n1"}
+{"request":"record-overlay-groups","profile":"slurm","sha256":"0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f0f","groups":["gpu"]}
 {"request":"start-boot","node":"n1","client":{"address":"10.0.0.101"},"ticket":"x"}
 {"request":"expire-deployment","node":"n1"}
 {"request":"remove-profile","profile":"debian12"}

@@ -22,7 +22,8 @@
 //! | [`DEPLOYMENT`], [`DEPLOYMENT_PROGRESS`], [`LAST_BOOT`] | node | JSON |
 //! | [`BOOT_STARTED`], [`TRUSTED_HOST_KEY`] | node | milliseconds since 1970; a public SSH key |
 //! | `!revision-assigned`, `!revision-good`, `!erase-consent`, `!private-files` | node | JSON |
-//! | `!profile-changes/NAME` | settings | JSON |
+//! | `!revision-rejected`; `!before-removal` | node; a removed node | JSON |
+//! | `!profile-changes/NAME`, `!profile-changes/NAME/groups/HASH` | settings | JSON |
 //! | `!job`, `!job/...` | a name that begins with [`JOB_PREFIX`](super::JOB_PREFIX) | JSON; see `jobs/record.rs` |
 //! | [`PROFILE_VERSION_PREFIX`], [`LEASE_PREFIX`] | settings | JSON |
 //! | `!profile-before-staging/NAME` | settings | a version of the profile |
@@ -87,6 +88,9 @@ pub const ASSIGNED_REVISION: &str = "!revision-assigned";
 /// The last revision that was good on a node before its present boot.
 #[doc(hidden)]
 pub const GOOD_REVISION: &str = "!revision-good";
+/// The revisions that have failed a check on a node.
+#[doc(hidden)]
+pub const REJECTED_REVISIONS: &str = "!revision-rejected";
 /// The machine and the disks that a job may erase.
 #[doc(hidden)]
 pub const ERASE_CONSENT: &str = "!erase-consent";

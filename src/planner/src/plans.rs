@@ -56,6 +56,8 @@ pub(crate) struct PlannedWrite {
     pub(crate) is_precaution: bool,
     /// Whether it brings back what was there before.
     pub(crate) is_undo: bool,
+    /// Whether its values come from the history or a backup.
+    pub(crate) is_from_past: bool,
     /// Whether its values come from a file or the history, so that the user may not know what they replace.
     pub(crate) is_replay: bool,
     /// What its review has compared with the other nodes.
@@ -102,7 +104,12 @@ impl Planner {
 
     /// Adjusts the values that Collective maintains itself: the numbers of nodes and the states of deployments.
     pub(crate) fn complete(&self, plan: &mut PlannedWrite, source: ValueSource) -> Result<(), Refusal> {
-        if source == ValueSource::Past {
+        plan.is_from_past = source == ValueSource::Past;
+        // A rename moves all values as they are.
+        if plan.stored_as.is_none() {
+            plan.bookkeeping.extend(boot::removed_nodes::carry_over(self.boot_data(), &plan.puts, plan.is_from_past));
+        }
+        if plan.is_from_past {
             let nodes = boot::keep_deployments(self.boot_data(), &mut plan.puts);
             if !nodes.is_empty() {
                 plan.notes.push(format!(
@@ -127,6 +134,7 @@ impl Planner {
             roster: &self.roster,
             now: self.now,
             is_undo: plan.is_undo,
+            is_from_past: plan.is_from_past,
             replay_keys: keyring.as_ref(),
             discovered: &self.discovered,
             addresses: &self.addresses,
@@ -204,6 +212,7 @@ impl Planner {
             | Request::TrustHostKeys { .. }
             | Request::ArmForJob { .. }
             | Request::RollBackProfile { .. }
+            | Request::RecordOverlayGroups { .. }
             | Request::RecordSync { .. }
             | Request::AllowPrivateFiles { .. }
             | Request::StartBoot { .. }

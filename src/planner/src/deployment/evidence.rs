@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::revision::Revision;
 use collective_api::{Phase, overlay_names, stored_name};
-use collective_db::internal_keys::{GOOD_REVISION, LAST_BOOT};
+use collective_db::Put;
+use collective_db::internal_keys::{GOOD_REVISION, LAST_BOOT, REJECTED_REVISIONS};
 use collective_nodes::attributes::Source;
 use collective_types::name::NodeName;
 use serde::{Deserialize, Serialize};
 
-use crate::deployment::{BootData, BootRecord, value_of};
+use crate::deployment::{BootData, BootRecord, put_json, value_of};
 
 /// The attribute with the units whose failure is accepted.
 pub const IGNORED_UNITS: &str = "deployment.ignoreunits";
@@ -51,6 +52,9 @@ pub(crate) struct GoodRevision {
     pub(crate) revision: Revision,
     #[serde(default, skip_serializing_if = "Units::is_empty")]
     pub(crate) failed_units: Units,
+    /// Whether it has had failed units ever since the node's first boot, so that nothing shows that they are older.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_unproven: bool,
 }
 
 /// Returns the units that the report of an image names as failed.
@@ -127,27 +131,49 @@ impl BootData<'_> {
     /// Returns the last good revision of a node. It is that of the present boot if that is good, and else the stored
     /// one.
     pub(crate) fn good_revision(self, node: &NodeName) -> Option<GoodRevision> {
-        match self.stored_boot(node) {
-            Some(boot) if self.is_good(node, &boot) => {
-                Some(GoodRevision { revision: boot.booted_revision(), failed_units: boot.observed().failed_units })
-            }
-            _ => self.stored_good_revision(node),
-        }
+        let stored = self.stored_good_revision(node);
+        let Some(boot) = self.stored_boot(node).filter(|boot| self.is_good(node, boot)) else { return stored };
+        let revision = boot.booted_revision();
+        let is_unproven = !self.failed_units(node, &boot).is_empty()
+            && stored.is_none_or(|good| good.is_unproven && good.revision == revision);
+        Some(GoodRevision { revision, failed_units: boot.observed().failed_units, is_unproven })
     }
 
-    /// Returns whether a boot is running, and is no worse than the last good one.
+    /// Returns the revisions that have failed a check on a node.
+    pub(crate) fn rejected_revisions(self, node: &NodeName) -> Vec<Revision> {
+        let stored = self.values.node_attribute(node, REJECTED_REVISIONS);
+        stored.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+    }
+
+    pub(crate) fn is_rejected(self, node: &NodeName, revision: &Revision) -> bool {
+        self.rejected_revisions(node).contains(revision)
+    }
+
+    /// Returns the put that forgets the failed check of a revision, which a newer order tries again or accepts.
+    pub(crate) fn forget_rejection(self, node: &NodeName, revision: &Revision) -> Option<Put> {
+        let mut rejected = self.rejected_revisions(node);
+        let place = rejected.iter().position(|other| other == revision)?;
+        rejected.remove(place);
+        Some(put_json(node, REJECTED_REVISIONS, &rejected))
+    }
+
+    /// Returns whether a boot is running, is no worse than the last good one, and has failed no check.
     pub(crate) fn is_good(self, node: &NodeName, boot: &BootRecord) -> bool {
-        if boot.phase != Phase::Running {
-            return false;
-        }
+        boot.phase == Phase::Running
+            && !self.has_new_failures(node, boot)
+            && !self.is_rejected(node, &boot.booted_revision())
+    }
+
+    /// Returns whether a boot has come up with failed units that the last good one did not have.
+    pub(crate) fn has_new_failures(self, node: &NodeName, boot: &BootRecord) -> bool {
         let failed = self.failed_units(node, boot);
-        if failed.is_empty() {
-            return true;
+        if boot.phase != Phase::Running || failed.is_empty() {
+            return false;
         }
         match self.stored_good_revision(node) {
             // If the revision is the same, it is not the cause.
-            Some(good) => failed.is_subset(&good.failed_units) || good.revision == boot.booted_revision(),
-            None => !boot.observed().is_trial,
+            Some(good) => !failed.is_subset(&good.failed_units) && good.revision != boot.booted_revision(),
+            None => boot.observed().is_trial,
         }
     }
 

@@ -12,12 +12,14 @@ pub mod assignments;
 pub mod boots;
 pub mod profiles;
 pub mod reports;
+pub mod trials;
 pub mod versions;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use collective_api::operation::{Artifact, DeployMode};
+use collective_api::revision::JobWrite;
 use collective_api::{
     BOOT_MONITOR, BOOT_SCRIPT, BootClient, DEPLOYMENT_ID_CHARS, DeploymentState, ErrorCode, InstallerReport, OVERLAYS,
     OsProfile, Person, Phase, Refusal, Request, StateChange, is_same_system, overlay_names,
@@ -103,11 +105,19 @@ impl Planner {
                 self.withdraw_from_jobs(Withdrawal::Cancellation, &nodes, &mut plan);
                 Ok(plan)
             }
-            Request::ArmForJob { nodes, job, disarm, .. } => {
+            Request::ArmForJob { nodes, job, write, .. } => {
                 let nodes = self.some_nodes(nodes)?;
                 let job = find_job(&self.values, job, self.roster.version.generation, self.now)?;
                 let deployer = Deployer { job: Some(&job), person: job.definition.limited_by.as_ref(), ..deployer };
-                if *disarm { Ok(deployer.disarm_for_job(&job, &nodes)) } else { deployer.arm_for_job(&job, &nodes) }
+                match write {
+                    JobWrite::Arm => deployer.arm_for_job(&job, &nodes),
+                    JobWrite::Disarm => Ok(deployer.disarm_for_job(&job, &nodes)),
+                    JobWrite::Reject => Ok(deployer.reject_revisions(&job, &nodes)),
+                }
+            }
+            Request::RecordOverlayGroups { profile, sha256, groups } => {
+                let puts = deployer.data.put_overlay_groups(profile, sha256, groups)?;
+                Ok(plan(puts, format!("the overlay of {profile} reads {}", count(groups.len(), "group"))))
             }
             Request::RollBackProfile { profile, version } => deployer.roll_back(profile, version.as_deref()),
             Request::RecordSync { node, revision, omitted } => deployer.record_sync(node, revision, omitted),
@@ -158,6 +168,20 @@ impl Planner {
     /// Returns the puts that take back what a job has armed on these nodes.
     pub(crate) fn disarm_nodes(&self, job: &StoredJob, nodes: &[NodeName]) -> Result<Vec<Put>, Refusal> {
         Ok(self.deployer()?.disarm_for_job(job, nodes).puts)
+    }
+
+    /// Returns the puts that cancel the armed installations and wipes of these nodes in favor of a newer deployment.
+    pub(crate) fn supersede_installers(&self, nodes: &[NodeName]) -> Result<Vec<Put>, Refusal> {
+        let mut puts = Vec::new();
+        for node in nodes {
+            let deployer = self.deployer()?;
+            let Some(record) = deployer.data.armed(node) else { continue };
+            puts.extend(deployer.unassign_deployment(node, &record));
+            // A record of release 0.6 would overrule the hold that the newer job stores.
+            let record = DeploymentRecord { has_assignment: true, ..record };
+            puts.extend(deployer.end(node, record, Phase::Cancelled, "by a later deployment"));
+        }
+        Ok(puts)
     }
 
     fn deployer(&self) -> Result<Deployer<'_>, Refusal> {
@@ -244,7 +268,7 @@ impl Deployer<'_> {
             if profile.mode() != DeployMode::Wipe
                 && let Some(revision) = revisions.newest(node, name)
             {
-                puts.push(self.assign(&revisions, node, &revision, Cause::Deployment));
+                puts.extend(self.assign(&revisions, node, &revision, Cause::Deployment));
             }
             puts.extend(self.clear(node, BOOT_STARTED));
             puts.extend(self.state_attributes(node, Phase::Waiting, ""));

@@ -132,7 +132,7 @@ impl<'a> BootData<'a> {
         found
     }
 
-    fn settings(self, prefix: &str) -> impl Iterator<Item = (&'a str, &'a str)> {
+    pub(super) fn settings(self, prefix: &str) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.values.entity(&Entity::Settings).into_iter().flatten().filter(move |(name, _)| name.starts_with(prefix))
     }
 }

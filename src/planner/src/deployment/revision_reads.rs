@@ -63,7 +63,7 @@ fn describe(revisions: &Revisions<'_>, node: &NodeName) -> Option<EntityAttribut
 }
 
 /// Returns the last boot of a node, unless an installer has started on it since.
-fn running_boot(data: BootData<'_>, node: &NodeName) -> Option<BootRecord> {
+pub(super) fn running_boot(data: BootData<'_>, node: &NodeName) -> Option<BootRecord> {
     let boot = data.stored_boot(node)?;
     let is_replaced = data.last_boot(node).is_none() && data.last_installer_ms(node) > Some(boot.since_ms);
     (!is_replaced).then_some(boot)
@@ -85,7 +85,8 @@ fn why_not_running(
     match boot.phase {
         Phase::Failed => Some("its boot has failed"),
         Phase::Booting => Some("it has not come up yet"),
-        _ if data.is_bad(node, boot) => Some("it has newly failed units"),
+        _ if data.has_new_failures(node, boot) => Some("it has newly failed units"),
+        _ if data.is_rejected(node, &running) => Some("it has failed its check"),
         _ if running != *assigned => Some("it needs a sync"),
         _ if running != boot.booted_revision() => Some("it has not booted since its last sync"),
         _ => None,

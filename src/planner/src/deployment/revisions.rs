@@ -9,6 +9,7 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use collective_api::operation::DeployMode;
 use collective_api::revision::Revision;
 use collective_api::{JobSpec, OVERLAYS, is_same_system, overlay_names, stored_name};
 use collective_db::internal_keys::ASSIGNED_REVISION;
@@ -100,6 +101,15 @@ impl<'a> BootData<'a> {
         (!is_overruled).then_some(found)
     }
 
+    /// Returns the assignment that a node has once its armed installation, if any, is cancelled.
+    pub(crate) fn assignment_without_installer(self, node: &NodeName) -> Option<Assignment> {
+        let assignment = self.assignment(node)?;
+        // A wipe assigns nothing.
+        let is_for_installer =
+            self.armed(node).is_some_and(|record| DeployMode::from_name(&record.profile) != DeployMode::Wipe);
+        if is_for_installer { assignment.former.map(|former| *former) } else { Some(assignment) }
+    }
+
     /// Returns the newest versions of the profile and the actions of a job, and of the images and overlays with these
     /// names.
     pub fn versions_for<'n>(self, spec: &JobSpec, parts: impl Iterator<Item = &'n String>) -> Versions {
@@ -148,15 +158,24 @@ impl Revisions<'_> {
 
     /// Returns the revision that a node gets when it boots a profile.
     pub fn assigned_for(&self, node: &NodeName, profile: &str) -> Option<Revision> {
+        self.assigned_by(self.data.assignment(node).as_ref(), node, profile)
+    }
+
+    /// Like [`Self::assigned_for`], as if the node had this assignment.
+    pub(crate) fn assigned_by(
+        &self,
+        assignment: Option<&Assignment>,
+        node: &NodeName,
+        profile: &str,
+    ) -> Option<Revision> {
         let newest = self.newest(node, profile)?;
         if !UNREACHED_KEEP_VERSION.forbids(true) {
             return Some(newest);
         }
-        let assignment = self.data.assignment(node);
         let mut revision = newest.clone();
         for (name, _) in newest.parts() {
             let releases = self.releases(name)?;
-            let pinned = match &assignment {
+            let pinned = match assignment {
                 Some(assignment) => self.pinned_version(node, assignment, &releases),
                 None => self.legacy_version(node, &releases),
             };

@@ -19,6 +19,7 @@ use collective_types::name::NodeName;
 use crate::deployment::short_hash;
 use crate::jobs::convergence::{can_converge, may_flash};
 use crate::jobs::firmware_files::nodes_with_other_file;
+use crate::jobs::holds::held_nodes;
 use crate::jobs::plans::validation::validate;
 use crate::jobs::reads::{find_job, report};
 use crate::jobs::record::{Definition, JobName, Progress, StoredJob, Target, one_line};
@@ -171,6 +172,7 @@ impl Planner {
         if let Some(withdrawal) = Withdrawal::caused_by(Operation::from_job(spec)) {
             self.withdraw_from_jobs(withdrawal, &reachable, &mut withdrawals);
         }
+        let disarmed = self.disarm_older_installers(spec, &reachable, &mut withdrawals)?;
         if request.is_dry_run() {
             let message = format!("a job would start: {}", count(nodes.len(), "node"));
             notes.extend(withdrawals.notes);
@@ -210,7 +212,7 @@ impl Planner {
         let mut puts = self.make_room(&definition, &new, site)?;
         let job = StoredJob::new(name, definition);
         puts.extend(withdrawals.puts);
-        puts.extend(self.boot_data().puts_of_submission(&job, &reachable));
+        puts.extend(self.boot_data().puts_of_submission(&job, &reachable, &disarmed));
         puts.extend(new);
         check_capacity(&self.values, &puts)?;
         let message = format!("job {id} started: {}", count(nodes.len(), "node"));
@@ -280,6 +282,35 @@ impl Planner {
                 _ => format!("{WARNING_PREFIX}this withdraws {} from the older job {job}", some_of(&lost)),
             });
         }
+    }
+
+    /// Extends the submission of a deployment, so that no older installation or wipe erases a node that reboots before
+    /// its turn. Returns the nodes that are disarmed.
+    fn disarm_older_installers(
+        &self,
+        spec: &JobSpec,
+        nodes: &[NodeName],
+        plan: &mut PlannedWrite,
+    ) -> Result<Vec<NodeName>, Refusal> {
+        if spec.deploy.is_none() {
+            return Ok(Vec::new());
+        }
+        let data = self.boot_data();
+        let held = held_nodes(&self.values, data.generation, None);
+        let mut armed = Vec::new();
+        for node in nodes {
+            // An installer that has started may as well finish, and so does a node that another job has in progress.
+            let is_waiting = data.armed(node).is_some_and(|record| data.progress(node, &record).tickets.is_empty());
+            if is_waiting && !held.contains_key(self.values.node_id(node)) {
+                armed.push(node.clone());
+            }
+        }
+        if !armed.is_empty() {
+            plan.puts.extend(self.supersede_installers(&armed)?);
+            let nodes = some_of(&armed);
+            plan.notes.push(format!("{WARNING_PREFIX}this cancels the armed installation or wipe of {nodes}"));
+        }
+        Ok(armed)
     }
 
     /// Refuses to remove nodes that a job is rebooting or updating. A removal ends the action, and nobody could finish

@@ -326,6 +326,9 @@ pub(crate) struct Exit {
     pub(crate) is_armed: bool,
     /// Whether it is to get `after`.
     pub(crate) is_drained: bool,
+    /// Whether it has yet to be recorded that its revision has failed the check.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) rejects: bool,
 }
 
 /// What a job knows about a node beside its progress. It outlasts steps and retries.
@@ -514,9 +517,11 @@ impl JobName {
         }
         let mut exits = BTreeMap::new();
         for (place, progress) in nodes.iter_mut().enumerate() {
-            if matches!(progress, Progress::Running(RunningStep { exit: Some(_), .. })) {
+            if let Progress::Running(RunningStep { exit: Some(exit), .. }) = progress {
                 let stopped = Failure { step: 0, status: Some(1), code: None, message: "stopped".to_owned() };
-                exits.insert(place, std::mem::replace(progress, Progress::Failed(stopped)));
+                // A retry after a failed check must not repeat the installation.
+                let shown = if exit.rejects { (*exit.progress).clone() } else { Progress::Failed(stopped) };
+                exits.insert(place, std::mem::replace(progress, shown));
             }
         }
         self.put(&format!("{PROGRESS}{number}"), Some(to_json(&Page { term, nodes, facts, exits })))

@@ -130,6 +130,8 @@ pub enum TaskKind {
     Withdraw,
     /// Cancel the deployment that the job has armed: [`Rollout::on_disarmed`].
     Disarm,
+    /// Record that the node's revision has failed the check: [`Rollout::on_rejected`].
+    Reject,
 }
 
 /// The changes to store. The result must be reported to [`Rollout::on_stored`].
@@ -174,8 +176,8 @@ impl Rollout {
         for node in 0..rollout.nodes.len() {
             rollout.count_in(node);
             if let Progress::Running(running) = &rollout.nodes[node] {
-                let is_disarming = running.exit.as_ref().is_some_and(|exit| exit.is_armed);
-                let is_action = !is_disarming && rollout.steps.get(running.step).is_some_and(Step::is_action);
+                let is_writing = running.exit.as_ref().is_some_and(|exit| exit.is_armed || exit.rejects);
+                let is_action = !is_writing && rollout.steps.get(running.step).is_some_and(Step::is_action);
                 let is_lost = STEP_RUNS_ONCE.forbids(is_action && running.attempt != NO_ATTEMPT);
                 rollout.running.insert(node, Attempt { is_lost, ..Attempt::default() });
                 if BEGUN_NODES_FINISH.prefers(true, || false) {
@@ -379,6 +381,9 @@ impl Rollout {
         if running.exit.as_ref().is_some_and(|exit| exit.is_armed) {
             return Some(TaskKind::Disarm);
         }
+        if running.exit.as_ref().is_some_and(|exit| exit.rejects) {
+            return Some(TaskKind::Reject);
+        }
         let must_finish = self.must_finish(node);
         if !must_finish && self.is_to_withdraw(node) {
             self.stop_node(node, running, now);
@@ -476,6 +481,7 @@ impl Rollout {
     pub fn end(&mut self, node: usize, progress: Progress, now: Now) {
         self.set(node, progress);
         self.running.remove(&node);
+        self.fail_if_stranded(node);
         if !self.waiting.contains(&node) {
             self.status.last_end_ms = Some(now.wall.0);
             self.next_batch_at = now.boot + self.every.unwrap_or_default();

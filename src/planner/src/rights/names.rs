@@ -12,9 +12,12 @@ use collective_nodes::interfaces::names::{self, DOMAIN};
 use collective_nodes::noderange;
 use collective_types::name::NodeName;
 use collective_types::roster::Roster;
+use collective_types::time::WallTime;
 
 use crate::attributes::names::is_range;
+use crate::deployment::BootData;
 use crate::rights::effect::Effect;
+use crate::rights::private_files::profiles_of;
 use crate::rights::{Held, all_grants, covered, tokens};
 
 /// The attribute with the nodes whose users may log in to a node.
@@ -113,6 +116,7 @@ fn check_foreign_ranges(held: &Held<'_>, effect: &Effect<'_>) -> Result<(), Refu
     let mut trusted: BTreeSet<_> = others.filter_map(|node| before.node_attribute(node, TRUSTED_NODES)).collect();
     trusted.extend(before.groups().filter_map(|group| before.group_attribute(group, TRUSTED_NODES)));
     check_trusted_names(held, effect, &editable)?;
+    check_template_groups(held, effect, &editable)?;
     for range in ranges.difference(&own) {
         let old = covered(before, range).unwrap_or_default();
         if (old.is_empty() && !trusted.contains(range)) || !old.is_disjoint(&editable) {
@@ -121,6 +125,29 @@ fn check_foreign_ranges(held: &Held<'_>, effect: &Effect<'_>) -> Result<(), Refu
         let new = covered(&effect.after, range).unwrap_or_default();
         if let Some(node) = new.difference(&old).next() {
             held.check_everywhere(&Right::Edit, &format!("add {node} to {range}, which has only nodes of others"))?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks that no node enters a group which has none of the user's nodes, and which the overlay of another node reads.
+fn check_template_groups(held: &Held<'_>, effect: &Effect<'_>, editable: &BTreeSet<NodeName>) -> Result<(), Refusal> {
+    let before = effect.before;
+    // A profile depends on neither the generation nor the time.
+    let data = BootData { values: before, generation: 0, now: WallTime(0) };
+    for (profile, groups) in data.overlay_groups() {
+        for group in groups.into_iter().filter(|group| before.group_exists(group)) {
+            let range = format!("@{group}");
+            let old = covered(before, &range).unwrap_or_default();
+            if !old.is_disjoint(editable) || held.is_granted_group(&Right::Edit, &Origin::Group(group.clone())) {
+                continue;
+            }
+            let new = covered(&effect.after, &range).unwrap_or_default();
+            let Some(node) = new.difference(&old).next() else { continue };
+            if before.nodes().any(|other| !editable.contains(other) && profiles_of(before, other).contains(profile)) {
+                let what = format!("add {node} to {group}, which the templates of other nodes read");
+                held.check_everywhere(&Right::Edit, &what)?;
+            }
         }
     }
     Ok(())

@@ -131,6 +131,7 @@ impl Held<'_> {
             | Request::AddProfileForDeployment { .. }
             | Request::StageProfile { .. }
             | Request::RollBackProfile { .. }
+            | Request::RecordOverlayGroups { .. }
             | Request::RemoveProfile { .. } => everywhere(Programs, "change OS profiles"),
             Request::ProfileSettings { profile: None, nodes: None, .. } => somewhere(Look, "read the SSH authority"),
             Request::ProfileSettings { .. } if self.has_everywhere(&Programs) => Ok(()),

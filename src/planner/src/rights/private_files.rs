@@ -16,6 +16,7 @@ use collective_types::name::{GroupName, NodeName};
 use collective_types::time::WallTime;
 use serde::{Deserialize, Serialize};
 
+use crate::deployment::removed_nodes::RemovedNode;
 use crate::deployment::{BootData, PENDING_PROFILE, PROFILE, put, put_json, value_of};
 use crate::lookups::{fold, some_of};
 use crate::rights::Held;
@@ -134,8 +135,8 @@ pub(crate) fn record_deployment(
     puts
 }
 
-/// Like [`record_deployment`], for a write of attributes.
-pub(super) fn record_write(held: Option<&Held<'_>>, effect: &Effect<'_>) -> Vec<Put> {
+/// Like [`record_deployment`], for a write of attributes. `is_from_past` is set for an undo or restore.
+pub(super) fn record_write(held: Option<&Held<'_>>, effect: &Effect<'_>, is_from_past: bool) -> Vec<Put> {
     let is_trusted = held.is_none_or(|held| held.has_everywhere(&Right::Secrets));
     let mut giver = None;
     let mut puts = Vec::new();
@@ -144,10 +145,13 @@ pub(super) fn record_write(held: Option<&Held<'_>>, effect: &Effect<'_>) -> Vec<
         let Some(name) = node.new.as_ref().filter(|new| node.old.as_ref().is_none_or(|old| old == *new)) else {
             continue;
         };
-        if is_trusted && effect.before.node_attribute(name, PRIVATE_FILES).is_none() {
+        let mut access = Access::of(effect.before, name);
+        if is_from_past && node.old.is_none() {
+            access.withheld = RemovedNode::read(effect.before, name).withheld;
+        }
+        if is_trusted && access == Access::default() {
             continue;
         }
-        let mut access = Access::of(effect.before, name);
         // The node may be passing to another tenant.
         if is_trusted && effect.before.node_attribute(name, GROUPS) != effect.after.node_attribute(name, GROUPS) {
             access.returnable.clear();
@@ -157,7 +161,10 @@ pub(super) fn record_write(held: Option<&Held<'_>>, effect: &Effect<'_>) -> Vec<
         if old != new {
             let giver = giver.get_or_insert_with(|| Giver::new(held, effect.before, &Right::Edit));
             old.difference(&new).for_each(|taken| giver.take(&mut access, taken));
-            new.difference(&old).for_each(|given| giver.give(&mut access, given));
+            // An administrator who brings a value back has not chosen it, so its restriction stays.
+            if !(is_trusted && is_from_past) {
+                new.difference(&old).for_each(|given| giver.give(&mut access, given));
+            }
         }
         puts.extend(access.put(effect.before, name));
     }
@@ -245,7 +252,7 @@ fn has_overlay_key(values: &Values) -> bool {
 }
 
 /// Returns the profiles that a node boots or is about to, and its named overlays.
-fn profiles_of(source: &impl Source, node: &NodeName) -> BTreeSet<String> {
+pub(super) fn profiles_of(source: &impl Source, node: &NodeName) -> BTreeSet<String> {
     let [profile, pending, overlays] = [PROFILE, PENDING_PROFILE, OVERLAYS].map(|name| value_of(source, node, name));
     let names = [profile.trim(), pending.trim()].into_iter().chain(overlay_names(&overlays));
     names.filter(|name| !name.is_empty()).map(|name| stored_name(name).to_owned()).collect()

@@ -42,6 +42,8 @@ pub(crate) struct ReviewContext<'a> {
     pub(crate) now: WallTime,
     /// Whether the values come from the history, and not from the user.
     pub(crate) is_undo: bool,
+    /// Whether they come from the history or a backup.
+    pub(crate) is_from_past: bool,
     /// The keys of secrets, if the write is a restore, undo or import, whose user must be warned about what it
     /// replaces.
     pub(crate) replay_keys: Option<&'a Keyring>,
@@ -99,7 +101,7 @@ pub(crate) fn review(before: &Values, puts: &[Put], context: ReviewContext<'_>) 
         private_files::check_write(held, &effect)?;
         kernel_arguments::check(held, &effect)?;
     }
-    let mut records = private_files::record_write(held.as_ref(), &effect);
+    let mut records = private_files::record_write(held.as_ref(), &effect, context.is_from_past);
     let resolver = Resolver::new(before);
     let attributes = effect.attributes();
     let mut nodes = Vec::from_iter(&effect.nodes);

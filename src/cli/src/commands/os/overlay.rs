@@ -7,13 +7,15 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use collective_api::{
-    BOOT_SCRIPT, ErrorCode, OVERLAY_FILE, OVERLAY_KEY, OsProfile, PRIVATE_MARK, ProfileKind, Refusal,
+    BOOT_SCRIPT, ErrorCode, OVERLAY_FILE, OVERLAY_KEY, OsProfile, PRIVATE_MARK, ProfileKind, Refusal, call,
 };
 use collective_boot::overlay::{Overlay, is_reserved, is_warewulf_template};
 use collective_boot::profile::Source;
 pub(super) use collective_provision::layers::{Layers, load, unseal};
 use collective_provision::layers::{no_key, read_common_secret};
+use collective_provision::templates::groups::groups_of;
 use data_encoding::HEXLOWER;
+use ring::digest::{SHA256, digest};
 use ring::rand::{SystemRandom, generate};
 use tempfile::{NamedTempFile, TempPath};
 
@@ -59,7 +61,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &OverlayArgs) -> Result<u8, Fa
     publisher.only_for_deployments = args.stage;
     if args.stage {
         // A member of release 0.6 would serve the overlay at once. It does not know this request.
-        cx.call(collective_api::call::Revisions { nodes: None }, crate::timeouts::MANY_TIMEOUT)?;
+        cx.call(call::Revisions { nodes: None }, crate::timeouts::MANY_TIMEOUT)?;
     }
     let image = match stored_profile(cx, name, None) {
         Err(refusal) if refusal.code == ErrorCode::NotFound && args.create => None,
@@ -152,6 +154,18 @@ pub(super) fn pack(cx: &mut Context<'_, '_>, name: &str, overlay: Overlay) -> Re
         cx.note(&format!("private, and sent only over SSH: {}", shortened(&paths.join(", "))))?;
     }
     let mut file = NamedTempFile::new()?;
-    file.write_all(&overlay.into_stored(&key))?;
+    let groups = groups_of(&overlay);
+    let stored = overlay.into_stored(&key);
+    file.write_all(&stored)?;
+    if !groups.is_empty() {
+        let sha256 = HEXLOWER.encode(digest(&SHA256, &stored).as_ref());
+        let record = call::RecordOverlayGroups { profile: name.to_owned(), sha256, groups };
+        match cx.call(record, crate::timeouts::MANY_TIMEOUT) {
+            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::VersionMismatch => {
+                cx.note("! tenants can join the groups of its templates until you store it again after the upgrade")?;
+            }
+            recorded => drop(recorded?),
+        }
+    }
     Ok(Some(file.into_temp_path()))
 }

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use collective_api::revision::JobWrite;
 use collective_api::{InstallerReport, Request, Target, token_name};
 use collective_nodes::attributes::{Assignment, parse_assignment};
 use collective_nodes::{noderange, schema, secrets};
@@ -72,7 +73,9 @@ pub(super) fn of(request: &Request, me: &MemberName, command: &str) -> (String, 
         Request::StartInstallation { node, client, .. } | Request::StartBoot { node, client, .. } => {
             (node.to_string(), vec![format!("from {}", client.address)])
         }
-        Request::ArmForJob { nodes, disarm: true, .. } => (nodes.clone(), flag(true, "--cancel")),
+        Request::RecordOverlayGroups { profile, .. } => (profile.clone(), Vec::new()),
+        Request::ArmForJob { nodes, write: JobWrite::Reject, .. } => (nodes.clone(), flag(true, "(failed check)")),
+        Request::ArmForJob { nodes, write: JobWrite::Disarm, .. } => (nodes.clone(), flag(true, "--cancel")),
         Request::ArmForJob { nodes, profile, .. } => (nodes.clone(), Vec::from_iter(profile.clone())),
         Request::RollBackProfile { profile, version } => (profile.clone(), Vec::from_iter(version.clone())),
         Request::RecordSync { node, revision, .. } => (node.to_string(), vec![revision.clone()]),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use collective_api::revision::JobWrite;
 use collective_api::{ActionResult, ErrorCode, JobAction, Refusal, Request, Response};
 use collective_db::{Entity, PRESENT, Precondition, Requester, Values};
 use collective_planner::jobs::outcome::Outcome;
@@ -37,15 +38,14 @@ pub(super) enum Pending {
     /// The clearance of steps.
     Clear(Vec<Task>),
     /// The arming or disarming of nodes.
-    Deployment(Tasks),
+    Deployment(JobWrite, Tasks),
     Action(Tasks),
 }
 
 /// The properties that tasks must have in common to share a request.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Work {
-    Arm,
-    Disarm,
+    Write(JobWrite),
     /// `passes_reservations` is set for the action that completes a power cycle.
     Run {
         attempt: u64,
@@ -143,9 +143,10 @@ impl Core {
         match (task.kind, step) {
             (TaskKind::Inquire, _) => Some(Work::Inquire { attempt }),
             (TaskKind::Withdraw, _) => Some(Work::Withdraw { attempt }),
-            (TaskKind::Disarm, _) => Some(Work::Disarm),
+            (TaskKind::Disarm, _) => Some(Work::Write(JobWrite::Disarm)),
+            (TaskKind::Reject, _) => Some(Work::Write(JobWrite::Reject)),
             (TaskKind::PowerOn, _) => Some(run(power_on())),
-            (_, Step::Arm(_) | Step::Assign) => Some(Work::Arm),
+            (_, Step::Arm(_) | Step::Assign) => Some(Work::Write(JobWrite::Arm)),
             (_, Step::Run(..) | Step::Attach(_)) => {
                 let action = step.action_for(name, &driver.targets[task.node])?;
                 self.view().prepare_action(driver, task, name, action).map(run)
@@ -164,7 +165,7 @@ impl Core {
         };
         let mut within = ACTION_TIMEOUT;
         let task = match work {
-            Work::Arm | Work::Disarm => return self.change_deployment(driver, tasks),
+            Work::Write(write) => return self.change_deployment(driver, write, tasks),
             Work::Run { attempt, action, arguments, passes_reservations } => {
                 by.attempt = Some(attempt);
                 by.anyway |= passes_reservations;
@@ -198,14 +199,13 @@ impl Core {
         }
     }
 
-    /// Arms or disarms nodes, as their tasks say.
-    fn change_deployment(&mut self, driver: &mut Driver, tasks: Tasks) {
+    /// Arms or disarms nodes, or records that they have failed their check.
+    fn change_deployment(&mut self, driver: &mut Driver, write: JobWrite, tasks: Tasks) {
         let id = RequestId::of_job(self.cx.next_number());
         let names: Vec<_> = tasks.keys().cloned().collect();
         let profile = driver.definition.spec.deploy.as_ref().map(|deployment| deployment.profile.clone());
         let command = if profile.is_some() { "deploy" } else { "os sync" };
-        let disarm = tasks.values().all(|task| task.kind == TaskKind::Disarm);
-        let request = Request::ArmForJob { nodes: fold(&names), job: driver.name.id().to_owned(), profile, disarm };
+        let request = Request::ArmForJob { nodes: fold(&names), job: driver.name.id().to_owned(), profile, write };
         // R19: the request has names, which may pass to other nodes while it waits for the write lock.
         // Their deployments may be cancelled in that time, too.
         let keys = vec![PRESENT.to_owned(), CANCELLED_JOBS.to_owned()];
@@ -217,7 +217,7 @@ impl Core {
         };
         self.log.on_request(&self.cx, id, &request, &requester);
         self.cx.requesters.insert(id, requester);
-        driver.pending.insert(id, Pending::Deployment(tasks));
+        driver.pending.insert(id, Pending::Deployment(write, tasks));
         // The IDs of deployments are derived from these bytes, and need only be unique.
         let mut entropy = Box::new([0; 40]);
         entropy[..8].copy_from_slice(&self.cx.session.0);
@@ -243,7 +243,7 @@ impl Core {
             match driver.pending.remove(id) {
                 Some(Pending::Admit(selected)) => driver.on_admitted(self.view(), selected, response),
                 Some(Pending::Clear(tasks)) => self.on_steps_cleared(driver, tasks, response),
-                Some(Pending::Deployment(tasks)) => self.on_deployment_changed(driver, tasks, response),
+                Some(Pending::Deployment(write, tasks)) => self.on_deployment_changed(driver, write, tasks, response),
                 Some(Pending::Action(unanswered)) => debug_assert!(unanswered.is_empty(), "results come first"),
                 None => {}
             }
@@ -274,7 +274,7 @@ impl Core {
         driver.rollout.on_withdrawn(task, had_started, self.cx.now.boot);
     }
 
-    fn on_deployment_changed(&mut self, driver: &mut Driver, tasks: Tasks, response: &Response) {
+    fn on_deployment_changed(&mut self, driver: &mut Driver, write: JobWrite, tasks: Tasks, response: &Response) {
         let refusal = if let Response::Error(refused) = response { Some(&refused.error) } else { None };
         let has_several = tasks.len() > 1;
         for (name, task) in tasks {
@@ -287,19 +287,22 @@ impl Core {
                     }
                     // One node that is locked or out of reach must not fail the others.
                     Some(_) if has_several => {
-                        self.change_deployment(driver, Tasks::from([(name, task)]));
+                        self.change_deployment(driver, write, Tasks::from([(name, task)]));
                         continue;
                     }
                     Some((ErrorCode::NoQuorum, failure)) => Outcome::Blocked(failure),
                     Some((_, failure)) => Outcome::Failed(failure),
                 };
             let result = ActionResult { error: refusal.cloned(), ..ActionResult::new(name, None) };
-            if task.kind == TaskKind::Disarm {
-                driver.rollout.on_disarmed(task.node, outcome, self.cx.now);
-                self.note_result(driver, task.node, result);
-            } else {
-                self.on_outcome(driver, task, outcome, result);
+            match write {
+                JobWrite::Arm => {
+                    self.on_outcome(driver, task, outcome, result);
+                    continue;
+                }
+                JobWrite::Disarm => driver.rollout.on_disarmed(task.node, outcome, self.cx.now),
+                JobWrite::Reject => driver.rollout.on_rejected(task.node, &outcome, self.cx.now),
             }
+            self.note_result(driver, task.node, result);
         }
     }
 }

@@ -48,13 +48,14 @@ struct Bench {
     replies: Vec<Response>,
     /// The actions that have started and have no result yet.
     invocations: Vec<(InvocationId, crate::event::Invocation)>,
+    withdrawn: Vec<InvocationId>,
 }
 
 impl Bench {
     fn new() -> Self {
         let Lone { core, now, .. } = Lone::start();
         let now = Now { boot: now, wall: WallTime(1_800_000_000_000) };
-        Self { core, now, requests: 0, runs: 1, replies: Vec::new(), invocations: Vec::new() }
+        Self { core, now, requests: 0, runs: 1, replies: Vec::new(), invocations: Vec::new(), withdrawn: Vec::new() }
     }
 
     /// Starts with n1 and n2 in rack1, and n3 and n4 in rack2.
@@ -96,6 +97,7 @@ impl Bench {
                     Effect::Save { ticket, .. } => events.push_back(Event::Saved { tickets: vec![ticket] }),
                     Effect::Plan { id, job } => events.extend(job.run().map(|plan| Event::Planned { id, plan })),
                     Effect::Run { id, job, .. } => self.invocations.push((id, job)),
+                    Effect::Withdraw { id } => self.withdrawn.push(id),
                     Effect::Reply { response, .. } => self.replies.push(response),
                     _ => {}
                 }

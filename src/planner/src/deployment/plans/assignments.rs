@@ -40,8 +40,8 @@ impl BootData<'_> {
     }
 
     /// Returns what a new job stores on its nodes: the consent to erase each, or the revision that each keeps until its
-    /// turn.
-    pub(crate) fn puts_of_submission(self, job: &StoredJob, nodes: &[NodeName]) -> Vec<Put> {
+    /// turn. The same write cancels the installers of the nodes in `disarmed`.
+    pub(crate) fn puts_of_submission(self, job: &StoredJob, nodes: &[NodeName], disarmed: &[NodeName]) -> Vec<Put> {
         let deployed = job.definition.spec.deploy.as_ref().map(|deployment| deployment.profile.as_str());
         let mut puts = Vec::new();
         if let Some(name) = deployed.filter(|name| !self.is_diskless(name)) {
@@ -51,10 +51,17 @@ impl BootData<'_> {
             }
         } else if deployed.is_some() || job.definition.layout.assigns_overlays {
             let revisions = self.revisions();
+            let disarmed = BTreeSet::from_iter(disarmed);
             for node in nodes {
-                let Some(kept) = revision_to_hold(&revisions, node, deployed.is_some()) else { continue };
+                let is_disarmed = disarmed.contains(node);
+                let old = if is_disarmed { self.assignment_without_installer(node) } else { self.assignment(node) };
+                let profile = value_of(self.values, node, PROFILE);
+                let Some(mut kept) = revisions.assigned_by(old.as_ref(), node, &profile) else { continue };
+                // A node that an earlier order is about to boot keeps what that order has assigned.
+                if is_disarmed || self.deployment(node).is_none_or(|found| found.phase() != Phase::Waiting) {
+                    kept = revision_to_hold(&revisions, node, &kept, deployed.is_some());
+                }
                 let mut hold = revisions.pin(node, &kept, Cause::Hold, Some(job));
-                let old = self.assignment(node);
                 hold.is_trial = old.as_ref().is_some_and(|old| old.is_trial);
                 // A deployment that the node has not booted may still be cancelled.
                 if self.last_boot(node).is_none() {
@@ -87,23 +94,21 @@ impl BootData<'_> {
 }
 
 /// Returns the revision that a node keeps while it waits for a rollout.
-fn revision_to_hold(revisions: &Revisions<'_>, node: &NodeName, is_deployment: bool) -> Option<Revision> {
+fn revision_to_hold(revisions: &Revisions<'_>, node: &NodeName, assigned: &Revision, is_deployment: bool) -> Revision {
     let data = revisions.data;
-    let assigned = revisions.assigned(node)?;
     let mut kept = assigned.clone();
-    // A node that an earlier order is about to boot keeps what that order has assigned.
-    let awaits_boot = data.deployment(node).is_some_and(|found| found.phase() == Phase::Waiting);
-    let boot = data.stored_boot(node).filter(|boot| !awaits_boot && stored_name(&boot.profile) == assigned.profile);
-    let Some(boot) = boot else { return Some(kept) };
-    let last_ran = if data.is_good(node, &boot) || boot.phase == Phase::Started {
+    let boot = data.stored_boot(node).filter(|boot| stored_name(&boot.profile) == assigned.profile);
+    let Some(boot) = boot else { return kept };
+    let mut last_ran = if data.is_good(node, &boot) || boot.phase == Phase::Started {
         vec![boot.running_revision(), boot.booted_revision()]
     } else if let Some(good) = data.good_revision(node) {
         vec![good.revision]
     } else {
         Vec::from_iter((boot.phase == Phase::Booting).then(|| boot.booted_revision()))
     };
+    last_ran.retain(|revision| !data.is_rejected(node, revision));
     for (name, version) in assigned.parts() {
-        let releases = revisions.releases(name)?;
+        let Some(releases) = revisions.releases(name) else { continue };
         // After a rollback, what the node last ran is what the user wants to get rid of.
         let follows_rollback = releases.log.last > 0 && releases.log.rolled_back == releases.log.last;
         if releases.is_staged() || *version != releases.newest || follows_rollback {
@@ -117,12 +122,18 @@ fn revision_to_hold(revisions: &Revisions<'_>, node: &NodeName, is_deployment: b
             kept.set(name, former.clone());
         }
     }
-    Some(kept)
+    kept
 }
 
 impl Deployer<'_> {
-    /// Returns the put that assigns a revision to a node, in a way that a cancellation can take back.
-    pub(super) fn assign(&self, revisions: &Revisions<'_>, node: &NodeName, revision: &Revision, cause: Cause) -> Put {
+    /// Returns the puts that assign a revision to a node, in a way that a cancellation can take back.
+    pub(super) fn assign(
+        &self,
+        revisions: &Revisions<'_>,
+        node: &NodeName,
+        revision: &Revision,
+        cause: Cause,
+    ) -> Vec<Put> {
         let mut assignment = revisions.pin(node, revision, cause, self.job);
         let is_pending = |old: &Assignment| match old.cause {
             Cause::Deployment => self.unbooted_diskless(node).is_some() || self.data.armed(node).is_some(),
@@ -134,7 +145,9 @@ impl Deployer<'_> {
             old => old.map(|old| Box::new(Assignment { former: None, ..old })),
         };
         assignment.former = former;
-        put_json(node, ASSIGNED_REVISION, &assignment)
+        let mut puts = vec![put_json(node, ASSIGNED_REVISION, &assignment)];
+        puts.extend(self.data.forget_rejection(node, revision));
+        puts
     }
 
     /// Returns the put that brings back the assignment before a deployment or sync that has not taken effect.
@@ -166,7 +179,11 @@ impl Deployer<'_> {
             return Err(outdated(why.to_owned()));
         }
         if let Some(deployment) = &spec.deploy {
-            return self.arm(nodes, &deployment.profile, spec.anyway, false);
+            let mut plan = self.arm(nodes, &deployment.profile, spec.anyway, false)?;
+            if spec.is_rollout() {
+                plan.puts.extend(self.discard_first_boots(job, &deployment.profile, nodes));
+            }
+            return Ok(plan);
         }
         let revisions = self.data.revisions();
         let mut puts = Vec::new();
@@ -177,7 +194,8 @@ impl Deployer<'_> {
             if !is_same_system(&revision.version, &assigned.version) {
                 revision.version = assigned.version;
             }
-            puts.push(self.assign(&revisions, node, &revision, Cause::Sync));
+            self.refuse_broken_revision(job, node, &revision)?;
+            puts.extend(self.assign(&revisions, node, &revision, Cause::Sync));
         }
         Ok(plan(puts, format!("the newest overlays are assigned to {}", count(nodes.len(), "node"))))
     }

@@ -2,6 +2,8 @@
 //!
 //! A new version is announced until the boot services have its files, and then added; see `versions.rs`.
 
+use std::collections::BTreeSet;
+
 use collective_api::{
     BOOT_SCRIPT, ErrorCode, OVERLAYS, OsProfile, ProfileKind, Refusal, WARNING_PREFIX, is_sha256, overlay_names,
     stored_name,
@@ -82,6 +84,7 @@ impl Deployer<'_> {
                 puts.push(Put::setting(key, None));
             }
         }
+        puts.extend(self.data.remove_overlay_groups(name, &BTreeSet::new()));
         Ok(plan(puts, format!("profile {name} removed")))
     }
 

@@ -34,6 +34,8 @@ struct Survey {
 #[derive(Default)]
 struct Evidence {
     good: usize,
+    /// The nodes that have had failed units since their first boot, which was of this version.
+    unproven: usize,
     /// A sync is weaker evidence than a boot: the files have arrived, but no service has read them.
     synced: usize,
     bad: usize,
@@ -57,7 +59,8 @@ impl Survey {
             if let Some(good) = data.good_revision(node)
                 && let Some(evidence) = survey.evidence_for(&good.revision, name)
             {
-                evidence.good += 1;
+                evidence.good += usize::from(!good.is_unproven);
+                evidence.unproven += usize::from(good.is_unproven);
                 evidence.overlays.extend(good.revision.overlays);
             }
             let Some(boot) = data.stored_boot(node) else { continue };
@@ -67,10 +70,19 @@ impl Survey {
             }
             if let Some(synced) = boot.observed().synced
                 && let Some(evidence) = survey.evidence_for(&synced, name)
-                && data.is_good(node, &boot)
             {
-                evidence.synced += 1;
-                evidence.overlays.extend(synced.overlays);
+                if data.is_rejected(node, &synced) {
+                    evidence.bad += 1;
+                } else if data.is_good(node, &boot) {
+                    evidence.synced += 1;
+                    evidence.overlays.extend(synced.overlays);
+                }
+            }
+        }
+        // A unit may have failed on all nodes from the start, and a rollback needs a target then, too.
+        if survey.evidence.values().all(|evidence| evidence.good == 0) {
+            for evidence in survey.evidence.values_mut() {
+                evidence.good = evidence.unproven;
             }
         }
         survey
@@ -353,7 +365,8 @@ fn lacks(revisions: &Revisions<'_>, node: &NodeName, name: &str, version: &Strin
     let Some(boot) = data.stored_boot(node) else { return true };
     let has_received = boot.running_revision().version_of(name) == Some(version)
         || data.assignment(node).is_some_and(|assignment| assignment.cause == Cause::Sync);
-    assigned.version_of(name) != Some(version) || !has_received || data.is_bad(node, &boot)
+    let has_failed = data.is_bad(node, &boot) || data.is_rejected(node, &boot.running_revision());
+    assigned.version_of(name) != Some(version) || !has_received || has_failed
 }
 
 /// The named overlays that a rollback includes, each with the version that it returns to.

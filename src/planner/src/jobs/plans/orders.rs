@@ -101,6 +101,14 @@ impl Planner {
                 (None, JobOrder::Retry) => matches!(progress, Progress::Failed(_)),
                 (None, kind) => kind == JobOrder::RetryUnknown,
             };
+            // The check runs again, or a person vouches for the node.
+            if is_retried
+                && !order.starts_over
+                && job.versions().is_some_and(|own| !own.parts.is_empty())
+                && let Some(boot) = self.boot_data().stored_boot(node)
+            {
+                puts.extend(self.boot_data().forget_rejection(node, &boot.running_revision()));
+            }
             if order.kind() == JobOrder::Cancel
                 && self.boot_data().deployment(node).is_some_and(|it| it.state.is_armed())
             {

@@ -3,6 +3,7 @@
 //! ```text
 //!   stopped, skipped or failed ─> disarm, if it may be armed ─> `after`, if it was only drained ─> waiting or failed
 //! ```
+//! A node that fails its check has nothing to undo, but its revision is recorded as rejected.
 //! Each stage is stored like a step, so the next driver completes it.
 
 use std::time::Duration;
@@ -140,13 +141,37 @@ impl Rollout {
             && self.steps[running.step].is_disruptive()
             && !self.status.is_cancelled;
         let is_armed = self.may_be_armed(running.step) && !may_be_rebooting;
-        self.continue_exit(node, running.step, Exit { progress: Box::new(progress), is_armed, is_drained }, now);
+        let rejects = self.is_failed_check_of_revision(&progress);
+        self.continue_exit(
+            node,
+            running.step,
+            Exit { progress: Box::new(progress), is_armed, is_drained, rejects },
+            now,
+        );
+    }
+
+    /// Returns whether a check has run and failed in a job that assigns a revision.
+    fn is_failed_check_of_revision(&self, progress: &Progress) -> bool {
+        let Progress::Failed(failure) = progress else { return false };
+        let has_run = failure.status.is_some() || failure.code == Some(ErrorCode::TimedOut);
+        has_run
+            && matches!(self.steps[failure.step], Step::Run(Role::Check(_), _))
+            && self.steps.iter().any(Step::is_arming)
+    }
+
+    /// Handles the outcome of recording a failed check. The node has failed whether or not that is recorded.
+    pub fn on_rejected(&mut self, node: usize, outcome: &Outcome, now: Now) {
+        let Some(RunningStep { step, exit: Some(exit), .. }) = self.running_step(node).cloned() else { return };
+        let is_final = matches!(outcome, Outcome::Succeeded | Outcome::Failed(_));
+        if is_final || self.retry_within(node, self.lease * DISARM_LEASES, now).is_none() {
+            self.continue_exit(node, step, Exit { rejects: false, ..exit }, now);
+        }
     }
 
     /// Records the next stage of an exit, or completes it.
     pub(super) fn continue_exit(&mut self, node: usize, step: usize, exit: Exit, now: Now) {
         let step = match self.after_step() {
-            _ if exit.is_armed => step,
+            _ if exit.is_armed || exit.rejects => step,
             Some(after) if exit.is_drained => after,
             _ => return self.end(node, *exit.progress, now),
         };

@@ -38,6 +38,20 @@ impl Rollout {
         self.status.is_aborted |= order.is_abort;
         self.status.is_closed |= self.running.is_empty();
         self.withdraw_at = Some(Instant::ZERO);
+        for node in self.waiting.clone() {
+            self.fail_if_stranded(node);
+        }
+    }
+
+    /// Fails a node that waits after its `before` in a cancelled job. It is not untouched, and will never continue.
+    pub(super) fn fail_if_stranded(&mut self, node: usize) {
+        if self.status.is_cancelled
+            && let Progress::Retrying(step) = self.nodes[node]
+            && self.steps[..step].last().is_some_and(Step::is_before)
+        {
+            let message = "not started: the job was cancelled after --before had run";
+            self.set(node, Progress::Failed(Failure::new(step, ErrorCode::Failure, message)));
+        }
     }
 
     fn resume(&mut self, order: &Order, now: Now) {

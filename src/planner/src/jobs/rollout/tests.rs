@@ -111,6 +111,7 @@ impl Harness {
             TaskKind::Inquire => format!("{} outcome?", task.node),
             TaskKind::Withdraw => format!("{} withdraw", task.node),
             TaskKind::Disarm => format!("{} disarm", task.node),
+            TaskKind::Reject => format!("{} reject", task.node),
             TaskKind::Clear => unreachable!("it was cleared"),
         };
         tasks.iter().map(words).collect()

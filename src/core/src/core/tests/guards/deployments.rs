@@ -63,6 +63,7 @@ impl Bench {
             runs: run,
             replies: Vec::new(),
             invocations: Vec::new(),
+            withdrawn: Vec::new(),
         }
     }
 

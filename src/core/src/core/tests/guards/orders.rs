@@ -8,6 +8,8 @@ use crate::event::Work;
 
 /// The beginning of an action's line, and its exit status or error.
 type Mishap<'a> = (&'a str, Result<i32, ErrorCode>);
+/// Leaves an action without a result, as if it waited in the daemon's queue.
+const QUEUED: Result<i32, ErrorCode> = Ok(-1);
 
 impl Bench {
     /// Lets three seconds pass, in which all actions succeed. Returns them as lines such as `n1 power on`.
@@ -26,6 +28,10 @@ impl Bench {
                     Ok(i32::from(matches!(&invocation.work, Work::Classify { action, .. } if action != "boot-id")));
                 if let Work::Run { action, arguments } = &invocation.work {
                     let line = format!("{} {action} {}", invocation.node, arguments.join(" "));
+                    if mishaps.contains(&(line.as_str(), QUEUED)) {
+                        self.invocations.push((id, invocation));
+                        continue;
+                    }
                     outcome = mishaps.iter().find(|(start, _)| line.starts_with(start)).map_or(outcome, |it| it.1);
                     lines.push(line.trim_end().to_owned());
                 }
@@ -65,7 +71,7 @@ impl Bench {
     }
 
     /// Returns the state of each node of a job, once it has done what it can.
-    fn node_states(&mut self, job: &str) -> String {
+    pub(super) fn node_states(&mut self, job: &str) -> String {
         self.work();
         let found = self.ask(ADMIN, &format!(r#"jobs {{"job":"{job}","nodes":true}}"#));
         let nodes = found["jobs"][0]["nodes"].as_array().expect("nodes");
@@ -269,4 +275,38 @@ fn whoever_could_start_a_job_can_pause_it() {
     assert_eq!(bench.ask("ann", &show)["jobs"], json!([]));
     bench.expect("bob", &[(&control(&job, "pause"), OK), (&control(&job, "resume"), DENIED)]);
     assert_eq!(bench.ask("bob", &show)["jobs"][0]["id"], job);
+}
+
+#[test]
+fn a_power_off_withdraws_the_queued_step_of_its_own_node() {
+    let mut bench = running();
+    bench.reboot("n1");
+    bench.work_with(&[("n1 power on", QUEUED)]);
+    let (queued, _) = bench.invocations.remove(0);
+    for (name, is_withdrawn) in [("n2", false), ("n1", true)] {
+        bench.power_off(name);
+        assert_eq!(bench.withdrawn.contains(&queued), is_withdrawn, "{name}");
+    }
+}
+
+#[test]
+fn the_failed_units_of_a_first_boot_are_new_if_a_rollout_spreads_its_revision() {
+    for (nodes, expected) in [("n4,n5", "failed waiting"), ("n4", "done")] {
+        let mut bench = running();
+        bench.prepare(&[&image(ADD, 2, 1), "rename n1 n5", "set n4 deployment.profile=compute"]);
+        bench.boot("n4", MUNGE);
+        let job = bench.submit(json!({"nodes": nodes, "deploy": {"profile": "compute"}, "canary": 1}));
+        bench.work();
+        bench.boot("n4", MUNGE);
+        assert_eq!(bench.node_states(&job), expected);
+    }
+}
+
+#[test]
+fn a_rollout_disarms_the_older_installers_of_its_nodes_at_once() {
+    let mut bench = running();
+    bench.prepare(&[&image(STAGE, 2, 1), "deploy n2,n4 compute/wipe", "deploy n3 compute/disk"]);
+    bench.roll_out("compute");
+    bench.expect(ADMIN, &[("start n2 t2", NOT_FOUND), ("start n3 t3", NOT_FOUND), ("start n4 t4", OK)]);
+    assert_eq!(bench.all_served(), ["211", "111", "111"]);
 }

@@ -8,7 +8,7 @@ use crate::core::tests::guards::deployments::deployable;
 
 pub(super) const ADD: &str = "add-profile";
 pub(super) const STAGE: &str = "add-profile-for-deployment";
-const ROLL_BACK: &str = r#"roll-back-profile {"profile":"compute"}"#;
+pub(super) const ROLL_BACK: &str = r#"roll-back-profile {"profile":"compute"}"#;
 pub(super) const MUNGE: &str = "failed units: munge.service\nmunge.service: no key";
 
 fn file(digit: u8) -> Value {
@@ -82,7 +82,7 @@ impl Bench {
         }
     }
 
-    fn revision(&mut self, name: &str, key: &str) -> String {
+    pub(super) fn revision(&mut self, name: &str, key: &str) -> String {
         let found = self.ask(ADMIN, &format!(r#"revisions {{"nodes":"{name}"}}"#));
         found["nodes"][0]["attributes"][key]["value"].as_str().unwrap_or_default().to_owned()
     }
@@ -202,6 +202,34 @@ fn a_rollout_of_a_sync_assigns_staged_overlays_but_no_staged_image() {
     bench.submit(json!({"nodes": "n[1-3]", "run": {"action": "os-sync"}, "check": {"action": "probe"}, "canary": 1}));
     bench.work_with(&[("n1 probe", Ok(1))]);
     assert_eq!(bench.all_served(), ["112", "111", "111"]);
+}
+
+#[test]
+fn a_rollback_skips_a_version_that_has_failed_its_check_unless_a_retry_has_passed() {
+    for (order, expected) in [("pause", "111"), ("retry", "211")] {
+        let mut bench = running();
+        bench.prepare(&[&image(ADD, 2, 1)]);
+        let job = bench.submit(json!({"nodes": "n1", "deploy": {"profile": "compute"}, "check": {"action": "probe"}}));
+        bench.work();
+        bench.boot("n1", "");
+        bench.work_with(&[("n1 probe", Ok(1))]);
+        assert_eq!(bench.revision("n1", "reason"), "it has failed its check");
+        bench.control(&job, order);
+        bench.prepare(&[&image(ADD, 3, 1), ROLL_BACK]);
+        assert_eq!(bench.served("n3"), expected);
+    }
+}
+
+#[test]
+fn no_sync_rolls_out_an_overlay_that_has_broken_a_boot() {
+    for (name, units, expected) in [("n1", MUNGE, "111"), ("n2", MUNGE, "111"), ("n1", "", "112")] {
+        let mut bench = running();
+        bench.prepare(&[&slurm(STAGE, 2), &format!("deploy {name} compute")]);
+        bench.boot(name, units);
+        bench.submit(json!({"nodes": "n[1-3]", "run": {"action": "os-sync"}, "canary": 1}));
+        bench.work();
+        assert_eq!(bench.served("n3"), expected);
+    }
 }
 
 #[test]

@@ -2,17 +2,23 @@
 
 use collective_types::roster::testing::site;
 
+use super::revisions::{ROLL_BACK, STAGE, image, running};
 use super::*;
 
-#[test]
-fn a_partitioned_site_changes_only_the_values_of_its_own_nodes() {
-    let mut bench = Bench::with_racks();
-    bench.prepare(&["rename n4 n5", "create-token ci", "grant ops look"]);
+/// Makes the member the only one of a site with n1 and n2, which cannot reach the other voter.
+fn partition(bench: &mut Bench) {
     bench.restart_with_m2(Role::Voter);
     let north = site("north", &[1], &["n1", "n2", "n9"]);
     let changes = [Change::AddSite { site: north.clone() }, Change::CompleteSite { name: north.name }];
     let next = |roster: Roster, change| roster.next(change, WallTime(0)).expect("the site can be added");
     bench.restart_in(changes.iter().fold(bench.core.view().roster().clone(), next));
+}
+
+#[test]
+fn a_partitioned_site_changes_only_the_values_of_its_own_nodes() {
+    let mut bench = Bench::with_racks();
+    bench.prepare(&["rename n4 n5", "create-token ci", "grant ops look"]);
+    partition(&mut bench);
 
     bench.prepare(&["set n1 custom.a=1", "reserve n2"]);
     let refused = [
@@ -26,4 +32,20 @@ fn a_partitioned_site_changes_only_the_values_of_its_own_nodes() {
         "revoke ops look",
     ];
     bench.expect(ADMIN, &refused.map(|line| (line, Some(ErrorCode::NoQuorum))));
+}
+
+#[test]
+fn a_partitioned_site_rolls_a_staged_version_out_but_does_not_make_it_the_default() {
+    let mut bench = running();
+    bench.prepare(&["clear n3 deployment.profile", &image(STAGE, 2, 1)]);
+    partition(&mut bench);
+    let job = bench.submit(json!({"nodes": "n[1-2]", "deploy": {"profile": "compute"}, "canary": 1}));
+    for (name, of_n2) in [("n1", "111"), ("n2", "211")] {
+        bench.work();
+        assert_eq!([bench.served("n1"), bench.served("n2")], ["211", of_n2]);
+        bench.boot(name, "");
+    }
+    assert_eq!(bench.node_states(&job), "done done");
+    assert_eq!(bench.revision("n2", "reason"), "it has the staged compute");
+    bench.expect(ADMIN, &[(ROLL_BACK, Some(ErrorCode::NoQuorum))]);
 }

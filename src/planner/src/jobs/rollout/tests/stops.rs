@@ -28,6 +28,19 @@ fn before_is_not_repeated_if_nothing_has_undone_it() {
 }
 
 #[test]
+fn a_cancelled_job_reports_a_node_whose_before_nothing_undoes() {
+    for (first, state) in [(JobOrder::Pause, "waiting"), (JobOrder::Cancel, "failed")] {
+        let mut job = Harness::new(2, JobSpec { after: None, ..with_drain(paced("flash", "bios", 1)) });
+        job.tasks();
+        job.order(first);
+        assert_eq!(job.succeed(0), NONE);
+        assert_eq!(job.states(), [state, "waiting"]);
+        job.order(JobOrder::Cancel);
+        assert_eq!(job.states(), ["failed", "waiting"]);
+    }
+}
+
+#[test]
 fn a_failure_of_after_on_an_unchanged_node_is_retried_from_the_start() {
     let mut job = Harness::new(1, with_drain(paced("flash", "bios", 1)));
     job.tasks();
