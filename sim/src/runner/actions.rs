@@ -29,6 +29,8 @@ pub(crate) struct Action {
     pub(crate) until: Instant,
     /// Whether it was asked for with `--anyway`.
     insists: bool,
+    /// Whether it is a `power off --anyway`, whose arguments cannot show the override.
+    is_fencing: bool,
     /// Set if it is a step of a stored job.
     pub(super) step: Option<JobStep>,
     /// What it asks of a machine with a state, and the answer.
@@ -46,7 +48,19 @@ impl Action {
         let step = JobStep::of(&invocation.work);
         let command = Command::of(&invocation.work);
         let token = (step.is_some() || command.is_some()).then(|| invocation.token.clone());
-        Self { member, node: invocation.node.clone(), serial, until, insists, step, command, reply: None, token }
+        let is_fencing = command == Some(Command::Off) && invocation.may_fence();
+        Self {
+            member,
+            node: invocation.node.clone(),
+            serial,
+            until,
+            insists,
+            is_fencing,
+            step,
+            command,
+            reply: None,
+            token,
+        }
     }
 
     fn is_read_only(&self) -> bool {
@@ -100,9 +114,9 @@ impl Run {
         let others = self.actions.values().filter(|other| is_same_machine(other) && now(other.member) < other.until);
         let (own, others): (Vec<_>, Vec<_>) = others.partition(|other| other.member == action.member);
         let mut acting: Vec<_> = others.iter().map(|other| other.member).collect();
-        let is_fencing = action.command == Some(Command::Off) && self.is_being_fenced(&action.node);
-        let may_overlap = action.is_read_only() || action.insists || is_fencing;
-        if !may_overlap && own.iter().any(|other| !other.is_read_only()) {
+        // The member's word for an override counts only while a user has really ordered one.
+        let is_override = action.insists || (action.is_fencing && self.is_being_fenced(&action.node));
+        if own.iter().any(|other| !other.is_read_only()) && !action.is_read_only() && !is_override {
             let what = format!("{} runs two actions on {} at once", name(action.member), action.node);
             self.checker.violate(time, Rule::Reserved, what);
         }

@@ -3,7 +3,8 @@
 //! - I17: no step that is unsafe to repeat runs twice.
 //! - I18: never more nodes are in progress than the job allows.
 //! - I19: no node begins once the job shows as cancelled, or has reached its failure limit.
-//! - I20: once the faults end, every node is finished, untouched, or reported as failed or unknown.
+//! - I20: once the faults end, every node is finished, untouched, or reported as failed or unknown. A paused job may
+//!   also report that a node has completed `before` and nothing else.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -121,10 +122,11 @@ impl TrackedJob {
         for node in &report.nodes {
             let tracked = self.nodes.get(&node.node);
             let is_true = match node.state {
-                // A job that stops takes back a node which has had only `before`, and must say so.
-                JobNodeState::Waiting => {
-                    tracked.is_none_or(|it| node.message.is_some() && it.started.iter().eq([BEFORE]))
+                // No operation may begin during a pause, and the job continues with it when it is resumed.
+                JobNodeState::Waiting if report.state == JobState::Paused && node.message.is_some() => {
+                    tracked.is_some_and(|it| it.started.iter().eq([BEFORE]) && it.succeeded == it.started)
                 }
+                JobNodeState::Waiting => tracked.is_none(),
                 JobNodeState::Done => tracked.is_some_and(|it| it.succeeded.len() == [BEFORE, OPERATION, CHECK].len()),
                 JobNodeState::Failed | JobNodeState::Unknown => true,
                 JobNodeState::Running => false,
