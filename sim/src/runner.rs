@@ -25,6 +25,7 @@ mod rollouts;
 pub(crate) mod run;
 pub(crate) mod services;
 mod setup;
+pub(crate) mod site_writes;
 pub(crate) mod steps;
 #[cfg(test)]
 mod tests;

@@ -23,7 +23,7 @@ use crate::member::name;
 use crate::notation::names::find;
 use crate::notation::values::node_names;
 use crate::outcome::Outcome;
-use crate::runner::{LOOK, Platform, Runner, View, WITHIN};
+use crate::runner::{LOOK, Platform, Runner, View, WITHIN, site_writes};
 use crate::trace::Seen;
 use crate::workload::Write;
 
@@ -306,6 +306,7 @@ impl View for State {
     }
 
     fn answered(&mut self, at: usize, write: usize, outcome: &Outcome) {
+        site_writes::record(self, at, write, outcome);
         let write = self.writes[write].key.clone();
         if *outcome == Outcome::Done {
             let voters = self.voters_at(at);

@@ -27,7 +27,7 @@ use crate::host::Death;
 use crate::member::name;
 use crate::mix::Purpose;
 use crate::outcome::Outcome;
-use crate::runner::{Platform, Runner, View, WITHIN};
+use crate::runner::{Platform, Runner, View, WITHIN, site_writes};
 
 /// The machines of a run, with their daemons.
 #[derive(Clone, Debug)]
@@ -233,6 +233,7 @@ impl View for State {
     }
 
     fn answered(&mut self, member: usize, write: usize, outcome: &Outcome) {
+        site_writes::record(self, member, write, outcome);
         self.tell(|| format!("{} answers write {write}: {outcome:?}", name(member)));
     }
 

@@ -8,7 +8,7 @@ use collective_api::Request;
 use collective_types::name::NodeName;
 use collective_types::quorum::majority;
 
-use super::{GRACE, Platform, Runner, View, WITHIN};
+use super::{GRACE, Platform, Runner, View, WITHIN, site_writes};
 use crate::check::{Rule, unconverged};
 use crate::fault::{Fault, Kind, MS, SECOND, standstill};
 use crate::member::name;
@@ -153,6 +153,7 @@ impl<P: Platform> Runner<P> {
         let members = core.iter().copied().filter(|at| !self.lock().is_removed(*at)).collect();
         let written = P::written(self, members).await;
         let mut state = self.lock();
+        site_writes::write_off_lost(&mut *state);
         for (at, values) in written {
             for (write, found) in state.writes.clone().into_iter().zip(values) {
                 if let Some((rule, what)) = write.judge(&state.rewrites, at, found.as_deref()) {

@@ -233,7 +233,7 @@ fn has_lost_disk(state: &impl View, member: usize) -> bool {
 }
 
 /// Returns how many of the voters are running, and exchange packets with a member in both directions.
-fn reachable(state: &impl View, member: usize, voters: &[usize]) -> usize {
+pub(super) fn reachable(state: &impl View, member: usize, voters: &[usize]) -> usize {
     let now = state.time();
     let passes =
         |from, to| from == to || (state.active.passes(from, to, now) && state.active.loss((from, to), now) < 1_000);

@@ -107,6 +107,9 @@ pub(crate) struct Run {
     /// The violations that the scenario expects, and which therefore do not fail the run.
     pub(crate) expected: Vec<Violation>,
     pub(crate) writes: Vec<Write>,
+    /// The writes that a partitioned site acknowledged, each with the members of that site. Level `core` reads the
+    /// disks instead.
+    pub(super) site_writes: BTreeMap<usize, Vec<usize>>,
     /// What clients requested and were told, for the consistency checker.
     pub(crate) histories: Histories,
     pub(crate) rewrites: Rewrites,

@@ -122,3 +122,10 @@ fn heavy_a_failed_network_is_reported_and_causes_no_outage() {
     let planted = sim(&["selftest", "no-turns"]);
     assert_eq!(planted.status.code(), Some(0), "{}", String::from_utf8_lossy(&planted.stdout));
 }
+
+#[test]
+#[ignore = "second tier"]
+fn heavy_the_writes_of_a_destroyed_site_are_not_demanded() {
+    let output = sim(&["run", "site-gone", "--level", "quic", "--no-probe"]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+}
