@@ -35,3 +35,10 @@ fn voters_of_isolated_segments_can_join_at_once() {
     let output = sim(&["run", concat!(env!("CARGO_MANIFEST_DIR"), "/seldom/voting-segments.toml"), "--no-probe"]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
 }
+
+#[test]
+#[ignore = "second tier"]
+fn heavy_a_first_server_that_is_restored_over_its_replacement_stops() {
+    let output = sim(&["run", "random-life-cycle", "--level", "quic", "--seed", "127", "--no-probe"]);
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
+}

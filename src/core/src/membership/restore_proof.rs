@@ -1,8 +1,11 @@
 //! R21: stores this member's [restore proof](collective_protocols::restore_proof), and decides where to present those
 //! of others.
 
+use std::net::SocketAddr;
+
 use collective_db::Values;
 use collective_protocols::key_mismatch::Direction;
+use collective_protocols::liveness::Liveness;
 pub use collective_protocols::restore_proof::RestoreProbe;
 use collective_protocols::restore_proof::{Proof, Statement};
 
@@ -57,6 +60,13 @@ pub(crate) fn probes(cx: &Context, peers: &Peers, values: &Values) -> Vec<Restor
             probes.extend(last_address.map(|address| RestoreProbe { address, proofs: of_removed.clone() }));
         }
     }
-    probes.retain(|probe| !probe.proofs.is_empty() && !cx.has_member_at(probe.address));
+    probes.retain(|probe| !probe.proofs.is_empty() && !has_live_member_at(cx, peers, probe.address));
     probes
+}
+
+/// Returns whether a member responds at an address. A link alone does not show that: a server with another key cannot
+/// reset it, so it lasts until its idle timeout.
+fn has_live_member_at(cx: &Context, peers: &Peers, address: SocketAddr) -> bool {
+    cx.addresses.contains(&address)
+        || cx.links.iter().any(|(id, link)| link.address == address && peers.state_of(*id) == Some(Liveness::Alive))
 }
