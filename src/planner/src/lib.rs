@@ -11,6 +11,7 @@
 pub mod action_results;
 pub mod actions;
 pub mod attributes;
+pub mod audit_text;
 pub mod deployment;
 pub mod discovery;
 pub mod jobs;

@@ -5,6 +5,7 @@ pub mod assignments;
 pub mod balance;
 pub mod candidate_lists;
 pub mod candidates;
+pub mod coverage;
 pub mod drain;
 pub mod elastic;
 pub mod election;

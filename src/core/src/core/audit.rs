@@ -7,13 +7,12 @@
 //! Attribute writes in quick succession share a record, so a client that makes thousands per second costs four records
 //! per second.
 
-mod describe;
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use collective_api::{AuditRecord, ChangeLine, ErrorCode, JobState, Outcome, Request, Response, Target};
 use collective_db::Requester;
+use collective_planner::audit_text;
 use collective_planner::jobs::record::{Definition, Status};
 use collective_planner::planning::Audited;
 use collective_types::name::NodeName;
@@ -97,7 +96,7 @@ impl ChangeLog {
             *stage = Stage::Unneeded;
             return;
         };
-        (line.nodes, line.groups, line.message) = (nodes, groups, describe::cut(message));
+        (line.nodes, line.groups, line.message) = (nodes, groups, audit_text::cut(message));
         (line.change, line.undo) = undo.unzip();
         let now = cx.now.boot;
         let is_small = ATTRIBUTE_WRITES.contains(&line.request.as_str()) && line.nodes.len() <= SHARING_NODES_MAX;
@@ -227,7 +226,7 @@ pub(super) fn note_job(cx: &mut Context, id: &str, definition: &Definition, stat
         request: "job".to_owned(),
         command: "job".to_owned(),
         target: id.to_owned(),
-        message: describe::cut(&format!("{stop}{}", status.counts.words())),
+        message: audit_text::cut(&format!("{stop}{}", status.counts.words())),
         outcome: Some(if status.counts.failed + status.counts.unknown == 0 { Outcome::Done } else { Outcome::Failed }),
         ..ChangeLine::default()
     };
@@ -237,7 +236,7 @@ pub(super) fn note_job(cx: &mut Context, id: &str, definition: &Definition, stat
 /// Returns the audit record of a request, without its outcome. Its ID is unique within this session.
 fn draft(cx: &Context, request: &Request, by: &Requester) -> ChangeLine {
     let member = cx.name_of(cx.me);
-    let (target, arguments) = describe::of(request, &member, &by.command);
+    let (target, arguments) = audit_text::of(request, &member, &by.command);
     ChangeLine {
         id: by.request.unwrap_or_default().to_string(),
         at_ms: cx.now.wall.0,
@@ -255,10 +254,10 @@ fn draft(cx: &Context, request: &Request, by: &Requester) -> ChangeLine {
 /// Completes an audit record from the response.
 fn conclude(line: &mut ChangeLine, response: &Response) {
     let (outcome, message) = match response {
-        Response::Done(done) => (Outcome::Done, describe::cut(&done.message)),
+        Response::Done(done) => (Outcome::Done, audit_text::cut(&done.message)),
         Response::Error(refused) => {
             let is_open = matches!(refused.error.code, ErrorCode::Indeterminate | ErrorCode::TimedOut);
-            (if is_open { Outcome::Unknown } else { Outcome::Failed }, describe::cut(&refused.error.message))
+            (if is_open { Outcome::Unknown } else { Outcome::Failed }, audit_text::cut(&refused.error.message))
         }
         Response::Ran(ran) => match ran.results.iter().filter(|result| result.status != Some(0)).count() {
             0 => (Outcome::Done, String::new()),

@@ -1,7 +1,8 @@
 //! Tests that the candidate managers of all nodes stay known while elections are repeated after a roster change.
 
+use collective_planner::placement::coverage::Allowed;
+
 use super::*;
-use crate::ownership::coverage::Allowed;
 
 #[test]
 fn candidate_sets_stay_complete_during_reelection() {

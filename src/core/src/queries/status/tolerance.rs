@@ -8,6 +8,7 @@ use std::time::Duration;
 use collective_api::{Health, SiteState, SiteStatus, Standing, Tolerance, Unmanaged, Votes, WeakSpot};
 use collective_nodes::schema::{CANDIDATES, MANAGER, SINGLE_MANAGER};
 use collective_nodes::{attributes, noderange};
+use collective_planner::placement::coverage::Allowed;
 use collective_planner::placement::election::Expressions;
 use collective_planner::placement::reach::PartialOutage;
 use collective_types::count::count;
@@ -15,7 +16,6 @@ use collective_types::identity::MemberId;
 use collective_types::name::{MemberName, NodeName};
 
 use crate::ownership::candidates::is_draining;
-use crate::ownership::coverage::Allowed;
 use crate::queries::status::health::{CRITICAL, INFO, WARNING, finding};
 use crate::view::CoreView;
 

@@ -21,7 +21,7 @@ const ARGUMENTS_MAX: usize = 30;
 /// Returns what a request is about, and those of its arguments that the user's command does not name. `me` is the
 /// member that was asked.
 #[deny(clippy::wildcard_enum_match_arm, reason = "a new request must say what the audit log shows of it")]
-pub(super) fn of(request: &Request, me: &MemberName, command: &str) -> (String, Vec<String>) {
+pub fn of(request: &Request, me: &MemberName, command: &str) -> (String, Vec<String>) {
     let beyond_command = |words: &str| {
         let rest = words.split(' ').skip_while(|word| command.split(' ').any(|named| named == *word));
         rest.map(str::to_owned).reduce(|text, word| format!("{text} {word}")).into_iter().collect()
@@ -207,7 +207,7 @@ pub(super) fn of(request: &Request, me: &MemberName, command: &str) -> (String, 
 }
 
 /// Returns the beginning of a text, with dots if there is more.
-pub(super) fn cut(text: &str) -> String {
+pub fn cut(text: &str) -> String {
     text.char_indices().nth(TEXT_CHARS_MAX).map_or_else(|| text.to_owned(), |(end, _)| format!("{}...", &text[..end]))
 }
 

@@ -7,17 +7,18 @@ use std::sync::Arc;
 use collective_db::Values;
 use collective_nodes::attributes;
 use collective_nodes::schema::{self, CANDIDATES, MANAGER, SINGLE_MANAGER};
-use collective_planner::placement::election::{Candidates, ElectionResult, Exclusion, Home, Ranked};
-use collective_planner::placement::manager_records::record_of;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
+
+use crate::placement::election::{Candidates, ElectionResult, Exclusion, Home, Ranked};
+use crate::placement::manager_records::record_of;
 
 /// How many expansions of candidates are kept. When there are more, all are forgotten.
 const EXPRESSIONS_MAX: usize = 4_096;
 
 /// The members that may manage a node, whether available or not.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Allowed {
+pub enum Allowed {
     /// These members, of which there is at least one.
     Members(Vec<MemberId>),
     /// One member, and `collective.singlemanager` accepts that there is no standby.
@@ -32,7 +33,7 @@ pub(crate) enum Allowed {
 
 impl Allowed {
     /// Returns the members; empty if none may manage the node.
-    pub(crate) fn members(&self) -> &[MemberId] {
+    pub fn members(&self) -> &[MemberId] {
         match self {
             Self::Members(members) => members,
             Self::AcceptedSingle(member) => std::slice::from_ref(member),
@@ -63,7 +64,7 @@ impl Allowed {
 
 /// The members that may manage the nodes that were elected since the members or the groups last changed.
 #[derive(Debug, Default)]
-pub(crate) struct Coverage {
+pub struct Coverage {
     by_node: BTreeMap<NodeName, Arc<Allowed>>,
     counts: BTreeMap<Arc<Allowed>, usize>,
     by_expression: BTreeMap<Arc<str>, Arc<Allowed>>,
@@ -73,18 +74,18 @@ pub(crate) struct Coverage {
 
 impl Coverage {
     /// Forgets the nodes, because all are to be elected again.
-    pub(super) fn begin_anew(&mut self) {
+    pub fn begin_anew(&mut self) {
         let earlier = self.earlier.take().unwrap_or_else(|| self.counts.keys().cloned().collect());
         *self = Self { earlier: Some(earlier), ..Self::default() };
     }
 
     /// Records that no node waits for its election.
-    pub(super) fn on_whole(&mut self) {
+    pub fn on_whole(&mut self) {
         self.earlier = None;
     }
 
     /// Returns who may manage a node after its election. `ranked` repeats one that has left out the ranking.
-    pub(super) fn read(
+    pub fn read(
         &mut self,
         verdict: &ElectionResult,
         ranked: impl FnOnce() -> ElectionResult,
@@ -109,7 +110,7 @@ impl Coverage {
     }
 
     /// Records who may manage a node; none if it is gone.
-    pub(super) fn set(&mut self, node: &NodeName, allowed: Option<Arc<Allowed>>) {
+    pub fn set(&mut self, node: &NodeName, allowed: Option<Arc<Allowed>>) {
         let old = match allowed {
             Some(allowed) => {
                 let entry = self.counts.entry(allowed);
@@ -130,18 +131,18 @@ impl Coverage {
     }
 
     /// Returns the number of nodes that it knows.
-    pub(crate) fn nodes(&self) -> usize {
+    pub fn nodes(&self) -> usize {
         self.by_node.len()
     }
 
     /// Returns each choice of members with the number of its nodes.
-    pub(crate) fn kinds(&self) -> impl Iterator<Item = (&Allowed, usize)> {
+    pub fn kinds(&self) -> impl Iterator<Item = (&Allowed, usize)> {
         self.counts.iter().map(|(allowed, count)| (&**allowed, *count))
     }
 
     /// Returns the choices of members of all nodes. While the nodes are elected again, it returns those from before:
     /// a part of the nodes may look like two sites where the whole is one.
-    pub(super) fn choices(&self) -> Vec<&Allowed> {
+    pub fn choices(&self) -> Vec<&Allowed> {
         match &self.earlier {
             Some(earlier) => earlier.iter().map(Arc::as_ref).collect(),
             None => self.counts.keys().map(Arc::as_ref).collect(),
@@ -149,7 +150,7 @@ impl Coverage {
     }
 
     /// Returns the first node of one of [`Self::kinds`].
-    pub(crate) fn example(&self, kind: &Allowed) -> Option<&NodeName> {
+    pub fn example(&self, kind: &Allowed) -> Option<&NodeName> {
         self.by_node.iter().find(|(_, allowed)| std::ptr::eq(Arc::as_ptr(allowed), kind)).map(|(node, _)| node)
     }
 }
