@@ -14,7 +14,7 @@ use crate::member::name;
 use crate::notation::form::{As, First, Form};
 use crate::notation::place::Place;
 pub(crate) use crate::notation::units::{MS, SECOND};
-use crate::notation::units::{tell_duration, tell_permille};
+use crate::notation::units::{duration_to_text, permille_to_text};
 use crate::notation::values::{
     Group, Member, Ms, Nanos, Share, Sides, SignedMs, SomeMs, Within, allowed, distinct, tag, texts,
 };
@@ -507,7 +507,7 @@ impl fmt::Display for Kind {
                 write!(f, " {}", names(members))
             }
             Self::Power { members, disk: Fate::Stale(age_ms) } => {
-                write!(f, " {}, {} old", names(members), tell_duration(age_ms * MS))
+                write!(f, " {}, {} old", names(members), duration_to_text(age_ms * MS))
             }
             Self::Isolate(member)
             | Self::Deaf(member)
@@ -522,26 +522,26 @@ impl fmt::Display for Kind {
             | Self::Upgrade(member) => write!(f, " {}", name(*member)),
             Self::OneWay { from, to } => write!(f, " from {} to {}", name(*from), name(*to)),
             Self::Link(a, b) | Self::Jam(a, b) => write!(f, " {} {}", name(*a), name(*b)),
-            Self::Flap { member: None, period_ms } => write!(f, " every {}", tell_duration(period_ms * MS)),
+            Self::Flap { member: None, period_ms } => write!(f, " every {}", duration_to_text(period_ms * MS)),
             Self::Flap { member: Some(member), period_ms } => {
-                write!(f, " {} every {}", name(*member), tell_duration(period_ms * MS))
+                write!(f, " {} every {}", name(*member), duration_to_text(period_ms * MS))
             }
             Self::Loss(share) | Self::Reorder(share) | Self::Duplicate(share) | Self::Corrupt(share) => {
-                write!(f, " {}", tell_permille(*share))
+                write!(f, " {}", permille_to_text(*share))
             }
-            Self::Delay(ms) => write!(f, " {}", tell_duration(ms * MS)),
-            Self::Jitter(most_ms) => write!(f, " up to {}", tell_duration(most_ms * MS)),
+            Self::Delay(ms) => write!(f, " {}", duration_to_text(ms * MS)),
+            Self::Jitter(most_ms) => write!(f, " up to {}", duration_to_text(most_ms * MS)),
             Self::SlowCpu { member, event_ms } => {
-                write!(f, " {}, {} an event", name(*member), tell_duration(event_ms * MS))
+                write!(f, " {}, {} an event", name(*member), duration_to_text(event_ms * MS))
             }
             Self::SlowDisk { member, fsync_ms } => {
-                write!(f, " {}, {} a save", name(*member), tell_duration(fsync_ms * MS))
+                write!(f, " {}, {} a save", name(*member), duration_to_text(fsync_ms * MS))
             }
             Self::WallClock { member, by_ms } => {
                 let sign = if *by_ms < 0 { '-' } else { '+' };
-                write!(f, " {} {sign}{}", name(*member), tell_duration(by_ms.unsigned_abs() * MS))
+                write!(f, " {} {sign}{}", name(*member), duration_to_text(by_ms.unsigned_abs() * MS))
             }
-            Self::Restore { member, age_ms } => write!(f, " {}, {} old", name(*member), tell_duration(age_ms * MS)),
+            Self::Restore { member, age_ms } => write!(f, " {}, {} old", name(*member), duration_to_text(age_ms * MS)),
             Self::Clone { member, on } => write!(f, " {} on {}", name(*member), name(*on)),
             Self::Timing { via, profile } => write!(f, " {profile} via {}", name(*via)),
             Self::Bandwidth(kbit) => write!(f, " {kbit} kbit/s"),

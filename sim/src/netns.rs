@@ -189,7 +189,7 @@ async fn perform(scenario: &Scenario, how: &How, setup: &Setup) -> anyhow::Resul
     lines.sort_by(|a, b| a.t.total_cmp(&b.t));
     let audit = audit(&head, &lines);
     for (what, times) in audit.premises {
-        *state.coverage.entry(told_as(what)).or_default() += times;
+        *state.coverage.entry(premise_label(what)).or_default() += times;
     }
     state.run.judge(scenario, time, how.options.cut_short_at(scenario).is_none());
     let violations = &mut state.checker.violations;
@@ -204,7 +204,7 @@ async fn perform(scenario: &Scenario, how: &How, setup: &Setup) -> anyhow::Resul
 }
 
 /// Returns the name under which the report counts a checked premise, so that it differs from the run's own counters.
-fn told_as(premise: &'static str) -> &'static str {
+fn premise_label(premise: &'static str) -> &'static str {
     match premise {
         "act" => "spans judged",
         "action" => "actions judged",

@@ -42,7 +42,7 @@ impl Outcome {
 
     /// Combines the outcome of a repeated write with the outcome before. It is refused only if it was refused each
     /// time, and done if it ever succeeded.
-    pub(crate) fn said_after(self, before: Option<Self>) -> Self {
+    pub(crate) fn combine_with_previous(self, before: Option<Self>) -> Self {
         match (before, self) {
             (Some(Self::Done), _) | (_, Self::Done) => Self::Done,
             (Some(Self::Unknown), _) | (_, Self::Unknown) => Self::Unknown,

@@ -28,7 +28,7 @@ use collective_types::planted::Planted;
 use crate::check::Rule;
 use crate::level::Level;
 use crate::mix::{Mix, Purpose};
-use crate::notation::units::tell_duration;
+use crate::notation::units::duration_to_text;
 use crate::run::Report;
 use crate::runner::{Options, Runner, View as _};
 use crate::scenario::{Scenario, Which};
@@ -74,7 +74,7 @@ pub(crate) fn play(
 pub(crate) fn run_apart(what: &Which, seed: u64, tell: bool) -> anyhow::Result<Report> {
     let started = Instant::now();
     let program = std::env::current_exe().context("this program's own file")?;
-    let window = what.window.map(|window| format!("--window={}", tell_duration(window)));
+    let window = what.window.map(|window| format!("--window={}", duration_to_text(window)));
     let output = Command::new(program)
         .args(["run", &what.scenario, "--level", "quic", "--seed", &seed.to_string(), "-o", "json", "--no-probe"])
         .args(window)

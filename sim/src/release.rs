@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_reads_as_it_would_without_the_additions() {
+    fn decoding_a_frame_ignores_fields_added_by_the_next_release() {
         let message = Message::Swim(SwimFrame::Ack { seq: 7, incarnation: 9 });
         let frame = next(&message.encode());
         assert!(frame.len() > message.encode().len());

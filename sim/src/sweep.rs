@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::case::Case;
-use crate::notation::units::tell_duration;
+use crate::notation::units::duration_to_text;
 use crate::quic::run_apart;
 use crate::report;
 use crate::run::{Report, run};
@@ -182,7 +182,7 @@ fn keep(scenario: &Scenario, report: &Report, sweep: &Sweep) -> anyhow::Result<(
 /// Shrinks the first failure. Returns a summary, and the command that reproduces it.
 fn again(scenario: &Scenario, first: &Report, sweep: &Sweep) -> anyhow::Result<String> {
     let seed = first.seed;
-    let window = sweep.window.map(|window| format!(" --window {}", tell_duration(window))).unwrap_or_default();
+    let window = sweep.window.map(|window| format!(" --window {}", duration_to_text(window))).unwrap_or_default();
     if let Some(apart) = &sweep.apart {
         return Ok(format!("again: collective-sim run {}{window} --seed {seed} --level quic --story", apart.scenario));
     }

@@ -264,17 +264,17 @@ impl<'a> Story<'a> {
             Seen::Begin => {
                 self.say(time, seen.words(member));
                 for (member, node) in self.acting.clone() {
-                    self.say_of_node(time, format!("{member} acts for"), node);
+                    self.push_node_event(time, format!("{member} acts for"), node);
                 }
             }
             Seen::Acts { node, .. } => {
                 if self.acting.insert((member, node)) {
-                    self.say_of_node(time, format!("{member} acts for"), node);
+                    self.push_node_event(time, format!("{member} acts for"), node);
                 }
             }
             Seen::Rests { node } => {
                 self.acting.remove(&(member, node));
-                self.say_of_node(time, format!("{member} rests from"), node);
+                self.push_node_event(time, format!("{member} rests from"), node);
             }
             Seen::LinkUp { .. }
             | Seen::LinkDown { .. }
@@ -292,7 +292,7 @@ impl<'a> Story<'a> {
     }
 
     /// Adds a node to the last line if time and text are the same, and otherwise starts a new line.
-    fn say_of_node(&mut self, time: &str, what: String, node: &'a str) {
+    fn push_node_event(&mut self, time: &str, what: String, node: &'a str) {
         match self.told.last_mut() {
             Some((at, same, nodes)) if at == time && *same == what => nodes.push(node),
             _ => self.told.push((time.to_owned(), what, vec![node])),

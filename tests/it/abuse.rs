@@ -17,7 +17,7 @@ use crate::test_member::{
 
 /// Asserts that a daemon that did not start reported the reason in one line, without a panic.
 #[track_caller]
-fn said_why(output: &Output, code: i32, words: &[&str]) {
+fn assert_startup_error(output: &Output, code: i32, words: &[&str]) {
     assert_eq!(output.code, code, "{output:?}");
     assert!(!output.stderr.contains("panicked"), "{output:?}");
     let lines: Vec<_> = output.stderr.lines().filter(|line| line.starts_with("collectived: ")).collect();
@@ -31,7 +31,7 @@ fn said_why(output: &Output, code: i32, words: &[&str]) {
 fn two_daemons_on_one_state_directory_are_refused() {
     let member = TestMember::on_loopback("mgt1");
     let output = member.fails_to_start();
-    said_why(&output, 1, &["in use", "--state-dir"]);
+    assert_startup_error(&output, 1, &["in use", "--state-dir"]);
     member.shows("Quorum: True\nLeader: mgt1\n");
 }
 
@@ -50,7 +50,7 @@ fn two_daemons_on_one_runtime_directory_are_refused() {
 fn two_daemons_on_one_address_are_refused() {
     let one = TestMember::on_loopback("mgt1");
     let two = Plan::new("mgt2").listening(&one.address()).prepare();
-    said_why(&two.fails_to_start(), 1, &["cannot listen on UDP address", "(--listen)"]);
+    assert_startup_error(&two.fails_to_start(), 1, &["cannot listen on UDP address", "(--listen)"]);
     one.shows("Quorum: True\nLeader: mgt1\n");
 }
 
@@ -61,7 +61,7 @@ fn a_state_directory_that_others_can_read_is_refused() {
     let loose = [(member.state_dir(), 0o755, 0o700), (member.state_dir().join("identity.key"), 0o644, 0o600)];
     for (path, mode, right) in loose {
         std::fs::set_permissions(&path, Permissions::from_mode(mode)).expect("our own file");
-        said_why(&member.fails_to_start(), 1, &[&path.display().to_string(), "chmod"]);
+        assert_startup_error(&member.fails_to_start(), 1, &[&path.display().to_string(), "chmod"]);
         std::fs::set_permissions(&path, Permissions::from_mode(right)).expect("our own file");
     }
     member.start();
@@ -77,7 +77,7 @@ fn a_damaged_key_or_certificate_is_refused_and_left_alone() {
         let right = std::fs::read(&path).expect("our own file");
         for wrong in [Vec::new(), vec![b'x'; right.len()], right[..right.len() / 2].to_vec()] {
             std::fs::write(&path, &wrong).expect("our own file");
-            said_why(&member.fails_to_start(), 1, &[&member.state_dir().display().to_string()]);
+            assert_startup_error(&member.fails_to_start(), 1, &[&member.state_dir().display().to_string()]);
             assert_eq!(std::fs::read(&path).expect("our own file"), wrong, "nothing was changed");
         }
         std::fs::write(&path, &right).expect("our own file");
@@ -238,9 +238,9 @@ fn a_wrong_configuration_is_refused_with_file_and_line() {
     let file = member.home().join("collective.toml");
     std::fs::write(&file, "name = \"mgt1\"\nlisten = \"nowhere\"\n").expect("a file in our own directory");
     let output = given_up(member.daemon().arg("--config").arg(&file));
-    said_why(&output, 78, &["collective.toml:2"]);
+    assert_startup_error(&output, 78, &["collective.toml:2"]);
     let output = given_up(member.daemon().env("COLLECTIVE_VOLUNTEER", "perhaps"));
-    said_why(&output, 78, &["COLLECTIVE_VOLUNTEER"]);
+    assert_startup_error(&output, 78, &["COLLECTIVE_VOLUNTEER"]);
     let output = given_up(member.daemon().arg("--frobnicate"));
     assert_eq!(output.code, 64, "{output:?}");
 }
@@ -263,7 +263,7 @@ fn a_state_directory_is_private_and_usable_whatever_the_umask() {
 }
 
 #[test]
-fn a_daemon_ends_in_good_order_when_it_is_interrupted_at_a_terminal() {
+fn the_daemon_shuts_down_cleanly_on_sigint() {
     let mut member = TestMember::on_loopback("mgt1");
     assert_eq!(member.interrupt(), 0);
     assert!(!member.log().contains("shutdown timed out"), "{}", member.log());

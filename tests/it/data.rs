@@ -216,7 +216,7 @@ fn a_single_word_selects_no_more_nodes_than_intended() {
 }
 
 #[test]
-fn a_command_given_twice_hits_no_other_nodes() {
+fn repeating_a_node_removal_does_not_select_a_group_or_range_of_the_same_name() {
     let member = TestMember::on_loopback("mgt1");
     // An imported inventory may contain a node and a group of the same name.
     let inventory = r#"{"_meta": {"hostvars": {}}, "grid": {"hosts": ["grid", "a", "b"]}}"#;

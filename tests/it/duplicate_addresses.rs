@@ -44,7 +44,7 @@ fn a_script_is_warned_and_the_health_check_lists_the_duplicate_until_it_is_corre
 }
 
 #[test]
-fn a_terminal_is_asked_first() {
+fn a_duplicate_bmc_address_requires_confirmation_on_a_terminal() {
     let member = rack();
     for line in ["node rename n7 gpu1", "node define m1 groups=rack1", "attrib n2 bmc=192.0.2.1"] {
         let (code, screen) = at_terminal(&member, line, "n\n");

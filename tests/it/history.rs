@@ -52,7 +52,7 @@ fn an_export_imports_to_equal_data() {
 }
 
 #[test]
-fn a_folder_for_confluent_has_what_its_restore_wants() {
+fn a_directory_export_contains_the_files_that_a_confluent_restore_requires() {
     let member = prepared("mgt1");
     let folder = member.home().join("dump");
     member.ok(&["node", "export", "n1", "--to", &format!("{}/", folder.display())]);

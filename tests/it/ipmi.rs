@@ -413,7 +413,7 @@ fn an_event_has_its_sensor_and_its_true_time() {
 }
 
 #[test]
-fn the_serial_number_is_the_first_that_somebody_has_set() {
+fn a_placeholder_product_serial_number_falls_back_to_the_board_serial_number() {
     if is_missing("ipmi_sim") {
         return;
     }

@@ -279,7 +279,7 @@ fn s10_a_joiner_that_dies_at_once_costs_no_quorum() {
 }
 
 #[test]
-fn a_client_without_a_daemon_is_told_which_socket_it_tried() {
+fn an_unreachable_daemon_is_reported_with_the_socket_path() {
     let member = Plan::new("mgt1").prepare();
     for words in [&["show"][..], &["attrib", "n1"], &["invite", "mgt2"], &["join", "mgt1", "-i", "x"]] {
         let text = member.refuses(words, 69);

@@ -69,7 +69,7 @@ fn begin(member: &TestMember, words: &[&str]) -> Child {
 }
 
 #[test]
-fn power_waits_for_no_inventory_and_insisting_changes_wait_for_each_other() {
+fn power_control_bypasses_queued_inventory_reads_and_forced_changes_are_serialized() {
     let member = member_with("n[1-140]");
     let (inventories, switching_off) = (Gate::close(&member, "inventory."), Gate::close(&member, "power.off"));
     let mut waiting = vec![begin(&member, &["inventory", "n1"])];
@@ -262,7 +262,7 @@ fn an_option_is_applied_or_refused_by_its_name() {
 }
 
 #[test]
-fn a_question_after_the_command_reaches_no_machine() {
+fn a_trailing_help_or_dry_run_flag_prevents_the_action_from_running() {
     let member = member_with("n[1-2]");
     action(std::slice::from_ref(&member), "say", "cd \"$(dirname \"$0\")\"; echo say $* >>calls", ", \"{0}\", \"{1}\"");
     for (line, printed) in [
@@ -283,7 +283,7 @@ fn a_question_after_the_command_reaches_no_machine() {
 }
 
 #[test]
-fn machines_are_reached_by_their_addresses_and_only_one_that_was_asked_is_silent() {
+fn ping_and_ssh_use_node_addresses_and_local_errors_are_not_reported_as_no_ping() {
     let member = member_with("n[1-4]");
     let ping = r#"for last; do :; done
 case $last in
@@ -315,7 +315,7 @@ esac"#;
 }
 
 #[test]
-fn a_critical_machine_decides_the_exit_code_beside_a_silent_one() {
+fn a_critical_node_takes_precedence_over_an_unreachable_bmc_in_the_exit_code() {
     let member = member_with("n[1-2]");
     let bmc = r#"[ "$COLLECTIVE_NODE" = n1 ] && { echo critical; exit 2; }; echo "no answer" >&2; exit 69"#;
     script(&member.home().join("bin/bmc"), bmc);

@@ -6,7 +6,7 @@ use crate::nodes::{define_nodes, managers, manages, taken_over};
 use crate::test_member::{PATIENCE, Plan, TestMember, assemble, settle, three, wait_until};
 
 #[test]
-fn s12_a_member_deleted_while_it_was_away_is_told_stops_and_explains() {
+fn s12_a_member_deleted_while_offline_stops_and_reports_its_removal_on_return() {
     let mut members = three();
     define_nodes(&members);
     members[2].kill();
@@ -328,7 +328,7 @@ fn s11_gencert_on_a_live_member_rotates_its_key_and_evicts_nobody() {
 }
 
 #[test]
-fn s13_the_old_manager_returns_and_no_node_moves_for_its_sake() {
+fn s13_nodes_do_not_fail_back_when_their_former_manager_returns() {
     let mut members = three();
     define_nodes(&members);
     members[0].kill();
@@ -353,7 +353,7 @@ fn s13_the_old_manager_returns_and_no_node_moves_for_its_sake() {
 }
 
 #[test]
-fn s5_a_candidate_that_nobody_knows_is_skipped() {
+fn s5_an_unknown_manager_candidate_does_not_block_failover() {
     let mut members = three();
     let output = members[0].run(&["node", "define", "n[1-6]", "collective.managercandidates=mgt9,mgt1,mgt2"]);
     if output.code != 0 {
@@ -381,7 +381,7 @@ fn s5_a_candidate_that_nobody_knows_is_skipped() {
 }
 
 #[test]
-fn a_paused_member_wakes_without_believing_in_its_old_lease() {
+fn a_resumed_member_does_not_use_leases_that_expired_while_it_was_paused() {
     let members = three();
     define_nodes(&members);
 
@@ -436,7 +436,7 @@ fn a_dead_member_is_replaced_by_inviting_its_name_again() {
 }
 
 #[test]
-fn five_members_lose_two_and_go_on() {
+fn five_members_keep_quorum_after_two_failures_but_not_after_three() {
     let mut members = ["mgt1", "mgt2", "mgt3", "mgt4", "mgt5"].map(TestMember::on_loopback);
     assemble(&members);
     members[0].ok(&["node", "define", "n1"]);

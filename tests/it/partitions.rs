@@ -159,7 +159,7 @@ fn s8_a_minority_cannot_change_the_member_list() {
 }
 
 #[test]
-fn a_member_that_is_not_heard_is_not_followed() {
+fn a_member_whose_outgoing_packets_are_dropped_loses_quorum_and_its_nodes() {
     let Some(lab) = Lab::build(3) else { return };
     let members = lab.three();
     define_nodes(&members);

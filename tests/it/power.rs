@@ -74,7 +74,7 @@ fn answer(mut script: Child, typed: &str) -> (Option<i32>, String) {
 }
 
 #[test]
-fn at_a_terminal_it_names_what_it_would_hit_and_asks() {
+fn interactive_power_off_lists_the_affected_nodes_and_requires_confirmation() {
     let members = [TestMember::on_loopback("mgt1")];
     let (member, switched) = (&members[0], members[0].home().join("switched"));
     let power = format!("[ $1 = status ] || echo $COLLECTIVE_NODE >>{}; echo on", switched.display());
@@ -215,7 +215,7 @@ fn the_next_manager_starts_the_actions_that_a_lost_one_had_not_begun() {
 }
 
 #[test]
-fn nothing_begins_after_the_member_of_the_user_has_died() {
+fn queued_actions_do_not_start_after_the_requesting_member_crashes() {
     let mut members = three();
     let (begun, gate) = work(&members);
     managed(&members[0], "n[1-40]", &["collective.managercandidates=mgt2"]);

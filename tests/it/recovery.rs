@@ -10,7 +10,7 @@ fn recover(member: &TestMember, words: &str) -> Output {
 }
 
 #[test]
-fn one_of_three_goes_on_when_the_others_are_gone_and_fences_one_that_comes_back() {
+fn recovery_restores_quorum_on_the_last_of_three_members_and_fences_a_returning_one() {
     let [one, mut two, mut three] = three();
     one.ok(&["node", "define", "n1", "collective.managercandidates=mgt1,mgt2,mgt3"]);
     one.ok(&["attrib", "n1", "custom.note=kept"]);

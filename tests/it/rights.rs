@@ -249,7 +249,7 @@ fn the_right_to_edit_all_nodes_yields_no_secret_program_or_further_right() {
 }
 
 #[test]
-fn a_value_brings_no_node_under_a_right_that_compares_values() {
+fn a_user_cannot_widen_an_attribute_based_right_by_editing_that_attribute() {
     let member = Limited::with(&["edit"]);
     member.0.ok(&words("attrib n1 custom.team=lab"));
     member.0.ok(&words(&format!("rights grant {} switch --nodes custom.team=lab", me())));

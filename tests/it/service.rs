@@ -210,7 +210,7 @@ fn the_daemon_reports_its_status_to_the_service_manager() {
 }
 
 #[test]
-fn the_journal_gets_lines_that_people_read() {
+fn journald_gets_plain_text_lines_with_a_priority_prefix() {
     let member = Plan::new("mgt1").prepare();
     let path = member.home().join("journal");
     let journal = File::create(&path).expect("a fresh path");

@@ -40,7 +40,7 @@ fn replace_bmc(member: &TestMember, text: &str) {
 }
 
 #[test]
-fn a_partitioned_site_works_on_and_merges() {
+fn a_partitioned_site_stays_operational_and_merges_its_changes_on_reconnect() {
     let Some(lab) = Lab::build(3) else { return };
     let mut members = lab.three();
     members.iter().for_each(|member| replace_bmc(member, BMC));

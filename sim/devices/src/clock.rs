@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reboot_starts_the_clock_near_its_beginning() {
+    fn a_reboot_resets_the_boot_clock() {
         let mut clock = Clock::new(3_600_000_000_000, 100, 0);
         clock.reboot(9_000_000_000);
         assert_eq!(clock.now(9_000_000_000).boot, Instant::from_nanos(5_000_000_000));

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_of_an_old_link_arrives_on_a_new_one() {
+    fn frames_queued_on_a_closed_link_are_not_delivered_after_a_reconnect() {
         let mut network = Network::new(2);
         network.connect(0, 1, 0);
         let old = network.link(0, 1).expect("up");

@@ -503,7 +503,7 @@ mod tests {
     const BOUNDS: Bounds = Bounds { acceptors: 3, proposers: 2, rounds: 2, saving: 0, crashes: 0 };
 
     #[test]
-    fn the_model_does_what_the_shipped_code_does() {
+    fn the_model_follows_the_ballot_rules_of_the_real_implementation() {
         let model = Epochs::new(BOUNDS, &[]);
         assert_eq!(model.needed, 2);
         let promised = Record { promised: 3, accepted: 0 };
@@ -524,7 +524,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shipped_proposer_reports_what_a_majority_accepted_and_not_sooner() {
+    fn the_real_proposer_decides_only_after_a_majority_has_accepted() {
         let cast = Shipped::new(&BOUNDS);
         let (ballot, mut proposer) = cast.ballots[0].clone();
         let target = cast.roster.version.next();

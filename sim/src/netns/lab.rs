@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rules_replace_all_that_were_there_before() {
+    fn nftables_fault_rules_flush_the_previous_rules() {
         let text = rules(&Cuts { pairs: vec![(0, 1), (1, 0)], loss: 100, lossy: vec![(1, 250)], ..Cuts::default() });
         assert!(text.starts_with("flush chain bridge faults forward\nflush set bridge faults cut\n"), "{text}");
         assert!(text.contains("cut { 10.78.0.1 . 10.78.0.2, 10.78.0.2 . 10.78.0.1 }"), "{text}");

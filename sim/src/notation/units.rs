@@ -46,7 +46,7 @@ pub(crate) fn permille(text: &str) -> Option<u64> {
 
 /// Formats a duration so that [`duration`] returns the same. Uses the longest unit that gives a whole number, or
 /// decimals of a second if that would have many digits.
-pub(crate) fn tell_duration(nanos: u64) -> String {
+pub(crate) fn duration_to_text(nanos: u64) -> String {
     let whole = UNITS.iter().find(|(_, unit)| nanos >= *unit && nanos.is_multiple_of(*unit));
     match whole {
         Some((name, unit)) if *unit >= SECOND || nanos < SECOND && (*unit >= MS || nanos < MS) => {
@@ -66,7 +66,7 @@ pub(crate) fn in_seconds(ms: u64) -> String {
 }
 
 /// Formats a share so that [`permille`] returns the same.
-pub(crate) fn tell_permille(permille: u64) -> String {
+pub(crate) fn permille_to_text(permille: u64) -> String {
     match permille % 10 {
         0 => format!("{}%", permille / 10),
         tenths => format!("{}.{tenths}%", permille / 10),
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_are_read_in_tenths() {
+    fn percentages_are_parsed_as_permille() {
         assert_eq!(permille("2.5%"), Some(25));
         assert_eq!(permille("100%"), Some(1_000));
         for wrong in ["", "%", "2.5", "2.55%", "101%", "-1%"] {
@@ -100,10 +100,10 @@ mod tests {
     #[test]
     fn the_text_form_round_trips() {
         for nanos in [0, 1, 999, 1_000, 300_000, MS, 1_500 * MS, 2_000_000_007, 90 * SECOND, 3_600 * SECOND] {
-            assert_eq!(duration(&tell_duration(nanos)), Some(nanos), "{}", tell_duration(nanos));
+            assert_eq!(duration(&duration_to_text(nanos)), Some(nanos), "{}", duration_to_text(nanos));
         }
         for share in [0, 1, 25, 990, 1_000] {
-            assert_eq!(permille(&tell_permille(share)), Some(share));
+            assert_eq!(permille(&permille_to_text(share)), Some(share));
         }
     }
 }

@@ -12,7 +12,7 @@ use toml::Value;
 
 use super::form::{Form, Item};
 use super::names;
-use super::units::{MS, duration, permille, tell_duration, tell_permille};
+use super::units::{MS, duration, duration_to_text, permille, permille_to_text};
 
 /// Parses a text. An empty error means that the text is not what is allowed.
 pub(crate) struct Text<T> {
@@ -63,34 +63,34 @@ pub(crate) fn allowed<T>(read: Option<T>) -> Result<T, String> {
 texts! {
     /// A duration in nanoseconds.
     Nanos is u64: "a duration such as \"250ms\", \"1.5s\", \"2m\" or \"1h\"",
-        |text| allowed(duration(text)), |nanos| tell_duration(*nanos);
+        |text| allowed(duration(text)), |nanos| duration_to_text(*nanos);
     /// A duration in milliseconds.
     Ms is u64: "a duration such as \"250ms\", \"1.5s\", \"2m\" or \"1h\"",
-        |text| allowed(duration(text).map(|nanos| nanos / MS)), |ms| tell_duration(ms * MS);
+        |text| allowed(duration(text).map(|nanos| nanos / MS)), |ms| duration_to_text(ms * MS);
     /// A duration in milliseconds, at least one.
     SomeMs is u64: "a duration of at least a millisecond, such as \"250ms\" or \"1.5s\"",
-        |text| allowed(duration(text).map(|nanos| nanos / MS).filter(|ms| *ms > 0)), |ms| tell_duration(ms * MS);
+        |text| allowed(duration(text).map(|nanos| nanos / MS).filter(|ms| *ms > 0)), |ms| duration_to_text(ms * MS);
     /// A positive or negative duration, in milliseconds.
     SignedMs is i64: "a duration with a sign such as \"-1h\" or \"+90s\"",
         |text| {
             let ms = duration(text.trim_start_matches(['-', '+'])).map(|nanos| (nanos / MS) as i64);
             allowed(ms.map(|ms| if text.starts_with('-') { -ms } else { ms }))
         },
-        |ms| format!("{}{}", if *ms < 0 { '-' } else { '+' }, tell_duration(ms.unsigned_abs() * MS));
+        |ms| format!("{}{}", if *ms < 0 { '-' } else { '+' }, duration_to_text(ms.unsigned_abs() * MS));
     /// The duration of a lease in milliseconds.
     Lease is u32: "a duration from \"200ms\" to \"10m\"",
         |text| allowed(duration(text).map(|nanos| (nanos / MS) as u32).filter(|ms| (200..=600_000).contains(ms))),
-        |ms| tell_duration(u64::from(*ms) * MS);
+        |ms| duration_to_text(u64::from(*ms) * MS);
     /// The shortest and the longest duration of a range, in nanoseconds.
     Range is (u64, u64): "a range of durations such as \"1ms..8ms\", the smaller one first",
         |text| {
             let (low, high) = text.split_once("..").unwrap_or((text, text));
             allowed(duration(low).zip(duration(high)).filter(|(low, high)| low <= high))
         },
-        |(low, high)| format!("{}..{}", tell_duration(*low), tell_duration(*high));
+        |(low, high)| format!("{}..{}", duration_to_text(*low), duration_to_text(*high));
     /// A share in thousandths.
     Share is u64: "a share such as \"2.5%\", in steps of a tenth",
-        |text| allowed(permille(text)), |share| tell_permille(*share);
+        |text| allowed(permille(text)), |share| permille_to_text(*share);
     /// The lowest and the highest number of a range.
     Counts is (u64, u64): "a range such as \"3..12\"",
         |text| {

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seeded_exchange_agrees_with_rings() {
+    fn the_seeded_x25519_key_exchange_interoperates_with_ring() {
         let ring = rustls::crypto::ring::kx_group::X25519.start().expect("ring starts");
         let ours = SeededX25519.start().expect("ours starts");
         let (ring_public, our_public) = (ring.pub_key().to_vec(), ours.pub_key().to_vec());

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_is_held_by_itself_or_within_a_snapshot() {
+    fn a_change_is_durable_if_stored_directly_or_covered_by_a_snapshot() {
         let shard = ShardId::new(3).expect("a shard");
         let change = |seq| ChangeId { shard, generation: Generation(1), actor: Actor([7; 16]), seq };
         let mut durable = Durable::default();

@@ -101,14 +101,14 @@ impl<P: Platform> Runner<P> {
             }
             let time = state.time();
             let write = &mut state.writes[number];
-            write.outcome = Some(outcome.clone().said_after(write.outcome.take()));
+            write.outcome = Some(outcome.clone().combine_with_previous(write.outcome.take()));
             write.answered = time;
             outcome
         })
     }
 
     /// Sends a request and ignores its answer.
-    pub(crate) fn ask_aside(&self, member: usize, request: Request) {
+    pub(crate) fn spawn_request(&self, member: usize, request: Request) {
         let runner = self.clone();
         tokio::spawn(async move { drop(runner.request(member, request, WITHIN).await) });
     }
@@ -130,7 +130,7 @@ impl<P: Platform> Runner<P> {
         };
         match drawn {
             Some(Turn::Write { at, node }) => drop(self.write(at, node, false)),
-            Some(Turn::Ask { at, request }) => self.ask_aside(at, request),
+            Some(Turn::Ask { at, request }) => self.spawn_request(at, request),
             None => {}
         }
     }
@@ -145,7 +145,7 @@ impl<P: Platform> Runner<P> {
             if state.may_be_asked(at) { Some(at).zip(request) } else { None }
         };
         if let Some((at, request)) = drawn {
-            self.ask_aside(at, request);
+            self.spawn_request(at, request);
         }
     }
 
@@ -157,7 +157,7 @@ impl<P: Platform> Runner<P> {
             Turn::draw_action(state.mix.fork(Purpose::Job, turn), &awake, &state.nodes)
         };
         if let Some((at, run)) = drawn {
-            self.ask_aside(at, run);
+            self.spawn_request(at, run);
         }
     }
 }

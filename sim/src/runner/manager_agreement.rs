@@ -46,7 +46,13 @@ impl Run {
 
     /// In a quiescent period, records which managers a member reports, and compares the reports once it has all of
     /// them. `now` reads the clock of each member.
-    pub(super) fn ask_for_truth(&mut self, time: u64, at: usize, core: &Core, now: &dyn Fn(usize) -> Instant) {
+    pub(super) fn check_manager_agreement(
+        &mut self,
+        time: u64,
+        at: usize,
+        core: &Core,
+        now: &dyn Fn(usize) -> Instant,
+    ) {
         let view = core.view();
         let timing = view.roster().longest_timing();
         if std::mem::take(&mut self.quiet.is_disturbed) {

@@ -170,7 +170,7 @@ impl Run {
             self.check_managers(time, at, now);
         }
         self.watch_assignments(time, at, view, mine);
-        self.ask_for_truth(time, at, core, now);
+        self.check_manager_agreement(time, at, core, now);
     }
 
     /// I1: checks that no other member acts for the nodes of this one.

@@ -41,11 +41,11 @@ impl World {
         let number = self.run.begin_service(time, (at, service, until), &|at| hosts[at].now(time).boot);
         self.invocations.insert((at, id), number);
         let life = self.hosts[at].life;
-        self.then(SERVICE_LOOK, move |world| world.look_at_service((at, life), id, ServiceNews::Started));
+        self.then(SERVICE_LOOK, move |world| world.poll_service((at, life), id, ServiceNews::Started));
     }
 
     /// Notifies a core that its service has started, and then polls until the service stops.
-    fn look_at_service(&mut self, (at, life): (usize, u64), id: InvocationId, news: ServiceNews) {
+    fn poll_service(&mut self, (at, life): (usize, u64), id: InvocationId, news: ServiceNews) {
         let Some(number) = self.invocations.get(&(at, id)).copied() else { return };
         if self.hosts[at].life != life || !self.hosts[at].is_up() {
             return;
@@ -59,7 +59,7 @@ impl World {
             self.count("service stopped");
             return self.handle(at, Event::Service { id, news });
         }
-        self.then(SERVICE_LOOK, move |world| world.look_at_service((at, life), id, ServiceNews::Ended(Ok(()))));
+        self.then(SERVICE_LOOK, move |world| world.poll_service((at, life), id, ServiceNews::Ended(Ok(()))));
     }
 
     /// Begins to stop the services of a member, for one node or for all.

@@ -58,7 +58,7 @@ impl World {
                 self.trace(at, b"boot", &[]);
                 self.perform(at, effects);
                 self.check(at);
-                self.say_name(at);
+                self.report_address_and_name(at);
             }
             Ok(Err(error)) => self.violate(Rule::NothingLost, format!("{} cannot start: {error:#}", name(at))),
             Err(panic) => {

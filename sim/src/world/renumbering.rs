@@ -48,7 +48,7 @@ impl World {
     }
 
     /// Reports to a member that has started its address and the name under which others can look it up.
-    pub(super) fn say_name(&mut self, at: usize) {
+    pub(super) fn report_address_and_name(&mut self, at: usize) {
         if self.whereabouts.has_names {
             let address = self.hosts[at].address;
             let names = vec![format!("{}:{}", name(at), address.port())];

@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transition_satisfies_no_request() {
+    fn a_transitional_power_state_does_not_count_as_the_requested_state() {
         /// The states that the BMC reports, the operation, its output, the commands sent and the final state.
         type Row = (&'static [PowerState], &'static str, &'static str, &'static [Power], PowerState);
         let rows: [Row; 11] = [

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn no_name_leads_out_of_the_directory() {
+    fn loader_names_cannot_escape_the_loader_directory() {
         for name in ["/etc/passwd", "../../passwd", "..", ""] {
             assert!(open(name).is_none(), "{name}");
         }

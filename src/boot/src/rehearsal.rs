@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn the_machine_has_the_ethernet_of_its_node_or_else_an_example() {
+    fn a_rehearsal_uses_the_ethernet_settings_of_the_node_or_an_example_address() {
         let own = machine(
             "eth0.hwaddr=02:00:00:00:00:01 eth0.ipv4_address=10.0.0.254 data.hwaddr=02:00:00:00:00:02 data.bootable=no \
              data.ipv4_address=10.1.0.1 ib0.ipv4_address=10.2.0.1",

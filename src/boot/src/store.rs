@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_connection_keeps_the_whole_blocks_and_the_rest() {
+    fn an_interrupted_upload_keeps_all_received_bytes_and_resumes_mid_block() {
         let (dir, store, _) = store();
         let content = vec![7; 3 * BLOCK_BYTES];
         let file = hash(&content[..]).expect("in memory");

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn paint_adds_colour_and_changes_no_word() {
+    fn colouring_output_adds_only_ansi_escape_codes() {
         let text = "mgt1  alive  downtown\n! mgt3 down\n";
         let painted = paint(text);
         assert!(painted.contains("\u{1b}[32malive\u{1b}[0m") && painted.contains("downtown"));

@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_replaces_its_line_and_leaves_the_output() {
+    fn a_structured_value_overrides_its_text_line_and_is_stripped_from_the_output() {
         let value = r#"{"name":"not read: 12 V","value":11.4,"unit":"V","state":"ok","detail":null,"cell":"11.4"}"#;
         let lines = ["not read: 12 V: 11.4 V", &format!("\u{1e}{value}"), "Fan: 7 RPM", "\u{1e}{********", "warning"];
         let found = json!(TypedResult::new("sensors", &ActionResult { stderr: vec![4], ..result(&lines) }));

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_of_another_member_or_run_continues_by_its_time_and_reports_a_gap() {
+    fn an_event_cursor_from_another_member_or_process_resumes_by_time_and_reports_a_gap() {
         let [mut first, mut second, mut restarted] = <[EventLog; 3]>::default();
         let seen = log(&mut first, 1, 5, EventKind::AttributeChanged);
         log(&mut second, 0, 5, EventKind::AttributeChanged);

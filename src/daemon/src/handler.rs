@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_write_that_the_loop_drops_is_not_called_refused() {
+    async fn a_write_dropped_by_the_event_loop_is_reported_as_indeterminate() {
         let write = Request::DefineNodes { nodes: "n1".to_owned(), assignments: Vec::new() };
         for (request, code) in [(write, ErrorCode::Indeterminate), (Request::Status, ErrorCode::Unreachable)] {
             let (handler, _, mut requests) = channel();

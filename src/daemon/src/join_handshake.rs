@@ -197,7 +197,7 @@ impl JoinPlan {
         // The key determines the pause, so that waiting servers do not all retry at the same time.
         let share = f64::from(identity.fingerprint().0[0]) / f64::from(u8::MAX);
         loop {
-            let refusal = match self.ask_to_enter(net, &identity, permit).await {
+            let refusal = match self.request_enrolment(net, &identity, permit).await {
                 Ok(enrolled) => return Ok(enrolled),
                 Err(refusal) => refusal,
             };
@@ -225,7 +225,12 @@ impl JoinPlan {
         net.join(&self.places, None, identity).await
     }
 
-    async fn ask_to_enter(&self, net: &Net, identity: &Identity, permit: &JoinPermit) -> Result<Enrolled, Refusal> {
+    async fn request_enrolment(
+        &self,
+        net: &Net,
+        identity: &Identity,
+        permit: &JoinPermit,
+    ) -> Result<Enrolled, Refusal> {
         let refused = |error: JoinError| self.explain(&error);
         let mut client = self.connect(net, identity).await.map_err(refused)?;
         let (name, invited) = (self.own.clone(), Some(self.token.name.clone()));

@@ -121,7 +121,7 @@ async fn serve(
         service.without_loop("loading the database");
     }
     let state = State::open(config, machine.as_ref())?;
-    tell_name(config, &state);
+    log_derived_name(config, &state);
     // The message contains its cause already, which the error chain would repeat.
     let sockets = AdminSockets::bind(&config.runtime_dir).map_err(|error| anyhow::anyhow!("{error}"))?;
     let mut sockets = sockets.with_counts(counts).with_plain_on(Handle::current());
@@ -138,7 +138,7 @@ async fn serve(
     }
     let (handler, inner, requests) = handler::channel();
     if let Some(service) = service {
-        tokio::spawn(systemd::tell_status(service.clone(), inner.clone()));
+        tokio::spawn(systemd::update_status_loop(service.clone(), inner.clone()));
     }
     let left = Stops::in_runtime_dir(&config.runtime_dir);
     tokio::task::spawn_blocking(move || {
@@ -169,7 +169,7 @@ async fn serve(
 }
 
 /// Logs the name that this member derived from its host name, if people would not expect it.
-fn tell_name(config: &Config, state: &State) {
+fn log_derived_name(config: &Config, state: &State) {
     let made = HostName::of_this_machine();
     let me = state.kept.roster.as_ref().zip(state.kept.me).and_then(|(roster, me)| roster.member(me));
     if config.name.is_none() && made.is_changed() && me.is_some_and(|me| me.name == made.name) {

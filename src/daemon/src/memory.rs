@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stage_leaves_room_for_the_growth_of_what_it_has() {
+    fn a_memory_allowance_reserves_headroom_for_growth() {
         static BUDGET: Budget = Budget::new(|| MARGIN_BYTES + 100 * MIB);
         let stage = BUDGET.allowance();
         assert_eq!(stage.spend(80 * MIB), Ok(()));

@@ -142,7 +142,7 @@ fn run(config: Config, signals: Signals) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     // A spawned task: waking the future that `block_on` itself polls goes through the kernel, even on one thread.
     let result = runtime.block_on(async {
-        tokio::spawn(signals.heed(config.clone()));
+        tokio::spawn(signals.reload_on_sighup(config.clone()));
         tokio::spawn(log_start(serving, config.runtime_dir.join(ADMIN_SOCKET)));
         tokio::spawn(crate::run(config, options)).await
     });
@@ -172,7 +172,7 @@ struct Signals {
 
 impl Signals {
     /// Reads the configuration again at each SIGHUP. SIGUSR1 and SIGUSR2 have no meaning, and must not end the daemon.
-    async fn heed(self, mut config: Config) {
+    async fn reload_on_sighup(self, mut config: Config) {
         let signals =
             (signal(SignalKind::hangup()), signal(SignalKind::user_defined1()), signal(SignalKind::user_defined2()));
         let (Ok(mut hangup), Ok(mut first), Ok(mut second)) = signals else { return };

@@ -154,7 +154,7 @@ impl Reported {
 }
 
 /// Keeps the status up to date until the daemon ends.
-pub(super) async fn tell_status(service: Arc<Service>, requests: mpsc::Sender<PendingRequest>) {
+pub(super) async fn update_status_loop(service: Arc<Service>, requests: mpsc::Sender<PendingRequest>) {
     loop {
         let Some(response) = ask(&requests, Request::Quorum { without: None }, LOOK).await else { return };
         if let Response::Quorum(report) = response {

@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_other_programs_are_read_by_their_words() {
+    fn column_names_from_other_tools_are_mapped_to_attributes_by_keyword() {
         let manager = "hardwaremanagement.manager";
         for (name, field) in [
             ("pm_addr", manager),
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn foreign_names_become_custom_ones() {
+    fn unknown_column_names_become_ascii_custom_attribute_names() {
         assert_eq!(custom("Asset tag (old)").as_deref(), Some("custom.Asset_tag_old"));
         for (name, custom_name) in [
             ("Größe", "custom.Grosse"),

@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_counts_for_each_cell_that_shares_it() {
+    fn a_shared_string_counts_toward_the_text_limit_once_per_cell() {
         let book = xlsx((1..=65).map(|row| (format!("A{row}"), 0)), [&"x".repeat(1 << 20), "", ""]);
         assert!(plan_of(&book).expect_err("65 MiB").to_string().contains("more than 64 MiB of text"));
     }

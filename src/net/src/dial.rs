@@ -214,7 +214,7 @@ async fn reach(inner: &Arc<Inner>, slot: &Arc<Slot>, rejections: &mut Rejections
 
 /// Dials the places where members may be, round after round, as long as one of them has no link. If the addresses of
 /// all members changed, their last known ones are useless.
-pub(crate) async fn look_around(inner: Arc<Inner>, places: Vec<String>) {
+pub(crate) async fn dial_seeds_loop(inner: Arc<Inner>, places: Vec<String>) {
     let mut stopped = inner.stopped.subscribe();
     let mut pause = LOOK_FIRST;
     let mut logged = String::new();

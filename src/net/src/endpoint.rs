@@ -598,7 +598,7 @@ mod tests {
     }
 
     #[test]
-    fn seeds_repeat_and_the_reset_key_outlives_a_restart() {
+    fn derived_endpoint_seeds_are_deterministic_and_the_reset_key_survives_a_restart() {
         let identity = Identity::generate(&[1; 32]).expect("identity");
         assert_eq!(EndpointSeeds::derive([1; 32]).cid_seed, EndpointSeeds::derive([1; 32]).cid_seed);
         let [one, two] = [(), ()].map(|()| EndpointSeeds::from_os(&identity).expect("seeds"));

@@ -359,7 +359,7 @@ impl Net {
     /// by their keys, so the caller need not know which member is where.
     pub fn look_at(&self, places: Vec<String>) {
         if !places.is_empty() {
-            self.0.spawn(dial::look_around(self.0.clone(), places));
+            self.0.spawn(dial::dial_seeds_loop(self.0.clone(), places));
         }
     }
 

@@ -595,7 +595,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lane_takes_no_more_than_its_bound() {
+    fn a_send_queue_rejects_frames_beyond_its_byte_limit() {
         let (sender, mut outlet) = mpsc::unbounded_channel();
         let lane = Lane { sender, queued: AtomicUsize::new(0) };
         let frame = Bytes::from_static(&[0; 4]);

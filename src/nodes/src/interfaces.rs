@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_lend_their_mac_addresses_to_the_interface_with_the_address() {
+    fn an_interface_with_an_ip_address_inherits_the_mac_addresses_of_its_ports() {
         for (attributes, expected) in [
             ("net.ipv4_address=10.0.0.1 net.eth0.hwaddr=#1", ":1"),
             ("net.ipv4_address=10.0.0.1 net.eth0.hwaddr=#1 net.ib0.ipv4_address=10.1.0.1", ":1 ib0:"),

@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn tenure_survives_only_epochs_that_cannot_have_moved_a_vote() {
+    fn quorum_tenure_is_reset_by_any_epoch_that_may_have_changed_the_voters() {
         // R2.
         let roster = voters(3);
         let learner = after(&roster, &add_m9());

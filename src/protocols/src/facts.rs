@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_addresses_come_first_and_what_is_given_before_them() {
+    fn configured_peer_addresses_come_first_and_then_the_most_recently_learned() {
         let address = |n: u8| SocketAddr::from(([10, 0, 0, n], 1));
         let mut record = PeerRecord::default();
         assert!(record.learn([address(1)]));

@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_still_on_the_roster_keeps_its_belief() {
+    fn a_roster_update_preserves_the_liveness_state_of_remaining_members() {
         let mut view = view(&[1]);
         view.set_state(id(1), Liveness::Down, NOW);
 

@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_group_leaves_its_neighbours_alone() {
+    fn a_rejected_write_group_does_not_fail_other_groups_in_its_batch() {
         let mut rig = rig();
         rig.thread.submit(1, setting(1));
         assert_eq!(rig.began.recv(), Ok(1));

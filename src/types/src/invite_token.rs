@@ -373,7 +373,7 @@ mod tests {
         }
 
         #[test]
-        fn every_change_of_one_character_is_noticed(
+        fn an_invite_token_with_any_one_character_changed_fails_to_parse(
             token in any_token(),
             at in any::<prop::sample::Index>(),
             to in any::<char>()

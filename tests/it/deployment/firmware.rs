@@ -216,7 +216,7 @@ fn files(servers: &[Server]) -> Vec<usize> {
 }
 
 #[test]
-fn the_odd_machine_stands_out_and_is_the_only_one_that_reboots() {
+fn bios_drift_is_reported_and_apply_reboots_only_the_drifted_node() {
     let member = &start_member();
     let servers = rack(member, 3);
     servers[2].board().settings["Turbo"] = "Off".into();
@@ -275,7 +275,7 @@ fn a_bad_file_stops_at_the_canary_and_a_good_one_reaches_the_baseline() {
 }
 
 #[test]
-fn the_guide_brings_a_rack_from_drift_to_order() {
+fn the_commands_of_the_firmware_guide_fix_firmware_and_bios_drift() {
     let member = &start_member();
     let _service = Service::start(member);
     let servers = rack(member, 3);

@@ -52,7 +52,7 @@ fn a_node_gets_no_address_of_another_rack() {
 }
 
 #[test]
-fn a_secret_gets_no_new_destination_by_a_detour() {
+fn the_edit_right_cannot_indirectly_redirect_a_secret_to_another_address() {
     let member = Limited::with(&["edit"]);
     member.as_root(&[
         "group define vault bmcpass=hush-vault",

@@ -313,7 +313,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_kind_of_fault_comes_and_none_involves_one_member_twice() {
+    fn random_plans_cover_every_fault_kind_and_never_pair_a_member_with_itself() {
         let plans: Vec<_> = (0..1_000).map(|seed| Plan::draw(Mix::new(seed), 3, Force::Any)).collect();
         let kinds: BTreeSet<_> =
             plans.iter().map(|plan| format!("{:?}", plan.fault).split('(').next().map(str::to_owned)).collect();

@@ -492,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_buffer_and_a_second_reader_lose_nothing() {
+    fn all_records_are_read_despite_a_small_bmc_buffer_and_a_concurrent_reader() {
         for (room, disturbed) in [(32, None), (16, Some(7)), (10, Some(11))] {
             assert_eq!(Shelf { ids: (1..=20).collect(), room: Some(room), disturbed, ..Shelf::default() }.check(), []);
         }

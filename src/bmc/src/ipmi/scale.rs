@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_without_a_number_has_no_value() {
+    fn a_raw_reading_with_an_undefined_conversion_has_no_value() {
         let scale = |curve| Scale::read([0, 18, 0, curve, 1, 0, 0, 0, 0, 0]).expect("it has numbers");
         assert_eq!((scale(7).value(4), scale(7).value(0), scale(0x70).value(4)), (Some(0.25), None, None));
         assert_eq!(scale(0x70).with([3, 0, 0, 0, 0, 0]).value(4), Some(12.0));

@@ -75,7 +75,7 @@ fn ask(source: &mut impl Source, requests: impl Iterator<Item = Option<Request>>
         }
     }
     for ((is_behind, _), (indices, requests)) in by_controller {
-        let answers = if is_behind { ask_behind(source, &requests) } else { source.read_all(&requests)? };
+        let answers = if is_behind { query_satellite(source, &requests) } else { source.read_all(&requests)? };
         for (index, answer) in indices.into_iter().zip(answers) {
             replies[index] = answer;
         }
@@ -84,7 +84,7 @@ fn ask(source: &mut impl Source, requests: impl Iterator<Item = Option<Request>>
 }
 
 /// Queries a satellite controller. It may have no power, so the first request finds out whether it answers.
-fn ask_behind(source: &mut impl Source, requests: &[Request]) -> Vec<Reply> {
+fn query_satellite(source: &mut impl Source, requests: &[Request]) -> Vec<Reply> {
     let (first, others) = requests.split_at(requests.len().min(1));
     let mut replies = source.read_all(first).unwrap_or_default();
     if replies.first().is_some_and(|reply| !NOBODY_THERE.contains(&reply.status)) {

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_have_four_encodings() {
+    fn all_four_ipmi_string_encodings_are_decoded() {
         assert_eq!(decode(0x02, &[0x12, 0xab], hex), "12ab");
         assert_eq!(decode(0x06, b"F\0a\0n\0", unicode), "Fan");
         assert_eq!(decode(0x03, b"Fan", unicode), "Fan");

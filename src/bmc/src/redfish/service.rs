@@ -248,7 +248,7 @@ impl<'a> Service<'a> {
             return vec![(path, self.read_alone(path))];
         }
         let began = Instant::now();
-        let outcomes = self.ask_together(now, pace.connects_within().min(timeout), timeout);
+        let outcomes = self.request_in_parallel(now, pace.connects_within().min(timeout), timeout);
         pace.answered(now.len(), began.elapsed(), later.len());
         let connected = outcomes.iter().flatten().count();
         if connected < now.len() {
@@ -281,7 +281,7 @@ impl<'a> Service<'a> {
     }
 
     /// Sends each request over a connection of its own. The outcome is none if there was no connection for it.
-    fn ask_together(
+    fn request_in_parallel(
         &mut self,
         paths: &[&str],
         connects_within: Duration,

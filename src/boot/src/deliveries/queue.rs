@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_boot_keeps_its_place_and_gets_only_its_own_outcome() {
+    fn a_repeated_delivery_request_keeps_its_queue_position_and_gets_its_own_outcome() {
         let queue = Queue::default();
         for (number, ticket) in [(1, "old"), (2, "a"), (1, "new"), (2, "a")] {
             queue.add(&node(number), ticket).expect("room");

@@ -204,7 +204,7 @@ fn a_pruned_node_equals_a_freshly_booted_one() {
 }
 
 #[test]
-fn lines_and_trust_go_at_once_and_files_only_with_prune() {
+fn sync_removes_obsolete_lines_and_ssh_trust_but_other_files_only_with_prune() {
     if !can_run() {
         return;
     }

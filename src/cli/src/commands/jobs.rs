@@ -68,7 +68,7 @@ enum JobsAction {
         /// Only these nodes, whether they have failed or their outcome is unknown
         noderange: Option<String>,
     },
-    /// Take the step at which nodes have ended for done, and continue them at the check
+    /// Treat the last step of nodes as successful, and continue with their check
     Continue {
         /// The ID of the job
         job: String,

@@ -69,7 +69,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RebalanceArgs) -> Result<u8, F
         return Ok(0);
     }
     if !args.yes {
-        ask_if_many(cx, plan.moves.iter().map(|moves| moves.nodes.len()).sum(), args.maxnodes)?;
+        confirm_many_moves(cx, plan.moves.iter().map(|moves| moves.nodes.len()).sum(), args.maxnodes)?;
     }
     let signal = watch_signals();
     let mut work = Work::new(plan, args.noderange);
@@ -114,7 +114,7 @@ fn exchange_first(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
 }
 
 /// Asks for confirmation if many nodes would move.
-fn ask_if_many(cx: &mut Context<'_, '_>, nodes: usize, max: Option<usize>) -> Result<(), Failure> {
+fn confirm_many_moves(cx: &mut Context<'_, '_>, nodes: usize, max: Option<usize>) -> Result<(), Failure> {
     let (message, hint) = match max {
         Some(max) if nodes > max => (
             format!("{} would move, which exceeds the limit of {max} set by -m", count(nodes, "node")),

@@ -267,7 +267,7 @@ impl Run {
             cx.print_document(&preview, &run_options.describe(order, &preview))?;
             return Ok(None);
         }
-        let agreed = confirm::ask_first(cx, order, &run_options)?;
+        let agreed = confirm::confirm_if_needed(cx, order, &run_options)?;
         let deadline = if run_options.is_paced() { cx.timeout.map(|timeout| Instant::now() + timeout) } else { None };
         let interrupt = Interrupt::watch(interrupted_message(cx, &order.action));
         let part_of = match cx.environment.get("COLLECTIVE_NODE") {

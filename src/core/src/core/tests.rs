@@ -240,7 +240,7 @@ impl Lone {
 const NODES: usize = 5_000;
 
 #[test]
-fn a_large_write_is_made_in_turns_and_never_far_ahead_of_the_disk() {
+fn a_large_write_is_chunked_with_a_bounded_number_of_pending_saves() {
     let mut lone = Lone::start_migrated();
     lone.define(&format!("n[1-{NODES}]"));
     for _ in 0..20 {
@@ -592,7 +592,7 @@ fn a_new_key_is_used_only_after_the_next_incarnation_is_durable() {
 }
 
 #[test]
-fn a_removal_counts_unless_it_is_from_before_a_recovery() {
+fn a_removal_notice_is_ignored_only_if_it_predates_a_recovery() {
     // R11.
     let expelled = |notice: &str| {
         let mut lone = Lone::start();

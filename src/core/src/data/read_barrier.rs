@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn an_incomplete_answer_passes_no_round_that_the_voter_did_not_answer() {
+    fn a_read_barrier_round_passes_only_after_the_changes_reported_by_the_voter_arrive() {
         let change = ChangeId::new(ShardId::SETTINGS, Actor([1; 16]), 1);
         let mut progress = Progress::default();
         progress.on_answer(&answer(5, &[change]));

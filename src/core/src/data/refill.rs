@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_majority_of_a_refilled_voter_is_missed() {
+    fn a_refill_requires_enough_voters_to_intersect_every_majority() {
         for voters in 1..=9 {
             let others = voters - 1;
             let with_a_copy = majority(voters) - 1;

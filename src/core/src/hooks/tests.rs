@@ -179,7 +179,7 @@ fn no_hook_starts_for_an_event_of_an_earlier_claim() {
 }
 
 #[test]
-fn a_hook_that_ends_while_the_directory_is_read_takes_no_rights_away() {
+fn a_hook_ending_during_a_directory_scan_does_not_block_the_next_event_of_its_node() {
     let mut queue = queue_for_nodes(1, &[single("a")], at(0));
     let first = queue.next(at(0)).expect("it may start");
     let event = event(EventKind::ManagerChanged, Some(1), "0.1.1");

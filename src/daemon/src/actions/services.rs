@@ -138,7 +138,7 @@ impl ServiceRunner {
         // An earlier daemon may have left it running.
         run_stop(file.clone()).await?;
         let keep = || stop.keep(&file).map_err(|error| format!("cannot write {}: {error}", file.display()));
-        self.tell_guard(&file, authority.deadline).await?;
+        self.set_guard_deadline(&file, authority.deadline).await?;
         keep()?;
         // Renewals reach the guard while the hook runs, too.
         let mut renewals = Box::pin(self.hold(&file, control.clone()));
@@ -278,7 +278,7 @@ impl ServiceRunner {
             }
             let renewed = async {
                 // Without a guard, this daemon still keeps the deadline.
-                let _ = self.tell_guard(file, deadline).await;
+                let _ = self.set_guard_deadline(file, deadline).await;
                 control.changed().await
             };
             tokio::select! {
@@ -289,7 +289,7 @@ impl ServiceRunner {
         }
     }
 
-    async fn tell_guard(&self, file: &Path, deadline: Instant) -> Result<(), String> {
+    async fn set_guard_deadline(&self, file: &Path, deadline: Instant) -> Result<(), String> {
         let Some(guard) = &self.guard else { return Ok(()) };
         guard.stop_at(file, deadline).await.map_err(|error| format!("cannot start the watchdog process: {error}"))
     }

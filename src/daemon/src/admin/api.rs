@@ -86,7 +86,7 @@ impl Api {
         let ends_with_client =
             matches!(Kind::of(&request), Some(Kind::ConsoleOutput)) || matches!(request, Request::Run { .. });
         let (api, caller) = (self.clone(), caller.clone());
-        let work = tokio::spawn(async move { api.ask_in_place(request, &caller).await });
+        let work = tokio::spawn(async move { api.authorize_and_execute(request, &caller).await });
         // Actions and polls of consoles take long, so they end when their client disconnects.
         let _abort = ends_with_client.then(|| AbortOnDrop(work.abort_handle()));
         work.await.unwrap_or_else(|error| {
@@ -153,7 +153,7 @@ impl Api {
     }
 
     /// Checks a request against the access of its socket, logs it, and returns an answer in time.
-    pub(super) async fn ask_in_place(&self, request: Request, caller: &Caller) -> Answer {
+    pub(super) async fn authorize_and_execute(&self, request: Request, caller: &Caller) -> Answer {
         if self.is_read_only_for(caller) && !request.is_read_only() {
             return Refusal::new(
                 ErrorCode::Permission,

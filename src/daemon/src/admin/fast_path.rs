@@ -80,7 +80,7 @@ impl Unanswered {
     /// Answers requests as long as they are plain. Returns none if the connection has ended.
     async fn answer_plain(&mut self, stream: &mut UnixStream, api: &Api, mut next: Next) -> Option<()> {
         while let Next::Plain(request, caller, length) = next {
-            let response = match api.ask_in_place(*request, &caller).await {
+            let response = match api.authorize_and_execute(*request, &caller).await {
                 // The name was that of a group. Nothing was changed, so the web server may ask again.
                 Answer::Parts(_) => break,
                 Answer::Whole(Response::Attributes(found)) if found.nodes.len() > 1 => break,

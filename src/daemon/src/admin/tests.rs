@@ -394,7 +394,7 @@ fn answers_in(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn plain_requests_get_the_answers_of_the_web_server_in_their_order() {
+fn pipelined_fast_path_responses_match_those_of_the_http_server_and_stay_in_order() {
     let server = Server::start();
     let (set, show) = (kept(SET, ""), kept(r#"{"request":"show"}"#, ""));
     // The web server takes the connection over with the third one.

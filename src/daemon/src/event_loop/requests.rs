@@ -148,7 +148,7 @@ impl EventLoop {
             | Request::ForgetSightings
             | Request::ReportSightings { .. }
             | Request::Scan { .. } => self.on_discovery_request(PendingRequest { request, by, within, answer }),
-            Request::Console(_) | Request::ConsoleLog { .. } => self.look_at_console(request, answer),
+            Request::Console(_) | Request::ConsoleLog { .. } => self.serve_console_request(request, answer),
             Request::Undo { .. } => self.undo(PendingRequest { request, by, within, answer }),
             Request::Run { nodes, action, .. } if nodes.is_empty() && action == LIST_ACTIONS => {
                 self.list_actions(answer);
@@ -231,7 +231,7 @@ impl EventLoop {
     }
 
     /// Serves a console request outside the event loop, because it may wait for output.
-    fn look_at_console(&self, request: Request, mut answer: oneshot::Sender<Answer>) {
+    fn serve_console_request(&self, request: Request, mut answer: oneshot::Sender<Answer>) {
         let Some(consoles) = self.invoker.consoles() else {
             let refusal = Refusal::new(
                 ErrorCode::NotFound,

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_is_reached_by_ipv4_and_by_ipv6_where_there_is_any() {
+    fn the_default_listen_address_accepts_ipv4_and_ipv6_if_available() {
         let bound = listen(address("[::]:0")).expect("a machine with a network");
         assert!(!bound.early);
         assert!(arrives(&bound.socket, "127.0.0.1").expect("loopback"));

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_tightest_limit_counts() {
+    fn memory_headroom_is_determined_by_the_tightest_limit() {
         let mib = |cgroup: &str, data_max: Option<u64>, address_space_max: Option<u64>| {
             let read = |path: &Path| {
                 let text = match path.to_str().unwrap_or_default() {

@@ -110,7 +110,7 @@ fn a_late_rename_does_not_take_a_name_that_was_given_since() {
 }
 
 #[test]
-fn nodes_that_had_a_name_unknown_to_its_holder_are_its_rivals() {
+fn nodes_concurrently_renamed_to_the_same_name_are_reported_as_conflicting() {
     let before = [definition("n1", "A"), definition("n2", "B")].concat();
     let (late, taken) = ([put(&node("n1"), NAME, "web")], [put(&node("n2"), NAME, "web")]);
     let (removed, renamed) = ([delete(&node("web"), PRESENT)], [put(&node("web"), NAME, "db")]);

@@ -57,14 +57,14 @@ fn an_unanswered_acknowledgement_causes_no_failover() {
 }
 
 #[test]
-fn a_dead_network_is_left_and_not_returned_to() {
+fn a_route_fails_over_from_a_dead_network_and_does_not_fail_back() {
     for chooses in [true, false] {
         play(chooses, "0 =ab, 1 ~b, 10 >a, 20 >a, 100 >b, 101 <b, 102 >b, 5000 ~a, 5001 <b, 5002 >b, 5003 >b");
     }
 }
 
 #[test]
-fn addresses_take_turns_however_seldom_packets_are_sent() {
+fn unresponsive_addresses_are_tried_alternately_at_any_packet_rate() {
     play(true, "0 =ab, 1 ~b, 10 >a, 20 >a, 180 >b, 200 >b, 340 >a, 660 >b, 1300 >a");
 }
 
@@ -92,12 +92,12 @@ fn only_the_choosing_member_ignores_late_packets_on_the_old_path() {
 }
 
 #[test]
-fn a_peer_that_sends_from_one_address_is_never_called_elsewhere() {
+fn a_route_never_fails_over_to_an_address_that_the_peer_has_not_sent_from() {
     play(true, "0 =ab, 10 >a, 20 >a, 100 >a, 1000 >a, 14000 >a");
 }
 
 #[test]
-fn an_address_that_fell_silent_has_no_turn_until_it_is_heard_again() {
+fn a_silent_address_is_excluded_from_failover_until_it_sends_again() {
     play(true, "0 =ab, 1 ~b, 15000 <a, 15001 >a, 15002 >a, 15100 >a, 15110 ~b, 15180 >b");
 }
 

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_unusual_word_gets_a_warning() {
+    fn only_an_unrecognized_attribute_value_gets_a_warning() {
         let method = |value| warning("hardwaremanagement.method", value);
         assert!(method("redfsh").is_some_and(|text| text.ends_with("did you mean redfish?")));
         assert!(method("proxmox").is_some_and(|text| text.ends_with("the usual values are ipmi, redfish")));

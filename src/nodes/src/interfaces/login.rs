@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_members_log_in_where_the_node_boots_and_its_name_points_there() {
+    fn the_login_address_and_host_name_of_a_node_use_its_boot_interface() {
         for (attributes, expected) in [
             ("ipv4_address=10.0.0.1/24 eth0.ipv4_address=10.1.0.1", Some("10.0.0.1")),
             ("eth0.ipv4_address=10.0.0.1 ib0.ipv4_address=10.1.0.1 bmc.ipv4_address=10.2.0.1", Some("10.0.0.1")),

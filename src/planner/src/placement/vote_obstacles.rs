@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_that_takes_a_quorum_waits_until_those_that_restore_it_are_ready() {
+    fn a_promotion_that_would_cost_a_learner_its_quorum_waits_until_both_can_be_promoted() {
         for (unreached, is_ready, expected) in
             [(ids(&[]), false, Some(vec![])), (ids(&[2]), false, None), (ids(&[2]), true, Some(vec![id(3)]))]
         {
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_waits_if_a_member_that_does_not_reach_it_would_survive_less() {
+    fn a_promotion_waits_if_it_lowers_the_failure_tolerance_of_a_partitioned_member() {
         assert_eq!(obstacle("vl", ALL, &[2]), Some(VoteObstacle::Endangers(ids(&[9]))));
         assert_eq!(obstacle("vvvl", ALL, &[4]), Some(VoteObstacle::Endangers(ids(&[9]))));
         assert_eq!(obstacle("vvl", ALL, &[3]), None, "the majority does not rise");

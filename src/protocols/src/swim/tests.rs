@@ -341,7 +341,7 @@ fn an_indirect_answer_counts_only_from_a_helper_that_was_asked() {
 }
 
 #[test]
-fn a_late_tick_gives_no_verdict_and_lowers_the_health() {
+fn a_late_tick_declares_no_member_down_and_worsens_the_local_health_score() {
     let mut swim = prober(2);
     // Member 2 is a suspect whose time would be over.
     let suspected = |tenth: u64| {
@@ -361,7 +361,7 @@ fn a_late_tick_gives_no_verdict_and_lowers_the_health() {
 }
 
 #[test]
-fn a_broken_link_brings_the_probe_forward_and_nothing_more() {
+fn a_link_failure_triggers_an_immediate_probe_without_changing_liveness() {
     let mut swim = prober(50);
     run(&mut swim, at(50));
     swim.link_down(id(33), at(60));
@@ -393,7 +393,7 @@ fn a_partitioned_member_probes_all_peers_at_once() {
 }
 
 #[test]
-fn a_poor_health_stretches_the_period() {
+fn a_worse_local_health_score_lengthens_the_probe_interval() {
     let count = |health| {
         let mut swim = prober(1);
         swim.next_period = at(100);

@@ -60,7 +60,7 @@ impl Service<'_> {
             Some(pace) if has_hung => pace.answers_promptly_within().min(time.per_request),
             _ => time.per_request,
         };
-        let outcomes = self.ask_together(batch, time.per_request, within);
+        let outcomes = self.request_in_parallel(batch, time.per_request, within);
         // A short wait does not renew the record, so a BMC that is only slow gets its full time again.
         match outcomes[..] {
             [Some(Err(ErrorKind::TimedOut))] if !has_hung => self.store_hanging(Some(batch[0])),

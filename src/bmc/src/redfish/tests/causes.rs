@@ -22,7 +22,7 @@ fn broken(name: &str) -> Value {
 }
 
 #[test]
-fn a_summary_stands_in_for_disks_and_memory_only_if_time_is_short() {
+fn health_uses_disk_and_memory_rollups_only_with_a_short_timeout() {
     let fake = well();
     let fine = json!({ "Health": "OK", "HealthRollup": "OK" });
     let mut module = broken("A1");
@@ -36,7 +36,7 @@ fn a_summary_stands_in_for_disks_and_memory_only_if_time_is_short() {
 }
 
 #[test]
-fn sensors_beside_the_lists_are_read_or_named_as_not_read() {
+fn extra_sensors_in_the_sensors_collection_are_read_or_reported_as_not_read() {
     let fake = well();
     let sensor = |name: &str, unit: &str| json!({ "Name": name, "Reading": 2, "ReadingUnits": unit });
     put(&fake, "Chassis/1U/Power", json!({ "Voltages": [{ "Name": "Feed Voltage Input", "ReadingVolts": 2 }] }));
@@ -106,7 +106,7 @@ fn zero_from_an_unpowered_temperature_sensor_is_ignored() {
 }
 
 #[test]
-fn addresses_that_only_a_card_has_are_in_the_inventory() {
+fn the_inventory_includes_mac_addresses_of_enabled_network_device_functions() {
     let fake = well();
     let functions = [("0a", true), ("0b", true), ("0c", false)].map(|(end, is_used)| {
         json!({

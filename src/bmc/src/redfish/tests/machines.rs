@@ -283,7 +283,7 @@ fn the_bmc_of_an_enclosure_has_sensors_but_no_power_control() {
 }
 
 #[test]
-fn the_only_card_beside_the_board_of_the_bmc_is_the_node() {
+fn the_inventory_uses_the_only_card_chassis_instead_of_the_bmc_chassis() {
     let fake = Fake::good();
     let link = |path: &str| json!({ "@odata.id": path });
     let mut state = fake.state();

@@ -17,7 +17,7 @@ fn failing(kind: &'static str, code: u16, mut times: usize) -> Fake {
 }
 
 /// Runs a command that is expected to succeed, however slow the host is.
-fn ask_patiently(fake: &Fake, line: &str) -> Result<Answer, CommandError> {
+fn run_with_long_timeout(fake: &Fake, line: &str) -> Result<Answer, CommandError> {
     let timeouts = Timeouts { machine: Duration::from_secs(60), ..TIMEOUTS };
     ask_as(&Access { timeouts, ..access(fake) }, line)
 }
@@ -26,7 +26,7 @@ fn ask_patiently(fake: &Fake, line: &str) -> Result<Answer, CommandError> {
 fn a_cycle_ends_with_the_node_on_whatever_the_bmc_answers_in_between() {
     for code in [401, 403, 404, 429, 500, 503] {
         let fake = failing("On", code, 3);
-        assert_eq!(ask_patiently(&fake, "power cycle"), said("on->cycle"), "{code}");
+        assert_eq!(run_with_long_timeout(&fake, "power cycle"), said("on->cycle"), "{code}");
         assert_eq!(resets(&fake), ["ForceOff", "On", "On", "On", "On"], "{code}");
     }
 }
@@ -41,7 +41,7 @@ fn a_cycle_powers_on_after_a_power_off_that_reported_an_error() {
         status(404)
     });
     fake.state().edit(SYSTEM, "/PowerState", "On".into());
-    assert_eq!(ask_patiently(&fake, "power cycle"), said("on->cycle"));
+    assert_eq!(run_with_long_timeout(&fake, "power cycle"), said("on->cycle"));
     assert_eq!(resets(&fake), ["ForceOff", "On"]);
 }
 
@@ -55,10 +55,10 @@ fn a_cycle_fails_if_the_node_was_never_off() {
 #[test]
 fn on_and_off_outlast_a_busy_bmc_but_a_reset_is_sent_once() {
     for code in [500, 503] {
-        assert_eq!(ask_patiently(&failing("ForceOff", code, 3), "power off"), said("off"));
+        assert_eq!(run_with_long_timeout(&failing("ForceOff", code, 3), "power off"), said("off"));
         let fake = failing("On", code, 3);
         fake.state().edit(SYSTEM, "/PowerState", "Off".into());
-        assert_eq!(ask_patiently(&fake, "power on"), said("on"));
+        assert_eq!(run_with_long_timeout(&fake, "power on"), said("on"));
         let fake = failing("ForceRestart", code, 1);
         assert!(ask(&fake, "power reset").is_err());
         assert_eq!(resets(&fake), ["ForceRestart"]);
@@ -87,7 +87,7 @@ fn a_cycle_tries_only_one_new_login_if_that_is_rejected() {
 }
 
 #[test]
-fn the_health_behind_another_certificate_is_unknown() {
+fn health_is_unknown_if_the_bmc_certificate_does_not_match_the_pin() {
     let fake = Fake::good();
     let (text, code) = ask_as(&Access { pin: Some("ab".repeat(32)), ..access(&fake) }, "health").expect("a verdict");
     assert!(code == 3 && text.starts_with("unknown: "), "{code} {text}");

@@ -78,7 +78,7 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
     let noderange = args.noderange.as_deref();
     let here = cx.call(call::Status, ANSWER_TIMEOUT)?;
     if is_interactive(cx) && !args.yes && !args.dry_run {
-        ask_first(cx, &backup, noderange, &here)?;
+        confirm_if_needed(cx, &backup, noderange, &here)?;
     }
     let (mut done, settings) = send(cx, &backup, noderange, &here, args.dry_run)?;
     if noderange.is_none() {
@@ -94,7 +94,12 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
 }
 
 /// Previews a restore and asks for confirmation, unless the collective is empty or a single node was named.
-fn ask_first(cx: &mut Context<'_, '_>, backup: &Backup, noderange: Option<&str>, here: &Status) -> Result<(), Failure> {
+fn confirm_if_needed(
+    cx: &mut Context<'_, '_>,
+    backup: &Backup,
+    noderange: Option<&str>,
+    here: &Status,
+) -> Result<(), Failure> {
     let preview = |cx: &mut Context<'_, '_>| {
         let (would, settings) = send(cx, backup, noderange, here, true)?;
         settings.map(|()| would)

@@ -10,7 +10,7 @@ use crate::noderanges::{expand_machines, machine_range, note_machines};
 use crate::prompts::{confirm_node_limit, is_interactive};
 
 /// Asks for confirmation if the action needs it. Returns the preview that the user confirmed, if one was shown.
-pub(super) fn ask_first(
+pub(super) fn confirm_if_needed(
     cx: &mut Context<'_, '_>,
     order: &ActionCall,
     run_options: &RunOptions,

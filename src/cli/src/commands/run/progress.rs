@@ -83,7 +83,7 @@ impl Progress {
     pub(super) fn show(&mut self, found: RunSoFar, io: &mut Io<'_>) {
         self.erase();
         self.after += found.results.len();
-        tell_of_loss(&found, io);
+        report_lost_manager(&found, io);
         if self.prints && !found.results.is_empty() {
             // A node that had no manager yet printed nothing, and gets another result.
             let spoke = found.results.iter().filter(|result| !result.output.is_empty());
@@ -117,7 +117,7 @@ impl Progress {
 }
 
 /// Reports a lost manager at once, because the others may still take a long time.
-fn tell_of_loss(found: &RunSoFar, io: &mut Io<'_>) {
+fn report_lost_manager(found: &RunSoFar, io: &mut Io<'_>) {
     let is_lost = |result: &&ActionResult| result.error.as_ref().is_some_and(|it| it.code == ErrorCode::Indeterminate);
     let lost: Vec<_> = found.results.iter().filter(is_lost).collect();
     if let Some(error) = lost.first().and_then(|result| result.error.as_ref())

@@ -61,7 +61,7 @@ fn an_action_continues_after_its_requester_times_out() {
 }
 
 #[test]
-fn a_forced_operation_starts_while_shutdowns_take_all_their_places() {
+fn a_forced_power_operation_starts_while_shutdowns_are_at_their_concurrency_limit() {
     let mut lone = Lone::start();
     lone.define("n[1-200]");
     lone.finish_saves();
@@ -184,7 +184,7 @@ fn bulk_work_yields_to_queued_events_after_a_slow_chunk() {
 }
 
 #[test]
-fn a_lease_that_a_group_gave_is_not_lost_silently() {
+fn removing_a_group_warns_if_a_node_loses_its_dhcp_lease() {
     let mut lone = Lone::start_migrated();
     for json in [
         r#"{"request":"define-groups","groups":"rack","assignments":["net.ipv4_address=10.0.0.{n1}/24"]}"#,

@@ -214,7 +214,7 @@ fn a_reachable_member_is_replaced_only_after_a_while_without_quorum() {
 }
 
 #[test]
-fn a_proof_stops_only_a_sole_voter_that_lacks_its_roster() {
+fn a_restore_proof_stops_only_a_sole_voter_that_lacks_the_proven_roster() {
     let life = || LifeCycle::new(Milestone::Created, SeedIntent::Stay, &[5; 32]);
     let mut founder = Lone::start();
     founder.core.cx.life = life();
@@ -263,7 +263,7 @@ fn an_unknown_caller_raises_an_alert_and_stops_nothing() {
 }
 
 #[test]
-fn a_first_seed_that_is_taken_for_a_member_waits_unless_it_is_in_use() {
+fn an_unused_first_seed_waits_for_init_when_an_unknown_peer_rejects_its_key() {
     let caller = KeyMismatch { address: address(), direction: Direction::Incoming(None), rejected: RejectedKey::Ours };
     let mut lone = Lone::start();
     assert_eq!(lone.stage_with(SeedIntent::Found), Stage::Standalone);

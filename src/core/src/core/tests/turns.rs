@@ -116,7 +116,7 @@ fn the_second_of_two_commands_with_one_address_is_warned() {
 }
 
 #[test]
-fn definitions_that_are_numbered_take_turns() {
+fn node_definitions_with_an_automatic_index_are_not_batched() {
     let mut lone = with_nodes();
     lone.send(r#"{"request":"set-attributes","target":{"group":"everything"},"assignments":["id.index=auto"]}"#);
     lone.finish_saves();

@@ -45,7 +45,7 @@ impl Batch {
     }
 
     /// Returns whether a job's hold on a node blocks it. Only fencing overrides a firmware update.
-    fn heeds(&self, hold: &Hold) -> bool {
+    fn is_blocked_by_hold(&self, hold: &Hold) -> bool {
         let overrides = if hold.is_firmware_update {
             self.by.anyway && self.is_power_off()
         } else {
@@ -97,7 +97,7 @@ impl Actions {
         let is_own_step = batch.by.part_of.as_ref() == Some(node) && actions.any(|it| it.name == *node);
         if let Some(hold) = self.job_holds.get(data.documents.values().node_id(node))
             && (hold.is_firmware_update || !is_own_step)
-            && batch.heeds(hold)
+            && batch.is_blocked_by_hold(hold)
         {
             return Some(hold.refusal());
         }

@@ -154,7 +154,7 @@ fn the_table_filters_and_pages_ten_thousand_nodes() {
 }
 
 #[test]
-fn text_in_the_table_stays_text() {
+fn the_node_table_escapes_html() {
     let awkward = "\"><img/src=x>";
     let states = vec![(awkward.to_owned(), awkward.to_owned())];
     let nodes = vec![RackedNode { states, ..node("n1", None, 1, Condition::Ok) }];
@@ -213,7 +213,7 @@ fn a_member_without_quorum_does_not_blame_the_others() {
 }
 
 #[test]
-fn text_from_users_stays_text() {
+fn the_dashboard_escapes_html_and_control_characters_in_user_input() {
     let awkward = "\"><img src=x>&rack=\u{1b}[2J\u{202e}";
     let hint = format!("Then: collective {awkward}");
     let status = Status { health: vec![Health { hint, ..check("x", "critical", awkward) }], ..Status::default() };

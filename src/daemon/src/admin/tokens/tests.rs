@@ -166,7 +166,7 @@ async fn every_route_but_the_probes_and_the_description_needs_a_token() {
 }
 
 #[tokio::test]
-async fn a_recent_login_vouches_for_no_other_text_and_not_beyond_the_expiry() {
+async fn the_login_cache_accepts_neither_a_different_token_nor_an_expired_one() {
     let server = Server::new(Member::default());
     for wrong in ["clt.ci.other", "clt.ci.secre", "clt.cd.secret", "secret"] {
         assert_eq!([server.login(TOKEN).await, server.login(wrong).await, server.login(wrong).await], [200, 401, 401]);

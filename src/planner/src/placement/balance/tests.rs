@@ -52,7 +52,7 @@ fn best_cost(members: usize, nodes: &[(Vec<usize>, usize)], chosen: &mut Vec<usi
 }
 
 #[test]
-fn no_other_spread_is_more_even_or_takes_fewer_moves() {
+fn a_rebalance_plan_is_optimal_in_balance_and_number_of_moves() {
     let mut moved = 0;
     for seed in 0..600 {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -94,7 +94,7 @@ fn no_other_spread_is_more_even_or_takes_fewer_moves() {
 }
 
 #[test]
-fn nodes_with_a_home_go_there_and_the_others_make_room() {
+fn rebalance_moves_nodes_to_their_preferred_manager_and_balances_the_rest() {
     let mut places = places(&vec![(vec![1, 2, 3], 1); 6]);
     for number in 6..9 {
         let place = Place { home: Home::One(member(2)), fail_back: false, manager: member(1) };

@@ -241,7 +241,7 @@ fn unknown_names_are_reported_and_stop_nothing() {
 }
 
 #[test]
-fn the_wait_of_r10_counts_who_may_come_first_but_not_the_last_holder() {
+fn the_r10_claim_delay_counts_higher_ranked_candidates_except_the_last_holder() {
     let n1 = node("n1");
     let contest = ElectionInput { candidates: Some("mgt[1-5]"), holder: held_by(2), ..contest(&n1) };
     let verdict = run(&contest, "12-34w5");

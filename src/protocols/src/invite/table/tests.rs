@@ -184,7 +184,7 @@ fn a_revoked_invitation_is_treated_as_unknown() {
 }
 
 #[test]
-fn terms_out_of_bounds_are_refused() {
+fn an_invitation_with_an_out_of_range_ttl_or_use_count_is_rejected() {
     let mut table = table();
     let mut refused =
         |ttl, uses| table.create(InviteTerms { ttl, ..terms("mgt2", uses) }, [1; 40], (MAKER, INVITER), &[], NOW).err();

@@ -264,7 +264,7 @@ fn only_the_last_part_of_a_full_set_drops_what_it_does_not_name() {
 }
 
 #[test]
-fn a_last_part_without_claims_drops_what_no_part_named() {
+fn an_empty_final_part_of_a_full_claim_set_releases_unlisted_claims() {
     let mut bench = Bench::new();
     bench.claim(1, &["n1", "n2"], 1, at(0));
     let part = ClaimSet::Full { version: 3, complete: false, holds: vec![(node("n1"), 1)] };

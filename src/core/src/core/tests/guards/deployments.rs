@@ -437,7 +437,7 @@ fn an_unfinished_rollout_keeps_only_its_own_nodes_on_their_version() {
 }
 
 #[test]
-fn another_machine_or_disk_ends_a_consent_for_good() {
+fn changing_the_mac_serial_or_disk_of_a_node_permanently_disarms_its_deployment() {
     for change in ["net.hwaddr=02:00:00:00:00:99", "id.serial=other", "deployment.storage=sdb"] {
         let mut bench = deployable();
         let confirmed = "set n1 id.serial=first deployment.storage=sda net.hwaddr=02:00:00:00:00:01";

@@ -233,7 +233,7 @@ fn an_installation_spares_a_waiting_node_that_was_deployed_replaced_or_removed()
 }
 
 #[test]
-fn a_consent_ends_with_the_failure_of_its_node_or_the_cancellation_of_its_job() {
+fn a_deployment_is_disarmed_when_its_node_fails_or_its_job_is_cancelled() {
     let mut bench = running();
     let job = bench.submit(json!({"nodes": "n[1-4]", "deploy": {"profile": "os"}}));
     let lost = Err(ErrorCode::Indeterminate);

@@ -309,7 +309,7 @@ fn an_overlay_that_a_tenant_has_taken_or_named_early_brings_no_later_private_fil
 }
 
 #[test]
-fn a_tenant_returns_to_what_it_was_given_unless_an_administrator_has_taken_that_away() {
+fn a_tenant_can_reassign_its_former_overlays_and_profile_unless_an_admin_removed_them() {
     let mut bench = with_tenant();
     let give = "set rack1 deployment.overlays=slurm";
     let take = "clear rack1 deployment.overlays";

@@ -22,7 +22,7 @@ fn slow_job(nodes: &str) -> String {
 }
 
 #[test]
-fn no_name_takes_over_a_range() {
+fn a_node_or_group_name_cannot_shadow_a_noderange() {
     let mut bench = tenants();
     bench.expect(ADMIN, &[("rename n1 n3-n4", BAD_DATA), ("rename-group rack1 n3-n4", BAD_DATA)]);
     bench.expect("ann", &[("claim n3-n4 groups=rack1", DENIED), ("claim n3-spare groups=rack1", OK)]);

@@ -37,7 +37,7 @@ fn a_canary_that_no_longer_answers_fails_its_retry() {
 }
 
 #[test]
-fn a_canary_without_evidence_opens_the_gate_only_for_nodes_like_it() {
+fn a_canary_without_a_boot_id_unblocks_only_nodes_without_a_boot_id() {
     let mut job = rolling_reboot(4);
     job.succeed(0);
     job.reboot_silently(0);

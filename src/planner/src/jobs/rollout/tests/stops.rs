@@ -5,7 +5,7 @@ mod release_0_6;
 use super::*;
 
 #[test]
-fn a_node_that_was_only_drained_gets_after_and_waits_again() {
+fn a_stopped_job_runs_the_after_step_of_a_drained_but_unchanged_node_and_requeues_it() {
     let mut job = Harness::new(2, with_drain(paced("flash", "bios", 2)));
     job.tasks();
     assert_eq!(job.succeed(0), ["0 flash bios"]);
@@ -19,7 +19,7 @@ fn a_node_that_was_only_drained_gets_after_and_waits_again() {
 }
 
 #[test]
-fn before_is_not_repeated_if_nothing_has_undone_it() {
+fn resuming_a_job_without_an_after_step_does_not_repeat_the_before_step() {
     let mut job = Harness::new(1, JobSpec { after: None, ..with_drain(paced("flash", "bios", 1)) });
     job.tasks();
     job.order(JobOrder::Pause);
