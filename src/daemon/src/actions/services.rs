@@ -158,7 +158,7 @@ impl ServiceRunner {
                 biased;
                 () = renewals => {}
                 why = self.monitor(service, hook, authority, control, warning, &report) => {
-                    report(ServiceNews::Failed(why))
+                    report(ServiceNews::Failed(why));
                 }
             },
             HookResult::Failed(why) => report(ServiceNews::Failed(why)),

@@ -30,7 +30,7 @@ impl EventLoop {
                 // R18: a write must not begin after its client has given up.
                 () = answer.closed() => {}
                 response = serve(&delegate, request) => {
-                    drop(answer.send(response.unwrap_or_else(Response::from).into()))
+                    drop(answer.send(response.unwrap_or_else(Response::from).into()));
                 }
             }
         });

@@ -147,9 +147,9 @@ impl Actions {
                     let refusal = inputs.refuse_unmanaged(cx, &node);
                     let result = ActionResult::not_run(node, None, refusal);
                     if had_one || failing_over.contains(&result.node) {
-                        self.await_manager(cx, key, result)
+                        self.await_manager(cx, key, result);
                     } else {
-                        self.close(key, result)
+                        self.close(key, result);
                     }
                 }
             }
