@@ -176,10 +176,13 @@ fn every_route_runs_a_power_cycle_as_a_job() {
     for route in [Cli, Request, Resource, Direct] {
         assert_eq!(outcome(&member, &start_job(&member, &cycle, route).0), "done: done done", "{route:?}");
     }
+    cycle.direct["number"] = json!(7);
+    cycle.send(&member, Direct);
+    cycle.direct["number"] = json!(null);
     cycle.direct["part_of"] = json!("n1");
     cycle.send(&member, Direct);
     assert_eq!(job_ids(&member).len(), 4, "the step of an action gets no job");
-    assert_eq!(machines.calls().iter().filter(|call| *call == "n1 power cycle").count(), 5);
+    assert_eq!(machines.calls().iter().filter(|call| *call == "n1 power cycle").count(), 6);
 }
 
 #[test]

@@ -153,8 +153,8 @@ impl EventLoop {
             Request::Run { nodes, action, .. } if nodes.is_empty() && action == LIST_ACTIONS => {
                 self.list_actions(answer);
             }
-            Request::Run { ref nodes, ref action, ref arguments, anyway, ref part_of, .. }
-                if runs_as_job(Operation::from_call(action, arguments), part_of.is_some()) =>
+            Request::Run { ref nodes, ref action, ref arguments, anyway, ref part_of, number }
+                if runs_as_job(Operation::from_call(action, arguments), part_of.is_some() || number.is_some()) =>
             {
                 let run = Some(JobAction { action: action.clone(), arguments: arguments.clone() });
                 let spec = JobSpec { nodes: nodes.clone(), run, anyway, ..JobSpec::default() };

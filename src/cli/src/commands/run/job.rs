@@ -132,7 +132,7 @@ impl Run {
         match self.submit(cx, operation) {
             Ok(job) => self.attach(cx, job).map(Some),
             Err(Failure::Refused(refusal)) if is_optional => {
-                let may_be_stored = refusal.code == ErrorCode::Indeterminate;
+                let may_be_stored = matches!(refusal.code, ErrorCode::Indeterminate | ErrorCode::TimedOut);
                 // A single power cycle must work whenever other power commands do.
                 let goes_on = refusal.code == ErrorCode::VersionMismatch
                     || !(is_batched || may_be_stored || refusal.code == ErrorCode::ConditionFailed);
