@@ -12,7 +12,6 @@ use collective_provision::layers::read_common_secret;
 use collective_types::name::{GroupName, NodeName};
 use serde_json::json;
 
-use crate::capabilities::has_preflight;
 use crate::commands::run::{ActionCall, Run, RunOptions, trouble};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
@@ -78,7 +77,8 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &CaArgs) -> Result<u8, Failure
 
 /// Syncs all nodes, and asks the member to delete the old authority.
 fn retire(cx: &mut Context<'_, '_>, force: bool) -> Result<(), Failure> {
-    if !force && !has_preflight(cx)? {
+    // The member would refuse too, but only after all nodes have been synced.
+    if !force {
         let booting = booting_nodes(cx)?;
         if !booting.is_empty() {
             let message = format!("the old authority stays, because {booting} may be booting with only that one");

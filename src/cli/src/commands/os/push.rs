@@ -160,7 +160,10 @@ fn sync(cx: &mut Context<'_, '_>, args: &PushArgs, access: &Access, keys: &Keys)
     // The old authority is kept until every node has this record.
     if access.secrets.contains_key(OLD_SSH_AUTHORITY) {
         let record = call::RecordAuthority { node: access.node.node.clone(), public_key: access.public_key.clone() };
-        cx.call(record, crate::timeouts::MANY_TIMEOUT)?;
+        // The node has its files, so the delivery must not fail. `os ca retire` syncs it again.
+        if cx.call(record, crate::timeouts::MANY_TIMEOUT).is_err() {
+            cx.note("! it has the new SSH authority, but that could not be recorded")?;
+        }
     }
     if !notes.is_empty() {
         cx.print_text(&Text::of_lines(notes.lines()))?;
