@@ -10,8 +10,14 @@ use crate::outcome::Outcome;
 pub(crate) fn record(state: &mut impl View, member: usize, write: usize, outcome: &Outcome) {
     let Some(site) = state.site_members(&state.writes[write].node) else { return };
     let voters = state.voters();
-    if *outcome == Outcome::Done && reachable(&*state, member, &voters) < majority(voters.len()) {
+    if *outcome != Outcome::Done {
+        return;
+    }
+    if reachable(&*state, member, &voters) < majority(voters.len()) {
         state.site_writes.insert(write, site);
+    } else {
+        // The site has reconnected, so its earlier writes must survive its end.
+        state.site_writes.retain(|_, members| *members != site);
     }
 }
 
