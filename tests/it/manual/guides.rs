@@ -85,6 +85,9 @@ fn the_examples_of_the_guides_print_what_they_show() {
     if Command::new("ipmi_sim").arg("--help").output().is_err() {
         return test_support::skip("ipmi_sim is not installed");
     }
+    if !rustix::process::geteuid().is_root() {
+        return test_support::skip("the guides show the output for root");
+    }
     let mut pages = guides();
     if let Ok(names) = std::env::var("GUIDES") {
         pages.retain(|page| names.split(',').any(|name| page.ends_with(&format!("/{name}.md"))));
