@@ -100,7 +100,7 @@ fn without_quorum_the_managers_are_unknown_and_not_missing() {
         let daemon = status_daemon(Status { standing, ..status(managed, unknown) });
         let text = daemon.run("collective status").out;
         assert!(text.contains(line), "{text}");
-        assert!(text.lines().any(|line| line.starts_with("mgt3    down   4m12s  no    - ")), "{text}");
+        assert!(text.lines().any(|line| line.starts_with("mgt3    unreachable  4m12s  no    - ")), "{text}");
         let check = daemon.run("collective check").out;
         assert!(check.ends_with(" nodes=412 managed=U can_lose=U\n"), "{check}");
     }
