@@ -190,7 +190,7 @@ fn deploy_touches_no_node_unless_the_overlay_renders_for_all() {
     ok(&rack.member, "attrib n4 location.rack=r8");
     assert!(refuses(&rack.member, "deploy n[1-4] compute", 65).contains("/token.j2, line 1"));
     ok(&rack.member, "attrib n1 deployment.storage=m2");
-    assert!(refuses(&rack.member, "deploy n1 compute --disk", 65).contains("device"));
+    assert!(refuses(&rack.member, "deploy n1 compute --disk", 65).contains("in deployment.storage is not the name"));
     assert!(rack.machines.calls().is_empty() && ok(&rack.member, "deploy").is_empty());
 
     // A node would get a new overlay at its next boot, without any deployment.
