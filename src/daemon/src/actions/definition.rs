@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use collective_api::{CONSOLE_ACTION, REBOOT, only_read};
+use collective_nodes::interfaces::login::BOOT_ADDRESS;
 use collective_nodes::schema;
+use collective_planner::rights::secret_routes::is_sent_to_node;
 use collective_types::count::count;
 use collective_types::name::{AttributeName, NodeName};
 use serde::Deserialize;
@@ -376,6 +378,10 @@ impl Action {
         attributes: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Invocation, ActionError> {
         let arguments = &self.complete(arguments)?[..];
+        // Rights protect only the destinations that the attributes select. A boot network that is enabled later must
+        // not redirect a secret to an address that a user without the right `secrets` has stored.
+        let sends_secret = self.env.values().flat_map(Template::secrets).any(|name| is_sent_to_node(name.as_str()));
+        let attributes = &|name: &str| if sends_secret && name == BOOT_ADDRESS { None } else { attributes(name) };
         let values = Values { action: &self.name, node, arguments, attributes, defaults: &self.defaults };
         let mut argv = vec![self.find_program()?];
         for template in &self.command {
@@ -658,6 +664,24 @@ mod tests {
             unknown.expect_err("a typing error").to_string(),
             "action \"pwoer\" not found; available actions: power"
         );
+    }
+
+    #[test]
+    fn a_boot_network_does_not_redirect_a_secret_that_is_sent_to_the_node() {
+        let node = NodeName::new("n1").expect("a name");
+        for (secret, address) in [
+            ("secret.adminpassword", "192.0.2.1"),
+            ("secret.snmpcommunity", "192.0.2.1"),
+            ("secret.sshauthority", "10.0.0.1"),
+            ("secret.hardwaremanagementpassword", "10.0.0.1"),
+        ] {
+            let text = format!("command = ['/bin/echo', '{{address}}']\nenv = {{ SECRET = '{{{secret}}}' }}");
+            let stored = [("net.ipv4_address", "192.0.2.1"), (BOOT_ADDRESS, "10.0.0.1"), (secret, "hush")];
+            let stored = BTreeMap::from(stored.map(|(name, value)| (name.to_owned(), value.to_owned())));
+            let action = parse("login", &text).expect("a definition");
+            let invocation = action.prepare(&node, &[], &authority(), &|name| crate::actions::look_up(&stored, name));
+            assert_eq!(invocation.expect("an invocation").argv[1], address, "{secret}");
+        }
     }
 
     fn authority() -> Authority {

@@ -146,7 +146,7 @@ impl Template {
 /// Returns the value of an attribute for an action. `{address}`, `{bios}` and `{firmware}` are derived from several.
 pub(crate) fn look_up(attributes: &BTreeMap<String, String>, name: &str) -> Option<String> {
     match name {
-        ADDRESS => attributes.get(login::BOOT_ADDRESS).cloned().or_else(|| login_host(attributes)),
+        ADDRESS => login_host(attributes),
         "bios" => Some(family_as_json(attributes, schema::BIOS)),
         "firmware" => Some(family_as_json(attributes, schema::FIRMWARE)),
         _ => attributes.get(name).cloned(),
@@ -166,7 +166,7 @@ fn login_host(attributes: &BTreeMap<String, String>) -> Option<String> {
 
 /// Returns the address of a node, or its name if it has none.
 fn address(values: &Values<'_>) -> String {
-    if let Some(address) = (values.attributes)(ADDRESS) {
+    if let Some(address) = (values.attributes)(login::BOOT_ADDRESS).or_else(|| (values.attributes)(ADDRESS)) {
         return address;
     }
     // A program that is built on the library passes a function that knows only attributes.

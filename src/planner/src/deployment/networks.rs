@@ -84,10 +84,6 @@ impl<'a> BootNetworks<'a> {
         self.all().iter().any(|network| network.contains(address))
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.all().is_empty()
-    }
-
     fn all(&self) -> &[Subnet] {
         self.networks.get_or_init(|| {
             let settings = self.values.stored_attributes(&Entity::Settings);

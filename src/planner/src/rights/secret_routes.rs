@@ -27,7 +27,6 @@ use collective_types::name::{GroupName, MemberName, NodeName};
 use data_encoding::HEXLOWER;
 use ring::digest;
 
-use crate::deployment::networks::BootNetworks;
 use crate::lookups::some_of;
 use crate::rights::Held;
 use crate::rights::effect::{AffectedNode, Effect};
@@ -67,6 +66,11 @@ fn is_transmitted(attribute: &str) -> bool {
     schema::is_sealed(attribute) && !is_for_installations(attribute) && attribute != "secret.hardwaremanagementuser"
 }
 
+/// Returns whether actions may send the value of an attribute to `{address}`.
+pub fn is_sent_to_node(attribute: &str) -> bool {
+    is_transmitted(attribute) && !BMC_SECRETS.contains(&attribute)
+}
+
 /// Returns whether routes depend on an attribute.
 pub(super) fn is_relevant(attribute: &str) -> bool {
     is_transmitted(attribute)
@@ -81,13 +85,13 @@ pub(super) fn is_relevant(attribute: &str) -> bool {
 type Attributes<'a> = BTreeMap<&'a str, Shown<'a>>;
 
 /// Returns the routes of a node, with the results of expressions.
-fn routes(values: &Attributes<'_>, node: &NodeName, networks: &BootNetworks<'_>) -> BTreeSet<Route> {
-    routes_with(values, node.as_str(), false, networks, |shown| shown.text().to_owned())
+fn routes(values: &Attributes<'_>, node: &NodeName) -> BTreeSet<Route> {
+    routes_with(values, node.as_str(), false, |shown| shown.text().to_owned())
 }
 
 /// Returns the routes as they are configured: with the expressions instead of their results.
-fn patterns(values: &Attributes<'_>, networks: &BootNetworks<'_>) -> BTreeSet<Route> {
-    routes_with(values, NODE_NAME, false, networks, configured_text)
+fn patterns(values: &Attributes<'_>) -> BTreeSet<Route> {
+    routes_with(values, NODE_NAME, false, configured_text)
 }
 
 fn configured_text(shown: &Shown<'_>) -> String {
@@ -98,11 +102,10 @@ fn routes_with(
     values: &Attributes<'_>,
     name: &str,
     is_group: bool,
-    networks: &BootNetworks<'_>,
     text_of: impl Fn(&Shown<'_>) -> String,
 ) -> BTreeSet<Route> {
     let text = |attribute: &str| values.get(attribute).map(&text_of).unwrap_or_default();
-    let logins = LazyCell::new(|| login_attributes(values, is_group, networks));
+    let login_attribute = LazyCell::new(|| login_attribute(values, is_group));
     let mut routes = BTreeSet::new();
     for (&secret, value) in values.iter().filter(|(name, value)| is_transmitted(name) && !value.text().is_empty()) {
         let mut destinations = vec![(CONTROLLER, text(CONTROLLER), BMC_SETTINGS.map(text).to_vec())];
@@ -111,12 +114,12 @@ fn routes_with(
             let keys = identity::keys_of(values.iter().map(|(name, value)| (*name, value.text())));
             destinations.extend(keys.iter().map(|key| (POLICY, format!("{key:?}"), Vec::new())));
         }
-        if !BMC_SECRETS.contains(&secret) {
+        if is_sent_to_node(secret) {
             destinations.extend(UNNAMED_ADDRESSES.map(|via| (via, text(via), Vec::new())));
             // The set of routes drops an unnamed address that is added again here.
-            destinations.extend(logins.iter().map(|via| (via.as_str(), text(via), Vec::new())));
-            if logins.is_empty() {
-                destinations.push((NODE_NAME, name.to_owned(), Vec::new()));
+            match login_attribute.as_deref() {
+                Some(via) => destinations.push((via, text(via), Vec::new())),
+                None => destinations.push((NODE_NAME, name.to_owned(), Vec::new())),
             }
         }
         for (via, address, settings) in destinations.into_iter().filter(|(_, address, _)| !address.is_empty()) {
@@ -127,8 +130,8 @@ fn routes_with(
     routes
 }
 
-/// Returns the attributes from which actions may take `{address}`; none if that is the name of the node.
-fn login_attributes(values: &Attributes<'_>, is_group: bool, networks: &BootNetworks<'_>) -> Vec<String> {
+/// Returns the attribute from which actions take `{address}`; none if that is the name of the node.
+fn login_attribute(values: &Attributes<'_>, is_group: bool) -> Option<String> {
     let mut texts = Vec::new();
     for (&name, shown) in values {
         // The expressions of a group are not evaluated, so examples stand for their results.
@@ -140,19 +143,11 @@ fn login_attributes(values: &Attributes<'_>, is_group: bool, networks: &BootNetw
         };
         texts.push((name, text));
     }
-    // The usual address always counts, because it applies again when a boot network is withdrawn.
-    let mut found = Vec::from_iter(login::address(texts.iter().copied()));
-    if !is_group {
-        found.extend(login::in_boot_network(texts, |address| networks.contains(address)));
-    } else if !networks.is_empty() {
-        // The next node of the group may have any of them in a boot network.
-        found.extend(login::alternatives(texts, |_| false));
-    }
-    found.into_iter().map(|login| login.attribute).collect()
+    login::address(texts).map(|found| found.attribute)
 }
 
 /// Returns the patterns of a node that is only in this group and has no own values.
-fn patterns_of_group(source: &impl Source, group: &GroupName, networks: &BootNetworks<'_>) -> BTreeSet<Route> {
+fn patterns_of_group(source: &impl Source, group: &GroupName) -> BTreeSet<Route> {
     let mut values = Attributes::new();
     for group in [group, &everything()] {
         for (name, value) in source.group_attributes(group).filter(|(name, _)| is_relevant(name)) {
@@ -160,7 +155,7 @@ fn patterns_of_group(source: &impl Source, group: &GroupName, networks: &BootNet
             values.entry(name).or_insert(shown);
         }
     }
-    routes_with(&values, NODE_NAME, true, networks, configured_text)
+    routes_with(&values, NODE_NAME, true, configured_text)
 }
 
 fn everything() -> GroupName {
@@ -170,10 +165,9 @@ fn everything() -> GroupName {
 /// Returns the puts that record the routes of removed nodes, so that the removal can be undone without `secrets`.
 pub(super) fn removal_records(before: &Values, nodes: &[&AffectedNode]) -> Vec<Put> {
     let resolver = Resolver::new(before);
-    let networks = &BootNetworks::new(before);
     let mut puts = Vec::new();
     for node in nodes.iter().filter(|node| node.new.is_none()).filter_map(|node| node.old.as_ref()) {
-        let routes = routes(&resolver.values(node, is_relevant), node, networks);
+        let routes = routes(&resolver.values(node, is_relevant), node);
         if !routes.is_empty() {
             let entity = Entity::Node(node.clone());
             puts.push(Put { entity, attribute: LAST_ROUTES.into(), value: Some(digest_of(&routes)) });
@@ -200,7 +194,6 @@ pub(super) fn check(
         return Ok(());
     }
     let (before, after) = (Resolver::new(effect.before), Resolver::new(&effect.after));
-    let networks = &BootNetworks::new(effect.before);
     let editable = LazyCell::new(|| held.editable_nodes(effect.before));
     let approved = LazyCell::new(|| Approved::new(effect.before, &editable));
     let mut redirected = BTreeMap::<String, Vec<NodeName>>::new();
@@ -208,9 +201,8 @@ pub(super) fn check(
     for node in nodes {
         let Some(name) = &node.new else { continue };
         let values = after.values(name, is_relevant);
-        let new = routes(&values, name, networks);
-        let old =
-            node.old.as_ref().map(|old| routes(&before.values(old, is_relevant), old, networks)).unwrap_or_default();
+        let new = routes(&values, name);
+        let old = node.old.as_ref().map(|old| routes(&before.values(old, is_relevant), old)).unwrap_or_default();
         if node.old.is_none() && effect.before.all(&Entity::Node(name.clone()), LAST_ROUTES) == [digest_of(&new)] {
             continue;
         }
@@ -218,7 +210,7 @@ pub(super) fn check(
             node.old.is_none() && BMC_SETTINGS.iter().any(|it| values.get(it).is_some_and(|it| it.from == Origin::Own));
         for route in new.difference(&old) {
             let is_meant = |pattern: &Route| pattern.secret == route.secret && pattern.via == route.via;
-            let pattern = patterns(&values, networks).into_iter().find(is_meant).map(Route::without_settings);
+            let pattern = patterns(&values).into_iter().find(is_meant).map(Route::without_settings);
             let is_allowed = node.changes_name()
                 && route.inherited.is_some()
                 && !has_own_settings
@@ -273,17 +265,14 @@ fn check_groups(held: &Held<'_>, effect: &Effect<'_>) -> Result<(), Refusal> {
     if groups.contains(&everything) {
         groups.extend(effect.before.groups());
     }
-    let networks = &BootNetworks::new(effect.before);
-    let common = patterns_of_group(effect.before, &everything, networks);
+    let common = patterns_of_group(effect.before, &everything);
     for group in groups {
         let old_name = match effect.old_names.get(&Owner::Group(group.clone())) {
             Some(Owner::Group(old)) => old,
             _ => group,
         };
-        let old = patterns_of_group(effect.before, old_name, networks);
-        if let Some(new) =
-            patterns_of_group(&effect.after, group, networks).difference(&old).find(|it| !common.contains(*it))
-        {
+        let old = patterns_of_group(effect.before, old_name);
+        if let Some(new) = patterns_of_group(&effect.after, group).difference(&old).find(|it| !common.contains(*it)) {
             return refuse(held, &new.secret, &format!("the group {group}"));
         }
     }
@@ -306,16 +295,14 @@ struct Approved {
 impl Approved {
     fn new(values: &Values, editable: &BTreeSet<NodeName>) -> Self {
         let resolver = Resolver::new(values);
-        let networks = &BootNetworks::new(values);
         let others = values.nodes().filter(|node| !editable.contains(*node));
         let foreign: BTreeSet<_> = others.flat_map(|node| groups_of(values, node)).collect();
         let own = values.groups().filter(|group| !foreign.contains(*group)).cloned().chain([everything()]);
         let of_group = |group| {
-            let patterns =
-                patterns_of_group(values, &group, networks).into_iter().map(Route::without_settings).collect();
+            let patterns = patterns_of_group(values, &group).into_iter().map(Route::without_settings).collect();
             (group, patterns)
         };
-        let of_nodes = editable.iter().flat_map(|node| patterns(&resolver.values(node, is_relevant), networks));
+        let of_nodes = editable.iter().flat_map(|node| patterns(&resolver.values(node, is_relevant)));
         Self { of_nodes: of_nodes.map(Route::without_settings).collect(), of_groups: own.map(of_group).collect() }
     }
 

@@ -141,7 +141,7 @@ fn an_import_reports_equal_addresses_only_within_one_network() {
 }
 
 #[test]
-fn an_address_in_a_boot_network_is_a_destination_of_secrets() {
+fn a_second_address_becomes_a_destination_of_secrets_by_attributes_and_not_by_its_network() {
     let mut bench = Bench::with_boot_service();
     bench.prepare(&[
         "define-group empty net.ipv4_address=192.0.2.{n1} secret.snmpcommunity=hush",
@@ -154,8 +154,9 @@ fn an_address_in_a_boot_network_is_a_destination_of_secrets() {
         &[
             ("set n1 net.prov.ipv4_address=10.0.0.11", OK),
             ("set n2 net.prov.ipv4_address=10.5.0.2", OK),
-            ("set n2 net.prov.ipv4_address=10.0.0.2", DENIED),
-            ("set-group empty net.prov.ipv4_address=10.0.0.{n1}", DENIED),
+            ("set n2 net.prov.ipv4_address=10.0.0.2", OK),
+            ("set n2 net.prov.bootable=true", DENIED),
+            ("set-group empty net.prov.ipv4_address=10.0.0.{n1} net.prov.bootable=true", DENIED),
             ("set-group empty net.prov.ipv4_address=10.0.0.{n1} net.prov.bootable=false", OK),
         ],
     );
