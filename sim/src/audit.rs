@@ -43,8 +43,8 @@ struct State<'a> {
     voters: BTreeMap<usize, BTreeSet<MemberId>>,
     sites: BTreeMap<usize, BTreeSet<MemberId>>,
     ids: BTreeMap<usize, MemberId>,
-    /// The numbers of the faults that bring an old disk back when they end.
-    rollbacks: BTreeSet<u64>,
+    /// The fencing token of each node when a disk was copied, by the number of the fault that brings the copy back.
+    snapshots: BTreeMap<u64, BTreeMap<String, [u64; 3]>>,
 }
 
 impl<'a> Auditor<'a> {
@@ -62,8 +62,15 @@ impl<'a> Auditor<'a> {
     fn line(&mut self, line: &'a Line) {
         let at = (line.t * 1e9) as u64;
         let position = line.member.as_deref().and_then(|name| self.head.members.iter().position(|other| other == name));
-        let Some(member) = position else { return self.fault(&line.seen) };
+        if let Seen::Healed { number, .. } = line.seen {
+            self.roll_back_tokens(number);
+        }
+        let Some(member) = position else { return };
         match &line.seen {
+            Seen::Snapshot { number } => {
+                let tokens = self.checker.tokens().map(|(node, token)| (node.to_owned(), token));
+                self.state.snapshots.entry(*number).or_insert_with(|| tokens.collect());
+            }
             Seen::Start { id, incarnation } => {
                 self.count("start");
                 self.checker.started(member);
@@ -127,17 +134,14 @@ impl<'a> Auditor<'a> {
         }
     }
 
-    /// Follows the faults that roll a disk back. That disk may have completed the majority that stored a fencing token,
-    /// and a trace does not show which disks did. The tokens of managers that keep acting are recorded again.
-    fn fault(&mut self, seen: &Seen) {
-        match seen {
-            Seen::Fault { number, kind, .. } if ["restore", "power-stale"].contains(&kind.as_str()) => {
-                self.state.rollbacks.insert(*number);
-            }
-            Seen::Healed { number, .. } if self.state.rollbacks.contains(number) => {
-                self.state.acting.keys().for_each(|node| self.checker.forget_token(node));
-            }
-            _ => {}
+    /// Forgets the fencing tokens that are newer than the disk which a fault has brought back, because that disk may
+    /// have completed their majority. The tokens of managers that keep acting are recorded again.
+    fn roll_back_tokens(&mut self, fault: u64) {
+        let Some(snapshot) = self.state.snapshots.remove(&fault) else { return };
+        let newer = self.checker.tokens().filter(|(node, token)| snapshot.get(*node) != Some(token));
+        let nodes: Vec<_> = newer.map(|(node, _)| node.to_owned()).collect();
+        for node in &nodes {
+            self.checker.forget_token(node);
         }
     }
 
@@ -249,12 +253,20 @@ mod tests {
         assert_eq!(rules(&format!("{STARTS}{}{}", acts(1.5, "a", first), acts(2.0, "b", second))), []);
         assert_eq!(rules(&format!("{STARTS}{}{}", acts(1.5, "a", second), acts(2.0, "b", first))), [Rule::OneManager]);
         assert_eq!(rules(&format!("{STARTS}{}{}", acts(1.5, "a", ""), acts(2.0, "b", ""))), []);
-        for (kind, violated) in [("restore", &[][..]), ("crash", &[Rule::OneManager])] {
-            let begins = format!(r#"{{"t":1.7,"is":"fault","number":0,"kind":"{kind}","what":""}}"#);
-            let ends = r#"{"t":1.8,"is":"healed","number":0,"what":""}"#;
-            let trace = format!("{STARTS}{}{begins}\n{ends}\n{}", acts(1.5, "a", first), acts(2.0, "b", first));
-            assert_eq!(rules(&trace), violated, "{kind}");
-        }
+    }
+
+    #[test]
+    fn a_rollback_excuses_only_the_tokens_that_are_newer_than_the_disk() {
+        let issued = r#"{"t":1.5,"m":"a","is":"acts","node":"n1","until":1.6,"token":"0.1.1"}"#;
+        let reused = r#"{"t":2.0,"m":"b","is":"acts","node":"n1","until":2.1,"token":"0.1.1"}"#;
+        let snapshot = r#"{"t":1.5,"m":"a","is":"snapshot","number":0}"#;
+        let healed = r#"{"t":1.8,"is":"healed","number":0,"what":""}"#;
+        let is_violated =
+            |lines: &[&str]| rules(&format!("{STARTS}{}\n", lines.join("\n"))).contains(&Rule::OneManager);
+        assert!(!is_violated(&[snapshot, issued, healed, reused]));
+        assert!(is_violated(&[issued, snapshot, healed, reused]));
+        assert!(is_violated(&[snapshot, issued, reused]));
+        assert!(is_violated(&[issued, healed, reused]));
     }
 
     #[test]

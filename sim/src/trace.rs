@@ -84,6 +84,10 @@ pub(crate) enum Seen {
         number: u64,
         what: String,
     },
+    /// The member's disk is copied, and is rolled back to that copy when the fault with this number ends.
+    Snapshot {
+        number: u64,
+    },
     Standing {
         to: String,
     },

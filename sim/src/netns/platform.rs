@@ -149,6 +149,10 @@ impl Platform for Namespaces {
     }
 
     fn keep_disk(&self, at: usize, fault: usize) {
+        let mut state = self.lock();
+        let number = state.faults[fault].number;
+        state.note(Some(at), Seen::Snapshot { number });
+        drop(state);
         let kept = self.0.machine(at).snapshot(fault);
         self.done(at, kept);
     }
