@@ -12,6 +12,9 @@ use crate::notation::units::in_seconds;
 use crate::notation::values::tag;
 use crate::step::{Act, Answer, Check, Step, are_open, reveal};
 
+/// How long a real daemon gets to read a request before that of the next step is sent.
+const REQUEST_GAP: Duration = Duration::from_millis(10);
+
 /// What became of a step. Times are in milliseconds, on the clock of the scenario file.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct StepResult {
@@ -54,6 +57,7 @@ impl<P: Platform> Runner<P> {
             if self.is_over() {
                 return;
             }
+            let sends_request = step.act.is_some();
             let runner = self.clone();
             tasks.push(tokio::spawn(async move {
                 let result = runner.take_step(number, &step, begin).await;
@@ -67,6 +71,10 @@ impl<P: Platform> Runner<P> {
                     recorded.failure = result.err();
                 }
             }));
+            // Each request has its own connection, so one could overtake another of the same time.
+            if P::IS_REAL && sends_request {
+                self.sleep(REQUEST_GAP).await;
+            }
         }
         // A step that panics stays undecided, which fails the run.
         while !self.is_over() && tasks.iter().any(|task| !task.is_finished()) {
