@@ -110,7 +110,8 @@ fn names(nodes: &[&str]) -> BTreeSet<String> {
 }
 
 #[test]
-fn the_forecasts_of_partitions_come_true() {
+#[ignore = "second tier"]
+fn heavy_the_forecasts_of_partitions_come_true() {
     let Some(lab) = Lab::build(5) else { return };
     if !simulator_is_built() {
         return;
@@ -136,7 +137,8 @@ fn the_forecasts_of_partitions_come_true() {
 }
 
 #[test]
-fn the_forecasts_of_crashes_come_true() {
+#[ignore = "second tier"]
+fn heavy_the_forecasts_of_crashes_come_true() {
     let Some(lab) = Lab::build(5) else { return };
     if !simulator_is_built() {
         return;
