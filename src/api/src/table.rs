@@ -201,150 +201,287 @@ macro_rules! table {
 }
 
 table! {
-    // Request                            name                    needs         served_by  asker   quorum  member
-    // effect   response  dry_run  load
-    Show                               => "show",                 Nothing,      View,      Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
-    Status                             => "status",               Nothing,      View,      Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
-    Members { .. }                     => "members",              Nothing,      View,      Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
-    View                               => "view",                 Nothing,      View,      Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
-    Quorum { .. }                      => "quorum",               Nothing,      View,      Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
-    Converge                           => "converge",             Seat,         SKIP,      Anyone, Whole,  Any,    Reads,   Open,     Never,   Long;
-    CatchUp                            => "catch-up",             Seat,         WAIT,      Admin,  Site,   Any,    Reads,   Open,     Never,   Brief;
-    Ping { .. }                        => "ping",                 Nothing,      SKIP,      Admin,  Whole,  Asked,  Reads,   Open,     Never,   Brief;
-    Events { .. }                      => "events",               Nothing,      View,      Anyone, Whole,  Asked,  Reads,   Filtered, Never,   Brief;
+    // Request
+    //     name                          needs         served_by asker   quorum member effect   response  dry_run load
+    Show
+        => "show",                       Nothing,      View,     Anyone, Whole, Asked, Reads,   Open,     Never,  Brief;
+    Status
+        => "status",                     Nothing,      View,     Anyone, Whole, Asked, Reads,   Open,     Never,  Brief;
+    Members { .. }
+        => "members",                    Nothing,      View,     Anyone, Whole, Asked, Reads,   Open,     Never,  Brief;
+    View
+        => "view",                       Nothing,      View,     Anyone, Whole, Asked, Reads,   Open,     Never,  Brief;
+    Quorum { .. }
+        => "quorum",                     Nothing,      View,     Anyone, Whole, Asked, Reads,   Open,     Never,  Brief;
+    Converge
+        => "converge",                   Seat,         SKIP,     Anyone, Whole, Any,   Reads,   Open,     Never,  Long;
+    CatchUp
+        => "catch-up",                   Seat,         WAIT,     Admin,  Site,  Any,   Reads,   Open,     Never,  Brief;
+    Ping { .. }
+        => "ping",                       Nothing,      SKIP,     Admin,  Whole, Asked, Reads,   Open,     Never,  Brief;
+    Events { .. }
+        => "events",                     Nothing,      View,     Anyone, Whole, Asked, Reads,   Filtered, Never,  Brief;
+
     // Members.
-    Invite { .. }                      => "invite",               Seat,         SKIP,      Admin,  Whole,  Any,    Writes,  Open,     Never,   Brief;
-    Invites                            => "invites",              Nothing,      View,      Admin,  Whole,  Asked,  Reads,   Open,     Never,   Brief;
-    RevokeInvite { .. }                => "revoke-invite",        Nothing,      SKIP,      Admin,  Whole,  Any,    Manages, Open,     Never,   Brief;
-    Join { .. }                        => "join",                 Nothing,      Daemon,    Admin,  Whole,  Own,    Manages, Open,     Never,   Brief;
-    Init { .. }                        => "init",                 Nothing,      View,      Admin,  Whole,  Any,    Reads,   Open,     Never,   Brief;
-    Gencert { .. }                     => "gencert",              Nothing,      Daemon,    Admin,  Whole,  Own,    Manages, Open,     Never,   Brief;
-    Leave                              => "leave",                Seat,         SKIP,      Admin,  Whole,  Own,    Writes,  Open,     Never,   Brief;
-    Delete { .. }                      => "delete",               Seat,         SKIP,      Admin,  Whole,  Any,    Writes,  Open,     Flag,    Brief;
-    SetRole { .. }                     => "set-role",             Seat,         SKIP,      Admin,  Whole,  Any,    Writes,  Open,     Never,   Brief;
-    SetTiming { .. }                   => "set-timing",           Seat,         SKIP,      Admin,  Whole,  Any,    Writes,  Open,     Never,   Brief;
-    AddSite { .. }                     => "add-site",             Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Flag,    Brief;
-    ChangeSite { .. }                  => "change-site",          Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Flag,    Brief;
-    EndSite { .. }                     => "end-site",             Seat,         SKIP,      Admin,  Whole,  Any,    Writes,  Open,     Flag,    Brief;
-    RenameMember { .. }                => "rename-member",        Seat,         SKIP,      Admin,  Whole,  Any,    Writes,  Open,     Never,   Brief;
-    SetAddresses { .. }                => "set-addresses",        Nothing,      SKIP,      Admin,  Whole,  Own,    Manages, Open,     Never,   Brief;
-    Drain { .. }                       => "drain",                Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    Invite { .. }
+        => "invite",                     Seat,         SKIP,     Admin,  Whole, Any,   Writes,  Open,     Never,  Brief;
+    Invites
+        => "invites",                    Nothing,      View,     Admin,  Whole, Asked, Reads,   Open,     Never,  Brief;
+    RevokeInvite { .. }
+        => "revoke-invite",              Nothing,      SKIP,     Admin,  Whole, Any,   Manages, Open,     Never,  Brief;
+    Join { .. }
+        => "join",                       Nothing,      Daemon,   Admin,  Whole, Own,   Manages, Open,     Never,  Brief;
+    Init { .. }
+        => "init",                       Nothing,      View,     Admin,  Whole, Any,   Reads,   Open,     Never,  Brief;
+    Gencert { .. }
+        => "gencert",                    Nothing,      Daemon,   Admin,  Whole, Own,   Manages, Open,     Never,  Brief;
+    Leave
+        => "leave",                      Seat,         SKIP,     Admin,  Whole, Own,   Writes,  Open,     Never,  Brief;
+    Delete { .. }
+        => "delete",                     Seat,         SKIP,     Admin,  Whole, Any,   Writes,  Open,     Flag,   Brief;
+    SetRole { .. }
+        => "set-role",                   Seat,         SKIP,     Admin,  Whole, Any,   Writes,  Open,     Never,  Brief;
+    SetTiming { .. }
+        => "set-timing",                 Seat,         SKIP,     Admin,  Whole, Any,   Writes,  Open,     Never,  Brief;
+    AddSite { .. }
+        => "add-site",                   Seat,         NODES,    Admin,  Whole, Any,   Writes,  Open,     Flag,   Brief;
+    ChangeSite { .. }
+        => "change-site",                Seat,         NODES,    Admin,  Whole, Any,   Writes,  Open,     Flag,   Brief;
+    EndSite { .. }
+        => "end-site",                   Seat,         SKIP,     Admin,  Whole, Any,   Writes,  Open,     Flag,   Brief;
+    RenameMember { .. }
+        => "rename-member",              Seat,         SKIP,     Admin,  Whole, Any,   Writes,  Open,     Never,  Brief;
+    SetAddresses { .. }
+        => "set-addresses",              Nothing,      SKIP,     Admin,  Whole, Own,   Manages, Open,     Never,  Brief;
+    Drain { .. }
+        => "drain",                      Seat,         SETTINGS, Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
     // A change with a mistyped key looks like this query, so its keys are checked as strictly.
     Voters { ideal: None, replace_after_ms: None }
-                                       => "voters",               Nothing,      View,      Admin,  Whole,  Any,    Notes,   Open,     Never,   Brief;
-    Voters { .. }                      => "voters",               Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+        => "voters",                     Nothing,      View,     Admin,  Whole, Any,   Notes,   Open,     Never,  Brief;
+    Voters { .. }
+        => "voters",                     Seat,         SETTINGS, Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+
     // Rights.
-    Rights { .. }                      => "rights",               Nothing,      Snapshot,  Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
-    Grant { .. }                       => "grant",                Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
-    Revoke { .. }                      => "revoke",               Seat,         SETTINGS,  Admin,  Whole,  Any,    Revokes, Open,     Plan,    Brief;
+    Rights { .. }
+        => "rights",                     Nothing,      Snapshot, Anyone, Whole, Asked, Reads,   Open,     Never,  Brief;
+    Grant { .. }
+        => "grant",                      Seat,         SETTINGS, Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+    Revoke { .. }
+        => "revoke",                     Seat,         SETTINGS, Admin,  Whole, Any,   Revokes, Open,     Plan,   Brief;
+
     // Attributes. History queries load whole documents, so not every user may send them.
-    Attributes { stale, .. }           => "attributes",           read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
-    AttributesAt { stale, .. }         => "attributes-at",        read(*stale), Snapshot,  Admin,  Site,   Any,    Reads,   Filtered, Never,   Brief;
-    Reveal { stale, .. }               => "reveal",               read(*stale), Snapshot,  Admin,  Site,   Any,    Reads,   Secrets,  Never,   Brief;
-    History { stale, .. }              => "history",              read(*stale), Snapshot,  Admin,  Site,   Any,    Reads,   Filtered, Never,   Brief;
-    Conflicts { stale, .. }            => "conflicts",            read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
-    SetAttributes { .. }               => "set-attributes",       Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Flag,    Brief;
-    SetAttributesIf { .. }             => "set-attributes-if",    Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Flag,    Brief;
-    PlanUndo { .. }                    => "plan-undo",            Seat,         Snapshot,  Admin,  Site,   Any,    Reads,   Filtered, Never,   Brief;
-    Undo { .. }                        => "undo",                 Seat,         Daemon,    Admin,  Site,   Any,    Writes,  Open,     Flag,    Brief;
+    Attributes { stale, .. }
+        => "attributes",                 read(*stale), Snapshot, Anyone, Site,  Any,   Reads,   Open,     Never,  Brief;
+    AttributesAt { stale, .. }
+        => "attributes-at",              read(*stale), Snapshot, Admin,  Site,  Any,   Reads,   Filtered, Never,  Brief;
+    Reveal { stale, .. }
+        => "reveal",                     read(*stale), Snapshot, Admin,  Site,  Any,   Reads,   Secrets,  Never,  Brief;
+    History { stale, .. }
+        => "history",                    read(*stale), Snapshot, Admin,  Site,  Any,   Reads,   Filtered, Never,  Brief;
+    Conflicts { stale, .. }
+        => "conflicts",                  read(*stale), Snapshot, Anyone, Site,  Any,   Reads,   Open,     Never,  Brief;
+    SetAttributes { .. }
+        => "set-attributes",             Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Flag,   Brief;
+    SetAttributesIf { .. }
+        => "set-attributes-if",          Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Flag,   Brief;
+    PlanUndo { .. }
+        => "plan-undo",                  Seat,         Snapshot, Admin,  Site,  Any,   Reads,   Filtered, Never,  Brief;
+    Undo { .. }
+        => "undo",                       Seat,         Daemon,   Admin,  Site,  Any,   Writes,  Open,     Flag,   Brief;
+
     // Backups.
-    SecretKeys                         => "secret-keys",          Quorum,       View,      Admin,  Whole,  Any,    Reads,   Secrets,  Never,   Brief;
-    PastChanges { .. }                 => "past-changes",         Nothing,      Snapshot,  Admin,  Whole,  Asked,  Reads,   Secrets,  Never,   Brief;
-    Documents { stale }                => "documents",            read(*stale), Snapshot,  Admin,  Whole,  Any,    Reads,   Secrets,  Never,   Brief;
-    RestoreSettings { .. }             => "restore-settings",     Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Flag,    Brief;
+    SecretKeys
+        => "secret-keys",                Quorum,       View,     Admin,  Whole, Any,   Reads,   Secrets,  Never,  Brief;
+    PastChanges { .. }
+        => "past-changes",               Nothing,      Snapshot, Admin,  Whole, Asked, Reads,   Secrets,  Never,  Brief;
+    Documents { stale }
+        => "documents",                  read(*stale), Snapshot, Admin,  Whole, Any,   Reads,   Secrets,  Never,  Brief;
+    RestoreSettings { .. }
+        => "restore-settings",           Seat,         SETTINGS, Admin,  Whole, Any,   Writes,  Open,     Flag,   Brief;
+
     // Nodes and groups.
-    ListNodes { stale, .. }            => "list-nodes",           read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
-    Expand { stale, .. }               => "expand",               read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
-    FindNodes { stale, .. }            => "find-nodes",           read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
-    Overview                           => "overview",             Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
-    Resources { stale, .. }            => "resources",            read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
-    DefineNodes { .. }                 => "define-nodes",         Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
-    RemoveNodes { .. }                 => "remove-nodes",         Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Flag,    Brief;
-    RenameNode { .. }                  => "rename-node",          Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
-    Import(_)                          => "import",               Seat,         Daemon,    Admin,  Site,   Any,    Writes,  Open,     Flag,    Bulk;
-    ImportParsed { .. }                => "import",               Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Flag,    Bulk;
-    GroupAttributes { stale }          => "group-attributes",     read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
-    ListGroups { stale }               => "list-groups",          read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
-    DefineGroups { .. }                => "define-groups",        Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
-    RemoveGroups { .. }                => "remove-groups",        Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Flag,    Brief;
-    RenameGroup { .. }                 => "rename-group",         Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    ListNodes { stale, .. }
+        => "list-nodes",                 read(*stale), Snapshot, Anyone, Site,  Any,   Reads,   Open,     Never,  Brief;
+    Expand { stale, .. }
+        => "expand",                     read(*stale), Snapshot, Anyone, Site,  Any,   Reads,   Open,     Never,  Brief;
+    FindNodes { stale, .. }
+        => "find-nodes",                 read(*stale), Snapshot, Anyone, Site,  Any,   Reads,   Open,     Never,  Brief;
+    Overview
+        => "overview",                   Nothing,      Snapshot, Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
+    Resources { stale, .. }
+        => "resources",                  read(*stale), Snapshot, Anyone, Site,  Any,   Reads,   Open,     Never,  Brief;
+    DefineNodes { .. }
+        => "define-nodes",               Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Plan,   Brief;
+    RemoveNodes { .. }
+        => "remove-nodes",               Seat,         NODES,    Admin,  Whole, Any,   Writes,  Open,     Flag,   Brief;
+    RenameNode { .. }
+        => "rename-node",                Seat,         NODES,    Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+    Import(_)
+        => "import",                     Seat,         Daemon,   Admin,  Site,  Any,   Writes,  Open,     Flag,   Bulk;
+    ImportParsed { .. }
+        => "import",                     Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Flag,   Bulk;
+    GroupAttributes { stale }
+        => "group-attributes",           read(*stale), Snapshot, Anyone, Site,  Any,   Reads,   Open,     Never,  Brief;
+    ListGroups { stale }
+        => "list-groups",                read(*stale), Snapshot, Anyone, Site,  Any,   Reads,   Open,     Never,  Brief;
+    DefineGroups { .. }
+        => "define-groups",              Seat,         NODES,    Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+    RemoveGroups { .. }
+        => "remove-groups",              Seat,         NODES,    Admin,  Whole, Any,   Writes,  Open,     Flag,   Brief;
+    RenameGroup { .. }
+        => "rename-group",               Seat,         NODES,    Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+
     // Managers and actions.
-    Managers { .. }                    => "managers",             Nothing,      Snapshot,  Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
-    Move { .. }                        => "move",                 Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Flag,    Brief;
-    PlanBalance { .. }                 => "plan-balance",         Seat,         Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
-    HandOver { .. }                    => "hand-over",            Seat,         SKIP,      Admin,  Site,   Any,    Manages, Open,     Never,   Long;
-    Actions                            => "actions",              Nothing,      Daemon,    Admin,  Whole,  Asked,  Reads,   Filtered, Never,   Brief;
-    Run { .. }                         => "run",                  Seat,         WAIT,      Admin,  Site,   Any,    Acts,    Open,     Never,   Long;
-    RunSoFar { .. }                    => "run-so-far",           Nothing,      SKIP,      Admin,  Whole,  Any,    Reads,   Open,     Never,   Poll;
-    ShareAction { .. }                 => "share-action",         Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
-    ShareHook { .. }                   => "share-hook",           Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
-    Monitor { .. }                     => "monitor",              Seat,         SKIP,      Admin,  Site,   Any,    Notes,   Open,     Never,   Brief;
-    Machines { .. }                    => "machines",             Nothing,      Snapshot,  Anyone, Whole,  Asked,  Reads,   Filtered, Never,   Brief;
-    Changing { .. }                    => "changing",             Nothing,      SKIP,      Admin,  Whole,  Asked,  Reads,   Filtered, Never,   Brief;
-    Reserve { .. }                     => "reserve",              Seat,         SETTINGS,  Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
-    Release { .. }                     => "release",              Seat,         SETTINGS,  Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
-    Running { .. }                     => "running",              Nothing,      SKIP,      Admin,  Whole,  Any,    Reads,   Open,     Never,   Brief;
-    Log { .. }                         => "log",                  Nothing,      SKIP,      Admin,  Whole,  Any,    Reads,   Filtered, Never,   Brief;
-    VoterSettings                      => "voter-settings",       Nothing,      View,      Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
-    WhatIf { .. }                      => "what-if",              Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
+    Managers { .. }
+        => "managers",                   Nothing,      Snapshot, Anyone, Whole, Asked, Reads,   Open,     Never,  Brief;
+    Move { .. }
+        => "move",                       Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Flag,   Brief;
+    PlanBalance { .. }
+        => "plan-balance",               Seat,         Snapshot, Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
+    HandOver { .. }
+        => "hand-over",                  Seat,         SKIP,     Admin,  Site,  Any,   Manages, Open,     Never,  Long;
+    Actions
+        => "actions",                    Nothing,      Daemon,   Admin,  Whole, Asked, Reads,   Filtered, Never,  Brief;
+    Run { .. }
+        => "run",                        Seat,         WAIT,     Admin,  Site,  Any,   Acts,    Open,     Never,  Long;
+    RunSoFar { .. }
+        => "run-so-far",                 Nothing,      SKIP,     Admin,  Whole, Any,   Reads,   Open,     Never,  Poll;
+    ShareAction { .. }
+        => "share-action",               Seat,         SETTINGS, Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+    ShareHook { .. }
+        => "share-hook",                 Seat,         SETTINGS, Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+    Monitor { .. }
+        => "monitor",                    Seat,         SKIP,     Admin,  Site,  Any,   Notes,   Open,     Never,  Brief;
+    Machines { .. }
+        => "machines",                   Nothing,      Snapshot, Anyone, Whole, Asked, Reads,   Filtered, Never,  Brief;
+    Changing { .. }
+        => "changing",                   Nothing,      SKIP,     Admin,  Whole, Asked, Reads,   Filtered, Never,  Brief;
+    Reserve { .. }
+        => "reserve",                    Seat,         SETTINGS, Admin,  Site,  Any,   Writes,  Open,     Plan,   Brief;
+    Release { .. }
+        => "release",                    Seat,         SETTINGS, Admin,  Site,  Any,   Writes,  Open,     Plan,   Brief;
+    Running { .. }
+        => "running",                    Nothing,      SKIP,     Admin,  Whole, Any,   Reads,   Open,     Never,  Brief;
+    Log { .. }
+        => "log",                        Nothing,      SKIP,     Admin,  Whole, Any,   Reads,   Filtered, Never,  Brief;
+    VoterSettings
+        => "voter-settings",             Nothing,      View,     Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
+    WhatIf { .. }
+        => "what-if",                    Nothing,      Snapshot, Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
     Console(ask) if ask.typed.is_empty()
-                                       => "console",              Nothing,      Daemon,    Admin,  Whole,  Asked,  Notes,   Open,     Never,   Poll;
-    Console(_)                         => "console",              Nothing,      Daemon,    Admin,  Whole,  Asked,  Acts,    Open,     Never,   Poll;
-    ConsoleLog { .. }                  => "console-log",          Nothing,      Daemon,    Admin,  Whole,  Asked,  Reads,   Open,     Never,   Brief;
-    Configuration                      => "configuration",        Nothing,      Daemon,    Admin,  Whole,  Asked,  Reads,   Private,  Never,   Brief;
+        => "console",                    Nothing,      Daemon,   Admin,  Whole, Asked, Notes,   Open,     Never,  Poll;
+    Console(_)
+        => "console",                    Nothing,      Daemon,   Admin,  Whole, Asked, Acts,    Open,     Never,  Poll;
+    ConsoleLog { .. }
+        => "console-log",                Nothing,      Daemon,   Admin,  Whole, Asked, Reads,   Open,     Never,  Brief;
+    Configuration
+        => "configuration",              Nothing,      Daemon,   Admin,  Whole, Asked, Reads,   Private,  Never,  Brief;
+
     // Jobs.
-    SubmitJob { .. }                   => "submit-job",           Seat,         SETTINGS,  Admin,  Site,   Any,    Writes,  Open,     Plan,    Large;
-    SubmitDescribedJob { .. }          => "submit-job",           Seat,         SETTINGS,  Admin,  Site,   Any,    Writes,  Open,     Plan,    Large;
-    Jobs { stale, .. }                 => "jobs",                 read(*stale), Snapshot,  Admin,  Site,   Any,    Reads,   Filtered, Never,   Poll;
-    ControlJob { .. }                  => "control-job",          Seat,         SETTINGS,  Admin,  Site,   Any,    Writes,  Open,     Never,   Brief;
-    AbortJob { .. }                    => "abort-job",            Seat,         SETTINGS,  Admin,  Site,   Any,    Writes,  Open,     Never,   Brief;
-    RetryJobNodes { .. }               => "retry-job-nodes",      Seat,         SETTINGS,  Admin,  Site,   Any,    Writes,  Open,     Never,   Brief;
-    JobOutput { .. }                   => "job-output",           Nothing,      SKIP,      Admin,  Whole,  Asked,  Notes,   Open,     Never,   Poll;
+    SubmitJob { .. }
+        => "submit-job",                 Seat,         SETTINGS, Admin,  Site,  Any,   Writes,  Open,     Plan,   Large;
+    SubmitDescribedJob { .. }
+        => "submit-job",                 Seat,         SETTINGS, Admin,  Site,  Any,   Writes,  Open,     Plan,   Large;
+    Jobs { stale, .. }
+        => "jobs",                       read(*stale), Snapshot, Admin,  Site,  Any,   Reads,   Filtered, Never,  Poll;
+    ControlJob { .. }
+        => "control-job",                Seat,         SETTINGS, Admin,  Site,  Any,   Writes,  Open,     Never,  Brief;
+    AbortJob { .. }
+        => "abort-job",                  Seat,         SETTINGS, Admin,  Site,  Any,   Writes,  Open,     Never,  Brief;
+    RetryJobNodes { .. }
+        => "retry-job-nodes",            Seat,         SETTINGS, Admin,  Site,  Any,   Writes,  Open,     Never,  Brief;
+    JobOutput { .. }
+        => "job-output",                 Nothing,      SKIP,     Admin,  Whole, Asked, Notes,   Open,     Never,  Poll;
+
     // OS deployment.
-    Renames                            => "renames",              Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
-    Profiles                           => "profiles",             Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
-    AddProfile { .. }                  => "add-profile",          Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
-    AddProfileForDeployment { .. }     => "add-profile-for-deployment", Seat,   NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
-    StageProfile { .. }                => "stage-profile",        Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
-    ProfileSettings { .. }             => "profile-settings",     Quorum,       Snapshot,  Admin,  Site,   Any,    Reads,   Open,     Never,   Brief;
-    RemoveProfile { .. }               => "remove-profile",       Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
-    Deploy { .. }                      => "deploy",               Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Flag,    Brief;
-    CancelDeployment { .. }            => "cancel-deployment",    Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
-    ArmForJob { .. }                   => "deploy",               Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Never,   Brief;
-    Revisions { .. }                   => "revisions",            Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
-    RollBackProfile { .. }             => "roll-back-profile",    Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
-    RecordSync { .. }                  => "record-sync",          Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
-    RecordAuthority { .. }             => "record-authority",     Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
-    AllowPrivateFiles { .. }           => "allow-private-files",  Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
-    RecordOverlayGroups { .. }         => "record-overlay-groups", Seat,        NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
-    TrustHostKeys { .. }               => "trust-host-keys",      Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
-    Deployments { .. }                 => "deployments",          Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
-    BootVersion                        => "boot-version",         Nothing,      View,      Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
-    BootNodes { .. }                   => "boot-nodes",           Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
-    BootSettings { ticket: None, .. }  => "boot-settings",        Nothing,      View,      Admin,  Site,   Any,    Reads,   Open,     Never,   Brief;
-    BootSettings { .. }                => "boot-settings",        Quorum,       WAIT,      Admin,  Site,   Any,    Reads,   Open,     Never,   Brief;
-    StartInstallation { .. }           => "start-installation",   Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
-    StartBoot { .. }                   => "start-boot",           Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
-    ExpireDeployment { .. }            => "expire-deployment",    Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
-    ReportInstallation { .. }          => "report-installation",  Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
-    LeaseAddress { .. }                => "lease-address",        Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
-    RegisterBootNetworks { .. }        => "register-boot-networks", Seat,       SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
-    RegisterBootServer { .. }          => "register-boot-server", Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    Renames
+        => "renames",                    Nothing,      Snapshot, Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
+    Profiles
+        => "profiles",                   Nothing,      Snapshot, Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
+    AddProfile { .. }
+        => "add-profile",                Seat,         NODES,    Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+    AddProfileForDeployment { .. }
+        => "add-profile-for-deployment", Seat,         NODES,    Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+    StageProfile { .. }
+        => "stage-profile",              Seat,         NODES,    Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+    ProfileSettings { .. }
+        => "profile-settings",           Quorum,       Snapshot, Admin,  Site,  Any,   Reads,   Open,     Never,  Brief;
+    RemoveProfile { .. }
+        => "remove-profile",             Seat,         NODES,    Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+    Deploy { .. }
+        => "deploy",                     Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Flag,   Brief;
+    CancelDeployment { .. }
+        => "cancel-deployment",          Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Plan,   Brief;
+    ArmForJob { .. }
+        => "deploy",                     Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Never,  Brief;
+    Revisions { .. }
+        => "revisions",                  Nothing,      Snapshot, Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
+    RollBackProfile { .. }
+        => "roll-back-profile",          Seat,         NODES,    Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+    RecordSync { .. }
+        => "record-sync",                Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Plan,   Brief;
+    RecordAuthority { .. }
+        => "record-authority",           Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Plan,   Brief;
+    AllowPrivateFiles { .. }
+        => "allow-private-files",        Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Plan,   Brief;
+    RecordOverlayGroups { .. }
+        => "record-overlay-groups",      Seat,         NODES,    Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+    TrustHostKeys { .. }
+        => "trust-host-keys",            Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Plan,   Brief;
+    Deployments { .. }
+        => "deployments",                Nothing,      Snapshot, Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
+    BootVersion
+        => "boot-version",               Nothing,      View,     Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
+    BootNodes { .. }
+        => "boot-nodes",                 Nothing,      Snapshot, Anyone, Whole, Any,   Reads,   Open,     Never,  Brief;
+    BootSettings { ticket: None, .. }
+        => "boot-settings",              Nothing,      View,     Admin,  Site,  Any,   Reads,   Open,     Never,  Brief;
+    BootSettings { .. }
+        => "boot-settings",              Quorum,       WAIT,     Admin,  Site,  Any,   Reads,   Open,     Never,  Brief;
+    StartInstallation { .. }
+        => "start-installation",         Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Plan,   Brief;
+    StartBoot { .. }
+        => "start-boot",                 Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Plan,   Brief;
+    ExpireDeployment { .. }
+        => "expire-deployment",          Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Plan,   Brief;
+    ReportInstallation { .. }
+        => "report-installation",        Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Plan,   Brief;
+    LeaseAddress { .. }
+        => "lease-address",              Seat,         SETTINGS, Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+    RegisterBootNetworks { .. }
+        => "register-boot-networks",     Seat,         SETTINGS, Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+    RegisterBootServer { .. }
+        => "register-boot-server",       Seat,         SETTINGS, Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+
     // Discovery.
-    Discover                           => "discover",             Nothing,      Daemon,    Admin,  Whole,  Any,    Reads,   Filtered, Never,   Brief;
-    Sightings                          => "sightings",            Nothing,      Daemon,    Admin,  Whole,  Asked,  Reads,   Filtered, Never,   Brief;
-    ForgetSightings                    => "forget-sightings",     Nothing,      Daemon,    Admin,  Whole,  Asked,  Notes,   Open,     Never,   Brief;
-    ReportSightings { .. }             => "report-sightings",     Nothing,      Daemon,    Admin,  Whole,  Any,    Notes,   Open,     Never,   Brief;
-    Scan { .. }                        => "scan",                 Nothing,      Daemon,    Admin,  Whole,  Asked,  Notes,   Open,     Never,   Long;
-    Adopt { .. }                       => "adopt",                Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Flag,    Brief;
-    Claim { .. }                       => "claim",                Seat,         NODES,     Admin,  Site,   Own,    Writes,  Open,     Plan,    Brief;
+    Discover
+        => "discover",                   Nothing,      Daemon,   Admin,  Whole, Any,   Reads,   Filtered, Never,  Brief;
+    Sightings
+        => "sightings",                  Nothing,      Daemon,   Admin,  Whole, Asked, Reads,   Filtered, Never,  Brief;
+    ForgetSightings
+        => "forget-sightings",           Nothing,      Daemon,   Admin,  Whole, Asked, Notes,   Open,     Never,  Brief;
+    ReportSightings { .. }
+        => "report-sightings",           Nothing,      Daemon,   Admin,  Whole, Any,   Notes,   Open,     Never,  Brief;
+    Scan { .. }
+        => "scan",                       Nothing,      Daemon,   Admin,  Whole, Asked, Notes,   Open,     Never,  Long;
+    Adopt { .. }
+        => "adopt",                      Seat,         NODES,    Admin,  Site,  Any,   Writes,  Open,     Flag,   Brief;
+    Claim { .. }
+        => "claim",                      Seat,         NODES,    Admin,  Site,  Own,   Writes,  Open,     Plan,   Brief;
+
     // The remote API.
-    CreateToken { .. }                 => "create-token",         Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
-    Tokens                             => "tokens",               Nothing,      Snapshot,  Admin,  Whole,  Any,    Reads,   Filtered, Never,   Brief;
-    RevokeToken { .. }                 => "revoke-token",         Seat,         SETTINGS,  Admin,  Whole,  Any,    Revokes, Open,     Plan,    Brief;
-    CheckToken(_)                      => "check-token",          Quorum,       Snapshot,  Admin,  Site,   Any,    Reads,   Open,     Never,   Brief;
-    Endpoint                           => "endpoint",             Nothing,      Daemon,    Admin,  Whole,  Asked,  Reads,   Open,     Never,   Brief;
-    Capabilities                       => "capabilities",         Nothing,      Daemon,    Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
+    CreateToken { .. }
+        => "create-token",               Seat,         SETTINGS, Admin,  Whole, Any,   Writes,  Open,     Plan,   Brief;
+    Tokens
+        => "tokens",                     Nothing,      Snapshot, Admin,  Whole, Any,   Reads,   Filtered, Never,  Brief;
+    RevokeToken { .. }
+        => "revoke-token",               Seat,         SETTINGS, Admin,  Whole, Any,   Revokes, Open,     Plan,   Brief;
+    CheckToken(_)
+        => "check-token",                Quorum,       Snapshot, Admin,  Site,  Any,   Reads,   Open,     Never,  Brief;
+    Endpoint
+        => "endpoint",                   Nothing,      Daemon,   Admin,  Whole, Asked, Reads,   Open,     Never,  Brief;
+    Capabilities
+        => "capabilities",               Nothing,      Daemon,   Anyone, Whole, Asked, Reads,   Open,     Never,  Brief;
 
     @nested
     Request::At { question, .. } => Row {
