@@ -10,7 +10,7 @@ use crate::watch::{ActingWatch, Write, Writer, longest_gap};
 /// The time limit for an isolated member to lose quorum. T of the `lan` profile is 2 s.
 const LOCK_DOWN: Duration = Duration::from_secs(3);
 /// The time limit for other members to take over its nodes.
-const TAKEOVER: Duration = Duration::from_secs(4);
+const FAILOVER_WITHIN: Duration = Duration::from_secs(4);
 /// The time limit for it to receive the missed data after the partition heals.
 const RESYNC: Duration = Duration::from_secs(4);
 
@@ -82,7 +82,7 @@ fn cut_and_heal(cut: usize) {
     }
     println!("locked down after {locked:?}, taken over after {taken:?}, resynced after {resynced:?}");
     assert!(locked <= LOCK_DOWN, "locked down after {locked:?}");
-    assert!(taken.iter().all(|taken| *taken <= TAKEOVER), "taken over after {taken:?}");
+    assert!(taken.iter().all(|taken| *taken <= FAILOVER_WITHIN), "taken over after {taken:?}");
     assert!(resynced <= RESYNC, "resynced after {resynced:?}");
 }
 
@@ -116,7 +116,7 @@ fn s4_the_others_go_on_writing_when_the_leader_is_killed() {
     let gaps = [0, 1].map(|writer| longest_gap(&writes[writer], moment));
     println!("longest gaps {gaps:?}, taken over after {taken:?}");
     assert!(gaps.iter().all(|gap| *gap <= Duration::from_secs(1)), "gaps {gaps:?}");
-    assert!(taken <= TAKEOVER, "taken over after {taken:?}");
+    assert!(taken <= FAILOVER_WITHIN, "taken over after {taken:?}");
 
     // The old leader returns without data loss, and no node moves because of it (S13).
     let before = managers(&members[1]);
@@ -183,7 +183,7 @@ fn a_member_whose_outgoing_packets_are_dropped_loses_quorum_and_its_nodes() {
         nothing_is_lost(&members, "n1", &writes);
     }
     assert!(locked <= LOCK_DOWN, "locked down after {locked:?}");
-    assert!(taken <= TAKEOVER, "taken over after {taken:?}");
+    assert!(taken <= FAILOVER_WITHIN, "taken over after {taken:?}");
 }
 
 #[test]

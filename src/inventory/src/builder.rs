@@ -269,7 +269,7 @@ impl InventoryBuilder {
                     }
                     if to == CONTROLLER {
                         let has_method = self.plan.value_of(owner, METHOD).is_some();
-                        let method = if has_method { None } else { values::controller_url(value).map(|url| url.1) };
+                        let method = if has_method { None } else { values::bmc_url(value).map(|url| url.1) };
                         for (implied, part) in [(METHOD, method), (BMC_SYSTEM, values::system_id(value))] {
                             if let Some((found, part)) = self.attribute(implied).zip(part) {
                                 self.show(name, implied, part);

@@ -52,11 +52,11 @@ fn differ<T: Ord>(values: impl Iterator<Item = T> + Clone) -> bool {
 }
 
 /// Returns the column that names the NIC of each row.
-pub(super) fn of_cards(table: &Table<'_>) -> Option<usize> {
+pub(super) fn nic_column(table: &Table<'_>) -> Option<usize> {
     let samples = samples(table);
     (0..table.names.len()).filter(|at| !fields::is_known(&table.names[*at])).find(|at| {
         let words: BTreeSet<String> = samples[*at].iter().map(|(_, text)| text.to_lowercase()).collect();
-        let is_part = |word: &String| fields::is_card(word) || fields::is_controller(word);
+        let is_part = |word: &String| fields::is_nic(word) || fields::is_bmc(word);
         words.len() > 1 && words.iter().take(20).any(is_part)
     })
 }
@@ -67,7 +67,7 @@ pub(super) fn of_cards(table: &Table<'_>) -> Option<usize> {
 /// # Errors
 /// [`InventoryError`] with the names of the columns if there is none.
 pub(super) fn naming(table: &mut Table<'_>, builder: &mut InventoryBuilder) -> Result<usize, InventoryError> {
-    let (names, samples, cards) = (&table.names, samples(table), of_cards(table));
+    let (names, samples, nics) = (&table.names, samples(table), nic_column(table));
     if let Some(told) = names.iter().position(|name| builder.reading.told(name) == Some(NODE)) {
         builder.explain(&names[told], "as specified".to_owned(), false);
         return Ok(told);
@@ -88,9 +88,8 @@ pub(super) fn naming(table: &mut Table<'_>, builder: &mut InventoryBuilder) -> R
         samples[at].iter().filter(|(_, text)| is_so(text)).count() * 2 >= table.rows.len().min(LOOKED_AT)
     };
     let has_names = |at: usize| is_most(at, &is_name);
-    let has_own = |at: usize| {
-        differ(samples[at].iter().map(|(row, text)| (text, cards.map(|cards| table.rows[*row].text(cards)))))
-    };
+    let has_own =
+        |at: usize| differ(samples[at].iter().map(|(row, text)| (text, nics.map(|nics| table.rows[*row].text(nics)))));
     // A column with an unknown name needs more: names such as hosts have, and a sign that the rows are machines.
     let has_machines = (0..names.len()).any(|at| {
         samples[at].first().is_some_and(|(_, text)| fields::is_of_machine(&names[at], text))
@@ -179,7 +178,7 @@ pub(super) fn destinations(table: &Table<'_>, naming: usize, builder: &mut Inven
         let to = told.or(of_format).or(own).or(known.column.filter(|to| *to != NODE && !is_refuted(to)));
         // Ironic's name for the protocol, which others use for the driver of a disk or NIC.
         let is_method = name == "driver" && texts().all(|text| matches!(values::method(text), "ipmi" | "redfish"));
-        let to = to.or(is_method.then_some(METHOD)).map(str::to_owned).or_else(|| fields::of_card(name));
+        let to = to.or(is_method.then_some(METHOD)).map(str::to_owned).or_else(|| fields::nic_attribute(name));
         let is_secret = known.is_secret || to.as_deref().is_some_and(schema::is_sealed);
         let (is_told, is_own) = (told.is_some(), own.is_some());
         Column { to, is_told, is_own, is_secret, precedence: u8::from(!is_told) + u8::from(!is_told && !is_own) }
@@ -256,18 +255,16 @@ fn by_values(name: &str, sample: &[(usize, &str)]) -> Option<&'static str> {
     }
     let texts = || sample.iter().map(|(_, text)| *text);
     let are_all = |found: &[&str]| found.len() * 5 >= sample.len() * 4 && differ(found.iter());
-    let is_url =
-        |text: &str| values::controller_url(text).is_some() && !text.starts_with("http") && !text.starts_with("ssh");
-    let is_controller =
-        words.iter().map(String::as_str).chain(name.split([' ', '_', '-', '.'])).any(fields::is_controller);
+    let is_url = |text: &str| values::bmc_url(text).is_some() && !text.starts_with("http") && !text.starts_with("ssh");
+    let is_bmc = words.iter().map(String::as_str).chain(name.split([' ', '_', '-', '.'])).any(fields::is_bmc);
     let addresses: Vec<&str> = texts()
         .filter_map(values::address_in)
         .filter(|found| !found.starts_with("255.") && !values::is_network(found))
         .collect();
     if are_all(&addresses) {
-        return if is_controller || texts().all(is_url) { Some(CONTROLLER) } else { values::address(addresses[0]) };
+        return if is_bmc || texts().all(is_url) { Some(CONTROLLER) } else { values::address(addresses[0]) };
     }
-    (are_all(&texts().filter(|text| values::is_hardware_address(text)).collect::<Vec<_>>()) && !is_controller)
+    (are_all(&texts().filter(|text| values::is_hardware_address(text)).collect::<Vec<_>>()) && !is_bmc)
         .then_some(HWADDR)
 }
 

@@ -226,13 +226,13 @@ pub(super) fn is_known(name: &str) -> bool {
 }
 
 /// Returns the attribute of a column that is about one NIC: `net.eth0.hwaddr` for `MAC eth0`.
-pub(super) fn of_card(name: &str) -> Option<String> {
+pub(super) fn nic_attribute(name: &str) -> Option<String> {
     if let Some(attribute) = of_named_network(name) {
         return Some(attribute);
     }
-    let (cards, rest): (Vec<String>, Vec<String>) = words(name).into_iter().partition(|word| is_card(word));
-    let [card] = &cards[..] else { return None };
-    Some(format!("net.{card}.{}", column(&rest.concat())?.strip_prefix("net.")?))
+    let (nics, rest): (Vec<String>, Vec<String>) = words(name).into_iter().partition(|word| is_nic(word));
+    let [nic] = &nics[..] else { return None };
+    Some(format!("net.{nic}.{}", column(&rest.concat())?.strip_prefix("net.")?))
 }
 
 /// Returns the attribute of a value in one of Warewulf's named networks: `net.storage.hwaddr` for
@@ -251,19 +251,19 @@ fn of_named_network(path: &str) -> Option<String> {
 
 /// Returns whether a name has a word that can only mean a BMC, such as `iDRAC`. `Mgmt` may also mean a node's network.
 pub(super) fn names_bmc(name: &str) -> bool {
-    let is_certain = |word: &str| is_controller(word) && !["mgmt", "management", "mp"].contains(&&*plain(word));
+    let is_certain = |word: &str| is_bmc(word) && !["mgmt", "management", "mp"].contains(&&*plain(word));
     name.split([' ', '_', '-', '.']).any(is_certain) || words(name).iter().any(|word| is_certain(word))
 }
 
 /// Returns whether a word is the name of a NIC, such as `eth0` or `enp3s0`.
-pub(super) fn is_card(word: &str) -> bool {
+pub(super) fn is_nic(word: &str) -> bool {
     let kind = word.split(|sign: char| sign.is_ascii_digit()).next().unwrap_or_default();
     let is_numbered = kind.len() < word.len() && word.chars().all(|sign| sign.is_ascii_alphanumeric());
     word == "ib" || is_numbered && ["eth", "eno", "ens", "enp", "em", "ib", "bond", "nic", "hsn"].contains(&kind)
 }
 
 /// Returns whether a word stands for a BMC, such as `bmc` or `iDRAC9`.
-pub(super) fn is_controller(word: &str) -> bool {
+pub(super) fn is_bmc(word: &str) -> bool {
     let word = plain(word);
     let word = word.trim_end_matches(|sign: char| sign.is_ascii_digit());
     column(word) == Some(CONTROLLER) || ["mgmt", "management", "oob", "mp"].contains(&word)
@@ -276,7 +276,9 @@ pub(super) fn is_of_machine(name: &str, value: &str) -> bool {
         Some(ADDRESS) => values::address_in(value).is_some(),
         Some(to) => ![GROUPS, "info.note", "id.model", "location.u", "location.height"].contains(&to),
         None => {
-            name.starts_with("ansible_") || own(name).is_some_and(|own| own.contains('.')) || of_card(name).is_some()
+            name.starts_with("ansible_")
+                || own(name).is_some_and(|own| own.contains('.'))
+                || nic_attribute(name).is_some()
         }
     }
 }

@@ -219,7 +219,7 @@ fn are_machines(path: &str, records: &[Record<'_>], reading: &Reading) -> bool {
             other => matches!(other, Value::Nothing),
         };
         // A single key may also be a part of one node, such as `network` or `eth0`.
-        let is_name = |key: &str| key.contains(char::is_numeric) && !fields::is_known(key) && !fields::is_card(key);
+        let is_name = |key: &str| key.contains(char::is_numeric) && !fields::is_known(key) && !fields::is_nic(key);
         let are_names = records.len() > 1 || records[0].0.as_deref().is_some_and(is_name);
         if is_list_of_nodes(path) && are_names && records.iter().all(|(_, tree)| !tree.entries().is_empty()) {
             return true;

@@ -214,7 +214,7 @@ impl<'a, 'r> Records<'a, 'r> {
             }
             (_, Wanted::IfBmcAddress) => values::address_in(&text()).is_some(),
             // This is the label of an interface, and no management method.
-            (_, Wanted::Always) if path.ends_with(".management.type") && fields::is_controller(&text()) => {
+            (_, Wanted::Always) if path.ends_with(".management.type") && fields::is_bmc(&text()) => {
                 fields::names_bmc(&text())
             }
             (_, Wanted::Always | Wanted::Address) => !text().is_empty(),
@@ -241,7 +241,7 @@ impl<'a, 'r> Records<'a, 'r> {
             Some(CONTROLLER | GROUPS) if fields::column(last).is_none() => Wanted::Never,
             // The `id` of an object is that of its record in a database.
             Some(to) if last != "id" && ![NODE, "info.note"].contains(&to) => Wanted::Always,
-            _ if fields::of_card(path).is_some() => Wanted::Always,
+            _ if fields::nic_attribute(path).is_some() => Wanted::Always,
             _ if fields::rank(path).is_some() => Wanted::IfNameless,
             _ if secrets::words(last).iter().any(is_address) => Wanted::IfAddress,
             _ if fields::column(last) == Some(CONTROLLER) => Wanted::IfBmcAddress,
@@ -259,8 +259,8 @@ fn label<'a>(item: &Tree<'a>, is_pair: bool) -> Option<(bool, Cow<'a, str>)> {
     let judge = |label: Cow<'a, str>| match fields::column(&label) {
         Some(CONTROLLER) => (false, label),
         _ if !is_pair && fields::names_bmc(&label) => (false, "bmc".into()),
-        _ if !is_pair && label.split([' ', '-', '_', '.']).any(fields::is_controller) => (false, "management".into()),
-        _ => (!fields::is_controller(&label) && !fields::is_known(&label), label),
+        _ if !is_pair && label.split([' ', '-', '_', '.']).any(fields::is_bmc) => (false, "management".into()),
+        _ => (!fields::is_bmc(&label) && !fields::is_known(&label), label),
     };
     is_ipmi.then(|| "bmc".into()).into_iter().chain(labels(item)).map(judge).min_by_key(|label| label.0)
 }

@@ -120,8 +120,8 @@ impl<'a> Table<'a> {
         // Each row is freed once it is read, so that the inventory can use its memory.
         for mut row in std::mem::take(&mut self.rows) {
             row.cells.sort_by_key(|cell| columns[cell.column].precedence);
-            let controller = row.cells.iter().find(|cell| columns[cell.column].to.as_deref() == Some(CONTROLLER));
-            let controller = controller.and_then(|cell| ip(&cell.text));
+            let bmc_address = row.cells.iter().find(|cell| columns[cell.column].to.as_deref() == Some(CONTROLLER));
+            let bmc_address = bmc_address.and_then(|cell| ip(&cell.text));
             let owners = owners(&row, naming, &self.names[naming], builder)?;
             let values = row.cells.iter().filter(|cell| cell.column != naming);
             let bytes: usize = values.clone().map(|cell| cell.text.len()).sum();
@@ -141,7 +141,7 @@ impl<'a> Table<'a> {
                         &self.names[cell.column],
                         &columns[cell.column],
                         cell,
-                        (&row.place, controller),
+                        (&row.place, bmc_address),
                         builder,
                     );
                 }
@@ -161,22 +161,21 @@ impl<'a> Table<'a> {
         };
         let moved: Vec<usize> = (0..self.names.len()).filter(|at| goes(*at, ADDRESS) || goes(*at, HWADDR)).collect();
         let all: BTreeSet<String> = self.rows.iter().map(|row| row.text(naming).to_owned()).collect();
-        let cards = if all.len() < self.rows.len() { columns::of_cards(self) } else { None };
+        let nics = if all.len() < self.rows.len() { columns::nic_column(self) } else { None };
         let (mut rows, mut seen) = (std::mem::take(&mut self.rows), BTreeSet::new());
         for row in &mut rows {
             let name = row.text(naming).to_owned();
             let (short, domain) = name.split_at(name.find('.').unwrap_or(name.len()));
             let ending =
                 short.rsplit_once(['-', '_']).map(|(node, end)| (format!("{node}{domain}"), end.to_lowercase()));
-            let card = cards.map(|cards| (name.clone(), row.text(cards).to_lowercase()));
-            let is_part = |part: &str| fields::is_controller(part) || fields::is_card(part);
+            let nic = nics.map(|nics| (name.clone(), row.text(nics).to_lowercase()));
+            let is_part = |part: &str| fields::is_bmc(part) || fields::is_nic(part);
             let ending = ending.filter(|(node, end)| all.contains(node) && is_part(end));
             // The first NIC has the node's own address.
-            let card =
-                card.filter(|(node, card)| fields::is_controller(card) || !seen.insert(node.clone()) && is_part(card));
-            let found = if moved.iter().any(|at| !row.text(*at).is_empty()) { ending.or(card) } else { None };
+            let nic = nic.filter(|(node, nic)| fields::is_bmc(nic) || !seen.insert(node.clone()) && is_part(nic));
+            let found = if moved.iter().any(|at| !row.text(*at).is_empty()) { ending.or(nic) } else { None };
             let Some((node, part)) = found else { continue };
-            let part = if fields::is_controller(&part) { "bmc" } else { &part };
+            let part = if fields::is_bmc(&part) { "bmc" } else { &part };
             let columns: Vec<String> = moved.iter().map(|at| format!("{} {part}", self.names[*at])).collect();
             if columns.iter().any(|column| builder.name(column).told.as_deref() == Some(NODE)) {
                 continue;
@@ -192,7 +191,7 @@ impl<'a> Table<'a> {
                 }
                 cells.push(Cell { column: self.column(column), text: row.text(*at).to_owned(), ..Cell::default() });
             }
-            let is_used = |at: usize| at == naming || Some(at) == cards || moved.contains(&at);
+            let is_used = |at: usize| at == naming || Some(at) == nics || moved.contains(&at);
             let others = row.cells.iter().filter(|cell| !is_used(cell.column) && !cell.text.is_empty());
             self.skipped.extend(others.map(|cell| format!("{} {part}", self.names[cell.column])));
             (row.cells, row.is_part) = (cells, true);
@@ -244,7 +243,7 @@ fn take(
     row: (&str, Option<IpAddr>),
     builder: &mut InventoryBuilder,
 ) {
-    let (row, controller) = row;
+    let (row, bmc_address) = row;
     let (to, text, place) = (column.to.as_deref(), &*cell.text, &format_args!("{row}, {name}"));
     let attribute = to.unwrap_or_default();
     let is_checked = cell.is_typed && !column.is_secret && to != Some("");
@@ -253,7 +252,7 @@ fn take(
             && ![GROUPS, "info", "deployment"].iter().any(|it| attribute.starts_with(it))
     };
     let is_address = !column.is_own && (attribute.ends_with("_address") || attribute.ends_with("hwaddr"));
-    let is_taken = |item: &str| is_address && !column.is_told && controller.is_some() && ip(item) == controller;
+    let is_taken = |item: &str| is_address && !column.is_told && bmc_address.is_some() && ip(item) == bmc_address;
     let several =
         |sign: char| sign == '\n' || matches!(sign, ',' | ';') && (column.is_told || text.matches(':').count() > 9);
     let is_whole =

@@ -40,7 +40,7 @@ pub(super) fn read<'v>(to: &str, value: &'v str) -> Result<(Option<String>, Cow<
             hardware_address(value).ok_or("is not a MAC address (six pairs of hexadecimal digits)")?.into()
         }
         CONTROLLER if value.contains(' ') => address_in(value).unwrap_or(value).into(),
-        CONTROLLER => controller_url(value).map_or(value, |(address, _)| address).into(),
+        CONTROLLER => bmc_url(value).map_or(value, |(address, _)| address).into(),
         // A number is a code of the other program.
         METHOD if !value.contains(char::is_alphabetic) => return Ok((None, value.into())),
         METHOD => method(value).into(),
@@ -68,7 +68,7 @@ pub(super) fn address_in(text: &str) -> Option<&str> {
 
 /// Returns whether an address is shared by many hosts: a loopback or container address, or a network address.
 pub(super) fn is_private_to_host(text: &str) -> bool {
-    ["(docker", "(br-", "(virbr", "(cni", "(lo)"].iter().any(|card| text.contains(card))
+    ["(docker", "(br-", "(virbr", "(cni", "(lo)"].iter().any(|nic| text.contains(nic))
         || address_in(text).and_then(schema::address::read).is_some_and(|found| found.is_loopback())
         || is_unusable(text)
         || is_network(text)
@@ -122,7 +122,7 @@ pub(super) fn reached_at(value: &str) -> Option<&'static str> {
 
 /// Splits a BMC address that a program wrote as a URL, such as `redfish://10.0.0.1/redfish/v1`,
 /// into the address and the method. A port that is not the usual one stays with the address.
-pub(super) fn controller_url(value: &str) -> Option<(&str, &'static str)> {
+pub(super) fn bmc_url(value: &str) -> Option<(&str, &'static str)> {
     let (scheme, rest) = value.split_once("://")?;
     let host = rest.split(['/', '?', '#']).next()?;
     let host = host.rsplit_once('@').map_or(host, |(_, host)| host);
@@ -265,9 +265,9 @@ mod tests {
             ("https://10.80.1.1:8443/redfish/v1", ("10.80.1.1:8443", "redfish")),
             ("ipmi://[2001:db8::1]:6230", ("[2001:db8::1]:6230", "ipmi")),
         ] {
-            assert_eq!(controller_url(url), Some(found));
+            assert_eq!(bmc_url(url), Some(found));
         }
-        assert_eq!(controller_url("10.0.0.1"), None);
+        assert_eq!(bmc_url("10.0.0.1"), None);
     }
 
     #[test]

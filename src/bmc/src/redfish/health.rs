@@ -41,7 +41,7 @@ pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Part> {
     add_unexplained(&mut parts, None, "System", verdict);
     // Some BMCs repeat the node's verdict as their own.
     let managers = tree.apart(|| tree.if_time("", || family::all_managers(tree, system))).0;
-    let managers = managers.into_iter().filter_map(read_controller);
+    let managers = managers.into_iter().filter_map(read_manager);
     parts.extend(managers.filter(|manager| manager.severity() > GOOD && manager.severity() != verdict));
     parts
 }
@@ -73,7 +73,7 @@ fn add_components<'a>(tree: &'a Tree, system: System<'a>, chassis: &[Document<'a
 }
 
 /// Reads the health of the BMC itself. A BMC that is starting does not count as failed.
-fn read_controller(manager: Document<'_>) -> Option<Part> {
+fn read_manager(manager: Document<'_>) -> Option<Part> {
     let said = part::read(Kind::Chassis, &manager, "");
     let part = Part { name: format!("Controller {}", manager.id()), place: None, ..said };
     let severity = part.severity()?;

@@ -238,7 +238,7 @@ fn macs<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Mac> {
     let interfaces = tree.settled(|| tree.members(system.document.json.link("/EthernetInterfaces")));
     let Some(interfaces) = interfaces else { return Vec::new() };
     let internal = tree.apart(|| tree.if_time("", || host_interfaces(tree, system))).0;
-    let is_internal = |it: &&Document<'_>| leads_to_controller(**it) || internal.contains(&bare(it.path));
+    let is_internal = |it: &&Document<'_>| leads_to_bmc(**it) || internal.contains(&bare(it.path));
     let (inner, outer): (Vec<&Document<'_>>, Vec<&Document<'_>>) = interfaces.iter().partition(is_internal);
     let mut macs: Vec<_> = outer.iter().filter_map(|interface| address(interface)).collect();
     if system.document.path.is_empty() {
@@ -293,7 +293,7 @@ fn macs_of_cards<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Mac> {
 }
 
 /// Returns whether an interface is the host interface to the BMC, which is never used for network boot.
-fn leads_to_controller(interface: Document<'_>) -> bool {
+fn leads_to_bmc(interface: Document<'_>) -> bool {
     let mut names =
         [Some(interface.id()), interface.text("/Id"), interface.text("/Name")].into_iter().flatten().map(plain);
     interface.at("/Links/HostInterface").is_some()

@@ -70,7 +70,7 @@ pub(super) fn best<'a>(tree: &'a Tree, system: System<'a>) -> Option<Document<'a
         let entries = page.list("/Members");
         if !is_sel(path) {
             // Beside a SEL with IPMI's records, a BMC's other log is about itself. Clearing twice must not erase it.
-            if is_emptied && is_controllers(path) && !entries.is_empty() {
+            if is_emptied && is_bmc_log(path) && !entries.is_empty() {
                 tree.lacks(bare(path).trim_start_matches(ROOT));
                 return spare;
             }
@@ -81,7 +81,7 @@ pub(super) fn best<'a>(tree: &'a Tree, system: System<'a>) -> Option<Document<'a
         if !entries.is_empty() && !entries.iter().any(sentence::is_mute) {
             return tree.settled(|| tree.apart(|| superset(tree, &logs, path, entries)).0.unwrap_or(log));
         }
-        is_emptied |= entries.is_empty() && is_controllers(path) && log.text("/LogEntryType") == Some("SEL");
+        is_emptied |= entries.is_empty() && is_bmc_log(path) && log.text("/LogEntryType") == Some("SEL");
         spare = spare.or(Some(log));
     }
     spare
@@ -111,7 +111,7 @@ pub(super) fn of_board<'a>(tree: &'a Tree, board: Document<'a>) -> Option<Docume
 
 /// Returns the other systems whose events are in the same log: a log of the BMC serves those without one of their own.
 pub(super) fn shared_with(log: Document<'_>, system: System<'_>) -> Vec<String> {
-    let is_shared = is_controllers(log.path);
+    let is_shared = is_bmc_log(log.path);
     let sharing = system.neighbours.iter().filter(|other| is_shared && other.at("/LogServices").is_none());
     sharing.map(|other| other.id().to_owned()).collect()
 }
@@ -120,7 +120,7 @@ fn is_sel(log: &str) -> bool {
     plain(id_of(log)) == "sel"
 }
 
-fn is_controllers(log: &str) -> bool {
+fn is_bmc_log(log: &str) -> bool {
     log.contains("/Managers/")
 }
 

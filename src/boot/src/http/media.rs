@@ -17,7 +17,7 @@ use crate::{Service, follow, loaders, lock, read};
 
 /// The number of NICs that the script searches for the node's MAC address. The script is one line, so it cannot use a
 /// loop.
-const CARDS_MAX: usize = 20;
+const NICS_MAX: usize = 20;
 
 pub(super) fn answer(service: &Service, name: &str) -> Response {
     let find = || read(&service.table).by_name(name).cloned();
@@ -55,7 +55,7 @@ fn script(service: &Service, node: &BootNode) -> Option<String> {
     let second = node.interfaces.iter().find(|it| it.address.is_none() && it.names == interface.names);
     let hwaddr = interface.hwaddrs.first().or_else(|| second?.hwaddrs.first())?;
     let mut commands = vec![format!("set m {}", hwaddr_text(*hwaddr, ":"))];
-    commands.extend((0..CARDS_MAX).map(|card| format!("iseq ${{net{card}/mac}} ${{m}} && set c net{card}")));
+    commands.extend((0..NICS_MAX).map(|nic| format!("iseq ${{net{nic}/mac}} ${{m}} && set c net{nic}")));
     commands.push("isset ${c} || echo No NIC has the MAC address ${m}".to_owned());
     commands.extend(interface.vlan.map(|id| format!("vcreate --tag {id} ${{c}} ; set c ${{c}}-{id} ; set vlan {id}")));
     let settings: [(_, Option<Ipv4Addr>); 4] = [

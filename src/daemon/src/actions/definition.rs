@@ -26,7 +26,7 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
 const FILE_BYTES_MAX: u64 = 64 * 1024;
 
 /// The program that talks to BMCs. Its calls wait in a [`Queue`] of the BMC.
-const CONTROLLER_PROGRAM: &str = "bmc";
+const BMC_PROGRAM: &str = "bmc";
 /// The action that is urgent whatever program it starts.
 const POWER_ACTION: &str = "power";
 
@@ -320,7 +320,7 @@ impl Action {
     /// Returns the queue in which it waits for a BMC; none if it does not.
     fn queue_with(&self, arguments: &[String]) -> Option<Queue> {
         // A console stays open, and others must still be able to power the node off.
-        if self.program != CONTROLLER_PROGRAM || self.terminal {
+        if self.program != BMC_PROGRAM || self.terminal {
             return None;
         }
         let arguments = self.complete(arguments).ok()?;

@@ -8,7 +8,7 @@ use collective_types::name::{MemberName, NodeName};
 use super::{AuditRecord, LineKind, LogLine, RENAME_NODE, fold_for_text, fold_members};
 
 /// The longest pause within one failover, in milliseconds.
-const TAKEOVER_MS: u64 = 10_000;
+const FAILOVER_MS: u64 = 10_000;
 /// The same for states. Monitors spread their polls over a minute.
 const STATES_MS: u64 = 60_000;
 
@@ -74,7 +74,7 @@ pub(super) fn failovers(records: &[AuditRecord]) -> Vec<LogLine> {
         // Each member records only its own nodes, so the previous manager is unknown while it is unreachable.
         let is_later = token.parse::<FencingToken>().is_ok_and(|token| token.term > 1);
         // Terms keep increasing after a rename.
-        let is_new = renamed.get(node).is_some_and(|since| at_ms.abs_diff(*since) <= TAKEOVER_MS);
+        let is_new = renamed.get(node).is_some_and(|since| at_ms.abs_diff(*since) <= FAILOVER_MS);
         let had_one = before.is_some() || (is_later && !is_new);
         (had_one && before != Some(manager)).then_some((at_ms, node, (), (before, manager)))
     });
@@ -84,7 +84,7 @@ pub(super) fn failovers(records: &[AuditRecord]) -> Vec<LogLine> {
         let result = from.map_or_else(|| format!("by {to}"), |from| format!("by {to}, from {}", fold_members(from)));
         wave.line(LineKind::Manager, "takeover", result)
     };
-    waves(moves, TAKEOVER_MS).into_iter().map(line).collect()
+    waves(moves, FAILOVER_MS).into_iter().map(line).collect()
 }
 
 /// Returns a line whenever a member began or ceased to manage nodes.
@@ -107,7 +107,7 @@ pub(super) fn managers(records: &[AuditRecord]) -> Vec<LogLine> {
             tokens.iter().map(|(token, nodes)| format!("{}: token {token}", fold_for_text(nodes.iter().copied())));
         LogLine { details: details.collect(), ..line }
     };
-    waves(all, TAKEOVER_MS).into_iter().map(line).collect()
+    waves(all, FAILOVER_MS).into_iter().map(line).collect()
 }
 
 /// Returns a line for each new state that monitors found.

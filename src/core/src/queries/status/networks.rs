@@ -14,7 +14,7 @@ use crate::peers::networks::Outage;
 use crate::view::CoreView;
 
 /// Maximum number of nodes whose BMC addresses are checked, which bounds the cost of a status request.
-const CONTROLLERS_LOOKED_AT: usize = 500;
+const BMCS_SAMPLED: usize = 500;
 
 impl CoreView<'_> {
     /// Returns the address to which the packets for a member go; none without a link.
@@ -74,7 +74,7 @@ impl CoreView<'_> {
             return None;
         }
         let (mut others, mut first) = (own.subnets.clone(), None);
-        let apart = documents.nodes().count() / CONTROLLERS_LOOKED_AT + 1;
+        let apart = documents.nodes().count() / BMCS_SAMPLED + 1;
         for node in documents.nodes().step_by(apart) {
             let ip = attributes::effective(documents, node, CONTROLLER).and_then(|found| ip_of(found.value));
             if let Some(place) = ip.and_then(|ip| others.iter().position(|subnet| subnet.contains(ip))) {

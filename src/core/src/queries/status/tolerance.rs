@@ -22,7 +22,7 @@ use crate::view::CoreView;
 /// The maximum number of critical member sets that are listed.
 const WEAK_NAMED: usize = 3;
 /// How long a failover may last. It usually takes one or two leases.
-const TAKEOVER_WITHIN: Duration = Duration::from_secs(30);
+const FAILOVER_WITHIN: Duration = Duration::from_secs(30);
 
 impl CoreView<'_> {
     /// Returns whether this member elects, and so knows who can manage nodes.
@@ -167,7 +167,7 @@ impl CoreView<'_> {
             return (found, None);
         }
         let is_overdue =
-            self.ownership.last_news() + TAKEOVER_WITHIN <= self.cx.now.boot && !self.ownership.is_behind();
+            self.ownership.last_news() + FAILOVER_WITHIN <= self.cx.now.boot && !self.ownership.is_behind();
         if is_overdue {
             found.stranded += std::mem::take(&mut found.moving);
         }
