@@ -104,9 +104,9 @@ fn an_action_is_stopped_when_its_client_is_interrupted() {
     rustix::process::kill_process(number, rustix::process::Signal::INT).expect("our own child");
 
     let output = client.wait_with_output().expect("the client ends");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(130), "{said}");
-    assert!(said.contains("cancelling `hang` on the nodes' managers"), "{said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(130), "{printed}");
+    assert!(printed.contains("cancelling `hang` on the nodes' managers"), "{printed}");
     let process = format!("/proc/{}", process().unwrap_or_default().trim());
     wait_until("the action is gone", PATIENCE, || !Path::new(&process).exists());
     let recorded = "unknown: the action was cancelled because the client disconnected";

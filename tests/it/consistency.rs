@@ -24,8 +24,8 @@ fn a_condition_tests_the_effective_values_of_all_nodes() {
         ("attrib n1 --if custom.owner custom.owner=ben", 64, "NAME=VALUE"),
         ("attrib n1 --if custom.owner=free", 64, "needs an attribute"),
     ] {
-        let said = member.refuses(&words(line), code);
-        assert!(said.contains(error), "{line}: {said}");
+        let output = member.refuses(&words(line), code);
+        assert!(output.contains(error), "{line}: {output}");
     }
     let owners = ["n1", "n2", "n3"].map(|node| member.attribute(node, "custom.owner").expect("an owner"));
     assert_eq!(owners, ["free", "anna", "free"]);

@@ -64,8 +64,8 @@ fn an_import_keeps_rotated_passwords_unless_it_describes_another_bmc() {
     let (member, _) = start();
     rotate(&member, "n[1-3]", 1);
     run(&member, "node remove n[2-3]");
-    let said = import(&member, "n1,rack,10.0.0.1,hush-old\nn2,rack,10.0.0.2,hush-old\nn3,rack,10.0.9.3,hush-other");
-    assert!(said.contains(KEPT) && said.contains("on the removed n3 is not brought back"), "{said}");
+    let printed = import(&member, "n1,rack,10.0.0.1,hush-old\nn2,rack,10.0.0.2,hush-old\nn3,rack,10.0.9.3,hush-other");
+    assert!(printed.contains(KEPT) && printed.contains("on the removed n3 is not brought back"), "{printed}");
     assert_eq!(["n1", "n2", "n3"].map(|node| secret(&member, node, "bmcpass")), ["hush-1", "hush-1", "hush-other"]);
 }
 

@@ -68,9 +68,9 @@ fn a_member_alone_never_starts_without_its_data() {
     }
     std::fs::remove_file(&database).expect("our own file");
     refuses(&member, "collective.redb", &ways_out);
-    let said =
+    let printed =
         run(clean(COLLECTIVE).args(["init", "--name", "mgt1", "--state-dir"]).arg(member.state_dir())).refused(1);
-    assert!(said.contains("collective.redb is missing"), "{said}");
+    assert!(printed.contains("collective.redb is missing"), "{printed}");
 
     let mut newer = whole.clone();
     (newer[64], newer[192]) = (4, 4);

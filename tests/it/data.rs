@@ -262,8 +262,8 @@ fn a_dry_run_reports_the_planned_changes() {
         (&["group", "remove", "rack1"], "group rack1: removed\n1 group would be removed\n"),
         (&["move", "n1", "--to", "mgt1"], "node n1: collective.manager=mgt1\n1 node would be managed by mgt1\n"),
     ] {
-        let said = member.ok(&[words, &["--dry-run"]].concat());
-        assert!(said.ends_with(expected), "{words:?}: {said}");
+        let printed = member.ok(&[words, &["--dry-run"]].concat());
+        assert!(printed.ends_with(expected), "{words:?}: {printed}");
     }
     assert_eq!(member.attribute("n1", "custom.x").as_deref(), Some("1"));
     assert_eq!(member.ok(&["node", "list"]), "n1\nn2\n");

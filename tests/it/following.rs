@@ -60,10 +60,10 @@ fn a_virtual_ip_follows_the_manager_through_a_drain_a_partition_a_hang_and_a_cra
 #[test]
 fn a_service_is_stopped_with_its_old_value_and_a_failure_is_its_state() {
     let member = TestMember::on_loopback("mgt1");
-    let (dir, told) = (member.home().join("hooks.d/service.d"), member.home().join("told"));
+    let (dir, hook_log) = (member.home().join("hooks.d/service.d"), member.home().join("told"));
     std::fs::create_dir_all(&dir).expect("our own directory");
     let fails = "[ \"$1 $2\" != 'start bad' ] || { echo no such thing; exit 1; }";
-    script(&dir.join("thing"), &format!("echo $COLLECTIVE_EVENT $1 $2 >>{}; {fails}", told.display()));
+    script(&dir.join("thing"), &format!("echo $COLLECTIVE_EVENT $1 $2 >>{}; {fails}", hook_log.display()));
     managed(&member, "n1", &["collective.managercandidates=mgt1", "collective.service.thing=good"]);
     wait_until("it has started", PATIENCE, || member.ok(&["status"]).contains("service.thing: 1 started"));
 
@@ -80,7 +80,7 @@ fn a_service_is_stopped_with_its_old_value_and_a_failure_is_its_state() {
         "manager-changed start bad",
         "manager-ceased stop bad",
     ];
-    assert_eq!(lines_of(&told)[..4], expected);
+    assert_eq!(lines_of(&hook_log)[..4], expected);
     member.ok(&["attrib", "n1", "collective.service.thing=good"]);
     wait_until("the check passes again", PATIENCE, || member.run(&["check"]).code == 0);
 }

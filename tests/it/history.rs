@@ -342,8 +342,8 @@ fn a_bulk_change_prints_a_working_undo_command() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["group", "define", "gpu", "bmcpass=hush"]);
     member.ok(&["node", "define", "g[1-4]", "groups=gpu", "custom.owner=ann"]);
-    let undo = |said: &str| {
-        let words = said.lines().find_map(|line| line.strip_prefix("to undo it: collective ")).expect("a command");
+    let undo = |printed: &str| {
+        let words = printed.lines().find_map(|line| line.strip_prefix("to undo it: collective ")).expect("a command");
         words.split(' ').map(str::to_owned).collect::<Vec<_>>()
     };
     let changed = member.run(&["attrib", "gpu", "custom.owner=oops"]);

@@ -142,8 +142,8 @@ fn a_cycle_whose_manager_dies_ends_with_power_on_and_is_not_repeated() {
 
     members[1].kill();
     let output = client.wait_with_output().expect("it ends");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(109) && said.contains("the node is powered on"), "{output:?}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(109) && printed.contains("the node is powered on"), "{output:?}");
     assert_eq!(machines.calls(), ["n1 power cycle", "n1 power on"]);
 
     let id = last_job(&members[0]);
@@ -226,9 +226,9 @@ fn an_interrupted_or_killed_client_pauses_its_job_after_the_running_node() {
     machines.set("hold n1 power reset");
     let client = in_background(&member, &words("power n[1-2] reset --at-once 1"));
     machines.wait_for("n1 power reset");
-    let said = interrupt(client);
+    let printed = interrupt(client);
     let id = last_job(&member);
-    assert!(said.contains(&format!("jobs resume {id}")), "{said}");
+    assert!(printed.contains(&format!("jobs resume {id}")), "{printed}");
     machines.clear("hold n1 power reset");
     assert_eq!(outcome(&member, &id), "paused: done waiting");
     member.ok(&["jobs", "resume", &id]);

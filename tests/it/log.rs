@@ -131,11 +131,11 @@ fn changes_of_members_and_votes_are_listed_once() {
     members[0].ok(&["drain", "mgt2"]);
     members[0].ok(&["role", "mgt3", "nonvoting"]);
     members[2].ok(&["leave"]);
-    let told =
+    let expected =
         ["invite mgt3", "mgt3 joined", "mgt3 got a vote", "drain mgt2", "mgt3 lost its vote", "mgt3 is no member"];
     for member in &members[..2] {
-        let table = table_with(member, &[], &told);
-        assert!(told.iter().all(|text| table.matches(text).count() == 1), "{table}");
+        let table = table_with(member, &[], &expected);
+        assert!(expected.iter().all(|text| table.matches(text).count() == 1), "{table}");
         assert!(table.lines().any(|line| line.contains("@mgt3") && line.contains("mgt3 is no member")), "{table}");
     }
 }
@@ -148,13 +148,13 @@ fn the_log_outlives_the_server_that_wrote_it() {
     members[0].ok(&["wait", "--managed"]);
     members[0].ok(&["run", "n[10-12]", "light", "off"]);
     members[0].ok(&["attrib", "n10", "info.note=old"]);
-    let told = ["node define n[10-12]", "light off n[10-12] (3 nodes)", "attrib n10 info.note=old"];
-    table_with(&members[0], &[], &told);
+    let expected = ["node define n[10-12]", "light off n[10-12] (3 nodes)", "attrib n10 info.note=old"];
+    table_with(&members[0], &[], &expected);
     assemble(&members);
     wait_until("mgt2 has copied", PATIENCE, || members[1].log().contains("copied the audit records"));
     members[0].ok(&["leave"]);
     let table = table_with(&members[1], &[], &["mgt1 is no member"]);
-    assert!(told.iter().all(|text| table.matches(text).count() == 1) && !table.contains("unknown"), "{table}");
+    assert!(expected.iter().all(|text| table.matches(text).count() == 1) && !table.contains("unknown"), "{table}");
 }
 
 #[test]

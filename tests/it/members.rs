@@ -472,11 +472,11 @@ fn the_voter_count_matches_its_target_and_a_dead_voter_is_replaced() {
     members[4].join_with(&members[0], "-n");
     wait_until("four vote", PATIENCE, || voters(&members[0]).len() == 4);
 
-    let said = members[1].ok(&["voters", "--ideal", "3", "--replace-after", "1s"]);
-    assert!(said.starts_with("the target is 3 voters; a failed voter is replaced after 1 s"), "{said}");
+    let printed = members[1].ok(&["voters", "--ideal", "3", "--replace-after", "1s"]);
+    assert!(printed.starts_with("the target is 3 voters; a failed voter is replaced after 1 s"), "{printed}");
     wait_until("three vote", PATIENCE, || voters(&members[2]) == ["mgt1", "mgt2", "mgt3"]);
-    let said = members[3].ok(&["voters"]);
-    assert!(said.contains("mgt4 is eligible for a vote") && said.contains("mgt5 has no vote"), "{said}");
+    let printed = members[3].ok(&["voters"]);
+    assert!(printed.contains("mgt4 is eligible for a vote") && printed.contains("mgt5 has no vote"), "{printed}");
     members[3].shows(
         "Quorum: True\nLeader: mgt1\nActive collective members:\n    mgt2\n    mgt3\n    mgt4 \
         (nonvoting)\n    mgt5 (nonvoting)\n",
@@ -503,8 +503,8 @@ fn a_role_that_was_given_to_a_member_on_standby_stays() {
     wait_until("three vote", PATIENCE, || voters(&members[0]) == ["mgt1", "mgt2", "mgt3"]);
 
     assert_eq!(members[0].ok(&["role", "mgt5", "nonvoting"]), "mgt5 is nonvoting now\n");
-    let said = members[0].ok(&["voters"]);
-    assert!(said.contains("mgt4 is eligible for a vote") && said.contains("mgt5 has no vote"), "{said}");
+    let printed = members[0].ok(&["voters"]);
+    assert!(printed.contains("mgt4 is eligible for a vote") && printed.contains("mgt5 has no vote"), "{printed}");
 
     members[0].ok(&["role", "mgt4", "witness"]);
     wait_until("it votes in place of another", PATIENCE, || voters(&members[0]) == ["mgt1", "mgt2", "mgt4"]);

@@ -71,9 +71,9 @@ fn alerts(running: &[&TestMember], silent: &[&str]) -> BTreeSet<String> {
     let dir = tempfile::tempdir().expect("a directory");
     std::fs::write(dir.path().join("alerts.yml"), packaged("alerts.yml")).expect("a file");
     std::fs::write(dir.path().join("test.yml"), test.to_string()).expect("a file");
-    let said = run(Command::new("promtool").args(["test", "rules", "test.yml"]).current_dir(dir.path()));
-    let said = said.stdout + &said.stderr;
-    let (_, got) = said.split_once("got:").unwrap_or_else(|| panic!("promtool has another form: {said}"));
+    let printed = run(Command::new("promtool").args(["test", "rules", "test.yml"]).current_dir(dir.path()));
+    let printed = printed.stdout + &printed.stderr;
+    let (_, got) = printed.split_once("got:").unwrap_or_else(|| panic!("promtool has another form: {printed}"));
     let fired = got.split("alertname=\"").skip(1).filter_map(|rest| rest.split('"').next());
     fired.map(str::to_owned).collect()
 }
@@ -168,10 +168,10 @@ fn the_dashboard_matches_the_status_and_finds_a_node() {
         let findings = status["health"].as_array().cloned().unwrap_or_default();
         let page = get(&members[0], "/");
         // Their figures change from one second to the next.
-        let is_told = |finding: &serde_json::Value| {
+        let is_shown = |finding: &serde_json::Value| {
             page.contains(finding["hint"].as_str().unwrap_or_default().split(": ").last().unwrap_or_default())
         };
-        findings.len() > 1 && page.contains("mgt3 is down") && findings.iter().all(is_told)
+        findings.len() > 1 && page.contains("mgt3 is down") && findings.iter().all(is_shown)
     });
     members[0].ok(&["wait", "--managed"]);
     let manager = members[0].json(&["managers", "n3"])["nodes"][0]["manager"].as_str().expect("it has one").to_owned();

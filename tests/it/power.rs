@@ -205,10 +205,10 @@ fn the_next_manager_starts_the_actions_that_a_lost_one_had_not_begun() {
     std::fs::write(gate, "").expect("our own directory");
 
     let output = client.wait_with_output().expect("it ends");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(109), "{said}");
-    assert!(said.contains("n[1-32]: lost contact with mgt2"), "{said}");
-    assert!(said.contains("for details: collective log --since 1h 'n[1-32]'"), "{said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(109), "{printed}");
+    assert!(printed.contains("n[1-32]: lost contact with mgt2"), "{printed}");
+    assert!(printed.contains("for details: collective log --since 1h 'n[1-32]'"), "{printed}");
     let mut by_next = lines_of(&begun).split_off(32);
     by_next.sort();
     assert_eq!(by_next, (33..=40).map(|node| format!("n{node} mgt3")).collect::<Vec<_>>());
@@ -240,8 +240,8 @@ fn a_batch_that_runs_when_the_member_of_the_user_dies_is_the_last_of_its_job() {
 
     members[0].kill();
     let output = client.wait_with_output().expect("it ends");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(109) && said.contains("lost contact with the job"), "{output:?}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(109) && printed.contains("lost contact with the job"), "{output:?}");
 
     std::fs::write(gate, "").expect("our own directory");
     let id = members[1].ok(&["jobs", "list", "-o", "names"]);
@@ -278,15 +278,15 @@ fn power_operations_run_in_batches_and_each_cause_is_reported_once() {
     action(&members, "power", &format!("date +%s%3N >>{}; {failing}", times.display()), ", \"{0}\"");
     managed(member, "n[1-5]", &["collective.managercandidates=mgt1"]);
 
-    let said = fails(member, &["power", "n[1-5]", "on", "--at-once", "2", "--every", "300ms"], 1);
+    let printed = fails(member, &["power", "n[1-5]", "on", "--at-once", "2", "--every", "300ms"], 1);
 
-    assert!(said.contains("n[4-5]: ...: no answer (exit status 69)\n"), "{said}");
-    assert!(said.contains("2 of 5 nodes were not changed; to retry: collective "), "{said}");
-    assert!(said.ends_with("power 'n[4-5]' on --at-once 2 --every 300ms\n"), "{said}");
+    assert!(printed.contains("n[4-5]: ...: no answer (exit status 69)\n"), "{printed}");
+    assert!(printed.contains("2 of 5 nodes were not changed; to retry: collective "), "{printed}");
+    assert!(printed.ends_with("power 'n[4-5]' on --at-once 2 --every 300ms\n"), "{printed}");
     let mut times: Vec<u64> = lines_of(&times).iter().map(|time| time.parse().expect("milliseconds")).collect();
     times.sort_unstable();
     assert!(times[2] - times[1] >= 300 && times[4] - times[3] >= 300, "{times:?}");
 
-    let said = fails(member, &["power", "n[1-3]", "on", "--every", "1h", "--timeout", "3s"], 124);
-    assert!(said.contains("-3]: the time ran out before the action could start"), "{said}");
+    let printed = fails(member, &["power", "n[1-3]", "on", "--every", "1h", "--timeout", "3s"], 124);
+    assert!(printed.contains("-3]: the time ran out before the action could start"), "{printed}");
 }

@@ -286,14 +286,14 @@ fn rights_count_on_their_own_socket_only_and_show_no_scripts() {
 fn granting_and_revoking_report_the_resulting_rights() {
     let member = start("mgt1");
     define_racks(&member);
-    let said = |line: &str| member.ok(&words(line));
+    let printed = |line: &str| member.ok(&words(line));
     assert_eq!(
-        said("rights grant night switch,edit --nodes rack1"),
+        printed("rights grant night switch,edit --nodes rack1"),
         "group:night has `switch`, `edit` for rack1 (2 nodes now)\n"
     );
-    said("rights grant night switch --nodes n3");
+    printed("rights grant night switch --nodes n3");
     let rows = || {
-        said("rights --no-header")
+        printed("rights --no-header")
             .lines()
             .map(|row| row.split_whitespace().collect::<Vec<_>>().join(" "))
             .collect::<Vec<_>>()
@@ -303,11 +303,11 @@ fn granting_and_revoking_report_the_resulting_rights() {
     member.refuses(&words("rights grant night secrets --nodes rack1"), 64);
     member.refuses(&words("rights revoke night switch --nodes n1"), 105);
     member.refuses(&words("rights revoke night look"), 105);
-    said("rights revoke night switch --nodes rack1");
+    printed("rights revoke night switch --nodes rack1");
     assert_eq!(rows(), ["group:night switch n3 1", "group:night edit rack1 2"]);
-    said("rights grant night switch");
+    printed("rights grant night switch");
     member.refuses(&words("rights grant night switch --nodes n1"), 108);
-    said("rights revoke night");
+    printed("rights revoke night");
     assert!(rows().is_empty());
 }
 

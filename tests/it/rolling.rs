@@ -65,7 +65,7 @@ impl Servers {
         std::fs::remove_file(self.home.join(format!("restart.{name}"))).expect("the loop waits for this");
     }
 
-    fn said(&self) -> String {
+    fn printed(&self) -> String {
         std::fs::read_to_string(self.home.join("said")).unwrap_or_default()
     }
 }
@@ -143,20 +143,20 @@ fn the_documented_rolling_restart_loses_nothing() {
         (writes.join().expect("no panic"), runs.join().expect("no panic"), code)
     });
 
-    let said = servers.said();
-    assert_eq!(code, Some(0), "{said}");
+    let printed = servers.printed();
+    assert_eq!(code, Some(0), "{printed}");
     for member in &members {
         let log = member.log();
-        assert!(log.matches("quorum is held").count() > 1, "{} was restarted: {said}", member.name());
-        assert!(!log.contains("quorum is lost"), "{} lost quorum: {said}\n{log}", member.name());
+        assert!(log.matches("quorum is held").count() > 1, "{} was restarted: {printed}", member.name());
+        assert!(!log.contains("quorum is lost"), "{} lost quorum: {printed}\n{log}", member.name());
         wait_until("every node is managed", PATIENCE, || managers(member).iter().all(|(_, manager)| manager.is_some()));
         if text.contains("collective rebalance") {
-            assert_eq!(["mgt1", "mgt2", "mgt3"].map(|name| manages(member, name)), [4; 3], "{said}");
+            assert_eq!(["mgt1", "mgt2", "mgt3"].map(|name| manages(member, name)), [4; 3], "{printed}");
         }
     }
     for (what, outputs) in [("write", writes), ("action", runs)] {
         let failed: Vec<_> = outputs.iter().filter(|output| output.code != 0).collect();
-        assert!(failed.is_empty() && outputs.len() > 5, "{} {what}s; failed: {failed:#?}\n{said}", outputs.len());
+        assert!(failed.is_empty() && outputs.len() > 5, "{} {what}s; failed: {failed:#?}\n{printed}", outputs.len());
     }
 }
 

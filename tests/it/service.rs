@@ -160,14 +160,14 @@ struct Manager(UnixDatagram);
 impl Manager {
     /// Waits for a notification with that line.
     #[track_caller]
-    fn is_told(&self, line: &str) {
-        let mut said = Vec::new();
+    fn expect_notification(&self, line: &str) {
+        let mut messages = Vec::new();
         wait_until(line, PATIENCE, || {
             let mut bytes = [0; 4_096];
             let Ok(length) = self.0.recv(&mut bytes) else { return false };
-            said.push(String::from_utf8_lossy(&bytes[..length]).into_owned());
-            assert!(said.len() < 500, "{line} is not among {said:?}");
-            said.last().is_some_and(|message| message.lines().any(|received| received == line))
+            messages.push(String::from_utf8_lossy(&bytes[..length]).into_owned());
+            assert!(messages.len() < 500, "{line} is not among {messages:?}");
+            messages.last().is_some_and(|message| message.lines().any(|received| received == line))
         });
     }
 }
@@ -185,15 +185,15 @@ fn the_daemon_reports_its_status_to_the_service_manager() {
     command.envs(real.get_envs().filter_map(|(name, value)| Some((name, value?))));
     let mut daemon = Daemon::start(command.env("NOTIFY_SOCKET", &path).env("WATCHDOG_USEC", "400000"));
 
-    manager.is_told("READY=1");
+    manager.expect_notification("READY=1");
     assert_eq!(member.run(&["show"]).code, 0, "it is ready when it answers");
-    manager.is_told("STATUS=quorate 1/1, can lose 0; 0 nodes");
-    manager.is_told("WATCHDOG=1");
+    manager.expect_notification("STATUS=quorate 1/1, can lose 0; 0 nodes");
+    manager.expect_notification("WATCHDOG=1");
     // Notifications queue up meanwhile, as with a service manager that hangs. The daemon does not wait for it.
     let other = TestMember::on_loopback("mgt2");
     other.join(&member);
     member.ok(&["node", "define", "n[1-3]", "collective.managercandidates=mgt1"]);
-    manager.is_told("STATUS=quorate 2/2, can lose 0; 3 nodes");
+    manager.expect_notification("STATUS=quorate 2/2, can lose 0; 3 nodes");
 
     // An action of the member cannot send notifications in its name.
     let action = member.home().join("actions.d/env.toml");
@@ -206,7 +206,7 @@ fn the_daemon_reports_its_status_to_the_service_manager() {
     assert!(!variables.contains("WATCHDOG_"), "{variables}");
 
     assert_eq!(daemon.ends(PATIENCE), Some(0));
-    manager.is_told("STOPPING=1");
+    manager.expect_notification("STOPPING=1");
 }
 
 #[test]

@@ -6,11 +6,11 @@ use crate::power::{lines_of, managed};
 use crate::test_member::{PATIENCE, Plan, TestMember, three, wait_until};
 
 /// Shares a hook that appends a line to a file for one kind of event.
-fn tell(member: &TestMember, kind: &str, line: &str) -> std::path::PathBuf {
-    let (hook, told) = (member.home().join("tell"), member.home().join("told"));
-    script(&hook, &format!("[ $COLLECTIVE_EVENT != {kind} ] || echo \"{line}\" >>{}", told.display()));
+fn add_logging_hook(member: &TestMember, kind: &str, line: &str) -> std::path::PathBuf {
+    let (hook, hook_log) = (member.home().join("tell"), member.home().join("told"));
+    script(&hook, &format!("[ $COLLECTIVE_EVENT != {kind} ] || echo \"{line}\" >>{}", hook_log.display()));
     member.ok(&["hooks", "add", &hook.to_string_lossy()]);
-    told
+    hook_log
 }
 
 #[test]
@@ -22,14 +22,15 @@ fn a_state_change_is_shown_on_every_member_and_announced_once() {
     std::fs::write(&definition, format!("script = '''#!/bin/sh\n{text}'''\n{rest}")).expect("our own directory");
     std::fs::write(&machine, "on\n").expect("our own directory");
     members[0].ok(&["action", "add", &definition.to_string_lossy()]);
-    let told = tell(&members[0], "machine-changed", "$COLLECTIVE_MEMBER $COLLECTIVE_NODE $COLLECTIVE_STATE");
+    let hook_log =
+        add_logging_hook(&members[0], "machine-changed", "$COLLECTIVE_MEMBER $COLLECTIVE_NODE $COLLECTIVE_STATE");
     managed(&members[0], "n1", &["collective.managercandidates=mgt2,mgt3", "collective.managerpolicy=ordered"]);
     assert!(members[0].refuses(&["monitor", "n1", "bmcreset"], 64).contains("cannot be a monitor"));
 
     members[0].ok(&["monitor", "n1", "power", "--every", "1h"]);
-    wait_until("the monitor has looked", PATIENCE * 2, || lines_of(&told) == ["mgt2 n1 on"]);
+    wait_until("the monitor has looked", PATIENCE * 2, || lines_of(&hook_log) == ["mgt2 n1 on"]);
     members[0].ok(&["power", "n1", "off"]);
-    wait_until("it looks again after a switch", PATIENCE, || lines_of(&told) == ["mgt2 n1 on", "mgt2 n1 off"]);
+    wait_until("it looks again after a switch", PATIENCE, || lines_of(&hook_log) == ["mgt2 n1 on", "mgt2 n1 off"]);
     wait_until("others know", PATIENCE, || members[0].ok(&["node", "list", "--state", "power=off"]) == "n1\n");
     assert!(members[0].ok(&["status"]).contains("Machines  power: 1 off\n"));
     assert!(members[0].ok(&["node", "list", "-l"]).contains("n1    off ("));
@@ -42,8 +43,8 @@ fn a_state_change_is_shown_on_every_member_and_announced_once() {
     wait_until("the next manager has looked", PATIENCE * 2, looked);
     std::fs::remove_file(machine).expect("it is there");
     members[0].ok(&["monitor", "n1", "power", "--every", "5s"]);
-    wait_until("a machine that does not say is unknown", PATIENCE * 2, || lines_of(&told).len() > 2);
-    assert_eq!(lines_of(&told), ["mgt2 n1 on", "mgt2 n1 off", "mgt3 n1 unknown"]);
+    wait_until("a machine that does not say is unknown", PATIENCE * 2, || lines_of(&hook_log).len() > 2);
+    assert_eq!(lines_of(&hook_log), ["mgt2 n1 on", "mgt2 n1 off", "mgt3 n1 unknown"]);
 
     members[0].ok(&["monitor", "n1", "--off"]);
     assert!(!members[0].ok(&["status"]).contains("Machines"));
@@ -52,20 +53,20 @@ fn a_state_change_is_shown_on_every_member_and_announced_once() {
 #[test]
 fn the_loss_of_a_member_runs_a_hook_on_one_other() {
     let mut members = three();
-    let told = tell(&members[0], "member-down", "$COLLECTIVE_MEMBER");
+    let hook_log = add_logging_hook(&members[0], "member-down", "$COLLECTIVE_MEMBER");
     members[0].ok(&["wait", "--converged"]);
     assert!(members[2].ok(&["hooks", "list"]).contains("tell  ok, shared"));
     let has_seen = |member: &TestMember| member.ok(&["events", "--kind", "member-down"]).contains("mgt1");
 
     members[0].kill();
     wait_until("both have seen it", PATIENCE, || has_seen(&members[1]) && has_seen(&members[2]));
-    wait_until("the hook has run", PATIENCE, || !lines_of(&told).is_empty());
+    wait_until("the hook has run", PATIENCE, || !lines_of(&hook_log).is_empty());
 
     // The same hook for a later event shows that mgt3 has had its time.
-    let later = tell(&members[2], "attribute-changed", "$COLLECTIVE_MEMBER");
+    let later = add_logging_hook(&members[2], "attribute-changed", "$COLLECTIVE_MEMBER");
     members[2].ok(&["node", "define", "n1", "custom.x=1"]);
     wait_until("mgt3 has run hooks since", PATIENCE, || lines_of(&later).contains(&"mgt3".to_owned()));
-    assert_eq!(lines_of(&told), ["mgt2"]);
+    assert_eq!(lines_of(&hook_log), ["mgt2"]);
 }
 
 /// Shares an action that only reads. Its script has the member's home directory in `$home`.
@@ -81,11 +82,11 @@ fn one_missed_poll_is_no_event_and_two_in_a_row_are() {
     let member = Plan::new("mgt1").wan().start();
     let script = "echo >>$home/polls; case $(wc -l <$home/polls) in 1) echo on ;; 3) echo off ;; *) exit 69 ;; esac";
     share_action(&member, "probe", script, "");
-    let told = tell(&member, "machine-changed", "$COLLECTIVE_STATE");
+    let hook_log = add_logging_hook(&member, "machine-changed", "$COLLECTIVE_STATE");
     managed(&member, "n1", &[]);
     member.ok(&["monitor", "n1", "probe", "--every", "5s"]);
-    wait_until("there are three events", PATIENCE * 3, || lines_of(&told).len() == 3);
-    assert_eq!(lines_of(&told), ["on", "off", "unknown"]);
+    wait_until("there are three events", PATIENCE * 3, || lines_of(&hook_log).len() == 3);
+    assert_eq!(lines_of(&hook_log), ["on", "off", "unknown"]);
 }
 
 #[test]
@@ -128,7 +129,7 @@ fn recorded_consoles_on_one_bmc_cost_one_failed_login_and_their_pause_is_reporte
     let rest = "terminal = true\nenv = { BMC_HOST = '{bmc}', BMC_USER = 'admin', BMC_PASSWORD = '{bmcpass}' }";
     let definition = format!("script = '''#!/bin/sh\nhome={}\n{script}'''\n{rest}", member.home().display());
     std::fs::write(member.home().join("actions.d/console.toml"), definition).expect("our own directory");
-    let told = tell(&member, "machine-changed", "$COLLECTIVE_SOCKET");
+    let hook_log = add_logging_hook(&member, "machine-changed", "$COLLECTIVE_SOCKET");
     member.ok(&["group", "define", "sled", "bmc=bmc1", "bmcpass=first"]);
     managed(&member, "n[1-8]", &["groups=sled"]);
     member.ok(&["attrib", "--group", "sled", "console.logging=full"]);
@@ -139,8 +140,8 @@ fn recorded_consoles_on_one_bmc_cost_one_failed_login_and_their_pause_is_reporte
     assert_eq!(lines_of(&member.home().join("rejected")), ["first"]);
     let entries = member.json(&["log", "n8"])["entries"].as_array().cloned().unwrap_or_default();
     assert_eq!(entries.iter().filter(|entry| entry["end"].is_object()).count(), 1, "{entries:?}");
-    wait_until("a hook has run", PATIENCE, || !lines_of(&told).is_empty());
-    assert_eq!(lines_of(&told)[0], member.socket().to_string_lossy());
+    wait_until("a hook has run", PATIENCE, || !lines_of(&hook_log).is_empty());
+    assert_eq!(lines_of(&hook_log)[0], member.socket().to_string_lossy());
 
     member.ok(&["attrib", "--group", "sled", "bmcpass=right"]);
     let is_open = || member.run(&["console", "--log", "n1"]).stdout.contains("login:");

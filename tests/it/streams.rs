@@ -44,7 +44,7 @@ fn the_log_counts_the_writes_of_a_connection_that_stays_open() {
         let write = json!({"request": "set-attributes", "target": {"nodes": "n1"}, "assignments": assignments});
         stream.write_all(posted(&write).as_bytes()).expect("room");
     }
-    let told = || -> Vec<u64> {
+    let counts = || -> Vec<u64> {
         let log = member.log();
         let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
         let lines = lines.filter(|line| line["request"] == "set-attributes");
@@ -55,9 +55,9 @@ fn the_log_counts_the_writes_of_a_connection_that_stays_open() {
         let read = json!({"request": "attributes", "target": {"nodes": "n1"}});
         stream.write_all(posted(&read).as_bytes()).expect("open");
         stream.read_exact(&mut [0; 100]).expect("answers");
-        told().iter().sum::<u64>() == 50
+        counts().iter().sum::<u64>() == 50
     });
-    assert!(told().len() < 50, "not a line for each: {:?}", told());
+    assert!(counts().len() < 50, "not a line for each: {:?}", counts());
 }
 
 #[test]

@@ -43,9 +43,9 @@ fn an_even_number_of_votes_causes_a_warning_with_the_fix() {
     let members = two_members();
     let warning = "mgt[1-2] and mgt[3-4] have 2 votes each: if the link between them";
     let warns = |at: usize, words: &[&str]| {
-        let said = members[at].run(words);
-        assert_eq!(said.code, 0, "{said:?}");
-        said.stderr.contains(warning)
+        let output = members[at].run(words);
+        assert_eq!(output.code, 0, "{output:?}");
+        output.stderr.contains(warning)
     };
     assert!(!warns(0, &["voters"]));
     assert!(warns(0, &["delete", "mgt5", "--dry-run"]));

@@ -73,14 +73,14 @@ struct Running {
     /// Numbers requests for leases.
     seq: u64,
     kept: Vec<Record>,
-    said: Vec<(Fingerprint, Message)>,
+    sent: Vec<(Fingerprint, Message)>,
 }
 
 impl Running {
     fn start(birth: InitialState) -> Self {
         let now = Now { boot: Instant::ZERO + Duration::from_secs(100), wall: WallTime(1_000) };
         let (core, effects) = Core::start(birth, now);
-        let mut running = Self { core, now, seq: 0, kept: Vec::new(), said: Vec::new() };
+        let mut running = Self { core, now, seq: 0, kept: Vec::new(), sent: Vec::new() };
         running.perform(effects);
         running
     }
@@ -93,7 +93,7 @@ impl Running {
                     self.kept.extend(records);
                     self.handle(Event::Saved { tickets: vec![ticket] });
                 }
-                Effect::Send { to, message, .. } => self.said.push((to, message)),
+                Effect::Send { to, message, .. } => self.sent.push((to, message)),
                 _ => {}
             }
         }
@@ -124,9 +124,9 @@ impl Running {
 
     /// Delivers a message from another member, and returns the replies.
     fn hear(&mut self, peer: u8, message: Message) -> Vec<Message> {
-        self.said.clear();
+        self.sent.clear();
         self.handle(Event::Received { peer: key(peer), message });
-        self.said.iter().filter(|(to, _)| *to == key(peer)).map(|(_, message)| message.clone()).collect()
+        self.sent.iter().filter(|(to, _)| *to == key(peer)).map(|(_, message)| message.clone()).collect()
     }
 
     /// Returns the next lease request of another member.
@@ -252,23 +252,23 @@ fn nothing_is_sent_to_a_key_that_its_member_has_dropped() {
     let mut member = Running::start(InitialState { roster: both, ..birth() });
     member.link(2);
     member.link(3);
-    assert!(member.said.iter().any(|(to, _)| *to == key(2)), "its old key is as good as the new one");
+    assert!(member.sent.iter().any(|(to, _)| *to == key(2)), "its old key is as good as the new one");
 
     member.hear(3, Message::Epoch(Box::new(EpochMessage::Decided { roster: dropped.clone() })));
     assert_eq!(member.core.view().roster(), &dropped);
     // The network has yet to close the link.
-    member.said.clear();
+    member.sent.clear();
     for _ in 0..5 {
         member.wait(Duration::from_secs(1));
     }
-    assert!(member.said.iter().any(|(to, _)| *to == key(3)), "it goes on asking for its lease");
-    assert!(member.said.iter().all(|(to, _)| *to != key(2)), "{:?}", member.said);
+    assert!(member.sent.iter().any(|(to, _)| *to == key(3)), "it goes on asking for its lease");
+    assert!(member.sent.iter().all(|(to, _)| *to != key(2)), "{:?}", member.sent);
 }
 
 impl Running {
     /// Lets a member answer the latest comparison of documents. It has what this one had when it asked.
     fn compare(&mut self, peer: u8) {
-        let asked = self.said.iter().rev().find_map(|(to, message)| match message {
+        let asked = self.sent.iter().rev().find_map(|(to, message)| match message {
             Message::Sync(SyncMessage::Compare { round, root }) if *to == key(peer) => Some((*round, *root)),
             _ => None,
         });
@@ -280,9 +280,9 @@ impl Running {
     /// Returns whether this member grants leases. Earlier messages are kept.
     fn votes(&mut self) -> bool {
         self.wait(LATE);
-        let said = self.said.clone();
+        let sent = self.sent.clone();
         let verdict = self.grants(2, Stamp::default());
-        self.said.splice(0..0, said);
+        self.sent.splice(0..0, sent);
         !matches!(verdict, Verdict::Quiet { .. })
     }
 }
@@ -317,7 +317,7 @@ impl Running {
 
     /// Returns a voter's answer to this member's latest request for a lease.
     fn lease_ack(&self, voter: u8, verdict: Verdict) -> LeaseAck {
-        let asked = self.said.iter().rev().find_map(|(to, message)| match message {
+        let asked = self.sent.iter().rev().find_map(|(to, message)| match message {
             Message::LeaseRequest(request) if *to == key(voter) => Some(request.clone()),
             _ => None,
         });
@@ -375,9 +375,9 @@ fn old_disks(core: &Core) -> Vec<String> {
 fn a_rolled_back_member_acknowledges_no_write_until_it_has_caught_up() {
     // R14: whoever has equal documents counts as one that holds every write.
     let vouches = |member: &mut Running| {
-        let (said, own) = (member.said.clone(), member.core.view().documents().root());
+        let (sent, own) = (member.sent.clone(), member.core.view().documents().root());
         let answers = member.hear(2, Message::Sync(SyncMessage::Compare { round: 9, root: own }));
-        member.said = said;
+        member.sent = sent;
         answers.iter().any(|answer| matches!(answer, Message::Sync(SyncMessage::Digests { root, .. }) if *root == own))
     };
     let mut member = Running::start(birth());

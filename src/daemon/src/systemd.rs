@@ -26,7 +26,7 @@ const LOOK: Duration = Duration::from_secs(1);
 pub(super) struct Service {
     /// How often to notify the watchdog, if there is one.
     feed: Option<Duration>,
-    told: Mutex<Reported>,
+    reported: Mutex<Reported>,
 }
 
 #[derive(Debug, Default)]
@@ -60,7 +60,7 @@ impl Service {
         std::env::var_os("NOTIFY_SOCKET")?;
         // Four times within the watchdog's limit, so that one slow event does not get the daemon killed.
         let feed = sd_notify::watchdog_enabled().map(|within| within / 4);
-        Some(Self { feed, told: Mutex::default() })
+        Some(Self { feed, reported: Mutex::default() })
     }
 
     /// Reports what the daemon does before its loop begins, or why the loop ended.
@@ -70,71 +70,71 @@ impl Service {
 
     /// Reports that the daemon is stopping.
     pub(super) fn stopping(&self) {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner).phase = Phase::Stopping;
+        self.reported.lock().unwrap_or_else(PoisonError::into_inner).phase = Phase::Stopping;
         notify(&[NotifyState::Stopping, NotifyState::Status("handing over its nodes")]);
     }
 
     /// Reports what this host does not have yet, or that nothing is missing any more.
     pub(super) fn missing(&self, what: Option<String>) {
-        self.change(|told| told.missing = what);
+        self.change(|reported| reported.missing = what);
     }
 
     /// Notes that the loop is about to handle an event.
     pub(super) fn before(&self) {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        if told.phase == Phase::Starting {
-            told.phase = Phase::Begun;
+        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        if reported.phase == Phase::Starting {
+            reported.phase = Phase::Begun;
         }
     }
 
     /// Notes that the loop has handled an event, and notifies the watchdog.
     pub(super) fn after(&self, core: &Core, now: Instant) {
         let view = core.view();
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        self.feed(&mut told, now);
+        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        self.feed(&mut reported, now);
         // A rolling restart with `systemctl restart` thus waits for each member automatically.
-        if told.phase == Phase::Begun && view.has_started(now) && notify(&[NotifyState::Ready]) {
-            told.phase = Phase::Serving;
+        if reported.phase == Phase::Begun && view.has_started(now) && notify(&[NotifyState::Ready]) {
+            reported.phase = Phase::Serving;
         }
         let documents = view.documents();
-        if told.root != Some(documents.root()) {
-            told.root = Some(documents.root());
-            told.nodes = documents.nodes().count();
+        if reported.root != Some(documents.root()) {
+            reported.root = Some(documents.root());
+            reported.nodes = documents.nodes().count();
         }
-        told.stage = Some(view.stage());
+        reported.stage = Some(view.stage());
     }
 
     /// Reports that the loop waits on purpose and does not hang.
     pub(super) fn waits(&self, what: &str, now: Instant) {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        self.feed(&mut told, now);
-        told.status = format!("waiting for {what}");
-        notify(&[NotifyState::Status(&told.status)]);
+        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        self.feed(&mut reported, now);
+        reported.status = format!("waiting for {what}");
+        notify(&[NotifyState::Status(&reported.status)]);
     }
 
-    fn feed(&self, told: &mut Reported, now: Instant) {
+    fn feed(&self, reported: &mut Reported, now: Instant) {
         if let Some(feed) = self.feed
-            && told.fed.is_none_or(|fed| now.since(fed) >= feed)
+            && reported.fed.is_none_or(|fed| now.since(fed) >= feed)
         {
-            told.fed = Some(now);
+            reported.fed = Some(now);
             notify(&[NotifyState::Watchdog]);
         }
     }
 
     fn change(&self, change: impl FnOnce(&mut Reported)) {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        change(&mut told);
-        let status = told.words();
-        let is_running = matches!(told.phase, Phase::Begun | Phase::Serving);
-        if is_running && told.status != status && notify(&[NotifyState::Status(&status)]) {
-            told.status = status;
+        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        change(&mut reported);
+        let status = reported.status_line();
+        let is_running = matches!(reported.phase, Phase::Begun | Phase::Serving);
+        if is_running && reported.status != status && notify(&[NotifyState::Status(&status)]) {
+            reported.status = status;
         }
     }
 }
 
 impl Reported {
     /// Returns the line that `systemctl status` shows.
-    fn words(&self) -> String {
+    fn status_line(&self) -> String {
         let votes = match self.votes {
             _ if self.stage == Some(Stage::Removed) => "removed from its collective".to_owned(),
             _ if self.stage == Some(Stage::Superseded) => "restored from an old disk; must join again".to_owned(),
@@ -159,7 +159,7 @@ pub(super) async fn update_status_loop(service: Arc<Service>, requests: mpsc::Se
         let Some(response) = ask(&requests, Request::Quorum { without: None }, LOOK).await else { return };
         if let Response::Quorum(report) = response {
             let failure_tolerance = report.tolerance.map_or(0, |tolerance| tolerance.servers);
-            service.change(|told| told.votes = Some(Votes { failure_tolerance, ..report.quorum }));
+            service.change(|reported| reported.votes = Some(Votes { failure_tolerance, ..report.quorum }));
         }
         tokio::time::sleep(LOOK).await;
     }
@@ -191,13 +191,13 @@ mod tests {
         let votes = |votes, quorate, failure_tolerance| {
             Some(Votes { quorate, votes, expected: 3, needed: 2, failure_tolerance })
         };
-        let mut told = Reported { votes: votes(2, true, 0), nodes: 205, ..Reported::default() };
-        assert_eq!(told.words(), "quorate 2/3, can lose 0; 205 nodes");
-        told.missing = Some("the address 10.0.0.1".to_owned());
-        assert_eq!(told.words(), "waiting for the address 10.0.0.1; quorate 2/3, can lose 0; 205 nodes");
-        told = Reported { votes: votes(1, false, 0), nodes: 1, ..Reported::default() };
-        assert_eq!(told.words(), "no quorum 1/3, 2 needed; 1 node");
-        told.stage = Some(Stage::Removed);
-        assert_eq!(told.words(), "removed from its collective; 1 node");
+        let mut reported = Reported { votes: votes(2, true, 0), nodes: 205, ..Reported::default() };
+        assert_eq!(reported.status_line(), "quorate 2/3, can lose 0; 205 nodes");
+        reported.missing = Some("the address 10.0.0.1".to_owned());
+        assert_eq!(reported.status_line(), "waiting for the address 10.0.0.1; quorate 2/3, can lose 0; 205 nodes");
+        reported = Reported { votes: votes(1, false, 0), nodes: 1, ..Reported::default() };
+        assert_eq!(reported.status_line(), "no quorum 1/3, 2 needed; 1 node");
+        reported.stage = Some(Stage::Removed);
+        assert_eq!(reported.status_line(), "removed from its collective; 1 node");
     }
 }

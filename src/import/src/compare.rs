@@ -14,7 +14,7 @@ use super::{Inventory, InventoryError, InventoryProblem};
 /// The number of nodes from which an import summarizes its differences.
 const LARGE: usize = 100;
 /// Maximum number of possible duplicates that are listed.
-const DOUBLES_TOLD: usize = 3;
+const DUPLICATES_SHOWN_MAX: usize = 3;
 
 /// Describes under which name a secret is kept.
 pub fn kept_as(secret: &AttributeName) -> String {
@@ -125,8 +125,8 @@ impl Inventory {
                 ));
             }
         }
-        let more = notes.len().saturating_sub(DOUBLES_TOLD);
-        notes.truncate(DOUBLES_TOLD);
+        let more = notes.len().saturating_sub(DUPLICATES_SHOWN_MAX);
+        notes.truncate(DUPLICATES_SHOWN_MAX);
         self.warnings.extend(notes);
         if more > 0 {
             self.warnings.push(format!("{more} more new nodes may be duplicates of existing ones"));
@@ -139,7 +139,7 @@ impl Inventory {
         // The callers of this released method do not know the kinds of the warnings, as the daemon does.
         for secret in self.remove_visible_secrets(source) {
             let note = kept_as(&secret);
-            self.warnings.retain(|warning| !warning.split(" (also ").next().is_some_and(|told| told.ends_with(&note)));
+            self.warnings.retain(|warning| !warning.split(" (also ").next().is_some_and(|head| head.ends_with(&note)));
         }
     }
 

@@ -208,7 +208,7 @@ impl InventoryBuilder {
     pub(super) fn variable(&mut self, owner: &Owner, name: &str, value: &str, place: impl Display) {
         let known = self.name(name);
         let meant = match name.trim() {
-            _ if known.told.is_some() => None,
+            _ if known.specified.is_some() => None,
             // The hierarchy of groups already uses it.
             GROUP_PRIORITY if matches!(owner, Owner::Group(_)) => return,
             name @ (GROUPS | EVERYTHING) => {
@@ -241,8 +241,8 @@ impl InventoryBuilder {
     /// after the column is set instead.
     pub(super) fn set(&mut self, owner: &Owner, name: &str, to: Option<&str>, value: &str, place: impl Display) {
         let (known, place) = (self.name(name), &place as &dyn Display);
-        let told = known.told.as_deref().filter(|to| *to != NODE);
-        let to = told.or(to).or(known.column.filter(|to| schema::is_sealed(to)));
+        let specified = known.specified.as_deref().filter(|to| *to != NODE);
+        let to = specified.or(to).or(known.column.filter(|to| schema::is_sealed(to)));
         match (to, owner) {
             (Some(""), _) => {
                 self.group_by(owner, name, "", value);
@@ -263,7 +263,7 @@ impl InventoryBuilder {
             (Some(to), _) if known.own.as_deref() == Some(to) => self.keep(owner, name, Some(to), value, place),
             (Some(to), _) => match values::read(to, value) {
                 Ok((attribute, read)) => {
-                    if attribute.is_none() && told.is_none() && to != METHOD {
+                    if attribute.is_none() && specified.is_none() && to != METHOD {
                         let message = format!("{}: stored as a custom attribute: it is not an IP address", cut(name));
                         self.report(Severity::Note, place, message);
                     }
@@ -280,7 +280,7 @@ impl InventoryBuilder {
                             self.report(Severity::Note, place, format!("{}: skipped in the URL: {part}", cut(name)));
                         }
                     }
-                    self.keep(owner, name, attribute.as_deref().or(told), &read, place);
+                    self.keep(owner, name, attribute.as_deref().or(specified), &read, place);
                 }
                 Err(_) if self.is_secret(name, None, value) => self.keep_secret(owner, name, None, value, place),
                 Err(rule) => self.refuse_value(name, value, &rule, place),
@@ -312,7 +312,7 @@ impl InventoryBuilder {
             return is_sealed;
         }
         let known = self.name(name);
-        let is_named_so = !is_ours && known.is_secret && known.told.is_none();
+        let is_named_so = !is_ours && known.is_secret && known.specified.is_none();
         is_sealed || secrets::is_secret_value(value) || is_named_so && secrets::is_meaningful(value)
     }
 
@@ -326,7 +326,7 @@ impl InventoryBuilder {
         place: &dyn Display,
     ) {
         let known = self.name(name);
-        if known.told.as_deref() == Some("") {
+        if known.specified.as_deref() == Some("") {
             return self.show(name, "", "");
         }
         if value.trim_matches('*').is_empty() && !self.reading.is_restore() {
@@ -463,7 +463,7 @@ impl InventoryBuilder {
         // A number is part of a name: `RHEL 9 Web`.
         let has_number = list.split_whitespace().any(|word| word.parse::<f32>().is_ok());
         if !list.contains(signs) && !list.contains('/') && (!has_number || column == GROUPS) {
-            if list.trim().contains(' ') && column != GROUPS && self.name(column).told.is_none() {
+            if list.trim().contains(' ') && column != GROUPS && self.name(column).specified.is_none() {
                 self.explain(
                     column,
                     format!("{:?} is read as several groups; add a trailing comma to make it one", cut(list)),

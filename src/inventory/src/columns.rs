@@ -20,7 +20,7 @@ const LOOKED_AT: usize = 500;
 pub(super) struct Column {
     /// The attribute; empty to leave it out, none for the custom one of its name.
     pub(super) to: Option<String>,
-    pub(super) is_told: bool,
+    pub(super) is_specified: bool,
     /// Whether it has the name of its attribute.
     pub(super) is_own: bool,
     pub(super) is_secret: bool,
@@ -68,9 +68,9 @@ pub(super) fn nic_column(table: &Table<'_>) -> Option<usize> {
 /// [`InventoryError`] with the names of the columns if there is none.
 pub(super) fn naming(table: &mut Table<'_>, builder: &mut InventoryBuilder) -> Result<usize, InventoryError> {
     let (names, samples, nics) = (&table.names, samples(table), nic_column(table));
-    if let Some(told) = names.iter().position(|name| builder.reading.told(name) == Some(NODE)) {
-        builder.explain(&names[told], "as specified".to_owned(), false);
-        return Ok(told);
+    if let Some(specified) = names.iter().position(|name| builder.reading.told(name) == Some(NODE)) {
+        builder.explain(&names[specified], "as specified".to_owned(), false);
+        return Ok(specified);
     }
     let free = || (0..names.len()).filter(|at| builder.reading.told(&names[*at]).is_none());
     // In a list of virtual machines, such a column names their host.
@@ -165,8 +165,8 @@ pub(super) fn destinations(table: &Table<'_>, naming: usize, builder: &mut Inven
     let column = |(name, sample): (&String, &Vec<(usize, &str)>)| {
         let known = builder.name(name);
         let of_format = table.format.unwrap_or_default().iter().find(|(other, _)| other == name).map(|(_, to)| *to);
-        let told = known.told.as_deref().filter(|to| *to != NODE);
-        let own = known.own.as_deref().filter(|own| *own != GROUPS && told.is_none());
+        let specified = known.specified.as_deref().filter(|to| *to != NODE);
+        let own = known.own.as_deref().filter(|own| *own != GROUPS && specified.is_none());
         let texts = || sample.iter().map(|(_, text)| *text);
         // Values can speak against a name: `iDRAC` may have the kind of licence, `Address` hardware addresses.
         let is_refuted = |to: &str| match to {
@@ -175,13 +175,19 @@ pub(super) fn destinations(table: &Table<'_>, naming: usize, builder: &mut Inven
             ADDRESS => texts().all(values::is_hardware_address),
             _ => false,
         };
-        let to = told.or(of_format).or(own).or(known.column.filter(|to| *to != NODE && !is_refuted(to)));
+        let to = specified.or(of_format).or(own).or(known.column.filter(|to| *to != NODE && !is_refuted(to)));
         // Ironic's name for the protocol, which others use for the driver of a disk or NIC.
         let is_method = name == "driver" && texts().all(|text| matches!(values::method(text), "ipmi" | "redfish"));
         let to = to.or(is_method.then_some(METHOD)).map(str::to_owned).or_else(|| fields::nic_attribute(name));
         let is_secret = known.is_secret || to.as_deref().is_some_and(schema::is_sealed);
-        let (is_told, is_own) = (told.is_some(), own.is_some());
-        Column { to, is_told, is_own, is_secret, precedence: u8::from(!is_told) + u8::from(!is_told && !is_own) }
+        let (is_specified, is_own) = (specified.is_some(), own.is_some());
+        Column {
+            to,
+            is_specified,
+            is_own,
+            is_secret,
+            precedence: u8::from(!is_specified) + u8::from(!is_specified && !is_own),
+        }
     };
     let mut columns: Vec<Column> = table.names.iter().zip(&samples).map(column).collect();
     reassign_management_address(table, &samples, &mut columns, builder);
@@ -233,7 +239,8 @@ fn reassign_management_address(
 ) {
     let mapped_to =
         |to: &str| -> Vec<usize> { (0..columns.len()).filter(|at| columns[*at].to.as_deref() == Some(to)).collect() };
-    let is_certain = |at: &usize| columns[*at].is_told || columns[*at].is_own || fields::names_bmc(&table.names[*at]);
+    let is_certain =
+        |at: &usize| columns[*at].is_specified || columns[*at].is_own || fields::names_bmc(&table.names[*at]);
     let (bmcs, others): (Vec<usize>, Vec<usize>) = mapped_to(CONTROLLER).into_iter().partition(is_certain);
     let addresses = mapped_to(ADDRESS);
     for at in others {

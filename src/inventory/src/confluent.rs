@@ -128,7 +128,7 @@ fn take_attributes(owner: &Owner, tree: &Tree<'_>, place: &Place<'_>, builder: &
         let value = text("value").or_else(|| tree.text().map(|text| text.into_owned()));
         let value = match (text("expression"), value) {
             (Some(expression), value) => match Expression::parse(&expression) {
-                Ok(_) if builder.name(name).told.is_some() => expression,
+                Ok(_) if builder.name(name).specified.is_some() => expression,
                 // It cannot be a secret, because every node may have another value.
                 Ok(_) => {
                     builder.store(owner, name, Some(name), &expression, &place);
@@ -181,7 +181,7 @@ fn secret(name: &str, tree: &Tree<'_>, reading: &Reading) -> Result<String, &'st
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{read, refusal, told};
+    use super::super::testing::{read, refusal, warnings_of};
     use super::super::{FileFormat, NODES_MAX, Reading, Replace, read_bytes};
 
     const DUMP: &str = r#"{
@@ -213,7 +213,7 @@ mod tests {
                 "node n2 [rack1]: hardwaremanagement.manager=192.0.2.2",
             ]
         );
-        let warnings = told(DUMP).join("\n");
+        let warnings = warnings_of(DUMP).join("\n");
         for part in ["** is not supported", "hardwaremanagementuser\"]: skipped"] {
             assert!(warnings.contains(part), "{part} in {warnings}");
         }
@@ -248,7 +248,7 @@ mod tests {
             "nodes": {"n1": {"groups": ["everything", "all"]}}}"#;
         assert_eq!(read(dump), ["group all: location.room=hall", "node n1 [all]:"]);
         assert!(
-            told(dump)[0]
+            warnings_of(dump)[0]
                 .ends_with("the group everything is listed before other groups; in Collective it always comes last")
         );
     }
@@ -266,7 +266,9 @@ mod tests {
                 "node n2: custom.nodesecret.wifi_password="
             ]
         );
-        assert!(told(dump)[1].starts_with("custom.url: refers to custom.wifi_password, which is stored as a secret"));
+        assert!(
+            warnings_of(dump)[1].starts_with("custom.url: refers to custom.wifi_password, which is stored as a secret")
+        );
     }
 
     #[test]

@@ -178,7 +178,7 @@ fn separated(text: &str, separator: char, most: usize) -> (Vec<Line>, Option<Inv
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{read, refusal, told};
+    use super::super::testing::{read, refusal, warnings_of};
 
     #[test]
     fn each_csv_row_defines_a_node() {
@@ -233,7 +233,7 @@ mod tests {
         assert_eq!(read("| node | rack |\n|------|------|\n| n1 | r1 |\n"), ["node n1: location.rack=r1"]);
         assert_eq!(read("Name,Cost\nn1,5\nTotal,5\n"), ["node n1: custom.Cost=5"]);
         assert_eq!(read("node,console.method\nn1,IPMI\n"), ["node n1: console.method=ipmi"]);
-        assert!(told("node,type\nn1,EX-640\n")[0].starts_with(
+        assert!(warnings_of("node,type\nn1,EX-640\n")[0].starts_with(
             "line 2, type: \"EX-640\" must be one of server, switch, rackmount, dense, enclosure; stored as \
              custom.type"
         ));
@@ -241,7 +241,7 @@ mod tests {
 
     #[test]
     fn a_csv_problem_is_reported_with_its_line_and_column() {
-        let warnings = told("node,groups,console.logging\na b,,\nn1,-x,loud\nn2,,,left over\n,web,\nn1,y,\n");
+        let warnings = warnings_of("node,groups,console.logging\na b,,\nn1,-x,loud\nn2,,,left over\n,web,\nn1,y,\n");
         for (warning, start) in warnings.iter().zip([
             "line 2, node: skipped: \"a b\" is not a valid node name",
             "line 3, console.logging: skipped: \"loud\" must be one of",

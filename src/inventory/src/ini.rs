@@ -140,7 +140,7 @@ fn words(line: &str) -> Option<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{read, told};
+    use super::super::testing::{read, warnings_of};
 
     #[test]
     fn ini_groups_hosts_children_and_variables_are_read() {
@@ -171,13 +171,13 @@ mod tests {
                 "{text}"
             );
         }
-        let warnings = told("[a]\nn1\n[a:vars]\nansible_group_priority=high\n");
+        let warnings = warnings_of("[a]\nn1\n[a:vars]\nansible_group_priority=high\n");
         assert_eq!(warnings, ["line 4, ansible_group_priority: skipped: \"high\" is not an integer"]);
     }
 
     #[test]
     fn an_ini_problem_is_reported_with_its_line() {
-        let warnings = told("[web]\nweb01\nweb 02\nweb[1-2]\nweb03 a='b\n[web:hots]\n");
+        let warnings = warnings_of("[web]\nweb01\nweb 02\nweb[1-2]\nweb03 a='b\n[web:hots]\n");
         assert_eq!(warnings.len(), 4, "{warnings:?}");
         for (warning, start) in warnings.iter().zip(["line 3: ", "line 4: ", "line 5: ", "line 6: [web:hots]"]) {
             assert!(warning.starts_with(start), "{warning}");

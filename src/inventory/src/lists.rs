@@ -281,7 +281,7 @@ pub(super) fn read_genders(text: &str, builder: &mut InventoryBuilder) -> Result
 mod tests {
     use snapbox::{assert_data_eq, str};
 
-    use super::super::testing::{read, told};
+    use super::super::testing::{read, warnings_of};
 
     #[test]
     fn hosts_are_called_by_their_short_names() {
@@ -307,7 +307,7 @@ mod tests {
             read("# racks\nn1\n10-1-12-30\nweb[01-02]\n"),
             ["node 10-1-12-30:", "node n1:", "node web01:", "node web02:"]
         );
-        assert!(told("n1\nn_1!\n")[0].starts_with("line 2: skipped: \"n_1!\""));
+        assert!(warnings_of("n1\nn_1!\n")[0].starts_with("line 2: skipped: \"n_1!\""));
         assert_eq!(read("n[1-2],login\n"), ["node login:", "node n1:", "node n2:"], "as `nodeset -f` prints them");
     }
 
@@ -355,7 +355,7 @@ n1: custom.x: *ERROR* BROKEN EXPRESSION: the name n1 has no number 2, only 1 (de
             ]
         );
         assert_data_eq!(
-            told(text).join("\n"),
+            warnings_of(text).join("\n"),
             str!["line 8, custom.x: skipped: it had no value: the name n1 has no number 2, only 1"]
         );
     }

@@ -313,7 +313,7 @@ fn missing(around: &[(String, Entries<'_>)], part: &str, found: usize) -> Option
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{refusal, told};
+    use super::super::testing::{refusal, warnings_of};
 
     #[test]
     fn the_configuration_of_a_program_is_refused() {
@@ -347,15 +347,15 @@ mod tests {
 
     #[test]
     fn a_paginated_response_is_reported_as_incomplete() {
-        for (rest, told_of) in [
+        for (rest, expected) in [
             (r#""count": 1, "total": 3"#, "1 of 3 records"),
             (r#""nextPageUri": "/x?start=1""#, "one page"),
             (r#""next": "https://x/?page=2""#, "one page"),
             (r#""metadata": {"continue": "abc"}"#, "one page"),
         ] {
-            let told = told(&format!(r#"{{{rest}, "results": [{{"name": "n1", "ip": "10.0.0.1"}}]}}"#));
-            assert!(told[0].contains(told_of), "{told:?}");
+            let warnings = warnings_of(&format!(r#"{{{rest}, "results": [{{"name": "n1", "ip": "10.0.0.1"}}]}}"#));
+            assert!(warnings[0].contains(expected), "{warnings:?}");
         }
-        assert!(told(r#"{"count": 1, "next": null, "results": [{"name": "n1", "ip": "10.0.0.1"}]}"#).is_empty());
+        assert!(warnings_of(r#"{"count": 1, "next": null, "results": [{"name": "n1", "ip": "10.0.0.1"}]}"#).is_empty());
     }
 }

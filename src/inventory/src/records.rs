@@ -26,7 +26,7 @@ pub(super) type Record<'a> = (Option<Cow<'a, str>>, Tree<'a>);
 /// When a value within a record becomes a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wanted {
-    Told,
+    Specified,
     /// The field is the address of the node.
     Address,
     Always,
@@ -101,7 +101,7 @@ impl<'a, 'r> Records<'a, 'r> {
             {
                 let is_repeated =
                     |tree: &Tree<'_>| fields::column(&name).is_some() && tree.text().as_ref() == Some(&text);
-                inner.retain(|(path, tree)| !is_repeated(tree) || self.wanted(path) == Wanted::Told);
+                inner.retain(|(path, tree)| !is_repeated(tree) || self.wanted(path) == Wanted::Specified);
                 let others =
                     rest.iter().flat_map(Tree::entries).filter(|(_, value)| value.text().as_ref() != Some(&text));
                 self.table.skipped.extend(others.map(|(key, _)| format!("{name}.{key}")));
@@ -119,7 +119,7 @@ impl<'a, 'r> Records<'a, 'r> {
     /// Returns whether the value at a path becomes an attribute that the product knows, or one that the user chose.
     pub(super) fn maps(&mut self, path: &str) -> bool {
         let is_known = fields::own(path).is_some() || (!path.contains('.') && fields::column(path).is_some());
-        is_known || matches!(self.wanted(path), Wanted::Told | Wanted::Address | Wanted::Always)
+        is_known || matches!(self.wanted(path), Wanted::Specified | Wanted::Address | Wanted::Always)
     }
 
     fn cell(&mut self, name: &str, tree: Tree<'a>) -> Cell<'a> {
@@ -160,7 +160,7 @@ impl<'a, 'r> Records<'a, 'r> {
         let is_mapped_below = self.reading.wants_below(path);
         let may_descend = depth < DEPTH_MAX || is_mapped_below;
         let is_wanted = match (&*tree.open(), wanted) {
-            (_, Wanted::Told) => true,
+            (_, Wanted::Specified) => true,
             (Value::Map(entries), _) if !entries.is_empty() && may_descend => {
                 let left = |(key, tree): &(Cow<'a, str>, _)| {
                     Some((key.clone(), self.open(&format!("{path}.{key}"), tree, depth + 1, out)?))
@@ -234,7 +234,7 @@ impl<'a, 'r> Records<'a, 'r> {
         let last = path.rsplit('.').next().unwrap_or_default();
         let is_address = |word: &String| matches!(fields::column(word), Some(ADDRESS | HWADDR));
         let wanted = match fields::column(path) {
-            _ if self.reading.is_wanted(path) => Wanted::Told,
+            _ if self.reading.is_wanted(path) => Wanted::Specified,
             _ if self.is_mapped_only => Wanted::Never,
             Some(ADDRESS) => Wanted::Address,
             // `bmc.main` or `bmc.status` is not the BMC itself.

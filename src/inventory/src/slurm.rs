@@ -357,7 +357,7 @@ fn entries(text: &str) -> Vec<Entry<'_>> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{plan_of, read, told};
+    use super::super::testing::{plan_of, read, warnings_of};
 
     #[test]
     fn nodes_partitions_and_switches_are_read() {
@@ -384,7 +384,7 @@ mod tests {
             read(text),
             ["group fp:", "group yp:", "node y1 [yp,fp]: custom.Feature=ib", "node y2 [fp]: custom.Feature=ib"]
         );
-        assert!(told(text)[0].contains("/etc/slurm/more.conf"), "{:?}", told(text));
+        assert!(warnings_of(text)[0].contains("/etc/slurm/more.conf"), "{:?}", warnings_of(text));
     }
 
     #[test]

@@ -177,7 +177,7 @@ impl<'a> Table<'a> {
             let Some((node, part)) = found else { continue };
             let part = if fields::is_bmc(&part) { "bmc" } else { &part };
             let columns: Vec<String> = moved.iter().map(|at| format!("{} {part}", self.names[*at])).collect();
-            if columns.iter().any(|column| builder.name(column).told.as_deref() == Some(NODE)) {
+            if columns.iter().any(|column| builder.name(column).specified.as_deref() == Some(NODE)) {
                 continue;
             }
             let mut cells = vec![Cell { column: naming, text: node.clone(), ..Cell::default() }];
@@ -252,9 +252,10 @@ fn take(
             && ![GROUPS, "info", "deployment"].iter().any(|it| attribute.starts_with(it))
     };
     let is_address = !column.is_own && (attribute.ends_with("_address") || attribute.ends_with("hwaddr"));
-    let is_taken = |item: &str| is_address && !column.is_told && bmc_address.is_some() && ip(item) == bmc_address;
-    let several =
-        |sign: char| sign == '\n' || matches!(sign, ',' | ';') && (column.is_told || text.matches(':').count() > 9);
+    let is_taken = |item: &str| is_address && !column.is_specified && bmc_address.is_some() && ip(item) == bmc_address;
+    let several = |sign: char| {
+        sign == '\n' || matches!(sign, ',' | ';') && (column.is_specified || text.matches(':').count() > 9)
+    };
     let is_whole =
         to != Some(GROUPS) && (text.is_empty() || to.is_none_or(|to| to.starts_with("custom.")) || column.is_own);
     if let Some(tree) = &cell.tree
@@ -268,7 +269,7 @@ fn take(
         Some(tree) if is_whole => builder.value(owner, name, tree, place),
         // A blank or a word such as `none` is a value only in a column that is named after an attribute.
         _ if !(column.is_own && name.contains('.')) && values::is_no_value(text) && cell.tree.is_none() => {}
-        _ if to == Some("") && !column.is_told => {
+        _ if to == Some("") && !column.is_specified => {
             builder.show(name, "", "");
             builder.leave_out(place, "the column has no header");
         }
@@ -282,7 +283,7 @@ fn take(
                 let mut own = all.iter().filter(is_own);
                 own.next().into_iter().for_each(|item| builder.set(owner, name, to, item, place));
                 let is_rival = |item: &&str| !is_address || ip(item).is_some() || values::is_hardware_address(item);
-                if own.any(is_rival) && !column.is_told {
+                if own.any(is_rival) && !column.is_specified {
                     builder.explain(name, "using the first of several values".to_owned(), true);
                 }
             }
@@ -315,7 +316,7 @@ fn date_rule(date: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{read, told};
+    use super::super::testing::{read, warnings_of};
 
     #[test]
     fn two_values_for_one_attribute_are_reported() {
@@ -325,7 +326,7 @@ mod tests {
             ["node n1: custom.iLO=10.0.0.1 custom.nodesecret.ilo_pass=b hardwaremanagement.manager=10.0.0.2 \
                  secret.hardwaremanagementpassword=a"]
         );
-        let found = told(table);
+        let found = warnings_of(table);
         let other = "the column bmc already sets hardwaremanagement.manager";
         assert_eq!(found[0], format!("line 2, iLO: stored as a custom attribute: {other}"));
         assert!(
@@ -334,9 +335,9 @@ mod tests {
         );
         assert_eq!(read("name,iLO,iDRAC\nn1,10.0.0.300,10.0.0.2\n"), ["node n1: hardwaremanagement.manager=10.0.0.2"]);
         assert_eq!(read("name,owner,owner\nn1,ann,bob\n"), ["node n1: custom.owner=bob"]);
-        assert_eq!(told("name,owner,owner\nn1,ann,bob\n"), ["line 2, owner: replaces the earlier value of n1"]);
-        assert!(told("name,owner,owner\nn1,ann,ann\n").is_empty());
-        assert!(told("name,IP Address,Primary IP\nn1,10.0.0.1/24,10.0.0.1\n").is_empty());
+        assert_eq!(warnings_of("name,owner,owner\nn1,ann,bob\n"), ["line 2, owner: replaces the earlier value of n1"]);
+        assert!(warnings_of("name,owner,owner\nn1,ann,ann\n").is_empty());
+        assert!(warnings_of("name,IP Address,Primary IP\nn1,10.0.0.1/24,10.0.0.1\n").is_empty());
     }
 
     #[test]
@@ -351,7 +352,7 @@ mod tests {
             assert_eq!(read(table), nodes, "{table}");
         }
         for name in ["n[3-", "\"Smith, John\"", "web01[old]"] {
-            let warnings = told(&format!("node,rack\nn1,r1\n{name},r2\n"));
+            let warnings = warnings_of(&format!("node,rack\nn1,r1\n{name},r2\n"));
             assert!(warnings[0].starts_with("line 3, node: skipped: "), "{warnings:?}");
         }
     }

@@ -215,7 +215,7 @@ fn boot_attributes(values: &BTreeMap<&str, &str>) -> BTreeMap<String, String> {
 mod tests {
     use snapbox::{assert_data_eq, str};
 
-    use super::super::testing::{read, told};
+    use super::super::testing::{read, warnings_of};
 
     const TEXT: &str = "# <xCAT data object stanza file>\n\n\
         n1:\n    objtype=node\n    bmc=192.0.2.101\n    bmcpassword=hush\n    groups=compute,all\n    \
@@ -235,7 +235,7 @@ mod tests {
             ]
         );
         assert_eq!(read("Object name: n1\n    bmc=192.0.2.1\n"), ["node n1: hardwaremanagement.manager=192.0.2.1"]);
-        let warnings = told(TEXT);
+        let warnings = warnings_of(TEXT);
         assert_data_eq!(
             &warnings[0],
             str!["line 3, bmcpassword: kept as the secret secret.hardwaremanagementpassword"]
@@ -256,7 +256,7 @@ mod tests {
         ] {
             assert!(node.contains(expected), "{expected} is not in {node}");
         }
-        assert!(told(text).concat().contains("without effect: provmethod"));
+        assert!(warnings_of(text).concat().contains("without effect: provmethod"));
     }
 
     #[test]
@@ -290,7 +290,7 @@ mod tests {
                  net.hwaddr=02:00:00:00:00:01",
             ]
         );
-        let warnings = told(&text);
+        let warnings = warnings_of(&text);
         assert_data_eq!(
             warnings.join("\n"),
             str![[r#"
@@ -299,7 +299,7 @@ line 3, password: kept as the secret secret.hardwaremanagementpassword
 line 4: skipped: this table does not describe nodes
 "#]]
         );
-        let other = told(&format!("{}{list}", ipmi.replace("\\D+", ".*")));
+        let other = warnings_of(&format!("{}{list}", ipmi.replace("\\D+", ".*")));
         assert_data_eq!(
             &other[0],
             str![

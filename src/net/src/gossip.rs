@@ -174,7 +174,7 @@ impl Gossip {
             news: news.clone(),
             me,
             heard: events,
-            told: BTreeMap::new(),
+            last_reported: BTreeMap::new(),
             live: BTreeSet::new(),
             rng: ChaCha8Rng::from_seed(seed),
             pause: REJOIN_FIRST,
@@ -266,7 +266,7 @@ struct Reader {
     news: Updates,
     me: Fingerprint,
     heard: mpsc::Sender<GossipEvent>,
-    told: BTreeMap<Fingerprint, Reported>,
+    last_reported: BTreeMap<Fingerprint, Reported>,
     live: BTreeSet<SocketAddr>,
     rng: ChaCha8Rng,
     pause: Duration,
@@ -337,7 +337,7 @@ impl Reader {
 
     /// Reports what is new in the records; returns whether a member is live that was not before.
     async fn read(&mut self) -> bool {
-        let (admission, reported, me) = (&self.admission, &self.told, self.me);
+        let (admission, reported, me) = (&self.admission, &self.last_reported, self.me);
         let (records, live) = self
             .handle
             .with_chitchat(|chitchat| {
@@ -345,9 +345,9 @@ impl Reader {
                 (changed(chitchat, admission, reported, me), live(chitchat))
             })
             .await;
-        self.told.retain(|member, _| self.admission.member_at(address_of(*member)).is_some());
+        self.last_reported.retain(|member, _| self.admission.member_at(address_of(*member)).is_some());
         for (member, now) in records {
-            let before = self.told.get(&member);
+            let before = self.last_reported.get(&member);
             if before.is_none_or(|before| before.at.0 != now.at.0 || before.facts != now.facts) {
                 let event = GossipEvent::Facts { fingerprint: member, facts: Box::new(now.facts.clone()) };
                 if self.heard.try_send(event).is_err() {
@@ -360,7 +360,7 @@ impl Reader {
                 }
                 self.has_news();
             }
-            self.told.insert(member, now);
+            self.last_reported.insert(member, now);
         }
         let returned = live.difference(&self.live).next().is_some();
         self.live = live;

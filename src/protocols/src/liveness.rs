@@ -270,11 +270,11 @@ mod tests {
             (Left, Down, [false, true, true]),
             (Left, Left, [false, false, true]),
         ];
-        for (told, held, wins) in table {
+        for (received, held, wins) in table {
             for (incarnation, wins) in [4, 5, 6].into_iter().zip(wins) {
-                let told = Claim { state: told, incarnation };
+                let received = Claim { state: received, incarnation };
                 let held = Claim { state: held, incarnation: 5 };
-                assert_eq!(told.overrides(held), wins, "{told:?} over {held:?}");
+                assert_eq!(received.overrides(held), wins, "{received:?} over {held:?}");
             }
         }
     }

@@ -26,7 +26,7 @@ pub fn runs_apart(test: &str, flags: &[&str]) -> bool {
     }
     let program = std::env::current_exe().expect("a running program has a path");
     let output = unshare().arg(program).args(["--exact", test]).env(APART, "1").output().expect("it just ran");
-    let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && said.contains(" 1 passed"), "{said}");
+    let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && printed.contains(" 1 passed"), "{printed}");
     false
 }

@@ -86,9 +86,9 @@ fn deploy_names_what_the_image_or_the_members_lack_for_a_node() {
     ok(&rack.member, "attrib n1 net.b.ipv4_address=127.0.0.101 net.ib0.ipv4_address=10.9.0.1 ntp.servers=10.7.0.9");
     assert!(!rack.member.run(&["deploy", "n1", "compute", "--prepare"]).stderr.contains("the members log in"));
     ok(&rack.member, "attrib n1 net.a.bootable=true");
-    let said = rack.member.run(&["deploy", "n1", "compute", "--prepare"]).stderr;
+    let printed = rack.member.run(&["deploy", "n1", "compute", "--prepare"]).stderr;
     for text in ["net.a.ipv4_address: the members log in", "neither chrony", "module ib_ipoib"] {
-        assert!(said.contains(text), "{text}: {said}");
+        assert!(printed.contains(text), "{text}: {printed}");
     }
 }
 

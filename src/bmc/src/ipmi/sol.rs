@@ -100,7 +100,7 @@ fn exchange(
     input: BorrowedFd<'_>,
     output: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let (mut typed, mut has_told) = (Typed::default(), false);
+    let (mut typed, mut has_warned) = (Typed::default(), false);
     let (mut printed, mut heard, mut sent, mut asked) = ((0, 0), Instant::now(), Instant::now(), Instant::now());
     loop {
         let is_free = typed.text.is_empty();
@@ -131,11 +131,11 @@ fn exchange(
                 let accepted = usize::from(*accepted).min(typed.text.len());
                 typed.text.drain(..accepted);
                 (typed.tries, typed.refusals) = (0, if accepted == 0 { typed.refusals + 1 } else { 0 });
-                has_told &= accepted == 0;
+                has_warned &= accepted == 0;
                 if let Some(why) = why_dropped(&typed, *state) {
                     // Buffered input would reach whichever program runs later.
                     typed.text.clear();
-                    if !std::mem::replace(&mut has_told, true) {
+                    if !std::mem::replace(&mut has_warned, true) {
                         write(output, format!("\r\n[{why}]\r\n").as_bytes())?;
                     }
                 }

@@ -240,7 +240,7 @@ fn open(port: u16) -> Session {
     Session::open(&access, port).expect("it answers")
 }
 
-fn said(text: &str) -> Result<Answer, CommandError> {
+fn success(text: &str) -> Result<Answer, CommandError> {
     Ok((format!("{text}\n"), 0))
 }
 
@@ -261,7 +261,7 @@ fn power_control_works_with_either_cipher_suite_and_any_password() {
             ("power off", "off"),
             ("power boot", "on"),
         ] {
-            assert_eq!(ask(port, line), said(answer), "{line}");
+            assert_eq!(ask(port, line), success(answer), "{line}");
         }
         ask(port, "power shutdown").expect("it is on");
         assert_eq!(
@@ -275,7 +275,7 @@ fn power_control_works_with_either_cipher_suite_and_any_password() {
 #[test]
 fn a_node_that_shows_as_off_still_gets_the_command_to_power_off() {
     let (port, fake) = Fake::default().start();
-    assert_eq!(ask(port, "power off"), said("off"));
+    assert_eq!(ask(port, "power off"), success("off"));
     assert!(fake.lock().expect("whole").got.contains(&(0, 2)));
 }
 
@@ -283,8 +283,8 @@ fn a_node_that_shows_as_off_still_gets_the_command_to_power_off() {
 fn the_next_boot_device_is_set_and_shown() {
     let (port, _fake) = Fake::default().start();
     for device in ["network", "hd", "cd", "setup", "floppy", "default"] {
-        assert_eq!(ask(port, &format!("bootdev {device}")), said(device));
-        assert_eq!(ask(port, "bootdev"), said(device));
+        assert_eq!(ask(port, &format!("bootdev {device}")), success(device));
+        assert_eq!(ask(port, "bootdev"), success(device));
     }
     assert!(matches!(ask(port, "bootdev tape"), Err(CommandError::Usage(_))));
 }
@@ -292,10 +292,10 @@ fn the_next_boot_device_is_set_and_shown() {
 #[test]
 fn packet_loss_a_busy_bmc_and_a_denied_privilege_level_are_tolerated() {
     let (port, fake) = Fake { loses: Some(3), statuses: vec![0xc0, 0xd2, 0xcf], level: 3, ..Fake::default() }.start();
-    assert_eq!(ask(port, "power"), said("off"));
+    assert_eq!(ask(port, "power"), success("off"));
     // The response to a command that must not be repeated may be the one that is lost.
     let switched = ask(port, "power on");
-    assert!(switched == said("on") || matches!(switched, Err(CommandError::Unreachable(_))), "{switched:?}");
+    assert!(switched == success("on") || matches!(switched, Err(CommandError::Unreachable(_))), "{switched:?}");
     let sent = fake.lock().expect("whole").got.iter().filter(|command| **command == (0, 2)).count();
     assert_eq!(sent, 1);
 }
@@ -351,14 +351,14 @@ fn a_console_stays_open_while_the_machine_is_off() {
 fn a_login_restarts_when_a_response_is_lost() {
     for kind in [0x11, 0x13, 0x15] {
         let (port, _fake) = Fake { loses_once: vec![kind], ..Fake::default() }.start();
-        assert_eq!(ask(port, "power"), said("off"), "{kind:#x}");
+        assert_eq!(ask(port, "power"), success("off"), "{kind:#x}");
     }
 }
 
 #[test]
 fn the_algorithms_of_the_bmc_are_accepted_unless_they_are_weaker() {
     let (port, _fake) = Fake { imposes: Some([1, 1, 1]), ..Fake::default() }.start();
-    assert_eq!(ask(port, "power"), said("off"));
+    assert_eq!(ask(port, "power"), success("off"));
     for weak in [[0, 0, 0], [1, 0, 1], [1, 1, 0]] {
         let (port, _fake) = Fake { imposes: Some(weak), ..Fake::default() }.start();
         assert!(ask(port, "power").is_err_and(|error| error.to_string().contains("cipher suite")), "{weak:?}");
@@ -369,7 +369,7 @@ fn the_algorithms_of_the_bmc_are_accepted_unless_they_are_weaker() {
 fn login_falls_back_to_the_operator_level() {
     for too_high in [0, 0x09, 0x0d] {
         let (port, _fake) = Fake { level: 3, too_high, ..Fake::default() }.start();
-        assert_eq!(ask(port, "power on"), said("on"), "{too_high:#x}");
+        assert_eq!(ask(port, "power on"), success("on"), "{too_high:#x}");
     }
 }
 
@@ -380,10 +380,10 @@ fn a_wrong_key_is_not_called_a_wrong_password() {
         run(&["power".to_owned()], |name| if name == "BMC_KG" { Some(key.to_owned()) } else { others(name) })
     };
     let (port, _fake) = Fake { key: Some("abc"), ..Fake::default() }.start();
-    assert_eq!([with(port, "abc"), with(port, "0x616263")], [said("off"), said("off")]);
+    assert_eq!([with(port, "abc"), with(port, "0x616263")], [success("off"), success("off")]);
     assert_eq!([with(port, "abd"), with(port, "")], [Err(CommandError::Key), Err(CommandError::Key)]);
     let (port, _fake) = Fake::default().start();
-    assert_eq!(with(port, "abc"), said("off"), "this BMC has none");
+    assert_eq!(with(port, "abc"), success("off"), "this BMC has none");
 }
 
 #[test]
@@ -430,5 +430,5 @@ fn sensor_reads_have_a_deadline_but_power_commands_do_not() {
     access.timeouts.reading = std::time::Duration::ZERO;
     let late = "unknown: not read: sensor record 0x0000 and those after it (the BMC is too slow)\n";
     assert_eq!(crate::perform(&["health"], &access), Ok((late.to_owned(), 3)));
-    assert_eq!(crate::perform(&["power"], &access), said("off"));
+    assert_eq!(crate::perform(&["power"], &access), success("off"));
 }

@@ -197,9 +197,9 @@ impl Part {
     /// Returns the reading and the words, or else the state; none if the mark says it all.
     fn summary(&self) -> Option<String> {
         let reading = self.value().map(|value| one_line(&format!("{value} {}", self.unit)));
-        let said: Vec<_> = reading.into_iter().chain(self.detail()).collect();
+        let details: Vec<_> = reading.into_iter().chain(self.detail()).collect();
         let summary = match self.state {
-            _ if !said.is_empty() => &said.join(", "),
+            _ if !details.is_empty() => &details.join(", "),
             State::Rated(Severity::Good) => "ok",
             State::Rated(_) => return None,
             State::Unrated | State::Unreadable => "no reading",

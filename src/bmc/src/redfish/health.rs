@@ -74,8 +74,8 @@ fn add_components<'a>(tree: &'a Tree, system: System<'a>, chassis: &[Document<'a
 
 /// Reads the health of the BMC itself. A BMC that is starting does not count as failed.
 fn read_manager(manager: Document<'_>) -> Option<Part> {
-    let said = part::read(Kind::Chassis, &manager, "");
-    let part = Part { name: format!("Controller {}", manager.id()), place: None, ..said };
+    let reported = part::read(Kind::Chassis, &manager, "");
+    let part = Part { name: format!("Controller {}", manager.id()), place: None, ..reported };
     let severity = part.severity()?;
     if manager.text("/Status/State") != Some("Starting") {
         return Some(part);

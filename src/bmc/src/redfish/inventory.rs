@@ -212,10 +212,10 @@ fn model(json: &Value) -> Option<Fact> {
 /// Returns the size of the memory in GiB.
 fn memory<'a>(tree: &'a Tree, system: Document<'a>) -> Option<f64> {
     const GB_IN_GIB: f64 = 1.073_741_824;
-    let said = system.number("/MemorySummary/TotalSystemMemoryGiB").filter(|size| *size > 0.0);
+    let reported = system.number("/MemorySummary/TotalSystemMemoryGiB").filter(|size| *size > 0.0);
     let is_whole = |size: f64| (size - size.round()).abs() < 0.005;
-    match said {
-        Some(size) if size % 8.0 == 0.0 => said,
+    match reported {
+        Some(size) if size % 8.0 == 0.0 => reported,
         // Some take the GiB for GB, and convert them once more.
         Some(size) if !is_whole(size) && is_whole(size * GB_IN_GIB) => Some((size * GB_IN_GIB).round()),
         _ => {
@@ -225,10 +225,10 @@ fn memory<'a>(tree: &'a Tree, system: Document<'a>) -> Option<f64> {
             // The same mistake with each module: 15625 stands for 16384.
             let sizes = sizes.map(|size| if size % 15_625.0 == 0.0 { size / 15_625.0 * 16_384.0 } else { size });
             let sum = Some(sizes.sum::<f64>() / 1_024.0).filter(|sum| *sum > 0.0 && gaps.is_empty());
-            if said.is_none() {
+            if reported.is_none() {
                 tree.report(gaps);
             }
-            sum.or(said)
+            sum.or(reported)
         }
     }
 }

@@ -23,11 +23,11 @@ pub(super) fn rollup(json: &Value) -> Option<Severity> {
 
 /// Returns the fault conditions that a resource reports.
 pub(super) fn conditions(json: &Value) -> Vec<(Severity, String)> {
-    let said = json.list("/Status/Conditions").iter().filter_map(|condition| {
+    let reported = json.list("/Status/Conditions").iter().filter_map(|condition| {
         let text = condition.text("/Message").or(condition.text("/MessageId"))?;
         Some((severity(condition.text("/Severity"))?, text.to_owned()))
     });
-    said.filter(|(severity, _)| *severity > Severity::Good).collect()
+    reported.filter(|(severity, _)| *severity > Severity::Good).collect()
 }
 
 /// Returns the name of something; none if it has none, or a placeholder.
@@ -44,9 +44,9 @@ pub(super) fn read(kind: Kind, json: &Value, unnamed: &str) -> Part {
         health = health.max(Some(severity));
         words.push(text);
     }
-    let said = json.text("/Status/State");
+    let reported = json.text("/Status/State");
     // Some BMCs predict a failure for an empty slot.
-    if json.at("/FailurePredicted") == Some(&Value::Bool(true)) && said != Some("Disabled") {
+    if json.at("/FailurePredicted") == Some(&Value::Bool(true)) && reported != Some("Disabled") {
         health = health.max(Some(Severity::Warning));
         words.push("failure predicted".to_owned());
     }
@@ -59,7 +59,7 @@ pub(super) fn read(kind: Kind, json: &Value, unnamed: &str) -> Part {
     let state = match health {
         // Its place is not meant to be empty.
         Some(health) if is_bad && vendor.contains(&Some("ExpectedButMissing")) => State::Rated(health),
-        _ => state(kind, said, health),
+        _ => state(kind, reported, health),
     };
     if !matches!(state, State::Rated(_)) {
         words.clear();
@@ -84,7 +84,7 @@ pub(super) fn with_bad_input(mut supply: Part, json: &Value, words: &str, severi
     supply.state = match supply.state {
         State::Absent | State::NotInUse | State::Unreadable => return supply,
         State::Off if json.text("/Status/State") == Some("StandbyOffline") => return supply,
-        State::Rated(said) => State::Rated(said.max(Severity::Warning)),
+        State::Rated(reported) => State::Rated(reported.max(Severity::Warning)),
         State::Off | State::Unrated => State::Rated(severity),
     };
     if supply.words.is_empty() {

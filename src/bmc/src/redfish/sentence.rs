@@ -25,20 +25,20 @@ const SUBJECTS: [&str; 0x2c] = [
 /// `is_worded` means that the log's messages name the component and describe the change. Other logs name only a state,
 /// even when it ends.
 pub(super) fn read(entry: &Value, is_worded: bool) -> (String, Severity) {
-    let said = part::severity(entry.text("/Severity").or(entry.text("/MessageSeverity"))).unwrap_or(Severity::Good);
+    let reported = part::severity(entry.text("/Severity").or(entry.text("/MessageSeverity"))).unwrap_or(Severity::Good);
     let is_over = entry.text("/EntryCode") == Some("Deassert");
     let Some(message) = entry.text("/Message").filter(|message| !is_number(message) && !is_registry(message)) else {
         return match meaning(entry) {
             Some((words, _)) if is_over => (from_fields(entry, Some(&format!("{words}, over"))), Severity::Good),
-            Some((words, severity)) => (from_fields(entry, Some(&words)), said.max(severity)),
-            None => (from_fields(entry, None), said),
+            Some((words, severity)) => (from_fields(entry, Some(&words)), reported.max(severity)),
+            None => (from_fields(entry, None), reported),
         };
     };
     if let Some((text, is_recovery)) = from_record(message) {
-        return (text, if is_recovery { Severity::Good } else { said });
+        return (text, if is_recovery { Severity::Good } else { reported });
     }
     if is_worded {
-        return (message.to_owned(), said);
+        return (message.to_owned(), reported);
     }
     // A message without any number does not say which fan or supply is meant.
     let is_vague = !message.contains(|letter: char| letter.is_ascii_digit());
@@ -49,9 +49,13 @@ pub(super) fn read(entry: &Value, is_worded: bool) -> (String, Severity) {
     if is_over && !plain(message).contains("deassert") {
         // With a bad severity, only the text distinguishes the end of a good state from the end of a fault.
         let is_loss = ["removed", "absent"].iter().any(|word| plain(message).contains(word));
-        return if is_loss { (format!("{text}, deasserted"), said) } else { (format!("{text}, over"), Severity::Good) };
+        return if is_loss {
+            (format!("{text}, deasserted"), reported)
+        } else {
+            (format!("{text}, over"), Severity::Good)
+        };
     }
-    (text, said)
+    (text, reported)
 }
 
 /// Returns whether a message is only a number, such as `0x07FFFF`.
@@ -150,7 +154,7 @@ mod tests {
     fn an_event_without_a_message_is_described_from_its_fields() {
         let record = "Event_Data_2 : 255, Sensor_Number : 9, Event_Dir : Deassertion event, Event_Type : Slow, \
             Sensor_Type : Fan, ";
-        for (entry, said) in [
+        for (entry, reported) in [
             (json!({ "Message": "Dead", "SensorType": "Fan" }), "Dead"),
             (
                 json!({ "Message": "0x01FFFF", "SensorType": "Fan", "SensorNumber": 3, "EntryCode": "Assert" }),
@@ -159,7 +163,7 @@ mod tests {
             (json!({ "MessageId": "Acme.1.0.FanLost", "MessageArgs": ["Fan 2"] }), "Acme.1.0.FanLost, Fan 2"),
             (json!({ "Message": record }), "Fan sensor 9: Slow, deasserted"),
         ] {
-            assert_eq!(read(&entry, false).0, said);
+            assert_eq!(read(&entry, false).0, reported);
         }
     }
 

@@ -56,7 +56,7 @@ fn ask(fake: &Fake, line: &str) -> Result<Answer, CommandError> {
     ask_as(&access(fake), line)
 }
 
-fn said(text: &str) -> Result<Answer, CommandError> {
+fn success(text: &str) -> Result<Answer, CommandError> {
     Ok((format!("{text}\n"), 0))
 }
 
@@ -92,7 +92,7 @@ fn redfish_has_the_same_commands_and_output_as_ipmi() {
         ("events clear", "cleared"),
         ("restart", "restarting"),
     ] {
-        assert_eq!(ask(&fake, line), said(answer), "{line}");
+        assert_eq!(ask(&fake, line), success(answer), "{line}");
     }
     assert_eq!(
         ask(&fake, "power reset"),
@@ -103,8 +103,8 @@ fn redfish_has_the_same_commands_and_output_as_ipmi() {
         ["On", "ForceRestart", "ForceRestart", "Nmi", "ForceOff", "On", "GracefulShutdown", "ForceRestart"]
     );
     for device in ["network", "hd", "cd", "setup", "floppy", "default"] {
-        assert_eq!(ask(&fake, &format!("bootdev {device}")), said(device));
-        assert_eq!(ask(&fake, "bootdev"), said(device));
+        assert_eq!(ask(&fake, &format!("bootdev {device}")), success(device));
+        assert_eq!(ask(&fake, "bootdev"), success(device));
     }
 }
 
@@ -113,22 +113,22 @@ fn a_boot_mode_that_the_bmc_does_not_report_is_not_confirmed() {
     let fake = Fake::good();
     fake.state().edit(SYSTEM, "/Boot", json!({ "BootSourceOverrideEnabled": "Disabled" }));
     let doubt = "hd\nthe BMC shows no boot mode, so that may not be set";
-    assert_eq!(ask(&fake, "bootdev hd bios"), said(doubt));
+    assert_eq!(ask(&fake, "bootdev hd bios"), success(doubt));
     fake.state().edit(SYSTEM, "/Boot/BootSourceOverrideMode", "UEFI".into());
-    assert_eq!(ask(&fake, "bootdev hd bios"), said("hd"));
+    assert_eq!(ask(&fake, "bootdev hd bios"), success("hd"));
 }
 
 #[test]
 fn sensors_events_and_parts_have_a_line_each() {
     let fake = Fake::good();
     let sensors = "Temp: 41 degrees C\nTemp (2): 95.5 degrees C (critical)\nFan: 40 %\nVBAT: no reading";
-    assert_eq!(ask(&fake, "sensors"), said(sensors));
+    assert_eq!(ask(&fake, "sensors"), success(sensors));
     assert_eq!(ask(&fake, "health"), Ok(("critical: Temp (2): 95.5 degrees C (critical)\n".to_owned(), 2)));
     let events = "2026-01-01T00:00:00Z Started\n2026-01-02T03:04:05Z Fan[31m stopped (critical)";
-    assert_eq!(ask(&fake, "events"), said(events));
+    assert_eq!(ask(&fake, "events"), success(events));
     let parts = "manufacturer: Acme\nmodel: X1\nserial: S123\nuuid: 00112233-4455-6677-8899-aabbccddeeff\nbmc: 2.34\n\
                  bios: 1.2\nprocessors: 2 x Z80\nmemory: 64 GiB\nmac: 02:00:00:00:00:0a";
-    assert_eq!(ask(&fake, "inventory"), said(parts));
+    assert_eq!(ask(&fake, "inventory"), success(parts));
 }
 
 #[test]
@@ -140,8 +140,8 @@ fn newer_services_have_a_document_for_each_sensor() {
         ("/sensors".to_owned(), json!({ "Members": [{ "@odata.id": "/sensors/1" }] })),
         ("/sensors/1".to_owned(), sensor),
     ]);
-    assert_eq!(ask(&fake, "sensors"), said("Inlet: 21.5 degrees C"));
-    assert_eq!(ask(&fake, "health"), said("ok"));
+    assert_eq!(ask(&fake, "sensors"), success("Inlet: 21.5 degrees C"));
+    assert_eq!(ask(&fake, "health"), success("ok"));
 }
 
 /// Quirk 1.
@@ -153,7 +153,7 @@ fn one_of_several_systems_must_be_chosen() {
     let what = trouble(ask(&fake, "power"));
     assert!(what.contains("hardwaremanagement.deviceid=ID") && what.contains("GPU, 437XR1138R2"), "{what}");
     let chosen = |system: &str| Access { system: Some(system.to_owned()), ..access(&fake) };
-    assert_eq!(ask_as(&chosen("437XR1138R2"), "power"), said("off"));
+    assert_eq!(ask_as(&chosen("437XR1138R2"), "power"), success("off"));
     assert!(trouble(ask_as(&chosen("1"), "power")).ends_with("available systems: GPU, 437XR1138R2"));
 }
 
@@ -165,7 +165,7 @@ fn a_change_carries_the_etag_that_the_service_accepts() {
             let fake = Fake::start(move |request, _| {
                 if request.method == "PATCH" && request.header("if-match") != taken { status(refusal) } else { None }
             });
-            assert_eq!(ask(&fake, "identify on"), said("on"), "{taken:?}");
+            assert_eq!(ask(&fake, "identify on"), success("on"), "{taken:?}");
             assert_eq!(fake.state().documents[SYSTEM]["IndicatorLED"], "Lit");
         }
     }
@@ -190,7 +190,7 @@ fn a_session_is_opened_only_if_nothing_else_helps_and_is_closed() {
         Some(_) => None,
     };
     let fake = Fake::start(move |request, _| login(request));
-    assert_eq!(ask(&fake, "power on"), said("on"));
+    assert_eq!(ask(&fake, "power on"), success("on"));
     let got = fake.state().got.clone();
     assert_eq!(got.iter().filter(|got| got.starts_with(&format!("POST {sessions}"))).count(), 1, "{got:?}");
     assert_eq!(got.last().map(String::as_str), Some("DELETE /redfish/v1/SessionService/Sessions/1 null"));
@@ -230,14 +230,14 @@ fn missing_kinds_of_reset_are_replaced_but_never_by_force() {
     for has_info in [true, false] {
         let fake = Fake::good();
         allow(&fake, json!(["ForceOn", "ForceOff"]), has_info);
-        assert_eq!(ask(&fake, "power on"), said("on"));
-        assert_eq!(ask(&fake, "power boot"), said("on->reset"));
-        assert_eq!(ask(&fake, "power"), said("on"));
+        assert_eq!(ask(&fake, "power on"), success("on"));
+        assert_eq!(ask(&fake, "power boot"), success("on->reset"));
+        assert_eq!(ask(&fake, "power"), success("on"));
         let what = trouble(ask(&fake, "power shutdown"));
         assert!(what.ends_with("GracefulShutdown or PushPowerButton; supported types: ForceOn, ForceOff"), "{what}");
         assert_eq!(resets(&fake), ["ForceOn", "ForceOff", "ForceOn"]);
         allow(&fake, json!(["PushPowerButton", "ForceOff"]), has_info);
-        assert_eq!(ask(&fake, "power shutdown"), said("off"));
+        assert_eq!(ask(&fake, "power shutdown"), success("off"));
     }
 }
 
@@ -252,7 +252,7 @@ fn a_boot_device_is_set_with_the_mode_or_without() {
         if shown {
             fake.state().edit(SYSTEM, "/Boot/BootSourceOverrideMode", "Legacy".into());
         }
-        assert_eq!(ask(&fake, "bootdev network"), said("network"), "{shown} {wants_mode}");
+        assert_eq!(ask(&fake, "bootdev network"), success("network"), "{shown} {wants_mode}");
         let boot = fake.state().documents[SYSTEM]["Boot"].clone();
         assert_eq!(
             (&boot["BootSourceOverrideEnabled"], &boot["BootSourceOverrideTarget"]),
@@ -273,8 +273,8 @@ fn a_boot_device_is_written_to_the_pending_settings() {
         let settings = if has_boot { json!({ "Boot": boot }) } else { json!({ "Other": 1 }) };
         fake.state().documents.insert("/settings".to_owned(), settings);
         fake.state().edit(SYSTEM, "/@Redfish.Settings", json!({ "SettingsObject": { "@odata.id": "/settings" } }));
-        assert_eq!(ask(&fake, "bootdev hd persistent"), said("hd"));
-        assert_eq!(ask(&fake, "bootdev"), said("hd"));
+        assert_eq!(ask(&fake, "bootdev hd persistent"), success("hd"));
+        assert_eq!(ask(&fake, "bootdev"), success("hd"));
         let place = if has_boot { "/settings" } else { SYSTEM };
         assert_eq!(fake.state().documents[place]["Boot"]["BootSourceOverrideEnabled"], "Continuous");
     }
@@ -285,7 +285,7 @@ fn a_boot_device_is_written_to_the_pending_settings() {
 fn a_power_command_is_done_when_the_node_has_reached_the_state() {
     let fake = Fake::good();
     fake.state().follows_after = 5;
-    assert_eq!(ask(&fake, "power on"), said("on"));
+    assert_eq!(ask(&fake, "power on"), success("on"));
     fake.state().follows_after = usize::MAX;
     assert_eq!(trouble(ask(&fake, "power shutdown")), "still on after a minute");
 }
@@ -294,15 +294,15 @@ fn a_power_command_is_done_when_the_node_has_reached_the_state() {
 fn a_system_that_is_powering_on_is_not_off() {
     let fake = Fake::good();
     fake.state().edit(SYSTEM, "/PowerState", "PoweringOn".into());
-    assert_eq!(ask(&fake, "power"), said("on"));
-    assert_eq!(ask(&fake, "power off"), said("off"));
+    assert_eq!(ask(&fake, "power"), success("on"));
+    assert_eq!(ask(&fake, "power off"), success("off"));
     assert_eq!(resets(&fake), ["ForceOff"]);
 }
 
 #[test]
 fn a_ping_needs_the_expected_certificate_and_sends_no_request() {
     let fake = Fake::good();
-    assert_eq!(ask(&fake, "ping"), said("the BMC answers"));
+    assert_eq!(ask(&fake, "ping"), success("the BMC answers"));
     assert!(ask_as(&Access { pin: Some("00".to_owned()), ..access(&fake) }, "ping").is_err());
     assert!(fake.state().read.is_empty());
 }
@@ -319,7 +319,7 @@ fn a_refused_command_succeeds_if_the_state_is_reached_or_later() {
             }
             None
         });
-        assert_eq!(ask(&fake, "power on"), said("on"));
+        assert_eq!(ask(&fake, "power on"), success("on"));
         assert_eq!(resets(&fake).len(), 1);
 
         let mut refusals = 3;
@@ -327,7 +327,7 @@ fn a_refused_command_succeeds_if_the_state_is_reached_or_later() {
             refusals -= usize::from(request.is("POST", RESET) && refusals > 0);
             if request.is("POST", RESET) && refusals > 0 { status(refusal) } else { None }
         });
-        assert_eq!(ask(&fake, "power on"), said("on"));
+        assert_eq!(ask(&fake, "power on"), success("on"));
         assert_eq!(resets(&fake).len(), 3);
     }
     let reason = json!({ "error": { "message": format!("not for {PASSWORD}\n") } }).to_string();
@@ -349,7 +349,7 @@ fn a_starting_bmc_is_retried_but_gets_no_command_twice() {
         Reply(200, Vec::new(), "[]".to_owned()),
     ];
     let fake = Fake::start(move |_, _| answers.pop());
-    assert_eq!(ask(&fake, "power"), said("off"));
+    assert_eq!(ask(&fake, "power"), success("off"));
 
     let fake = Fake::start(|_, _| status(503));
     let error = ask(&fake, "power").expect_err("it never starts");
@@ -372,7 +372,7 @@ fn unsent_data_is_discarded_with_its_connection() {
 
 #[test]
 fn a_restarting_bmc_need_not_respond() {
-    for (method, answer) in [("POST", said("restarting")), ("GET", Err(CommandError::silent()))] {
+    for (method, answer) in [("POST", success("restarting")), ("GET", Err(CommandError::silent()))] {
         let fake = Fake::start(move |request, _| {
             let is_it = request.method == method && request.path.starts_with("/redfish/v1/Managers");
             if is_it { status(0) } else { None }
@@ -387,7 +387,7 @@ fn a_restarting_bmc_need_not_respond() {
 fn the_power_state_comes_from_the_system_and_does_not_imply_health() {
     let fake = Fake::good();
     assert_eq!(fake.state().documents["/redfish/v1/Chassis/1U"]["PowerState"], "On");
-    assert_eq!(ask(&fake, "power"), said("off"));
+    assert_eq!(ask(&fake, "power"), success("off"));
     fake.state().documents.insert("/redfish/v1/Chassis/1U".to_owned(), json!({ "PowerState": "On" }));
     fake.state().edit(SYSTEM, "/Status", json!({ "Health": "OK", "HealthRollup": "Warning" }));
     assert_eq!(ask(&fake, "health"), Ok(("warning: System (warning); the node is powered off\n".to_owned(), 1)));
@@ -399,7 +399,7 @@ fn the_power_state_comes_from_the_system_and_does_not_imply_health() {
 #[test]
 fn a_bmc_with_another_certificate_gets_no_request() {
     let fake = Fake::start(|_, _| panic!("a request arrived"));
-    assert_eq!(ask(&fake, "certificate"), said(&format!("pubkeys.tls_hardwaremanager: {}", fake.pin)));
+    assert_eq!(ask(&fake, "certificate"), success(&format!("pubkeys.tls_hardwaremanager: {}", fake.pin)));
     for (pin, why) in [(None, "not known yet"), (Some("00".repeat(32)), "not the expected one")] {
         let what = trouble(ask_as(&Access { pin, ..access(&fake) }, "power"));
         let accepts = format!("collective attrib NODE pubkeys.tls_hardwaremanager={}", fake.pin);
@@ -411,7 +411,7 @@ fn a_bmc_with_another_certificate_gets_no_request() {
 #[test]
 fn obsolete_encryption_is_named_in_the_error() {
     let fake = Fake::start_with(&[&rustls::version::TLS12], Box::new(|_, _| None));
-    assert_eq!(ask(&fake, "power"), said("off"));
+    assert_eq!(ask(&fake, "power"), success("off"));
 
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let access = Access { port: listener.local_addr().expect("it is bound").port(), ..access(&fake) };
@@ -437,7 +437,7 @@ fn the_password_goes_to_no_other_machine() {
     let fake = Fake::start(moved("/redfish/v1/Systems/".to_owned()));
     let list = fake.state().documents["/redfish/v1/Systems"].clone();
     fake.state().documents.insert("/redfish/v1/Systems/".to_owned(), list);
-    assert_eq!(ask(&fake, "power"), said("off"));
+    assert_eq!(ask(&fake, "power"), success("off"));
     for to in ["https://127.0.0.2/redfish/v1/Systems", "//127.0.0.2/", "http://127.0.0.1/", "/a\tb", ""] {
         let fake = Fake::start(moved(to.to_owned()));
         assert_eq!(

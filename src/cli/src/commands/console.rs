@@ -137,7 +137,7 @@ struct Place {
     /// When the last answer came.
     seen: Option<Instant>,
     /// When the last text came.
-    spoke: Option<Instant>,
+    last_output_at: Option<Instant>,
     writer: Option<String>,
     /// Whether this client has write access; none before the first response.
     may_type: Option<bool>,
@@ -377,7 +377,7 @@ impl Visit<'_> {
             _ => {}
         }
         if !text.text.is_empty() {
-            place.spoke = Some(Instant::now());
+            place.last_output_at = Some(Instant::now());
             output.write_all(text.text.as_bytes())?;
             output.flush()?;
         }
@@ -416,9 +416,9 @@ impl Visit<'_> {
         self.is_silent.set(true);
         let began = Instant::now();
         loop {
-            let spoke = self.place.borrow().spoke.unwrap_or(began).max(began);
+            let last_output_at = self.place.borrow().last_output_at.unwrap_or(began).max(began);
             let is_open = self.place.borrow().seen.is_some();
-            if is_open && spoke.elapsed() >= QUIET {
+            if is_open && last_output_at.elapsed() >= QUIET {
                 self.release().await;
                 return Ok(0);
             }
@@ -514,8 +514,9 @@ fn next(ran: Ran) -> Next {
         (Some(error), _) => after(error),
         (None, Some(0)) => Next::Leave,
         (None, status) => {
-            let said = result.lines(true).last().map(str::to_owned);
-            let message = said.unwrap_or_else(|| format!("the console ended with exit status {}", status.unwrap_or(1)));
+            let last_error = result.lines(true).last().map(str::to_owned);
+            let message =
+                last_error.unwrap_or_else(|| format!("the console ended with exit status {}", status.unwrap_or(1)));
             let hint = format!("for details: collective log {}", result.node);
             Next::Fail(Refusal::new(ErrorCode::Failure, format!("{}: {message}", result.node), hint))
         }

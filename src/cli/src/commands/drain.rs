@@ -83,10 +83,10 @@ fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure>
     let mut drained = Done::try_from(cx.request(&Request::Drain { member: target, drain: true, now }, EPOCH_TIMEOUT)?)?;
     // The user may want to stop draining, so these must not wait for its end.
     std::mem::take(&mut drained.notes).iter().try_for_each(|note| cx.note(note))?;
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     loop {
         let running = if now { Vec::new() } else { running_on(cx, name)? };
-        if running != told && !running.is_empty() {
+        if running != reported && !running.is_empty() {
             cx.note(&format!("waiting for {}", running.join(", ")))?;
         }
         let nodes = managed_by(cx, name)?;
@@ -100,7 +100,7 @@ fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure>
                 format!("increase --timeout, or cancel the running actions: collective member drain {name} --now");
             return Err(refuse(ErrorCode::TimedOut, message, hint));
         }
-        told = running;
+        reported = running;
         std::thread::sleep(DRAIN_INTERVAL);
     }
 }

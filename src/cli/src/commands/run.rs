@@ -470,8 +470,8 @@ impl Run {
             }
         }
         let common: Vec<_> = said.into_lines().filter(|(nodes, _)| changes || nodes.len() > 1).collect();
-        let told: BTreeSet<_> = common.iter().flat_map(|(nodes, _)| nodes).copied().collect();
-        let others: Vec<_> = ran.results.iter().filter(|result| !told.contains(&result.node)).collect();
+        let reported: BTreeSet<_> = common.iter().flat_map(|(nodes, _)| nodes).copied().collect();
+        let others: Vec<_> = ran.results.iter().filter(|result| !reported.contains(&result.node)).collect();
         if fold {
             cx.io.stderr.write_all(render::folded(&others, true).as_bytes())?;
         } else {

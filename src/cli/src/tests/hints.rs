@@ -196,9 +196,9 @@ fn exceeding_the_node_limit_needs_confirmation() {
 
 #[test]
 fn a_join_warns_that_two_voters_tolerate_no_failure() {
-    for is_told in [true, false] {
+    for has_warning in [true, false] {
         let message = "with two votes, writes stop".to_owned();
-        let even_votes = is_told.then(|| Box::new(Health { message, ..sample_status().health.remove(0) }));
+        let even_votes = has_warning.then(|| Box::new(Health { message, ..sample_status().health.remove(0) }));
         let daemon = Daemon::start(move |request| match request {
             Request::Quorum { .. } => {
                 Response::Quorum(QuorumReport { even_votes: even_votes.clone(), ..QuorumReport::default() })
@@ -207,7 +207,7 @@ fn a_join_warns_that_two_voters_tolerate_no_failure() {
         });
         let answer = daemon.run("collective join -i x");
         assert_eq!(answer.out, "Success\n");
-        assert_eq!(answer.err.contains("with two votes, writes stop"), is_told, "{answer:?}");
+        assert_eq!(answer.err.contains("with two votes, writes stop"), has_warning, "{answer:?}");
     }
 }
 

@@ -141,8 +141,8 @@ fn wait_for_managers_ends_when_each_node_has_the_one_it_should() {
 fn wait_reports_a_stopped_daemon_once() {
     let answer = Call::new("collective wait --quorum --timeout 350ms -s /nowhere/x").run();
     assert_eq!(answer.code, 124);
-    let told = answer.err.matches("waiting for collectived: socket /nowhere/x not found").count();
-    assert!(told == 1 && answer.err.contains("\nhint: check the path"), "{answer:?}");
+    let notices = answer.err.matches("waiting for collectived: socket /nowhere/x not found").count();
+    assert!(notices == 1 && answer.err.contains("\nhint: check the path"), "{answer:?}");
     let quiet = Call::new("collective wait -q --quorum --timeout 150ms -s /nowhere/x").run();
     assert!(!quiet.err.contains("waiting for"), "{quiet:?}");
 }

@@ -57,7 +57,7 @@ fn start_all(queue: &mut HookQueue, now: Instant) -> Vec<Start> {
 }
 
 fn nodes_of(start: &Start) -> Vec<String> {
-    start.events.iter().filter_map(|told| told.event.node.as_ref()).map(ToString::to_string).collect()
+    start.events.iter().filter_map(|reported| reported.event.node.as_ref()).map(ToString::to_string).collect()
 }
 
 #[test]
@@ -225,7 +225,7 @@ fn a_batch_has_events_of_one_kind() {
     queue.place(&events, &[batch("b")], at(0));
     let mut kinds = Vec::new();
     while let Some(start) = queue.next(at(1_000)) {
-        kinds.push(start.events.iter().map(|told| told.event.kind).collect::<Vec<_>>());
+        kinds.push(start.events.iter().map(|reported| reported.event.kind).collect::<Vec<_>>());
         queue.ended(start.id, End::Done, at(1_000));
     }
     assert_eq!(kinds, [vec![EventKind::MemberDown; 2], vec![EventKind::QuorumLost]]);
@@ -251,8 +251,8 @@ fn a_batch_that_lost_a_node_ends_and_starts_again_with_the_others() {
 fn a_hook_that_fails_for_every_node_is_logged_once_and_summarized() {
     let mut queue = queue_for_nodes(8, &[single("a")], at(0));
     let started = start_all(&mut queue, at(0));
-    let told = started.iter().filter(|start| queue.ended(start.id, End::Failed, at(100))).count();
-    assert_eq!(told, 1);
+    let reported = started.iter().filter(|start| queue.ended(start.id, End::Failed, at(100))).count();
+    assert_eq!(reported, 1);
     let summary = queue.summary(at(100) + QUIET).expect("there is something to tell");
     assert_eq!(summary.failed_again, BTreeMap::from([("a".to_owned(), 7)]));
 }

@@ -178,8 +178,8 @@ pub(crate) fn share(cx: &mut Context, leases: &Leases, data: &mut Data, request:
         Err(failed) => cx.reply(request, failed.0),
         // Saves complete in order, so the change is durable by then.
         Ok(()) if is_local => {
-            let told = Sharing { puts: Vec::new(), response, until };
-            cx.save(Vec::new(), vec![AfterSave::Invited(request, Box::new(told))]);
+            let pending = Sharing { puts: Vec::new(), response, until };
+            cx.save(Vec::new(), vec![AfterSave::Invited(request, Box::new(pending))]);
         }
         Ok(()) => {}
     }

@@ -132,36 +132,36 @@ impl Shared {
     }
 
     /// Reads the directory once for all events that have arrived.
-    async fn read_directory(&self, told: &mut Vec<String>) {
+    async fn read_directory(&self, reported: &mut Vec<String>) {
         let events = self.state().queue.take_arrived();
         let hooks = self.hooks.clone();
         let (found, skipped) = spawn_blocking(move || hooks.scan()).await.unwrap_or_default();
-        skipped.iter().filter(|reason| !told.contains(reason)).for_each(|reason| tracing::warn!("{reason}"));
-        *told = skipped;
+        skipped.iter().filter(|reason| !reported.contains(reason)).for_each(|reason| tracing::warn!("{reason}"));
+        *reported = skipped;
         self.state().queue.place(&events, &found, clock::now());
     }
 
     /// Runs one hook to its end.
     async fn run(&self, start: Start, mut control: watch::Receiver<Control>) {
-        let mut said = String::new();
+        let mut output = String::new();
         let invocation = self.hooks.job(&start);
         let outcome =
-            supervise(invocation, &mut control, self.guard.as_deref(), None, |_, line| line.clone_into(&mut said))
+            supervise(invocation, &mut control, self.guard.as_deref(), None, |_, line| line.clone_into(&mut output))
                 .await;
         let (name, now) = (&start.hook.name, clock::now());
-        let event = start.events.first().map_or("", |told| told.event.kind.word());
+        let event = start.events.first().map_or("", |queued| queued.event.kind.word());
         let end = end_of(&outcome);
         let mut state = self.state();
         state.controls.remove(&start.id);
-        let is_told = state.queue.ended(start.id, end, now);
+        let should_report = state.queue.ended(start.id, end, now);
         drop(state);
-        if is_told {
+        if should_report {
             tracing::warn!(
                 hook = name,
                 event,
                 status = %outcome.status,
                 stopped = ?outcome.stopped,
-                said,
+                said = output,
                 "hook failed"
             );
         } else {
@@ -170,7 +170,7 @@ impl Shared {
                 event,
                 status = %outcome.status,
                 stopped = ?outcome.stopped,
-                said,
+                said = output,
                 "hook finished"
             );
         }

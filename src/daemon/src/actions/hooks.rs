@@ -140,18 +140,18 @@ impl Hooks {
     /// A hook that takes batches finds the nodes and their tokens only in its input.
     pub fn job(&self, start: &Start) -> Invocation {
         let first = start.events.first();
-        let node = if !start.hook.takes_batches { first.and_then(|told| told.event.node.clone()) } else { None };
-        let mut env = first.map_or_else(Default::default, |told| {
-            let token = told.event.token.clone().unwrap_or_default();
-            let authority = Authority { member: told.member.clone(), token, deadline: start.deadline };
+        let node = if !start.hook.takes_batches { first.and_then(|queued| queued.event.node.clone()) } else { None };
+        let mut env = first.map_or_else(Default::default, |queued| {
+            let token = queued.event.token.clone().unwrap_or_default();
+            let authority = Authority { member: queued.member.clone(), token, deadline: start.deadline };
             environment(&authority, node.as_ref())
         });
         env.extend(self.socket_variable());
         if start.hook.takes_batches {
             env.remove("COLLECTIVE_TOKEN");
         }
-        env.insert("COLLECTIVE_EVENT".to_owned(), first.map_or("", |told| told.event.kind.word()).to_owned());
-        if let Some(change) = first.and_then(|told| told.event.change.as_ref())
+        env.insert("COLLECTIVE_EVENT".to_owned(), first.map_or("", |queued| queued.event.kind.word()).to_owned());
+        if let Some(change) = first.and_then(|queued| queued.event.change.as_ref())
             && !start.hook.takes_batches
         {
             env.insert("COLLECTIVE_MONITOR".to_owned(), change.monitor.clone());
@@ -162,7 +162,7 @@ impl Hooks {
             Some(text) => command_of(&start.hook.name, text).unwrap_or_default(),
             None => vec![self.dir.join(&start.hook.name).to_string_lossy().into_owned()],
         };
-        let lines = start.events.iter().filter_map(|told| serde_json::to_string(&told.event).ok());
+        let lines = start.events.iter().filter_map(|queued| serde_json::to_string(&queued.event).ok());
         Invocation {
             node,
             device: None,

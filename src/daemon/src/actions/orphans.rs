@@ -35,23 +35,23 @@ static LAST_SEARCH: tokio::sync::Mutex<Option<Instant>> = tokio::sync::Mutex::co
 /// process that both clears its environment and leaves its group is not found. Only the service manager's control group
 /// contains such processes.
 pub(super) async fn sweep(id: &str) -> usize {
-    let (tell, mut told) = oneshot::channel();
-    WAITING.lock().unwrap_or_else(PoisonError::into_inner).push((id.to_owned(), tell));
+    let (sender, mut receiver) = oneshot::channel();
+    WAITING.lock().unwrap_or_else(PoisonError::into_inner).push((id.to_owned(), sender));
     let mut last = LAST_SEARCH.lock().await;
-    if let Ok(count) = told.try_recv() {
+    if let Ok(count) = receiver.try_recv() {
         return count;
     }
     if let Some(last) = *last {
         tokio::time::sleep((last + PAUSE).saturating_duration_since(Instant::now())).await;
     }
     let waiting = std::mem::take(&mut *WAITING.lock().unwrap_or_else(PoisonError::into_inner));
-    let (ids, tell): (Vec<_>, Vec<_>) = waiting.into_iter().unzip();
+    let (ids, senders): (Vec<_>, Vec<_>) = waiting.into_iter().unzip();
     let counts = spawn_blocking(move || kill_marked(&ids)).await.unwrap_or_default();
     *last = Some(Instant::now());
-    for (tell, count) in tell.into_iter().zip(counts) {
-        let _ = tell.send(count);
+    for (sender, count) in senders.into_iter().zip(counts) {
+        let _ = sender.send(count);
     }
-    told.await.unwrap_or(0)
+    receiver.await.unwrap_or(0)
 }
 
 /// Kills every process that carries the mark of one of these invocations. Returns how many each invocation had.

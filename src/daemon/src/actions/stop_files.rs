@@ -84,11 +84,11 @@ impl StopCommand {
             }
             std::thread::sleep(LOOK);
         };
-        let mut said = Vec::new();
+        let mut printed = Vec::new();
         output.rewind()?;
-        output.take(OUTPUT_BYTES_MAX).read_to_end(&mut said)?;
-        let said = String::from_utf8_lossy(&said);
-        Err(io::Error::other(said.lines().last().map_or_else(|| status.to_string(), str::to_owned)))
+        output.take(OUTPUT_BYTES_MAX).read_to_end(&mut printed)?;
+        let printed = String::from_utf8_lossy(&printed);
+        Err(io::Error::other(printed.lines().last().map_or_else(|| status.to_string(), str::to_owned)))
     }
 }
 

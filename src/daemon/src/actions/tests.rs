@@ -178,8 +178,8 @@ async fn cancelling_stops_what_runs_and_what_waits_on_that_node_only() {
 #[tokio::test]
 async fn the_guard_is_told_the_renewed_deadline_of_an_invocation_that_waited() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let told = dir.path().join("told");
-    let guard = hook(dir.path(), "guard", &format!("exec cat > {}", told.display()), 0o755);
+    let guard_input = dir.path().join("told");
+    let guard = hook(dir.path(), "guard", &format!("exec cat > {}", guard_input.display()), 0o755);
     let runner = Runner::guarded(1, 1, &guard);
     let (first, _lines) = started(&runner, shell("echo up; exec sleep 1000", &[], now() + LONG)).await;
     let deadline = now() + Duration::from_millis(800);
@@ -200,13 +200,13 @@ async fn the_guard_is_told_the_renewed_deadline_of_an_invocation_that_waited() {
 
     assert!(waiting.await.expect("no panic").expect("not busy").is_success());
     assert!(first.await.expect("no panic").is_ok());
-    let told = || std::fs::read_to_string(&told).unwrap_or_default();
-    while told().lines().filter(|line| line.starts_with("done")).count() < 2 {
+    let guard_input = || std::fs::read_to_string(&guard_input).unwrap_or_default();
+    while guard_input().lines().filter(|line| line.starts_with("done")).count() < 2 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let told = told();
-    assert!(told.contains(&renewed.as_nanos().to_string()), "{told}");
-    assert!(!told.contains(&deadline.as_nanos().to_string()), "{told}");
+    let guard_input = guard_input();
+    assert!(guard_input.contains(&renewed.as_nanos().to_string()), "{guard_input}");
+    assert!(!guard_input.contains(&deadline.as_nanos().to_string()), "{guard_input}");
 }
 
 #[tokio::test]

@@ -586,7 +586,7 @@ async fn event_stream(
     }
     let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let lines = accept.contains("ndjson") || accept.contains("jsonl");
-    let follower = Follower { api, caller, after, kinds, lines, spoke: Instant::now(), caught_up_to: None };
+    let follower = Follower { api, caller, after, kinds, lines, last_sent_at: Instant::now(), caught_up_to: None };
     let content = if lines { "application/x-ndjson" } else { "text/event-stream" };
     let headers = [(header::CONTENT_TYPE, content), (header::CACHE_CONTROL, "no-store"), (header::SERVER, SERVER)];
     (headers, Body::from_stream(stream::unfold(follower, Follower::next))).into_response()
@@ -608,7 +608,7 @@ struct Follower {
     after: Option<u64>,
     kinds: Vec<EventKind>,
     lines: bool,
-    spoke: Instant,
+    last_sent_at: Instant,
     /// The latest event of any kind at the last query for this client.
     caught_up_to: Option<u64>,
 }
@@ -642,11 +642,11 @@ impl Follower {
                     text.push_str(&format!("id: {}\ndata: {data}\n\n", event.seq));
                 }
             }
-            if text.is_empty() && self.spoke.elapsed() >= STREAM_KEEP_ALIVE {
+            if text.is_empty() && self.last_sent_at.elapsed() >= STREAM_KEEP_ALIVE {
                 text.push_str(if self.lines { "\n" } else { ":\n\n" });
             }
             if !text.is_empty() {
-                self.spoke = Instant::now();
+                self.last_sent_at = Instant::now();
                 return Some((Ok(Bytes::from(text)), self));
             }
             sleep(STREAM_INTERVAL).await;

@@ -129,8 +129,8 @@ fn unexpected_properties_of_an_image_are_reported() {
         let dir = workplace();
         change(&dir, &format!("mkdir -p etc/systemd/system; {script}"));
         let image = import(&dir, "@root").expect("the import succeeds");
-        let said = [image.notes.clone(), image.record.obstacles()].concat().join("\n");
-        assert!(said.contains(expected), "{script}: {said}");
+        let messages = [image.notes.clone(), image.record.obstacles()].concat().join("\n");
+        assert!(messages.contains(expected), "{script}: {messages}");
         assert_eq!(image.boot_script.contains("enforcing=0"), script.contains("selinux"), "{script}");
     }
 }

@@ -20,7 +20,7 @@ const SKIPPED_MAX: usize = 1_000;
 #[derive(Debug, Default)]
 pub(crate) struct Name {
     /// The attribute to which the user has mapped it.
-    pub(crate) told: Option<String>,
+    pub(crate) specified: Option<String>,
     /// The attribute with this name.
     pub(crate) own: Option<String>,
     /// Its conventional meaning in other programs.
@@ -45,9 +45,9 @@ impl InventoryBuilder {
             return Rc::clone(known);
         }
         let is_left_out = |(pattern, to): (&String, &String)| to.is_empty() && schema::matches(pattern, name);
-        let told = self.reading.told(name).or_else(|| self.reading.columns.iter().any(is_left_out).then_some(""));
+        let specified = self.reading.told(name).or_else(|| self.reading.columns.iter().any(is_left_out).then_some(""));
         let new = Rc::new(Name {
-            told: told.map(str::to_owned),
+            specified: specified.map(str::to_owned),
             own: fields::own(name),
             column: fields::column(name),
             is_secret: secrets::is_secret_name(name),
@@ -97,7 +97,7 @@ impl InventoryBuilder {
             let known = &self.names[name];
             if known.has_invalid_values.get() {
                 let meant =
-                    [known.told.as_deref(), known.own.as_deref(), known.column, known.custom.as_deref(), Some(to)];
+                    [known.specified.as_deref(), known.own.as_deref(), known.column, known.custom.as_deref(), Some(to)];
                 unreliable.extend(meant.into_iter().flatten().map(str::to_owned));
             }
             if !["", NODE, GROUPS].contains(&to.as_str()) {
@@ -176,9 +176,9 @@ impl InventoryBuilder {
         let unused: Vec<&String> = unused.map(|(_, word)| word).filter(|word| !is_listed(word)).collect();
         let lacking = self.reading.columns.keys().chain(unused.iter().copied()).filter(|name| !is_there(name));
         self.plan.absent = lacking.map(|name| (name.clone(), absent(name))).collect();
-        let told = self.reading.columns.keys().filter(|name| !is_there(name) && !naming.contains(name));
+        let specified = self.reading.columns.keys().filter(|name| !is_there(name) && !naming.contains(name));
         let unused = unused.iter().map(|word| format!("cannot group by {word:?}: no node has a value for it"));
-        for message in told.map(absent).chain(unused).collect::<Vec<_>>() {
+        for message in specified.map(absent).chain(unused).collect::<Vec<_>>() {
             self.plan.is_misnamed = true;
             self.report(Severity::Misfit, "", message);
         }

@@ -48,7 +48,7 @@ impl InventoryBuilder {
 
     fn whole_value(&mut self, owner: &Owner, name: &str, tree: &Tree<'_>, place: &dyn Display) {
         let known = self.name(name);
-        let to = known.told.as_deref().or(known.own.as_deref());
+        let to = known.specified.as_deref().or(known.own.as_deref());
         let takes = to.and_then(schema::definition).map(|found| found.values);
         let words: Option<Vec<_>> = tree.items().iter().map(Tree::text).collect();
         match (&*tree.open(), words) {

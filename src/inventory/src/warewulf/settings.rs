@@ -235,7 +235,7 @@ fn add_interfaces(networks: &Layers<'_>, attributes: &mut Attributes) {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::{read, told};
+    use crate::testing::{read, warnings_of};
 
     const NODES: &str = "\
 nodeprofiles:
@@ -324,14 +324,18 @@ nodes:
         let expected = "without effect: filesystems.*.wipe_filesystem, future.setting, ipmi.template, \
                         network devices.campus.onboot, network devices.campus.type, tags.zone, \
                         the host name warewulf, the overlay localtime";
-        assert!(told(LOGIN).iter().any(|note| note.ends_with(expected)), "{:?}", told(LOGIN));
+        assert!(warnings_of(LOGIN).iter().any(|note| note.ends_with(expected)), "{:?}", warnings_of(LOGIN));
     }
 
     #[test]
     fn a_node_inherits_what_one_profile_sets_and_the_rest_is_named() {
         assert!(values_of("group default").contains("deployment.overlays=site dns.servers=10.0.0.2"));
         assert!(!values_of("node n2").contains("kernelargs"));
-        assert!(told(NODES).iter().any(|note| note.contains("without effect: image name")), "{:?}", told(NODES));
+        assert!(
+            warnings_of(NODES).iter().any(|note| note.contains("without effect: image name")),
+            "{:?}",
+            warnings_of(NODES)
+        );
     }
 
     #[test]
@@ -350,6 +354,6 @@ nodes:
         let lines = read(text);
         let masked: Vec<_> = lines.iter().filter(|line| line.contains(masks)).collect();
         assert!(matches!(masked[..], [line] if line.starts_with("node n2")), "{lines:?}");
-        assert!(!told(text).concat().contains("without effect"), "{:?}", told(text));
+        assert!(!warnings_of(text).concat().contains("without effect"), "{:?}", warnings_of(text));
     }
 }

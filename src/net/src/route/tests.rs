@@ -138,7 +138,7 @@ fn a_link_leaves_an_address_that_the_peer_does_not_publish_but_not_for_ever() {
 fn a_report_shows_how_long_each_address_has_been_silent() {
     let route = play(true, "1000 =abc, 2000 ~b, 9000 <a");
     let report = route.report(Fingerprint([1; 32]), Duration::from_secs(10));
-    let told: Vec<_> =
+    let reported: Vec<_> =
         report.addresses.iter().map(|at| (at.silent.as_secs(), at.was_heard, at.has_sent_signs)).collect();
-    assert_eq!((report.in_use, told), (address('a'), vec![(1, true, false), (8, true, true), (9, false, false)]));
+    assert_eq!((report.in_use, reported), (address('a'), vec![(1, true, false), (8, true, true), (9, false, false)]));
 }

@@ -30,7 +30,7 @@ pub(crate) struct CommandUndo {
     notes: Vec<String>,
     /// Groups that nodes were in, and that no longer exist.
     gone_groups: BTreeSet<String>,
-    told: UndoSummary,
+    undo_summary: UndoSummary,
 }
 
 impl Undo<'_> {
@@ -180,7 +180,7 @@ impl Undo<'_> {
             Some(true) => {
                 if is_there {
                     takeback.define(entity);
-                    of_command().filter(|of| of.attribute == PRESENT).for_each(|of| takeback.told.add(of));
+                    of_command().filter(|of| of.attribute == PRESENT).for_each(|of| takeback.undo_summary.add(of));
                 }
                 return None;
             }
@@ -203,7 +203,7 @@ impl Undo<'_> {
                 Some(false) => of.attribute == PRESENT,
                 _ => !schema::is_internal(&of.attribute) && !overwritten.contains(&of.attribute),
             };
-            of_command().filter(is_summarized).for_each(|of| takeback.told.add(of));
+            of_command().filter(is_summarized).for_each(|of| takeback.undo_summary.add(of));
             takeback.restore(entity, back, presence == Some(false));
         }
         (!overwritten.is_empty()).then_some(Note::Overwritten(overwritten))
@@ -279,7 +279,7 @@ impl CommandUndo {
             notes: notes.clone(),
             requests,
             nodes: restored.iter().filter(|entity| matches!(entity, Entity::Node(_))).count(),
-            undone: self.told.undone(true),
+            undone: self.undo_summary.undone(true),
             ..UndoPlan::default()
         }
     }

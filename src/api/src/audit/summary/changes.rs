@@ -66,7 +66,7 @@ pub(super) fn lines(records: &[AuditRecord], details: bool) -> Vec<LogLine> {
         if run.len() > 1 && !is_progress && (requests >= FOLDED_FROM || run[0].line.request == HAND_OVER.0) {
             lines.push(folded(&run, requests, details));
         } else {
-            lines.extend(run.iter().map(Change::told));
+            lines.extend(run.iter().map(Change::log_line));
         }
     }
     lines
@@ -126,7 +126,7 @@ impl Change<'_> {
         self.line.at_ms.saturating_add(self.line.after_ms)
     }
 
-    fn told(&self) -> LogLine {
+    fn log_line(&self) -> LogLine {
         let line = self.line;
         let kind = match line.request.as_str() {
             ChangeLine::ROSTER => LineKind::Member,
@@ -145,7 +145,7 @@ impl Change<'_> {
             (None, Some(Outcome::Unknown)) => (Outcome::Unknown, format!("unknown: {}", line.message)),
             (None, None) => (Outcome::Unknown, "running or unknown".to_owned()),
         };
-        let told = LogLine {
+        let log_line = LogLine {
             user: line.user.clone(),
             member: line.member.clone(),
             request: line.request.clone(),
@@ -161,9 +161,9 @@ impl Change<'_> {
             ..LogLine::new(kind, line.at_ms, self.until_ms())
         };
         if line.request == RENAME_NODE && line.repeats == 0 {
-            return LogLine { nodes: line.target.clone(), count: 1, total: None, ..told };
+            return LogLine { nodes: line.target.clone(), count: 1, total: None, ..log_line };
         }
-        told.on(&self.nodes)
+        log_line.on(&self.nodes)
     }
 }
 
@@ -189,7 +189,7 @@ fn folded(run: &[Change<'_>], requests: u64, details: bool) -> LogLine {
         words.join(" ")
     };
     let details = if details { run.iter().map(detail).collect() } else { Vec::new() };
-    LogLine { details, ..Change { line: &all, nodes, roster: None }.told() }
+    LogLine { details, ..Change { line: &all, nodes, roster: None }.log_line() }
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ fn log(records: &[Value], last: usize, filter: LogFilter) -> Log {
     log
 }
 
-fn told(records: &[Value]) -> Vec<String> {
+fn summary_lines(records: &[Value]) -> Vec<String> {
     let lines = log(records, 1_000, LogFilter { lines_only: true, ..LogFilter::default() }).lines.unwrap_or_default();
     lines.iter().map(|line| format!("{} {}: {}", line.command, line.nodes, line.result)).collect()
 }
@@ -68,7 +68,7 @@ fn a_command_that_is_repeated_has_a_line_each_time() {
         ended("c", 1_300, "n1", None),
     ];
     assert_eq!(
-        told(&records),
+        summary_lines(&records),
         ["power n[1:4]: 1 done, 3 failed with 1, 2 of them: no answer from *", "power n1: done"]
     );
 }
@@ -85,7 +85,7 @@ fn an_action_without_a_result_is_never_shown_as_done() {
         "takeover n1: by mgt2",
         "import n3: running or unknown",
     ];
-    assert_eq!(told(&records), expected);
+    assert_eq!(summary_lines(&records), expected);
 }
 
 #[test]
@@ -97,13 +97,13 @@ fn a_first_or_unchanged_manager_is_not_a_failover() {
         change(60_000, "rename-node", "x", Some("done")),
         manages(60_500, "x", "mgt2", "0.1.4"),
     ];
-    assert_eq!(told(&records), ["takeover n1: by mgt2, from mgt1", "rename-node x: said"]);
+    assert_eq!(summary_lines(&records), ["takeover n1: by mgt2, from mgt1", "rename-node x: said"]);
 }
 
 #[test]
 fn members_are_folded_like_nodes() {
     let records = [1, 2, 3].map(|number| manages(1_000, &format!("n{number}"), &format!("mgt{number}"), "0.1.2"));
-    assert_eq!(told(&records), ["takeover n[1:3]: by mgt[1-3]"]);
+    assert_eq!(summary_lines(&records), ["takeover n[1:3]: by mgt[1-3]"]);
 }
 
 #[test]
@@ -119,8 +119,8 @@ fn equal_states_share_a_line_even_if_their_details_differ() {
         })
     };
     let records = [found("n1", "unknown: 10.0.0.1 is silent"), found("n2", "unknown: 10.0.0.2 is silent")];
-    assert_eq!(told(&records), ["power finds n[1:2]: unknown"]);
-    assert_eq!(told(&records[..1]), ["power finds n1: unknown: 10.0.0.1 is silent"]);
+    assert_eq!(summary_lines(&records), ["power finds n[1:2]: unknown"]);
+    assert_eq!(summary_lines(&records[..1]), ["power finds n1: unknown: 10.0.0.1 is silent"]);
 }
 
 #[test]
@@ -130,8 +130,8 @@ fn only_long_runs_of_similar_changes_are_collapsed() {
             .map(|number| change(number * pause_ms, "remove-nodes", &format!("n{number}"), Some("done")))
             .collect()
     };
-    assert_eq!((told(&removals(4, 100)).len(), told(&removals(9, 6_000)).len()), (4, 9));
-    assert_eq!(told(&removals(9, 100)), ["remove-nodes n[1:9]: done"]);
+    assert_eq!((summary_lines(&removals(4, 100)).len(), summary_lines(&removals(9, 6_000)).len()), (4, 9));
+    assert_eq!(summary_lines(&removals(9, 100)), ["remove-nodes n[1:9]: done"]);
 }
 
 #[test]
@@ -163,7 +163,10 @@ fn an_outage_that_several_members_record_has_one_line_each_time() {
         record(9_500, "mgt1", "recovery", &["n1"]),
         record(20_000, "mgt1", "outage", &["n1"]),
     ];
-    assert_eq!(told(&records), ["outage n[1:2]: mgt1", "outage n3: mgt3", "recovery n1: mgt2", "outage n1: mgt1"]);
+    assert_eq!(
+        summary_lines(&records),
+        ["outage n[1:2]: mgt1", "outage n3: mgt3", "recovery n1: mgt2", "outage n1: mgt1"]
+    );
 }
 
 #[test]

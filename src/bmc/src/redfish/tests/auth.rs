@@ -7,7 +7,7 @@ use data_encoding::BASE64;
 use serde_json::json;
 
 use super::fake::{Fake, PASSWORD, Reply, USER, status};
-use super::{access, ask_as, said};
+use super::{access, ask_as, success};
 use crate::redfish::wire::SESSIONS;
 use crate::{Access, CommandError};
 
@@ -47,11 +47,11 @@ fn a_wrong_password_costs_one_failed_login_before_and_after_the_scheme_is_known(
         let wrong = Access { password: "other".to_owned(), ..right.clone() };
         for round in 1..=3 {
             assert_eq!(ask_as(&wrong, "power"), Err(CommandError::Login));
-            assert_eq!(ask_as(&right, "power"), said("off"));
+            assert_eq!(ask_as(&right, "power"), success("off"));
             assert_eq!(failures.load(Ordering::Relaxed), round);
         }
         fake.state().got.clear();
-        assert_eq!(ask_as(&right, "power"), said("off"));
+        assert_eq!(ask_as(&right, "power"), success("off"));
         assert_eq!(fake.state().got.is_empty(), takes_basic, "a session is opened only if it is needed");
     }
 }

@@ -52,16 +52,16 @@ fn desired_values_are_staged_in_their_types_and_drift_until_the_boot() {
     let fake = with_bios(Fake::good());
     let desired = json!({ "bootmode": "UEFI", "Delay": "10", "Turbo": "true" });
     let staged = "Delay: 5 -> 10 at the next boot\nBootMode: Legacy -> UEFI at the next boot";
-    assert_eq!(wanting(&fake, &desired, "bios apply"), said(staged));
-    assert_eq!(wanting(&fake, &desired, "bios apply"), said(staged));
+    assert_eq!(wanting(&fake, &desired, "bios apply"), success(staged));
+    assert_eq!(wanting(&fake, &desired, "bios apply"), success(staged));
     assert_eq!(fake.state().got, [format!(r#"PATCH {PENDING} {{"Attributes":{{"BootMode":"Uefi","Delay":10}}}}"#)]);
     let shown = "BootMode: Legacy (pending: Uefi) (desired: UEFI)\nTurbo: true (as desired)";
-    assert_eq!(wanting(&fake, &desired, "bios show boot,turbo"), said(shown));
+    assert_eq!(wanting(&fake, &desired, "bios show boot,turbo"), success(shown));
     let (warnings, code) = wanting(&fake, &desired, "bios drift").expect("a verdict");
     assert!(code == 1 && warnings.contains("warning: Delay is 5, not 10 (pending until a reboot)\n"), "{warnings}");
     fake.state().edit(BIOS, "/Attributes/Delay", 10.into());
     fake.state().edit(BIOS, "/Attributes/BootMode", "Uefi".into());
-    assert_eq!(wanting(&fake, &desired, "bios drift"), said("ok"));
+    assert_eq!(wanting(&fake, &desired, "bios drift"), success("ok"));
 }
 
 #[test]
@@ -96,10 +96,10 @@ fn one_wrong_value_changes_nothing() {
 fn identities_and_passwords_are_not_offered_to_other_machines() {
     let fake = with_bios(Fake::good());
     let shared = ask_as(&Access { prints_assignments: true, ..access(&fake) }, "bios show");
-    assert_eq!(shared, said("BootMode=Legacy\nDelay=5\nPasswordStatus=Locked\nTurbo=true"));
+    assert_eq!(shared, success("BootMode=Legacy\nDelay=5\nPasswordStatus=Locked\nTurbo=true"));
     fake.state().documents.remove("/en");
     fake.state().edit(BIOS, "/Attributes", json!({ "Delay": 5, "SystemBiosVersion": "1.2" }));
-    assert_eq!(ask_as(&Access { prints_assignments: true, ..access(&fake) }, "bios show"), said("Delay=5"));
+    assert_eq!(ask_as(&Access { prints_assignments: true, ..access(&fake) }, "bios show"), success("Delay=5"));
     add_bios(&fake);
     let (shown, _) = ask(&fake, "bios show").expect("read");
     assert!(shown.contains("SerialNumber: S1") && !shown.contains("hush"), "{shown}");
@@ -114,7 +114,7 @@ fn the_pending_resource_is_found_without_a_link() {
         state.documents.remove(PENDING);
         state.documents.insert(format!("{BIOS}/{name}"), json!({ "Attributes": { "Delay": 7, "Cores": 8 } }));
         drop(state);
-        assert_eq!(ask(&fake, "bios show delay,cores"), said("Cores: 8\nDelay: 5 (pending: 7)"));
+        assert_eq!(ask(&fake, "bios show delay,cores"), success("Cores: 8\nDelay: 5 (pending: 7)"));
     }
 }
 
@@ -123,7 +123,7 @@ fn cray_describes_each_setting_by_an_object() {
     let fake = with_bios(Fake::good());
     let setting = json!({ "current_value": "Auto", "AllowableValues": ["Auto", "Off"] });
     fake.state().edit(BIOS, "/Attributes", json!({ "SMT Control": setting }));
-    assert_eq!(wanting(&fake, &json!({ "SMT_Control": "auto" }), "bios drift"), said("ok"));
+    assert_eq!(wanting(&fake, &json!({ "SMT_Control": "auto" }), "bios drift"), success("ok"));
     assert!(trouble(wanting(&fake, &json!({ "SMT_Control": "On" }), "bios apply")).ends_with("Auto, Off"));
 }
 
@@ -207,7 +207,7 @@ fn both_spellings_are_accepted_and_the_shown_one_is_sent() {
         fake.state().edit("/en", "/RegistryEntries/Attributes", entries.clone());
         fake.state().edit(BIOS, "/Attributes", json!({ "Cache": shown, "Ways": "1" }));
         let desired = json!({ name: typed });
-        assert_eq!(wanting(&fake, &desired, "bios drift") == said("ok"), sent.is_none(), "{shown} {desired}");
+        assert_eq!(wanting(&fake, &desired, "bios drift") == success("ok"), sent.is_none(), "{shown} {desired}");
         wanting(&fake, &desired, "bios apply").expect("valid");
         assert_eq!(fake.state().documents[PENDING]["Attributes"][name].as_str(), sent, "{shown} {desired}");
     }

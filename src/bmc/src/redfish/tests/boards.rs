@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::fake::Fake;
 use super::machines::{OWN, link, list, put, put_all, set, status, verdict, well, with_logs};
-use super::{access, ask, ask_as, said};
+use super::{access, ask, ask_as, success};
 use crate::Access;
 
 fn in_chassis(fake: &Fake, place: &str, value: Value) {
@@ -36,16 +36,16 @@ fn a_system_that_cannot_be_reset_is_a_board_of_the_only_one_that_can() {
         json!({ "Processors": put_all(&fake, "Gpus", [gpu]), "LogServices": link("Tray/Logs") }),
     );
     put(&fake, "Systems", list(&["Systems/Tray", OWN]));
-    assert_eq!(ask(&fake, "power"), said("on"));
+    assert_eq!(ask(&fake, "power"), success("on"));
     assert_eq!(ask(&fake, "health"), verdict("critical: GPU_3 (critical)", 2));
-    assert_eq!(ask(&fake, "inventory accelerators"), said("accelerators: 1 x G9"));
-    assert_eq!(ask(&fake, "events"), said("2025-01-01T00:00:00Z [Tray] XID 79\n2026-01-01T00:00:00Z In SEL"));
-    assert_eq!(ask(&fake, "events clear"), said("cleared"));
+    assert_eq!(ask(&fake, "inventory accelerators"), success("accelerators: 1 x G9"));
+    assert_eq!(ask(&fake, "events"), success("2025-01-01T00:00:00Z [Tray] XID 79\n2026-01-01T00:00:00Z In SEL"));
+    assert_eq!(ask(&fake, "events clear"), success("cleared"));
     assert_eq!(fake.state().got.len(), 2);
 
     let access = with_neighbour(&fake);
     put(&fake, "Systems", list(&["Systems/Tray", "Systems/Other", OWN]));
-    assert_eq!(ask_as(&access, "health"), said("ok; not read: Systems/Tray (it belongs to no node)"));
+    assert_eq!(ask_as(&access, "health"), success("ok; not read: Systems/Tray (it belongs to no node)"));
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn reported_health_overrides_thresholds_and_discrete_states_are_not_readings() {
     put(&fake, "Chassis/1U/Power", power);
     let core = json!({ "Name": "Core", "Reading": 1.1, "ReadingUnits": "V", "Status": fine });
     in_chassis(&fake, "/Sensors", put_all(&fake, "S", [core, json!({ "Name": "ACPI_State", "Reading": 8001 })]));
-    assert_eq!(ask(&fake, "sensors"), said("Air: 20 degrees C\nCore: 1.1 V\nDIMM PG: ok\nPSU: ok"));
+    assert_eq!(ask(&fake, "sensors"), success("Air: 20 degrees C\nCore: 1.1 V\nDIMM PG: ok\nPSU: ok"));
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn the_board_of_the_bmc_has_neither_the_label_nor_a_mac_address_of_the_node() {
             "HostInterfaces": put_all(&fake, "Hosts", hosts),
         }),
     );
-    assert_eq!(ask(&fake, "inventory model,mac"), said("model: DPU\nmac: 02:00:00:00:00:01"));
+    assert_eq!(ask(&fake, "inventory model,mac"), success("model: DPU\nmac: 02:00:00:00:00:01"));
 }
 
 #[test]
@@ -171,16 +171,16 @@ fn accelerators_are_recognized_by_device_type_or_pci_function() {
         "/PCIeDevices",
         put_all(&fake, "Cards", [card("Onboard VGA", "0x1a03"), card("Acme T4", "0x10DE")]),
     );
-    assert_eq!(ask(&fake, "inventory accelerators"), said("accelerators: 1 x Acme T4"));
+    assert_eq!(ask(&fake, "inventory accelerators"), success("accelerators: 1 x Acme T4"));
     let devices = ["Acme G40", "Acme NV Switch"].map(|name| json!({ "Name": name, "DeviceType": "GPU" }));
     in_chassis(&fake, "/Oem", json!({ "Hpe": { "Links": { "Devices": put_all(&fake, "Devices", devices) } } }));
-    assert_eq!(ask(&fake, "inventory accelerators"), said("accelerators: 1 x Acme G40"));
+    assert_eq!(ask(&fake, "inventory accelerators"), success("accelerators: 1 x Acme G40"));
 }
 
 #[test]
 fn firmware_has_stable_names_and_leaves_out_old_images_and_neighbours() {
     let fake = well();
-    assert_eq!(ask(&fake, "firmware"), said("BIOS: 1.2\nBMC: 2.34"));
+    assert_eq!(ask(&fake, "firmware"), success("BIOS: 1.2\nBMC: 2.34"));
     let images = [
         ("Installed-1-7.0__NIC.2", json!({ "Name": "NIC", "Version": "7.0" })),
         ("Installed-1-7.1__NIC.1", json!({ "Name": "NIC", "Version": "7.1" })),
@@ -207,5 +207,5 @@ fn firmware_has_stable_names_and_leaves_out_old_images_and_neighbours() {
     put(&fake, "Update", json!({ "FirmwareInventory": link("Images") }));
     put(&fake, "", json!({ "UpdateService": link("Update") }));
     let lines = "BIOS: 1.6\nBMC image: 2 (backup)\nNIC (NIC.1): 7.1\nNIC (NIC.2): 7.0";
-    assert_eq!(ask_as(&with_neighbour(&fake), "firmware"), said(lines));
+    assert_eq!(ask_as(&with_neighbour(&fake), "firmware"), success(lines));
 }

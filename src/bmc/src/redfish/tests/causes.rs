@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::fake::Fake;
 use super::machines::{link, put, put_all, set, status, verdict, well};
-use super::{TIMEOUTS, access, ask, ask_as, said, trouble};
+use super::{TIMEOUTS, access, ask, ask_as, success, trouble};
 use crate::{Access, Timeouts};
 
 fn in_chassis(fake: &Fake, place: &str, value: Value) {
@@ -32,7 +32,7 @@ fn health_uses_disk_and_memory_rollups_only_with_a_short_timeout() {
     put(&fake, "d", broken("SSD"));
     set(&fake, "/Storage", put_all(&fake, "St", [json!({ "Status": fine, "Drives": [link("d")] })]));
     assert_eq!(ask(&fake, "health"), verdict("critical: A1 (critical), SSD (critical)", 2));
-    assert_eq!(ask_as(&hurried(&fake), "health"), said("ok"));
+    assert_eq!(ask_as(&hurried(&fake), "health"), success("ok"));
 }
 
 #[test]
@@ -43,8 +43,8 @@ fn extra_sensors_in_the_sensors_collection_are_read_or_reported_as_not_read() {
     let sensors = [sensor("Air", "Cel"), sensor("Feed", "V"), sensor("Feed", "A")];
     in_chassis(&fake, "/Sensors", put_all(&fake, "S", sensors));
     let listed = "Air: 20 degrees C\nFeed Voltage Input: 2 V";
-    assert_eq!(ask(&fake, "sensors"), said(&format!("{listed}\nFeed: 2 A")));
-    assert_eq!(ask_as(&hurried(&fake), "sensors"), said(&format!("{listed}\nnot read: the rest of S")));
+    assert_eq!(ask(&fake, "sensors"), success(&format!("{listed}\nFeed: 2 A")));
+    assert_eq!(ask_as(&hurried(&fake), "sensors"), success(&format!("{listed}\nnot read: the rest of S")));
 }
 
 #[test]
@@ -54,8 +54,8 @@ fn a_supply_without_input_has_failed_but_not_one_without_a_meter() {
     for (first, second, answer) in [
         (230, json!({ "Name": "B", "LineInputVoltage": 0 }), lost()),
         (0, json!({ "Name": "B", "LineInputStatus": "LossOfInput" }), lost()),
-        (0, json!({ "Name": "B", "LineInputVoltage": 0 }), said("ok")),
-        (230, json!({ "Name": "B", "LineInputVoltage": 0, "Status": { "State": "Absent" } }), said("ok")),
+        (0, json!({ "Name": "B", "LineInputVoltage": 0 }), success("ok")),
+        (230, json!({ "Name": "B", "LineInputVoltage": 0, "Status": { "State": "Absent" } }), success("ok")),
     ] {
         put(
             &fake,
@@ -81,7 +81,7 @@ fn a_bad_rollup_without_a_cause_triggers_a_search_for_one() {
 fn an_empty_bay_marked_as_bad_is_only_a_hint() {
     let fake = well();
     put(&fake, "Chassis/1U/Thermal", json!({ "Fans": [{ "Name": "Fan 3", "Status": status("Absent", "Critical") }] }));
-    assert_eq!(ask(&fake, "health"), said("ok; not read: sensors: none has a reading"));
+    assert_eq!(ask(&fake, "health"), success("ok; not read: sensors: none has a reading"));
     assert_eq!(ask(&fake, "sensors"), Ok(("not read: sensors: the BMC lists none\n".to_owned(), 1)));
     set(&fake, "/Status", status("Enabled", "Critical"));
     assert_eq!(ask(&fake, "health"), verdict("critical: System: perhaps because Fan 3 is absent (critical)", 2));
@@ -102,7 +102,7 @@ fn zero_from_an_unpowered_temperature_sensor_is_ignored() {
     let cold =
         json!([{ "Name": "A", "ReadingCelsius": 0 }, { "Name": "B", "ReadingCelsius": 0, "Oem": { "Hpe": {} } }]);
     put(&fake, "Chassis/1U/Thermal", json!({ "Temperatures": cold }));
-    assert_eq!(ask(&fake, "sensors"), said("A: 0 degrees C\nB: no reading"));
+    assert_eq!(ask(&fake, "sensors"), success("A: 0 degrees C\nB: no reading"));
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn the_inventory_includes_mac_addresses_of_enabled_network_device_functions() {
     });
     let card = json!({ "NetworkDeviceFunctions": put_all(&fake, "Fn", functions) });
     in_chassis(&fake, "/NetworkAdapters", put_all(&fake, "Cards", [card]));
-    assert_eq!(ask(&fake, "inventory mac"), said("mac: 02:00:00:00:00:0a\nmac: 02:00:00:00:00:0b"));
+    assert_eq!(ask(&fake, "inventory mac"), success("mac: 02:00:00:00:00:0a\nmac: 02:00:00:00:00:0b"));
 }
 
 #[test]

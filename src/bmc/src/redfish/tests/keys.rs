@@ -9,7 +9,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 
 use super::fake::Fake;
-use super::{ask, said, trouble};
+use super::{ask, success, trouble};
 use crate::redfish::connection::fingerprint;
 
 #[test]
@@ -27,7 +27,7 @@ fn the_right_certificate_without_its_key_gets_no_request() {
                 Box::new(|_, _| None),
             )
         };
-        assert_eq!(ask(&signed_by(&own.signing_key), "power"), said("off"));
+        assert_eq!(ask(&signed_by(&own.signing_key), "power"), success("off"));
         let fake = signed_by(&other.signing_key);
         let what = trouble(ask(&fake, "power"));
         assert!(what.contains("signature cannot be verified") && what.ends_with("method=ipmi"), "{what}");

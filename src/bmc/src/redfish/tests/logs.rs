@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::machines::{OWN, link, list, put, put_all, set, well, with_logs};
-use super::{access, ask, ask_as, said, trouble};
+use super::{access, ask, ask_as, success, trouble};
 use crate::Access;
 
 #[test]
@@ -21,7 +21,7 @@ fn a_repeated_event_is_listed_at_its_last_occurrence() {
     ];
     put_all(&fake, "Logs/IML/Entries", entries);
     let lines = "2026-02-01T00:00:00Z Gone (repaired)\n2026-03-01T00:00:00Z Back (2 times, first 2026-01-01T00:00:00Z)";
-    assert_eq!(ask(&fake, "events"), said(lines));
+    assert_eq!(ask(&fake, "events"), success(lines));
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn an_entry_without_a_message_uses_the_sensor_of_its_copy() {
     put(&fake, "Logs/EventLog/Entries", json!({ "Members": [entry] }));
     (entry["SensorType"], entry["EntryCode"]) = ("Fan".into(), "Assert".into());
     put(&fake, "Logs/SEL/Entries", json!({ "Members": [entry] }));
-    assert_eq!(ask(&fake, "events"), said("2026-01-01T00:00:00Z Fan: asserted"));
+    assert_eq!(ask(&fake, "events"), success("2026-01-01T00:00:00Z Fan: asserted"));
 }
 
 #[test]
@@ -43,12 +43,12 @@ fn clearing_twice_preserves_the_internal_log_of_the_bmc() {
         let entries = put_all(&fake, &format!("{log}/Entries"), vec![json!({ "Message": "Login" }); count]);
         put(&fake, log, json!({ "Entries": entries, "LogEntryType": "SEL" }));
     }
-    assert_eq!(ask(&fake, "events"), said("not read: Managers/BMC/Logs/EventLog"));
-    assert_eq!(ask(&fake, "events clear"), said("cleared"));
+    assert_eq!(ask(&fake, "events"), success("not read: Managers/BMC/Logs/EventLog"));
+    assert_eq!(ask(&fake, "events clear"), success("cleared"));
     assert_eq!(fake.state().got, ["POST /redfish/v1/Managers/BMC/Logs/SEL/Actions/LogService.ClearLog {}"]);
     // A SEL that is never used does not say what it is for.
     fake.state().edit("/redfish/v1/Managers/BMC/Logs/SEL", "/LogEntryType", json!(null));
-    assert_eq!(ask(&fake, "events"), said("no-time Login"));
+    assert_eq!(ask(&fake, "events"), success("no-time Login"));
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn a_log_is_found_at_the_chassis_and_one_that_is_not_there_is_named() {
     let fake = with_logs(&[("SEL", Some(1))]);
     set(&fake, "/LogServices", json!(null));
     fake.state().edit("/redfish/v1/Chassis/1U", "/LogServices", link(&format!("{OWN}/LogServices")));
-    assert_eq!(ask(&fake, "events"), said("2026-01-01T00:00:00Z In SEL"));
+    assert_eq!(ask(&fake, "events"), success("2026-01-01T00:00:00Z In SEL"));
     fake.state().documents.remove("/redfish/v1/Logs/SEL");
     assert_eq!(trouble(ask(&fake, "events clear")), "no event log was found; not read: Logs/SEL");
 }
@@ -68,7 +68,7 @@ fn a_sel_that_is_part_of_another_log_is_merged_with_it() {
         |id: u8| json!({ "Id": id.to_string(), "Created": "2026-01-01T00:00:00Z", "Message": format!("No. {id}") });
     put(&fake, "Logs/SEL/Entries", json!({ "Members": [entry(1), entry(3)] }));
     put(&fake, "Logs/EventLog/Entries", json!({ "Members": [entry(1), entry(2)] }));
-    assert_eq!(ask(&fake, "events"), said(&[1, 2, 3].map(|id| format!("2026-01-01T00:00:00Z No. {id}")).join("\n")));
+    assert_eq!(ask(&fake, "events"), success(&[1, 2, 3].map(|id| format!("2026-01-01T00:00:00Z No. {id}")).join("\n")));
 }
 
 #[test]
@@ -79,5 +79,5 @@ fn clearing_a_shared_log_names_the_other_systems() {
     put(&fake, &format!("{OWN}/LogServices"), list(&["Managers/BMC/EventLog"]));
     put(&fake, "Managers/BMC/EventLog", json!({ "Entries": put_all(&fake, "Entries", []) }));
     let access = Access { system: Some("437XR1138R2".to_owned()), ..access(&fake) };
-    assert_eq!(ask_as(&access, "events clear"), said("cleared\nthe log is shared, so it is also cleared for Other"));
+    assert_eq!(ask_as(&access, "events clear"), success("cleared\nthe log is shared, so it is also cleared for Other"));
 }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::fake::{Fake, SYSTEM};
-use super::{access, ask, ask_as, said};
+use super::{access, ask, ask_as, success};
 use crate::{Access, Answer, CommandError};
 
 pub(super) const OWN: &str = "Systems/437XR1138R2";
@@ -76,7 +76,7 @@ fn a_node_owns_only_the_chassis_that_link_to_it() {
     {
         let lines: Vec<_> = names.iter().map(|name| format!("{name}: 30 degrees C")).collect();
         let access = Access { system: Some(system.to_owned()), ..access(&fake) };
-        assert_eq!(ask_as(&access, "sensors"), said(&lines.join("\n")));
+        assert_eq!(ask_as(&access, "sensors"), success(&lines.join("\n")));
     }
 }
 
@@ -99,7 +99,7 @@ fn a_failed_supply_shows_its_bay_and_unpowered_parts_are_not_failures() {
     put(&fake, "Chassis/1U/Power", power);
     let failed = "Supply (bay 2): 5 W (critical)";
     let lines = format!("Air: 20 degrees C\nPower good: ok\nCore: off\nPower consumption: 80 W\n{failed}");
-    assert_eq!(ask(&fake, "sensors"), said(&lines));
+    assert_eq!(ask(&fake, "sensors"), success(&lines));
     assert_eq!(ask(&fake, "health"), verdict(&format!("critical: {failed}"), 2));
 }
 
@@ -120,7 +120,7 @@ fn newer_documents_have_supplies_fans_and_leaks_and_correct_the_older_ones() {
     for (place, path) in [("/Sensors", "S"), ("/ThermalSubsystem", "T"), ("/PowerSubsystem", "P")] {
         fake.state().edit("/redfish/v1/Chassis/1U", place, link(path));
     }
-    assert_eq!(ask(&fake, "sensors"), said("Fan: 40 %\nTray: leak (critical)\nPSU: 70 W"));
+    assert_eq!(ask(&fake, "sensors"), success("Fan: 40 %\nTray: leak (critical)\nPSU: 70 W"));
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn the_log_with_the_events_is_shown_and_the_same_is_cleared() {
         let fake = with_logs(logs);
         let line = if has_event { format!("2026-01-01T00:00:00Z In {best}\n") } else { String::new() };
         assert_eq!(ask(&fake, "events"), Ok((line, 0)), "{logs:?}");
-        assert_eq!(ask(&fake, "events clear"), said("cleared"));
+        assert_eq!(ask(&fake, "events clear"), success("cleared"));
         assert_eq!(fake.state().got, [format!("POST /redfish/v1/Logs/{best}/Actions/LogService.ClearLog {{}}")]);
     }
 }
@@ -218,7 +218,7 @@ fn events_are_deduplicated_sorted_and_attributed_to_their_system() {
     let access = Access { system: Some("437XR1138R2".to_owned()), ..access(&fake) };
     let lines =
         "2026-01-01T00:00:00Z No. 9\n2026-01-01T00:00:00Z [Other] No. 10\nnot read: the rest of Logs/SEL/Entries";
-    assert_eq!(ask_as(&access, "events"), said(lines));
+    assert_eq!(ask_as(&access, "events"), success(lines));
 }
 
 #[test]
@@ -241,7 +241,7 @@ fn the_inventory_combines_the_chassis_label_and_the_components() {
     put(&fake, "Managers", list(&["Managers/Small", "Managers/BMC"]));
     let lines = "manufacturer: Dell Inc.\nmodel: Box 1\nserial: TAG1\nbmc: 2.34\nprocessors: 1 x Z80\n\
                  accelerators: 2 x Fast\nmemory: 64 GiB\nmac: 02:00:00:00:00:ab";
-    assert_eq!(ask(&fake, "inventory"), said(lines));
+    assert_eq!(ask(&fake, "inventory"), success(lines));
 }
 
 #[test]
@@ -259,7 +259,7 @@ fn boot_devices_leds_and_resets_use_the_values_that_the_bmc_supports() {
         set(&fake, "/Manufacturer", maker.into());
         set(&fake, "/Boot/BootSourceOverrideTarget@Redfish.AllowableValues", known);
         assert!(sent(&fake, "bootdev cd").contains(&format!("\"{name}\"")), "{name}");
-        assert_eq!(ask(&fake, "bootdev"), said("cd"));
+        assert_eq!(ask(&fake, "bootdev"), success("cd"));
     }
     let fake = well();
     assert!(sent(&fake, "identify on").contains("Lit"));
@@ -279,7 +279,7 @@ fn the_bmc_of_an_enclosure_has_sensors_but_no_power_control() {
     put(&fake, "", json!({ "Chassis": link("Chassis") }));
     put(&fake, "Chassis", list(&["Chassis/1U"]));
     assert!(super::trouble(ask(&fake, "power")).starts_with("the BMC has no system"));
-    assert_eq!(ask(&fake, "sensors"), said("Air: 20 degrees C"));
+    assert_eq!(ask(&fake, "sensors"), success("Air: 20 degrees C"));
 }
 
 #[test]
@@ -296,5 +296,5 @@ fn the_inventory_uses_the_only_card_chassis_instead_of_the_bmc_chassis() {
     let all = json!({ "Members": [link("/redfish/v1/Chassis/1U"), link("/card")] });
     state.documents.insert("/redfish/v1/Chassis".to_owned(), all);
     drop(state);
-    assert_eq!(ask(&fake, "inventory model"), said("model: DPU"));
+    assert_eq!(ask(&fake, "inventory model"), success("model: DPU"));
 }

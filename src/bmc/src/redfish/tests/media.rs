@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::fake::{Fake, Reply, Request, State, status};
 use super::machines::{link, put};
-use super::{ask, said, trouble};
+use super::{ask, success, trouble};
 
 const URL: &str = "http://images/os.iso";
 const CD: &str = "/redfish/v1/Media/CD";
@@ -42,14 +42,14 @@ fn an_image_is_attached_and_detached_by_action_or_by_patch() {
     let unserved = |request: &Request, _: &mut State| if request.method == "POST" { status(405) } else { None };
     for fake in [service(&actions(), demanding), service(&actions(), unserved), service(&Value::Null, unserved)] {
         for _ in 0..2 {
-            assert_eq!(ask(&fake, &format!("media attach {URL}")), said("attached to CD"));
+            assert_eq!(ask(&fake, &format!("media attach {URL}")), success("attached to CD"));
         }
-        assert_eq!(ask(&fake, "media"), said(&format!("Floppy: empty\nCD: {URL}")));
+        assert_eq!(ask(&fake, "media"), success(&format!("Floppy: empty\nCD: {URL}")));
         assert!(
             trouble(ask(&fake, "media attach http://images/other.iso")).contains("CD already has http://images/os.iso")
         );
-        assert_eq!(ask(&fake, "media detach"), said("detached from CD"));
-        assert_eq!(ask(&fake, "media detach"), said("nothing is attached"));
+        assert_eq!(ask(&fake, "media detach"), success("detached from CD"));
+        assert_eq!(ask(&fake, "media detach"), success("nothing is attached"));
     }
 }
 
@@ -70,7 +70,7 @@ fn a_failure_to_attach_is_reported() {
 fn the_credentials_in_an_attached_url_are_not_shown() {
     let fake = service(&actions(), |_, _| None);
     put(&fake, "Media/CD", json!({ "Inserted": true, "Image": "cifs://user:secret@images/a@b.iso" }));
-    assert_eq!(ask(&fake, "media list"), said("Floppy: empty\nCD: cifs://images/a@b.iso"));
+    assert_eq!(ask(&fake, "media list"), success("Floppy: empty\nCD: cifs://images/a@b.iso"));
 }
 
 #[test]

@@ -26,7 +26,7 @@ fn run_with_long_timeout(fake: &Fake, line: &str) -> Result<Answer, CommandError
 fn a_cycle_ends_with_the_node_on_whatever_the_bmc_answers_in_between() {
     for code in [401, 403, 404, 429, 500, 503] {
         let fake = failing("On", code, 3);
-        assert_eq!(run_with_long_timeout(&fake, "power cycle"), said("on->cycle"), "{code}");
+        assert_eq!(run_with_long_timeout(&fake, "power cycle"), success("on->cycle"), "{code}");
         assert_eq!(resets(&fake), ["ForceOff", "On", "On", "On", "On"], "{code}");
     }
 }
@@ -41,7 +41,7 @@ fn a_cycle_powers_on_after_a_power_off_that_reported_an_error() {
         status(404)
     });
     fake.state().edit(SYSTEM, "/PowerState", "On".into());
-    assert_eq!(run_with_long_timeout(&fake, "power cycle"), said("on->cycle"));
+    assert_eq!(run_with_long_timeout(&fake, "power cycle"), success("on->cycle"));
     assert_eq!(resets(&fake), ["ForceOff", "On"]);
 }
 
@@ -55,10 +55,10 @@ fn a_cycle_fails_if_the_node_was_never_off() {
 #[test]
 fn on_and_off_outlast_a_busy_bmc_but_a_reset_is_sent_once() {
     for code in [500, 503] {
-        assert_eq!(run_with_long_timeout(&failing("ForceOff", code, 3), "power off"), said("off"));
+        assert_eq!(run_with_long_timeout(&failing("ForceOff", code, 3), "power off"), success("off"));
         let fake = failing("On", code, 3);
         fake.state().edit(SYSTEM, "/PowerState", "Off".into());
-        assert_eq!(run_with_long_timeout(&fake, "power on"), said("on"));
+        assert_eq!(run_with_long_timeout(&fake, "power on"), success("on"));
         let fake = failing("ForceRestart", code, 1);
         assert!(ask(&fake, "power reset").is_err());
         assert_eq!(resets(&fake), ["ForceRestart"]);
@@ -98,10 +98,10 @@ fn the_boot_progress_needs_one_of_its_properties() {
     let fake = Fake::good();
     assert_eq!(ask(&fake, "bootprogress").map_err(|error| error.exit_code()), Err(1));
     fake.state().edit(SYSTEM, "/LastResetTime", "2026-01-02T03:04:05Z".into());
-    assert_eq!(ask(&fake, "bootprogress"), said("power=Off state=- since=- reset=2026-01-02T03:04:05Z"));
+    assert_eq!(ask(&fake, "bootprogress"), success("power=Off state=- since=- reset=2026-01-02T03:04:05Z"));
     fake.state().edit(SYSTEM, "/LastResetTime", Value::Null);
     fake.state().edit(SYSTEM, "/BootProgress", json!({ "LastState": "OSRunning", "LastStateTime": "03:05" }));
-    assert_eq!(ask(&fake, "bootprogress"), said("power=Off state=OSRunning since=03:05 reset=-"));
+    assert_eq!(ask(&fake, "bootprogress"), success("power=Off state=OSRunning since=03:05 reset=-"));
     // Nothing answers IPMI there, so a login would end with 69.
     let ipmi = Access { method: Method::Ipmi, ..access(&fake) };
     assert_eq!(ask_as(&ipmi, "bootprogress").map_err(|error| error.exit_code()), Err(1));

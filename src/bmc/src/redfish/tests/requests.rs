@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::fake::{Fake, Reply, Request, SYSTEM, State, status};
 use super::machines::{OWN, link, put, put_all};
-use super::{access, ask, ask_as, said, trouble};
+use super::{access, ask, ask_as, success, trouble};
 use crate::Access;
 
 const COUNT: usize = 20;
@@ -36,7 +36,7 @@ fn a_collection_is_expanded_or_each_resource_is_read_once() {
             let list = json!({ "Members": members.collect::<Vec<_>>() });
             if request.path == "/redfish/v1/S?$expand=." { answer(refusal.unwrap_or(200), &list) } else { None }
         });
-        assert_eq!(ask(&fake, "sensors"), said(&all()), "{refusal:?}");
+        assert_eq!(ask(&fake, "sensors"), success(&all()), "{refusal:?}");
         let mut read = fake.state().read.clone();
         assert_eq!(read.contains(&"/redfish/v1/S/0".to_owned()), refusal.is_some());
         read.retain(|path| !path.contains("$expand"));
@@ -48,11 +48,11 @@ fn a_collection_is_expanded_or_each_resource_is_read_once() {
 fn a_bmc_that_serves_one_connection_or_is_overloaded_is_still_read() {
     let fake = many(|_, _| None);
     fake.state().serves_one = true;
-    assert_eq!(ask(&fake, "sensors"), said(&all()));
+    assert_eq!(ask(&fake, "sensors"), success(&all()));
     for refusal in [401, 429, 503] {
         let mut refusal = Some(refusal);
         let fake = many(move |request, _| if request.path.ends_with("/S/2") { status(refusal.take()?) } else { None });
-        assert_eq!(ask(&fake, "sensors"), said(&all()));
+        assert_eq!(ask(&fake, "sensors"), success(&all()));
     }
 }
 
@@ -61,7 +61,7 @@ fn unreadable_resources_are_listed_and_not_reported_as_ok() {
     let failure = "not read: S/3 (the BMC rejected the request with HTTP status 500)";
     for (refusal, line, health) in [(404, "not read: S/3", ("ok; ", 0)), (500, failure, ("unknown: ", 3))] {
         let fake = many(move |request, _| if request.path.ends_with("/S/3") { status(refusal) } else { None });
-        assert_eq!(ask(&fake, "sensors"), said(&format!("{}\n{line}", all().replace("T3: 3 V\n", ""))));
+        assert_eq!(ask(&fake, "sensors"), success(&format!("{}\n{line}", all().replace("T3: 3 V\n", ""))));
         assert_eq!(ask(&fake, "health"), Ok((format!("{}{line}\n", health.0), health.1)));
     }
 }
@@ -114,7 +114,7 @@ fn responses_are_requested_without_compression() {
     let fake = Fake::start(
         |request, _| if request.header("accept-encoding") == Some("identity") { None } else { status(406) },
     );
-    assert_eq!(ask(&fake, "power"), said("off"));
+    assert_eq!(ask(&fake, "power"), success("off"));
 }
 
 #[test]
@@ -152,5 +152,5 @@ fn the_password_of_an_unfinished_change_is_tried_after_the_current_one() {
     let fake = Fake::good();
     let right = access(&fake);
     let changed = Access { password: "old".to_owned(), next_password: Some(right.password.clone()), ..right };
-    assert_eq!(ask_as(&changed, "power"), said("off"));
+    assert_eq!(ask_as(&changed, "power"), success("off"));
 }

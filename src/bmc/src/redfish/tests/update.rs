@@ -136,7 +136,7 @@ impl Updater {
 #[test]
 fn an_update_succeeds_only_with_a_new_version() {
     let updater = Updater::with_task(task("Completed"), true);
-    assert_eq!(updater.update(""), said("BIOS: 1.0 -> 2.0"));
+    assert_eq!(updater.update(""), success("BIOS: 1.0 -> 2.0"));
     let [form] = &updater.sent()[..] else { panic!("{:?}", updater.sent()) };
     let file =
         "name=\"UpdateFile\"; filename=\"a_b.bin\"\r\nContent-Type: application/octet-stream\r\n\r\nnew firmware\r\n--";
@@ -191,7 +191,7 @@ fn an_update_is_followed_through_a_restart_that_reuses_the_id_of_its_task() {
             }
         },
     );
-    assert_eq!(updater.update(""), said("BIOS: 1.0 -> 2.0"));
+    assert_eq!(updater.update(""), success("BIOS: 1.0 -> 2.0"));
     assert_eq!(updater.sent().len(), 1);
 }
 
@@ -324,7 +324,7 @@ fn the_baseline_concerns_only_running_firmware() {
     let drift = |baseline: Value| {
         ask_as(&Access { desired: Some(baseline.to_string()), ..access(&updater.fake) }, "firmware drift")
     };
-    assert_eq!(drift(json!({ "bios": "1.0", "BM": "7.1" })), said("ok"));
+    assert_eq!(drift(json!({ "bios": "1.0", "BM": "7.1" })), success("ok"));
     let warnings = "warning: BMC has v7.1 May 2026, not 7\nwarning: the BMC lists no component NIC\n";
     assert_eq!(drift(json!({ "BMC": "7", "NIC": "1" })), Ok((warnings.to_owned(), 1)));
 }

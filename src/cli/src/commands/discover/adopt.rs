@@ -110,7 +110,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &AdoptArgs) -> Result<u8, Fail
 fn wait_for_final_addresses(cx: &mut Context<'_, '_>, machines: &[Adoption]) -> Result<(), Failure> {
     let Some(profiles) = cx.call_optional(call::Profiles, ANSWER_TIMEOUT) else { return Ok(()) };
     let began = Instant::now();
-    let mut has_told = false;
+    let mut has_announced_wait = false;
     for Adoption { node, sighting, .. } in machines.iter().filter(|machine| machine.sighting.kind.is_bmc()) {
         loop {
             let statuses = poll_node(cx, &profiles, Some(node.as_str())).into_values().flatten();
@@ -127,7 +127,7 @@ fn wait_for_final_addresses(cx: &mut Context<'_, '_>, machines: &[Adoption]) -> 
                 ))?;
                 break;
             }
-            if !std::mem::replace(&mut has_told, true) {
+            if !std::mem::replace(&mut has_announced_wait, true) {
                 cx.note("waiting until the BMCs have their final addresses")?;
             }
             pause(Duration::from_millis(500))?;

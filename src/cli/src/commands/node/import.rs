@@ -191,11 +191,11 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     };
     let mut import = Import { format: ImportFormat::As(Box::new(reading)), document, dry_run: args.dry_run };
     // If it cannot be read, the daemon refuses it, too, and says why.
-    let (mut told, mut gone, mut renames) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut shown_notes, mut gone, mut renames) = (Vec::new(), Vec::new(), Vec::new());
     let mut has_invalid_entries = false;
     let mut nodes = BTreeSet::new();
     if let Ok((inventory, kinds)) = read_classified(&import, &Allowance::default()) {
-        told = show(cx, args, &file, &inventory, &kinds)?;
+        shown_notes = show(cx, args, &file, &inventory, &kinds)?;
         has_invalid_entries = kinds.has_invalid_entries;
         // A `reading` file may apply to several inventories, but command-line options are meant for this one.
         let columns = args.column.iter().filter_map(|text| Some((text.rsplit_once('=')?.0, "--column")));
@@ -234,7 +234,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     drop(progress);
     let mut done = Done::try_from(answer?)?;
     if is_shown {
-        done.notes.retain(|note| !told.contains(note));
+        done.notes.retain(|note| !shown_notes.contains(note));
     }
     note_undo(&mut done);
     renames::report(&renames, &mut done);
@@ -270,18 +270,18 @@ fn show(
     kinds: &WarningKinds,
 ) -> Result<Vec<String>, Failure> {
     preview::reading(&file.display().to_string(), inventory, cx.verbose).iter().try_for_each(|line| cx.note(line))?;
-    let mut told = reading_notes(inventory);
-    told.extend(inventory.skipped_note());
+    let mut shown_notes = reading_notes(inventory);
+    shown_notes.extend(inventory.skipped_note());
     if !can_ask(cx, args) && !cx.io.stdout_is_terminal {
-        return Ok(told);
+        return Ok(shown_notes);
     }
     // The column mapping shows where secrets go.
     let mut lines = inventory.warnings.clone();
     lines.retain(|line| !kinds.secret_names.contains_key(line));
     cut(cx, &mut lines, WARNINGS_MAX);
     lines.iter().try_for_each(|line| cx.note(line))?;
-    told.extend_from_slice(&inventory.warnings);
-    Ok(told)
+    shown_notes.extend_from_slice(&inventory.warnings);
+    Ok(shown_notes)
 }
 
 /// Shortens lines that would push the column mapping off a terminal.

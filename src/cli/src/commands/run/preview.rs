@@ -202,8 +202,8 @@ fn power(cx: &mut Context<'_, '_>, nodes: &[NodeName], known: &[ActionSummary]) 
         && let Some(ran) = cx.call_optional(question, POWER_QUERY_TIMEOUT)
     {
         for result in ran.results.iter().filter(|result| trouble(result).is_none()) {
-            let said = result.lines(false).next().and_then(|line| line.split_whitespace().last());
-            if let Some(state) = said.map(str::to_lowercase).filter(|state| ["on", "off"].contains(&&**state)) {
+            let last_word = result.lines(false).next().and_then(|line| line.split_whitespace().last());
+            if let Some(state) = last_word.map(str::to_lowercase).filter(|state| ["on", "off"].contains(&&**state)) {
                 *power.entry(state).or_default() += 1;
                 unknown.remove(&result.node);
             }

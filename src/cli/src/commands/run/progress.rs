@@ -86,8 +86,8 @@ impl Progress {
         report_lost_manager(&found, io);
         if self.prints && !found.results.is_empty() {
             // A node that had no manager yet printed nothing, and gets another result.
-            let spoke = found.results.iter().filter(|result| !result.output.is_empty());
-            self.printed.extend(spoke.map(|result| result.node.clone()));
+            let with_output = found.results.iter().filter(|result| !result.output.is_empty());
+            self.printed.extend(with_output.map(|result| result.node.clone()));
             let ran = Response::Ran(Ran { schema: Default::default(), results: found.results });
             let text = render::text(&ran, Style { wide: false, header: false, form: Form::Plain });
             let text = if self.colored { paint(&text) } else { text };

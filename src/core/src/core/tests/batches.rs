@@ -47,11 +47,11 @@ fn writes_of_one_turn_share_a_save_and_an_event_and_each_gets_its_answer_afterwa
     let tickets = lone.saves.drain(..).map(|(ticket, _)| ticket).collect();
     let effects = lone.core.handle(Event::Saved { tickets }, Now { boot: lone.now, wall: WallTime(1_000_000) });
 
-    let told = effects.iter().filter_map(|effect| match effect {
+    let messages = effects.iter().filter_map(|effect| match effect {
         Effect::Happened { event, .. } if event.kind == EventKind::AttributeChanged => Some(event.message.clone()),
         _ => None,
     });
-    assert!(matches!(&told.collect::<Vec<_>>()[..], [one] if one.starts_with("9 attribute values changed: ")));
+    assert!(matches!(&messages.collect::<Vec<_>>()[..], [one] if one.starts_with("9 attribute values changed: ")));
     lone.perform(effects);
     assert!(lone.replies.len() == 9 && lone.replies.iter().all(|reply| matches!(reply, Response::Done(_))));
     let n3 = Entity::Node(NodeName::new("n3").expect("a name"));

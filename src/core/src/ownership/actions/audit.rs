@@ -296,11 +296,11 @@ impl Actions {
     /// Notes how an action ended.
     pub(super) fn note_end(&mut self, cx: &Context, id: InvocationId, result: &ActionResult) {
         let Some(Begun { id, node, reservation, .. }) = self.begun.remove(&id) else { return };
-        let said = || result.lines(true).filter(|line| !line.trim().is_empty()).last().map(str::to_owned);
+        let last_error = || result.lines(true).filter(|line| !line.trim().is_empty()).last().map(str::to_owned);
         let error = match &result.error {
             Some(error) => Some(error.message.clone()),
             None if result.status == Some(0) => None,
-            None => said(),
+            None => last_error(),
         };
         let error = error.map(|error| error.chars().take(ERROR_CHARS_MAX).collect());
         // Only consoles have no reservation. They change nothing, however they end.

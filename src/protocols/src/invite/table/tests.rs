@@ -227,7 +227,7 @@ fn an_unknown_invitation_is_challenged_like_a_known_one() {
     let role = |id| {
         let hello = JoinHello { wire_min: 1, wire_max: 1, id, name: name("mgt2"), invited: None };
         match table.challenge(&hello, 1, cluster, INVITER) {
-            JoinAnswer::Challenge { wire: 1, cluster: told, role, .. } if told == cluster => role,
+            JoinAnswer::Challenge { wire: 1, cluster: announced, role, .. } if announced == cluster => role,
             answer => panic!("{answer:?}"),
         }
     };

@@ -332,7 +332,7 @@ fn a_member_keeps_its_nodes_when_it_gets_a_vote_itself() {
     // R7: member 2 acts by the grant of the only voter. After its promotion it needs its own vote too.
     let former = changed(&roster(1), &add(2));
     let next = changed(&former, &Change::Promote { id: id(2) });
-    for (is_told, acts) in [(true, true), (false, false)] {
+    for (is_notified, acts) in [(true, true), (false, false)] {
         let mut voters = [1, 2].map(|number| Voter::new(session(100 + number), at(0), TIMING, true));
         let [one, two] = &mut voters;
         let mut holder = Holder::new(id(2), session(2));
@@ -340,12 +340,12 @@ fn a_member_keeps_its_nodes_when_it_gets_a_vote_itself() {
         exchange(&mut holder, &former, &mut [(id(1), one)], id(2), at(0));
         one.on_epoch(true, at(100));
         two.on_epoch(true, at(100));
-        if is_told {
+        if is_notified {
             two.on_vote(id(2), &holder, &former, at(100));
         }
         holder.claim(node("n2"), 1, at(100));
         exchange(&mut holder, &next, &mut [(id(1), one), (id(2), two)], id(2), at(100));
-        assert_eq!(holder.acts(&next, &node("n1"), at(200)), acts, "told: {is_told}");
+        assert_eq!(holder.acts(&next, &node("n1"), at(200)), acts, "told: {is_notified}");
         assert!(!holder.acts(&next, &node("n2"), at(200)), "R7: a new claim waits");
     }
 }

@@ -42,7 +42,7 @@ fn a_baseline_that_is_running_or_staged_is_not_sent_again() {
         assert_eq!((updater.compared().conformance, updater.sent().len()), (conformance, 1));
         let is_running = conformance == Conformance::Conforms;
         assert_eq!(exit_code(updater.for_bios(&format!("{watch} verify=0s"))), u8::from(!is_running));
-        assert_eq!(updater.ask(&json!({ "BIOS": "2.0" }), "firmware drift") == said("ok"), is_running);
+        assert_eq!(updater.ask(&json!({ "BIOS": "2.0" }), "firmware drift") == success("ok"), is_running);
     }
 }
 
@@ -124,7 +124,7 @@ fn a_scheduled_task_holds_back_only_its_own_component() {
     add_task(&mut updater.fake.state(), 0, "Firmware Update: NIC", "Scheduled");
     assert!(ask(&updater.fake, "firmware").is_ok_and(|(text, _)| text.contains("Update NIC: scheduled (pending)")));
     assert!(trouble(updater.update("component=Adapter")).contains("scheduled already"));
-    assert_eq!(updater.for_bios("update"), said("BIOS: 1.0 -> 2.0"));
+    assert_eq!(updater.for_bios("update"), success("BIOS: 1.0 -> 2.0"));
     assert_eq!(updater.sent().len(), 1);
 }
 
@@ -153,7 +153,7 @@ fn an_unreadable_entry_is_named_and_blocks_only_an_update_that_may_concern_it() 
     let updater = Updater::doing(install);
     add_member(&mut updater.fake.state(), "/firmware", "PSU", "no resource".into());
     assert!(trouble(updater.update("")).starts_with("cannot read /firmware/PSU"));
-    assert_eq!(updater.update("component=BIOS"), said("BIOS: 1.0 -> 2.0"));
+    assert_eq!(updater.update("component=BIOS"), success("BIOS: 1.0 -> 2.0"));
 }
 
 #[test]

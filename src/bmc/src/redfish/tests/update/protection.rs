@@ -22,11 +22,11 @@ fn only_fencing_interrupts_a_running_update() {
         assert!(matches!(ask(&fake, line), Err(CommandError::Updating(_))), "{line}");
     }
     assert_eq!(ask_with(DuringUpdate::Refuse, "power off").map_err(|error| error.exit_code()), Err(75));
-    assert_eq!(ask_with(DuringUpdate::Refuse, "power on"), said("on"));
+    assert_eq!(ask_with(DuringUpdate::Refuse, "power on"), success("on"));
     assert!(fake.state().got.is_empty());
-    assert_eq!(ask_with(DuringUpdate::Proceed, "restart"), said("restarting"));
-    assert_eq!(ask(&fake, "power off"), said("off"));
-    assert_eq!(ask(&fake, "power boot"), said("on"));
+    assert_eq!(ask_with(DuringUpdate::Proceed, "restart"), success("restarting"));
+    assert_eq!(ask(&fake, "power off"), success("off"));
+    assert_eq!(ask(&fake, "power boot"), success("on"));
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn an_ilo_is_protected_without_a_task() {
 #[test]
 fn other_tasks_block_no_reset() {
     for (name, state) in [("Firmware Update: BIOS", "Scheduled"), ("Export logs", "Running"), ("", "Running")] {
-        assert_eq!(ask(&node_with_task(name, state, Fake::good()), "power reset"), said("on->reset"), "{name}");
+        assert_eq!(ask(&node_with_task(name, state, Fake::good()), "power reset"), success("on->reset"), "{name}");
     }
 }
 
@@ -48,7 +48,7 @@ fn a_bmc_that_cannot_list_its_tasks_is_asked_once_and_then_reset() {
     for code in [0, 401, 403, 500, 503] {
         let fake = Fake::start(move |request, _| if request.path == "/tasks" { status(code) } else { None });
         let fake = node_with_task("Firmware Update", "Running", fake);
-        assert_eq!(ask(&fake, "power reset"), said("on->reset"), "{code}");
+        assert_eq!(ask(&fake, "power reset"), success("on->reset"), "{code}");
         assert_eq!(fake.state().read.iter().filter(|path| *path == "/tasks").count(), 1, "{code}");
     }
 }
@@ -63,7 +63,7 @@ fn a_hanging_task_list_is_remembered_until_it_answers_and_protects_again() {
     let access = Access { cache: Some(cache.path().to_owned()), ..access(&fake) };
     let record = crate::redfish::auth::cache_file(&access, "hanging").expect("a cache");
     fake.state().edit("/tasks", "/Hangs", true.into());
-    assert_eq!(ask_as(&access, "power reset"), said("on->reset"));
+    assert_eq!(ask_as(&access, "power reset"), success("on->reset"));
     assert!(record.exists());
     fake.state().edit("/tasks", "/Hangs", false.into());
     // An overloaded host may miss the short wait.

@@ -23,7 +23,7 @@ fn bios_is_found_by_its_link_name_owner_or_version() {
         add_member(&mut state, "/firmware", "3", image.clone());
         drop(state);
         // The inventory has no BMC, so the manager's version counts.
-        assert_eq!(updater.ask(&json!({ "BIOS": "B7", "BMC": "2.34" }), "firmware drift"), said("ok"), "{image}");
+        assert_eq!(updater.ask(&json!({ "BIOS": "B7", "BMC": "2.34" }), "firmware drift"), success("ok"), "{image}");
     }
 }
 
@@ -33,8 +33,8 @@ fn openbmc_keeps_its_former_image_beside_the_new_one() {
         add_image(state, "9f", "BMC", "8.0");
         state.edit(MANAGER, "/Links", json!({ "ActiveSoftwareImage": "/firmware/9f" }));
     });
-    assert_eq!(updater.update("component=BMC"), said("BMC (9f): v7.1 May 2026 -> 8.0"));
-    assert_eq!(updater.ask(&json!({ "BMC": "8.0" }), "firmware drift"), said("ok"));
+    assert_eq!(updater.update("component=BMC"), success("BMC (9f): v7.1 May 2026 -> 8.0"));
+    assert_eq!(updater.ask(&json!({ "BMC": "8.0" }), "firmware drift"), success("ok"));
 }
 
 #[test]

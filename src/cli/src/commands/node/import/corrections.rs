@@ -100,8 +100,8 @@ impl Corrections {
         // A URL also determines the method, and some values of a column may not have fitted.
         let is_main = |to: &str| to != "hardwaremanagement.method" && !to.starts_with("custom.") && !to.is_empty();
         // Without a reason the format itself says what names the nodes, and naming a column would change the format.
-        let is_told = self.columns.values().any(|to| to == NODE);
-        let is_naming = |column: &ColumnReading| column.to == NODE && !column.why.is_empty() && !is_told;
+        let is_specified = self.columns.values().any(|to| to == NODE);
+        let is_naming = |column: &ColumnReading| column.to == NODE && !column.why.is_empty() && !is_specified;
         for column in
             inventory.columns.iter().filter(|column| column.is_guess && is_main(&column.to) || is_naming(column))
         {
