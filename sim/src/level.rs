@@ -53,10 +53,10 @@ const LIMITED: [(&[&str], &[Level], &str); 11] = [
 impl Level {
     /// Returns whether this level supports a key.
     pub(crate) fn supports(self, key: &str) -> bool {
-        self.objection(key).is_none()
+        self.why_limited(key).is_none()
     }
 
-    fn objection(self, key: &str) -> Option<&'static str> {
+    fn why_limited(self, key: &str) -> Option<&'static str> {
         LIMITED.iter().find(|(keys, levels, _)| keys.contains(&key) && !levels.contains(&self)).map(|(.., why)| *why)
     }
 
@@ -66,7 +66,7 @@ impl Level {
     /// Returns the first one that would not.
     pub(crate) fn check(self, scenario: &Scenario) -> Result<(), Mistake> {
         for (key, place) in keys_of(scenario) {
-            if let Some(why) = self.objection(&key) {
+            if let Some(why) = self.why_limited(&key) {
                 return Err(Mistake::at(
                     place,
                     format!("level {self} does not support `{key}`, but level core does: {why}"),

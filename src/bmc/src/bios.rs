@@ -36,7 +36,7 @@ const IDENTITY: [&str; 16] = [
 ];
 const SECRETS: [&str; 4] = ["password", "passwd", "passphrase", "secret"];
 /// The values that show a setting such as `PasswordStatus` to be a switch.
-const SWITCHES: [&str; 10] =
+const TOGGLE_VALUES: [&str; 10] =
     ["enabled", "disabled", "enable", "disable", "locked", "unlocked", "on", "off", "yes", "no"];
 
 pub(crate) fn run(words: &[&str], access: &Access, open: Open<'_, '_>) -> Result<Answer, CommandError> {
@@ -135,7 +135,7 @@ fn assignments(bios: &Bios, names: &[&str], registry: Option<&Registry>) -> Stri
 
 /// Returns whether a setting holds a password. Most BMCs report null for one.
 fn is_secret(name: &str, value: &Value) -> bool {
-    let is_text = value.as_str().is_some_and(|text| !SWITCHES.contains(&plain(text).as_str()));
+    let is_text = value.as_str().is_some_and(|text| !TOGGLE_VALUES.contains(&plain(text).as_str()));
     value.is_null() || (is_text && SECRETS.iter().any(|part| plain(name).contains(part)))
 }
 

@@ -44,13 +44,13 @@ pub(super) fn intent_without_token(config: &Config, addresses: &[SocketAddr]) ->
 
 /// Returns whether a seed is an address or the name of this server. A start does not wait for DNS.
 fn is_this_server(seed: &str, config: &Config, addresses: &[SocketAddr]) -> bool {
-    let Some(place) = host_port(seed, PORT) else { return false };
-    if let Ok(address) = place.parse() {
+    let Some(endpoint) = host_port(seed, PORT) else { return false };
+    if let Ok(address) = endpoint.parse() {
         return addresses.contains(&address);
     }
     let Ok(name) = config.member_name() else { return false };
-    let place = place.to_ascii_lowercase();
-    place.strip_prefix(&name.as_str().to_ascii_lowercase()).is_some_and(|rest| rest.starts_with(['.', ':']))
+    let endpoint = endpoint.to_ascii_lowercase();
+    endpoint.strip_prefix(&name.as_str().to_ascii_lowercase()).is_some_and(|rest| rest.starts_with(['.', ':']))
 }
 
 /// The progress of the automatic join. Each round tries all seeds in turn.

@@ -301,7 +301,7 @@ impl Invoker for Commands {
                     } else {
                         Cause::Moved
                     };
-                    judge(&outcome, &member, cause)
+                    status_and_error(&outcome, &member, cause)
                 }
                 Err(refusal) => (None, Some(refusal)),
             };
@@ -544,7 +544,7 @@ pub(super) enum Cause {
 
 /// Returns the exit status of an action, and what ended it if it did not end by itself. `cause` counts if it was
 /// cancelled.
-pub(super) fn judge(outcome: &Outcome, member: &MemberName, cause: Cause) -> (Option<i32>, Option<Refusal>) {
+pub(super) fn status_and_error(outcome: &Outcome, member: &MemberName, cause: Cause) -> (Option<i32>, Option<Refusal>) {
     let status = match outcome.status {
         Status::Exited(code) => Some(code),
         Status::Signaled(_) | Status::NotStarted(_) | Status::Unkillable => None,
@@ -606,7 +606,7 @@ mod tests {
     fn an_action_that_took_too_long_leads_to_the_log_of_its_manager() {
         let (status, stopped) = (Status::Signaled(15), Some(actions::Stop::Timeout));
         let outcome = Outcome { status, stopped, truncated: false, survived: false };
-        let refusal = judge(&outcome, &member(), Cause::Moved).1.expect("it did not end by itself");
+        let refusal = status_and_error(&outcome, &member(), Cause::Moved).1.expect("it did not end by itself");
         assert_eq!((refusal.exit, &*refusal.hint), (124, "see the log on mgt2: journalctl -u collectived"));
     }
 
@@ -619,7 +619,7 @@ mod tests {
             (Cause::Unwanted, "the action was cancelled because the client disconnected"),
             (Cause::Moved, "the action was cancelled because mgt2 no longer manages the node"),
         ] {
-            let refusal = judge(&outcome, &member(), cause).1.expect("it did not end by itself");
+            let refusal = status_and_error(&outcome, &member(), cause).1.expect("it did not end by itself");
             assert_eq!((refusal.exit, &*refusal.message), (109, message));
         }
     }

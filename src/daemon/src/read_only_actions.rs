@@ -12,7 +12,7 @@ use collective_types::time::Instant;
 use futures_util::{StreamExt, stream};
 use tokio::sync::oneshot;
 
-use super::invocations::{Cause, judge, refusal_of};
+use super::invocations::{Cause, refusal_of, status_and_error};
 use crate::actions::{self, Action, Authority, Captured, Runner, Stop};
 use crate::admin::Counts;
 
@@ -106,7 +106,7 @@ impl ReadOnlyAction {
             Ok(outcome) if outcome.stopped == Some(Stop::Deadline) => {
                 (None, Some(Refusal::new(ErrorCode::TimedOut, "timed out", "increase --timeout")))
             }
-            Ok(outcome) => judge(&outcome, member, Cause::MemberStopped),
+            Ok(outcome) => status_and_error(&outcome, member, Cause::MemberStopped),
             Err(busy) => (None, Some(Refusal::new(ErrorCode::TryAgain, busy.to_string(), "try again shortly"))),
         };
         // Counted only now, because a dropped action would never be counted as finished.

@@ -136,7 +136,7 @@ impl<'a> Table<'a> {
                 }
                 builder.row = Some(Vec::new());
                 for cell in row.cells.iter().filter(|cell| cell.column != naming) {
-                    take(
+                    import_cell(
                         &owner,
                         &self.names[cell.column],
                         &columns[cell.column],
@@ -155,11 +155,12 @@ impl<'a> Table<'a> {
     /// Finds the rows that are about the BMC or another NIC of a node: by a name such as `n1-bmc`, or by a column of
     /// NIC names. Their addresses move to columns of their own, such as `IP bmc`.
     fn find_parts(&mut self, naming: usize, builder: &mut InventoryBuilder) {
-        let goes = |at: usize, to| {
+        let maps_to = |at: usize, to| {
             let name = &self.names[at];
             fields::own(name).is_none() && builder.reading.told(name).or_else(|| fields::column(name)) == Some(to)
         };
-        let moved: Vec<usize> = (0..self.names.len()).filter(|at| goes(*at, ADDRESS) || goes(*at, HWADDR)).collect();
+        let moved: Vec<usize> =
+            (0..self.names.len()).filter(|at| maps_to(*at, ADDRESS) || maps_to(*at, HWADDR)).collect();
         let all: BTreeSet<String> = self.rows.iter().map(|row| row.text(naming).to_owned()).collect();
         let nics = if all.len() < self.rows.len() { columns::nic_column(self) } else { None };
         let (mut rows, mut seen) = (std::mem::take(&mut self.rows), BTreeSet::new());
@@ -216,7 +217,7 @@ fn owners(
         }
         // `Mar-01` may be a name.
         Some(cell) if cell.is_typed && cell.text.starts_with(char::is_numeric) && values::is_date(&cell.text) => {
-            builder.leave_out(place, date_rule(&cell.text));
+            builder.leave_out(place, date_warning(&cell.text));
         }
         Some(Cell { text, tree: Some(_), .. }) => {
             for name in text.lines() {
@@ -235,7 +236,7 @@ fn ip(text: &str) -> Option<IpAddr> {
 }
 
 /// Passes one cell to the builder, given the location of its row and the address of the BMC there.
-fn take(
+fn import_cell(
     owner: &Owner,
     name: &str,
     column: &Column,
@@ -252,8 +253,9 @@ fn take(
             && ![GROUPS, "info", "deployment"].iter().any(|it| attribute.starts_with(it))
     };
     let is_address = !column.is_own && (attribute.ends_with("_address") || attribute.ends_with("hwaddr"));
-    let is_taken = |item: &str| is_address && !column.is_specified && bmc_address.is_some() && ip(item) == bmc_address;
-    let several = |sign: char| {
+    let is_bmc_address =
+        |item: &str| is_address && !column.is_specified && bmc_address.is_some() && ip(item) == bmc_address;
+    let is_separator = |sign: char| {
         sign == '\n' || matches!(sign, ',' | ';') && (column.is_specified || text.matches(':').count() > 9)
     };
     let is_whole =
@@ -274,12 +276,13 @@ fn take(
             builder.leave_out(place, "the column has no header");
         }
         // A node may have several NICs. The first address of each family is its own.
-        _ if text.contains(several) && (is_address || cell.tree.is_some()) => {
-            let all: Vec<&str> = text.split(several).map(str::trim).filter(|item| !item.is_empty()).collect();
-            let is_second = |item: &str| values::address_in(item).is_some_and(|found| found.contains(':'));
+        _ if text.contains(is_separator) && (is_address || cell.tree.is_some()) => {
+            let all: Vec<&str> = text.split(is_separator).map(str::trim).filter(|item| !item.is_empty()).collect();
+            let is_ipv6 = |item: &str| values::address_in(item).is_some_and(|found| found.contains(':'));
             for family in [false, true] {
-                let is_own =
-                    |item: &&&str| is_second(item) == family && !values::is_private_to_host(item) && !is_taken(item);
+                let is_own = |item: &&&str| {
+                    is_ipv6(item) == family && !values::is_private_to_host(item) && !is_bmc_address(item)
+                };
                 let mut own = all.iter().filter(is_own);
                 own.next().into_iter().for_each(|item| builder.set(owner, name, to, item, place));
                 let is_rival = |item: &&str| !is_address || ip(item).is_some() || values::is_hardware_address(item);
@@ -289,7 +292,7 @@ fn take(
             }
             builder.set_custom(owner, name, &all.join(","), place);
         }
-        _ if is_taken(text) => {
+        _ if is_bmc_address(text) => {
             builder.report(Severity::Note, place, "stored as a custom attribute: it is the BMC address".to_owned());
             builder.set_custom(owner, name, text, place);
         }
@@ -300,14 +303,14 @@ fn take(
             }
             None if is_checked && values::is_date(text) && is_never_a_date() => {
                 builder.name(name).has_invalid_values.set(true);
-                builder.leave_out(place, date_rule(text));
+                builder.leave_out(place, date_warning(text));
             }
             None => builder.set(owner, name, to, text, place),
         },
     }
 }
 
-fn date_rule(date: &str) -> String {
+fn date_warning(date: &str) -> String {
     format!(
         "the spreadsheet converted this value to the date {date}; format the column as text and enter the value \
          again"

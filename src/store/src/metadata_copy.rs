@@ -14,7 +14,7 @@ use super::format::{self, Operation};
 use super::{Loaded, ME};
 
 /// The name of the copy in the state directory.
-pub(super) const VITAL_FILE: &str = "collective.vital";
+pub(super) const COPY_FILE: &str = "collective.vital";
 /// Bytes in the largest copy that is read.
 const BYTES_MAX: u64 = 64 << 20;
 
@@ -34,7 +34,7 @@ impl MetadataCopy {
     /// # Errors
     /// [`DirError`] when the file exists but must not be used.
     pub(super) fn read(dir: &Path) -> Result<Option<Self>, DirError> {
-        let path = dir.join(VITAL_FILE);
+        let path = dir.join(COPY_FILE);
         let Some(bytes) = dir::read_private(&path, BYTES_MAX)? else { return Ok(None) };
         Ok(format::read_copy(&bytes).map(|records| Self { path, records }))
     }
@@ -44,10 +44,10 @@ impl MetadataCopy {
     /// # Errors
     /// As [`MetadataCopy::write`].
     pub(super) fn of(dir: &Path, records: Records) -> Result<Self, DirError> {
-        let vital = Self { path: dir.join(VITAL_FILE), records };
-        vital.write()?;
+        let copy = Self { path: dir.join(COPY_FILE), records };
+        copy.write()?;
         dir::sync_dir(dir)?;
-        Ok(vital)
+        Ok(copy)
     }
 
     pub(super) fn records(&self) -> &Records {
@@ -68,7 +68,7 @@ impl MetadataCopy {
     ///
     /// # Errors
     /// As [`MetadataCopy::write`].
-    pub(super) fn follow(&mut self, operations: &[Operation]) -> Result<(), DirError> {
+    pub(super) fn apply(&mut self, operations: &[Operation]) -> Result<(), DirError> {
         let mut is_due = false;
         for operation in operations {
             let (key, value) = match operation {
@@ -106,7 +106,7 @@ impl MetadataCopy {
 
 /// Removes the copy before an empty database is created.
 pub(super) fn forget(dir: &Path) -> Result<(), DirError> {
-    dir::remove(&dir.join(VITAL_FILE))?;
+    dir::remove(&dir.join(COPY_FILE))?;
     dir::sync_dir(dir)
 }
 
@@ -157,13 +157,13 @@ mod tests {
     #[test]
     fn a_copy_that_cannot_be_updated_is_deleted() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let mut vital = MetadataCopy::of(dir.path(), Records::new()).expect("a good disk");
-        vital.follow(&operations(&StoredRecord::Incarnation(4))).expect("a good disk");
+        let mut copy = MetadataCopy::of(dir.path(), Records::new()).expect("a good disk");
+        copy.apply(&operations(&StoredRecord::Incarnation(4))).expect("a good disk");
         let stored = MetadataCopy::read(dir.path()).expect("readable").map(|copy| copy.load().incarnation);
         assert_eq!(stored, Some(Some(4)));
 
         power_loss::fail_next_sync();
-        assert_eq!(vital.follow(&operations(&StoredRecord::Incarnation(5))), Ok(()));
+        assert_eq!(copy.apply(&operations(&StoredRecord::Incarnation(5))), Ok(()));
         assert!(MetadataCopy::read(dir.path()).expect("readable").is_none(), "others may have heard of the fifth");
     }
 }

@@ -14,7 +14,7 @@ use super::dir::{self, DirError, Make};
 use super::format::{self, Content, Kind, Operation};
 use super::history::{self, History, HistoryLimits};
 use super::journal::{self, Directory, Journal, Mark, Place};
-use super::metadata_copy::{self, MetadataCopy, Records, VITAL_FILE};
+use super::metadata_copy::{self, COPY_FILE, MetadataCopy, Records};
 use super::set_aside;
 use super::{Loaded, REFILLING, Store, StoreError, StoredRecord, identity, mounts};
 
@@ -92,7 +92,7 @@ pub struct RedbStore {
     /// The kind of content that the file version declares.
     content: Content,
     /// The second copy of the small records, for a database in a state directory.
-    vital: Option<MetadataCopy>,
+    metadata_copy: Option<MetadataCopy>,
     /// The history files, for a database in a state directory.
     history: Option<History>,
     /// Whether changes may have freed space in the file since it was last checked.
@@ -190,7 +190,7 @@ impl RedbStore {
             let mut repairs = metadata_copy::repairs(&records, &stored, copy);
             if !repairs.is_empty() {
                 notices.push(format!(
-                    "{} was missing {} recent metadata records; they were restored from {VITAL_FILE}",
+                    "{} was missing {} recent metadata records; they were restored from {COPY_FILE}",
                     self.path.display(),
                     repairs.len()
                 ));
@@ -202,9 +202,9 @@ impl RedbStore {
         }
         if copy.is_none_or(|copy| *copy.records() != records) {
             let dir = self.path.parent().unwrap_or(&self.path).to_owned();
-            self.vital = Some(MetadataCopy::of(&dir, records)?);
+            self.metadata_copy = Some(MetadataCopy::of(&dir, records)?);
         } else {
-            self.vital = copy.cloned();
+            self.metadata_copy = copy.cloned();
         }
         Ok(Opened { created: false, notices, ..Opened::new(self) })
     }
@@ -254,7 +254,7 @@ impl RedbStore {
             unsynced: Vec::new(),
             groups: 0,
             content: Content::default(),
-            vital: None,
+            metadata_copy: None,
             history: None,
             may_shrink: true,
         }
@@ -297,7 +297,7 @@ impl RedbStore {
         dir::sync_dir(path.parent().unwrap_or(path))?;
         let mut store =
             Self::open_file(path)?.ok_or_else(|| DirError::io(path, io::Error::from(io::ErrorKind::NotFound)))?;
-        store.vital = Some(MetadataCopy::of(path.parent().unwrap_or(path), records)?);
+        store.metadata_copy = Some(MetadataCopy::of(path.parent().unwrap_or(path), records)?);
         Ok(store)
     }
 
@@ -585,11 +585,11 @@ impl Store for RedbStore {
         } else {
             self.perform(&operations)?;
         }
-        let followed = self.vital.as_mut().map_or(Ok(()), |vital| vital.follow(&operations));
+        let copy_result = self.metadata_copy.as_mut().map_or(Ok(()), |copy| copy.apply(&operations));
         if is_in_journal {
             self.unsynced.extend(operations);
         }
-        followed.map_err(|error| self.fail(error.to_string()))?;
+        copy_result.map_err(|error| self.fail(error.to_string()))?;
         self.history.iter().for_each(|history| history.forget_losses(records));
         Ok(())
     }

@@ -23,9 +23,9 @@ const DEVICES: [(Device, &[&str]); 8] = [
 /// Returns the document that has the boot device. Some BMCs have one for changes that wait for the next start.
 fn document(machine: &mut Machine<'_>) -> Result<Resource, CommandError> {
     let system = machine.system()?;
-    let waiting = system.link("/@Redfish.Settings/SettingsObject").map(|path| machine.service.find(path));
-    let waiting = waiting.transpose()?.flatten();
-    Ok(waiting.filter(|settings| settings.at("/Boot/BootSourceOverrideTarget").is_some()).unwrap_or(system))
+    let pending = system.link("/@Redfish.Settings/SettingsObject").map(|path| machine.service.find(path));
+    let pending = pending.transpose()?.flatten();
+    Ok(pending.filter(|settings| settings.at("/Boot/BootSourceOverrideTarget").is_some()).unwrap_or(system))
 }
 
 pub(super) fn device(machine: &mut Machine<'_>) -> Result<Option<Device>, CommandError> {
@@ -60,12 +60,13 @@ pub(super) fn set(machine: &mut Machine<'_>, boot: Boot) -> Result<(), CommandEr
         Mode::Uefi => "UEFI",
         Mode::AsShown => shown.unwrap_or("UEFI"),
     };
-    let short = json!({ "BootSourceOverrideEnabled": enabled, "BootSourceOverrideTarget": target });
-    let mut long = short.clone();
-    long["BootSourceOverrideMode"] = Value::from(mode);
+    let without_mode = json!({ "BootSourceOverrideEnabled": enabled, "BootSourceOverrideTarget": target });
+    let mut with_mode = without_mode.clone();
+    with_mode["BootSourceOverrideMode"] = Value::from(mode);
     // Some BMCs want the mode with each change, others refuse it, and not all advertise which.
     let shows_mode = document.at("/Boot/BootSourceOverrideMode").is_some();
-    let [first, second] = if shows_mode || boot.mode != Mode::AsShown { [long, short] } else { [short, long] };
+    let [first, second] =
+        if shows_mode || boot.mode != Mode::AsShown { [with_mode, without_mode] } else { [without_mode, with_mode] };
     let reply = machine.service.patch(&document, &json!({ "Boot": first }))?;
     // Without the mode, the machine would start in another one than was asked for.
     if !matches!(reply, Reply::Refused { status: 400, .. }) || shown.is_some_and(|shown| shown != mode) {
@@ -78,12 +79,12 @@ pub(super) fn set(machine: &mut Machine<'_>, boot: Boot) -> Result<(), CommandEr
 fn target(boot: Boot, document: &Value, system: &Value) -> Result<&'static str, CommandError> {
     let names = DEVICES.iter().filter(|(device, _)| *device == boot.device).flat_map(|(_, names)| *names);
     let mut names: Vec<_> = names.copied().collect();
-    let usual = names.first().copied().unwrap_or("None");
+    let standard = names.first().copied().unwrap_or("None");
     let places = ["/Boot/BootSourceOverrideTarget@Redfish.AllowableValues", "/Boot/BootSourceOverrideSupported"];
     let mut lists = [document, system].into_iter().flat_map(|owner| places.map(|place| owner.texts(place)));
     let known = match lists.find(|known| !known.is_empty()) {
         Some(known) if boot.device != Device::Default => known,
-        _ => return Ok(usual),
+        _ => return Ok(standard),
     };
     let knows = |name: &str| known.iter().any(|known| known == name);
     // There `Cd` is a drive that hardly any machine has, and the virtual one is at USB.
@@ -94,7 +95,7 @@ fn target(boot: Boot, document: &Value, system: &Value) -> Result<&'static str, 
     names.sort_by_key(|name| boot.mode == Mode::Uefi && !name.starts_with("Uefi"));
     names.into_iter().find(|name| knows(name)).ok_or_else(|| {
         CommandError::Refused(format!(
-            "the node cannot boot from {usual}; supported boot devices: {}",
+            "the node cannot boot from {standard}; supported boot devices: {}",
             printable(&known.join(", "))
         ))
     })

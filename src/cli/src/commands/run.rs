@@ -400,11 +400,11 @@ impl Run {
         let is_printed = |node| self.so_far.as_ref().is_some_and(|so_far| so_far.has_printed(node));
         let rest: Vec<_> = ran.results.iter().filter(|result| !is_printed(&result.node)).collect();
         print::results(cx, &self.order.action, &rest, self.run_options.fold)?;
-        self.judge(cx, ran)
+        self.report_failures(cx, ran)
     }
 
     /// Prints what went wrong, and returns the exit code.
-    pub(crate) fn judge(&self, cx: &mut Context<'_, '_>, ran: &Ran) -> Result<u8, Failure> {
+    pub(crate) fn report_failures(&self, cx: &mut Context<'_, '_>, ran: &Ran) -> Result<u8, Failure> {
         let RunOptions { fold, is_verdict, .. } = self.run_options;
         let meant = &self.meant;
         if self.is_detached {

@@ -146,7 +146,7 @@ impl CoreView<'_> {
 
     /// Returns the response to a confirmed plain write, given what the read barrier has brought since. A concurrent
     /// value with a logical time up to `doubtful_until` may be that of a command which must come first.
-    pub(crate) fn judge(
+    pub(crate) fn plain_write_result(
         &self,
         write: &PlainWrite,
         doubtful_until: LogicalTime,

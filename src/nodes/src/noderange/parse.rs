@@ -107,7 +107,7 @@ fn selection(input: &mut Input<'_>, open: Option<&Input<'_>>) -> Read<Selection>
         (Some(_), _) if page.is_some() => {
             refuse(input, "< and > must come last; to continue after them, enclose the preceding part in parentheses")
         }
-        (Some(_), _) => refuse(input, syntax_hints::leftover(input.input)),
+        (Some(_), _) => refuse(input, syntax_hints::trailing_text_hint(input.input)),
     }
 }
 
@@ -256,7 +256,7 @@ fn names(input: &mut Input<'_>) -> Read<Atom> {
             None | Some(',' | '@' | ')' | '<' | '>') => break,
             Some(c) if c.is_whitespace() => break,
             Some(']') => return refuse(input, "unmatched closing bracket"),
-            Some(_) => return refuse(input, syntax_hints::misfit(start.input, input.input)),
+            Some(_) => return refuse(input, syntax_hints::invalid_name_hint(start.input, input.input)),
         }
         if count(&pieces) > NAMES_MAX {
             return Err(Fault::at(&start, TooMany));

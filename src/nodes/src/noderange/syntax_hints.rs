@@ -11,23 +11,25 @@
 //! | `n{1..3}` | shells | `n[1-3]` |
 
 /// Returns what is not allowed in a name and what to write instead. `term` starts with the name, `rest` with the error.
-pub(super) fn misfit(term: &str, rest: &str) -> String {
+pub(super) fn invalid_name_hint(term: &str, rest: &str) -> String {
     let end = |c: char| c.is_whitespace() || ",@()<>&!|;".contains(c);
     let whole = &term[..term.find(end).unwrap_or(term.len())];
     let before = term[..term.len() - rest.len()].trim_end_matches(':');
     let after: String = rest.chars().skip(1).take_while(|c| !end(*c)).take(40).collect();
-    let known = !before.is_empty() && !after.is_empty();
-    if let Some((typed, ours)) = several_operators(term) {
-        return format!("instead of {typed}, write '{ours}'");
+    let has_operands = !before.is_empty() && !after.is_empty();
+    if let Some((typed, noderange)) = convert_selection(term) {
+        return format!("instead of {typed}, write '{noderange}'");
     }
     match rest.chars().next() {
         Some('*' | '?') if whole == "*" => "to select all nodes, write everything".to_owned(),
         Some('*' | '?') => format!("wildcards are not supported; use a regular expression: '{}'", pattern(whole)),
-        Some('&') if known => format!("for an intersection, write {before}@{after}"),
-        Some('!') if known => format!("to exclude names, write {before},-{after}"),
+        Some('&') if has_operands => format!("for an intersection, write {before}@{after}"),
+        Some('!') if has_operands => format!("to exclude names, write {before},-{after}"),
         Some('&') => "for an intersection, write A@B".to_owned(),
         Some('!') => "to exclude names, write A,-B".to_owned(),
-        Some('^') if known => format!("for a symmetric difference, write ({before},{after}),-({before}@{after})"),
+        Some('^') if has_operands => {
+            format!("for a symmetric difference, write ({before},{after}),-({before}@{after})")
+        }
         Some('^') if after.starts_with('/') => NO_FILE.to_owned(),
         Some('/') if before.is_empty() => NO_FILE.to_owned(),
         Some('^') if before.is_empty() => format!("a regular expression must begin with ~, as in '~^n1$'; {NO_FILE}"),
@@ -47,7 +49,7 @@ const NO_FILE: &str = "names cannot be read from a file; list them with commas";
 ///
 /// Ansible first joins what has no sign, then keeps what is in the parts with `&`, and then leaves out those with `!`.
 /// ClusterShell goes from left to right, which is the same if the signs come in this order.
-fn several_operators(term: &str) -> Option<(&str, String)> {
+fn convert_selection(term: &str) -> Option<(&str, String)> {
     let typed = &term[..term.find(|c: char| c.is_whitespace() || "()<>|;^'\"".contains(c)).unwrap_or(term.len())];
     let mut parts: Vec<(char, String)> = vec![(',', String::new())];
     let mut depth = 0;
@@ -68,18 +70,18 @@ fn several_operators(term: &str) -> Option<(&str, String)> {
     if parts.iter().any(|(_, part)| part.is_empty() || part.contains(['/', '{', '$', '='])) {
         return None;
     }
-    let of = |wanted: fn(char) -> bool| {
+    let operands = |wanted: fn(char) -> bool| {
         let parts = parts.iter().filter(move |(sign, _)| wanted(*sign));
         parts.map(|(_, part)| if is_wild(part) { pattern(part) } else { part.clone() })
     };
-    let joined: Vec<String> = of(|sign| !matches!(sign, '&' | '!')).collect();
-    let mut ours = joined.join(",");
+    let joined: Vec<String> = operands(|sign| !matches!(sign, '&' | '!')).collect();
+    let mut noderange = joined.join(",");
     if joined.len() > 1 && parts.iter().any(|(sign, _)| *sign == '&') {
-        ours = format!("({ours})");
+        noderange = format!("({noderange})");
     }
-    of(|sign| sign == '&').for_each(|part| ours.push_str(&format!("@{part}")));
-    of(|sign| sign == '!').for_each(|part| ours.push_str(&format!(",-{part}")));
-    (!joined.is_empty()).then_some((typed, ours))
+    operands(|sign| sign == '&').for_each(|part| noderange.push_str(&format!("@{part}")));
+    operands(|sign| sign == '!').for_each(|part| noderange.push_str(&format!(",-{part}")));
+    (!joined.is_empty()).then_some((typed, noderange))
 }
 
 /// Returns the range that a user may have meant by a name such as `n1-3`: `n[1-3]`.
@@ -110,7 +112,7 @@ fn pattern(wildcards: &str) -> String {
 }
 
 /// Returns what is wrong with the text after a complete part.
-pub(super) fn leftover(rest: &str) -> String {
+pub(super) fn trailing_text_hint(rest: &str) -> String {
     match rest.chars().next() {
         Some('&') => "for an intersection, write A@B".to_owned(),
         Some('!') => "to exclude names, write A,-B".to_owned(),

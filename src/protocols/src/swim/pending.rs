@@ -149,12 +149,12 @@ impl Suspicions {
     }
 
     /// Returns when the first verdict is due. `find` computes it if it is not cached for this view.
-    pub(super) fn next_due(&self, of_view: u64, find: impl Fn() -> Option<Instant>) -> Option<Instant> {
+    pub(super) fn next_due(&self, view_version: u64, find: impl Fn() -> Option<Instant>) -> Option<Instant> {
         if self.own.is_empty() {
             return None;
         }
-        let (of, verdict) = *self.verdict.get_or_init(|| (of_view, find()));
-        if of == of_view { verdict } else { find() }
+        let (cached_version, verdict) = *self.verdict.get_or_init(|| (view_version, find()));
+        if cached_version == view_version { verdict } else { find() }
     }
 
     /// Records that something changed that verdicts depend on.
@@ -162,12 +162,12 @@ impl Suspicions {
         self.verdict = OnceLock::new();
     }
 
-    /// Adds a suspicion unless the member is a suspect already. With `is_earlier` the earlier time counts.
-    pub(super) fn add(&mut self, id: MemberId, suspicion: Suspicion, is_earlier: bool) {
+    /// Adds a suspicion unless the member is a suspect already. With `may_backdate` the earlier time counts.
+    pub(super) fn add(&mut self, id: MemberId, suspicion: Suspicion, may_backdate: bool) {
         self.invalidate_verdict();
         let since = suspicion.since;
         let kept = self.by_member.entry(id).or_insert(suspicion);
-        if is_earlier {
+        if may_backdate {
             kept.since = kept.since.min(since);
         }
     }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::metadata_copy::VITAL_FILE;
+use crate::metadata_copy::COPY_FILE;
 
 /// Creates a state directory with a member's records and one change of a document.
 fn written() -> tempfile::TempDir {
@@ -215,7 +215,7 @@ fn salvage_most(has_crashed: bool) {
 #[test]
 fn a_damaged_or_outdated_metadata_copy_is_replaced() {
     let dir = written();
-    let path = dir.path().join(VITAL_FILE);
+    let path = dir.path().join(COPY_FILE);
     let right = std::fs::read(&path).expect("is there");
     for damaged in [&b""[..], &right[..right.len() - 1], &[7; 300]] {
         write_private(&path, damaged);

@@ -113,7 +113,7 @@ fn show(
     if hidden > 0 {
         cx.note(&format!("not shown: {} without a difference that matters; see --all", count(hidden, "setting")))?;
     }
-    run.judge(cx, &ran)
+    run.report_failures(cx, &ran)
 }
 
 /// The nodes that have each value of one setting.

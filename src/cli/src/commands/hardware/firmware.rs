@@ -143,7 +143,7 @@ fn list(cx: &mut Context<'_, '_>, options: RunOptions, noderange: &str) -> Resul
         return run.finish(cx, &ran);
     }
     cx.print_text(&by_component(&ran.results))?;
-    run.judge(cx, &ran)
+    run.report_failures(cx, &ran)
 }
 
 /// Returns one line for each version of a component, with the nodes that have it.

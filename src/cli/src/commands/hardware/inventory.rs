@@ -56,7 +56,7 @@ pub(crate) fn inventory(cx: &mut Context<'_, '_>, args: InventoryArgs) -> Result
         writeln!(cx.io.stdout, "{:#}", as_in_confluent(&ran))?;
     }
     note_unread(cx, &ran)?;
-    run.judge(cx, &ran)
+    run.report_failures(cx, &ran)
 }
 
 /// Returns the inventory items of a node as names and values; nothing if its action failed.

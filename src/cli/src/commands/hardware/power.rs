@@ -79,23 +79,23 @@ impl RebootArgs {
 /// Controls or shows the power of nodes.
 pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Failure> {
     let PowerArgs { machines: MachineArgs { mut run_options, noderange, word }, showprevious, reboot, rollout } = args;
-    let switches = word.as_deref().is_some_and(|word| !POWER_QUERIES.contains(&word));
+    let changes_power = word.as_deref().is_some_and(|word| !POWER_QUERIES.contains(&word));
     let options = reboot.words();
     if !options.is_empty() && word.as_deref() != Some(REBOOT) {
         let message = "--force, --shutdown-timeout and --boot-timeout apply only to reboot; nothing was done";
         return Err(refuse(ErrorCode::Usage, message, "to override reservations, use --anyway"));
     }
-    let order = ActionCall::new(&noderange, "power", word.into_iter().chain(options));
-    if switches {
+    let action = ActionCall::new(&noderange, "power", word.into_iter().chain(options));
+    if changes_power {
         run_options.printed_note = warn_of_armed_nodes(cx, &noderange)?;
     }
-    let Some(mut run) = Run::allow(cx, run_options.with_rollout(rollout), &order)? else { return Ok(0) };
+    let Some(mut run) = Run::allow(cx, run_options.with_rollout(rollout), &action)? else { return Ok(0) };
     let mut before = Ran::default();
-    if showprevious && switches {
+    if showprevious && changes_power {
         run.hold_back();
         before = run.ask_at_once(cx, &ActionCall::new(&noderange, "power", ["status"]))?;
     }
-    let mut ran = run_with_synonyms(cx, &mut run, &order)?;
+    let mut ran = run_with_synonyms(cx, &mut run, &action)?;
     let states = before.results.iter().filter(|result| trouble(result).is_none());
     let states: BTreeMap<_, _> =
         states.filter_map(|result| Some((&result.node, result.lines(false).next()?))).collect();

@@ -60,7 +60,7 @@ pub(crate) fn sensors(cx: &mut Context<'_, '_>, args: SensorsArgs) -> Result<u8,
             cx.note(&format!("{}: {}", result.node, entry.line))?;
         }
     }
-    run.judge(cx, &ran)
+    run.report_failures(cx, &ran)
 }
 
 fn readings(result: &ActionResult) -> impl Iterator<Item = Sensor> {

@@ -110,7 +110,7 @@ pub(crate) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Fai
     for result in &ran.results {
         cx.io.stdout.write_all(Text::of_lines(result.lines(false)).as_bytes())?;
     }
-    run.judge(cx, &ran)
+    run.report_failures(cx, &ran)
 }
 
 /// Returns these attributes of each node.

@@ -15,17 +15,17 @@ use crate::options::Format;
 use crate::render::{self, Form, Style};
 
 /// How often to look for results.
-const EVERY: Duration = Duration::from_millis(500);
+const PERIOD: Duration = Duration::from_millis(500);
 
 /// The part of a run's output that has been shown.
 pub(super) struct Progress {
     number: u64,
     /// Whether results are printed as they come. Equal ones are printed once, when all are there.
-    prints: bool,
+    prints_results: bool,
     /// Whether a user is watching, so that a progress counter is shown.
-    is_seen: bool,
+    is_watched: bool,
     colored: bool,
-    has_line: bool,
+    has_counter: bool,
     began: Instant,
     after: usize,
     printed: BTreeSet<NodeName>,
@@ -34,17 +34,17 @@ pub(super) struct Progress {
 impl Progress {
     /// Prepares to watch a run; none if nothing would be shown.
     pub(super) fn new(cx: &Context<'_, '_>, fold: bool) -> Option<Self> {
-        let is_seen = cx.io.stdout_is_terminal && std::io::stderr().is_terminal();
+        let is_watched = cx.io.stdout_is_terminal && std::io::stderr().is_terminal();
         let is_text = matches!(cx.format, Format::Table | Format::Wide);
-        let prints = is_seen && is_text && !fold;
+        let prints_results = is_watched && is_text && !fold;
         let (began, printed) = (Instant::now(), BTreeSet::new());
         let (number, colored) = (0, cx.colored);
-        ((is_seen || is_text) && !cx.quiet).then_some(Self {
+        ((is_watched || is_text) && !cx.quiet).then_some(Self {
             number,
-            prints,
-            is_seen,
+            prints_results,
+            is_watched,
             colored,
-            has_line: false,
+            has_counter: false,
             began,
             after: 0,
             printed,
@@ -53,7 +53,7 @@ impl Progress {
 
     /// Prints no results from now on, only how many there are.
     pub(super) const fn only_count(&mut self) {
-        self.prints = false;
+        self.prints_results = false;
     }
 
     /// Begins to count for another request, and returns the number that it must have.
@@ -67,14 +67,15 @@ impl Progress {
         &mut self,
         cx: &mut Context<'_, '_>,
         request: &Request,
-        usual: Duration,
+        timeout: Duration,
     ) -> Result<Response, Failure> {
-        let answer = cx.request_with_progress(request, usual, EVERY, async |client: &mut Client, io: &mut Io<'_>| {
-            let question = Request::RunSoFar { number: self.number, after: self.after };
-            if let Ok(Response::RunSoFar(found)) = client.request(&question, ANSWER_TIMEOUT).await {
-                self.show(found, io);
-            }
-        });
+        let answer =
+            cx.request_with_progress(request, timeout, PERIOD, async |client: &mut Client, io: &mut Io<'_>| {
+                let question = Request::RunSoFar { number: self.number, after: self.after };
+                if let Ok(Response::RunSoFar(found)) = client.request(&question, ANSWER_TIMEOUT).await {
+                    self.show(found, io);
+                }
+            });
         self.erase();
         answer
     }
@@ -84,7 +85,7 @@ impl Progress {
         self.erase();
         self.after += found.results.len();
         report_lost_manager(&found, io);
-        if self.prints && !found.results.is_empty() {
+        if self.prints_results && !found.results.is_empty() {
             // A node that had no manager yet printed nothing, and gets another result.
             let with_output = found.results.iter().filter(|result| !result.output.is_empty());
             self.printed.extend(with_output.map(|result| result.node.clone()));
@@ -94,18 +95,18 @@ impl Progress {
             // If nobody reads any more, the end of the command notices it.
             let _ = io.stdout.write_all(text.as_bytes()).and_then(|()| io.stdout.flush());
         }
-        if !self.is_seen {
+        if !self.is_watched {
             return;
         }
         let (done, all) = (self.after, self.after + found.left);
         let (bar, seconds) = (bar(done as u64, all as u64), self.began.elapsed().as_secs());
         let _ = write!(std::io::stderr(), "{bar} {done} of {all} nodes finished, {seconds} s");
-        self.has_line = true;
+        self.has_counter = true;
     }
 
     /// Erases the progress counter.
     pub(super) fn erase(&mut self) {
-        if std::mem::take(&mut self.has_line) {
+        if std::mem::take(&mut self.has_counter) {
             let _ = write!(std::io::stderr(), "\r\x1b[K");
         }
     }
