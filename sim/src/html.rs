@@ -19,7 +19,7 @@ const PAGE: &str = include_str!("html/page.html");
 const STYLE: &str = include_str!("html/style.css");
 const SCRIPT: &str = include_str!("html/script.js");
 
-/// Faults that separate members. The page shades the lanes of the members that they cut off.
+/// Faults that separate members. The page shades the lanes of the members that they isolate.
 const CUTS: [&str; 11] =
     ["split", "isolate", "bridge", "ring", "deaf", "mute", "one-way", "link", "flap", "jam", "partition"];
 
@@ -70,7 +70,7 @@ struct Picture {
     /// For each member, the intervals of its states.
     lanes: Vec<Vec<(f64, f64, &'static str)>>,
     nodes: BTreeMap<String, Vec<Tenure>>,
-    /// The faults: start, end, description, and the members whose lanes they cut off.
+    /// The faults: start, end, description, and the members that they isolate.
     faults: Vec<(f64, f64, String, Vec<usize>)>,
     violations: Vec<(f64, String)>,
 }

@@ -324,7 +324,7 @@ pub(crate) fn coverage<'a>(reports: impl Iterator<Item = &'a Report>) -> BTreeMa
     sum
 }
 
-/// The observations that the checks need to mean anything, in addition to the kinds of fault.
+/// The observations without which the checks prove nothing, in addition to the kinds of fault.
 pub(crate) const PREMISES: [&str; 20] = [
     "quorate",
     "act",

@@ -188,7 +188,7 @@ mod tests {
     use super::*;
     use crate::scenario::find;
 
-    /// Two voters forget their grants while the holder is cut off, among many harmless faults.
+    /// Two voters forget their grants while the holder is partitioned, among many harmless faults.
     #[test]
     fn a_failure_among_many_faults_shrinks_to_those_that_matter() {
         let fault = |at, length, kind| Fault::new(at, length, kind);

@@ -27,7 +27,7 @@ fn work(members: &[TestMember]) -> (PathBuf, PathBuf) {
     (begun, gate)
 }
 
-/// Runs an action that must end with this exit code, and returns what it said on standard error.
+/// Runs an action that must end with this exit code, and returns its standard error.
 fn fails(member: &TestMember, words: &[&str], code: i32) -> String {
     let output = run(member.client().args(words));
     assert_eq!(output.code, code, "{output:?}");

@@ -15,7 +15,7 @@ fn share_fans(member: &TestMember, word: &str) {
 fn a_restore_on_new_servers_brings_back_actions_hooks_and_secrets_and_lists_the_rest() {
     let [old, new] = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     share_fans(&old, "full");
-    // Together they are more than one request may have.
+    // Together they exceed the size limit of a request.
     for number in 0..20 {
         let hook = old.home().join(format!("page{number}"));
         script(&hook, &format!("# {}", "x".repeat(60_000)));

@@ -1,4 +1,4 @@
-//! Where the parts of a scenario stand in its file, for messages.
+//! The source positions of the parts of a scenario, for error messages.
 
 use std::collections::BTreeMap;
 

@@ -24,7 +24,7 @@ use crate::trace::Seen;
 
 /// How long a frame of a join takes to arrive.
 const FRAME_TAKES: u64 = 5 * MS;
-/// The error of a join that was cut off; the joiner may try again with the same token.
+/// The error of a join that was interrupted; the joiner may try again with the same token.
 pub(super) const CUT: &str = "the way is cut";
 
 /// One join in progress.

@@ -35,7 +35,7 @@ const IDENTITY: [&str; 16] = [
     "servername",
 ];
 const SECRETS: [&str; 4] = ["password", "passwd", "passphrase", "secret"];
-/// The values that show a setting such as `PasswordStatus` to be a switch.
+/// A setting with one of these values is not a secret, even with a name such as `PasswordStatus`.
 const TOGGLE_VALUES: [&str; 10] =
     ["enabled", "disabled", "enable", "disable", "locked", "unlocked", "on", "off", "yes", "no"];
 
@@ -51,7 +51,7 @@ pub(crate) fn run(words: &[&str], access: &Access, open: Open<'_, '_>) -> Result
     }
 }
 
-/// Returns the vendor's name and the current value of a setting that is no secret.
+/// Returns the vendor's name and the current value of a setting that is not a secret.
 fn setting<'b>(bios: &'b Bios, typed: &str) -> Option<(&'b str, &'b Value)> {
     let name = find_name(typed, bios.current.keys().map(String::as_str))?;
     Some((name, &bios.current[name])).filter(|(name, value)| !is_secret(name, value))
@@ -83,7 +83,7 @@ fn show(selection: &str, access: &Access, machine: &mut Machine<'_>) -> Result<A
     Ok(listed(&found, unmatched.is_empty(), access))
 }
 
-/// Returns the settings that words select by their names or by parts of those, and the words that select none.
+/// Returns the settings that match a comma-separated list of names or substrings, and the items without a match.
 fn select<'b, 's>(bios: &'b Bios, selection: &'s str) -> (Vec<&'b str>, Vec<&'s str>) {
     let all = || bios.current.keys().map(String::as_str);
     if selection.is_empty() {

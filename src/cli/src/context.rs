@@ -71,7 +71,7 @@ pub struct Io<'a> {
     pub stderr: &'a mut dyn Write,
     /// Whether stdin is a terminal, so that questions can be asked.
     pub stdin_is_terminal: bool,
-    /// Whether somebody would see a question: stderr is a terminal, and this is no background job.
+    /// Whether a user would see a prompt: stderr is a terminal, and this is not a background job.
     pub is_watched: bool,
     /// Whether stdout is a terminal, so that words may be coloured.
     pub stdout_is_terminal: bool,

@@ -59,7 +59,7 @@ impl Context<'_, '_> {
     }
 }
 
-/// Returns whether somebody would see a question and can answer it.
+/// Returns whether a user would see a prompt and can answer it.
 pub(crate) const fn is_interactive(cx: &Context<'_, '_>) -> bool {
     cx.io.stdin_is_terminal && cx.io.is_watched
 }

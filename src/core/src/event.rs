@@ -25,7 +25,7 @@ use collective_types::roster::{Roster, Timing};
 use collective_types::subnet::Subnet;
 use collective_types::time::Instant;
 
-/// Defines numbers that identify one kind of thing each.
+/// Defines numeric ID types.
 macro_rules! ids {
     ($($(#[$doc:meta])* $name:ident;)*) => {$(
         $(#[$doc])*
@@ -52,7 +52,7 @@ ids! {
 #[doc(hidden)]
 pub use {Invocation as Job, InvocationId as JobId};
 
-/// Identifies one save; chosen by the core. The store counts in the same numbers.
+/// Identifies one save; chosen by the core. The store uses the same tickets.
 pub type Ticket = u64;
 
 /// The ID with which [`Effect::Extend`] addresses all hooks that act for nodes. Each continues as long as
@@ -83,7 +83,7 @@ pub struct MachineTrouble {
     pub missing_address: Option<IpAddr>,
     /// Why this member has not joined the collective of its seeds.
     pub not_joined: Option<String>,
-    /// How much disk space databases take that were set aside and are not needed, if that is much.
+    /// The disk space of databases that were set aside and are no longer needed, if it is large.
     pub set_aside: Option<String>,
     /// How many megabytes its history takes on disk.
     pub history_mb: u64,
@@ -450,12 +450,12 @@ pub enum Work {
         /// Its arguments.
         arguments: Vec<String>,
     },
-    /// Record what was done or is about to be done.
+    /// Append records to the audit log.
     Keep {
         /// Lines of audit records.
         lines: Vec<String>,
     },
-    /// Answer a query about this member, for another one.
+    /// Answer another member's query about this member.
     Answer {
         /// The question.
         question: Box<Request>,
@@ -529,7 +529,7 @@ impl fmt::Debug for Invocation {
     }
 }
 
-/// Something that a hook keeps on the manager of a node, such as an address.
+/// A resource that a hook maintains on the manager of a node, such as a virtual IP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Service {
     /// The node.

@@ -1,4 +1,4 @@
-//! Automatic join: reads what the configured seeds and token ask of a server, and schedules its attempts to join.
+//! Automatic join: decides from the configured seeds and token whether a server joins, and schedules its attempts.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub(super) fn read_token(config: &Config, machine: &dyn Machine) -> Result<Invit
     InviteToken::parse(text.trim()).map_err(|error| format!("cannot use {} (will retry): {error}", file.display()))
 }
 
-/// Returns what the configuration asks of a server with these addresses while it has no token.
+/// Returns whether a server without a token founds the collective, waits for a token, or stays as it is.
 ///
 /// Servers may share one configuration. The first seed is then the one that the others join, so it does not wait.
 pub(super) fn intent_without_token(config: &Config, addresses: &[SocketAddr]) -> SeedIntent {
@@ -42,7 +42,8 @@ pub(super) fn intent_without_token(config: &Config, addresses: &[SocketAddr]) ->
     }
 }
 
-/// Returns whether a seed is an address or the name of this server. A start does not wait for DNS.
+/// Returns whether a seed is an address or the name of this server. Names are not resolved, so that DNS cannot delay
+/// startup.
 fn is_this_server(seed: &str, config: &Config, addresses: &[SocketAddr]) -> bool {
     let Some(endpoint) = host_port(seed, PORT) else { return false };
     if let Ok(address) = endpoint.parse() {

@@ -118,12 +118,12 @@ pub trait Machine: fmt::Debug + Send + Sync {
     /// When it is in use or cannot be trusted.
     fn home(&self, config: &Config) -> anyhow::Result<Box<dyn Storage>>;
 
-    /// Returns what reads old changes of documents; none if the machine keeps none.
+    /// Returns the reader of the documents' history; none if the machine stores no history.
     fn past(&self, _config: &Config) -> Option<ReadHistory> {
         None
     }
 
-    /// Returns what runs actions and hooks for one session.
+    /// Returns the runner of actions and hooks for one session.
     fn jobs(&self, config: &Config) -> Box<dyn Invoker>;
 
     /// Called every few seconds while the daemon waits for something and handles no events.

@@ -83,7 +83,7 @@ impl<'a, 'r> Records<'a, 'r> {
             }
             entries.extend(own);
         }
-        // An object is no name, but may have it: `{"server": {...}}`.
+        // An object is not a name, but may contain one: `{"server": {...}}`.
         self.has_name = key.is_some()
             || entries.iter().any(|(name, tree)| self.wanted(name) == Wanted::IfNameless && tree.entries().is_empty());
         self.has_address =

@@ -24,7 +24,7 @@ pub(super) struct Table<'a> {
     pub(super) format: Option<&'static [(&'static str, &'static str)]>,
     /// Where the table is, for messages.
     pub(super) place: String,
-    /// The columns that were added by their names.
+    /// The index of each added column, by its name.
     pub(super) added: BTreeMap<String, usize>,
     /// The keys of the file that have no column.
     pub(super) skipped: BTreeSet<String>,
@@ -83,7 +83,7 @@ impl<'a> Table<'a> {
         Self { format: Some(columns), ..Self::default() }
     }
 
-    /// Returns the column with this name, which is added if need be.
+    /// Returns the column with this name, which is added if it is missing.
     pub(super) fn column(&mut self, name: &str) -> usize {
         self.added.get(name).copied().unwrap_or_else(|| {
             self.added.insert(name.to_owned(), self.names.len());

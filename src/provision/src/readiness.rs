@@ -192,7 +192,7 @@ pub fn architecture_of(attributes: &Attributes) -> Option<Architecture> {
     attributes.get(ARCHITECTURE)?.parse().ok()
 }
 
-/// Returns the nodes whose firmware has told a boot service another architecture than this one.
+/// Returns the nodes whose firmware has reported a different architecture to a boot service.
 fn heard_with_another(session: &mut dyn Session, architecture: Architecture) -> Result<BTreeSet<String>, Refusal> {
     let servers = session.call(call::Profiles)?.servers;
     let services = &BootServices::of(session);

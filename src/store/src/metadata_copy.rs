@@ -84,7 +84,7 @@ impl MetadataCopy {
                 is_due |= !format::is_peer(key);
             }
         }
-        // Records of other members are useful, but are not promises, so they wait for the next other change.
+        // Records of other members are useful, but are not promises, so they alone do not cause a write.
         if is_due { self.write() } else { Ok(()) }
     }
 

@@ -20,7 +20,7 @@ const DEVICES: [(Device, &[&str]); 8] = [
     (Device::Http, &["UefiHttp"]),
 ];
 
-/// Returns the document that has the boot device. Some BMCs have one for changes that wait for the next start.
+/// Returns the resource with the boot override: the pending settings if they contain it, or else the system.
 fn document(machine: &mut Machine<'_>) -> Result<Resource, CommandError> {
     let system = machine.system()?;
     let pending = system.link("/@Redfish.Settings/SettingsObject").map(|path| machine.service.find(path));
@@ -68,14 +68,14 @@ pub(super) fn set(machine: &mut Machine<'_>, boot: Boot) -> Result<(), CommandEr
     let [first, second] =
         if shows_mode || boot.mode != Mode::AsShown { [with_mode, without_mode] } else { [without_mode, with_mode] };
     let reply = machine.service.patch(&document, &json!({ "Boot": first }))?;
-    // Without the mode, the machine would start in another one than was asked for.
+    // Without the mode, the retry would boot the node in the wrong mode.
     if !matches!(reply, Reply::Refused { status: 400, .. }) || shown.is_some_and(|shown| shown != mode) {
         return reply.done();
     }
     machine.service.patch(&document, &json!({ "Boot": second }))?.done().or_else(|_| reply.done())
 }
 
-/// Returns the name that the machine has for a device.
+/// Returns the BMC's name for a boot device.
 fn target(boot: Boot, document: &Value, system: &Value) -> Result<&'static str, CommandError> {
     let names = DEVICES.iter().filter(|(device, _)| *device == boot.device).flat_map(|(_, names)| *names);
     let mut names: Vec<_> = names.copied().collect();
@@ -87,11 +87,11 @@ fn target(boot: Boot, document: &Value, system: &Value) -> Result<&'static str, 
         _ => return Ok(standard),
     };
     let knows = |name: &str| known.iter().any(|known| known == name);
-    // There `Cd` is a drive that hardly any machine has, and the virtual one is at USB.
+    // On Supermicro, `Cd` is a physical drive, which few nodes have. Virtual media is `UsbCd`.
     if boot.device == Device::Cd && system.is_made_by("supermicro") && knows("Cd") && knows("UsbCd") {
         return Ok("UsbCd");
     }
-    // Firmware without a field for the mode has it in the name.
+    // Firmware without a field for the mode encodes it in the device name.
     names.sort_by_key(|name| boot.mode == Mode::Uefi && !name.starts_with("Uefi"));
     names.into_iter().find(|name| knows(name)).ok_or_else(|| {
         CommandError::Refused(format!(

@@ -134,7 +134,7 @@ pub(super) fn chassis<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Document<'a
     own
 }
 
-/// Returns the machine's BMCs. The first is the one that answers here, as far as that can be told.
+/// Returns the machine's BMCs. The first is the one that answers here, as far as that can be determined.
 pub(super) fn managers<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Document<'a>> {
     let links = system.document.json.links("/Links/ManagedBy");
     let Some((mut managers, gaps)) = tree.settled(|| tree.apart(|| tree.find_all(links))) else { return Vec::new() };

@@ -69,7 +69,7 @@ pub(super) fn hpe_activity(update_service: &Value) -> Option<String> {
     HPE_BUSY.contains(&state.as_str()).then_some(state)
 }
 
-/// Returns what shows that the BMC is updating firmware, as far as it tells promptly.
+/// Returns evidence of a running firmware update, if the BMC reports it promptly.
 pub(super) fn running_update(machine: &mut Machine<'_>) -> Option<String> {
     machine.gather_briefly(|tree| {
         let service = tree.find(tree.root()?.link("/UpdateService"));

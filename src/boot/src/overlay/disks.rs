@@ -81,7 +81,8 @@ fn read<'a>(attributes: &'a Attributes, name: &'a str, others: &[Partition<'_>])
     Ok(Partition { name, device, size_mib, format, mount: if format == SWAP { "none" } else { mount }, options })
 }
 
-/// Returns why a partition must not be mounted where its attribute says. `has_files` tells that of a directory.
+/// Returns why a partition must not be mounted where its attribute says. `has_files` returns whether a directory
+/// contains files.
 pub fn mount_obstacle(attributes: &Attributes, has_files: impl Fn(&str) -> bool) -> Option<String> {
     for Partition { name, mount, .. } in partitions(attributes, &mut Vec::new()) {
         if FILLED_AT_BOOT.contains(&mount) || (has_files(mount) && !TEMPORARY_DIRECTORIES.contains(&mount)) {

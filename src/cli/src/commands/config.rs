@@ -97,7 +97,7 @@ fn check_listeners(cx: &mut Context<'_, '_>, config: &Config) -> Result<(), Fail
         let message = format!("http and https both use {https}");
         return Err(refuse(ErrorCode::Configuration, message, "give them different ports"));
     }
-    // This is no error, because a configuration may be checked before its files are installed.
+    // This is not an error, because a configuration may be checked before its files are installed.
     for file in [&config.https_certificate, &config.https_key].into_iter().flatten() {
         if file.try_exists().is_ok_and(|exists| !exists) {
             cx.note(&format!("! the daemon will not start until {} exists", file.display()))?;

@@ -35,7 +35,7 @@ impl Leases {
     pub(crate) fn carrying_reach(&self, cx: &Context, peers: &Peers) -> Reach {
         let mut reach = self.reach(cx, peers);
         let mut carrying = self.carrying(cx, peers);
-        // Only gossip tells about a voter that this member does not reach.
+        // Gossip is the only source of information about an unreachable voter.
         carrying.extend(reach.missed_by(cx.me).filter(|id| peers.refuses_since(cx, *id).is_none()));
         reach.failed = &reach.voters - &carrying;
         reach

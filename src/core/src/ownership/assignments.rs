@@ -1,5 +1,5 @@
-//! The manager's part in an assignment: the assigned member stores that it has the node, and any other manager stops
-//! keeping the node on account of an earlier failover.
+//! Updates a node's records after it is assigned to a member. The assigned member records that it manages the node.
+//! Any other manager clears the mark of an earlier failover, which would let it keep the node.
 //!
 //! The election reads only the manager record, so that members of all releases agree on its result.
 

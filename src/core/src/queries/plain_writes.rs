@@ -1,4 +1,4 @@
-//! Decides whether a write may skip the write lock in the current state of this member.
+//! Recognizes plain writes: those that change one node independently of stored data, and so need no write lock.
 
 use std::collections::BTreeSet;
 use std::slice;
@@ -23,7 +23,7 @@ use crate::view::CoreView;
 
 /// The maximum length of a noderange that is resolved in the event loop.
 const NODERANGE_BYTES_MAX: usize = 4_096;
-/// For how many leases after a write of another member plain writes wait for the read barrier.
+/// After another member's write, plain writes wait for the read barrier during this many lease periods.
 const QUIET_FOR: u32 = 2;
 
 /// The changes of a plain write.

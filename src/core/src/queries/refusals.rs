@@ -42,7 +42,7 @@ impl CoreView<'_> {
         // R5: quorum is checked at this moment. The result of the last update may be older than the lease.
         if !self.is_quorate(self.cx.now.boot) {
             let refusal = self.no_quorum();
-            // The refusal's own hint helps with read requests. The keys of secrets are never given away without quorum.
+            // The refusal's own hint helps with read requests. The keys of secrets are never returned without quorum.
             let is_read = needs == Needs::Quorum && !is_for_keys;
             return Err(if self.cx.removed.is_some() {
                 refusal

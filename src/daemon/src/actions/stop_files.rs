@@ -92,7 +92,7 @@ impl StopCommand {
     }
 }
 
-/// Stops the service of a file and removes that, unless somebody else has done so. This blocks.
+/// Stops the service of a file and removes the file, unless that is already done. This blocks.
 ///
 /// # Errors
 /// Why the service may still run.

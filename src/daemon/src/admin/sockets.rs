@@ -53,7 +53,7 @@ pub struct AdminSockets {
     /// The HTTPS API, if the configuration has an address for it.
     pub(super) https: Option<(TcpStdListener, ServerCertificate)>,
     pub(super) counts: Arc<Counts>,
-    /// Where plain requests are served, if not with all others.
+    /// The runtime for the small reads and writes of `fast_path.rs`, if they have a separate one.
     pub(super) plain: Option<Handle>,
 }
 
@@ -84,7 +84,7 @@ impl AdminSockets {
         self
     }
 
-    /// Serves plain requests on the thread of this runtime, which should be the one that answers them.
+    /// Serves small reads and writes of attributes on this runtime, which should be that of the event loop.
     #[must_use]
     pub fn with_plain_on(mut self, runtime: Handle) -> Self {
         self.plain = Some(runtime);

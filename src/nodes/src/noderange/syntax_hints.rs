@@ -10,7 +10,7 @@
 //! | `^/tmp/names`, `@/tmp/names` | xCAT, Ansible | names on the command line |
 //! | `n{1..3}` | shells | `n[1-3]` |
 
-/// Returns what is not allowed in a name and what to write instead. `term` starts with the name, `rest` with the error.
+/// Returns the hint for an invalid character in a name. `term` starts at the name, and `rest` at that character.
 pub(super) fn invalid_name_hint(term: &str, rest: &str) -> String {
     let end = |c: char| c.is_whitespace() || ",@()<>&!|;".contains(c);
     let whole = &term[..term.find(end).unwrap_or(term.len())];
@@ -41,14 +41,14 @@ pub(super) fn invalid_name_hint(term: &str, rest: &str) -> String {
     }
 }
 
-/// The answer to `^/tmp/names`.
+/// The hint for `^/tmp/names`.
 const NO_FILE: &str = "names cannot be read from a file; list them with commas";
 
 /// Converts a selection of Ansible or ClusterShell with more than one operator, or an operator and a wildcard. Returns
 /// what was typed, and the noderange with the same meaning.
 ///
-/// Ansible first joins what has no sign, then keeps what is in the parts with `&`, and then leaves out those with `!`.
-/// ClusterShell goes from left to right, which is the same if the signs come in this order.
+/// Ansible first takes the union of the plain parts, then intersects it with the `&` parts, then removes the `!` parts.
+/// ClusterShell goes from left to right, which is the same if the operators come in this order.
 fn convert_selection(term: &str) -> Option<(&str, String)> {
     let typed = &term[..term.find(|c: char| c.is_whitespace() || "()<>|;^'\"".contains(c)).unwrap_or(term.len())];
     let mut parts: Vec<(char, String)> = vec![(',', String::new())];
@@ -111,7 +111,7 @@ fn pattern(wildcards: &str) -> String {
     }
 }
 
-/// Returns what is wrong with the text after a complete part.
+/// Returns the hint for unexpected text after a complete term.
 pub(super) fn trailing_text_hint(rest: &str) -> String {
     match rest.chars().next() {
         Some('&') => "for an intersection, write A@B".to_owned(),

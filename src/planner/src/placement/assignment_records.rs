@@ -42,13 +42,13 @@ impl<'a> AssignedManager<'a> {
     /// Returns whether another member that takes the node after the record `last` does so in a failover, and so keeps
     /// it when the assigned member returns.
     pub fn is_failover_after(&self, last: &ManagerRecord, roster: &Roster) -> bool {
-        // A name that is not on the roster is being replaced after a rename, which is no failure.
+        // A name that is not on the roster is being replaced after a rename, which is not a failure.
         let has_lost_node = last.value == self.member && roster.by_name(&self.member).is_some();
         self.pending.is_none() && (has_lost_node || last.despite.as_ref() == Some(&self.member))
     }
 }
 
-/// Returns whether a failover from the member `failed` no longer matters, because the node was assigned anew.
+/// Returns whether a failover from the member `failed` no longer matters, because the node was reassigned.
 pub fn is_failover_over(assigned: Option<&AssignedManager<'_>>, failed: &MemberName, roster: &Roster) -> bool {
     let Some(assigned) = assigned else { return true };
     // After a member is renamed, the attribute and the record may arrive separately.

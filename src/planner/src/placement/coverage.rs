@@ -68,7 +68,7 @@ pub struct Coverage {
     by_node: BTreeMap<NodeName, Arc<Allowed>>,
     counts: BTreeMap<Arc<Allowed>, usize>,
     by_expression: BTreeMap<Arc<str>, Arc<Allowed>>,
-    /// The choices of members from the last time that all nodes were elected; none once they all are again.
+    /// The candidate sets of the last complete round of elections; none once the current round is complete.
     earlier: Option<Vec<Arc<Allowed>>>,
 }
 
@@ -84,7 +84,7 @@ impl Coverage {
         self.earlier = None;
     }
 
-    /// Returns who may manage a node after its election. `ranked` repeats one that has left out the ranking.
+    /// Returns who may manage a node after its election. `ranked` repeats the election if it has no ranking.
     pub fn read(
         &mut self,
         verdict: &ElectionResult,
@@ -135,12 +135,12 @@ impl Coverage {
         self.by_node.len()
     }
 
-    /// Returns each choice of members with the number of its nodes.
+    /// Returns each candidate set with the number of its nodes.
     pub fn kinds(&self) -> impl Iterator<Item = (&Allowed, usize)> {
         self.counts.iter().map(|(allowed, count)| (&**allowed, *count))
     }
 
-    /// Returns the choices of members of all nodes. While the nodes are elected again, it returns those from before:
+    /// Returns the candidate sets of all nodes. While the nodes are elected again, it returns those from before:
     /// a part of the nodes may look like two sites where the whole is one.
     pub fn choices(&self) -> Vec<&Allowed> {
         match &self.earlier {

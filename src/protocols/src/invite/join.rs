@@ -75,7 +75,7 @@ pub fn prove(seed: &Seed, transcript: &Transcript) -> [u8; 64] {
     seed.key().sign(&transcript.bytes()).as_ref().try_into().expect("an Ed25519 signature has 64 bytes")
 }
 
-/// Returns whether `proof` is the signature of this transcript by the seed with that public half.
+/// Returns whether `proof` is the signature of this transcript by the seed with this public key.
 pub fn verify(public: &[u8; 32], transcript: &Transcript, proof: &[u8; 64]) -> bool {
     UnparsedPublicKey::new(&ED25519, public).verify(&transcript.bytes(), proof).is_ok()
 }

@@ -162,7 +162,8 @@ impl Suspicions {
         self.verdict = OnceLock::new();
     }
 
-    /// Adds a suspicion unless the member is a suspect already. With `may_backdate` the earlier time counts.
+    /// Adds a suspicion unless the member is a suspect already. `may_backdate` lets an earlier start replace that of
+    /// the existing suspicion.
     pub(super) fn add(&mut self, id: MemberId, suspicion: Suspicion, may_backdate: bool) {
         self.invalidate_verdict();
         let since = suspicion.since;

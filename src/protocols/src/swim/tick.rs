@@ -21,7 +21,7 @@ impl Swim {
         }
     }
 
-    /// Asks k helpers, and sends a ping to the member itself on a stream, which repeats lost packets.
+    /// Asks k helpers, and sends a ping to the member itself on a stream, which retransmits lost packets.
     pub(super) fn escalate(&mut self, id: MemberId, out: &mut Vec<SwimOut>) {
         let helpers = self.choose_helpers(id);
         let reliable_seq = self.send_ping(id, self.published(id), true, out);
@@ -134,7 +134,7 @@ impl Swim {
         self.tick_probes(now, out);
     }
 
-    /// Probes members early that usually send all the time and are silent now, and members that are down.
+    /// Probes members out of turn: those whose regular traffic has stopped, and those that are down.
     ///
     /// The next scan is due when the first healthy member would be silent for too long.
     pub(super) fn scan(&mut self, now: Instant, out: &mut Vec<SwimOut>) {

@@ -156,7 +156,7 @@ fn may_update(task: &ListedTask, image: &Image) -> bool {
     if let Some(role) = Role::mentioned_in(&name) {
         return image.firmware.role == Some(role);
     }
-    // The BMC's own firmware waits for no boot of the host.
+    // The BMC's own firmware is never scheduled for a boot of the host.
     let Some((_, subject)) = name.split_once(':') else { return image.firmware.role != Some(Role::Bmc) };
     let subject = plain(subject);
     let own = plain(&image.firmware.name);

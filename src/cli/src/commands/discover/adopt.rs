@@ -21,7 +21,7 @@ use crate::timeouts::MANY_TIMEOUT;
 
 /// How long the members may take to agree on the managers of adopted nodes.
 const MANAGED_WITHIN: Duration = Duration::from_secs(15);
-/// Two temporary leases.
+/// How long a BMC may take to move to its final address: the duration of two temporary DHCP leases.
 const MOVED_WITHIN: Duration = Duration::from_secs(120);
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(600);
 

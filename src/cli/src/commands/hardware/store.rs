@@ -205,7 +205,7 @@ impl<'a> Stored<'a> {
         }
     }
 
-    /// Returns the lines for people. What differs comes last, so that thousands of new values do not hide it.
+    /// Returns the text output. Differences come last, so that thousands of new values do not hide them.
     fn text(&self, nodes: usize) -> String {
         let mut text = Text::default();
         let (differing, new): (Vec<_>, Vec<_>) = self.values.iter().partition(|value| value.old.is_some());

@@ -292,7 +292,7 @@ fn cut(cx: &Context<'_, '_>, lines: &mut Vec<String>, most: usize) {
     }
 }
 
-/// Returns whether somebody can answer a question. If stdin is the file, the answer comes from the terminal itself.
+/// Returns whether a user can answer a prompt. If stdin is the file, the answer comes from the terminal itself.
 fn can_ask(cx: &Context<'_, '_>, args: &ImportArgs) -> bool {
     if is_piped(args) { cx.io.is_watched } else { cx.io.stdin_is_terminal }
 }

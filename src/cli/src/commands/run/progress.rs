@@ -14,13 +14,13 @@ use crate::format::{bar, fold_for_people, paint};
 use crate::options::Format;
 use crate::render::{self, Form, Style};
 
-/// How often to look for results.
+/// How often to poll for results.
 const PERIOD: Duration = Duration::from_millis(500);
 
 /// The part of a run's output that has been shown.
 pub(super) struct Progress {
     number: u64,
-    /// Whether results are printed as they come. Equal ones are printed once, when all are there.
+    /// Whether results are printed as they arrive. Folded output has to wait until all have arrived.
     prints_results: bool,
     /// Whether a user is watching, so that a progress counter is shown.
     is_watched: bool,
@@ -56,7 +56,7 @@ impl Progress {
         self.prints_results = false;
     }
 
-    /// Begins to count for another request, and returns the number that it must have.
+    /// Resets the counter for a new request, and returns the number that identifies this request in polls.
     pub(super) fn begin(&mut self) -> u64 {
         (self.number, self.after) = (unique_number(), 0);
         self.number
@@ -92,7 +92,7 @@ impl Progress {
             let ran = Response::Ran(Ran { schema: Default::default(), results: found.results });
             let text = render::text(&ran, Style { wide: false, header: false, form: Form::Plain });
             let text = if self.colored { paint(&text) } else { text };
-            // If nobody reads any more, the end of the command notices it.
+            // A closed pipe is detected when the command ends.
             let _ = io.stdout.write_all(text.as_bytes()).and_then(|()| io.stdout.flush());
         }
         if !self.is_watched {

@@ -24,7 +24,7 @@ const BLOCKED_AFTER: u32 = 3;
 pub(crate) struct SiteChange {
     id: RequestId,
     goal: Goal,
-    /// Whether a roster has shown the first step, so that another command which reverts it has the last word.
+    /// Whether the first step is in a roster. If another command then reverts it, this one fails instead of retrying.
     has_begun: bool,
     /// When this member last reached both quorums.
     reached_at: Instant,
@@ -82,7 +82,7 @@ impl SiteChange {
             },
             Goal::Abandon(name) => {
                 let Some(site) = roster.sites().get(name) else { return Step::Finish };
-                // R2: each epoch takes one vote.
+                // R2: each epoch removes only one voter.
                 Step::Propose(match site.members.intersection(roster.voters()).nth(1) {
                     Some(id) => Change::SetRole { id: *id, role: Role::Nonvoting },
                     None => Change::AbandonSite { name: name.clone() },

@@ -217,7 +217,7 @@ async fn a_member_that_cannot_pass_the_read_barrier_accepts_no_token() {
         server.member.is_partitioned.store(true, SeqCst);
     }
     first.revoke().await;
-    // These are no failed logins, for which the client would be blocked.
+    // These do not count as failed logins, for which the client would be blocked.
     for _ in 0..40 {
         assert_eq!([used.login(TOKEN).await, unused.login(TOKEN).await], [503, 503]);
     }

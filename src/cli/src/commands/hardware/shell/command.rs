@@ -17,11 +17,11 @@ use crate::hints::quoted;
 /// After these, a shell has other rules for quotes.
 const OTHER_RULES: [&str; 9] = ["`", "$(", "${", "$[", "$'", "$\"", "((", "[[", "<<"];
 
-/// A command, the same for all nodes or not.
+/// A shell command, which may contain expressions that differ by node.
 #[derive(Debug)]
 pub(super) struct Command {
     parts: Vec<Part>,
-    /// The program or syntax because of which quotes may not protect a value.
+    /// The program or syntax that may make quoting a value unsafe.
     hazard: Option<String>,
 }
 
