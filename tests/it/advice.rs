@@ -66,7 +66,7 @@ fn replacing_the_groups_names_one_that_is_left() {
 }
 
 #[test]
-fn a_move_to_a_draining_member_says_that_it_waits() {
+fn a_move_to_a_draining_member_reports_that_it_waits() {
     let member = Plan::new("mgt1").wan().start();
     member.ok(&["node", "define", "n1"]);
     assert!(!notes(&member, "move n1 --to mgt1").contains("draining"));
@@ -83,7 +83,7 @@ fn a_safeguard_after_the_remote_command_is_reported() {
 }
 
 #[test]
-fn a_backup_is_not_called_a_damaged_inventory_nor_a_new_node_unknown() {
+fn importing_a_backup_and_reading_a_node_before_it_existed_have_specific_errors() {
     let member = Plan::new("mgt1").wan().start();
     member.ok(&["node", "define", "n1"]);
     let file = member.in_clear("backup").display().to_string();
@@ -142,7 +142,7 @@ fn a_site_is_not_given_a_group_with_a_wrong_number() {
 }
 
 #[test]
-fn a_mistake_in_an_action_is_named_with_its_remedy() {
+fn a_mistake_in_an_action_is_reported_with_its_remedy() {
     let member = Plan::new("mgt1").wan().start();
     member.ok(&words("node define n1"));
     member.ok(&words("wait --managed"));

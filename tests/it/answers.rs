@@ -239,7 +239,7 @@ fn unmanaged_nodes_are_reported_with_the_cause_and_a_hint() {
 }
 
 #[test]
-fn a_firewall_between_two_of_three_is_named_on_each_side() {
+fn a_firewall_between_two_of_three_is_reported_on_each_side() {
     let Some(lab) = Lab::build(3) else { return };
     let members = lab.three();
     lab.cut(2, 3);

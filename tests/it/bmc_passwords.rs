@@ -70,7 +70,7 @@ fn is_refused(response: &Value) -> bool {
 }
 
 #[test]
-fn a_change_concerns_exactly_the_nodes_with_the_same_bmc_and_account() {
+fn a_password_change_affects_exactly_the_nodes_with_the_same_bmc_and_account() {
     let member = shared_bmc();
     let stored = || ["bmcpass", NEXT, PENDING].map(|attribute| revealed(&member, attribute));
     assert!(is_refused(&change(&member, "n2", &[LOAD])[0]), "n1 leads");

@@ -77,7 +77,7 @@ fn a_branch_gives_up_its_vote_and_its_outage_is_logged() {
 }
 
 #[test]
-fn draining_the_head_office_asks_although_a_site_has_a_member() {
+fn draining_the_last_member_outside_a_site_asks_for_confirmation() {
     let members = ["mgt1", "leeds1"].map(TestMember::on_loopback);
     assemble(&members);
     members[0].ok(&["node", "define", "n[1-2],lds1"]);
@@ -90,7 +90,7 @@ fn draining_the_head_office_asks_although_a_site_has_a_member() {
 }
 
 #[test]
-fn a_site_owns_a_name_that_a_rename_had_given_before_it_was_added() {
+fn a_new_site_owns_a_node_that_was_renamed_into_its_noderange() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "a1,a2,a3"]);
     member.ok(&["node", "remove", "a3", "--yes"]);

@@ -355,7 +355,7 @@ fn a_file_may_have_several_assignments_per_line() {
 }
 
 #[test]
-fn names_that_are_no_nodes_can_be_folded() {
+fn names_that_are_not_nodes_can_be_folded() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["group", "define", "rack1"]);
     assert_eq!(member.ok(&["range", "fold", "x1", "x3", "x2"]), "x[1:3]\n");

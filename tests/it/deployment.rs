@@ -413,7 +413,7 @@ fn a_failed_installation_stops_a_rollout() {
 }
 
 #[test]
-fn an_installation_asks_even_for_one_node_and_names_the_disks() {
+fn an_installation_prompts_even_for_one_node_and_names_the_disks() {
     let (member, _service, machines) = one_member_with_machines();
     ok(&member, "attrib n1 deployment.storage=/dev/sdb");
     for (line, disks) in [

@@ -56,7 +56,7 @@ fn corrections_are_kept_in_a_file() {
 }
 
 #[test]
-fn a_second_import_names_what_it_changes_or_leaves_it() {
+fn a_second_import_reports_changed_values_and_new_only_keeps_them() {
     let member = TestMember::on_loopback("mgt1");
     member.import("hosts.csv", b"node,serial\nn9,J2\nn10,J3001\n", &[]).good();
     member.ok(&["attrib", "n10", "id.serial=NEWBOARD"]);

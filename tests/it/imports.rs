@@ -202,7 +202,7 @@ fn an_export_makes_the_same_nodes_in_an_empty_collective() {
 }
 
 #[test]
-fn a_password_that_is_stored_already_is_no_change() {
+fn a_password_that_is_stored_already_is_not_a_change() {
     let member = TestMember::on_loopback("mgt1");
     let table = "node,groups,crypted.rootpassword,crypted.grubpassword\nn1,web,hush-1,boot\nn2,web,hush-1,boot\n";
     member.import("hosts.csv", table.as_bytes(), &[]).good();

@@ -254,7 +254,7 @@ fn a_server_is_not_advised_to_take_the_name_of_another_member() {
 }
 
 #[test]
-fn s10_a_joiner_that_dies_at_once_costs_no_quorum() {
+fn a_joiner_that_dies_at_once_does_not_break_quorum() {
     let [one, mut two] = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     let (address, token) = (one.address(), one.ok(&["invite", "mgt2"]));
     one.ok(&["node", "define", "n1"]);

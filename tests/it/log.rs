@@ -236,7 +236,7 @@ fn hundreds_of_writes_are_one_line_and_few_audit_records() {
 }
 
 #[test]
-fn the_log_says_what_it_leaves_out_and_takes_local_times() {
+fn the_log_reports_what_it_leaves_out_and_takes_local_times() {
     let member = TestMember::on_loopback("mgt1");
     for name in ["a", "b", "c"] {
         member.ok(&["group", "define", name]);
@@ -262,7 +262,7 @@ fn the_log_says_what_it_leaves_out_and_takes_local_times() {
 }
 
 #[test]
-fn undo_says_what_it_undid_and_asks_on_a_terminal_if_that_was_somebody_elses() {
+fn undo_reports_the_change_and_prompts_if_another_user_made_it() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n1"]);
     let note = || sudo(&member, "anna", &["attrib", "n1", "info.note=do not power on: water"]).good();

@@ -6,7 +6,7 @@ use crate::nodes::{define_nodes, managers, manages, taken_over};
 use crate::test_member::{PATIENCE, Plan, TestMember, assemble, settle, three, wait_until};
 
 #[test]
-fn s12_a_member_deleted_while_offline_stops_and_reports_its_removal_on_return() {
+fn a_member_deleted_while_offline_stops_and_reports_its_removal_on_return() {
     let mut members = three();
     define_nodes(&members);
     members[2].kill();
@@ -254,7 +254,7 @@ fn drained_members_keep_no_node_and_undrained_ones_may_take_them() {
 }
 
 #[test]
-fn s9_a_member_that_returns_at_another_address_keeps_its_identity_and_role() {
+fn a_member_that_returns_at_another_address_keeps_its_identity_and_role() {
     let mut members = ["mgt1", "mgt2", "mgt3"].map(TestMember::on_loopback);
     members[1].join(&members[0]);
     members[2].join_with(&members[0], "--nonvoting");
@@ -303,7 +303,7 @@ fn all_members_may_return_at_other_addresses_one_after_the_other() {
 }
 
 #[test]
-fn s11_gencert_on_a_live_member_rotates_its_key_and_evicts_nobody() {
+fn gencert_on_a_live_member_rotates_its_key_and_evicts_nobody() {
     let mut members = three();
     members[0].ok(&["node", "define", "n1"]);
     let before = members[0].member("mgt2")["fingerprint"].clone();
@@ -328,7 +328,7 @@ fn s11_gencert_on_a_live_member_rotates_its_key_and_evicts_nobody() {
 }
 
 #[test]
-fn s13_nodes_do_not_fail_back_when_their_former_manager_returns() {
+fn nodes_do_not_fail_back_when_their_former_manager_returns() {
     let mut members = three();
     define_nodes(&members);
     members[0].kill();
@@ -353,7 +353,7 @@ fn s13_nodes_do_not_fail_back_when_their_former_manager_returns() {
 }
 
 #[test]
-fn s5_an_unknown_manager_candidate_does_not_block_failover() {
+fn an_unknown_manager_candidate_does_not_block_failover() {
     let mut members = three();
     let output = members[0].run(&["node", "define", "n[1-6]", "collective.managercandidates=mgt9,mgt1,mgt2"]);
     if output.code != 0 {

@@ -44,7 +44,7 @@ fn three_on_both(lab: &Lab) -> [TestMember; 3] {
 }
 
 #[test]
-fn a_dead_switch_costs_no_quorum_and_is_reported_until_it_is_back() {
+fn a_dead_switch_does_not_break_quorum_and_is_reported_until_it_is_back() {
     let Some(lab) = Lab::build_two(3) else { return };
     let servers = three_on_both(&lab);
     servers[0].ok(&["node", "define", "n1"]);

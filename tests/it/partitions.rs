@@ -87,7 +87,7 @@ fn cut_and_heal(cut: usize) {
 }
 
 #[test]
-fn s1_a_partitioned_leader_locks_down_and_nothing_is_lost() {
+fn a_partitioned_leader_locks_down_and_nothing_is_lost() {
     cut_and_heal(0);
 }
 
@@ -97,7 +97,7 @@ fn a_partitioned_follower_locks_down_and_nothing_is_lost() {
 }
 
 #[test]
-fn s4_the_others_go_on_writing_when_the_leader_is_killed() {
+fn the_others_go_on_writing_when_the_leader_is_killed() {
     let Some(lab) = Lab::build(3) else { return };
     let mut members = lab.three();
     define_nodes(&members);
@@ -129,7 +129,7 @@ fn s4_the_others_go_on_writing_when_the_leader_is_killed() {
 }
 
 #[test]
-fn s8_a_minority_cannot_change_the_member_list() {
+fn a_minority_cannot_change_the_member_list() {
     let Some(lab) = Lab::build(3) else { return };
     let members = lab.three();
     lab.isolate(3);
@@ -214,7 +214,7 @@ fn two_members_that_reach_each_other_by_a_third_only_never_act_for_one_node() {
 }
 
 #[test]
-fn s14_three_members_that_all_start_cold_regain_quorum_and_their_data() {
+fn three_members_that_all_start_cold_regain_quorum_and_their_data() {
     let Some(lab) = Lab::build(3) else { return };
     let mut members = lab.three();
     define_nodes(&members);

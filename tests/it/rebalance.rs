@@ -20,7 +20,7 @@ fn drain_each(members: &[TestMember]) {
 }
 
 #[test]
-fn nodes_are_spread_again_and_stay_there_and_no_action_is_disturbed() {
+fn rebalancing_is_stable_and_interrupts_no_action() {
     let members = three();
     let marks = members[0].home().join("marks");
     let text = format!("echo up >> {0}; while [ ! -e {0}.end ]; do sleep 0.05; done; echo done", marks.display());

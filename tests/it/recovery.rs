@@ -64,7 +64,7 @@ fn recovery_restores_quorum_on_the_last_of_three_members_and_fences_a_returning_
 }
 
 #[test]
-fn a_member_with_an_old_disk_is_named_everywhere_and_joins_again() {
+fn a_member_with_an_old_disk_is_reported_everywhere_and_joins_again() {
     let [one, two, mut three] = three();
     one.ok(&["node", "define", "n1"]);
     three.stop();

@@ -359,7 +359,7 @@ fn a_slow_request_is_cut_off_and_connections_over_the_limit_are_rejected() {
 }
 
 #[test]
-fn a_thousand_silent_clients_are_closed_and_cost_no_quorum() {
+fn a_thousand_silent_clients_are_closed_and_do_not_break_quorum() {
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
     let raised = rustix::process::Rlimit { current: limit.maximum, ..limit };
     rustix::process::setrlimit(rustix::process::Resource::Nofile, raised).expect("within the hard limit");

@@ -48,7 +48,7 @@ fn a_restore_on_new_servers_brings_back_actions_hooks_and_secrets_and_lists_the_
 }
 
 #[test]
-fn a_terminal_is_asked_before_a_restore_sets_values_back_and_a_script_is_not() {
+fn a_restore_that_reverts_values_prompts_only_on_a_terminal() {
     let [member, new] = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     member.ok(&["node", "define", "n[1-2]", "id.serial=OLD"]);
     share_fans(&member, "full");
@@ -72,7 +72,7 @@ fn a_terminal_is_asked_before_a_restore_sets_values_back_and_a_script_is_not() {
 }
 
 #[test]
-fn a_terminal_is_asked_before_a_group_is_removed_with_its_values() {
+fn removing_a_group_with_values_prompts_on_a_terminal() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n[1-2]"]);
     member.ok(&["group", "define", "g[1-3]", "nodes=n1,n2", "collective.managercandidates=mgt1"]);

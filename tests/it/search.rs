@@ -26,7 +26,7 @@ fn a_node_is_found_by_its_identifiers_and_errors_suggest_the_search() {
 }
 
 #[test]
-fn a_value_of_a_group_says_which_nodes_it_does_not_reach_and_how_it_would() {
+fn setting_a_group_value_reports_the_nodes_that_override_it() {
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n[1-5]"]);
     member.ok(&["group", "define", "r2", "nodes=n[1-4]"]);

@@ -20,7 +20,7 @@ fn key(member: &TestMember, of: &[&str]) -> String {
 }
 
 #[test]
-fn a_secret_is_read_on_every_member_and_on_no_disk() {
+fn a_secret_is_readable_on_every_member_and_encrypted_on_every_disk() {
     let [first, second, gone] = three();
     let members = [&first, &second, &gone];
     members[1].ok(&["node", "define", "n[1-2]", "custom.owner=ann-ordinary"]);
@@ -105,7 +105,7 @@ fn a_folder_for_confluent_can_be_protected_by_a_password() {
 }
 
 #[test]
-fn a_secret_that_an_action_gets_is_in_no_log() {
+fn a_secret_passed_to_an_action_is_not_logged() {
     let member = TestMember::on_loopback("mgt1");
     let definition = "command = [\"/usr/bin/printenv\", \"PASSWORD\"]\nenv = { PASSWORD = \"{bmcpass}\" }\n";
     fs::write(member.home().join("actions.d/pass.toml"), definition).expect("our own directory");

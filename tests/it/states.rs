@@ -78,7 +78,7 @@ fn share_action(member: &TestMember, name: &str, script: &str, rest: &str) {
 }
 
 #[test]
-fn one_missed_poll_is_no_event_and_two_in_a_row_are() {
+fn one_missed_poll_is_not_an_event_and_two_in_a_row_are() {
     let member = Plan::new("mgt1").wan().start();
     let script = "echo >>$home/polls; case $(wc -l <$home/polls) in 1) echo on ;; 3) echo off ;; *) exit 69 ;; esac";
     share_action(&member, "probe", script, "");

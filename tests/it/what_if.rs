@@ -111,7 +111,7 @@ fn names(nodes: &[&str]) -> BTreeSet<String> {
 
 #[test]
 #[ignore = "second tier"]
-fn heavy_the_forecasts_of_partitions_come_true() {
+fn heavy_the_forecasts_of_partitions_match_real_daemons() {
     let Some(lab) = Lab::build(5) else { return };
     if !simulator_is_built() {
         return;
@@ -138,7 +138,7 @@ fn heavy_the_forecasts_of_partitions_come_true() {
 
 #[test]
 #[ignore = "second tier"]
-fn heavy_the_forecasts_of_crashes_come_true() {
+fn heavy_the_forecasts_of_crashes_match_real_daemons() {
     let Some(lab) = Lab::build(5) else { return };
     if !simulator_is_built() {
         return;

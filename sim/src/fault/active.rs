@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_of_one_network_leaves_the_other_and_costs_a_pause() {
+    fn a_fault_of_one_network_moves_traffic_to_the_other_after_a_delay() {
         let mut active = Active::default();
         active.begin_fault(0, 0, &Fault { network: Some(Network::A), ..Fault::forever(0, Kind::Isolate(0)) });
         active.begin_fault(1, 0, &Fault { network: Some(Network::B), ..Fault::forever(0, Kind::Loss(300)) });

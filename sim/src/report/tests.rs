@@ -48,7 +48,7 @@ fn a_total_outage_is_one_sentence() {
 }
 
 #[test]
-fn a_failover_is_no_outage_but_a_wait_for_the_same_manager_is() {
+fn a_failover_is_not_an_outage_but_a_wait_for_the_same_manager_is() {
     let found = measured(["wwwwww", "w...ww"], ["000000", "1..000", "1...11"]);
     assert_eq!(
         notices(&found),

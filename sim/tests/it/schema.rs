@@ -35,7 +35,7 @@ fn fits(root: &Value, schema: &Value, value: &Value) -> bool {
 }
 
 #[test]
-fn reports_and_sweeps_are_as_their_schemas_say() {
+fn reports_and_sweeps_match_their_schemas() {
     let run: &[&str] = &["run", "split-minority", "-o", "json"];
     let sweep: &[&str] = &["sweep", "healthy-three", "--seeds", "0..2", "-o", "json"];
     for (name, arguments) in [("report", run), ("sweep", sweep)] {

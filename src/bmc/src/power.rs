@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_is_an_unknown_outcome_only_after_the_command_was_sent() {
+    fn a_timeout_is_an_unknown_outcome_only_after_the_command_was_sent() {
         assert!(matches!(Node::new([None]).run("shutdown"), Err(CommandError::Unreachable(_))));
         assert!(matches!(Node::new([Some(On), None]).run("shutdown"), Err(CommandError::Unanswered(_))));
     }

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn facts_are_chosen_by_name_and_missing_ones_are_named() {
+    fn facts_are_chosen_by_name_and_missing_ones_are_reported() {
         let inventory = Inventory { model: Fact::new("X1"), serial: Fact::new("S7"), ..Inventory::default() };
         let lines = |words| Selection::of_facts(words).map(|choice| joined(&choice.facts(&inventory)));
         assert_eq!(lines(&["model"]).as_deref(), Ok("model: X1"));

@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn no_word_after_a_device_is_ignored() {
+    fn no_argument_after_a_boot_device_is_ignored() {
         for line in ["bootdev hd persistant", "bootdev hd cd", "bootdev hd bios uefi", "bootdev persistent"] {
             assert!(matches!(parsed(line), Err(CommandError::Usage(_))), "{line}");
         }

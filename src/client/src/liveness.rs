@@ -108,7 +108,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(600);
 
     #[tokio::test]
-    async fn a_hung_daemon_ends_a_read_with_69_and_a_change_with_109() {
+    async fn a_hung_daemon_fails_a_read_with_exit_code_69_and_a_write_with_109() {
         let dir = tempfile::tempdir().expect("writable");
         let path = dir.path().join("hung.sock");
         let _listener = UnixListener::bind(&path).expect("free");

@@ -443,7 +443,7 @@ fn a_member_learns_from_a_suspicion_that_its_disk_is_old() {
 }
 
 #[test]
-fn a_member_with_an_old_disk_is_named_by_the_others_and_can_be_invited_while_it_answers() {
+fn a_member_with_an_old_disk_is_reported_by_the_others_and_can_be_invited_while_it_answers() {
     let mut member = Running::start(birth());
     (2..=3).for_each(|peer| member.link(peer));
     member.wait(Duration::from_secs(4));

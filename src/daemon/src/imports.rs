@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_keeps_the_hash_that_is_stored() {
+    fn importing_an_unchanged_password_keeps_its_stored_hash() {
         let hush = passwords::hash(ROOT, "hush", &[7; 64]);
         let stored = |owner: &Owner, _: &str| (owner.to_string() != "node n3").then(|| hush.clone());
         let table = format!("node,{ROOT}\nn1,hush\nn2,tell\nn3,tell\n");

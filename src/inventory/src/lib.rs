@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parts_of_an_inventory_make_the_changes_of_the_whole() {
+    fn importing_an_inventory_in_parts_makes_the_same_changes() {
         let memory = Memory::default();
         let mut plan = parse(ImportFormat::Ansible, SMALL).expect("an inventory");
         let mut whole = text(&changes(&memory, &plan, &BTreeSet::new(), &no_secrets).expect("changes"));

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recovery_from_an_outdated_roster_is_no_restore() {
+    fn a_recovery_from_an_outdated_roster_is_not_a_restore() {
         let later = voters(6);
         let statement = Statement { version: later.version, peer: MemberId([6; 16]), is_sole_voter: false };
         let frame = frame_of(Proof::new(statement, &key(1), later.cluster));

@@ -470,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_of_a_newer_version_is_told_apart_from_damage() {
+    fn a_frame_of_a_newer_version_is_distinguished_from_damage() {
         let key = [ROSTER];
         let mut value = vec![FRAME_VERSION + 1, 0, 0, 0, 1];
         value.extend_from_slice(&checksum(&value, &key, b"?").to_be_bytes());

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_cannot_be_updated_is_deleted() {
+    fn a_copy_that_cannot_be_updated_is_emptied() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut copy = MetadataCopy::of(dir.path(), Records::new()).expect("a good disk");
         copy.apply(&operations(&StoredRecord::Incarnation(4))).expect("a good disk");

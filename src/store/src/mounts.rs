@@ -114,7 +114,7 @@ mod tests {
         UUID=3 /var/lib/collective xfs nofail 0 2\n/data/my\\040state /srv/my\\040state none bind\n";
 
     #[test]
-    fn the_table_names_the_file_system_that_is_missing() {
+    fn an_unmounted_file_system_is_found_in_fstab() {
         let find = |dir: &str| unmounted(TABLE, Path::new(dir), |_| false);
         assert_eq!(find("/var/lib/collective"), Some("/var/lib/collective".into()));
         assert_eq!(find("/var/lib/collective/a"), Some("/var/lib/collective".into()));
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bind_mount_of_a_directory_onto_itself_is_no_file_system() {
+    fn a_bind_mount_of_a_directory_onto_itself_is_not_a_file_system() {
         let root = "20 1 8:1 /@ / ro - btrfs /dev/sda1 rw\n21 20 8:2 / /var ro - ext4 /dev/sda2 rw\n";
         for (mounts, dir, expected) in [
             ("", "/var/lib/collective", false),

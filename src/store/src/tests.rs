@@ -150,7 +150,7 @@ fn the_store_on_disk_conforms_when_it_stays_open() {
 // Files.
 
 #[test]
-fn a_new_database_is_private_and_says_that_it_is_new() {
+fn a_new_database_is_private_and_reports_that_it_is_new() {
     use std::os::unix::fs::MetadataExt;
     let dir = tempfile::tempdir().expect("a temporary directory");
     assert!(open(dir.path()).created);

@@ -104,7 +104,7 @@ fn each_attribute_that_claims_to_reach_a_node_changes_what_it_receives() {
 }
 
 #[test]
-fn each_attribute_without_effect_changes_nothing_and_is_named() {
+fn each_attribute_without_effect_changes_nothing_and_is_reported() {
     let Some(rack) = Rack::start() else { return };
     let member = &rack.member;
     let plain = received(&rack);

@@ -201,19 +201,19 @@ impl Family {
 }
 
 #[test]
-fn rhel_8() {
+fn an_image_is_prepared_for_rhel_8() {
     // The sshd_config of its openssh-server includes no directory.
     rhel(["4.18.0-553.92.1.el8_10.x86_64", "4.18.0-553.el8_10.x86_64"], "MaxAuthTries 7\n").boots_from_its_disk();
 }
 
 #[test]
-fn rhel_9() {
+fn an_image_is_prepared_for_rhel_9() {
     // The package kernel appends the name of a variant to the release, after a plus sign.
     rhel(["5.14.0-570.17.1.el9_6.x86_64", "5.14.0-570.17.1.el9_6.x86_64+debug"], INCLUDE).boots_from_its_disk();
 }
 
 #[test]
-fn rhel_10_without_selinux_tools() {
+fn an_image_is_prepared_for_rhel_10_without_selinux_tools() {
     // Its grub2-common has the same hook for kernels. The configuration is that of selinux-policy, without the policy
     // itself.
     let mut family = rhel(["6.12.0-55.12.1.el10_0.x86_64", "6.12.0-55.9.1.el10_0.x86_64"], INCLUDE);
@@ -222,7 +222,7 @@ fn rhel_10_without_selinux_tools() {
 }
 
 #[test]
-fn ubuntu_24_04_with_network_manager() {
+fn an_image_is_prepared_for_ubuntu_24_04_with_network_manager() {
     // The packages linux-image-*, openssh-server and base-files show this layout. The kernels are only in /boot.
     let files = vec![
         ("boot/vmlinuz-6.8.0-100-generic", "6.8.0-100-generic"),
@@ -247,7 +247,7 @@ fn ubuntu_24_04_with_network_manager() {
 }
 
 #[test]
-fn suse_16() {
+fn an_image_is_prepared_for_suse_16() {
     // The packages openssh-server, grub2, suse-module-tools and perl-Bootloader of openSUSE show this layout.
     let files = vec![
         ("usr/lib/modules/6.12.0-160000.10-default/modules.dep", ZSTD_MODULES),

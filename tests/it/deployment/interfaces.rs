@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn node_show_says_why_a_node_cannot_boot_and_deploy_refuses_it() {
+fn node_show_reports_why_a_node_cannot_boot_and_deploy_refuses_it() {
     let (member, service) = one_member();
     ok(&member, "attrib n2 net.ipv4_address=10.77.0.2");
     let error = refuses(&member, "deploy n[1-2] tiny -p", 65);

@@ -125,7 +125,7 @@ fn conflicts_with_the_image_are_reported_before_a_node_boots() {
 }
 
 #[test]
-fn kernel_arguments_are_no_commands_of_ipxe() {
+fn kernel_arguments_cannot_inject_ipxe_commands() {
     let Some(rack) = Rack::start() else { return };
     rack.member.ok(&["attrib", "n1", "custom.kernelargs=memmap=64K$0x18 && shell #x"]);
     let rendered = rack.member.run(&["os", "render", "compute", "n1", "boot.ipxe"]);

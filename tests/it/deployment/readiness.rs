@@ -117,7 +117,7 @@ fn a_node_is_running_only_after_its_own_observation_and_shows_its_failed_units()
 }
 
 #[test]
-fn the_old_authority_stays_while_a_node_boots() {
+fn the_old_ssh_authority_cannot_be_retired_while_a_node_boots() {
     let Some(rack) = Rack::start() else { return };
     ok(&rack.member, "deploy n1 compute");
     rack.begin_boot(1);

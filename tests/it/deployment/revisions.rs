@@ -54,7 +54,7 @@ fn a_sync_withholds_private_files_even_after_an_undo_or_restore() {
 }
 
 #[test]
-fn a_failed_check_of_a_sync_outlasts_a_removal_and_is_no_target_of_a_rollback() {
+fn a_failed_check_of_a_sync_outlasts_a_removal_and_is_not_a_target_of_a_rollback() {
     let Some(rack) = Rack::start() else { return };
     let member = &rack.member;
     rack.add_overlay("base", &[("role", "working")]);

@@ -340,7 +340,7 @@ fn no_client_deletes_the_old_authority_before_all_nodes_have_the_new_one() {
 }
 
 #[test]
-fn the_request_undo_says_that_it_removes_no_nodes() {
+fn the_request_undo_reports_that_it_removes_no_nodes() {
     let (member, _machines) = crate::jobs::one_member();
     let defined = request(&member, &json!({ "request": "define-nodes", "nodes": "y[1-5]" }));
     let undone = request(&member, &json!({ "request": "undo", "change": defined["change"] }));

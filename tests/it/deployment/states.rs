@@ -17,7 +17,7 @@ fn boot_live(service: &Service, node: u8) -> Vec<String> {
 }
 
 #[test]
-fn a_diskless_node_is_running_only_when_it_says_so() {
+fn a_diskless_node_is_running_only_after_its_own_report() {
     let (member, service) = one_member();
     member.ok(&["os", "add", &write_profile(&member, "live", "diskless", REPORTING)]);
     ok(&member, "deploy n[1-2] live -p");

@@ -101,7 +101,7 @@ fn the_console_uses_ssh_only_with_the_pinned_host_key() {
 }
 
 #[test]
-fn a_bmc_without_any_console_says_what_to_enable() {
+fn a_bmc_without_any_console_reports_what_to_enable() {
     let bmc = bmc_without_ipmi(json!({ "ServiceEnabled": false }));
     let mut command = clean(env!("CARGO_BIN_EXE_bmc"));
     command.arg("console").envs([("BMC_METHOD", "redfish"), ("BMC_HOST", &bmc.address), ("BMC_PIN", &bmc.pin)]);

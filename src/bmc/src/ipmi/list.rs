@@ -499,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_record_is_named_and_the_others_are_read() {
+    fn a_bad_record_is_reported_and_the_others_are_read() {
         for (bad, name) in [(1, "0x0000"), (3, "0x0003"), (5, "0x0005")] {
             let unread = Shelf { ids: (1..=5).collect(), bad: vec![bad], ..Shelf::default() }.check();
             assert_eq!(unread, [Unread::missing(format!("sensor record {name}"))]);

@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_console_is_where_the_system_says_or_where_its_vendor_has_it_but_never_the_bmc_shell() {
+    fn the_serial_console_is_found_by_redfish_or_by_vendor_and_is_never_the_bmc_shell() {
         let of_system = |ssh| json!({ "SerialConsole": { "SSH": ssh } });
         let advertised = json!({ "SerialConsole": { "ConnectTypesSupported": ["SSH"] } });
         let openbmc = json!({ "SerialConsole": { "ConnectTypesSupported": ["SSH"] }, "Oem": { "OpenBmc": {} } });

@@ -173,7 +173,7 @@ fn a_change_carries_the_etag_that_the_service_accepts() {
 
 /// Quirk 3.
 #[test]
-fn a_session_is_opened_only_if_nothing_else_helps_and_is_closed() {
+fn a_session_is_opened_only_as_a_last_resort_and_is_closed() {
     let fake = Fake::good();
     ask(&fake, "power").expect("the password is enough");
     assert_eq!(fake.state().got, Vec::<String>::new());

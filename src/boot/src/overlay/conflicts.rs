@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_below_a_shared_mount_is_named() {
+    fn a_file_below_a_shared_mount_is_reported() {
         for (line, count) in [
             ("{{ server }}:/home /home/ nfs defaults 0 0", 1),
             ("/dev/sdb /home xfs _netdev 0 0", 1),

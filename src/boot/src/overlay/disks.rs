@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_partition_is_named_and_reaches_no_shell() {
+    fn an_invalid_partition_is_reported_and_reaches_no_shell() {
         for wrong in [
             "a.mount=/s",
             "a.device=sdb;reboot a.mount=/s",

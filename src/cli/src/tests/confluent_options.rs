@@ -34,7 +34,7 @@ const OPTIONS: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn each_option_is_accepted_or_refused_by_name() {
+fn each_confluent_option_is_accepted_or_refused_by_name() {
     let dir = tempfile::tempdir().expect("writable");
     let socket = dir.path().join("none.sock").display().to_string();
     let mut wrong = Vec::new();

@@ -253,7 +253,7 @@ fn the_old_votes_are_not_counted_if_the_member_cannot_store_the_change() {
 }
 
 #[test]
-fn members_that_are_still_missing_are_named_with_the_next_command() {
+fn members_that_are_still_missing_are_reported_with_the_next_command() {
     let status = sample_status();
     let daemon = Daemon::start(move |request| match request {
         Request::Status => Response::Status(Box::new(status.clone())),

@@ -241,7 +241,7 @@ fn a_closed_output_pipe_is_not_an_error() {
 }
 
 #[test]
-fn wrong_variables_are_usage_errors() {
+fn invalid_environment_variables_are_usage_errors() {
     for (variable, value) in
         [("COLLECTIVE_OUTPUT", "xml"), ("COLLECTIVE_TIMEOUT", "soon"), ("COLLECTIVE_COLOR", "blue")]
     {

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_directive_asks_for_checks() {
+    fn only_the_directive_enables_health_checks() {
         assert_eq!(interval(b"#!/bin/sh\n# collective-check-interval: 5s\n"), Ok(Some(Duration::from_secs(5))));
         assert_eq!(interval(b"#!/bin/sh\ncase $1 in check) ;; esac # collective-check-interval: 5s\n"), Ok(None));
         assert_eq!(interval(b"\x7fELF\xff\xfe"), Ok(None));

@@ -176,7 +176,7 @@ async fn cancelling_stops_what_runs_and_what_waits_on_that_node_only() {
 
 /// An invocation that waited is older than its first deadline. The guard must not take it for one that ran too long.
 #[tokio::test]
-async fn the_guard_is_told_the_renewed_deadline_of_an_invocation_that_waited() {
+async fn the_guard_receives_the_renewed_deadline_of_an_invocation_that_waited() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let guard_input = dir.path().join("told");
     let guard = hook(dir.path(), "guard", &format!("exec cat > {}", guard_input.display()), 0o755);

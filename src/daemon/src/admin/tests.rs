@@ -156,7 +156,7 @@ fn a_file_that_is_not_a_socket_is_not_removed() {
 }
 
 #[test]
-fn a_missing_directory_is_made_and_everybody_may_enter() {
+fn a_missing_runtime_directory_is_created_and_open_to_all_users() {
     let dir = tempfile::tempdir().expect("writable");
     let runtime_dir = dir.path().join("a/b");
     AdminSockets::bind(&runtime_dir).expect("free");

@@ -328,7 +328,7 @@ nodes:
     }
 
     #[test]
-    fn a_node_inherits_what_one_profile_sets_and_the_rest_is_named() {
+    fn a_node_inherits_what_one_profile_sets_and_the_rest_is_reported() {
         assert!(values_of("group default").contains("deployment.overlays=site dns.servers=10.0.0.2"));
         assert!(!values_of("node n2").contains("kernelargs"));
         assert!(

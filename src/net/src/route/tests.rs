@@ -107,7 +107,7 @@ fn a_link_settles_on_the_one_of_three_networks_that_responds() {
 }
 
 #[test]
-fn addresses_of_the_same_family_have_their_turn_first() {
+fn addresses_of_the_same_family_are_tried_first() {
     play(true, "0 =axby, 1 ~x, 1 ~b, 1 ~y, 10 >a, 20 >a, 100 >b, 180 >x, 260 >y, 340 >a");
 }
 

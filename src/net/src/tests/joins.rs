@@ -27,7 +27,7 @@ async fn a_join_succeeds_and_both_sides_share_the_tls_exporter_value() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_sent_to_a_server_with_another_key_than_the_token_says() {
+async fn nothing_is_sent_to_a_server_whose_key_does_not_match_the_token() {
     let (mut member, joiner) = (TestMember::start(1), TestMember::start(2));
     let (places, key) = ([member.address().to_string()], identity(9).fingerprint());
     let error = joiner.net.join(&places, Some(key), &joiner.identity).await.expect_err("another key");

@@ -130,7 +130,7 @@ async fn a_peer_that_stops_reading_loses_its_link_when_the_queue_is_full() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_member_loses_its_link_at_once_and_is_told_again_when_it_dials() {
+async fn a_removed_member_loses_its_link_at_once_and_is_notified_again_when_it_dials() {
     let (mut a, mut b) = ordered_pair();
     a.meet(&[b.as_hidden_peer()]);
     b.meet(&[a.as_peer()]);

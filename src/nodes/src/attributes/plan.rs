@@ -613,7 +613,7 @@ mod tests {
     }
 
     #[test]
-    fn one_bad_value_refuses_the_whole_plan_and_is_named() {
+    fn one_bad_value_refuses_the_whole_plan_and_is_reported() {
         let memory = memory();
         let bad = parsed(&["location.u=1", "console.logging=loud"]);
         assert_eq!(

@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_have_a_bracket_for_each_number() {
+    fn names_are_folded_with_one_range_for_each_numeric_part() {
         for (names, folded) in [
             ("r1u01 r1u02 r2u01 r2u02", "r[1:2]u[01:02]"),
             ("r1u1 r1u2 r2u1", "r1u[1:2],r2u1"),

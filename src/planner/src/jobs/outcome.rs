@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attempt_has_never_arrived_only_if_the_manager_has_held_the_node_throughout() {
+    fn an_unrecorded_attempt_counts_as_withdrawn_only_if_the_manager_has_held_the_node_throughout() {
         assert_eq!(outcome(ErrorCode::NoRecord, "reworded", Some("0.1.7")), Outcome::Withdrawn);
         assert!(matches!(outcome(ErrorCode::NoRecord, "reworded", Some("0.1.8")), Outcome::Unknown(_)));
         assert!(matches!(outcome(ErrorCode::NoRecord, "reworded", None), Outcome::Unknown(_)));

@@ -156,7 +156,7 @@ fn a_confirmed_suspicion_times_out_sooner_than_an_unconfirmed_one() {
 }
 
 #[test]
-fn a_remote_suspicion_is_no_verdict_while_the_member_answers_us() {
+fn a_remote_suspicion_is_not_a_verdict_while_the_member_answers_us() {
     let mut swim = prober(4);
     for accuser in 1..=3 {
         swim.on_suspicion(id(accuser), id(4), Some(1), at(10));

@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn shell_syntax_is_no_comment() {
+    fn shell_syntax_is_not_a_comment() {
         for (template, expected) in [
             ("[ ${#disks[@]} -gt ${#} ] {{ name }} ${x#} {# note #}", "[ ${#disks[@]} -gt ${#} ] n1 ${x#} "),
             ("{% raw %}${#a} {{ name }}{% endraw %} ${#b}", "${#a} {{ name }} ${#b}"),

@@ -95,7 +95,7 @@ fn a_missing_database_is_not_mistaken_for_a_first_start() {
 }
 
 #[test]
-fn any_flipped_byte_is_harmless_or_refused_and_never_costs_a_record_in_silence() {
+fn any_flipped_byte_is_harmless_or_refused_and_never_loses_a_record_silently() {
     let whole = written();
     let files = files(whole.path());
     let all = loaded(&[small(), vec![change(9, 1, 1, b"x")]].concat());

@@ -64,7 +64,7 @@ fn an_unassigned_card_is_shown_and_an_unassigned_blade_is_reported_as_not_read()
 }
 
 #[test]
-fn a_critical_card_is_named_once_although_the_system_is_ok() {
+fn a_critical_card_is_reported_once_although_the_system_is_ok() {
     let fake = well();
     let card = |name, serial, health| {
         json!({

@@ -52,7 +52,7 @@ fn clearing_twice_preserves_the_internal_log_of_the_bmc() {
 }
 
 #[test]
-fn a_log_is_found_at_the_chassis_and_one_that_is_not_there_is_named() {
+fn a_log_is_found_at_the_chassis_and_one_that_is_not_there_is_reported() {
     let fake = with_logs(&[("SEL", Some(1))]);
     set(&fake, "/LogServices", json!(null));
     fake.state().edit("/redfish/v1/Chassis/1U", "/LogServices", link(&format!("{OWN}/LogServices")));

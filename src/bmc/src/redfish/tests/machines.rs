@@ -148,7 +148,7 @@ fn accelerators_are_found_among_the_cards_too() {
 }
 
 #[test]
-fn a_failed_disk_counts_although_the_machine_says_ok() {
+fn a_failed_disk_counts_although_the_system_reports_ok() {
     let fake = well();
     let place = json!({ "PartLocation": { "LocationType": "Bay", "LocationOrdinalValue": 4 } });
     put(&fake, "d", json!({ "Name": "SSD", "FailurePredicted": true, "PhysicalLocation": place }));

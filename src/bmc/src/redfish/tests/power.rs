@@ -66,7 +66,7 @@ fn on_and_off_outlast_a_busy_bmc_but_a_reset_is_sent_once() {
 }
 
 #[test]
-fn the_error_says_that_the_node_is_left_off() {
+fn the_error_reports_that_the_node_is_left_off() {
     let fake = failing("On", 503, usize::MAX);
     for line in ["power cycle", "power on", "power boot"] {
         let message = trouble(ask(&fake, line));

@@ -159,7 +159,7 @@ fn a_task_fails_in_each_dialect() {
 }
 
 #[test]
-fn a_staged_update_says_that_it_needs_a_reboot() {
+fn a_staged_update_reports_that_it_needs_a_reboot() {
     for end in [
         json!({ "TaskState": "Starting", "Oem": { "Dell": { "JobState": "Scheduled" } } }),
         json!({ "TaskState": "Stopping", "Messages": [{ "MessageId": "TaskEvent.1.0.TaskPaused" }] }),

@@ -106,7 +106,7 @@ fn an_interface_without_a_mac_address_does_not_take_the_boot_nic_of_another() {
 }
 
 #[test]
-fn each_setting_that_cannot_be_expressed_is_named() {
+fn each_setting_that_cannot_be_expressed_is_reported() {
     for (attributes, named) in [
         ("mtu=9000", "net.mtu"),
         ("ipv4_gateway=10.0.0.254", "net.ipv4_gateway"),

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_called_unchanged_only_if_nothing_was_sent() {
+    fn a_node_is_reported_as_unchanged_only_if_nothing_was_sent() {
         let unanswered = collective_api::Refusal::new(ErrorCode::Indeterminate, "no response", "");
         for (status, error, summary) in [
             (69, None, "1 of 2 nodes was not changed"),

@@ -186,7 +186,7 @@ fn the_root_cause_comes_before_its_more_severe_effect() {
 }
 
 #[test]
-fn suspect_members_are_named_as_the_cause_of_a_lost_quorum() {
+fn suspect_members_are_reported_as_the_cause_of_a_lost_quorum() {
     let status = Status {
         members: vec![member("mgt1", "alive"), member("mgt2", "suspect"), member("mgt3", "suspect")],
         health: vec![check("no-quorum", "critical", "no quorum: 1 of 3 votes, 2 needed")],

@@ -83,7 +83,7 @@ fn a_majority_lets_a_member_act_until_its_grants_could_end() {
 }
 
 #[test]
-fn half_of_the_voters_is_no_majority() {
+fn half_of_the_voters_is_not_a_majority() {
     let mut bench = Bench::new(4);
     bench.voters.retain(|voter, _| *voter <= 2);
     bench.holder.claim(node("n1"), 1, at(0));

@@ -92,7 +92,7 @@ fn a_watcher_without_a_baseline_needs_a_change_since_the_checkpoint() {
 }
 
 #[test]
-fn a_new_version_is_no_success_while_a_task_runs() {
+fn a_new_version_is_not_a_success_while_a_task_runs() {
     let updater = Updater::start(
         |_, state| {
             install(state);
@@ -149,7 +149,7 @@ fn only_host_firmware_needs_a_reboot() {
 }
 
 #[test]
-fn an_unreadable_entry_is_named_and_blocks_only_an_update_that_may_concern_it() {
+fn an_unreadable_entry_is_reported_and_blocks_only_an_update_that_may_concern_it() {
     let updater = Updater::doing(install);
     add_member(&mut updater.fake.state(), "/firmware", "PSU", "no resource".into());
     assert!(trouble(updater.update("")).starts_with("cannot read /firmware/PSU"));
@@ -165,7 +165,7 @@ fn a_wrong_version_after_the_boot_is_a_final_failure() {
 }
 
 #[test]
-fn a_scheduled_task_of_another_file_is_no_success_for_a_sender_or_a_watcher() {
+fn a_scheduled_task_of_another_file_is_not_a_success_for_a_sender_or_a_watcher() {
     let updater = Updater::doing(install);
     schedule(&mut updater.fake.state());
     let before = comparison_in(updater.for_bios("firmware compare replace"));

@@ -37,7 +37,7 @@ fn an_ilo_is_protected_without_a_task() {
 }
 
 #[test]
-fn other_tasks_block_no_reset() {
+fn tasks_other_than_updates_do_not_block_a_reset() {
     for (name, state) in [("Firmware Update: BIOS", "Scheduled"), ("Export logs", "Running"), ("", "Running")] {
         assert_eq!(ask(&node_with_task(name, state, Fake::good()), "power reset"), success("on->reset"), "{name}");
     }

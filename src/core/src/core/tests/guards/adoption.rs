@@ -200,7 +200,7 @@ fn reported_values_are_validated_and_never_treated_as_expressions() {
 }
 
 #[test]
-fn the_policy_of_a_node_says_which_of_its_parts_are_adopted_automatically() {
+fn the_policy_of_a_node_decides_which_of_its_parts_are_adopted_automatically() {
     for (policy, nic, bmc) in
         [("", 0, 0), ("manual", 0, 0), ("verified", 0, 0), ("pxe", 1, 0), ("permissive", 1, 1), ("pxe,open", 1, 1)]
     {

@@ -160,7 +160,7 @@ fn a_late_start_does_not_arm_a_cancelled_deployment() {
 }
 
 #[test]
-fn a_reservation_by_somebody_else_holds_back_the_installer_whatever_the_clocks_show() {
+fn a_reservation_by_another_user_holds_back_the_installer_whatever_the_clocks_show() {
     for later_by_ms in [-60_000, 0, 60_000] {
         let mut bench = deployable();
         bench.prepare(&["deploy n[1-3] os"]);

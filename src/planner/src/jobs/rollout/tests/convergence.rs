@@ -167,7 +167,7 @@ fn a_verification_is_repeated_until_the_change_is_rejected() {
 }
 
 #[test]
-fn changed_bios_values_are_accepted_only_before_a_node_has_had_the_former_ones() {
+fn a_job_accepts_changed_bios_values_only_until_its_first_node_has_succeeded() {
     for has_succeeded in [false, true] {
         let mut job = Harness::screened(&APPLY[..1], &[Differs, Differs]);
         job.tasks();
