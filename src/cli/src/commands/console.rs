@@ -514,9 +514,8 @@ fn next(ran: Ran) -> Next {
         (Some(error), _) => after(error),
         (None, Some(0)) => Next::Leave,
         (None, status) => {
-            let last_error = result.lines(true).last().map(str::to_owned);
-            let message =
-                last_error.unwrap_or_else(|| format!("the console ended with exit status {}", status.unwrap_or(1)));
+            let line = result.lines(true).last().map(str::to_owned);
+            let message = line.unwrap_or_else(|| format!("the console ended with exit status {}", status.unwrap_or(1)));
             let hint = format!("for details: collective log {}", result.node);
             Next::Fail(Refusal::new(ErrorCode::Failure, format!("{}: {message}", result.node), hint))
         }

@@ -64,10 +64,9 @@ pub(crate) fn set_boot(cx: &mut Context<'_, '_>, args: SetbootArgs) -> Result<u8
         run.ask_again(cx, &mut ran, |result| trouble(result).is_none(), (&boot.action, &boot.arguments))?;
         for result in &mut ran.results {
             let device = devices.get(&result.node).filter(|device| trouble(device).is_none());
-            let printed: Vec<_> =
-                device.into_iter().flat_map(|device| device.lines(false)).map(str::to_owned).collect();
-            result.stderr.iter_mut().for_each(|at| *at += printed.len());
-            result.output.splice(..0, printed);
+            let lines: Vec<_> = device.into_iter().flat_map(|device| device.lines(false)).map(str::to_owned).collect();
+            result.stderr.iter_mut().for_each(|at| *at += lines.len());
+            result.output.splice(..0, lines);
         }
     }
     run.finish(cx, &ran)

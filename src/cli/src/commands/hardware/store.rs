@@ -147,10 +147,9 @@ fn compare<'a>(ran: &'a Ran, all_nodes: &'a [EntityAttributes]) -> Stored<'a> {
         // An import would define a node again that was removed meanwhile.
         let Some(own) = known.get(node) else { continue };
         if facts(result).next().is_none() {
-            let last_error = if result.error.is_none() { result.lines(true).last().map(str::to_owned) } else { None };
-            let message = last_error
-                .or_else(|| trouble(result))
-                .unwrap_or_else(|| "the BMC returned no inventory data".to_owned());
+            let stderr = if result.error.is_none() { result.lines(true).last().map(str::to_owned) } else { None };
+            let message =
+                stderr.or_else(|| trouble(result)).unwrap_or_else(|| "the BMC returned no inventory data".to_owned());
             stored.unanswered.push(Remark { node, message });
             continue;
         }

@@ -67,17 +67,16 @@ impl Progress {
         &mut self,
         cx: &mut Context<'_, '_>,
         request: &Request,
-        timeout: Duration,
+        limit: Duration,
     ) -> Result<Response, Failure> {
-        let answer =
-            cx.request_with_progress(request, timeout, PERIOD, async |client: &mut Client, io: &mut Io<'_>| {
-                let question = Request::RunSoFar { number: self.number, after: self.after };
-                if let Ok(Response::RunSoFar(found)) = client.request(&question, ANSWER_TIMEOUT).await {
-                    self.show(found, io);
-                }
-            });
+        let reply = cx.request_with_progress(request, limit, PERIOD, async |client: &mut Client, io: &mut Io<'_>| {
+            let question = Request::RunSoFar { number: self.number, after: self.after };
+            if let Ok(Response::RunSoFar(found)) = client.request(&question, ANSWER_TIMEOUT).await {
+                self.show(found, io);
+            }
+        });
         self.erase();
-        answer
+        reply
     }
 
     /// Prints new results, and how many there are.
