@@ -71,6 +71,7 @@ impl<'a> Auditor<'a> {
                 let tokens = self.checker.tokens().map(|(node, token)| (node.to_owned(), token));
                 self.state.snapshots.entry(*number).or_insert_with(|| tokens.collect());
             }
+            Seen::Restored => self.checker.enrolled(member),
             Seen::Start { id, incarnation } => {
                 self.count("start");
                 self.checker.started(member);
@@ -253,6 +254,14 @@ mod tests {
         assert_eq!(rules(&format!("{STARTS}{}{}", acts(1.5, "a", first), acts(2.0, "b", second))), []);
         assert_eq!(rules(&format!("{STARTS}{}{}", acts(1.5, "a", second), acts(2.0, "b", first))), [Rule::OneManager]);
         assert_eq!(rules(&format!("{STARTS}{}{}", acts(1.5, "a", ""), acts(2.0, "b", ""))), []);
+    }
+
+    #[test]
+    fn only_a_restored_member_may_repeat_an_incarnation() {
+        let start = r#"{"t":1.0,"m":"a","is":"start","id":"a","incarnation":1}"#;
+        let restored = r#"{"t":1.0,"m":"a","is":"restored"}"#;
+        assert_eq!(rules(&format!("{start}\n{start}\n")), [Rule::Incarnation]);
+        assert_eq!(rules(&format!("{start}\n{restored}\n{start}\n")), []);
     }
 
     #[test]

@@ -88,6 +88,8 @@ pub(crate) enum Seen {
     Snapshot {
         number: u64,
     },
+    /// The member's next process starts from an old or copied disk, so it may repeat an incarnation.
+    Restored,
     Standing {
         to: String,
     },

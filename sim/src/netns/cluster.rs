@@ -263,9 +263,10 @@ impl State {
         let (has_moved, has_roster) = (host.standing != Some(standing), host.roster.as_ref() != Some(&roster));
         let mut observed = Vec::new();
         if is_born {
-            let rollback_suffix = if self.held[at].set_back.is_some() { ", set back" } else { "" };
-            observed
-                .push(Seen::Start { id: format!("{}{rollback_suffix}", status.id), incarnation: status.incarnation });
+            if self.held[at].set_back.is_some() {
+                observed.push(Seen::Restored);
+            }
+            observed.push(Seen::Start { id: status.id.clone(), incarnation: status.incarnation });
         }
         if is_born && let Some(invite) = self.hosts[at].joined_by.take() {
             observed.push(Seen::Joined { invite, id: status.id.clone() });
