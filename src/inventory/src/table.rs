@@ -166,12 +166,8 @@ impl<'a> Table<'a> {
         let (mut rows, mut seen) = (std::mem::take(&mut self.rows), BTreeSet::new());
         for row in &mut rows {
             let name = row.text(naming).to_owned();
-            let (short, domain) = name.split_at(name.find('.').unwrap_or(name.len()));
-            let ending =
-                short.rsplit_once(['-', '_']).map(|(node, end)| (format!("{node}{domain}"), end.to_lowercase()));
+            let ending = node_and_part(&name).filter(|(node, _)| all.contains(node));
             let nic = nics.map(|nics| (name.clone(), row.text(nics).to_lowercase()));
-            let is_part = |part: &str| fields::is_bmc(part) || fields::is_nic(part);
-            let ending = ending.filter(|(node, end)| all.contains(node) && is_part(end));
             // The first NIC has the node's own address.
             let nic = nic.filter(|(node, nic)| fields::is_bmc(nic) || !seen.insert(node.clone()) && is_part(nic));
             let found = if moved.iter().any(|at| !row.text(*at).is_empty()) { ending.or(nic) } else { None };
@@ -199,6 +195,18 @@ impl<'a> Table<'a> {
         }
         self.rows = rows;
     }
+}
+
+/// Splits a name such as `n1-bmc.example.com` into the name of the node and that of its BMC or NIC.
+fn node_and_part(name: &str) -> Option<(String, String)> {
+    let (short, domain) = name.split_at(name.find('.').unwrap_or(name.len()));
+    let (node, suffix) = short.rsplit_once(['-', '_'])?;
+    let part = suffix.to_lowercase();
+    is_part(&part).then(|| (format!("{node}{domain}"), part))
+}
+
+fn is_part(word: &str) -> bool {
+    fields::is_bmc(word) || fields::is_nic(word)
 }
 
 /// Returns the nodes, or the group, that a row is about.
@@ -248,10 +256,6 @@ fn import_cell(
     let (to, text, place) = (column.to.as_deref(), &*cell.text, &format_args!("{row}, {name}"));
     let attribute = to.unwrap_or_default();
     let is_checked = cell.is_typed && !column.is_secret && to != Some("");
-    let is_never_a_date = || {
-        schema::definition(attribute).is_some()
-            && ![GROUPS, "info", "deployment"].iter().any(|it| attribute.starts_with(it))
-    };
     let is_address = !column.is_own && (attribute.ends_with("_address") || attribute.ends_with("hwaddr"));
     let is_bmc_address =
         |item: &str| is_address && !column.is_specified && bmc_address.is_some() && ip(item) == bmc_address;
@@ -278,13 +282,14 @@ fn import_cell(
         // A node may have several NICs. The first address of each family is its own.
         _ if text.contains(is_separator) && (is_address || cell.tree.is_some()) => {
             let all: Vec<&str> = text.split(is_separator).map(str::trim).filter(|item| !item.is_empty()).collect();
-            let is_ipv6 = |item: &str| values::address_in(item).is_some_and(|found| found.contains(':'));
             for family in [false, true] {
                 let is_own = |item: &&&str| {
                     is_ipv6(item) == family && !values::is_private_to_host(item) && !is_bmc_address(item)
                 };
                 let mut own = all.iter().filter(is_own);
-                own.next().into_iter().for_each(|item| builder.set(owner, name, to, item, place));
+                if let Some(first) = own.next() {
+                    builder.set(owner, name, to, first, place);
+                }
                 let is_rival = |item: &&str| !is_address || ip(item).is_some() || values::is_hardware_address(item);
                 if own.any(is_rival) && !column.is_specified {
                     builder.explain(name, "using the first of several values".to_owned(), true);
@@ -301,13 +306,23 @@ fn import_cell(
             None if is_checked && values::is_rounded(text) => {
                 builder.refuse_value(name, text, "was rounded by a spreadsheet; format the column as text", place);
             }
-            None if is_checked && values::is_date(text) && is_never_a_date() => {
+            None if is_checked && values::is_date(text) && is_never_a_date(attribute) => {
                 builder.name(name).has_invalid_values.set(true);
                 builder.leave_out(place, date_warning(text));
             }
             None => builder.set(owner, name, to, text, place),
         },
     }
+}
+
+fn is_ipv6(text: &str) -> bool {
+    values::address_in(text).is_some_and(|address| address.contains(':'))
+}
+
+/// Returns whether a date in this attribute can only be a value that a spreadsheet has converted.
+fn is_never_a_date(attribute: &str) -> bool {
+    let is_free_text = [GROUPS, "info", "deployment"].iter().any(|prefix| attribute.starts_with(prefix));
+    schema::definition(attribute).is_some() && !is_free_text
 }
 
 fn date_warning(date: &str) -> String {

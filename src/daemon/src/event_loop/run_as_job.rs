@@ -14,8 +14,8 @@ use crate::handler::PendingRequest;
 
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
-/// Returns whether the request `run` submits a job. Where possible, it stays a direct call if it is a step that must end
-/// with another action, or if its client follows it with `run-so-far`.
+/// Returns whether the request `run` submits a job. Where possible, it stays a direct call if it is a step that must
+/// end with another action, or if its client follows it with `run-so-far`.
 pub(super) const fn runs_as_job(operation: Operation, prefers_direct_call: bool) -> bool {
     operation.requires_job() || (operation.prefers_job() && !prefers_direct_call)
 }
