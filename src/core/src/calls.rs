@@ -28,9 +28,9 @@ use collective_types::time::Instant;
 use crate::context::Context;
 use crate::event::{Effect, Invocation, InvocationId, RequestId, Work};
 
-/// How much earlier another member must answer before this one gives up; never more than a quarter of the time left.
+/// The margin between the callee's deadline and the caller's. It is capped at a quarter of the remaining time.
 const GRACE: Duration = Duration::from_millis(500);
-/// How long results are kept after the end of a call for a member that has not asked for all of them.
+/// How long results that the caller has not fetched are retained after the call has ended.
 const UNSENT_KEPT_FOR: Duration = Duration::from_secs(30);
 
 /// The party that waits for a response.
@@ -52,13 +52,13 @@ pub(crate) struct Call<P> {
     pub(crate) number: u64,
     pub(crate) member: MemberId,
     pub(crate) purpose: P,
-    /// The result of which more lines may follow.
+    /// The partially received result, whose output may continue in the next chunk.
     begun: Vec<ActionResult>,
     /// None if the call began on a direct link.
     probe: Option<Probe>,
 }
 
-/// The check whether the callee still owes a response.
+/// A periodic check that the callee is still working on a relayed call.
 #[derive(Debug)]
 struct Probe {
     due: Instant,
@@ -110,7 +110,8 @@ impl<P> Calls<P> {
         self.iter().filter_map(|call| Some(call.probe.as_ref()?.due)).min()
     }
 
-    /// Gives up the call whose probe a response answers: the callee owes nothing, so its response was lost.
+    /// Abandons the call whose probe this response answers. The callee only answers a probe if it has no response
+    /// pending, so the response to the call was lost.
     pub(crate) fn give_up_probed(&mut self, from: MemberId, response: &RemoteResponse) -> Option<Call<P>> {
         let is_answered = |probe: &Probe| probe.sent == Some(response.id);
         self.give_up(|call| call.member == from && call.probe.as_ref().is_some_and(is_answered)).pop()
@@ -163,7 +164,7 @@ impl<P> Calls<P> {
     }
 }
 
-/// The results for which other members have not asked yet, by member and call, and when they are dropped.
+/// The results that callers have not fetched yet, by member and call number, each with its expiry.
 #[derive(Debug, Default)]
 pub(crate) struct Unsent(BTreeMap<(MemberId, u64), (ActionResults, Instant)>);
 
@@ -194,7 +195,7 @@ impl Unsent {
     }
 }
 
-/// Sends the next part of some results. `awaited` more are not there yet. Returns how many are left, with these.
+/// Sends the next chunk of results. Returns how many remain, including the `awaited` ones that are not ready yet.
 pub(crate) fn send_part(
     cx: &mut Context,
     (to, id): (MemberId, u64),
@@ -211,20 +212,20 @@ pub(crate) fn send_part(
     left
 }
 
-/// Sends a member a command whose answer nobody awaits. Returns its number.
+/// Sends a command to a member without tracking the response. Returns the call number.
 pub(crate) fn send(cx: &mut Context, member: MemberId, what: RemoteCommand) -> u64 {
     let id = cx.next_number();
     relay::send(cx, member, CallFrame::Request(RemoteRequest { id, what }));
     id
 }
 
-/// Returns how long another member may take with a call that this one gives up at `until`.
+/// Returns the callee's timeout for a call whose deadline on this member is `until`.
 pub(crate) fn time_for_call(cx: &Context, until: Instant) -> Duration {
     let left = until.since(cx.now.boot);
     left - GRACE.min(left / 4)
 }
 
-/// Lets the daemon do work that concerns this member itself and no node.
+/// Starts an invocation that concerns this member itself rather than a node.
 pub(crate) fn begin_own_invocation(cx: &mut Context, work: Work, until: Instant) -> InvocationId {
     let id = InvocationId(cx.next_number());
     let invocation = Invocation::of_member(&cx.name_of(cx.me), work);

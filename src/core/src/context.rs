@@ -28,8 +28,7 @@ use crate::event::{Effect, RequestId, Ticket};
 use crate::event_log::EventLog;
 use crate::life_cycle::LifeCycle;
 
-/// How long a store may reject writes before others manage the nodes of its member. A disk is often full for a moment
-/// only.
+/// How long a member's store may reject writes before its nodes fail over. A disk is often full only briefly.
 pub(crate) const REFUSES_FOR: Duration = Duration::from_secs(3);
 
 /// Up to this size, the changes of one batch share a save. A full disk refuses a save as a whole.
@@ -41,7 +40,7 @@ pub(crate) struct Context {
     pub(crate) now: Now,
     /// Orders this member's writes among concurrent ones (R18).
     pub(crate) clock: LogicalClock,
-    /// Whether other events wait already. Work on thousands of nodes then lets them pass, as leases may be among them.
+    /// Whether other events are queued. Bulk work on nodes yields to them, because they may include lease messages.
     pub(crate) others_wait: bool,
     pub(crate) me: MemberId,
     /// This member's name, or its last name if it was removed from the roster.
@@ -66,7 +65,7 @@ pub(crate) struct Context {
     pub(crate) is_autonomous: bool,
     /// The notice of this member's removal from the roster; none while it is a member.
     pub(crate) removed: Option<String>,
-    /// The other facts from which its stage follows.
+    /// The remaining state that determines this member's life cycle stage.
     pub(crate) life: LifeCycle,
     /// The deadline of a clean stop; none while the daemon is not stopping.
     pub(crate) stopping: Option<Instant>,
@@ -142,7 +141,7 @@ pub(crate) struct Outbox {
     pub(crate) audit_lines: Vec<String>,
     pub(crate) saves: BTreeMap<Ticket, Vec<AfterSave>>,
     last_ticket: Ticket,
-    /// The place of this batch's last save among the effects, and its size, if it only has changes of documents.
+    /// The index in the effects and the size of this batch's last save, if it contains only document changes.
     open_save: Option<(usize, usize)>,
     /// Why the store rejects writes; none if it accepts them.
     pub(crate) disk_trouble: Option<String>,
@@ -172,7 +171,8 @@ impl Outbox {
         self.saves.get(&ticket).is_some_and(|after| after.iter().all(is_visible))
     }
 
-    /// Adds a save. Changes of documents join the last save of this batch if that has only such, so the order stays.
+    /// Queues a save. Document changes are merged into the batch's last save if that also contains only document
+    /// changes, which preserves their order.
     fn save(&mut self, mut records: Vec<Record>, after: Vec<AfterSave>) {
         let size = |record: &Record| if let Record::Change { bytes, .. } = record { Some(bytes.len()) } else { None };
         let size: Option<usize> = records.iter().map(size).sum();
@@ -295,7 +295,7 @@ impl Context {
         self.out.save(records, after);
     }
 
-    /// Records that a save is durable. The disk keeps space for small ones, so others may still be refused.
+    /// Records that a save is durable. Space is reserved for small saves, so larger ones may still fail.
     pub(crate) fn on_durable(&mut self, ticket: Ticket) {
         self.out.refused.remove(&ticket);
         if self.out.refused.is_empty() && self.out.refuses_since.take().is_some() {
@@ -309,7 +309,7 @@ impl Context {
         self.out.refuses_since
     }
 
-    /// Returns whether the store has rejected writes for a while. What others wrote since is missing here.
+    /// Returns whether the store has been rejecting writes for some time, so that the local data may be stale.
     pub(crate) fn stores_nothing(&self) -> bool {
         self.out.refuses_since.is_some_and(|since| self.now.boot.since(since) >= REFUSES_FOR)
     }
@@ -331,7 +331,7 @@ impl Context {
         }
     }
 
-    /// Returns who sent a request, if they may only do what their rights allow.
+    /// Returns the user who sent a request, unless that user is an administrator.
     pub(crate) fn limited(&self, id: RequestId) -> Option<&Person> {
         self.requesters.get(&id)?.limited.as_deref()
     }

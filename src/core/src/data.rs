@@ -118,7 +118,7 @@ impl Data {
         self.refill.is_some()
     }
 
-    /// Saves changes of documents. The store learns of document format 2 no later than it gets such a change.
+    /// Saves document changes. The store is marked as document format 2 no later than the first change in that format.
     fn save_changes(&mut self, cx: &mut Context, mut records: Vec<Record>, after: AfterSave) {
         if self.documents.has_logical_times() && !std::mem::replace(&mut self.is_format_stored, true) {
             records.insert(0, Record::DocumentFormat2);

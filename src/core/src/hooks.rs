@@ -37,10 +37,10 @@ const GATHER: Duration = Duration::from_secs(1);
 /// How long a hook may wait for its turn after a node got its manager, and after another event.
 const NODE_WITHIN: Duration = Duration::from_secs(3_600);
 const OTHER_WITHIN: Duration = Duration::from_secs(600);
-/// How much of the right to act must be left when a hook starts. A hook is ended 400 ms before its deadline, and the
-/// fastest profile renews leases every 167 ms, so one that starts with less could end before the next renewal.
+/// The minimum remaining lease time when a hook starts. A hook is ended 400 ms before its deadline, and the fastest
+/// profile renews leases every 167 ms, so one that starts with less could end before the next renewal.
 const LEFT_MIN: Duration = Duration::from_millis(600);
-/// How many waiting entries are kept ready to start, by renewing the right to act for their nodes.
+/// The maximum number of queued entries whose lease deadlines are kept current, so that they can start.
 const READY_MAX: usize = 1_000;
 /// A repeated event is summarized after this long without a repetition, or at the latest after the following limit.
 const QUIET: Duration = Duration::from_secs(5);
@@ -101,7 +101,7 @@ pub struct Start {
     pub hook: Hook,
     /// The events to pass to it, all of one kind. A hook that takes no batches gets one.
     pub events: Vec<Arc<HookEvent>>,
-    /// When the right to act ends, unless it is renewed.
+    /// When the lease expires, unless it is renewed.
     pub deadline: Instant,
     /// How long it may run.
     pub timeout: Duration,
@@ -114,9 +114,9 @@ pub enum End {
     Done,
     /// The hook failed or timed out.
     Failed,
-    /// The hook was stopped, because the right to act ended.
+    /// The hook was stopped because the lease expired or was released.
     Stopped,
-    /// The right to act ended before it started.
+    /// The lease ended before the hook started.
     NotStarted,
 }
 
@@ -127,7 +127,7 @@ pub struct Missed {
     pub moved: usize,
     /// The event waited too long.
     pub late: usize,
-    /// Too many events waited already.
+    /// The queue was full.
     pub refused: usize,
 }
 
@@ -154,9 +154,9 @@ impl fmt::Display for Missed {
 /// A log entry that covers many runs of hooks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// The starts that did not take place.
+    /// The hook runs that were skipped.
     pub missed: Missed,
-    /// How many hooks were stopped, because the right to act ended.
+    /// How many hooks were stopped because the lease ended.
     pub stopped: usize,
     /// How often each hook failed again after its first failure was logged.
     pub failed_again: BTreeMap<String, usize>,
@@ -182,7 +182,7 @@ impl Tally {
     }
 }
 
-/// This member's right to act for a node.
+/// This member's lease on a node.
 #[derive(Debug)]
 struct Right {
     token: Option<String>,
@@ -216,9 +216,9 @@ struct Running {
 /// Whether an event may be passed to a hook now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
-    /// Yes; the right to act ends at this time unless it is renewed.
+    /// The hook may start. The lease expires at this time unless it is renewed.
     Now(Instant),
-    /// The right to act for the node must be renewed first.
+    /// The lease on the node must be renewed first.
     AfterRenewal,
     /// The node has another manager, or none.
     Moved,
@@ -231,19 +231,19 @@ enum Verdict {
 pub struct HookQueue {
     /// The events that came after the directory was last read.
     arrived: Vec<Arc<HookEvent>>,
-    /// Whether the directory is being read for earlier ones.
+    /// Whether the hook directory is being read for earlier events.
     is_reading: bool,
     waiting: VecDeque<Waiting>,
     gathering: BTreeMap<Hook, Gathering>,
     running: BTreeMap<StartId, Running>,
-    /// The nodes that events above are about, while this member manages them.
+    /// The leases on the nodes of queued events, for as long as this member manages them.
     rights: BTreeMap<NodeName, Right>,
     tally: Tally,
     last_id: StartId,
 }
 
 impl HookQueue {
-    /// Handles an event. `until` is the end of the right to act for its node, if this member began to manage one.
+    /// Queues an event. If it reports that this member now manages a node, `until` is the expiry of that lease.
     pub fn happened(&mut self, member: MemberName, event: LoggedEvent, until: Option<Instant>, now: Instant) {
         if event.kind == EventKind::ManagerChanged {
             // These hooks do not run when this member ceases to manage a node: it may not act for it any more.
@@ -253,7 +253,7 @@ impl HookQueue {
         self.arrived.push(Arc::new(HookEvent { member, event, since: now, only: None }));
     }
 
-    /// Handles an event about another member, for those hooks that this member runs for all.
+    /// Queues an event about another member, for the hooks that this member runs on behalf of the collective.
     pub fn happened_for(&mut self, source: Source, member: MemberName, event: LoggedEvent, now: Instant) {
         self.arrived.push(Arc::new(HookEvent { member, event, since: now, only: Some(source) }));
     }
@@ -349,7 +349,7 @@ impl HookQueue {
                 }
                 Verdict::AfterRenewal => {
                     later.push(waiting);
-                    // The right to act is only renewed for so many.
+                    // Lease deadlines are only updated for the first `READY_MAX` entries.
                     if later.len() >= READY_MAX {
                         break;
                     }
@@ -380,7 +380,7 @@ impl HookQueue {
             match right.map(|right| right.until) {
                 Some(until) if until.since(now) < LEFT_MIN => Verdict::AfterRenewal,
                 Some(until) => Verdict::Now(until),
-                // No right to act is involved, so only its timeout ends the hook.
+                // The hook needs no lease, so only its timeout limits it.
                 None => Verdict::Now(event.since + within + timeout * 2),
             }
         }
@@ -399,9 +399,9 @@ impl HookQueue {
         !self.rights.is_empty()
     }
 
-    /// Renews the right to act for nodes whose hooks run or start soon, and returns the new deadlines.
+    /// Updates the leases of nodes whose hooks are running or about to start, and returns the new deadlines.
     ///
-    /// `until` returns the end of the right to act for a node, or none if this member does not manage it.
+    /// `until` returns the expiry of the lease on a node, or `None` if this member does not manage it.
     pub fn renew(&mut self, until: impl Fn(&NodeName) -> Option<Instant>) -> Vec<(StartId, Instant)> {
         let running = self.running.values().flat_map(|running| &running.nodes);
         let gathering = self.gathering.values().flat_map(|gathering| gathering.events.iter().take(BATCH_MAX));

@@ -219,7 +219,7 @@ impl Leases {
         let is_quorate = self.is_quorate(cx, now);
         let has_any_quorum = is_quorate || self.has_site_quorum(cx, now);
         let is_without_own_vote = (is_quorate && !cx.is_voter()) || (has_any_quorum && now < self.voter.quiet_until());
-        // A quorum that works without this member has kept the time while it was down.
+        // A quorum that excludes this member has kept the logical clock running while this member was down.
         if is_without_own_vote || ack.seated == Some(true) {
             self.clocks.resume_with(ack.clock);
         }

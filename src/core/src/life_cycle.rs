@@ -15,7 +15,7 @@
 use collective_protocols::key_mismatch::KeyMismatch;
 use ring::hmac;
 
-/// Where a member is in its life.
+/// The stage of a member's life cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// An empty server that is configured to join the collective of its seeds.
@@ -41,11 +41,11 @@ pub enum Stage {
 /// What `join` requires in a stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JoinRule {
-    /// `--replace` if users have stored anything, because nobody else may have it.
+    /// `--replace` is required if there is user data, because this may be the only copy.
     ProtectData,
-    /// Nothing to return to the same collective, which has the data. For another one, as `ProtectData`.
+    /// Rejoining the same collective needs no flag, because it has the data. Otherwise like `ProtectData`.
     MayReturn,
-    /// `--replace`, because the member may only be partitioned.
+    /// `--replace` is required, because the member may only be partitioned.
     NeedsReplace,
     /// The member has to leave first, which it can because it has quorum.
     LeaveFirst,
@@ -93,7 +93,7 @@ pub enum SeedIntent {
     Join,
 }
 
-/// The facts about a member's life that are not in its roster.
+/// The life cycle state of a member that is not stored in its roster.
 #[derive(Debug, Default)]
 pub struct LifeCycle {
     pub(crate) milestone: Milestone,

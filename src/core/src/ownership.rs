@@ -95,7 +95,7 @@ pub(crate) struct Ownership {
     rng: ChaCha8Rng,
     /// When the last chunk of nodes was reviewed.
     last_chunk: Instant,
-    /// When the first event after that came. On a busy machine a chunk takes longer than the pause after it.
+    /// When the first event after that chunk arrived. On a busy host, a chunk takes longer than the pause after it.
     chunk_ended: Option<Instant>,
     /// The elections so far, and the candidates that were ranked in them.
     elections: u64,
@@ -145,12 +145,12 @@ impl Ownership {
         self.lapse_check_at
     }
 
-    /// Returns who may manage the nodes that were elected so far; none if all are still to be elected again.
+    /// Returns the candidate sets of the nodes elected so far; `None` if all elections are due to be repeated.
     pub(crate) fn cover(&self) -> Option<&Coverage> {
         (!self.all_dirty).then_some(&self.cover)
     }
 
-    /// Returns each choice of members that may manage a node, or the earlier ones while all nodes are elected again.
+    /// Returns the distinct candidate sets of all nodes. While elections are repeated, it returns the previous ones.
     pub(crate) fn choices(&self) -> Vec<&Allowed> {
         self.cover.choices()
     }

@@ -108,7 +108,7 @@ impl Peers {
         }
         let has_moved = self.facts.get(&id).is_none_or(|(before, _)| before.addresses != facts.addresses);
         self.facts.insert(id, (facts, cx.now.boot));
-        // The link to a member that never had more than one address has none to change to.
+        // A link can only switch paths if the member has more than one known address.
         if has_moved && self.known.get(&id).is_some_and(|record| record.addresses.len() > 1) {
             self.update_links(cx);
         }
@@ -131,7 +131,7 @@ impl Peers {
                 SwimOut::RaiseIncarnation { to } => {
                     cx.save(vec![Record::Incarnation(to)], vec![AfterSave::Incarnation(to)]);
                 }
-                // This member has regained quorum and probes again, which is no news about the other one.
+                // This change only follows from regaining quorum, and is no new information about the member.
                 SwimOut::Changed { member, cause: Cause::Reconsidered, .. } => {
                     cx.changed.members.insert(member);
                 }

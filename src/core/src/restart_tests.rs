@@ -39,7 +39,7 @@ fn key(number: u8) -> Fingerprint {
     Fingerprint([number; 32])
 }
 
-/// The first of three voters, as it starts with nothing to remember.
+/// Returns the initial state of the first of three voters, with nothing stored.
 fn birth() -> InitialState {
     InitialState {
         me: id(1),
@@ -66,11 +66,11 @@ fn birth() -> InitialState {
     }
 }
 
-/// A member that runs, and what it did.
+/// A running member and its recorded effects.
 struct Running {
     core: Core,
     now: Now,
-    /// Numbers requests for leases.
+    /// The sequence number for lease requests.
     seq: u64,
     kept: Vec<Record>,
     sent: Vec<(Fingerprint, Message)>,
@@ -85,7 +85,7 @@ impl Running {
         running
     }
 
-    /// Performs effects; the disk is quick.
+    /// Performs effects. Saves complete immediately.
     fn perform(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
@@ -162,7 +162,7 @@ const GRANTED: Verdict = Verdict::Granted { applied: Some(0), refused: Vec::new(
 
 #[test]
 fn a_voter_that_was_restarted_knows_the_counters_that_it_saw_before() {
-    // R9: a member with an old disk must not find a voter that has forgotten how far it was.
+    // R9: voters must persist each member's counters in order to detect a rolled-back disk.
     let seen = Stamp { incarnation: 5, sequence: 7 };
     let mut first = Running::start(birth());
     first.link(2);
@@ -373,7 +373,7 @@ fn old_disks(core: &Core) -> Vec<String> {
 
 #[test]
 fn a_rolled_back_member_acknowledges_no_write_until_it_has_caught_up() {
-    // R14: whoever has equal documents counts as one that holds every write.
+    // R14: reporting an equal root hash acknowledges every write.
     let vouches = |member: &mut Running| {
         let (sent, own) = (member.sent.clone(), member.core.view().documents().root());
         let answers = member.hear(2, Message::Sync(SyncMessage::Compare { round: 9, root: own }));
@@ -430,7 +430,7 @@ fn the_vote_of_a_member_with_an_old_disk_counts_nowhere_even_after_its_next_star
 
 #[test]
 fn a_member_learns_from_a_suspicion_that_its_disk_is_old() {
-    // A member of a later roster does not look at the counters in a request for a lease, and they rise at once.
+    // A peer with a newer roster ignores the counters in lease requests, so a suspicion must reveal the rollback.
     let accused = |incarnation| {
         let mut member = Running::start(birth());
         member.link(2);

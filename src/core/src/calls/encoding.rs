@@ -35,11 +35,11 @@ const NAMES_BYTES_MAX: usize = 512 << 10;
 pub(crate) enum Task {
     /// Run an action on each node.
     Run { action: String, arguments: Vec<String> },
-    /// Report what became of this attempt of a job's step on each node.
+    /// Report the outcome of this attempt of a job step on each node.
     Outcome { attempt: u64 },
-    /// Start this attempt on none of the nodes any more, and report at once where it has started.
+    /// Prevent this attempt from starting on any more nodes, and report immediately where it has started.
     Withdraw { attempt: u64 },
-    /// List the actions that there are for each node.
+    /// List the actions that are available for each node.
     ListActions,
     /// Hand each node over to another member, except those with an action in progress.
     HandOver {
@@ -65,7 +65,7 @@ pub(crate) struct RequestedBy {
     pub(crate) user: Option<String>,
     /// Whether it runs on reserved nodes, too.
     pub(crate) anyway: bool,
-    /// The node whose action in progress has it as one of its steps.
+    /// If this action is a step of another running action, the node of that action.
     pub(crate) part_of: Option<NodeName>,
     /// If it is a step of a job: the number by which a driver can ask for its outcome.
     pub(crate) attempt: Option<u64>,
@@ -82,11 +82,11 @@ pub(crate) struct BmcPing {
 /// A query about a member itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MemberQuery {
-    /// Nothing: it answers at once.
+    /// A ping, which the member answers immediately.
     Echo,
     /// A request that an administrator could send on that member.
     Request(Box<Request>),
-    /// The audit records that it has kept.
+    /// The member's stored audit records.
     AuditLog(AuditQuery),
     /// The actions in progress there.
     Running,

@@ -21,7 +21,7 @@ use crate::event::{InvocationId, RequestId, Work};
 pub(crate) struct MemberQueries {
     open: BTreeMap<RequestId, Open>,
     calls: Calls<RequestId>,
-    /// The jobs in which the daemon finds this member's own answers.
+    /// The invocations in which the daemon computes this member's own answers.
     jobs: BTreeMap<InvocationId, Asker>,
     pub(crate) unsent: Unsent,
 }
@@ -94,7 +94,7 @@ impl MemberQueries {
         }
     }
 
-    /// Handles an answer of this member itself. Returns the result of any other job.
+    /// Handles this member's own answer to a query. The result of any other invocation is returned to the caller.
     pub(crate) fn on_invocation_done(
         &mut self,
         cx: &mut Context,
@@ -237,7 +237,7 @@ fn log_of(cx: &Context, query: AuditQuery, mut results: Vec<ActionResult>, unkno
 }
 
 impl MemberQuery {
-    /// Returns the work in which the daemon finds the answer; none if the core knows it.
+    /// Returns the work that the daemon must do to answer a query; `None` if the core can answer it.
     fn work(&self) -> Option<Work> {
         match self {
             Self::Request(question) => Some(Work::Answer { question: question.clone() }),

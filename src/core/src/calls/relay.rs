@@ -65,7 +65,7 @@ pub(crate) fn on_message(cx: &mut Context, from: MemberId, message: Relay) -> Op
                 let Some(next) = next_relay(cx, Some(from)) else { return lose(cx, to, from) };
                 cx.relays.insert(to, next);
             }
-            // Without either, the call was given up.
+            // If there is neither a relay nor a direct link, the call has been abandoned.
             if cx.relays.contains_key(&to) || cx.links.contains_key(&to) {
                 send(cx, to, *frame);
             }

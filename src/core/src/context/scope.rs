@@ -8,12 +8,13 @@ use collective_types::roster::{Roster, Site};
 
 use crate::context::Context;
 
-/// The quorums that something needs. The default is that of the collective alone.
+/// The quorums that an operation needs. By default, only the collective's quorum is needed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Scope {
-    /// The sites whose quorums it needs too.
+    /// The sites whose quorums are also needed.
     pub(crate) sites: BTreeSet<SiteName>,
-    /// Whether it concerns only this member's site. It then needs the collective only while this member has it.
+    /// Whether the operation concerns only this member's site. If so, the collective's quorum is not required while the
+    /// site is partitioned.
     pub(crate) is_local: bool,
 }
 

@@ -28,25 +28,25 @@ use crate::event::{Effect, RequestId, Work};
 const ATTRIBUTE_WRITES: [&str; 2] = ["set-attributes", "set-attributes-if"];
 /// The burst size and the rate limit for giving such requests their own audit records.
 const OWN_LINES: (u32, Duration) = (50, Duration::from_secs(1));
-/// A change of more nodes always gets its own.
+/// A change to more nodes than this always gets its own audit record.
 const SHARING_NODES_MAX: usize = 100;
-/// How long a shared line waits for more.
+/// How long a shared audit record collects further writes before it is stored.
 const SHARED_FOR: Duration = Duration::from_millis(500);
-/// From this number of shared lines on, those of one user no longer differ by their attributes.
+/// Once this many shared records are open, a user's writes share a record even if they set different attributes.
 const SHARED_MAX: usize = 16;
-/// How many nodes, and how many groups, one line names. Lines travel in frames, which are bounded.
+/// The maximum number of nodes, and of groups, in one audit record. Each record must fit into a frame.
 const NAMES_A_LINE: usize = 1_000;
-/// Up to this size, lines share a remote call.
+/// The maximum size of the audit records that are sent in one remote call.
 const CALL_BYTES_MAX: usize = 64 << 10;
 /// How long a member may take to store an audit record.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(10);
 
-/// The changes whose lines are not complete or not written yet.
+/// The audit records of changes that are still incomplete or not yet stored.
 #[derive(Debug, Default)]
 pub(crate) struct ChangeLog {
     open: BTreeMap<RequestId, (ChangeLine, Stage)>,
     shared: Vec<ChangeLine>,
-    /// When those are written; none if no line is shared or about to be.
+    /// When the shared records are stored; `None` if there are none and none is expected.
     due: Option<Instant>,
     /// The rate limiter of each user: a time that advances with each attribute write that is recorded separately.
     spent_until: BTreeMap<Option<String>, Instant>,
@@ -57,11 +57,11 @@ pub(crate) struct ChangeLog {
 enum Stage {
     /// Nothing has happened yet.
     Asked,
-    /// All seems to be as requested already.
+    /// The request appears to change nothing.
     Unneeded,
     /// Its start is recorded.
     Begun,
-    /// It has begun, and will share a line with others.
+    /// The request has started, and will share an audit record with others.
     Sharing,
 }
 
@@ -80,7 +80,7 @@ impl ChangeLog {
         {
             *stage = Stage::Begun;
             write(cx, line);
-            // The order may be to leave, and then no voter would get them any more.
+            // Flush the shared records now: if this is a request to leave, no voter would receive them later.
             self.due = self.due.map(|_| cx.now.boot);
         }
     }
@@ -263,9 +263,9 @@ fn conclude(line: &mut ChangeLine, response: &Response) {
             0 => (Outcome::Done, String::new()),
             stay => (Outcome::Failed, format!("not handed over: {stay} of {}", ran.results.len())),
         },
-        // The line has the message already.
+        // The audit record already contains the message.
         Response::Jobs(_) => (Outcome::Done, line.message.clone()),
-        // An invitation has its token, which is a secret.
+        // The response is not recorded, because it may contain an invitation token.
         _ => (Outcome::Done, String::new()),
     };
     (line.outcome, line.message) = (Some(outcome), message);
@@ -289,7 +289,7 @@ fn write(cx: &mut Context, line: &ChangeLine) {
     }
 }
 
-/// Stores the lines of an event batch, here and on the voters that answer.
+/// Stores the audit records of an event batch locally and on the reachable voters.
 pub(super) fn send_lines(cx: &mut Context) {
     let mut rest = std::mem::take(&mut cx.out.audit_lines);
     while !rest.is_empty() {

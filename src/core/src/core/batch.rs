@@ -40,7 +40,7 @@ impl Core {
         self.end_batch(now)
     }
 
-    /// Changes the state by an event. Call [`Self::end_batch`] before and after it, unless it [may share a
+    /// Applies an event to the state. Call [`Self::end_batch`] before and after it, unless it [may share a
     /// batch](crate::view::CoreView::may_share_batch).
     pub fn take_in(&mut self, event: Event, now: Now) {
         self.cx.now = now;
@@ -55,7 +55,7 @@ impl Core {
 
     /// Derives what follows from the events of this batch, and returns the effects to perform, in order.
     pub fn end_batch(&mut self, now: Now) -> Vec<Effect> {
-        // I5: no write is confirmed by the quorum of an earlier moment.
+        // I5: update the time first, so that an expired quorum cannot confirm a write.
         self.cx.now = now;
         let EventBatch { dirty, is_woken } = std::mem::take(&mut self.batch);
         let is_due = || {

@@ -60,7 +60,7 @@ impl Core {
         }
         let until = self.cx.now.boot + within;
         let resolved = match &request {
-            // A right that was revoked must not count any more.
+            // The user's rights must be checked after the read barrier, because they may have been revoked.
             _ if self.cx.limited(id).is_some() && request.needs() == Needs::Seat => None,
             // The manager passes the read barrier before an action changes anything.
             Request::Run { nodes, .. } => self.view().named_nodes(nodes).map(Resolved::Nodes),
@@ -319,12 +319,12 @@ fn task_of(action: String, arguments: Vec<String>) -> Result<Task, Refusal> {
     if action == LIST_ACTIONS {
         return Ok(Task::ListActions);
     }
-    // Between members, such words have other meanings.
+    // Names that begin with a dash are reserved for internal calls between members.
     if action.starts_with('-') {
         let message = format!("invalid action name {action:?}: it must begin with a letter or digit");
         return Err(Refusal::new(ErrorCode::NotFound, message, "collective run --list"));
     }
-    // Only a job has a canary, and keeps other commands off the node meanwhile.
+    // These operations need the protection of a job: a canary, and exclusive use of the node.
     if Operation::from_call(&action, &arguments).requires_job() {
         let message = format!("nothing was done: this call of {action} runs only as a job");
         return Err(Refusal::new(ErrorCode::Usage, message, "submit it with POST /v1/jobs"));

@@ -123,7 +123,7 @@ impl Jobs {
 }
 
 impl Driver {
-    /// Returns whether it is leaving, and has stored all that the next driver cannot find out by asking the managers.
+    /// Returns whether the driver is leaving and has stored all state that its successor cannot query from managers.
     fn has_handed_over(&self) -> bool {
         self.rollout.is_leaving()
             && self.rollout.is_stored()
@@ -166,7 +166,7 @@ impl Core {
         self.actions.has_unfinished_steps() || drivers.any(|driver| !driver.has_handed_over())
     }
 
-    /// Tells the actions of this member which nodes jobs have in progress, if they need to know.
+    /// Passes the nodes that jobs have in progress to the action scheduler, if it needs them.
     pub(super) fn update_job_holds(&mut self) {
         self.jobs.are_holds_current &= self.cx.out.changed_jobs.is_empty();
         if !self.jobs.are_holds_current && self.actions.needs_job_holds() {
@@ -384,7 +384,7 @@ impl Core {
 }
 
 impl CoreView<'_> {
-    /// Returns why steps may have run of which the stored job knows nothing; none if it is complete.
+    /// Returns why the stored progress may be missing steps that have run; `None` if it is complete.
     fn why_progress_may_be_lost(&self, job: &StoredJob, restored_at: Option<WallTime>) -> Option<&'static str> {
         let roster = &self.cx.roster;
         let site = job.name.site().map(|site| roster.sites().get(&site));

@@ -55,7 +55,7 @@ impl Core {
         self.give_up_unseated();
     }
 
-    /// Gives up what needs a quorum that this member has lost.
+    /// Aborts the work that depends on a quorum which this member has lost.
     pub(super) fn give_up_unseated(&mut self) {
         if self.leases.has_any_seat() {
             self.ownership.give_up_unseated(&mut self.cx, &mut self.leases);

@@ -49,15 +49,15 @@ struct Lone {
     replies: Vec<Response>,
     /// Nodes for which an action was started.
     ran: Vec<NodeName>,
-    /// The jobs of these actions.
+    /// The invocation IDs of these actions.
     jobs: Vec<InvocationId>,
-    /// Invocations that were ended before their time.
+    /// Invocations that were terminated early.
     ended: Vec<InvocationId>,
     /// Invocations that must not start any more.
     withdrawn: Vec<InvocationId>,
-    /// What the daemon says about its actions besides, such as [`Work::LIGHT`].
+    /// Additional classes that the daemon reports for actions, such as [`Work::LIGHT`].
     class: Vec<String>,
-    /// What it did for itself.
+    /// The work that the member has run for itself rather than for a node.
     duties: Vec<Work>,
     /// Whether its actions change machines.
     needs_audit_records: bool,
@@ -433,7 +433,7 @@ fn a_member_that_has_just_started_reports_no_missing_members() {
     let health = lone.core.view().status().health;
     assert!(health[0].code == "no-quorum" && health[0].message.contains("is still starting"), "{health:?}");
 
-    // R6 is over.
+    // Wait until the quiet start (R6) has ended.
     for _ in 0..30 {
         lone.wake_after(Duration::from_millis(100));
     }

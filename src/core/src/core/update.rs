@@ -18,7 +18,8 @@ use crate::ownership::candidates::ends_actions;
 
 /// How long a clean stop may take to hand over nodes.
 const STOP_WITHIN: Duration = Duration::from_millis(400);
-/// Exceeds the restarts and votes that a rolled-back disk can have lost. Otherwise the counters jump again.
+/// An upper bound on the restarts and votes that a rolled-back disk has lost. If it is too low, the counters jump
+/// again.
 const FORGOTTEN_MAX: u64 = 1 << 16;
 
 impl Core {
@@ -89,8 +90,8 @@ impl Core {
         self.schedule_wake();
     }
 
-    /// Derives only what follows from values. That is enough while the member
-    /// [is settled](super::wake::Derived::is_settled).
+    /// Recomputes only the state that depends on stored values. That is sufficient while the member [is
+    /// settled](super::wake::Derived::is_settled).
     pub(crate) fn update_values(&mut self) {
         let own = self.view().own();
         self.peers.publish(&mut self.cx, own);

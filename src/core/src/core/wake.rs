@@ -20,8 +20,8 @@ pub(crate) struct Derived {
 }
 
 impl Derived {
-    /// Returns whether nothing can be due but the next lease round and what follows from values. A part that depends on
-    /// documents must say so here while it has work.
+    /// Returns whether the only possible pending work is the next lease round and the handling of changed values. Any
+    /// component that depends on the documents must make this false while it has work.
     pub(super) fn is_settled(&self, view: CoreView<'_>) -> bool {
         let now = view.cx.now.boot;
         self.holds_until > now

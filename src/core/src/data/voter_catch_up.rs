@@ -58,7 +58,7 @@ impl VoterCatchUp {
         self.is_awaited.then_some(self.poll_at)
     }
 
-    /// Records that no change waits, until the queue is checked again.
+    /// Clears the flag that a roster change is waiting, until the queue is next checked.
     pub(crate) fn rest(&mut self) {
         self.is_awaited = false;
     }
@@ -66,7 +66,7 @@ impl VoterCatchUp {
 
 #[derive(Debug, Default)]
 enum Stage {
-    /// No vote has been about to move yet.
+    /// No change of voters has needed a catch-up yet.
     #[default]
     Idle,
     /// The proposer compares documents with the present voters. Only comparisons with a round above `above` count;

@@ -124,7 +124,7 @@ struct PendingWrite {
     /// When it began its last chunk.
     progress_at: Instant,
     until: Instant,
-    /// Whether it only waits to be reported as unconfirmed.
+    /// Whether the write was aborted, and only remains to be reported as unconfirmed.
     is_aborted: bool,
     /// When to ask again which members hold the changes. An earlier query may have arrived before the changes did.
     ask_at: Instant,
@@ -248,7 +248,7 @@ impl Data {
         if self.documents.has_logical_times() { time } else { LogicalTime::NONE }
     }
 
-    /// Writes a few values of the core's own, and performs `then` once as many members hold them as `wait` requires.
+    /// Writes a few internal values, and performs `then` once they are replicated as `wait` requires.
     ///
     /// A refusal when the puts cannot be written at all. Nothing is stored in this case.
     pub(crate) fn write(
@@ -302,7 +302,7 @@ impl Data {
         self.begin_write(cx, NewWrite { batches, read, wait: Wait::Majority, scope, locks: None, until, then }).is_ok()
     }
 
-    /// Begins a write, and performs what follows once as many members hold it as it requires.
+    /// Begins a write. Its continuation runs once the required number of members has stored it.
     ///
     /// A refusal when the batches cannot be written at all. Nothing is stored in this case.
     pub(crate) fn begin_write(&mut self, cx: &mut Context, new: NewWrite) -> Result<(), Box<(Refusal, OnConfirmed)>> {
@@ -380,8 +380,8 @@ impl Data {
         outcome
     }
 
-    /// Asks the voters which of these changes they hold. Others may have made the changes, and voters report unasked
-    /// only to the author.
+    /// Asks the voters which of these changes they hold. Others may have made the changes, and voters send unsolicited
+    /// acknowledgements only to the author.
     fn ask_voters(&self, cx: &mut Context, scope: &Scope, latest: &[ChangeId]) {
         if latest.is_empty() {
             return;

@@ -51,7 +51,7 @@ impl JobLease {
             (Self::Claimed { .. } | Self::Held { .. }, Some(until)) => *self = Self::Held { until },
             (Self::Claimed { until }, None) if until <= now => {
                 self.release(cx, leases, job);
-                // A rival must have given up, too, before the next try.
+                // Back off until a competing claim has also timed out.
                 *self = Self::Free { since: now + lease / 4 };
             }
             // The first grants under a new roster may be on their way.

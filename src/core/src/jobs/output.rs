@@ -36,7 +36,7 @@ impl OutputQueue {
             self.first += 1;
         }
         if self.results.is_empty() {
-            // The limits count all that a queue has ever held.
+            // Reset the queue, because its size limits count all results that it has ever held.
             self.results = ActionResults::default();
         }
         let results = self.results.page(0);

@@ -63,7 +63,7 @@ impl Clocks {
     /// Resumes after all times that the previous run may have reached, unless the clock has resumed already.
     pub(super) fn resume_alone(&mut self, cx: &mut Context) {
         let Some(stored) = self.resuming_from.take() else { return };
-        // The wall clock is all that a new member has, or one whose disk is from an earlier release.
+        // A new member, or one upgraded from an earlier release, has no stored time and uses the wall clock.
         cx.clock.observe(stored.plus(SKIP).max(LogicalTime::from_wall(cx.now.wall)), cx.now.boot);
     }
 

@@ -57,7 +57,7 @@ impl Leases {
         if !is_silent {
             return false;
         }
-        // A link is missing until it has worked, even if the other member is down in between.
+        // A link counts as missing until it works again, even if the other member is down in the meantime.
         peers.unreached.contains(&id)
             || peers.swim.view().get(id).is_some_and(|belief| {
                 // A member that has just started needs a moment to connect.

@@ -164,7 +164,7 @@ pub(crate) fn share(cx: &mut Context, leases: &Leases, data: &mut Data, request:
     }
     let has_quorum = leases.standing != Standing::Isolated;
     let then = match &mut response {
-        // A revocation needs no quorum: it is better here than nowhere.
+        // A revocation needs no quorum, because taking effect locally is safer than failing.
         Response::Done(done) if !has_quorum => {
             let note = "this member has no quorum: unreachable members accept the token until they reconnect, so also \
                  revoke it on them";
@@ -209,7 +209,7 @@ pub(crate) fn of_predecessor(cx: &Context, data: &Data) -> Vec<String> {
 
 fn update(invites: &mut Invites, cx: &Context, data: &Data) {
     let mut shared = shared(data);
-    // R8: a member that was removed lets nobody in.
+    // R8: the invitations of a removed member are invalid.
     shared.retain(|_, invite| invite.shared_by.is_some_and(|maker| cx.roster.member(maker).is_some()));
     let ids: Vec<_> = shared.keys().copied().collect();
     invites.take_shared(shared);

@@ -146,7 +146,7 @@ impl Membership {
             self.refuse_join_with(cx, id, JoinRefusal::Version, message);
             return false;
         }
-        // A member that is joining is about to give up its own place.
+        // A member that is itself joining a collective is about to discard its roster, so it admits nobody.
         if leases.standing != Standing::Seated || cx.life.is_joining {
             self.refuse_join(cx, id, JoinRefusal::NoQuorum);
             return false;

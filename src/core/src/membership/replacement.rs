@@ -22,7 +22,8 @@ pub(super) fn is_replaceable(cx: &Context, peers: &Peers, leases: &Leases, id: M
     id != cx.me && (is_stranded || !leases.keeps_its_place(cx, peers, id))
 }
 
-/// Returns the role of the server that replaces a member. `Voter` is the default of an invitation, so it is no choice.
+/// Returns the role of a replacement member. `Voter` is the default of an invitation, so it does not count as an
+/// explicit choice.
 pub(super) fn role(values: &Values, replaced: &Member, invited_as: Role) -> Role {
     // A member on standby is a voter for which there is no vote at the moment.
     let is_standby = replaced.role == Role::Nonvoting && VoterSettings(values).is_standby(replaced.id);

@@ -14,7 +14,7 @@ use crate::data::Data;
 use crate::life_cycle::Milestone;
 use crate::peers::Peers;
 
-/// How many removed members are looked for, the latest first.
+/// How many of the most recently removed members are probed.
 const REMOVED_PROBED_MAX: usize = 3;
 
 /// Stores a proof about the roster in force, if an earlier state of this member could act alone and is not covered yet.

@@ -61,7 +61,7 @@ pub(crate) struct Actions {
     ends: Vec<String>,
     /// The pending calls to the managers of other nodes.
     elsewhere: Calls<RemoteBatch>,
-    /// The lines of audit records that other members store.
+    /// The pending calls that store audit records on other members.
     keeping: Calls<Keeping>,
     /// The pending requests for permission to start on more nodes, each with its batch.
     permissions: Calls<u64>,
@@ -126,7 +126,7 @@ struct Batch {
 }
 
 impl Batch {
-    /// Returns whether it keeps consoles open. They may stay so for hours, and nothing waits for them.
+    /// Returns whether the batch runs consoles. These may stay open for hours, and nothing waits for them.
     fn is_console(&self) -> bool {
         self.lane == Lane::Consoles
     }

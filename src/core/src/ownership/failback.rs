@@ -30,7 +30,7 @@ pub(crate) const STABLE_FOR: Duration = Duration::from_secs(60);
 const EVERY: Duration = Duration::from_secs(60);
 /// How often to check whether nodes may move.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// The part of the nodes that moves at a time: one in this many.
+/// The fraction of the nodes that moves at a time, as its denominator.
 const PART: usize = 10;
 /// Nodes stay if fewer than one in this many of a member's nodes would move: the difference is too small to matter.
 const TOLERANCE: usize = 20;
@@ -49,7 +49,7 @@ pub(crate) struct FailBacks {
     /// When to check whether nodes may move.
     check_at: Instant,
     places: Places,
-    /// When the place of a node, the members or the groups last changed.
+    /// When the placement of a node, the members or the groups last changed.
     changed_at: Instant,
     /// Whether the nodes were spread evenly at the last check, and nothing has changed since.
     is_even: bool,
@@ -231,7 +231,7 @@ impl Ownership {
         (self.fail_backs.leaving.contains(node) || self.services.is_leaving(node)) && self.is_acting(node)
     }
 
-    /// Returns when the place of a node, the members or the groups last changed.
+    /// Returns when the placement of a node, the members or the groups last changed.
     pub(crate) fn last_news(&self) -> Instant {
         self.fail_backs.changed_at
     }

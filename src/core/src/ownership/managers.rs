@@ -72,7 +72,8 @@ impl Ownership {
     }
 }
 
-/// Returns the refused claims on nodes, all or `only`. Of several on one node, the likeliest to be in force.
+/// Returns the refused claims on all nodes, or on `only`. If a node has several, the one that is most likely in force
+/// is returned.
 fn refused_claims(
     cx: &Context,
     leases: &Leases,

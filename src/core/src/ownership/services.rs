@@ -64,9 +64,9 @@ struct NodeServices {
     /// The services that should run, as the value for each hook.
     wanted: BTreeMap<String, String>,
     running: BTreeMap<String, Running>,
-    /// When the former manager has had its time to stop them.
+    /// When the former manager's grace period for stopping the services ends.
     free_at: Instant,
-    /// When another node with the same virtual IP has had its time to stop it.
+    /// When the grace period ends in which another node must stop the same virtual IP.
     uncontested_at: Instant,
     /// When each failed service is retried.
     again_at: BTreeMap<String, Instant>,

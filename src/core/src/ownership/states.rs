@@ -20,16 +20,16 @@ use crate::data::Data;
 use crate::data::writes::OnConfirmed;
 use crate::ownership::Ownership;
 
-/// How long states gather for one write. Thousands of machines change together.
+/// How long state changes are batched for one write, because thousands of nodes may change at once.
 const GATHER: Duration = Duration::from_millis(250);
-/// How many states one write has.
+/// The maximum number of states in one write.
 const STATES_MAX: usize = 500;
 /// How many characters of a state are kept, and of its detail.
 const CHARS_MAX: usize = 200;
 /// The state names for the exit statuses of a monitor.
 const VERDICTS: [&str; 3] = ["ok", "warning", "critical"];
 
-/// A state as it was found.
+/// A node state as a monitor or service has reported it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Found {
     state: String,

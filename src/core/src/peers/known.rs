@@ -53,7 +53,7 @@ impl Peers {
         cx.out.push(Effect::Peers { peers, removed });
     }
 
-    /// Returns the addresses that a member publishes. One that this member has, too, leads to no other.
+    /// Returns the addresses that a member publishes, except those that this member also has.
     pub(crate) fn published_by(&self, cx: &Context, id: MemberId) -> impl Iterator<Item = SocketAddr> {
         let addresses = self.facts.get(&id).into_iter().flat_map(|(facts, _)| &facts.addresses);
         addresses.copied().filter(|address| !cx.addresses.contains(address))
@@ -147,7 +147,7 @@ impl Peers {
         self.save_peer(cx, id);
         self.update_links(cx);
         let mut notes = Vec::new();
-        // A link to a member that fell silent may lead nowhere.
+        // The link to a silent member may be dead.
         let is_alive = matches!(self.state_of(id), Some(Liveness::Alive));
         match cx.links.get(&id) {
             Some(link) if is_alive => notes.push(format!(

@@ -20,8 +20,8 @@ use crate::peers::Peers;
 
 /// The number of heartbeat intervals for which a member counts as reachable on a network.
 const REACHABLE_HEARTBEATS: u32 = 2;
-/// After so many, it counts as silent. In between it counts as neither: members send their heartbeats at different
-/// moments, and a switch failure must not be reported as one member's cable fault.
+/// The number of intervals after which it counts as silent. In between it counts as neither: members send their
+/// heartbeats at different moments, and a switch failure must not be reported as one member's cable fault.
 const SILENT_HEARTBEATS: u32 = 4;
 /// The prefix that the addresses of one host on one IPv6 network share. It sends from only one of them.
 const IPV6_NETWORK_BITS: u8 = 64;
@@ -38,7 +38,7 @@ pub(crate) struct Networks {
     down: BTreeSet<Subnet>,
     /// The members that are unreachable on a network that works for others.
     missed: BTreeSet<(Subnet, MemberId)>,
-    /// Until when single members are not missed on a network that has come back.
+    /// For each recovered network, the end of the grace period in which no member is reported as unreachable.
     returning: BTreeMap<Subnet, Instant>,
 }
 
@@ -71,7 +71,7 @@ impl Networks {
         self.own.subnets.iter().copied().find(|subnet| subnet.contains(address))
     }
 
-    /// Returns the network of an address. Of one behind a router, the size is not known.
+    /// Returns the subnet of an address. The prefix length of a routed network is not known.
     fn subnet_of(&self, address: IpAddr) -> Subnet {
         self.own_with(address).unwrap_or_else(|| Subnet::of(address, IPV6_NETWORK_BITS))
     }

@@ -22,7 +22,7 @@ impl CoreView<'_> {
         VoterSettings(self.data.documents.values()).policy()
     }
 
-    /// Returns whether a member gets a vote without anybody's help.
+    /// Returns whether a member will be promoted automatically.
     pub(crate) fn is_about_to_vote(&self, member: &Member) -> bool {
         self.voter_pool().voters_under(self.voter_policy()).contains(&member.id)
     }

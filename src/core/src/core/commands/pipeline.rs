@@ -247,7 +247,7 @@ impl Core {
                 let barrier = Some(self.data.barrier.begin_with_write());
                 Ok(Some(Stage::Writing(done, Some(Check { write, barrier }))))
             }
-            // Only the barrier shows that the values are set already, or that the request is wrong.
+            // Errors and no-op writes can only be reported after the read barrier, because local data may be stale.
             _ => Ok(None),
         }
     }

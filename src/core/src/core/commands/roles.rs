@@ -53,7 +53,7 @@ impl Core {
             self.membership.want_change(&self.cx, change, Origin::Request(id, message));
             return Ok(None);
         }
-        // The requester must still be waiting when it is told why the vote takes longer.
+        // Reply before the requester times out, so that it learns why the promotion is delayed.
         let until = self.cx.now.boot + within / 2;
         let request = VoteRequest { id, member, changed, roster: self.cx.roster.version, until };
         if is_change {

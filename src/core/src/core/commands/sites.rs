@@ -16,7 +16,7 @@ use crate::core::Core;
 use crate::event::RequestId;
 use crate::membership::changes::Origin;
 
-/// After how many leases without both quorums the requester is told that a joint phase is blocked.
+/// How many lease durations a joint phase may lack a quorum before it is reported as blocked.
 const BLOCKED_AFTER: u32 = 3;
 
 /// A request that waits for a site to change.

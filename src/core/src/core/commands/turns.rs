@@ -35,7 +35,7 @@ use crate::view::CoreView;
 /// The maximum number of commands in one turn.
 const COMMANDS_MAX: usize = 256;
 
-/// The turns that wait for their locks or hold them.
+/// The turns that are waiting for their locks or holding them.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
     all: BTreeMap<TurnId, Turn>,
@@ -58,7 +58,7 @@ struct Turn {
 #[derive(Debug)]
 struct Entry {
     command: Command,
-    /// The owners of what it is known to concern.
+    /// The owners of the data that the turn is known to affect.
     owners: Owners,
     /// The subject to plan; `None` while a planning job has it, and once it is written.
     subject: Option<Subject>,
@@ -115,7 +115,7 @@ impl Turn {
         }
     }
 
-    /// Returns when it gives up on other members, however long its requesters would wait.
+    /// Returns when the turn stops waiting for other members, regardless of its requesters' timeouts.
     fn stalls_at(&self) -> Option<Instant> {
         let waits_for_answers = matches!(self.stage, Stage::Sharing | Stage::SiteBarrier(_) | Stage::Barrier(..));
         waits_for_answers.then(|| self.stage_since + STALL_TIMEOUT)

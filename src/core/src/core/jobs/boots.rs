@@ -53,7 +53,7 @@ impl Core {
                 driver.rollout.note_boot(task.node, mark);
                 Report::Up
             }
-            // A failover must not make the job do without the evidence that the node offers.
+            // A failover must not cause the job to proceed without the node's boot evidence.
             (Step::NoteBoot(_), ..) => match Outcome::of_action(task.step, result, None) {
                 blocked @ Outcome::Blocked(_) => return self.on_outcome(driver, task, blocked, result.clone()),
                 Outcome::Lost | Outcome::Unknown(_) => return driver.rollout.postpone(task.node, self.cx.now),

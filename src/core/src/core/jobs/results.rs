@@ -20,7 +20,7 @@ impl Core {
         self.note_result(driver, task.node, ActionResult::not_run(name, None, refusal));
     }
 
-    /// Leaves a node out, for a reason that says nothing about the job's change.
+    /// Skips a node for a reason that is unrelated to the change being rolled out.
     pub(super) fn on_skipped(
         &mut self,
         driver: &mut Driver,
@@ -55,7 +55,7 @@ impl Core {
         {
             return self.on_compared(driver, task, &result);
         }
-        // These print their findings on standard output. That of other actions may be secret, and must not be stored.
+        // These actions print diagnostics to stdout. The output of others may be secret, and must not be stored.
         if let Outcome::Failed(failure) = &mut outcome
             && failure.message.is_empty()
             && (step.inspection().is_some()

@@ -184,7 +184,7 @@ impl Core {
         driver.pending.insert(id, Pending::Action(tasks));
     }
 
-    /// Keeps the requests of an attempt from going on to other managers than those that get its withdrawal.
+    /// Stops rerouting the requests of an attempt, so that they reach only managers that also get its withdrawal.
     fn recall(&mut self, driver: &Driver, attempt: u64) {
         for (id, pending) in &driver.pending {
             if let Pending::Action(tasks) = pending
@@ -268,7 +268,7 @@ impl Core {
             Outcome::Withdrawn => Some(false),
             // A manager of release 0.5 knows no withdrawal, but it asks before it starts on further nodes.
             Outcome::Succeeded | Outcome::Failed(_) | Outcome::Busy(_) => Some(true),
-            // It may have run on a former manager. Its outcome will say so.
+            // The step may have run on a former manager. If so, its outcome reports that.
             Outcome::Unknown(_) => Some(false),
         };
         driver.rollout.on_withdrawn(task, had_started, self.cx.now.boot);

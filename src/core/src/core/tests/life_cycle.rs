@@ -220,7 +220,7 @@ fn a_restore_proof_stops_only_a_sole_voter_that_lacks_the_proven_roster() {
     founder.core.cx.life = life();
     let token = founder.try_invite("mgt2", Role::Voter).expect("an invitation");
     let second = founder.admit_with(&token).expect("admitted");
-    // The statement about the first roster with two voters, which this harness cannot give quorum.
+    // Use the statement about the first roster with two voters, which this harness cannot give quorum.
     let promoted = founder.core.cx.roster.next(&Change::Promote { id: second.id }, founder.wall).expect("a learner");
     founder.core.adopt(promoted);
     restore_proof::publish(&mut founder.core.cx, &mut founder.core.data);

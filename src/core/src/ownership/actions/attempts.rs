@@ -35,7 +35,7 @@ pub(super) struct Attempts {
 struct Attempt {
     has_started: bool,
     result: Option<ActionResult>,
-    /// Whether a driver has withdrawn it, or was told its outcome.
+    /// Whether a driver has withdrawn the attempt or has been sent its outcome.
     is_closed: bool,
 }
 
@@ -122,7 +122,7 @@ impl Actions {
             Some(result) => ActionResult { node: node.clone(), ..result.clone() },
             None if !acts => refused(not_managed(cx, node)),
             None => {
-                // The token vouches that the attempt has not started since this member claimed the node.
+                // The token proves that the attempt has not started since this member claimed the node.
                 let token = if known.has_started || may_be_forgotten { None } else { inputs.ownership.token(node) };
                 let unknown = refused(Refusal::new(ErrorCode::NoRecord, NO_RECORD, ""));
                 ActionResult { token: token.map(|token| token.to_string()), ..unknown }

@@ -24,11 +24,11 @@ use crate::event::{InvocationId, Work};
 
 /// How long a majority may take to store an audit record.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(10);
-/// How many nodes one line names. Lines travel in frames, which are bounded.
+/// The maximum number of nodes in one line of an audit record. Each line must fit into a frame.
 const NODES_A_LINE: usize = 2_000;
 /// The maximum number of completion records in one message.
 const ENDS_A_CALL: usize = 200;
-/// How long the first of them waits for others.
+/// How long completion records are collected before they are sent.
 const ENDS_WAIT: Duration = Duration::from_millis(100);
 /// How many characters of an error are kept.
 const ERROR_CHARS_MAX: usize = 200;
@@ -39,7 +39,7 @@ pub(super) enum AuditStage {
     /// Not begun: it is not known whether the action changes machines.
     #[default]
     Open,
-    /// The daemon looks the action up.
+    /// The daemon is classifying the action.
     Asked,
     /// The action may change machines, so an audit record must be written.
     Needed,
@@ -147,8 +147,7 @@ impl Actions {
         }
     }
 
-    /// Returns whether the actions of a batch may begin, as far as audit records are concerned. Does the next step
-    /// towards that.
+    /// Advances the audit record of a batch by one stage, and returns whether its actions may start.
     pub(super) fn has_audit_record(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) -> bool {
         let Some(batch) = self.batches.get_mut(&key) else { return false };
         if batch.queue.is_empty() && !batch.unlisted.is_empty() {
@@ -281,7 +280,7 @@ impl Actions {
         self.begun.insert(id, Begun { id: record_id.clone(), name: node.clone(), node, reservation });
     }
 
-    /// Records that nothing happens to a node which the audit record of its batch names.
+    /// Records that the action did not start on a node that the batch's audit record lists.
     pub(super) fn note_not_begun(&mut self, cx: &Context, key: u64, node: &NodeName, why: &Refusal) {
         if let Some(Batch { audit_stage: AuditStage::Kept(id) | AuditStage::Writing { id, .. }, .. }) =
             self.batches.get(&key)

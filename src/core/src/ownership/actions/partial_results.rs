@@ -81,7 +81,7 @@ impl Actions {
         }
     }
 
-    /// Returns the next page of the results that a request has so far, behind the first `after`.
+    /// Returns the next page of a request's results so far, skipping the first `after`.
     pub(crate) fn so_far(&self, number: u64, after: usize) -> Result<Response, Refusal> {
         let Some(batch) = self.batches.values().find(|batch| batch.number == Some(number)) else {
             return Err(Refusal::new(

@@ -17,7 +17,7 @@ use crate::event::Effect;
 /// The progress of withdrawing a batch's nodes from jobs.
 #[derive(Debug, Default)]
 pub(super) struct JobWithdrawals {
-    /// The nodes that the core has seen, each with the IDs of the jobs that have lost it.
+    /// The nodes that the core has processed, each with the IDs of the jobs from which it was withdrawn.
     nodes: BTreeMap<NodeName, Vec<String>>,
     /// Whether a node that the core has not seen is ready to start.
     is_requested: bool,
@@ -33,9 +33,9 @@ impl Batch {
             && matches!(self.operation(), Some(Operation::Power(PowerCommand::Off | PowerCommand::Shutdown)))
     }
 
-    /// Adds a line to the result of a node for each job that has lost it.
+    /// Adds a line to the result of a node for each job from which it was withdrawn.
     pub(super) fn note_withdrawals(&self, result: &mut ActionResult) {
-        // The last line of a failed action is taken for its cause.
+        // Clients show the last line of a failed action as its cause, so nothing may follow it.
         if result.status != Some(0) {
             return;
         }
@@ -75,7 +75,7 @@ impl Actions {
         }
         for (key, batch) in self.batches.iter().filter(|(_, batch)| batch.withdrawals.is_requested) {
             let new = batch.queue.iter().filter(|node| !batch.withdrawals.nodes.contains_key(*node));
-            // An order that is refused overrules nothing.
+            // A power-off that is rejected does not withdraw the node from any job.
             let allowed = new.filter(|node| {
                 batch.orders_power_off(node)
                     && !batch.vacated.contains(*node)

@@ -32,7 +32,7 @@ impl Batch {
         !(self.by.anyway || self.is_console())
     }
 
-    /// Returns whether a person or a fence agent cuts the power. No job may keep them from that.
+    /// Returns whether the batch is a power-off by a user or a fence agent, rather than a step of a job.
     fn is_power_off(&self) -> bool {
         self.by.attempt.is_none() && self.operation() == Some(Operation::Power(PowerCommand::Off))
     }

@@ -23,14 +23,14 @@ use crate::ownership::actions::starting::vacated;
 use crate::ownership::actions::{ActionInputs, Actions, AuditStage, Batch, Lane, SEE_HOW_FAR};
 use crate::ownership::awaited::AWAITED_MAX;
 
-/// For how many nodes of a batch the manager is looked up in one event.
+/// The maximum number of manager lookups for one batch in one event.
 const DISPATCHED_PER_EVENT: usize = 5_000;
 /// How long a node waits for its next manager, in lease durations. A failover takes one.
 const PATIENCE: u32 = 4;
 /// How often the manager of such a node is looked up.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// The nodes of a batch whose results another member owes.
+/// The nodes of a batch whose results are expected from another member.
 #[derive(Debug)]
 pub(super) struct RemoteBatch {
     pub(super) batch: u64,
@@ -45,7 +45,7 @@ pub(super) struct Unrouted {
     /// The waiting nodes, each with its result if no manager comes.
     waiting: Vec<ActionResult>,
     due: Option<Instant>,
-    /// Since when each has had no manager, and when that was last so.
+    /// When each node was first and last found to have no manager.
     times: BTreeMap<NodeName, (Instant, Instant)>,
 }
 
@@ -205,7 +205,7 @@ impl Actions {
         }
     }
 
-    /// Lets a node on which nothing has started wait for a manager. If it has waited long enough, this is its result.
+    /// Queues a node on which nothing has started until it has a manager. If that times out, `result` is final.
     fn await_manager(&mut self, cx: &Context, key: u64, result: ActionResult) {
         let Some(batch) = self.batches.get_mut(&key).filter(|batch| batch.open.contains(&result.node)) else { return };
         let (now, lease) = (cx.now.boot, cx.roster.timing.lease());
@@ -234,7 +234,7 @@ impl Actions {
         }
     }
 
-    /// Answers a manager that is about to begin on some nodes of a call: with no result if it may.
+    /// Answers a manager's request to start on more nodes of a call. An empty response grants the permission.
     pub(crate) fn on_may_begin(&mut self, cx: &mut Context, from: MemberId, id: u64, call: u64, nodes: Vec<NodeName>) {
         // After an objection, the manager returns all nodes, and they are dispatched again.
         let objects = |key| {

@@ -56,7 +56,7 @@ impl Actions {
             // Its requester has stopped waiting, so its name is not known any more.
             running.entry("an action").or_default().insert(&invocation.node);
         }
-        // People write `n[1-3]`.
+        // Format the nodes as a noderange, such as `n[1-3]`.
         let fold =
             |nodes: BTreeSet<&NodeName>| noderange::fold(nodes.into_iter().map(NodeName::as_str)).replace(':', "-");
         let lines = running.into_iter().filter(|(_, nodes)| !nodes.is_empty());

@@ -24,7 +24,7 @@ use crate::ownership::actions::{ActionInputs, Actions, Batch};
 /// How many actions of a batch start in one event. More would delay lease renewals.
 const STARTS_PER_EVENT: usize = 16;
 
-/// The actions that share slots, so that they never wait behind others.
+/// A class of actions with its own concurrency slots, so that it never queues behind other classes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lane {
     Usual,
@@ -226,7 +226,7 @@ impl Actions {
         let token = inputs.ownership.token(&node).map(|token| token.to_string()).unwrap_or_default();
         let starts_node = starts_node(&work);
         let mut invocation = Invocation { token, attributes, node: node.clone(), work };
-        // The power-off within a job's reboot is no fencing, even with `--anyway`.
+        // The power-off within a job's reboot does not count as fencing, even with `--anyway`.
         if by.anyway && by.attempt.is_none() {
             invocation.allow_fencing();
         }

@@ -58,7 +58,7 @@ impl CoreView<'_> {
         let (ideal, voters): (_, Vec<_>) = (settings.policy().ideal, members().filter(will_vote).collect());
         let is_chosen = ideal > 0 && voters.len() >= ideal;
         let votes = if is_chosen { ideal } else { voters.len() };
-        // Of four or more that fall short of the wanted number, the collective takes one away by itself.
+        // With four or more voters, automatic voter management demotes one unless that number was requested.
         if votes == 0 || !votes.is_multiple_of(2) || (ideal > 0 && !is_chosen && votes > 2) {
             return None;
         }

@@ -19,7 +19,7 @@ use crate::view::CoreView;
 
 /// How long the documents of two members may differ before that is reported. A large import takes time.
 const DIFFERS_FOR: Duration = Duration::from_secs(15);
-/// Maximum number of members that are listed as the way to another one.
+/// The maximum number of members that are listed as still reaching an unreachable one.
 const WAYS_NAMED: usize = 3;
 
 pub(super) const CRITICAL: &str = "critical";
@@ -86,7 +86,7 @@ impl CoreView<'_> {
         health.extend(self.differing_setup());
         health.extend(self.uneven_spread());
         health.extend(self.other_files());
-        // Nobody else could have it.
+        // A sole member has no peer from which to backfill its history.
         let is_alone = self.cx.roster.len() == 1;
         if !is_alone && !self.data.documents.shards_with_history_gaps().is_empty() {
             let message = "this member's change history is incomplete because it joined later, was offline or \
@@ -107,7 +107,7 @@ impl CoreView<'_> {
             let message = format!("{} members vote, so every write waits for {} of them", votes.expected, votes.needed);
             health.push(finding("many-voters", INFO, message, "collective voters --ideal 5"));
         }
-        // Two votes are at risk all the time, which is its own alert.
+        // Two voters never tolerate a failure, and there is a separate alert for that.
         if votes.expected > 2 {
             health.extend(self.even_votes(&BTreeSet::new()));
         }

@@ -22,7 +22,7 @@ impl CoreView<'_> {
         let then = now.without(&lost);
         let own = Reach { failed: then.failed.clone(), ..now.clone() }.votes_of(self.cx.me);
         let mut counts = Vec::new();
-        // A member without quorum can only speak for itself, and has nothing to lose in the count of another.
+        // Other members are counted only if both they and this member currently have quorum.
         if now.votes_of(self.cx.me).is_held() {
             let survivors = self.cx.roster.ids().filter(|id| self.is_live(*id) && !lost.contains(id));
             counts.extend(survivors.filter(|id| now.votes_of(*id).is_held()).map(|id| then.votes_of(id)));

@@ -25,7 +25,7 @@ const WEAK_NAMED: usize = 3;
 const FAILOVER_WITHIN: Duration = Duration::from_secs(30);
 
 impl CoreView<'_> {
-    /// Returns whether this member elects, and so knows who can manage nodes.
+    /// Returns whether this member runs elections, and so knows which members can manage nodes.
     fn elects(&self) -> bool {
         self.leases.standing == Standing::Seated && self.is_quorate(self.cx.now.boot)
     }
@@ -50,7 +50,7 @@ impl CoreView<'_> {
         let without_quorum = reach.without_quorum();
         let (outages, mut servers) = reach.partial_outages(votes.failure_tolerance);
         let mut stranded = 0;
-        // Nodes lose their manager with a smallest set only if it is just theirs.
+        // Count the nodes of each smallest set of remaining candidates.
         let mut smallest: BTreeMap<Vec<MemberId>, usize> = BTreeMap::new();
         let mut accepted = Vec::new();
         for (allowed, nodes) in cover.kinds() {
@@ -99,7 +99,7 @@ impl CoreView<'_> {
             if let Allowed::Members(only) = allowed
                 && let [member] = only[..]
                 && able.contains(&member)
-                // Whoever adds a site of one member accepts that.
+                // A site with one member has no standby by design.
                 && self.cx.roster.sites().of_member(member).is_none_or(|site| site.members.len() > 1)
             {
                 members.push(member);

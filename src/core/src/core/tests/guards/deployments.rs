@@ -1,4 +1,4 @@
-//! When a node gets an installer, and what its ticket opens.
+//! Tests of when a node gets an installer, and of what its ticket gives access to.
 
 use collective_db::Received;
 use collective_db::internal_keys::DEPLOYMENT;
