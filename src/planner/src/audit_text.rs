@@ -206,7 +206,7 @@ pub fn of(request: &Request, me: &MemberName, command: &str) -> (String, Vec<Str
     (cut(&target), arguments.iter().map(|text| cut(text)).collect())
 }
 
-/// Returns the beginning of a text, with dots if there is more.
+/// Truncates a text, and adds an ellipsis if it was too long.
 pub fn cut(text: &str) -> String {
     text.char_indices().nth(TEXT_CHARS_MAX).map_or_else(|| text.to_owned(), |(end, _)| format!("{}...", &text[..end]))
 }
@@ -224,7 +224,7 @@ fn shown(text: &str) -> String {
         Ok(Assignment::Set { attribute, value }) => (attribute, "=", value),
         Ok(Assignment::Add { attribute, items }) => (attribute, ",=", items.join(",")),
         Ok(Assignment::Remove { attribute, items }) => (attribute, "^=", items.join(",")),
-        // Nobody knows whether it has a secret.
+        // An assignment that cannot be parsed may contain a secret, so it is hidden entirely.
         _ => return secrets::HIDDEN.to_owned(),
     };
     format!("{attribute}{sign}{}", secrets::shown(attribute.as_str(), &value))

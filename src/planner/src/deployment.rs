@@ -89,8 +89,8 @@ pub struct DeploymentRecord {
 }
 
 impl DeploymentRecord {
-    /// Returns whether a reservation was there when the deployment was armed. Their times cannot tell, because they may
-    /// come from the clocks of different members.
+    /// Returns whether a reservation was there when the deployment was armed. Their timestamps cannot be compared,
+    /// because they may come from the clocks of different members.
     pub(crate) fn overrides(&self, reservation: &ReservationRecord) -> bool {
         match &self.reservations {
             Some(known) => known.contains(&reservation.since_ms),

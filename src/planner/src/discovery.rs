@@ -151,7 +151,7 @@ fn hwaddr_attribute(values: &Values, node: &NodeName, sighting: &Sighting) -> St
     let without_port = boot_hwaddr_attribute(values, &found);
     found.retain(|it| seen.is_some() && Key::port(&sighting.switch, &it.switchport) == seen);
     found.retain(|it| !it.is_bmc() && !it.is_infiniband());
-    // A relay may name its switch by an address, so the number of the port alone must do.
+    // A DHCP relay may identify its switch by address, so a match on the port number alone is accepted.
     let best = found.iter().min_by_key(|it| Key::port(&it.switch, &it.switchport) != seen);
     best.map_or(without_port, |interface| interface.attribute("hwaddr"))
 }

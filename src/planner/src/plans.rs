@@ -52,9 +52,9 @@ pub(crate) struct PlannedWrite {
     pub(crate) events: Vec<(NodeName, StateChange)>,
     pub(crate) wait: Wait,
     pub(crate) dry_run: bool,
-    /// Whether it only overrules writes that may still arrive, and so is no change to report.
+    /// Whether the write only overrules writes that may still arrive, and so is not reported as a change.
     pub(crate) is_precaution: bool,
-    /// Whether it brings back what was there before.
+    /// Whether the write is an undo.
     pub(crate) is_undo: bool,
     /// Whether its values come from the history or a backup.
     pub(crate) is_from_past: bool,

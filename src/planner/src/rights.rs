@@ -50,7 +50,7 @@ fn setting(to: &Grantee, right: &Right) -> String {
     for byte in to.to_string().bytes() {
         match byte {
             b'!'..=b'~' if !b"%/".contains(&byte) => name.push(char::from(byte)),
-            // Writing to a text cannot fail.
+            // Writing to a `String` cannot fail.
             _ => drop(write!(name, "%{byte:02X}")),
         }
     }

@@ -38,7 +38,7 @@ impl Planner {
             (None, false) => return Err(unknown_hook(hook, |other| self.has_shared_hook(other))),
         };
         if script.is_none() && hook.strip_prefix(SERVICE_DIR).is_some_and(|rest| rest.starts_with('/')) {
-            // Without its hook, a service could neither be stopped nor moved.
+            // Without its hook, a service could be neither stopped nor moved.
             let attribute = format!("{SERVICE}{name}");
             let users = self.values.nodes().filter(|node| !value_of(&self.values, node, &attribute).is_empty());
             let users: Vec<_> = users.cloned().collect();

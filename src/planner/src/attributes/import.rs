@@ -27,7 +27,7 @@ const PART_NODES: usize = 200;
 /// Maximum number of nodes and groups that one note names.
 const OWNERS_LISTED_MAX: usize = 5;
 
-/// Maximum number of changed values that an answer names, and of the letters that it shows of each.
+/// The maximum number of changed values that a response lists, and of the characters that it shows of each.
 const CHANGED_LISTED_MAX: usize = 10;
 const VALUE_SHOWN_MAX: usize = 60;
 
@@ -37,7 +37,7 @@ struct Changed {
     /// The first values that replace others: `n10 id.serial NEWBOARD -> J3001`.
     listed: Vec<String>,
     replaced: usize,
-    /// How many of those that are not listed each attribute has.
+    /// For each attribute, the number of changed values that are not listed.
     unlisted: BTreeMap<String, usize>,
     added: usize,
 }
@@ -211,7 +211,7 @@ impl Planner {
                 }
             }
             let puts = self.plan_part(part, &groups, &mut plan, &mut skipped)?;
-            // The values take the place of those in the inventory, so only the list grows.
+            // The values are moved out of the inventory, so only the list itself needs more memory.
             if plan.puts.len() + puts.len() > plan.puts.capacity() {
                 let more = puts.len() + plan.puts.len() / 8;
                 self.memory.spend(more * size_of::<Put>())?;

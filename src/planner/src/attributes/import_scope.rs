@@ -22,7 +22,7 @@ impl Planner {
         let current = inventory.scope.clone();
         inventory.scope.extend(stored.and_then(|text| serde_json::from_str::<Scope>(text).ok()).unwrap_or_default());
         let text = serde_json::to_string(if inventory.regroup { &current } else { &inventory.scope }).ok()?;
-        // It decides what the next import removes, also from the nodes of other users.
+        // The stored scope determines what the next import removes, including from the nodes of other users.
         let may_store = self.person().is_none_or(|person| has_right(&self.values, person, &Right::Edit));
         (may_store && text.len() <= VALUE_BYTES_MAX && stored != Some(&text)).then(|| Put::setting(name, Some(text)))
     }

@@ -21,7 +21,7 @@ use collective_types::time::{WallTime, millis, time_text};
 use crate::attributes::state_records::{StateRecord, reservation_of};
 use crate::lookups::snapshot::ReadSnapshot;
 
-/// For how many machines in one state the summary has the details.
+/// The maximum number of nodes in one state for which the summary includes details.
 const DETAILS_MAX: usize = 3;
 
 impl ReadSnapshot {
@@ -101,11 +101,11 @@ impl NodeStates<'_> {
 /// Extracts [`NodeStates`] from the values that a [`Scan`] returns.
 pub(crate) struct StateReader<'a> {
     snapshot: &'a ReadSnapshot,
-    /// The nodes with concurrent records, by key. Listing them only pays if all nodes are read.
+    /// The nodes with concurrent records, by key. Listing them is only worthwhile if all nodes are read.
     contested: Option<BTreeMap<&'a str, BTreeSet<&'a NodeName>>>,
     /// The states that failed rollouts give to nodes, until these are read.
     of_jobs: BTreeMap<NodeName, Vec<(String, StateRecord)>>,
-    /// The nodes that the templates of others had to leave out, and since when.
+    /// The nodes that had to be omitted from the templates of other nodes, each with the time.
     omitted: BTreeMap<NodeName, u64>,
 }
 

@@ -10,7 +10,7 @@ use collective_nodes::attributes::{
 use collective_nodes::{noderange, schema};
 use collective_types::name::{GroupName, NodeName};
 
-/// Maximum number of nodes that are folded for a note, and of the letters that they may take there.
+/// The maximum number of nodes that a note folds into a noderange, and the maximum length of the result.
 const FOLDED_MAX: usize = 500;
 const SHOWN_MAX: usize = 60;
 
@@ -122,7 +122,7 @@ fn find<'a, 'v>(
     (size, missed)
 }
 
-/// Returns the groups that stand before one in the list of a node; none if the node is not in it.
+/// Returns the groups that precede a group in a node's list; `None` if the node is not in that group.
 fn groups_before(source: &impl Source, list: &str, group: &GroupName) -> Option<Vec<GroupName>> {
     let mut groups = listed(list);
     if group.as_str() != EVERYTHING {

@@ -110,8 +110,7 @@ impl Selection {
         Err(Refusal::new(ErrorCode::NeedsForce, message, "preview with --dry-run, or confirm with --yes"))
     }
 
-    /// Refuses to remove the nodes of a group without confirmation, because one word would remove more than it seems
-    /// to.
+    /// Requires confirmation before the nodes of a group are removed, because the name hides how many there are.
     pub(crate) fn ask_about_groups(&self, yes: bool) -> Result<(), Refusal> {
         let is_everything = self.groups.contains(EVERYTHING);
         if yes || self.groups.is_empty() || (self.nodes.len() <= 1 && !is_everything) {

@@ -52,7 +52,7 @@ pub(crate) struct GoodRevision {
     pub(crate) revision: Revision,
     #[serde(default, skip_serializing_if = "Units::is_empty")]
     pub(crate) failed_units: Units,
-    /// Whether it has had failed units ever since the node's first boot, so that nothing shows that they are older.
+    /// Whether units have been failing since the node's first boot, so that this revision may be the cause.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unproven: bool,
 }
@@ -157,7 +157,7 @@ impl BootData<'_> {
         Some(put_json(node, REJECTED_REVISIONS, &rejected))
     }
 
-    /// Returns whether a boot is running, is no worse than the last good one, and has failed no check.
+    /// Returns whether a boot is running, has no newly failed units, and has failed no check.
     pub(crate) fn is_good(self, node: &NodeName, boot: &BootRecord) -> bool {
         boot.phase == Phase::Running
             && !self.has_new_failures(node, boot)

@@ -165,7 +165,7 @@ impl Planner {
         !(self.others.has_older_release || (is_only_overlay && self.others.lacks_revisions))
     }
 
-    /// Returns the puts that take back what a job has armed on these nodes.
+    /// Returns the puts that revert what a job has armed on these nodes.
     pub(crate) fn disarm_nodes(&self, job: &StoredJob, nodes: &[NodeName]) -> Result<Vec<Put>, Refusal> {
         Ok(self.deployer()?.disarm_for_job(job, nodes).puts)
     }
@@ -261,10 +261,10 @@ impl Deployer<'_> {
                 record.reservations = Some(known.iter().map(|reservation| reservation.since_ms).collect());
                 puts.push(put(node, PENDING_PROFILE, Some(name)));
             }
-            // A boot record would take a deployment with the same time for its own.
+            // Boot records identify their deployment by its time, so the new one needs a different time.
             record.since_ms += u64::from(self.data.deployed_ms(node) == Some(record.since_ms));
             puts.push(put_json(node, DEPLOYMENT, &record));
-            // A wipe only borrows the first stage of an image.
+            // A wipe uses only the first stage of an image.
             if profile.mode() != DeployMode::Wipe
                 && let Some(revision) = revisions.newest(node, name)
             {

@@ -47,7 +47,7 @@ pub(crate) enum Verdict {
     Good,
     /// It was replaced while it was staged, and no node has shown it to be good.
     Abandoned,
-    /// A rollback has taken it away.
+    /// The version was rolled back.
     Rejected,
 }
 

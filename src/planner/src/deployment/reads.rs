@@ -182,7 +182,7 @@ impl ReadSnapshot {
             found.buckets.push(BootBucket { index, digest, nodes: nodes.collect() });
         }
         let members = MemberNetworks::all(&self.values, &self.election.roster, &BTreeMap::new());
-        // They need all nodes evaluated, so only the last response has them.
+        // This requires evaluating all nodes, so it is included only in the last response.
         if !found.more
             && let Some(own) = members.iter().find(|networks| networks.name == *member)
         {

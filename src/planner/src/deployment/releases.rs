@@ -29,7 +29,7 @@ pub(crate) struct ChangeLog {
     pub(crate) rolled_back_ms: u64,
     /// Whether release 0.6 has staged a version, so that nodes without an assignment keep what they last ran.
     pub(crate) has_legacy_staging: bool,
-    /// Whether the newest version has returned from among the former ones, where it was known to be good.
+    /// Whether the newest version is a restored former version that was known to be good.
     pub(crate) was_newest_good: bool,
     pub(crate) substitutions: Vec<Substitution>,
 }

@@ -31,7 +31,7 @@ pub(crate) struct Assignment {
     /// The job that has made it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) job: Option<JobName>,
-    /// Whether a rollout judges the boots of this revision.
+    /// Whether a rollout evaluates the boots of this revision.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_trial: bool,
     /// The time of the deployment record that it follows. It shows whether release 0.6 has deployed the node since.
@@ -125,7 +125,7 @@ impl Revisions<'_> {
         known.entry(name.to_owned()).or_insert_with(|| self.data.releases(name).map(Rc::new)).clone()
     }
 
-    /// Answers further questions as if these versions were stored.
+    /// Makes later queries behave as if these versions were stored.
     pub(crate) fn assume(&self, releases: Releases) {
         self.releases.borrow_mut().insert(releases.profile.name.clone(), Some(Rc::new(releases)));
     }

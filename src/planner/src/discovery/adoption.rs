@@ -88,7 +88,7 @@ impl Planner {
             }
             for (name, value) in values {
                 match adopted.get_mut(&name) {
-                    // Any of several NICs may have the cable.
+                    // The cable may be connected to any of several NICs.
                     Some(others) if name.ends_with("hwaddr") && !others.contains(&value) => {
                         *others += &format!(",{value}");
                     }

@@ -33,7 +33,7 @@ impl BootData<'_> {
         Report::Up
     }
 
-    /// Judges a node that has come up in a rollout. It must be no worse than before.
+    /// Evaluates a node that has booted during a rollout. It must have no newly failed units.
     pub fn report_of_units(self, rollout: &mut Rollout, task: Task, name: &NodeName) -> Report {
         let Some(boot) = self.last_boot(name) else { return Report::Up };
         let mut known = boot.observed().known_units;

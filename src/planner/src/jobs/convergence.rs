@@ -60,7 +60,7 @@ pub struct Convergence {
     /// Whether a reboot was due, so that a retry has to see the node boot.
     #[serde(rename = "boot", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) needs_boot: bool,
-    /// Whether it has, or may have, reached the desired state without this job's change, and so is no canary.
+    /// Whether the node may have reached the desired state without this job's change, and so cannot be a canary.
     #[serde(rename = "unproven", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) proves_nothing: bool,
 }

@@ -1,5 +1,5 @@
-//! What the stored jobs know about firmware files, and a BMC does not show: which file it has scheduled, and whether a
-//! file is wrong.
+//! Derives from the stored jobs what a BMC does not report: which firmware file it has scheduled, and whether a file is
+//! the wrong one.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! A job has a node to itself from its first step to its last. The stored progress is the reservation, so none can
-//! leak.
+//! A job has exclusive use of a node from its first step to its last. The stored progress serves as the reservation, so
+//! reservations cannot leak.
 
 use std::collections::BTreeMap;
 

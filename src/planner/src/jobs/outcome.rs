@@ -15,9 +15,9 @@ pub enum Outcome {
     Busy(Failure),
     /// The answer was lost. The node's manager may know it.
     Lost,
-    /// The manager says that the attempt has not started, and never will.
+    /// The manager reports that the attempt has not started, and never will.
     Withdrawn,
-    /// The attempt is no longer running, and nobody knows what it has done.
+    /// The attempt is no longer running, and its effect is unknown.
     Unknown(Failure),
 }
 
@@ -38,7 +38,7 @@ impl Outcome {
             };
         };
         let failure = Failure::new(step, error.code, &error.message);
-        // Only the daemon that was to run an action sets the token, or a manager that vouches for its records.
+        // The token is set only by the daemon that was to run the action, or by a manager whose records are complete.
         let has_token = result.token.is_some();
         match cause_of(error) {
             ErrorCode::Withdrawn => Self::Withdrawn,

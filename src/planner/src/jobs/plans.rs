@@ -255,7 +255,7 @@ impl Planner {
         message: String,
         job: &StoredJob,
     ) -> Result<Plan, Refusal> {
-        // Deleted jobs leave no tombstones. What arrives late of them expires again.
+        // Deleted jobs leave no tombstones. Any of their values that arrive late simply expire again.
         let options = WriteOptions { time: self.time_in_format(), ..WriteOptions::default() };
         Ok(Plan::Write(PreparedWrite {
             batches: self.values.cut(puts, options).map_err(|error| refuse_write(&error))?,

@@ -45,7 +45,8 @@ impl ReadSnapshot {
         Ok(StoredJobs { schema: Default::default(), stale, jobs })
     }
 
-    /// Returns the jobs that need attention or time, without their owners and with no arguments that may be secret.
+    /// Returns the jobs that are unfinished or need attention, without their owners or any arguments that may be
+    /// secret.
     pub(crate) fn open_jobs(&self) -> Vec<JobProgress> {
         let progress = |job: StoredJob| JobProgress {
             id: job.name.id().to_owned(),

@@ -135,8 +135,8 @@ pub struct Target(pub NodeName, pub(crate) Option<Vec<String>>);
 pub struct Order {
     /// Increases with each order.
     pub(crate) term: u64,
-    /// All that a driver of release 0.5 reads. With `selected`, it is a pause, so that such a driver repeats no other
-    /// node.
+    /// The only field that a driver of release 0.5 reads. If `selected` is set, this is a pause, so that such a driver
+    /// does not retry other nodes.
     pub(crate) order: JobOrder,
     pub(crate) user: String,
     /// For a cancellation: whether the nodes in progress end, too.
@@ -204,7 +204,7 @@ pub struct Status {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[doc(hidden)]
     pub is_aborted: bool,
-    /// Whether it was cancelled while no node was in progress, so that a person has seen how it ended.
+    /// Whether the job was cancelled while no node was in progress, which means that a user has seen its result.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[doc(hidden)]
     pub is_closed: bool,
@@ -324,7 +324,7 @@ pub(crate) struct Exit {
     /// Its state afterwards.
     pub(crate) progress: Box<Progress>,
     pub(crate) is_armed: bool,
-    /// Whether it is to get `after`.
+    /// Whether the `after` action must run on the node.
     pub(crate) is_drained: bool,
     /// Whether it has yet to be recorded that its revision has failed the check.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -346,7 +346,7 @@ pub struct NodeFacts {
     /// Whether it is done without the operation, and so is no canary.
     #[serde(rename = "skipped", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_skipped: bool,
-    /// Whether it needs no `after` although it has failed: it has had that, or has not had `before`.
+    /// Whether a failed node needs no `after` action, because `after` has already run or `before` never did.
     #[serde(rename = "serving", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_in_service: bool,
     #[serde(rename = "state", skip_serializing_if = "Convergence::is_blank")]

@@ -40,7 +40,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// How long changes gather before they are stored, for each busy node. Each write costs the same whatever its size.
 const GATHER_PER_NODE: Duration = Duration::from_micros(600);
 const CLIENT_GRACE: Duration = Duration::from_millis(JOB_CLIENT_GRACE_MS);
-/// A job that finds its first driver later than this may come from a submission that its owner took for failed.
+/// A job that gets its first driver later than this may come from a submission that its owner believes to have failed.
 const START_WITHIN_MS: u64 = 600_000;
 
 /// A job, as its driver sees it.
@@ -107,7 +107,7 @@ struct Attempt {
     delay: Duration,
 }
 
-/// Something to do for a node. Its result must be reported to the method that its kind names.
+/// A unit of work for one node. Its result must be reported to the method that its kind names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Task {
     pub node: usize,
@@ -124,7 +124,7 @@ pub enum TaskKind {
     Perform,
     /// Power the node on, because the step was interrupted: [`Rollout::on_outcome`].
     PowerOn,
-    /// Ask the node's manager what became of the attempt: [`Rollout::on_outcome`].
+    /// Query the node's manager for the outcome of the attempt: [`Rollout::on_outcome`].
     Inquire,
     /// Tell the node's manager not to start the attempt any more: [`Rollout::on_withdrawn`].
     Withdraw,
@@ -276,7 +276,7 @@ impl Rollout {
         self.running.len() - self.booting
     }
 
-    /// Begins those of the selected nodes that still may.
+    /// Starts the selected nodes that are still allowed to start.
     pub fn begin(&mut self, selected: &[usize], now: Now) {
         for node in self.select(now.boot) {
             if selected.binary_search(&node).is_ok() {
@@ -307,7 +307,7 @@ impl Rollout {
         self.next_write_at = now.boot + GATHER_PER_NODE * self.busy().saturating_sub(1) as u32;
         self.storing = std::mem::take(&mut self.unstored);
         for node in &self.storing {
-            // The manager is asked about a lost attempt by the number that it has.
+            // A lost attempt retains its number, which identifies it in the query to the manager.
             if let Progress::Running(running) = &mut self.nodes[*node]
                 && !self.running[node].is_lost
             {
@@ -401,12 +401,12 @@ impl Rollout {
         Some(if running.interrupted.is_some() { TaskKind::PowerOn } else { TaskKind::Perform })
     }
 
-    /// Returns whether the nodes that have not begun are taken back.
+    /// Returns whether nodes whose operation has not started are withdrawn.
     fn withdraws_nodes(&self) -> bool {
         QUEUED_NODES_STOP.forbids(JOB_STOPS.forbids(self.status.stopped.is_some()))
     }
 
-    /// Returns whether the job may have taken a node's power away, and has yet to restore it.
+    /// Returns whether the job may have powered a node off, and has yet to power it on again.
     fn must_finish(&self, node: usize) -> bool {
         self.running_step(node).is_some_and(|running| {
             let step = &self.steps[running.step];

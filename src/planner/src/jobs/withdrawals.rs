@@ -17,7 +17,7 @@ use crate::jobs::steps::Step;
 /// The order that has withdrawn a node. Of two for the same job, the greater one counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Withdrawal {
-    /// A retry of the node takes this one back.
+    /// Retrying the node reverts this withdrawal.
     PowerOff,
     Deployment,
     Cancellation,
@@ -49,7 +49,7 @@ impl Withdrawal {
         }
     }
 
-    /// Returns why the job leaves the node alone.
+    /// Returns why the job skips the node.
     pub const fn reason(self) -> &'static str {
         match self {
             Self::PowerOff => "a later order has powered the node off",

@@ -198,7 +198,7 @@ impl Places {
     /// there are any.
     pub fn moves(&self, plan: BalancePlan, may_move: impl Fn(&NodeName) -> bool) -> Moves {
         let mut moves = Moves::new();
-        // The plan has the same places as the nodes, so their addresses tell them apart.
+        // The plan and the nodes share the same `Arc`s, so places can be compared by pointer.
         let mut left: BTreeMap<*const Place, VecDeque<(MemberName, usize)>> =
             plan.moves.into_iter().map(|(place, targets)| (Arc::as_ptr(&place), targets.into())).collect();
         for (node, place) in &self.by_node {
@@ -241,7 +241,7 @@ struct Share {
 }
 
 impl Share {
-    /// Returns the change in the number of moves when a node leaves, and for how many nodes that is so.
+    /// Returns the marginal cost, in moves, of removing a node, and for how many nodes that cost applies.
     fn leave(&self) -> Option<(i64, usize)> {
         match self.then {
             0 => None,
@@ -250,7 +250,7 @@ impl Share {
         }
     }
 
-    /// Returns the change in the number of moves when a node arrives, and for how many nodes that is so.
+    /// Returns the marginal cost, in moves, of adding a node, and for how many nodes that cost applies.
     fn arrive(&self) -> (i64, usize) {
         if self.then < self.now { (0, self.now - self.then) } else { (1, usize::MAX) }
     }
@@ -301,7 +301,7 @@ impl Kind {
 #[derive(Clone, Copy, Debug)]
 struct Step {
     kind: usize,
-    /// The places of the two members among the shares of the kind.
+    /// The indexes of the two members in the shares of the kind.
     from: usize,
     to: usize,
 }
@@ -372,7 +372,7 @@ fn best_chain(source: usize, loads: &[usize], kinds: &[Kind]) -> Option<(usize, 
         }
     }
     let reached = paths.iter().enumerate().filter_map(|(member, path)| Some((member, path.as_ref()?.0)));
-    // To move one node between loads that differ by one changes nothing about the spread.
+    // Moving a node between members whose loads differ by one does not improve the balance.
     let helps = |(member, cost): &(usize, i64)| {
         let difference = loads[source].saturating_sub(loads[*member]);
         difference > 1 || difference == 1 && *cost < 0

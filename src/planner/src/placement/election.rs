@@ -393,7 +393,7 @@ impl ElectionResult {
         }
     }
 
-    /// Returns whether the outcome may be another one as soon as some member is available that is not so now.
+    /// Returns whether the outcome may change when an unavailable member returns.
     pub fn may_change_by_a_return(&self) -> bool {
         let is_at_home = match &self.home {
             Some(Home::Any(_)) => true,
@@ -481,7 +481,7 @@ pub(crate) enum Grouping {
     Alone,
     /// It was placed together with the others.
     Together,
-    /// It was placed before it belonged to them, so its holder has no claim to keep it.
+    /// The node was placed before it joined the group, so its current holder gets no preference.
     Joining,
 }
 

@@ -50,8 +50,8 @@ impl KnownManagers {
 
 /// A claim that this member's own voter refuses, although its member keeps it.
 ///
-/// After a race the loser's voter remembers a higher term, and refuses the winner until the loser has told it that this
-/// term was never used.
+/// After a race the loser's voter remembers a higher term, and refuses the winner until the loser has reported that
+/// this term was never used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RefusedClaim {
     /// Whether the node's record names the claim. It was written when a majority of the voters had confirmed that.

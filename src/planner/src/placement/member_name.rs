@@ -26,7 +26,7 @@ impl Planner {
         // Thousands of nodes share a few lists.
         let mut new_lists = BTreeMap::new();
         let mut notes = Vec::new();
-        // An unreachable site has no use for the name: it has no such member.
+        // The nodes of an unreachable site are skipped, because the renamed member does not belong to that site.
         let is_reached =
             |node: &&NodeName| self.site_of(node).is_none_or(|site| !self.sites.unreachable.contains_key(&site.name));
         let nodes = self.values.nodes().filter(is_reached).map(|node| (Entity::Node(node.clone()), node.to_string()));

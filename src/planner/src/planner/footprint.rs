@@ -9,7 +9,7 @@ use collective_nodes::attributes::{Assignment, Owner, Source};
 const DRAFTED_VALUE_BYTES: usize = 260;
 /// A put during the review, and then in the database, without its text.
 const STORED_PUT_BYTES: usize = 130;
-/// The same as a line of a dry run.
+/// The size of a put as a line in the output of a dry run.
 const DESCRIBED_PUT_BYTES: usize = 70;
 
 /// Estimates the puts for assignments to nodes or groups.

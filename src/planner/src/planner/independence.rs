@@ -96,7 +96,7 @@ fn noderange_of(request: &Request) -> Option<&str> {
 }
 
 impl Planner {
-    /// Returns the plan of each command. The first is always planned; others may be told to queue again.
+    /// Returns the plan of each command. The first is always planned; others may have to queue again.
     pub fn run_turn(mut self, commands: Vec<TurnCommand>) -> Vec<(RequestId, Plan)> {
         let mut plans = Vec::with_capacity(commands.len());
         let mut taken = Taken::default();

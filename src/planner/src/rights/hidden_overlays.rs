@@ -42,7 +42,7 @@ fn hidden<'a>(source: &'a impl Source, node: &NodeName) -> BTreeMap<&'a str, Gro
     }
     let groups = groups_of(source, node).into_iter();
     let mut lists = groups.filter_map(|group| Some((source.group_attribute(&group, OVERLAYS)?, group)));
-    // So is an empty one, and an expression may name any overlay.
+    // An empty list also replaces the others on purpose, and an expression may name any overlay.
     let Some((first, _)) = lists.next().filter(|(list, _)| !list.is_empty() && !has_braces(list)) else { return found };
     let applied = overlay_names(first);
     for (list, group) in lists.filter(|(list, _)| !has_braces(list)) {

@@ -96,8 +96,8 @@ fn has_given_domain(held: &Held<'_>, effect: &Effect<'_>, node: &NodeName, domai
     held.is_granted_group(&Right::Edit, &found.from) && stored.is_some_and(|stored| stored.eq_ignore_ascii_case(domain))
 }
 
-/// Checks that no node enters a noderange of others: one that has none of the user's nodes, and on which a right or the
-/// trust between nodes rests. An empty one is nobody's, unless the nodes of others trust it.
+/// Checks that no node enters another tenant's noderange: one that contains none of the user's nodes, and that a right
+/// or an SSH trust list depends on. An empty noderange counts only if other tenants' nodes trust it.
 fn check_foreign_ranges(held: &Held<'_>, effect: &Effect<'_>) -> Result<(), Refusal> {
     let before = effect.before;
     let mut ranges: BTreeSet<_> =

@@ -26,9 +26,9 @@ use crate::rights::effect::Effect;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 struct Access {
-    /// What its user has taken while it was public. Private files that are added later do not reach the node.
+    /// The names that a tenant assigned while they had no private files. Files added later are withheld from the node.
     withheld: BTreeSet<String>,
-    /// What it was given and its user has taken away. The user may bring that back.
+    /// The names that the node was allowed to have and a tenant has removed. The tenant may assign them again.
     returnable: BTreeSet<String>,
 }
 
@@ -50,7 +50,7 @@ impl Access {
     }
 }
 
-/// Whoever changes the images and overlays of nodes.
+/// The kind of user who changes the images and overlays of nodes.
 enum Giver {
     /// An administrator, or a user with the right `secrets`.
     Trusted,

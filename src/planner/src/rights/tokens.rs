@@ -172,7 +172,7 @@ pub fn lifetimes(values: &Values) -> Vec<Lifetime> {
     names(values).filter_map(lifetime).collect()
 }
 
-/// Returns the one token that a text is.
+/// Authenticates the text of a token, and returns that token.
 ///
 /// # Errors
 /// [`ErrorCode::Unauthenticated`] if it is unknown, revoked or expired.

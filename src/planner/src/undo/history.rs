@@ -206,7 +206,7 @@ impl EntityHistory {
         let mut parts: Vec<Vec<Entry>> = Vec::new();
         while let Some(history) = names.get_mut(&name) {
             let entries = &mut history.entries;
-            // Removing the node clears the old name, too, which is no renaming.
+            // Removing the node also clears the old name, which must not be mistaken for a rename.
             let is_renaming = |writing: &Writing| writing.attribute == RENAMED_FROM && writing.value.is_some();
             let Some(renaming) = entries.iter().rposition(|entry| is_renaming(&entry.writing)) else {
                 parts.push(std::mem::take(entries));
@@ -224,7 +224,7 @@ impl EntityHistory {
             else {
                 break;
             };
-            // What comes after it got the next name belongs to others.
+            // Entries after the rename belong to other entities that have reused the name.
             let is_end = |entry: &Entry| {
                 entry.writing.attribute == RENAMED_TO && entry.writing.value.as_deref() == Some(name.name())
             };

@@ -225,7 +225,7 @@ fn check_undoable<'a>(entity: &Entity, mut of_command: impl Iterator<Item = &'a 
     of_command.try_for_each(|found| {
         check_kept(entity, found.change)?;
         crate::undo::check_no_rotation(found)?;
-        // Defining a node clears a name that another one left, which is no renaming.
+        // Defining a node clears a name that another node left behind, which must not be mistaken for a rename.
         let is_copy = matches!(found.attribute.as_str(), RENAMED_FROM | RENAMED_TO) && found.value.is_some();
         if is_copy || found.rename().is_some() {
             let message =

@@ -109,7 +109,7 @@ fn revision_to_hold(revisions: &Revisions<'_>, node: &NodeName, assigned: &Revis
     last_ran.retain(|revision| !data.is_rejected(node, revision));
     for (name, version) in assigned.parts() {
         let Some(releases) = revisions.releases(name) else { continue };
-        // After a rollback, what the node last ran is what the user wants to get rid of.
+        // After a rollback, the node must not be held on the revision that was rolled back.
         let follows_rollback = releases.log.last > 0 && releases.log.rolled_back == releases.log.last;
         if releases.is_staged() || *version != releases.newest || follows_rollback {
             continue;
@@ -126,7 +126,7 @@ fn revision_to_hold(revisions: &Revisions<'_>, node: &NodeName, assigned: &Revis
 }
 
 impl Deployer<'_> {
-    /// Returns the puts that assign a revision to a node, in a way that a cancellation can take back.
+    /// Returns the puts that assign a revision to a node, in a way that a cancellation can revert.
     pub(super) fn assign(
         &self,
         revisions: &Revisions<'_>,
@@ -200,7 +200,7 @@ impl Deployer<'_> {
         Ok(plan(puts, format!("the newest overlays are assigned to {}", count(nodes.len(), "node"))))
     }
 
-    /// Takes back what a job has armed or assigned, as far as it has not taken effect. Newer orders stay.
+    /// Reverts what a job has armed or assigned, unless it has taken effect. Newer orders are not affected.
     pub(super) fn disarm_for_job(&self, job: &StoredJob, nodes: &[NodeName]) -> PlannedWrite {
         let Some(deployment) = &job.definition.spec.deploy else {
             let is_own = |it: Assignment| it.cause == Cause::Sync && it.job.as_ref() == Some(&job.name);

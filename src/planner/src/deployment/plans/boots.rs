@@ -114,7 +114,7 @@ impl Deployer<'_> {
         let is_trial = good.as_ref().is_none_or(|good| good.revision != assigned)
             && (is_staged || self.data.assignment(node).is_some_and(|assignment| assignment.is_trial));
         let known_units = match (last, good) {
-            // The node has got the revision ahead of its rollout, so its last boot has the damage already.
+            // The node received the revision before its rollout, so its last boot is not a valid baseline.
             (Some(last), Some(good)) if is_trial && !last.observed().is_trial && last.booted_revision() == assigned => {
                 good.failed_units
             }

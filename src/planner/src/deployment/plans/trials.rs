@@ -27,7 +27,8 @@ impl Deployer<'_> {
             if self.data.stored_good_revision(node).is_some_and(|good| good.revision == running) {
                 puts.push(put(node, GOOD_REVISION, None));
             }
-            // Of the earlier ones, only the booted revision could still be taken for good.
+            // Earlier rejections can be dropped, except that of the booted revision, which could still be considered
+            // good.
             let mut rejected = self.data.rejected_revisions(node);
             rejected.retain(|revision| *revision == boot.booted_revision() && *revision != running);
             rejected.push(running);
@@ -36,8 +37,8 @@ impl Deployer<'_> {
         plan(puts, format!("the check has failed on {}", count(nodes.len(), "node")))
     }
 
-    /// Returns the puts after which failed units count as new on those of these nodes that have never come up with
-    /// another revision than the one that a rollout tests. That revision may be their cause.
+    /// Returns the puts that make all failed units count as new on nodes that have only ever booted the revision under
+    /// test, because that revision may be their cause.
     pub(super) fn discard_first_boots(&self, job: &StoredJob, profile: &str, nodes: &[NodeName]) -> Vec<Put> {
         let revisions = self.data.revisions();
         let mut puts = Vec::new();
@@ -53,7 +54,7 @@ impl Deployer<'_> {
         let gets_another = |node: &NodeName| {
             self.data.stored_boot(node).map(|boot| boot.booted_revision()) != revisions.newest(node, profile)
         };
-        // A rollout of what all its nodes run already tests nothing.
+        // If all nodes already run the revision, the rollout tests nothing new.
         if !puts.is_empty() && !self.nodes_of(job).iter().any(gets_another) {
             puts.clear();
         }

@@ -20,7 +20,7 @@ use crate::plans::PlannedWrite;
 /// How many substitutions of one profile are stored. They end with its next import for all nodes.
 const SUBSTITUTIONS_MAX: usize = 400;
 
-/// What the nodes show about the versions of one profile or overlay.
+/// The usage and boot results of each version of a profile or overlay, collected from the nodes.
 #[derive(Default)]
 struct Survey {
     /// The nodes that have it, with their assigned revisions.
@@ -127,7 +127,7 @@ impl Change {
         Some(change)
     }
 
-    /// Notes which former versions work. The nodes will not show that any more once they have moved on.
+    /// Records which former versions work, because this evidence is lost once the nodes run another version.
     fn record_evidence(&mut self) {
         for (version, stored) in &mut self.releases.former {
             let works = match stored.verdict {
@@ -148,7 +148,7 @@ impl Change {
         let old_version = std::mem::replace(&mut releases.newest, profile.version());
         let old = std::mem::replace(&mut releases.profile, profile);
         let order = releases.former.first().map_or(0, |(_, stored)| stored.order + 1);
-        // A rollback may have returned to it, and no node has to have booted it since.
+        // A version that a rollback has restored is still known to be good, even if no node has booted it since.
         let verdict =
             if verdict == Verdict::Untested && releases.log.was_newest_good { Verdict::Good } else { verdict };
         releases.former.insert(0, (old_version, StoredVersion { verdict, ..StoredVersion::new(order, old) }));
@@ -180,7 +180,7 @@ impl Change {
                 self.releases.log.staged = self.releases.log.last;
             }
         } else if is_new_overlay {
-            // It is for the nodes that have this image. It must not give the image to any other node.
+            // The new version applies only to nodes that already have this image.
             self.substitute(false, |assigned| is_same_system(assigned, &version));
             if is_same_system(&version, &self.releases.default) {
                 self.releases.default = version;
@@ -232,7 +232,7 @@ impl Change {
         let Releases { former, default, newest, log, .. } = &mut self.releases;
         kept.insert(default.clone());
         kept.extend(former.first().map(|(version, _)| version.clone()));
-        // New overlays must not push out the last system before this one.
+        // Retain the previous system image, however many overlay versions have been added since.
         kept.extend(former.iter().map(|(version, _)| version).find(|it| !is_same_system(it, newest)).cloned());
         former.retain(|(version, _)| kept.contains(version));
         log.substitutions.retain(|it| it.is_rollback || it.change > log.released);
@@ -254,7 +254,7 @@ impl Change {
         plan.notes.extend(self.notes(revisions));
     }
 
-    /// Says which nodes do not get the newest version, and how they would.
+    /// Explains which nodes do not get the newest version, and how to deploy it to them.
     fn notes(&self, revisions: &Revisions<'_>) -> Vec<String> {
         let Releases { profile, newest, default, .. } = &self.releases;
         if self.releases.is_staged() {

@@ -101,7 +101,7 @@ impl Planner {
                 (None, JobOrder::Retry) => matches!(progress, Progress::Failed(_)),
                 (None, kind) => kind == JobOrder::RetryUnknown,
             };
-            // The check runs again, or a person vouches for the node.
+            // Either the check runs again, or a user has confirmed that the node is healthy.
             if is_retried
                 && !order.starts_over
                 && job.versions().is_some_and(|own| !own.parts.is_empty())
@@ -166,7 +166,7 @@ fn has_effect(job: &StoredJob, order: &Order) -> Result<bool, &'static str> {
     let counts = status.counts;
     match order.kind() {
         JobOrder::Cancel if order.is_abort && counts.running > 0 => Ok(!status.is_aborted),
-        // This closes it.
+        // Cancelling a job that has ended closes it, which acknowledges its failures.
         JobOrder::Cancel if has_ended => Ok(status.has_open_failures()),
         JobOrder::Pause | JobOrder::Cancel => Ok(!is_cancelled && !has_ended),
         _ if is_cancelled => Err("it is cancelled"),

@@ -37,7 +37,7 @@ const CHARGED_MINUTES: u64 = 10;
 struct Finished {
     name: JobName,
     is_own: bool,
-    /// Whether it still needs a person, or keeps nodes on their old version.
+    /// Whether the job still needs a user's attention, or holds nodes on their old version.
     is_needed: bool,
     is_recent: bool,
     has_key: bool,

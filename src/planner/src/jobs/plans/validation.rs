@@ -182,7 +182,7 @@ fn check_form(spec: &JobSpec, key: Option<&str>) -> Result<(), String> {
         return Err("a job needs either `run` or `deploy`".to_owned());
     }
     let mut actions = [&spec.before, &spec.run, &spec.check, &spec.after].into_iter().flatten();
-    // Between members, words that begin with a dash have other meanings.
+    // Names that begin with a dash are reserved for internal calls between members.
     if let Some(invalid) = actions.find(|it| !it.action.starts_with(|letter: char| letter.is_ascii_alphanumeric())) {
         return Err(format!(
             "invalid action name {:?}: it must begin with a letter or digit",

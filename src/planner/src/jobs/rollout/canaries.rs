@@ -57,8 +57,8 @@ impl Rollout {
             && self.status.counts.failed + self.status.counts.unknown > 0
     }
 
-    /// Returns whether a node must wait before its reboot. Canaries that could give no evidence have let it begin, but
-    /// it can, so the gate applies once more among the nodes like it.
+    /// Returns whether a node must wait before its reboot. If the canaries could not be verified but this node can, the
+    /// canary gate applies again among the verifiable nodes.
     pub(super) fn awaits_verified_canary(&mut self, node: usize, step: usize) -> bool {
         let missing = self.canary.saturating_sub(self.successes.verified);
         let is_reboot = self.steps[step].may_leave_off() && !matches!(self.steps[step], Step::Run(Role::After, _));

@@ -103,7 +103,7 @@ impl Rollout {
     /// does not count towards the failure limit. `may_return` is false for a node that must stay out of service.
     pub fn skip(&mut self, node: usize, failure: Failure, may_return: bool, now: Now) {
         let is_drained = self.running_step(node).is_some_and(|running| self.is_only_drained(running));
-        // A canary that may have got the change has no result now, and no other node may take its place unasked.
+        // A canary that may have been changed now has no result, and only a user may let another node replace it.
         if self.has_begun(node) || self.is_armed(node) {
             self.count_failure(node, &Progress::Failed(failure.clone()));
             return self.exit(node, Progress::Failed(failure), is_drained && may_return, now);
@@ -185,7 +185,7 @@ impl Rollout {
         let (Progress::Failed(failure) | Progress::Unknown(failure)) = progress else {
             unreachable!("a node that is exiting is not stopped again")
         };
-        // At the step `after`, a retry would take the operation for done.
+        // If the failure were recorded at `after`, a retry would assume that the operation had succeeded.
         let step = self.steps.iter().position(Step::is_before).unwrap_or_default();
         let message = one_line(&format!("the node was not changed, but --after has failed: {}", failure.message));
         self.end(

@@ -136,7 +136,7 @@ impl Rollout {
         } else if activation == Activation::BmcRestart {
             Some(decide + 1)
         } else {
-            // Taking back a pending BIOS value tries none of the desired ones.
+            // Reverting a pending BIOS value does not test any of the desired values.
             facts.convergence.proves_nothing |= !is_firmware;
             self.verify_step()
         };
@@ -183,7 +183,7 @@ impl Rollout {
         now: Now,
     ) -> Option<Outcome> {
         match (inspection, outcome) {
-            // The comparison at its turn reports the cause, if that lasts.
+            // If the error persists, the comparison at the node's turn reports it.
             (Inspection::Screen, _) => {
                 self.facts_mut(node).convergence.found = Some(Conformance::Differs);
                 self.take_back(node);
@@ -260,8 +260,8 @@ impl Rollout {
         }
     }
 
-    /// Prepares the retry of a node that has ended at a step. Returns where it continues if a person vouches for its
-    /// update, which leaves the reboot to be done.
+    /// Prepares the retry of a node that has ended at a step. Returns where it continues if a user confirms that its
+    /// update has succeeded, which leaves the reboot to be done.
     pub(super) fn prepare_retry(&mut self, node: usize, failed: usize, skips_step: bool) -> Option<usize> {
         if !self.converges() {
             return None;

@@ -77,8 +77,8 @@ impl Rollout {
         }
     }
 
-    /// Retries or continues a node that has not succeeded. With `jobs continue`, a person vouches for the step at which
-    /// it ended.
+    /// Retries or continues a node that has not succeeded. With `jobs continue`, the user confirms that its last step
+    /// can be treated as done.
     fn retry(&mut self, node: usize, order: &Order, now: Now) {
         let Some(Progress::Failed(failure) | Progress::Unknown(failure)) = self.nodes.get(node) else { return };
         let skips_step = order.selected.as_ref().is_some_and(|selected| selected.skips_step);

@@ -287,7 +287,7 @@ fn was_interrupted(failure: &Failure) -> bool {
     matches!(failure.code, Some(ErrorCode::Indeterminate | ErrorCode::TimedOut))
 }
 
-/// Returns whether the BMC may still be installing firmware: the action has lost sight of it, has timed out, or was
+/// Returns whether the BMC may still be installing firmware: the action has lost contact with it, has timed out, or was
 /// killed.
 fn may_go_on(failure: &Failure) -> bool {
     failure.status == Some(ExitStatus::Unanswered as i32)

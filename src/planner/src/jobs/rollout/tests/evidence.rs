@@ -1,4 +1,4 @@
-//! Only evidence opens the canary gate, and a retry never settles for less.
+//! Tests that the canary gate opens only on evidence of success, and that a retry requires the same evidence.
 
 use super::*;
 
