@@ -79,7 +79,7 @@ pub struct Facts {
     pub suspicions: BTreeMap<MemberId, u64>,
 }
 
-/// A feature that members of release 0.5 lack. The others decide by these, never by its version.
+/// A feature that members of release 0.5 lack. Members check each other's capabilities, never their versions.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -233,13 +233,12 @@ pub fn unusable(ip: IpAddr) -> Option<Unusable> {
     }
 }
 
-/// Returns whether an address means the machine that calls it.
+/// Returns whether an address is a loopback address.
 pub fn is_loopback(ip: IpAddr) -> bool {
     unusable(ip) == Some(Unusable::Loopback)
 }
 
-/// Returns whether a place, as [`host_port`] formats it, means the machine that calls it: a loopback address, or
-/// `localhost`.
+/// Returns whether an endpoint, as [`host_port`] formats it, is a loopback address or `localhost`.
 pub fn means_the_caller(place: &str) -> bool {
     if let Ok(address) = place.parse::<SocketAddr>() {
         return is_loopback(address.ip());

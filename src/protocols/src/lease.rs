@@ -379,7 +379,7 @@ pub struct SharedLock {
     pub clock: LogicalTime,
 }
 
-/// How the names of the sites' write locks continue after [`LOCK_PREFIX`].
+/// The part of a site's write lock name that follows [`LOCK_PREFIX`].
 const SITE_LOCK: &str = "site.";
 
 /// Returns the reserved node name that stands for the write lock of a site.

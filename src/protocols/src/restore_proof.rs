@@ -1,6 +1,6 @@
 //! R21: the proof with which a collective stops a member that was restored to a time when it was the sole voter.
 //!
-//! Such a member has quorum by itself and knows none of the later members, so it can only trust its own word. It
+//! Such a member has quorum by itself and knows none of the later members, so it can only trust its own statements. It
 //! therefore leaves a statement in the settings, "I have stored this roster", with an HMAC under its own secret. If it
 //! is ever shown such a statement about a roster that it does not know, its disk has gone back in time.
 //!

@@ -30,14 +30,14 @@ pub const TTL_DEFAULT: Duration = Duration::from_secs(3_600);
 pub const TTL_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// The shortest time an invitation may be open.
 pub const TTL_MIN: Duration = Duration::from_secs(1);
-/// Number of wrong proofs after which an invitation is burnt.
+/// Number of wrong proofs after which an invitation is locked out ("burnt").
 pub const ATTEMPTS_MAX: u8 = 5;
 /// Maximum number of members that may join by one invitation.
 pub const USES_MAX: u32 = 1_000;
 /// Maximum number of invitations, open or remembered.
 pub const INVITES_MAX: usize = 1_000;
 
-/// How long a finished invitation is remembered after its expiry, so that its holder is told why it no longer works.
+/// How long a finished invitation is remembered after its expiry, so that its holder can learn why it no longer works.
 const REMEMBERED: Duration = Duration::from_secs(24 * 3_600);
 
 /// The durable record of an invitation. It contains nothing that would let anyone join.
@@ -68,7 +68,7 @@ pub struct Invite {
     /// How many members have joined with it.
     #[n(7)]
     pub uses: u32,
-    /// How many more wrong proofs burn it. Each member counts those that it gets.
+    /// How many more wrong proofs are allowed before the lockout. Each member counts those that it receives.
     #[n(8)]
     pub attempts_left: u8,
     /// The member that created the invitation and replicated it. `None` for an invitation of an older release, which

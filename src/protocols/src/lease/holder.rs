@@ -31,7 +31,7 @@ use super::{LeaseAck, LeaseRequest, OldDisk, RefusalReason, Stamp, Stamps, Verdi
 const ROUNDS_UNTIL_RELIABLE: u32 = 2;
 /// The number of unanswered requests in one round at which changed claims stop triggering additional requests.
 const UNANSWERED_MAX: usize = 4;
-/// When two voters send requests to each other, one of them is early by the length of a round divided by this.
+/// When two voters send requests to each other, one of them sends early, by a round divided by this number.
 const EARLY_DIVISOR: u32 = 16;
 /// The number of lease durations for which a voter must reject the newest request as outdated before this process
 /// concludes that it was restored from a memory snapshot.

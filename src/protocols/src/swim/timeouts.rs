@@ -10,8 +10,8 @@ use crate::liveness::Liveness;
 impl Swim {
     /// Returns the suspicion timeout, which shrinks with each confirmation (Lifeguard 4.2).
     ///
-    /// Only members that are alive can confirm. So a member that suspects all others has stopped waiting than one whose
-    /// suspicion all others confirm: it is on the minority side of a partition.
+    /// Only live members can confirm. A member that suspects all others therefore waits no longer than one whose
+    /// suspicion everybody confirms: it is on the minority side of a partition.
     pub(super) fn suspicion_timeout(&self, accused: MemberId) -> Duration {
         let Some((belief, peer)) = self.view.get(accused).zip(self.peers.get(&accused)) else { return Duration::MAX };
         let counts = |by: &MemberId, it: &Accusation| {
