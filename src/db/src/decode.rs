@@ -274,7 +274,7 @@ impl<'a> Opened<'a> {
         Ok(Self { actor, seq, start_op, time, deps, actors, columns })
     }
 
-    /// Does the second half of [`read`]: parses the operations.
+    /// Performs the second half of [`read`]: parses the operations.
     pub(super) fn parse(self, hash: ChangeHash) -> Result<Parsed, Malformed> {
         let Self { actor, seq, start_op, time, deps, actors, columns } = self;
         let ops = columns.ops(&actors)?;
@@ -460,7 +460,7 @@ fn last_of<'a, T>(data: &'a [u8], read: impl Fn(&mut Reader<'a>) -> Option<T>) -
     while !reader.0.is_empty() {
         let count = reader.signed()?;
         len = len.checked_add(count.unsigned_abs())?;
-        // A run has its value once.
+        // A repeated run stores its value only once.
         for _ in 0..if count > 0 { 1 } else { count.unsigned_abs() } {
             last = Some(read(&mut reader)?);
         }

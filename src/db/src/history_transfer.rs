@@ -70,7 +70,7 @@ mod tests {
 
     const SHARD: ShardId = ShardId::SETTINGS;
 
-    /// A member that forgets everything at once and has its history in memory.
+    /// A member that compacts immediately and holds its history in memory.
     #[derive(Default)]
     struct Member {
         documents: Documents,

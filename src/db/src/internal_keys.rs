@@ -78,7 +78,7 @@ pub const DEPLOYMENT: &str = "!deployment";
 pub const DEPLOYMENT_PROGRESS: &str = "!deployment-progress";
 /// The last boot of a diskless profile, or the first boot of an image that was written to a disk.
 pub const LAST_BOOT: &str = "!last-boot";
-/// When the collective last started a boot of the node. The host key that the boot reports uses it up.
+/// When the collective last started a boot of the node. It authorizes only the first host key that the boot reports.
 pub const BOOT_STARTED: &str = "!boot-started";
 /// The last SSH host key that a trusted boot has reported.
 pub const TRUSTED_HOST_KEY: &str = "!trusted-host-key";

@@ -274,7 +274,7 @@ pub enum Lacking {
 
 #[cfg(any(test, feature = "testing"))]
 impl Lacking {
-    /// Returns the changes of a document that has forgotten none.
+    /// Returns the missing changes, for a document that has not been compacted.
     pub fn changes(self) -> Missing {
         match self {
             Self::Changes(missing) => missing,

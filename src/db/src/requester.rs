@@ -52,7 +52,7 @@ impl Requester {
     pub(super) fn text(&self, change: u64) -> String {
         let Self { user, command, request, .. } = self;
         let mut value = String::with_capacity(24 + user.len() + command.len());
-        // Writing to a text cannot fail.
+        // Writing to a `String` cannot fail.
         let _ = match request {
             Some(request) => write!(value, "{change}.{request}\t{user}\t{command}"),
             None => write!(value, "{change}\t{user}\t{command}"),

@@ -1,6 +1,6 @@
 //! Recognizes the releases that cannot work together with this one.
 //!
-//! They announce nothing else that tells them apart. What a supported member can do follows from its capabilities.
+//! They can only be recognized by their version. The features of a supported member follow from its capabilities.
 
 /// The releases that elect other managers at sites, or cannot read the documents at all.
 const UNSUPPORTED: [&str; 4] = ["0.1.", "0.2.", "0.3.", "0.4."];

@@ -41,7 +41,7 @@ struct Replica {
     drafts: Vec<SnapshotDraft>,
     snapshots: BTreeMap<ShardId, StoredSnapshot>,
     changes: BTreeMap<(ShardId, [u8; 16], u64), NewChange>,
-    /// How often it has started. Each time its changes have another author.
+    /// The number of starts. Each run writes under a new actor ID.
     lives: u8,
 }
 
