@@ -212,8 +212,8 @@ async fn reach(inner: &Arc<Inner>, slot: &Arc<Slot>, rejections: &mut Rejections
     Err(failed(last, reason))
 }
 
-/// Dials the places where members may be, round after round, as long as one of them has no link. If the addresses of
-/// all members changed, their last known ones are useless.
+/// Dials the seed addresses repeatedly while any member has no link. This finds members even if all of their last known
+/// addresses have changed.
 pub(crate) async fn dial_seeds_loop(inner: Arc<Inner>, places: Vec<String>) {
     let mut stopped = inner.stopped.subscribe();
     let mut pause = LOOK_FIRST;
@@ -243,7 +243,7 @@ pub(crate) async fn dial_seeds_loop(inner: Arc<Inner>, places: Vec<String>) {
         while let Some((address, result)) = calls.next().await {
             match result {
                 Ok(connection) => offer(&inner, connection).await,
-                // A member of another collective, or this member itself: most members have the same list.
+                // This is a member of another collective, or this member itself, which is usually among its own seeds.
                 Err(CallError { rejected: Some(RejectedKey::Theirs), .. }) => {}
                 Err(CallError { reason, .. }) => problems.push(format!("{address}: {reason}")),
             }

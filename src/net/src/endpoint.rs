@@ -122,7 +122,7 @@ pub(crate) struct Inner {
     pub(crate) stopped: watch::Sender<bool>,
 }
 
-/// Refusals of callers: how many may still be reported, and how many were not.
+/// The rate limit for reports of refused connections, and the number of suppressed reports.
 struct Refusals {
     bucket: TokenBucket,
     suppressed: u64,
@@ -191,7 +191,7 @@ impl Inner {
         let _ = self.events.send(event).await;
     }
 
-    /// Reports a refusal. Never waits, and reports no more than a person can read.
+    /// Reports a refused connection. Reports are rate-limited, and this never blocks.
     pub(crate) fn refused(&self, mut refusal: RefusedPeer) {
         if refusal.peer == Some(self.own) {
             // This member dialled itself, because it is among its own seeds.

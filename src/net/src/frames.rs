@@ -5,7 +5,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quinn::{ConnectionError, ReadError, ReadExactError, RecvStream, SendStream, WriteError};
 
-/// Up to this size, frames are copied into one piece.
+/// Up to this size, frames are coalesced into one buffer.
 pub(super) const TOGETHER_BYTES_MAX: usize = 32 << 10;
 
 /// Why a frame could not be read or written.
@@ -72,7 +72,7 @@ pub(super) async fn write_frames(stream: &mut SendStream, frames: &[Bytes]) -> R
     Ok(stream.write_all_chunks(&mut pieces).await?)
 }
 
-/// Reads one frame of at most `bytes_max`, and nothing behind it; returns `None` if the stream ended before it.
+/// Reads exactly one frame of at most `bytes_max` bytes; returns `None` if the stream ended before it.
 pub(crate) async fn read_frame(stream: &mut RecvStream, bytes_max: usize) -> Result<Option<Vec<u8>>, FrameError> {
     let mut frames = FrameReader { stream, arrived: Bytes::new(), reads_ahead: false };
     let Some(length) = frames.length(bytes_max).await? else { return Ok(None) };
@@ -109,7 +109,7 @@ impl<'a> FrameReader<'a> {
         if self.fill(&mut frame).await? < length { Err(FrameError::Cut) } else { Ok(frame) }
     }
 
-    /// Fills a buffer, and returns how far that went before the stream ended.
+    /// Fills a buffer, and returns the number of bytes read, which is lower if the stream ended.
     async fn fill(&mut self, buffer: &mut [u8]) -> Result<usize, FrameError> {
         let mut filled = 0;
         while filled < buffer.len() {

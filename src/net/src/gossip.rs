@@ -53,7 +53,7 @@ const FANOUT: usize = 3;
 const UPDATE_INTERVALS: u32 = 5;
 /// How many intervals are between two of chitchat's own rounds, the only ones when there are no updates.
 const CALM_INTERVALS: u32 = 5;
-/// Above how many members these rounds are further apart, and by what factor at most.
+/// The number of members above which these rounds become less frequent, and the maximum slowdown factor.
 const CALM_MEMBERS: usize = 128;
 const CALM_FACTOR_MAX: u32 = 8;
 /// How many pauses between heartbeats chitchat remembers of each member. Every message carries a heartbeat, so updates

@@ -15,7 +15,7 @@ pub(crate) type Id = [u8; ID_BYTES];
 
 /// Generates connection IDs from a seed, and recognises them.
 ///
-/// quinn is not told how to recognise them: it must answer the IDs of this member's previous run with a reset.
+/// quinn is not given this check, because it must answer the IDs of this member's previous run with a reset.
 #[derive(Clone)]
 pub(crate) struct SeededIds {
     random: ChaCha20Rng,

@@ -34,20 +34,21 @@ pub(crate) const LOOK_MAX: Duration = Duration::from_secs(5);
 /// How long a shutdown waits for the peers to receive it.
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// An address has this part of a lease to answer before the next one has its turn: 80 ms with the profile `lan`.
+/// The timeout for one address before the next is tried is a lease divided by this: 80 ms with the profile `lan`.
 pub(crate) const ATTEMPTS_PER_LEASE: u32 = 25;
 /// The interval between heartbeats to the idle addresses of a peer.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// The number of peers that get heartbeats in that interval. With more peers the interval grows, so that idle traffic
 /// stays constant.
 pub(crate) const HEARTBEAT_PEERS: usize = 32;
-/// How long after its handshake a connection that is no link may last. A join takes longest.
+/// The maximum lifetime after the handshake of a connection that is not a link. Joins last longest.
 pub(crate) const CALL_LASTS: Duration =
     CONNECT_TIMEOUT.saturating_add(JOIN_TIMEOUT).saturating_add(JOIN_DECISION_TIMEOUT);
 
 /// Bytes that may be in flight before the first of them is acknowledged: more than a member sends to another within
-/// [`IDLE_TIMEOUT`]. Packets lost in a network cut count as in flight until something is acknowledged again. A full
-/// window lets only probes through, at growing intervals, so a path that works again would stay unused for seconds.
+/// [`IDLE_TIMEOUT`]. Packets lost in a network partition count as in flight until something is acknowledged again. A
+/// full window lets only probes through, at growing intervals, so a path that works again would stay unused for
+/// seconds.
 const INITIAL_WINDOW: u64 = 1 << 18;
 
 /// Bytes in the largest frame sent as [`Delivery::Datagram`](super::Delivery::Datagram).
@@ -88,7 +89,7 @@ const RECEIVE_WINDOW: u32 = 4 << 20;
 /// never keeps a lease from arriving.
 const STREAM_RECEIVE_WINDOW: u32 = 768 << 10;
 const STRANGER_RECEIVE_WINDOW: u32 = 64 << 10;
-/// More than the peer lets three bulk streams fill, so that bulk data never keeps a lease from being sent.
+/// Larger than the peer's receive windows for three bulk streams, so that bulk data never blocks a lease message.
 const SEND_WINDOW: u64 = 8 << 20;
 const DATAGRAM_BUFFER_BYTES: usize = 64 << 10;
 const BIDI_STREAMS: u32 = 16;

@@ -1,4 +1,4 @@
-//! The layer between QUIC and its socket, with which a link outlives the network on which it came up.
+//! The layer between QUIC and its socket that lets a link fail over from one network to another.
 //!
 //! ```text
 //!   quinn ── knows the link by the address of its handshake, 10.1.0.2, and never by another
@@ -118,12 +118,12 @@ struct Table {
     pace: Pace,
     published: BTreeMap<u64, Vec<SocketAddr>>,
     links: BTreeMap<u64, RoutedLink>,
-    /// The slot of each address of the routes that have a choice.
+    /// The slot of each address, for the routes that have several addresses.
     slots: BTreeMap<SocketAddr, u64>,
     sources: SourceAddresses,
-    /// When the last packet of a handshake went to each address. QUIC may know another connection by that one.
+    /// When a handshake packet was last sent to each address. QUIC may have another connection to that address.
     calls: BTreeMap<SocketAddr, Duration>,
-    /// When old calls are forgotten next.
+    /// When expired entries are next removed from `calls`.
     tidy_at: Duration,
 }
 
@@ -154,7 +154,7 @@ impl Table {
         self.index(now);
     }
 
-    /// Gives each route its addresses. One that two members have, as on a bridge for containers, belongs to neither.
+    /// Assigns addresses to routes. An address that two members share, such as that of a container bridge, is ignored.
     fn index(&mut self, now: Duration) {
         let published = |slot: &u64| self.published.get(slot).into_iter().flatten().copied().map(canonical);
         let mut owners: BTreeMap<SocketAddr, Option<u64>> = BTreeMap::new();
@@ -239,8 +239,7 @@ fn is_heartbeat(packet: &[u8]) -> bool {
     packet.len() == HEARTBEAT_BYTES && packet[0] == 0
 }
 
-/// Returns a canonical address in the form that a socket needs which has `other`: one for both families takes
-/// `::ffff:a.b.c.d`.
+/// Converts a canonical address to the address family of `other`. A dual-stack socket needs `::ffff:a.b.c.d`.
 fn in_form_of(address: SocketAddr, other: SocketAddr) -> SocketAddr {
     match address {
         SocketAddr::V4(four) if other.is_ipv6() => SocketAddr::from((four.ip().to_ipv6_mapped(), four.port())),

@@ -31,10 +31,10 @@ const HEARTBEATS_IN_USE_APART: u32 = 4;
 /// How often a link tries to leave an address that the peer does not publish. Behind a NAT, no other one works.
 const LEAVINGS_MAX: u8 = 3;
 
-/// The durations of all routes of a member.
+/// The timing parameters that all routes of a member share.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pace {
-    /// How long an address may take to answer before the next one has its turn.
+    /// How long to wait for a response from one address before trying the next.
     pub(crate) attempt: Duration,
     /// The interval between heartbeats.
     pub(crate) sign: Duration,
@@ -88,7 +88,7 @@ pub(crate) struct Route {
     rounds: u32,
     /// How often the link tried to leave an address that the peer does not publish.
     leavings: u8,
-    /// Whether such a try is under way. It ends with an answer, or with the turn.
+    /// Whether such an attempt is in progress. It ends with a response or a timeout.
     is_leaving: bool,
 }
 
@@ -129,7 +129,7 @@ impl Route {
     /// Replaces the addresses that the peer publishes. What is known of those that stay is kept.
     pub(crate) fn publish(&mut self, published: &[SocketAddr], now: Duration) {
         if !self.has_choice() {
-            // Packets passed unseen so far, and the link is up.
+            // Packets were not tracked until now, but the link is up, so its address counts as recently heard.
             self.places[0].heard = Some(now);
         }
         self.places.retain(|place| place.address == self.known_as || published.contains(&place.address));
@@ -232,11 +232,12 @@ impl Route {
         (self.in_use, self.changed, self.unanswered) = (address, Some(now), Unanswered::Nothing);
     }
 
-    /// Returns the address whose turn follows that of another one.
+    /// Returns the next address to try after the given one.
     fn next_after(&self, tried: SocketAddr, pace: Pace, now: Duration) -> SocketAddr {
         let has_turn = |place: &&Place| place.address == self.in_use || place.was_heard_lately(pace, now);
         let mut turns: Vec<_> = self.places.iter().filter(has_turn).map(|place| place.address).collect();
-        // A cable often carries both families, so another address of the same family is more likely on another one.
+        // One cable often carries both IPv4 and IPv6, so an address of the same family is more likely to use another
+        // cable.
         turns.sort_by_key(|address| (*address != self.in_use, address.is_ipv4() != self.in_use.is_ipv4()));
         turns.into_iter().skip_while(|address| *address != tried).nth(1).unwrap_or(self.in_use)
     }

@@ -23,7 +23,7 @@ use super::admission::{Admission, Record};
 
 /// Bytes in the longest message after inflating.
 pub const MESSAGE_BYTES_MAX: usize = 256 * 1024;
-/// Messages up to this size are not compressed, because that does not pay.
+/// Messages up to this size are too small to be worth compressing.
 const PLAIN_BYTES_MAX: usize = 256;
 /// The maximum number of blocks in a delta. Honest deltas have four or five blocks with 16 KiB of keys each. chitchat
 /// would inflate any number of them, up to 64 KiB each.
@@ -66,7 +66,7 @@ impl Default for Codec {
 }
 
 impl Codec {
-    /// Encodes a message, and compresses it if that pays: chitchat does not compress digests.
+    /// Encodes a message, and compresses it if that is worthwhile: chitchat does not compress digests.
     pub(super) fn encode(&mut self, message: &ChitchatMessage) -> Vec<u8> {
         let mut plain = vec![PLAIN];
         message.serialize(&mut plain);
