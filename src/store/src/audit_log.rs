@@ -14,14 +14,14 @@ use super::dir::{self, Make};
 
 /// The directory of the files, in the state directory.
 const DIRECTORY: &str = "receipts";
-/// The directory for the lines about attributes that were set. A busy client must not push the other lines out.
+/// The directory for records of attribute writes. It is separate, so that a busy client cannot evict other records.
 const VALUES_DIRECTORY: &str = "receipts-values";
 /// The directory for the lines that others wrote before this member joined, and the file in it that names their
 /// collective.
 const COPIED_DIRECTORY: (&str, &str) = ("receipts-copied", "collective");
 /// The file name suffix, which follows an increasing sequence number.
 const ENDING: &str = ".jsonl";
-/// A file of this size gets no more lines.
+/// The size at which a file is rotated.
 const FILE_BYTES: u64 = 4 << 20;
 /// How far the clocks of members may differ without a line being missed, in milliseconds.
 const CLOCKS_APART_MS: u64 = 600_000;
@@ -50,7 +50,7 @@ pub struct AuditLog {
 }
 
 impl AuditLog {
-    /// Names the directories of a member's audit records. Each is created with its first line.
+    /// Returns the audit log in a state directory. Its directories are created on the first write.
     pub fn in_state_dir(state_dir: &Path, limits: AuditRetention) -> Self {
         let series = |name| Series { dir: state_dir.join(name), limits, file: None };
         Self { values: series(VALUES_DIRECTORY), others: series(DIRECTORY), copied: series(COPIED_DIRECTORY.0) }
@@ -71,7 +71,7 @@ impl AuditLog {
         std::fs::read_to_string(self.copied.dir.join(COPIED_DIRECTORY.1)).is_ok_and(|found| found == collective)
     }
 
-    /// Keeps the lines that others wrote before this member joined a collective, the oldest first.
+    /// Stores a copy of the records from before this member joined the collective, oldest first.
     ///
     /// # Errors
     /// When the disk is full or fails. It does no harm to copy the same lines again.
@@ -128,7 +128,7 @@ impl Series {
             file.sync_data()
         });
         if written.is_err() {
-            // The file may end within a line. The next lines go to another one.
+            // The file may now end with a partial line, so further lines go to a new file.
             self.file = None;
         }
         written
@@ -207,7 +207,7 @@ impl Series {
     }
 }
 
-/// Returns whether a file can get more lines: a crash may have cut the last one short.
+/// Returns whether a file can be appended to. A crash may have truncated its last line.
 fn is_whole(path: &Path) -> io::Result<bool> {
     let mut file = File::open(path)?;
     let bytes = file.metadata()?.len();

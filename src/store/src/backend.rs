@@ -13,7 +13,7 @@ use rustix::io::Errno;
 
 use super::dir::{self};
 
-/// How much free space is enough for a file to grow, however much it grows.
+/// The minimum free space for growing a file, regardless of the size of the increase.
 const STEP_BYTES: u64 = 128 * 1024;
 
 /// The newest redb file format that this program can read.
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn a_sync_reaches_the_disk() {
-        // The kernel cannot sync a device without a disk. If this function did not ask it to, it would succeed.
+        // Syncing /dev/null fails, so the error proves that the sync reaches the kernel.
         let null = File::options().read(true).write(true).open("/dev/null").expect("a device");
         assert!(DiskFile(null).sync_data().is_err());
     }

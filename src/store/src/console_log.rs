@@ -33,7 +33,7 @@ pub struct ConsoleWriter {
 }
 
 impl ConsoleWriter {
-    /// Names the log of a node. Its file is created with the first line.
+    /// Creates the log writer for a node. Its file is created with the first line.
     pub fn new(state_dir: &Path, node: &NodeName) -> Self {
         let dir = state_dir.join(DIRECTORY);
         Self { dir, node: node.clone(), file: None, strip: StripBytes::new(), line: Vec::new() }

@@ -91,9 +91,8 @@ impl From<DirError> for io::Error {
     }
 }
 
-/// Describes how a file or directory and its user can be made to match. Nobody who runs this by mistake is advised to
-/// take over the daemon's directory, because the daemon could not start again afterwards. Only what root left in it is
-/// given back.
+/// Returns advice for an ownership mismatch. It never suggests taking over the daemon's directory, because the daemon
+/// could not start afterwards. Only files that root has left there should be given back to the daemon.
 fn give_to(path: &Path, owner: u32, uid: u32) -> String {
     match (owner, uid) {
         (_, 0) => format!("run this as that user: sudo -u '#{owner}' collectived, or systemctl start collectived"),
@@ -302,7 +301,7 @@ fn lock(dir: &Path) -> Result<File, DirError> {
         Ok(()) => {}
         Err(Errno::WOULDBLOCK) => {
             let mut text = String::new();
-            // The holder's ID only helps the reader. The lock is refused without it, too.
+            // The holder's process ID is only for the error message, so a failure to read it is ignored.
             let pid = (&file).take(20).read_to_string(&mut text).ok().and_then(|_| text.trim().parse().ok());
             return Err(DirError::InUse { path: dir.to_owned(), pid });
         }
@@ -386,7 +385,7 @@ mod tests {
 
     #[test]
     fn a_failed_sync_is_an_error() {
-        // The kernel cannot sync a device without a disk. If these functions did not ask it to, they would succeed.
+        // Syncing /dev/null fails, so the errors prove that the syncs reach the kernel.
         let null = File::options().read(true).write(true).open("/dev/null").expect("a device");
         assert!(sync_data(&null).is_err() && sync_all(&null).is_err());
         assert!(sync_dir(Path::new("/dev/null")).is_err());

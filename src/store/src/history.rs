@@ -22,7 +22,7 @@ const ENDING: &str = ".log";
 /// The suffix of an empty marker file, which records that changes of a document were evicted. The name begins with the
 /// document and the sequence number of the loss.
 const EVICTED_SUFFIX: &str = ".gave-way";
-/// A file of this size gets no more blocks.
+/// The size at which a file is rotated.
 const FILE_BYTES: u64 = 1 << 20;
 /// Length and checksum of a block.
 const HEAD_BYTES: usize = 4 + 4;
@@ -68,7 +68,7 @@ struct HistoryFile {
 }
 
 impl History {
-    /// Names the directory of a member's history. It is created with the first block.
+    /// Returns the history in a state directory. Its directory is created with the first block.
     pub fn in_state_dir(state_dir: &Path, limits: HistoryLimits) -> Self {
         Self {
             dir: state_dir.join(DIRECTORY),
@@ -117,7 +117,7 @@ impl History {
         }
         dir::make_dir(&self.dir, rustix::process::geteuid().as_raw())?;
         let Some(last) = self.files()?.into_iter().rfind(|file| file.shard == shard) else { return Ok((1, true)) };
-        // A crash may have cut the last block short. Then nothing behind it would be found.
+        // A crash may have truncated the last block, which would make any appended blocks unreadable.
         let has_room = last.path.metadata()?.len() < FILE_BYTES && is_whole(&last.path)?;
         Ok(if has_room { (last.number, false) } else { (last.number + 1, true) })
     }
@@ -186,13 +186,13 @@ impl History {
     pub(super) fn forget_losses(&self, stored: &[StoredRecord]) {
         for record in stored {
             if let StoredRecord::PastMended { shard, loss } = record {
-                // If the file stays, the document is only copied once more.
+                // If the marker cannot be removed, the history is merely backfilled again.
                 let _ = std::fs::remove_file(self.mark_of(*shard, *loss));
             }
         }
     }
 
-    /// Notes on the disk that changes of a document are not kept. That takes no space from the second time on.
+    /// Records on disk that history of a document was evicted. Only the first such marker needs disk space.
     pub fn note_loss(&mut self, shard: u8) {
         let on_disk = self.lost().unwrap_or_default().get(&shard).copied();
         let number = on_disk.max(self.losses.get(&shard).copied()).unwrap_or_default() + 1;
@@ -223,7 +223,7 @@ impl History {
             if missing == 0 {
                 break;
             }
-            // A crash after this only has the document copied once more.
+            // A crash after this point merely causes an unnecessary backfill.
             self.note_loss(shard);
             if std::fs::remove_file(path).is_ok() {
                 missing = missing.saturating_sub(bytes);

@@ -21,7 +21,7 @@ use super::format::Operation;
 pub(super) const JOURNAL_FILE: &str = "collective.journal";
 /// Bytes of the journal. All are written when it is created, so that a later sync changes nothing but data.
 const JOURNAL_BYTES: usize = 4 << 20;
-/// Bytes of the groups that only the journal may have. They are kept in memory, too.
+/// The maximum size of the groups that are not checkpointed yet. They are also held in memory.
 const GROUPS_BYTES_MAX: usize = 1 << 20;
 /// Frames begin at a multiple of this. So a write that is cut short never damages a group that was stored before.
 const PAGE_BYTES: usize = 4_096;
@@ -30,7 +30,7 @@ const HEAD_BYTES: usize = 8 + 8 + 4 + 4 + 4;
 /// The first bytes of the file, which name its format.
 const MAGIC: &[u8; 8] = b"journal1";
 
-/// Names the frames that a database lacks: those of one file and one round.
+/// Identifies the journal file and round whose frames must be replayed into a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Mark {
     /// The random number of the file.
@@ -154,7 +154,7 @@ impl Journal {
         Self { storage, bytes, mark, frames: 0, groups_bytes: 0, end: bytes }
     }
 
-    /// Returns how many groups only the journal has.
+    /// Returns the number of groups that are not checkpointed yet.
     pub(super) const fn frames(&self) -> u32 {
         self.frames
     }
@@ -200,7 +200,7 @@ impl Journal {
     }
 }
 
-/// Returns the operations that a database with this mark lacks, or what is wrong with its journal.
+/// Returns the operations to replay into a database with this mark, or a description of the journal's damage.
 ///
 /// # Errors
 /// When the disk fails.
@@ -215,7 +215,7 @@ pub(super) fn lacking(place: &dyn Place, mark: Mark) -> io::Result<Result<Vec<Op
         if frame.round > mark.round {
             return Ok(Err("is newer than the database"));
         }
-        // Only the last frame can be cut short. If one is missing before others, stored groups are lost.
+        // A crash can only tear the last frame. A gap before other frames means that committed groups were lost.
         if frame.number != next {
             return Ok(Err("is damaged"));
         }
@@ -260,7 +260,7 @@ struct Frame<'a> {
     payload: &'a [u8],
 }
 
-/// The intact frames of a journal, in the order in which they lie there.
+/// The intact frames of a journal, in file order.
 struct Frames<'a> {
     rest: &'a [u8],
     file: u64,

@@ -107,8 +107,7 @@ pub enum StoredRecord {
         /// For each actor, its last change that the document contains. All of its changes up to that one are deleted.
         covers: Vec<(Actor, u64)>,
     },
-    /// Changes that the database need not have any more, for the [`History`]. They are stored before the rest of the
-    /// group.
+    /// Compacted changes to append to the [`History`]. They are stored before the rest of the group.
     Past {
         /// The document.
         shard: u8,
@@ -352,7 +351,7 @@ pub trait Store: Send {
     /// [`StoreError::Damaged`] when nothing can be read. Single damaged records are listed in [`Loaded::damaged`].
     fn load(&mut self) -> Result<Loaded, StoreError>;
 
-    /// Does work that would delay later commits. Called while nobody waits for one; a fault shows at the next commit.
+    /// Performs maintenance while the store is idle. A failure is reported by the next commit.
     fn tidy(&mut self) {}
 
     /// Returns the size of the store in bytes.

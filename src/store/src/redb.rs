@@ -39,7 +39,7 @@ const JOURNAL_SPARE_BYTES: u64 = 32 << 20;
 const JOURNAL_AFTER: u32 = 3;
 /// A smaller file is not shrunk.
 const SHRINK_BYTES_MIN: u64 = 4 << 20;
-/// How many groups only the journal may have when nobody waits.
+/// The number of journaled groups at which an idle store makes a checkpoint.
 const TIDY_AFTER: u32 = 64;
 
 /// The handling of a database that cannot be read.
@@ -85,7 +85,7 @@ pub struct RedbStore {
     place: Option<Box<dyn Place>>,
     /// The journal, once this run has begun to use it.
     journal: Option<Journal>,
-    /// The operations that only the journal has. The next sync adds them to the database.
+    /// The journaled operations that the next checkpoint adds to the database.
     unsynced: Vec<Operation>,
     /// The number of groups stored since the database was opened.
     groups: u32,
@@ -102,11 +102,11 @@ pub struct RedbStore {
 /// The effect that a sync of the database has on its journal.
 #[derive(Clone, Copy, Debug)]
 enum Round {
-    /// Nothing.
+    /// The journal is not affected.
     Same,
-    /// From now on, the database lacks the frames with this mark.
+    /// A new round begins. Frames with this mark must be replayed after a crash.
     Begins(Mark),
-    /// From now on, the database is whole without a journal.
+    /// The database is complete without the journal.
     Ends,
 }
 
@@ -301,7 +301,7 @@ impl RedbStore {
         Ok(store)
     }
 
-    /// Opens the database if it is closed, verifies all of it, and applies what only the journal has.
+    /// Opens the database if it is closed, verifies all of it, and replays the journal.
     fn reopen(&mut self) -> Result<(), StoreError> {
         match &self.state {
             State::Open(..) => return Ok(()),
@@ -335,7 +335,7 @@ impl RedbStore {
         }
     }
 
-    /// Applies what only the journal has. Afterwards, the database is whole without it.
+    /// Replays the journal. Afterwards, the database is complete without it.
     fn replay(&mut self) -> Result<(), StoreError> {
         self.content = Content::default();
         let Some(version) = self.file_version()? else { return Ok(()) };
@@ -409,7 +409,8 @@ impl RedbStore {
         StoreError::Damaged { path: self.path.clone(), reason, known: None }
     }
 
-    /// Refuses documents that would fill the disk. The member must still be able to make promises, and to start again.
+    /// Refuses documents that would fill the disk. The member must still be able to store Paxos promises and to
+    /// restart.
     fn leave_spare_room(&self, operations: &[Operation], free: Option<u64>) -> Result<(), StoreError> {
         let documents: usize = operations.iter().filter(|operation| !operation.is_small()).map(Operation::bytes).sum();
         let needed = documents as u64 + SPARE_BYTES;
@@ -422,7 +423,7 @@ impl RedbStore {
         }
     }
 
-    /// Returns whether the journal takes a group. Otherwise the database is synced with it.
+    /// Returns whether a group is written to the journal, rather than committed directly to the database.
     fn uses_journal(&mut self, operations: &[Operation], free: Option<u64>) -> bool {
         self.groups = self.groups.saturating_add(1);
         // An earlier release must refuse the file before it would replay such a group.
@@ -440,13 +441,13 @@ impl RedbStore {
         self.journal.as_ref().is_some_and(|journal| journal.has_room(operations))
     }
 
-    /// Stores a group in the journal. The caller adds it to what the database lacks.
+    /// Appends a group to the journal. The caller adds it to the operations for the next checkpoint.
     fn append(&mut self, operations: &[Operation]) -> Result<(), StoreError> {
         let fault = self.journal.as_mut().and_then(|journal| journal.append(operations).err());
         fault.map_or(Ok(()), |fault| Err(self.on_fault(fault)))
     }
 
-    /// Stores a group and everything that only the journal has, and syncs the database.
+    /// Makes a checkpoint: commits the journaled operations and a new group, and syncs the database.
     fn perform(&mut self, operations: &[Operation]) -> Result<(), StoreError> {
         self.reopen()?;
         let round = self.journal.as_ref().map_or(Round::Same, |journal| Round::Begins(journal.next_round()));
@@ -456,7 +457,7 @@ impl RedbStore {
         Ok(())
     }
 
-    /// Writes what only the journal has and a group in one transaction, and determines what a failure means.
+    /// Writes the journaled operations and a new group in one transaction, and classifies any failure.
     fn transact(&mut self, operations: &[Operation], round: Round) -> Result<(), StoreError> {
         let State::Open(database, health) = &self.state else { return Err(self.fatal("it is closed".to_owned())) };
         let all = || self.unsynced.iter().chain(operations);
@@ -541,7 +542,7 @@ impl RedbStore {
         });
         let is_empty = matches!(stored, Ok(Ok(stored)) if stored < bytes / 2);
         if is_empty && !matches!(caught(|| database.compact()), Ok(Ok(_))) {
-            // Every page is where it was, or in two places. What is wrong shows when the file is opened again.
+            // A failed compaction loses no pages. Reopening the file detects any damage.
             self.close();
         }
     }
@@ -631,7 +632,7 @@ impl Store for RedbStore {
 }
 
 impl Drop for RedbStore {
-    /// Leaves a database that is whole without its journal, so that copies of it are complete.
+    /// Makes a final checkpoint, so that a copy of the database is complete without the journal.
     fn drop(&mut self) {
         if self.journal.take().is_some() {
             let _ = self.transact(&[], Round::Ends);

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use super::{Store, StoreError, StoredRecord};
 
-/// After how many records no further group joins a transaction.
+/// The number of records at which a transaction accepts no further groups.
 pub const GROUP_RECORDS_MAX: usize = 1_000;
-/// After how long without a group the store may tidy up.
+/// How long the store must be idle before it performs maintenance.
 const IDLE: Duration = Duration::from_millis(500);
 
 /// The result of submitted groups. Reports come in the order of submission, and each ticket is in exactly one.
@@ -35,7 +35,7 @@ struct Group {
     records: Vec<StoredRecord>,
 }
 
-/// Writes to a store, so that nobody else has to wait for it.
+/// Writes to a store asynchronously.
 pub trait Saver: std::fmt::Debug + Send {
     /// Submits a group of records to be stored in one transaction. Never blocks.
     fn submit(&self, ticket: u64, records: Vec<StoredRecord>);
@@ -118,7 +118,7 @@ fn serve(store: &mut dyn Store, queue: &Receiver<Group>, report: &mut impl FnMut
     }
 }
 
-/// Waits for a group, and lets the store tidy up meanwhile. Returns none when nobody can submit any more.
+/// Waits for a group, and runs the store's maintenance while idle. Returns `None` once all senders are gone.
 fn next_group(store: &mut dyn Store, queue: &Receiver<Group>) -> Option<Group> {
     match queue.recv_timeout(IDLE) {
         Ok(group) => Some(group),

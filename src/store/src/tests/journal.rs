@@ -161,7 +161,7 @@ fn only_the_last_frame_may_be_damaged() {
     let found = |image: Vec<u8>| lacking(&OnDisk(FaultyDisk::with(image)), mark).expect("a good disk");
     let all: Vec<_> = (1..=4).flat_map(group).collect();
     assert_eq!(found(whole.clone()), Ok(all.clone()));
-    // Each frame has two pages; the first page of the file names it.
+    // Each frame has two pages, and the first page of the file is its header.
     for (page, expected) in
         [(0, Err("belongs to another database or is damaged")), (3, Err("is damaged")), (7, Ok(all[..3].to_vec()))]
     {
@@ -189,7 +189,7 @@ fn journaled_groups_survive_a_kill_and_a_salvage() {
     for change in &changes {
         store.commit(std::slice::from_ref(change)).expect("a good disk");
     }
-    // A killed process drops nothing.
+    // A killed process runs no destructors.
     std::mem::forget(store);
     let all = loaded(&[small(), changes].concat());
     assert_eq!(Remains::read(dir.path()).expect("readable").load(), all);
