@@ -223,7 +223,7 @@ impl Ownership {
             self.all_dirty = true;
             self.cover.begin_anew();
             self.replan = true;
-            self.fail_backs.on_news(cx.now.boot);
+            self.fail_backs.mark_changed(cx.now.boot);
         }
         self.update_available(cx, peers, leases);
         let lease = cx.roster.timing.lease();

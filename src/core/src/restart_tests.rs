@@ -40,7 +40,7 @@ fn key(number: u8) -> Fingerprint {
 }
 
 /// Returns the initial state of the first of three voters, with nothing stored.
-fn birth() -> InitialState {
+fn initial_state() -> InitialState {
     InitialState {
         me: id(1),
         session: SessionId([1; 8]),
@@ -77,9 +77,9 @@ struct Running {
 }
 
 impl Running {
-    fn start(birth: InitialState) -> Self {
+    fn start(initial_state: InitialState) -> Self {
         let now = Now { boot: Instant::ZERO + Duration::from_secs(100), wall: WallTime(1_000) };
-        let (core, effects) = Core::start(birth, now);
+        let (core, effects) = Core::start(initial_state, now);
         let mut running = Self { core, now, seq: 0, kept: Vec::new(), sent: Vec::new() };
         running.perform(effects);
         running
@@ -164,7 +164,7 @@ const GRANTED: Verdict = Verdict::Granted { applied: Some(0), refused: Vec::new(
 fn a_voter_that_was_restarted_knows_the_counters_that_it_saw_before() {
     // R9: voters must persist each member's counters in order to detect a rolled-back disk.
     let seen = Stamp { incarnation: 5, sequence: 7 };
-    let mut first = Running::start(birth());
+    let mut first = Running::start(initial_state());
     first.link(2);
     first.wait(LATE);
     assert_eq!(first.grants(2, seen), GRANTED);
@@ -176,7 +176,7 @@ fn a_voter_that_was_restarted_knows_the_counters_that_it_saw_before() {
     assert_eq!((kept.incarnation, kept.sequence), (seen.incarnation, seen.sequence));
 
     let peers = BTreeMap::from([(id(2), PeerRecord { addresses: Vec::new(), ..kept })]);
-    let mut again = Running::start(InitialState { peers, ..birth() });
+    let mut again = Running::start(InitialState { peers, ..initial_state() });
     again.link(2);
     again.wait(LATE);
     assert_eq!(again.grants(2, Stamp { sequence: 6, ..seen }), Verdict::RolledBack);
@@ -191,7 +191,7 @@ fn a_promise_outlives_a_restart() {
     let (target, previous) = (roster.version.next(), roster.hash());
     let ballot = |round| Ballot { round, proposer: id(2), nonce: 0 };
     let prepare = |round| Message::Epoch(Box::new(EpochMessage::Prepare { target, previous, ballot: ballot(round) }));
-    let mut first = Running::start(birth());
+    let mut first = Running::start(initial_state());
     first.link(2);
     first.hear(2, prepare(5));
     let kept = first.kept.iter().rev().find_map(|record| match record {
@@ -200,7 +200,7 @@ fn a_promise_outlives_a_restart() {
     });
     assert!(kept.is_some(), "what it promised is on its disk");
 
-    let mut again = Running::start(InitialState { acceptor: kept, ..birth() });
+    let mut again = Running::start(InitialState { acceptor: kept, ..initial_state() });
     again.link(2);
     let reject = EpochMessage::Reject { target, ballot: ballot(4), promised: ballot(5) };
     assert!(again.hear(2, prepare(4)).contains(&Message::Epoch(Box::new(reject))));
@@ -208,7 +208,7 @@ fn a_promise_outlives_a_restart() {
 
 #[test]
 fn a_voter_that_lacks_documents_grants_nothing_after_a_restart_either() {
-    let mut lacking = Running::start(InitialState { is_refilling: true, ..birth() });
+    let mut lacking = Running::start(InitialState { is_refilling: true, ..initial_state() });
     lacking.link(2);
     lacking.wait(LATE);
     assert!(matches!(lacking.grants(2, Stamp::default()), Verdict::Quiet { .. }));
@@ -229,7 +229,7 @@ fn an_invitation_and_its_count_of_wrong_proofs_survive_a_restart() {
         shared_by: None,
     };
     for left in (0..ATTEMPTS_MAX).rev() {
-        let mut inviter = Running::start(InitialState { invites: vec![invite.clone()], ..birth() });
+        let mut inviter = Running::start(InitialState { invites: vec![invite.clone()], ..initial_state() });
         let hello = JoinHello { wire_min: 1, wire_max: 1, id: invite.id, name: invite.name.clone(), invited: None };
         inviter.handle(Event::JoinHello { id: JoinId(1), hello });
         let proof = JoinProof { proof: [0; 64], addresses: Vec::new(), software: String::new() };
@@ -249,7 +249,7 @@ fn nothing_is_sent_to_a_key_that_its_member_has_dropped() {
     let next = |roster: &Roster, change| roster.next(&change, WallTime(0)).expect("possible");
     let both = next(&voters(3), Change::AddFingerprint { id: id(2), fingerprint: key(22) });
     let dropped = next(&both, Change::KeepFingerprint { id: id(2), fingerprint: key(22) });
-    let mut member = Running::start(InitialState { roster: both, ..birth() });
+    let mut member = Running::start(InitialState { roster: both, ..initial_state() });
     member.link(2);
     member.link(3);
     assert!(member.sent.iter().any(|(to, _)| *to == key(2)), "its old key is as good as the new one");
@@ -291,7 +291,7 @@ impl Running {
 fn a_voter_that_lacks_documents_grants_nothing_before_enough_voters_have_sent_theirs() {
     let joined = |roster: Roster, n| roster.next(&add(member(n, Role::Nonvoting), n), WallTime(0)).expect("can join");
     let roster = joined(joined(voters(3), 4), 5);
-    let mut lacking = Running::start(InitialState { is_refilling: true, roster, ..birth() });
+    let mut lacking = Running::start(InitialState { is_refilling: true, roster, ..initial_state() });
     (2..=5).for_each(|peer| lacking.link(peer));
     assert!(!lacking.votes(), "a comparison counts once it is over");
     lacking.compare(4);
@@ -331,7 +331,7 @@ impl Running {
 fn a_member_is_seated_after_syncing_with_a_majority() {
     // R12.
     let joined = |roster: Roster, n| roster.next(&add(member(n, Role::Nonvoting), n), WallTime(0)).expect("can join");
-    let mut member = Running::start(InitialState { roster: joined(joined(voters(3), 4), 5), ..birth() });
+    let mut member = Running::start(InitialState { roster: joined(joined(voters(3), 4), 5), ..initial_state() });
     (2..=5).for_each(|peer| member.link(peer));
     member.wait(Duration::from_secs(4));
     member.be_granted(2);
@@ -348,7 +348,7 @@ fn a_member_is_seated_after_syncing_with_a_majority() {
 #[test]
 fn a_command_that_depends_on_stored_data_writes_nothing_before_a_majority_has_granted_the_lock() {
     // R17.
-    let mut member = Running::start(birth());
+    let mut member = Running::start(initial_state());
     (2..=3).for_each(|peer| member.link(peer));
     member.wait(Duration::from_secs(4));
     member.be_granted(2);
@@ -380,7 +380,7 @@ fn a_rolled_back_member_acknowledges_no_write_until_it_has_caught_up() {
         member.sent = sent;
         answers.iter().any(|answer| matches!(answer, Message::Sync(SyncMessage::Digests { root, .. }) if *root == own))
     };
-    let mut member = Running::start(birth());
+    let mut member = Running::start(initial_state());
     (2..=3).for_each(|peer| member.link(peer));
     member.wait(LATE);
     assert!(vouches(&mut member));
@@ -395,7 +395,7 @@ fn a_rolled_back_member_acknowledges_no_write_until_it_has_caught_up() {
 #[test]
 fn the_vote_of_a_member_with_an_old_disk_counts_nowhere_even_after_its_next_start() {
     // R9: by its next start, its counters are higher than those that others remember.
-    let mut member = Running::start(birth());
+    let mut member = Running::start(initial_state());
     (2..=3).for_each(|peer| member.link(peer));
     assert!(member.votes());
     member.receive_verdict(2, Verdict::RolledBack);
@@ -407,7 +407,7 @@ fn the_vote_of_a_member_with_an_old_disk_counts_nowhere_even_after_its_next_star
     assert!(generation.is_some(), "it is on its disk");
 
     let old_disk = OldDisk::in_generation(generation);
-    let mut again = Running::start(InitialState { old_disk, ..birth() });
+    let mut again = Running::start(InitialState { old_disk, ..initial_state() });
     (2..=3).for_each(|peer| again.link(peer));
     assert!(!again.votes());
     let (roster, ballot) = (voters(3), Ballot { round: 1, proposer: id(2), nonce: 0 });
@@ -417,13 +417,13 @@ fn the_vote_of_a_member_with_an_old_disk_counts_nowhere_even_after_its_next_star
     let found = old_disks(&again.core);
     assert!(found.len() == 1 && found[0].contains("then here: collective join"), "{found:?}");
 
-    let mut two = Running::start(InitialState { old_disk, roster: voters(2), ..birth() });
+    let mut two = Running::start(InitialState { old_disk, roster: voters(2), ..initial_state() });
     two.link(2);
     assert!(two.votes(), "the other one of two is in every majority, so it knows all that was decided");
 
     let mut roster = voters(3);
     roster.version.generation += 1;
-    let mut recovered = Running::start(InitialState { old_disk, roster, ..birth() });
+    let mut recovered = Running::start(InitialState { old_disk, roster, ..initial_state() });
     (2..=3).for_each(|peer| recovered.link(peer));
     assert!(recovered.votes(), "a recovery decided anew who counts");
 }
@@ -432,19 +432,19 @@ fn the_vote_of_a_member_with_an_old_disk_counts_nowhere_even_after_its_next_star
 fn a_member_learns_from_a_suspicion_that_its_disk_is_old() {
     // A peer with a newer roster ignores the counters in lease requests, so a suspicion must reveal the rollback.
     let accused = |incarnation| {
-        let mut member = Running::start(birth());
+        let mut member = Running::start(initial_state());
         member.link(2);
         let ping = SwimFrame::Ping { seq: 1, incarnation: 1, accuses: Some(incarnation), reliable: true };
         member.hear(2, Message::Swim(ping));
         member.core.view().has_old_disk()
     };
-    assert!(!accused(birth().stamp.incarnation), "that is a suspicion like any other");
-    assert!(accused(birth().stamp.incarnation + 1), "it has never had that incarnation");
+    assert!(!accused(initial_state().stamp.incarnation), "that is a suspicion like any other");
+    assert!(accused(initial_state().stamp.incarnation + 1), "it has never had that incarnation");
 }
 
 #[test]
 fn a_member_with_an_old_disk_is_reported_by_the_others_and_can_be_invited_while_it_answers() {
-    let mut member = Running::start(birth());
+    let mut member = Running::start(initial_state());
     (2..=3).for_each(|peer| member.link(peer));
     member.wait(Duration::from_secs(4));
     member.be_granted(2);

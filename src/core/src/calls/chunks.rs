@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hundred_thousand_long_names_go_in_several_requests() {
+    fn a_large_node_list_is_split_into_several_requests() {
         let nodes: Vec<_> =
             (0..100_000).map(|number| NodeName::new(&format!("{number:063}")).expect("a valid name")).collect();
         let lists = split_nodes(nodes.clone());

@@ -35,7 +35,7 @@ const SHARED_FOR: Duration = Duration::from_millis(500);
 /// Once this many shared records are open, a user's writes share a record even if they set different attributes.
 const SHARED_MAX: usize = 16;
 /// The maximum number of nodes, and of groups, in one audit record. Each record must fit into a frame.
-const NAMES_A_LINE: usize = 1_000;
+const NAMES_PER_LINE: usize = 1_000;
 /// The maximum size of the audit records that are sent in one remote call.
 const CALL_BYTES_MAX: usize = 64 << 10;
 /// How long a member may take to store an audit record.
@@ -276,7 +276,7 @@ fn write(cx: &mut Context, line: &ChangeLine) {
     let (id, collective) = (format!("{}-{}", cx.session, line.id), cx.roster.cluster.to_string());
     let frame =
         ChangeLine { id, collective, total: line.nodes.len(), nodes: Vec::new(), groups: Vec::new(), ..line.clone() };
-    let (mut nodes, mut groups) = (line.nodes.chunks(NAMES_A_LINE), line.groups.chunks(NAMES_A_LINE));
+    let (mut nodes, mut groups) = (line.nodes.chunks(NAMES_PER_LINE), line.groups.chunks(NAMES_PER_LINE));
     for _ in 0..nodes.len().max(groups.len()).max(1) {
         let (nodes, groups) = (nodes.next().unwrap_or_default().to_vec(), groups.next().unwrap_or_default().to_vec());
         let part = Box::new(ChangeLine { nodes, groups, ..frame.clone() });

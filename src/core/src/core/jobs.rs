@@ -95,9 +95,9 @@ impl Jobs {
     }
 
     pub(crate) fn next_due(&self, cx: &Context) -> Option<Instant> {
-        let has_news =
+        let has_pending_work =
             !(cx.out.changed_jobs.is_empty() && cx.out.job_replies.is_empty() && cx.out.job_results.is_empty());
-        if has_news { Some(cx.now.boot) } else { self.due }
+        if has_pending_work { Some(cx.now.boot) } else { self.due }
     }
 
     /// Handles the end of a write of the driver with this term.

@@ -378,7 +378,7 @@ fn an_inventory_is_planned_and_then_written() {
 }
 
 #[test]
-fn an_inventory_that_is_there_already_changes_nothing() {
+fn importing_an_unchanged_inventory_changes_nothing() {
     let mut lone = Lone::start();
     for message in ["2 nodes and 1 group imported", "nothing changed: 2 nodes and 1 group are unchanged"] {
         lone.replies.clear();

@@ -117,7 +117,7 @@ fn a_started_hook_goes_on_while_its_own_node_is_managed_whatever_happens_to_othe
 }
 
 #[test]
-fn a_hook_starts_only_with_a_fresh_right_to_act_and_lets_others_go_first() {
+fn a_hook_waits_for_a_lease_renewal_without_blocking_other_hooks() {
     let mut queue = queue_for_nodes(2, &[single("a")], at(0));
     assert_eq!(queue.next(at(1_500)), None, "500 ms are left: too few to wait for the next renewal");
     queue.renew(|node| (*node == name(1)).then_some(at(3_500)));

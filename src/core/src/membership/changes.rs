@@ -276,8 +276,8 @@ impl Membership {
             return;
         };
         // Any other proposal also completes the epoch, so the wait restarts while one is pending.
-        let is_looked_after = self.is_changing() || self.proposer.is_busy() || leases.standing != Standing::Seated;
-        let open = self.left_open.filter(|(version, _)| *version == accepted.version && !is_looked_after);
+        let restarts_wait = self.is_changing() || self.proposer.is_busy() || leases.standing != Standing::Seated;
+        let open = self.left_open.filter(|(version, _)| *version == accepted.version && !restarts_wait);
         if open.is_some_and(|(_, at)| at > cx.now.boot) {
             return;
         }

@@ -395,7 +395,7 @@ impl Actions {
                 self.time_out(cx, key);
             } else {
                 self.dispatch_next(cx, inputs, key);
-                self.dispatch_strays(cx, inputs, key);
+                self.dispatch_unrouted(cx, inputs, key);
                 self.start_queued(cx, inputs, key);
                 self.answer_outcomes(cx, inputs, key);
             }

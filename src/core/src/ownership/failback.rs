@@ -75,11 +75,11 @@ impl FailBacks {
         } else {
             self.available_since.remove(&id);
         }
-        self.on_news(now);
+        self.mark_changed(now);
     }
 
     /// Records that the nodes may not be spread evenly any more.
-    pub(crate) fn on_news(&mut self, now: Instant) {
+    pub(crate) fn mark_changed(&mut self, now: Instant) {
         self.is_even = false;
         self.changed_at = now;
     }
@@ -113,7 +113,7 @@ impl FailBacks {
             self.open.remove(node);
         }
         if self.places.set(node, verdict.and_then(Place::of)) {
-            self.on_news(now);
+            self.mark_changed(now);
         }
     }
 
@@ -232,7 +232,7 @@ impl Ownership {
     }
 
     /// Returns when the placement of a node, the members or the groups last changed.
-    pub(crate) fn last_news(&self) -> Instant {
+    pub(crate) fn last_placement_change(&self) -> Instant {
         self.fail_backs.changed_at
     }
 

@@ -44,10 +44,10 @@ impl Found {
 
     /// Returns the node state in a monitor's result; `None` if this member could not run the poll.
     pub(crate) fn of(monitor: &str, result: &ActionResult) -> Option<Self> {
-        let said = |on_stderr| {
+        let text_of = |on_stderr| {
             result.lines(on_stderr).map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join("; ")
         };
-        let (printed, status) = (said(false), result.status.and_then(|status| usize::try_from(status).ok()));
+        let (printed, status) = (text_of(false), result.status.and_then(|status| usize::try_from(status).ok()));
         if let Some(error) = &result.error {
             let is_about_member =
                 [ErrorCode::TryAgain, ErrorCode::NoQuorum, ErrorCode::Indeterminate, ErrorCode::Failure]
@@ -66,7 +66,7 @@ impl Found {
                 let printed = printed
                     .strip_prefix(STATE_UNKNOWN)
                     .map_or(&*printed, |rest| rest.trim_start_matches([':', ';', ' ']));
-                let cause = [said(true), printed.to_owned()].into_iter().find(|said| !said.is_empty());
+                let cause = [text_of(true), printed.to_owned()].into_iter().find(|text| !text.is_empty());
                 Self::new(STATE_UNKNOWN, &cause.unwrap_or_else(|| format!("exit status {status}")))
             }
         })
@@ -131,8 +131,9 @@ impl States {
         if self.due.take_if(|due| *due <= cx.now.boot).is_none() {
             return;
         }
-        let mut news = std::mem::take(&mut self.unconfirmed);
-        news.retain(|news| stored(data, &news.node, &news.change.monitor).as_ref() == Some(&news.record));
+        let mut announcements = std::mem::take(&mut self.unconfirmed);
+        announcements
+            .retain(|pending| stored(data, &pending.node, &pending.change.monitor).as_ref() == Some(&pending.record));
         let mut puts = Vec::new();
         for _ in 0..STATES_MAX {
             let Some(((node, monitor), found)) = self.found.pop_first() else { break };
@@ -158,7 +159,7 @@ impl States {
                         detail: detail.clone(),
                     };
                     let change = StateChange { monitor, state, before: known.map(|known| known.state), detail };
-                    news.push(News { node, record, change });
+                    announcements.push(News { node, record, change });
                 }
                 _ => {}
             }
@@ -168,7 +169,11 @@ impl States {
         } else {
             self.due = Some(cx.now.boot);
         }
-        puts.extend(news.iter().map(|news| StateRecord::put(&news.node, &news.change.monitor, Some(&news.record))));
+        puts.extend(
+            announcements
+                .iter()
+                .map(|pending| StateRecord::put(&pending.node, &pending.change.monitor, Some(&pending.record))),
+        );
         // A write has each attribute once, and the last one counts.
         let puts: BTreeMap<_, _> =
             puts.into_iter().map(|put| ((put.entity.clone(), put.attribute.clone()), put)).collect();
@@ -178,19 +183,19 @@ impl States {
         let (number, within) = (cx.next_number(), cx.roster.timing.lease() * 4);
         // If it cannot be written, the next poll detects the change again.
         if data.write(cx, puts.into_values().collect(), Wait::Majority, within, OnConfirmed::Announce(number)).is_ok() {
-            self.written.insert(number, news);
+            self.written.insert(number, announcements);
         }
     }
 
     /// Announces the states of a write if a majority has it. Otherwise they are written again.
     pub(crate) fn on_written(&mut self, cx: &mut Context, number: u64, is_confirmed: bool) {
-        let news = self.written.remove(&number).unwrap_or_default();
+        let announcements = self.written.remove(&number).unwrap_or_default();
         if !is_confirmed {
-            self.unconfirmed.extend(news);
+            self.unconfirmed.extend(announcements);
             self.due.get_or_insert(cx.now.boot + GATHER);
             return;
         }
-        for News { node, record, change } in news {
+        for News { node, record, change } in announcements {
             cx.log_state_change(node, Some(record.token), change);
         }
     }
@@ -248,15 +253,15 @@ mod tests {
     fn a_paused_monitor_is_a_change_even_if_the_state_was_unknown() {
         let (state, detail) = ("unknown".to_owned(), "no answer".to_owned());
         let known = StateRecord { token: String::new(), since_ms: 0, state, detail };
-        let is_news = |detail| Found::new("unknown", detail).differs_from(&known);
-        assert_eq!([is_news("timed out"), is_news(LOGIN_PAUSED)], [false, true]);
+        let is_change = |detail| Found::new("unknown", detail).differs_from(&known);
+        assert_eq!([is_change("timed out"), is_change(LOGIN_PAUSED)], [false, true]);
     }
 
     #[test]
     fn another_failed_component_is_a_change_but_another_reading_is_not() {
         let (state, detail) = ("critical".to_owned(), "Fan 1: 200 RPM".to_owned());
         let known = StateRecord { token: String::new(), since_ms: 0, state, detail };
-        let is_news = |detail| Found::new("critical", detail).differs_from(&known);
-        assert_eq!([is_news("Fan 1: 180.5 RPM"), is_news("Fan 2: 200 RPM")], [false, true]);
+        let is_change = |detail| Found::new("critical", detail).differs_from(&known);
+        assert_eq!([is_change("Fan 1: 180.5 RPM"), is_change("Fan 2: 200 RPM")], [false, true]);
     }
 }

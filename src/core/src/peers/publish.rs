@@ -16,7 +16,7 @@ use crate::event::Effect;
 use crate::peers::Peers;
 
 /// The approximate maximum number of views that a member receives from others in one gossip interval.
-pub(crate) const VIEWS_AN_INTERVAL: usize = 8;
+pub(crate) const VIEWS_PER_INTERVAL: usize = 8;
 
 /// The shortest time between two roots that a member publishes. Each write makes a new one.
 const BETWEEN_ROOTS: Duration = Duration::from_millis(100);
@@ -146,7 +146,7 @@ impl Peers {
     /// Returns when an unpublished view may be published; none if the view is published.
     fn view_due(&self, cx: &Context, published: &Published) -> Option<Instant> {
         let interval = Duration::from_millis(u64::from(cx.roster.timing.gossip_interval_ms));
-        let apart = 1 + u32::try_from(cx.roster.len() / VIEWS_AN_INTERVAL).unwrap_or(u32::MAX);
+        let apart = 1 + u32::try_from(cx.roster.len() / VIEWS_PER_INTERVAL).unwrap_or(u32::MAX);
         (published.of_view != self.swim.view().changes()).then(|| published.at + interval * apart)
     }
 }

@@ -19,8 +19,8 @@ struct Report {
 
 impl Running {
     /// Starts with [`STORED`] on the disk, and waits until the quiet start is over.
-    fn restart(birth: InitialState) -> Self {
-        let mut member = Self::start(InitialState { logical_time: Some(STORED), ..birth });
+    fn restart(initial_state: InitialState) -> Self {
+        let mut member = Self::start(InitialState { logical_time: Some(STORED), ..initial_state });
         let me = member.core.cx.me;
         (1..=3).filter(|peer| id(*peer) != me).for_each(|peer| member.link(peer));
         member.wait(LATE);
@@ -63,11 +63,11 @@ fn without_a_running_quorum_the_clock_skips_all_times_that_it_may_have_reached()
     let reached = STORED.plus(11 * MINUTE);
     let unseated = Report { clock: Some(STORED.plus(MINUTE)), ..Report::default() };
 
-    let mut granting = Running::restart(birth());
+    let mut granting = Running::restart(initial_state());
     assert!(granting.asked_by(2, unseated) > reached);
     assert_eq!(granting.stored_times(), [granting.logical_time()], "the next restart must skip further");
 
-    let mut granted = Running::restart(birth());
+    let mut granted = Running::restart(initial_state());
     granted.granted_by(2, unseated);
     assert!(granted.logical_time() > reached);
 }
@@ -78,12 +78,12 @@ fn a_member_that_returns_to_a_quorum_takes_its_time_and_not_that_of_a_wrong_wall
     let seated = Report { clock: Some(time), is_seated: true, wall: None };
     let far_ahead = WallTime(u64::MAX / 4);
 
-    let mut granting = Running::restart(birth());
+    let mut granting = Running::restart(initial_state());
     granting.now.wall = far_ahead;
     assert_eq!(granting.asked_by(2, seated), time);
     assert_eq!(granting.asked_by(3, Report::default()), time);
 
-    let mut granted = Running::restart(birth());
+    let mut granted = Running::restart(initial_state());
     granted.now.wall = far_ahead;
     granted.granted_by(2, seated);
     assert_eq!(granted.logical_time(), time);
@@ -92,7 +92,7 @@ fn a_member_that_returns_to_a_quorum_takes_its_time_and_not_that_of_a_wrong_wall
 #[test]
 fn a_member_without_a_vote_takes_the_time_of_the_voters() {
     let roster = voters(3).next(&add(member(4, Role::Nonvoting), 4), WallTime(0)).expect("it can join");
-    let mut member = Running::restart(InitialState { me: id(4), fingerprint: key(4), roster, ..birth() });
+    let mut member = Running::restart(InitialState { me: id(4), fingerprint: key(4), roster, ..initial_state() });
     let report = Report { clock: Some(STORED.plus(MINUTE)), ..Report::default() };
     member.granted_by(1, report);
     member.granted_by(2, report);
@@ -102,7 +102,7 @@ fn a_member_without_a_vote_takes_the_time_of_the_voters() {
 
 #[test]
 fn a_quorum_that_is_behind_the_stored_time_does_not_prevent_the_skip() {
-    let mut member = Running::restart(birth());
+    let mut member = Running::restart(initial_state());
     let behind = Report { clock: Some(STORED.minus(MINUTE)), is_seated: true, wall: None };
     assert!(member.asked_by(2, behind) > STORED.plus(11 * MINUTE));
 }
@@ -110,7 +110,7 @@ fn a_quorum_that_is_behind_the_stored_time_does_not_prevent_the_skip() {
 #[test]
 fn a_disk_without_a_stored_time_resumes_at_the_wall_clock_and_no_year_stops_the_clock() {
     for wall in [WallTime(1_800_000_000_000), WallTime(u64::MAX)] {
-        let mut member = Running::start(birth());
+        let mut member = Running::start(initial_state());
         member.link(2);
         member.wait(LATE);
         member.now.wall = wall;
@@ -123,7 +123,7 @@ fn a_disk_without_a_stored_time_resumes_at_the_wall_clock_and_no_year_stops_the_
 
 #[test]
 fn the_time_is_stored_every_ten_minutes_while_idle_and_at_once_after_a_jump() {
-    let mut member = Running::restart(birth());
+    let mut member = Running::restart(initial_state());
     member.asked_by(2, Report { clock: Some(STORED), is_seated: true, wall: None });
     for _ in 0..35 {
         member.wait(MINUTE);
@@ -136,7 +136,7 @@ fn the_time_is_stored_every_ten_minutes_while_idle_and_at_once_after_a_jump() {
 
 #[test]
 fn the_member_whose_wall_clock_differs_from_most_is_reported_until_it_is_corrected_or_silent() {
-    let mut member = Running::restart(birth());
+    let mut member = Running::restart(initial_state());
     member.now.wall = WallTime(10_000_000);
     let mut skew_with = |second_ms, third_ms| {
         member.wait(LATE);

@@ -302,8 +302,8 @@ impl Core {
         let locked_until = self.cx.clock.read(self.cx.now.boot).minus(self.cx.backdating() / 2);
         // What a voter had when the barrier reached it may have been acknowledged before this write began.
         let earlier_until = check.barrier.map(|_| self.data.barrier.latest()).unwrap_or_default();
-        let judged = self.view().plain_write_result(&check.write, locked_until.max(earlier_until), done);
-        self.cx.reply(id, judged.map_or_else(Response::from, Response::Done));
+        let write_result = self.view().plain_write_result(&check.write, locked_until.max(earlier_until), done);
+        self.cx.reply(id, write_result.map_or_else(Response::from, Response::Done));
     }
 }
 

@@ -39,7 +39,7 @@ fn after_turn(assignments: &[String]) -> (Lone, Vec<Effect>) {
 }
 
 #[test]
-fn writes_of_one_turn_share_a_save_and_an_event_and_each_gets_its_answer_afterwards() {
+fn batched_writes_share_a_save_and_an_event_and_are_answered_afterwards() {
     let (mut lone, effects) = after_turn(&(0..9).map(|number| format!("custom.v={number}")).collect::<Vec<_>>());
     lone.perform(effects);
     assert_eq!((lone.saves.len(), lone.replies.len()), (1, 0));
@@ -73,7 +73,7 @@ fn large_writes_do_not_share_a_save() {
 }
 
 #[test]
-fn no_change_joins_a_save_from_before_a_record_of_another_kind() {
+fn changes_are_not_merged_into_a_save_across_other_records() {
     let (mut lone, effects) = after_turn(&["custom.v=1".to_owned()]);
     lone.perform(effects);
     let change = lone.saves[0].1.clone();

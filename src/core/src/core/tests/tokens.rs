@@ -108,7 +108,7 @@ impl Lone {
 }
 
 #[test]
-fn fencing_tokens_rise_in_every_order_of_what_can_happen_to_a_name() {
+fn fencing_tokens_increase_under_any_sequence_of_operations_on_a_name() {
     let mut random = ChaCha8Rng::seed_from_u64(1);
     for _ in 0..20 {
         let mut lone = Lone::start();

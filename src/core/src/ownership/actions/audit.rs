@@ -25,9 +25,9 @@ use crate::event::{InvocationId, Work};
 /// How long a majority may take to store an audit record.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(10);
 /// The maximum number of nodes in one line of an audit record. Each line must fit into a frame.
-const NODES_A_LINE: usize = 2_000;
+const NODES_PER_LINE: usize = 2_000;
 /// The maximum number of completion records in one message.
-const ENDS_A_CALL: usize = 200;
+const ENDS_PER_CALL: usize = 200;
 /// How long completion records are collected before they are sent.
 const ENDS_WAIT: Duration = Duration::from_millis(100);
 /// How many characters of an error are kept.
@@ -218,7 +218,7 @@ impl Actions {
         let Task::Run { action, arguments } = &batch.task else { return };
         let member = batch.asked_on(cx);
         let mut lines = Vec::new();
-        for nodes in batch.queue.chunks(NODES_A_LINE) {
+        for nodes in batch.queue.chunks(NODES_PER_LINE) {
             let mut by_token: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
             for node in nodes {
                 let token = inputs.ownership.token(node).map(|token| token.to_string()).unwrap_or_default();
@@ -316,13 +316,13 @@ impl Actions {
         }
         let due = *self.ends_due.get_or_insert(cx.now.boot + ENDS_WAIT);
         let are_more_coming = !self.batches.is_empty() && self.batches.values().all(|batch| !batch.queue.is_empty());
-        if are_more_coming && !has_answered && cx.now.boot < due && self.ends.len() < ENDS_A_CALL {
+        if are_more_coming && !has_answered && cx.now.boot < due && self.ends.len() < ENDS_PER_CALL {
             return;
         }
         self.ends_due = None;
         let lines = std::mem::take(&mut self.ends);
         for voter in cx.linked_grantors() {
-            for lines in lines.chunks(ENDS_A_CALL) {
+            for lines in lines.chunks(ENDS_PER_CALL) {
                 calls::send(cx, voter, encoding::keep(&cx.name_of(voter), lines.to_vec(), WRITTEN_WITHIN));
             }
         }

@@ -28,7 +28,7 @@ const DISPATCHED_PER_EVENT: usize = 5_000;
 /// How long a node waits for its next manager, in lease durations. A failover takes one.
 const PATIENCE: u32 = 4;
 /// How often the manager of such a node is looked up.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const MANAGER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The nodes of a batch whose results are expected from another member.
 #[derive(Debug)]
@@ -220,11 +220,11 @@ impl Actions {
         let since = known.map_or(now, |(since, _)| *since);
         batch.strays.times.insert(result.node.clone(), (since, now));
         batch.strays.waiting.push(result);
-        batch.strays.due.get_or_insert(now + LOOK_EVERY);
+        batch.strays.due.get_or_insert(now + MANAGER_POLL_INTERVAL);
     }
 
     /// Looks for the managers of the nodes that wait for one, when that is due.
-    pub(super) fn dispatch_strays(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) {
+    pub(super) fn dispatch_unrouted(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) {
         let Some(Batch { strays, .. }) = self.batches.get_mut(&key) else { return };
         if cx.stopping.is_some() {
             strays.take().into_iter().for_each(|result| self.close(key, result));

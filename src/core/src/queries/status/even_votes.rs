@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn the_branch_is_recognized_by_its_nodes_its_subnet_or_its_latency() {
+    fn a_remote_voter_is_recognized_by_its_nodes_its_subnet_or_its_latency() {
         assert_eq!(most_remote([Some(0), Some(1), Some(0), None], [1; 4], [0; 4]), 1);
         assert_eq!(most_remote([None; 4], [1, 2, 1, 1], [0; 4]), 1);
         assert_eq!(most_remote([None; 4], [1, 2, 3, 4], [0, 20, 1, 1]), 1);

@@ -17,7 +17,7 @@ impl CoreView<'_> {
     pub(super) fn uneven_spread(&self) -> Option<Health> {
         let now = self.cx.now.boot;
         // After a failure, nodes may still move by themselves.
-        if self.leases.standing != Standing::Seated || self.ownership.last_news() + STABLE_FOR > now {
+        if self.leases.standing != Standing::Seated || self.ownership.last_placement_change() + STABLE_FOR > now {
             return None;
         }
         let plan = self.ownership.balance(&self.ownership.electorate(self.cx, self.data))?;

@@ -167,7 +167,7 @@ impl CoreView<'_> {
             return (found, None);
         }
         let is_overdue =
-            self.ownership.last_news() + FAILOVER_WITHIN <= self.cx.now.boot && !self.ownership.is_behind();
+            self.ownership.last_placement_change() + FAILOVER_WITHIN <= self.cx.now.boot && !self.ownership.is_behind();
         if is_overdue {
             found.stranded += std::mem::take(&mut found.moving);
         }

@@ -174,7 +174,7 @@ fn a_reservation_by_another_user_holds_back_the_installer_whatever_the_clocks_sh
 }
 
 #[test]
-fn a_deployment_overrides_only_the_reservations_that_it_was_told_to() {
+fn a_deployment_overrides_reservations_only_on_explicit_request() {
     let mut bench = deployable();
     bench.expect("admin2", &[("reserve n[1-2]", OK), ("deploy n2 os", OK), ("cancel n2", OK)]);
     bench.expect(ADMIN, &[("deploy n2,n3 os", NEEDS_FORCE), ("start n3 t3", NOT_FOUND)]);

@@ -162,7 +162,7 @@ fn a_rebooted_node_without_secrets_is_not_up() {
 }
 
 #[test]
-fn a_failover_does_not_make_a_job_do_without_the_old_boot_id() {
+fn a_job_still_requires_the_old_boot_id_after_a_failover() {
     for code in [ErrorCode::Indeterminate, ErrorCode::TryAgain] {
         let mut bench = running();
         bench.reboot("n4");
