@@ -141,7 +141,7 @@ fn the_durable_value_stays_visible_while_a_later_write_is_saved() {
 }
 
 #[test]
-fn a_put_of_the_same_value_is_no_change_but_waits_for_the_one_it_repeats() {
+fn a_redundant_put_creates_no_change_but_awaits_the_original_write() {
     let mut documents = Documents::new();
     let puts = [put(&Entity::Settings, "custom.x", "1")];
     let first = documents.write(&puts, actor(1), NOON).expect("valid");

@@ -388,7 +388,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_makes_the_parser_panic(
+        fn arbitrary_text_never_makes_the_parser_panic(
             text in any::<String>(),
             ascii in "[A-Za-z0-9_-]{0,300}",
             body in any::<Vec<u8>>()

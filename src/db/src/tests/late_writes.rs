@@ -92,7 +92,7 @@ fn a_late_removal_spares_a_node_that_was_written_after_its_announcement() {
 }
 
 #[test]
-fn a_command_that_is_dated_back_still_replaces_what_it_has_read() {
+fn a_backdated_command_still_replaces_what_it_has_read() {
     let (mut documents, n1) = (Documents::new(), node("n1"));
     write_at(&mut documents, &[put(&n1, PRESENT, "1"), put(&n1, "custom.a", "read")], actor(1), 100);
     let mut other = documents.clone();

@@ -33,7 +33,7 @@ use crate::placement::election::Expressions;
 /// The nodes are spread over this many buckets, so that a change of one node resends only a few others.
 const BUCKETS: usize = 256;
 /// One response has further buckets until it has this many nodes.
-const NODES_A_RESPONSE: usize = 1_000;
+const NODES_PER_RESPONSE: usize = 1_000;
 
 /// A version of a profile, and the revision that it is part of.
 pub type Served = (OsProfile, Revision);
@@ -173,7 +173,7 @@ impl ReadSnapshot {
             if known.get(index) == Some(&digest) {
                 continue;
             }
-            if listed >= NODES_A_RESPONSE {
+            if listed >= NODES_PER_RESPONSE {
                 found.more = true;
                 break;
             }

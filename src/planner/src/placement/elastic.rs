@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn votes_are_given_until_there_are_enough() {
+    fn members_are_promoted_until_there_are_enough_voters() {
         assert_eq!(next(ideal(5), &seats(3, 9)), Some(Step::Nominate(id(4))));
         let mut all = seats(3, 9);
         all[3].status = Status::Learner { is_ready: false };
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn no_vote_is_taken_that_quorum_needs() {
+    fn a_voter_is_not_demoted_if_quorum_depends_on_it() {
         // Three of five are live. Without one of them it would be two of four.
         let all = dead(dead(seats(5, 5), 2, 1), 3, 1);
         assert_eq!(next(ideal(4), &all), Some(Step::Standby(id(3))), "a dead one may go");

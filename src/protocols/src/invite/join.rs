@@ -484,7 +484,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_a_decoder_panic(bytes in any::<Vec<u8>>()) {
+        fn arbitrary_bytes_never_make_a_decoder_panic(bytes in any::<Vec<u8>>()) {
             let _ = minicbor::decode::<JoinHello>(&bytes);
             let _ = minicbor::decode::<JoinProof>(&bytes);
             let _ = minicbor::decode::<JoinAnswer>(&bytes);

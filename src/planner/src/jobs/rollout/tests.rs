@@ -245,7 +245,7 @@ fn an_installer_that_never_reports_fails_its_node() {
 }
 
 #[test]
-fn the_others_wait_for_all_canaries() {
+fn remaining_nodes_wait_for_all_canaries() {
     let spec = JobSpec { canary: NonZeroUsize::new(2), ..paced("flash", "bios", 3) };
     let mut job = Harness::new(6, spec.clone());
     assert_eq!(job.tasks(), ["0 flash bios", "1 flash bios"]);
@@ -586,7 +586,7 @@ fn a_resumed_job_does_not_wait_for_the_client_that_has_paused_it() {
 }
 
 #[test]
-fn an_old_copy_of_a_job_continues_nothing() {
+fn a_job_restored_from_an_old_copy_does_not_continue() {
     let mut job = Harness::new(2, paced("power", "off", 1));
     job.tasks();
     job.fail_over();

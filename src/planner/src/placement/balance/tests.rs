@@ -130,7 +130,7 @@ fn ineligible_members_get_no_nodes_and_unmovable_nodes_stay() {
 }
 
 #[test]
-fn a_hundred_thousand_nodes_are_planned_by_their_few_kinds() {
+fn a_large_rebalance_is_planned_per_candidate_set() {
     let mut places = Places::default();
     let texts: Vec<Arc<str>> = vec!["mgt[1-3]".into(), "mgt[2-5]".into(), "mgt5,mgt1".into()];
     for number in 0..100_000 {

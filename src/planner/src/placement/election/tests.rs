@@ -165,7 +165,7 @@ fn a_change_of_availability_affects_only_the_elections_that_depend_on_it() {
 }
 
 #[test]
-fn scores_are_the_published_ones() {
+fn rendezvous_scores_match_the_documented_test_vectors() {
     for (node_name, member, expected) in [
         ("n1", "mgt1", 0x4039_c365_805b_6adf),
         ("n1", "mgt2", 0x7e27_40a7_2005_9283),

@@ -28,7 +28,7 @@ fn resuming_a_job_without_an_after_step_does_not_repeat_the_before_step() {
 }
 
 #[test]
-fn a_cancelled_job_reports_a_node_whose_before_nothing_undoes() {
+fn a_cancelled_job_reports_a_node_whose_before_step_is_not_undone() {
     for (first, state) in [(JobOrder::Pause, "waiting"), (JobOrder::Cancel, "failed")] {
         let mut job = Harness::new(2, JobSpec { after: None, ..with_drain(paced("flash", "bios", 1)) });
         job.tasks();
@@ -41,7 +41,7 @@ fn a_cancelled_job_reports_a_node_whose_before_nothing_undoes() {
 }
 
 #[test]
-fn a_failure_of_after_on_an_unchanged_node_is_retried_from_the_start() {
+fn an_unchanged_node_whose_after_step_fails_is_retried_from_the_start() {
     let mut job = Harness::new(1, with_drain(paced("flash", "bios", 1)));
     job.tasks();
     job.order(JobOrder::Pause);
