@@ -26,7 +26,7 @@ use super::limits::{
 use super::link::{Control, Ending, HUNG_UP, Hello, Link, answer, receive_hello, run};
 use super::mismatches::{RejectedCallers, rejected_key};
 use super::paths::Paths;
-use super::peer_state::{Slot, Verdict, judge};
+use super::peer_state::{Slot, Verdict, decide_incoming};
 use super::tls::{Identity, Pins, Protocol, Standing, Tls, peer_of};
 use super::{CloseCode, NetConfig, NetEvent, Peer, RefusedPeer, Resolver, Stall, join};
 
@@ -522,7 +522,7 @@ async fn accept_member(inner: &Arc<Inner>, slot: &Arc<Slot>, connection: Connect
         }
         let current = slot.live_link().map(|link| link.mark);
         let dialling = slot.lock().dialling;
-        match judge(inner.own < peer, current, hello.mark(), dialling, Instant::now() >= deadline) {
+        match decide_incoming(inner.own < peer, current, hello.mark(), dialling, Instant::now() >= deadline) {
             Verdict::Take => {
                 let agreed = Agreed { connection, peer, dialled: false, hello, control };
                 return inner.establish(slot, agreed).await;

@@ -6,7 +6,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quinn::{ConnectionError, ReadError, ReadExactError, RecvStream, SendStream, WriteError};
 
 /// Up to this size, frames are coalesced into one buffer.
-pub(super) const TOGETHER_BYTES_MAX: usize = 32 << 10;
+pub(super) const COALESCED_BYTES_MAX: usize = 32 << 10;
 
 /// Why a frame could not be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -57,7 +57,7 @@ pub(crate) async fn write_frame(stream: &mut SendStream, frame: Bytes) -> Result
 
 /// Writes frames in order.
 pub(super) async fn write_frames(stream: &mut SendStream, frames: &[Bytes]) -> Result<(), FrameError> {
-    let is_small = |frame: &Bytes| frame.len() <= TOGETHER_BYTES_MAX;
+    let is_small = |frame: &Bytes| frame.len() <= COALESCED_BYTES_MAX;
     let bytes = frames.iter().map(|frame| 4 + if is_small(frame) { frame.len() } else { 0 }).sum();
     let (mut pieces, mut together) = (Vec::new(), BytesMut::with_capacity(bytes));
     for frame in frames {
@@ -115,7 +115,7 @@ impl<'a> FrameReader<'a> {
         while filled < buffer.len() {
             let lacking = buffer.len() - filled;
             if self.arrived.is_empty() {
-                let bytes_max = if self.reads_ahead { TOGETHER_BYTES_MAX } else { lacking };
+                let bytes_max = if self.reads_ahead { COALESCED_BYTES_MAX } else { lacking };
                 let Some(chunk) = self.stream.read_chunk(bytes_max, true).await? else { break };
                 self.arrived = chunk.bytes;
             }

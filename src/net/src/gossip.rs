@@ -312,12 +312,12 @@ impl Reader {
                 () = published.urgent.notified(), if !to_publish => to_publish = true,
                 () = published.patient.notified(), if !to_publish => {
                     to_publish = Instant::now() >= self.news_until;
-                    self.has_news();
+                    self.extend_forwarding();
                 }
                 () = sleep_until(published_at + PUBLISH_PAUSE), if to_publish => {
                     to_publish = false;
                     published_at = Instant::now();
-                    self.has_news();
+                    self.extend_forwarding();
                     self.pass_on();
                 }
                 _ = every.tick() => {
@@ -358,7 +358,7 @@ impl Reader {
                     // A deletion, of which chitchat did not notify us.
                     self.news.add();
                 }
-                self.has_news();
+                self.extend_forwarding();
             }
             self.last_reported.insert(member, now);
         }
@@ -367,7 +367,7 @@ impl Reader {
         returned
     }
 
-    fn has_news(&mut self) {
+    fn extend_forwarding(&mut self) {
         self.news_until = Instant::now() + self.interval * UPDATE_INTERVALS;
     }
 

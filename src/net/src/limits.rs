@@ -42,7 +42,7 @@ pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// stays constant.
 pub(crate) const HEARTBEAT_PEERS: usize = 32;
 /// The maximum lifetime after the handshake of a connection that is not a link. Joins last longest.
-pub(crate) const CALL_LASTS: Duration =
+pub(crate) const NON_LINK_LIFETIME: Duration =
     CONNECT_TIMEOUT.saturating_add(JOIN_TIMEOUT).saturating_add(JOIN_DECISION_TIMEOUT);
 
 /// Bytes that may be in flight before the first of them is acknowledged: more than a member sends to another within

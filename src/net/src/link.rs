@@ -21,7 +21,7 @@ use quinn::{Connection, ConnectionError, RecvStream, SendStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
-use super::frames::{FrameError, FrameReader, TOGETHER_BYTES_MAX, read_frame, write_frame, write_frames};
+use super::frames::{COALESCED_BYTES_MAX, FrameError, FrameReader, read_frame, write_frame, write_frames};
 use super::limits::{
     BULK_BYTES_IN_FLIGHT_MAX, CLOSE_MESSAGE_BYTES_MAX, DATAGRAM_FRAME_BYTES_MAX, FALLBACK_QUEUE_BYTES_MAX,
     HELLO_BYTES_MAX, QUEUE_BYTES_MAX,
@@ -345,7 +345,7 @@ async fn write_channel(
             sleep_until(until).await;
         }
         let (mut length, mut frames) = (frame.len(), vec![frame]);
-        while length < TOGETHER_BYTES_MAX
+        while length < COALESCED_BYTES_MAX
             && let Ok(frame) = outlet.try_recv()
         {
             length += frame.len();
@@ -608,7 +608,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bulk_frame_gives_its_share_back_when_it_is_dropped() {
+    fn dropping_a_bulk_frame_releases_its_receive_budget() {
         let budget = Arc::new(Semaphore::new(10));
         let permit = budget.clone().try_acquire_many_owned(10).ok();
         let frame = owned(vec![1, 2, 3], permit);

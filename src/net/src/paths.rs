@@ -29,7 +29,7 @@ use quinn::{AsyncUdpSocket, Runtime, UdpPoller};
 
 use super::endpoint::canonical;
 use super::ids::{ID_BYTES, Id, SeededIds};
-use super::limits::{ATTEMPTS_PER_LEASE, CALL_LASTS, HEARTBEAT_INTERVAL, HEARTBEAT_PEERS};
+use super::limits::{ATTEMPTS_PER_LEASE, HEARTBEAT_INTERVAL, HEARTBEAT_PEERS, NON_LINK_LIFETIME};
 use super::route::{Pace, Route};
 use super::source::SourceAddresses;
 
@@ -181,8 +181,8 @@ impl Table {
     fn send(&mut self, to: SocketAddr, packet: &[u8], now: Duration) -> Option<(SocketAddr, Vec<SocketAddr>)> {
         if packet.first()? & LONG_HEADER != 0 {
             if now >= self.tidy_at {
-                self.calls.retain(|_, called| now < *called + CALL_LASTS);
-                self.tidy_at = now + CALL_LASTS;
+                self.calls.retain(|_, called| now < *called + NON_LINK_LIFETIME);
+                self.tidy_at = now + NON_LINK_LIFETIME;
             }
             self.calls.insert(to, now);
             return None;
@@ -212,7 +212,7 @@ impl Table {
             return None;
         }
         // A second dial, a join, or the next link after a restart of the peer.
-        let was_called = || self.calls.get(&from).is_some_and(|called| now < *called + CALL_LASTS);
+        let was_called = || self.calls.get(&from).is_some_and(|called| now < *called + NON_LINK_LIFETIME);
         if !is_of_link && from != known_as && was_called() {
             return None;
         }
@@ -376,7 +376,11 @@ mod tests {
         assert_eq!(table.receive(at(2, 2), &of_other, NOW), None);
         assert_eq!([target(&mut table, at(2, 2)), target(&mut table, at(1, 2))], [None, Some(at(1, 2))]);
         assert_eq!(table.receive(at(2, 2), &of_link, NOW), Some(at(1, 2)));
-        assert_eq!(table.receive(at(2, 2), &of_other, NOW + CALL_LASTS), Some(at(1, 2)), "no other lasts so long");
+        assert_eq!(
+            table.receive(at(2, 2), &of_other, NOW + NON_LINK_LIFETIME),
+            Some(at(1, 2)),
+            "no other lasts so long"
+        );
     }
 
     #[test]

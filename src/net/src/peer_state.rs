@@ -52,7 +52,13 @@ pub(crate) enum Verdict {
 ///
 /// `current` is the link that is up, `dialling` says whether we are dialling the peer, and `waited` whether this
 /// connection was held for the longest time allowed.
-pub(crate) fn judge(we_decide: bool, current: Option<Mark>, offered: Mark, dialling: bool, waited: bool) -> Verdict {
+pub(crate) fn decide_incoming(
+    we_decide: bool,
+    current: Option<Mark>,
+    offered: Mark,
+    dialling: bool,
+    waited: bool,
+) -> Verdict {
     match current {
         _ if !we_decide => Verdict::Take,
         Some(current) if offered.supersedes(current) => Verdict::Take,
@@ -242,27 +248,27 @@ mod tests {
     #[test]
     fn the_follower_accepts_the_connection_that_the_decider_offers() {
         for current in [None, Some(mark(1, 0)), Some(mark(2, 9))] {
-            assert_eq!(judge(false, current, mark(1, 0), true, false), Verdict::Take);
+            assert_eq!(decide_incoming(false, current, mark(1, 0), true, false), Verdict::Take);
         }
     }
 
     #[test]
     fn the_decider_prefers_its_own_connection_for_a_limited_time() {
-        assert_eq!(judge(true, None, mark(1, 0), true, false), Verdict::Hold);
-        assert_eq!(judge(true, None, mark(1, 0), true, true), Verdict::Take);
-        assert_eq!(judge(true, None, mark(1, 0), false, false), Verdict::Take);
+        assert_eq!(decide_incoming(true, None, mark(1, 0), true, false), Verdict::Hold);
+        assert_eq!(decide_incoming(true, None, mark(1, 0), true, true), Verdict::Take);
+        assert_eq!(decide_incoming(true, None, mark(1, 0), false, false), Verdict::Take);
     }
 
     #[test]
-    fn a_second_connection_of_the_same_moment_is_a_duplicate() {
-        assert_eq!(judge(true, Some(mark(1, 3)), mark(1, 3), false, false), Verdict::Duplicate);
-        assert_eq!(judge(true, Some(mark(1, 3)), mark(1, 2), true, true), Verdict::Duplicate);
+    fn a_simultaneous_second_connection_is_a_duplicate() {
+        assert_eq!(decide_incoming(true, Some(mark(1, 3)), mark(1, 3), false, false), Verdict::Duplicate);
+        assert_eq!(decide_incoming(true, Some(mark(1, 3)), mark(1, 2), true, true), Verdict::Duplicate);
     }
 
     #[test]
     fn a_peer_that_restarted_or_lost_its_link_replaces_it() {
-        assert_eq!(judge(true, Some(mark(1, 3)), mark(2, 0), false, false), Verdict::Take);
-        assert_eq!(judge(true, Some(mark(1, 3)), mark(1, 4), false, false), Verdict::Take);
+        assert_eq!(decide_incoming(true, Some(mark(1, 3)), mark(2, 0), false, false), Verdict::Take);
+        assert_eq!(decide_incoming(true, Some(mark(1, 3)), mark(1, 4), false, false), Verdict::Take);
     }
 
     #[test]
@@ -273,8 +279,8 @@ mod tests {
         let mut state = slot.lock();
         let mut fails = |seconds, reason: &str| {
             let error = DialError { address: None, reason: reason.to_owned() };
-            let is_news = state.dial_failed(Some(error), start + Duration::from_secs(seconds));
-            (is_news, state.trouble_lasts)
+            let is_reportable = state.dial_failed(Some(error), start + Duration::from_secs(seconds));
+            (is_reportable, state.trouble_lasts)
         };
         assert_eq!(fails(0, "busy"), (true, false));
         assert_eq!(fails(2, "busy"), (false, false));

@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_found_by_node_and_time_after_a_crash_within_a_line() {
+    fn audit_records_are_found_by_node_and_time_after_a_torn_write() {
         let dir = tempfile::tempdir().expect("writable");
         let open = || AuditLog::in_state_dir(dir.path(), AuditRetention::default());
         assert_eq!(open().read(&query("n1", 0, 9)).expect("nothing yet"), [""; 0]);

@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_are_found_by_document_after_a_crash_within_one() {
+    fn history_blocks_are_readable_by_document_after_a_torn_write() {
         let dir = tempfile::tempdir().expect("writable");
         let open = || History::in_state_dir(dir.path(), HistoryLimits::default());
         assert_eq!(all(&open(), 7), [[0_u8; 0]; 0]);

@@ -40,7 +40,7 @@ const JOURNAL_AFTER: u32 = 3;
 /// A smaller file is not shrunk.
 const SHRINK_BYTES_MIN: u64 = 4 << 20;
 /// The number of journaled groups at which an idle store makes a checkpoint.
-const TIDY_AFTER: u32 = 64;
+const CHECKPOINT_AFTER: u32 = 64;
 
 /// The handling of a database that cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -613,7 +613,7 @@ impl Store for RedbStore {
     }
 
     fn tidy(&mut self) {
-        let is_behind = self.journal.as_ref().is_some_and(|journal| journal.frames() >= TIDY_AFTER);
+        let is_behind = self.journal.as_ref().is_some_and(|journal| journal.frames() >= CHECKPOINT_AFTER);
         if is_behind || self.may_shrink && !self.unsynced.is_empty() {
             // The next commit reports a failure.
             let _ = self.perform(&[]);

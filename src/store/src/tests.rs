@@ -305,7 +305,7 @@ fn run(store: &mut RedbStore, groups: &[Vec<StoredRecord>]) -> (Loaded, Loaded) 
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_wherever_a_crash_falls() {
+fn acknowledged_records_survive_a_crash_at_any_point() {
     let mut steps = 0;
     let mut cut_short = 0;
     for seed in 0..240_u64 {
@@ -343,7 +343,7 @@ fn nothing_acknowledged_is_lost_wherever_a_crash_falls() {
 }
 
 #[test]
-fn a_crash_while_recovering_loses_nothing_either() {
+fn a_crash_during_recovery_loses_no_records() {
     for seed in 0..30 {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let groups = workload(&mut rng);

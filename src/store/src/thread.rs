@@ -109,11 +109,11 @@ fn serve(store: &mut dyn Store, queue: &Receiver<Group>, report: &mut impl FnMut
             continue;
         }
         refused = refused.filter(|(ticket, _)| first.ticket > *ticket);
-        commit(store, &records, &ends, &mut |said| {
-            if let Report::Failed { ticket, error: error @ StoreError::Full { .. } } = &said {
+        commit(store, &records, &ends, &mut |save_report| {
+            if let Report::Failed { ticket, error: error @ StoreError::Full { .. } } = &save_report {
                 refused.get_or_insert_with(|| (*ticket, error.clone()));
             }
-            report(said);
+            report(save_report);
         });
     }
 }
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn while_a_full_disk_refuses_changes_later_ones_wait_for_them_and_votes_do_not() {
+    fn a_full_disk_blocks_later_document_changes_but_not_votes() {
         let mut rig = rig();
         let full = StoreError::Full { path: "db".into(), reason: "no space".into() };
         let failed = |ticket| Ok(Report::Failed { ticket, error: full.clone() });

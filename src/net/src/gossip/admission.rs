@@ -16,7 +16,7 @@ pub const RECORDS_MAX: usize = 1_000;
 const GENERATIONS: usize = 2;
 /// How far a heartbeat may jump at once, and how far for each second. An honest one counts ticks and messages.
 const HEARTBEAT_LEAP: u64 = 100_000;
-const HEARTBEATS_A_SECOND: u64 = 10_000;
+const HEARTBEATS_PER_SECOND: u64 = 10_000;
 /// The highest accepted generation. Generations are a persisted count of starts.
 const GENERATION_MAX: u64 = 1 << 62;
 
@@ -100,7 +100,7 @@ impl Admission {
         let generations = state.heartbeats.entry(member).or_default();
         let now = Instant::now();
         if let Some((heartbeat, at)) = generations.get_mut(&record.generation) {
-            let leap = HEARTBEAT_LEAP + now.duration_since(*at).as_secs().saturating_mul(HEARTBEATS_A_SECOND);
+            let leap = HEARTBEAT_LEAP + now.duration_since(*at).as_secs().saturating_mul(HEARTBEATS_PER_SECOND);
             if record.heartbeat > heartbeat.saturating_add(leap) {
                 return false;
             }
@@ -117,7 +117,7 @@ impl Admission {
             generations.pop_first();
         }
         // The first heartbeat of a record may be any honest count, up to that of a busy member after a year.
-        if record.heartbeat > HEARTBEATS_A_SECOND * Duration::from_secs(365 * 86_400).as_secs() {
+        if record.heartbeat > HEARTBEATS_PER_SECOND * Duration::from_secs(365 * 86_400).as_secs() {
             return false;
         }
         generations.insert(record.generation, (record.heartbeat, now));

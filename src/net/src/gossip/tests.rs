@@ -299,7 +299,7 @@ async fn idle_members_send_little_and_still_repair_lost_updates() {
     let net = Net::default();
     let (one, mut two) = (net.join(1, &[1, 2]).await, net.join(2, &[1, 2]).await);
     two.sees(1, |it| *it == facts(1)).await;
-    let said_in = async |news: bool| {
+    let count_messages = async |news: bool| {
         let before = net.sent();
         for round in 0..20 {
             if news {
@@ -309,10 +309,10 @@ async fn idle_members_send_little_and_still_repair_lost_updates() {
         }
         net.sent() - before
     };
-    let with_news = said_in(true).await;
+    let with_news = count_messages(true).await;
     // Updates are passed on for a while after the last one.
     tokio::time::sleep(INTERVAL * 2 * UPDATE_INTERVALS).await;
-    let calm = said_in(false).await;
+    let calm = count_messages(false).await;
     assert!(0 < calm && calm * 2 < with_news, "{calm} messages without news, {with_news} with");
 
     let queue = net.cut(print(2));

@@ -53,22 +53,22 @@ mod tests {
 
     #[test]
     fn after_an_exchange_a_peer_lacks_only_later_updates() {
-        let news = Updates::default();
+        let updates = Updates::default();
         let members = [1, 2].map(|port| SocketAddr::from(([10, 0, 0, 1], port)));
         let lacking = || {
             let mut lacking = members.to_vec();
-            news.retain_outdated(&mut lacking);
+            updates.retain_outdated(&mut lacking);
             lacking
         };
         assert_eq!(lacking(), members, "nobody knows what a stranger has");
-        news.add();
-        news.exchanged(members[0]);
+        updates.add();
+        updates.exchanged(members[0]);
         assert_eq!(lacking(), members[1..]);
-        news.add();
+        updates.add();
         assert_eq!(lacking(), members);
-        members.iter().for_each(|member| news.exchanged(*member));
+        members.iter().for_each(|member| updates.exchanged(*member));
         assert!(lacking().is_empty());
-        news.forget(members[1]);
+        updates.forget(members[1]);
         assert_eq!(lacking(), members[1..]);
     }
 }

@@ -139,14 +139,14 @@ async fn a_removed_member_loses_its_link_at_once_and_is_notified_again_when_it_d
     let message = b"removed in epoch 7".to_vec();
     a.net.set_peers(vec![], BTreeMap::from([(b.fingerprint(), message.clone())]));
     let removed = Some(CloseCode::Removed as u64);
-    let (code, said, reason) = b.link_down(a.fingerprint()).await;
-    assert_eq!((code, &said), (removed, &message), "{reason}");
+    let (code, received_message, reason) = b.link_down(a.fingerprint()).await;
+    assert_eq!((code, &received_message), (removed, &message), "{reason}");
     // A member that removes another must not take its own message for its own removal.
-    let said_to_us = a.expect("the end of a link", |event| match event {
+    let local_ending = a.expect("the end of a link", |event| match event {
         NetEvent::LinkDown { by_peer, code, .. } => Some((*by_peer, *code)),
         _ => None,
     });
-    assert_eq!(said_to_us.await, (false, removed));
+    assert_eq!(local_ending.await, (false, removed));
     let again = b.refusal().await;
     assert_eq!((again.dialled, again.code, again.close_message), (true, removed, message));
     assert!(a.net.links().is_empty() && b.net.links().is_empty());
@@ -321,6 +321,6 @@ async fn a_stopping_member_notifies_its_peers() {
     a.link_up(b.fingerprint()).await;
     b.link_up(a.fingerprint()).await;
     a.net.shutdown(CloseCode::Shutdown, b"bye").await;
-    let (code, said, _) = b.link_down(a.fingerprint()).await;
-    assert_eq!((code, said.as_slice()), (Some(CloseCode::Shutdown as u64), b"bye".as_slice()));
+    let (code, received_message, _) = b.link_down(a.fingerprint()).await;
+    assert_eq!((code, received_message.as_slice()), (Some(CloseCode::Shutdown as u64), b"bye".as_slice()));
 }

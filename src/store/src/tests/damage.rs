@@ -155,7 +155,7 @@ fn a_database_of_a_newer_version_is_refused_and_left_alone() {
 }
 
 #[test]
-fn a_small_record_that_is_damaged_or_older_than_its_copy_is_taken_from_there() {
+fn a_damaged_or_outdated_record_is_repaired_from_the_metadata_copy() {
     let dir = written();
     let mut store = open(dir.path()).store;
     store.write_raw(&[3], b"").expect("a good disk");

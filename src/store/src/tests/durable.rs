@@ -104,7 +104,7 @@ fn the_copy_has_every_promise_and_nothing_that_was_deleted() {
 }
 
 #[test]
-fn the_copy_is_written_after_the_database() {
+fn the_metadata_copy_is_written_after_the_database() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut store = open(dir.path()).store;
     store.commit(&small()).expect("a good disk");

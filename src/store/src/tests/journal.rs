@@ -57,7 +57,7 @@ impl Disks {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_wherever_a_crash_falls_with_a_journal() {
+fn journaled_records_survive_a_crash_at_any_point() {
     let (mut steps, mut cut_short) = ([0; 2], 0);
     for seed in 0..200_u64 {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
