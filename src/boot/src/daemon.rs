@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 
 use crate::lock;
 
-/// How many requests for nodes the daemon gets at a time, however many nodes boot.
+/// The maximum number of concurrent requests to the daemon on behalf of booting nodes.
 const IN_FLIGHT_MAX: usize = 16;
 /// How long the daemon may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);

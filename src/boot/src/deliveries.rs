@@ -22,7 +22,7 @@ pub(crate) enum Outcome {
     Failed(String),
     /// The node's manager has failed, which says nothing about the node.
     AwaitsManager(String),
-    /// This member cannot have it done, but another one may.
+    /// This member cannot start the delivery, but another one may be able to.
     Refused(Refusal),
 }
 

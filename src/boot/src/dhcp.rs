@@ -27,7 +27,7 @@ const HEADER_BYTES: usize = 240;
 /// BOOTP relays may drop shorter packets.
 const PACKET_BYTES_MIN: usize = 300;
 const LEASE_SECONDS: u32 = 12 * 3_600;
-/// A machine asks again after half of this, and then learns whether it was adopted.
+/// The client renews its lease after half of this time, and then learns whether it was adopted.
 const TEMPORARY_LEASE_SECONDS: u32 = 60;
 /// How many name servers and time servers are sent.
 const SERVERS_MAX: usize = 8;
@@ -211,7 +211,7 @@ impl<'a> Request<'a> {
         if boot_file.as_ref().is_some_and(|file| file.is_url_for_firmware) {
             options.push((code::VENDOR_CLASS, HTTP_CLIENT.to_vec()));
         }
-        // iPXE otherwise takes the last offer, which is that of a member that is late on purpose.
+        // Otherwise iPXE takes the last offer, which comes from a member that delayed it because it is not ready.
         if self.is_ipxe() && link.is_ready() && boot_file.is_some() {
             options.push((code::IPXE, [IPXE_PRIORITY, IPXE_NO_PROXY].concat()));
         }

@@ -26,7 +26,7 @@ pub(crate) fn run(service: &Service) {
         }
         // In a mass boot, each report changes the database, and each update makes the daemon hash all nodes.
         let slows_down = error.is_some() || service.deliveries.has_backlog();
-        // While the database changes all the time, the daemon spends at most half of a processor on this.
+        // Sleep at least as long as the update took, so that constant changes cost the daemon at most half a CPU.
         sleep(if slows_down { RETRY_AFTER } else { POLL_EVERY.max(began.elapsed()).min(RETRY_AFTER) });
         last_error = error;
     }
@@ -92,7 +92,7 @@ fn register(service: &Service, has_registered: &mut bool) -> Result<(), Refusal>
         Some(catalog) if service.is_current() => catalog.profiles.servers.get(&catalog.member) == Some(&addresses),
         _ => return Ok(()),
     };
-    // A member that has joined another collective has published neither there.
+    // After joining another collective, the member must publish its networks and addresses again.
     if !*has_registered || !is_published {
         let networks = service.options.networks.iter().map(ToString::to_string).collect();
         let pools = service.options.pools.iter().map(Pool::ends).collect();

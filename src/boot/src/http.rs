@@ -107,7 +107,7 @@ pub(crate) fn accept(service: &Arc<Service>, listener: &TcpListener) {
 fn serve(service: &Service, stream: TcpStream, slot: &Slot) -> io::Result<()> {
     stream.set_read_timeout(Some(REQUEST_WITHIN))?;
     stream.set_write_timeout(Some(UNREAD_MAX))?;
-    // The head of a response must not wait for the acknowledgement of the last one.
+    // Disable Nagle's algorithm, which would delay a response until the previous one is acknowledged.
     stream.set_nodelay(true)?;
     if tls::begins_handshake(&stream)? {
         return tls::serve(service, &stream);

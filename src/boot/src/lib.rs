@@ -53,7 +53,7 @@ use self::store::Store;
 pub use self::store::{FileStatus, Status, hash};
 use self::table::Table;
 
-/// The file of an image with what its import has found out. An image of release 0.5 has none.
+/// The file that records the properties of an image at its import. Images of release 0.5 have none.
 pub const RECORD_FILE: &str = "collective-record";
 /// How often the addresses of this machine are listed.
 const INTERFACES_EVERY: Duration = Duration::from_secs(1);

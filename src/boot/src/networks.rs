@@ -22,7 +22,7 @@ impl Network {
         address & self.netmask == self.first
     }
 
-    /// Returns whether an address is in it, and is neither its own nor its broadcast address.
+    /// Returns whether an address is in the network, and is neither the network address nor the broadcast address.
     pub fn has_host(self, address: Ipv4Addr) -> bool {
         let is_point_to_point = self.netmask.to_bits().count_ones() > 30;
         self.contains(address) && (is_point_to_point || ![self.first, self.first | !self.netmask].contains(&address))

@@ -33,19 +33,19 @@ use crate::templates::{OMITTED, Render, TemplateInput, Texts};
 
 /// The name under which a node fetches the script that applies its overlay.
 pub(crate) const SCRIPT: &str = "overlay.sh";
-/// The end of the name of a template.
+/// The file name suffix of a template.
 const TEMPLATE_SUFFIX: &str = ".j2";
-/// The end of the name of a file whose lines are added to the file without it.
+/// The suffix of a file whose lines are appended to the file of the same name without the suffix.
 const APPEND_SUFFIX: &str = ".append";
-/// Several overlays may add to one file, so in their combination this sign and a number follow that suffix.
+/// Separates [`APPEND_SUFFIX`] from the layer number in a combined overlay, where several layers may append to one
+/// file.
 const LAYER_MARK: char = '#';
-/// The end of the name of a Warewulf template, which no node must get as it is.
+/// The file name suffix of a Warewulf template, which must not reach a node unrendered.
 const WAREWULF_SUFFIX: &str = ".ww";
 /// How many named overlays a node may have.
 pub const NAMED_MAX: usize = 32;
 const ROOT: &str = "root:root";
-/// The beginnings of the paths that only the collective writes: the host key that it has pinned, and the report of the
-/// boot.
+/// The path prefixes that only the collective may write: the pinned host key, and the boot report.
 const RESERVED: [&str; 6] = [
     "/etc/ssh/ssh_host_ed25519_key",
     "/etc/ssh/collective_ca.pub",
@@ -110,7 +110,7 @@ pub struct Entry {
 pub enum Content {
     /// A directory.
     Directory {
-        /// Whether one that the image has already gets this mode and owner, too.
+        /// Whether the mode and owner are also applied if the directory already exists in the image.
         is_enforced: bool,
     },
     /// A symbolic link with its target.
@@ -205,7 +205,7 @@ impl Overlay {
         } else if entry.content == (Content::Directory { is_enforced: false }) {
             self.entries.entry(path).or_insert(entry);
         } else {
-            // What replaces a file also replaces the lines that were added to it.
+            // Replacing a file also discards the lines that earlier layers appended to it.
             let additions = format!("{path}{APPEND_SUFFIX}{LAYER_MARK}");
             self.entries.retain(|other, _| !other.starts_with(&additions));
             self.entries.insert(path, entry);
@@ -347,7 +347,7 @@ impl Target<'_> {
     }
 }
 
-/// Deterministic authenticated encryption: the nonce is a keyed hash of the content, so it repeats only with that.
+/// Deterministic authenticated encryption: the nonce is a keyed hash of the content, so only equal content repeats it.
 struct Cipher {
     key: LessSafeKey,
     nonces: hmac::Key,

@@ -14,7 +14,7 @@ use crate::networks::network_of;
 use crate::store::Status;
 use crate::{Service, lock, read};
 
-/// How many members a node is told to try.
+/// The maximum number of boot services that a node tries.
 pub(crate) const SERVERS_MAX: usize = 5;
 /// How long a node's request waits for the status of another service, and how long the result is used.
 const STATUS_WITHIN: Duration = Duration::from_millis(500);

@@ -28,7 +28,7 @@ const FULL_FOR: Duration = Duration::from_secs(300);
 const WORK_EVERY: Duration = Duration::from_millis(100);
 /// How many addresses are probed at once, so that a rack of new machines does not wait for each.
 const PROBED_AT_ONCE: usize = 32;
-/// How long a probe counts, for an address that was silent and for one that has answered.
+/// How long a probe result is cached: for an address that did not respond, and for one that did.
 const SILENT_FOR: Duration = Duration::from_secs(3);
 const IN_USE_FOR: Duration = Duration::from_secs(120);
 

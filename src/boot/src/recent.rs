@@ -15,7 +15,7 @@ use crate::table::hwaddr_text;
 
 const KEPT_FOR_EACH_NIC: usize = 4;
 
-/// A request of a node, and what became of it.
+/// A request from a node, and its outcome.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RecentRequest {
     /// How long ago it came.
@@ -68,7 +68,7 @@ impl Recent {
 
     pub(crate) fn architecture_of(&self, node: &BootNode) -> Option<&'static str> {
         let known = lock(&self.architectures);
-        // A BMC has a processor of its own.
+        // Ignore the BMC, whose architecture may differ from the host's.
         let bootable = node.interfaces.iter().filter(|interface| interface.bootable);
         bootable.flat_map(|interface| &interface.hwaddrs).find_map(|hwaddr| known.get(hwaddr).copied())
     }

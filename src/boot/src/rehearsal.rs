@@ -24,7 +24,7 @@ use crate::overlay::network::{self, Plan};
 use crate::overlay::{self, Entry, Files};
 use crate::settings::{Attributes, EXAMPLE_HWADDR, likely_boot_hwaddr, links_of};
 
-/// The address of a node whose own cannot be used.
+/// The fallback address if the node's own cannot be used.
 const EXAMPLE_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 15);
 /// How many NICs the machine gets.
 const NICS_MAX: usize = 8;

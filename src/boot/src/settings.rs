@@ -11,7 +11,7 @@ use crate::overlay::builtin::dns_of;
 use crate::overlay::disks::partitions;
 use crate::overlay::network::Plan;
 
-/// The attribute that asks for an encrypted disk, which no profile of the product makes.
+/// The attribute that requests disk encryption, which no built-in profile implements.
 pub const ENCRYPTION: &str = "deployment.encryptboot";
 /// Stands for the boot NIC of a node whose MAC address is not known yet.
 pub(crate) const EXAMPLE_HWADDR: &str = "52:54:00:c0:11:ec";
@@ -27,7 +27,7 @@ pub fn unapplied(node: &str, attributes: &Attributes, is_image: bool, templates:
     let mut problems = Vec::new();
     for (name, value) in attributes.iter().filter(|(name, _)| !is_read_by(templates, name)) {
         match schema::effect(name) {
-            // `none` asks for nothing.
+            // An empty value or `none` leaves nothing to apply.
             _ if value.is_empty() || value == "none" => {}
             Some(Effect::None) => problems.push(format!("{name}: it is stored, but has no effect")),
             Some(Effect::Image) if !is_image => {

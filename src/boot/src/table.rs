@@ -35,7 +35,7 @@ pub(crate) struct Table {
     /// The digest of each bucket.
     pub(crate) digests: Vec<u64>,
     buckets: Vec<Vec<Arc<BootNode>>>,
-    /// The nodes that have a key, each with the time since when. The one that had it first comes first, and keeps it.
+    /// The nodes that have each key, with the time at which they got it. The earliest comes first and owns the key.
     /// Nodes that this member does not serve come last, because they may be on another network.
     holders: HashMap<Key, Vec<(u64, Arc<BootNode>)>>,
     /// The nodes by the IDs with which their tickets begin.
@@ -146,7 +146,7 @@ impl Table {
         }
     }
 
-    /// Returns the node that an HTTP client is.
+    /// Identifies the node that sent an HTTP request.
     pub(crate) fn identify(&self, client: BootClient) -> Option<&Arc<BootNode>> {
         let keys = client.hwaddr.map(Key::Hwaddr).into_iter().chain([Key::Address(client.address)]);
         let mut owners = keys.filter_map(|key| self.owner(key));

@@ -62,7 +62,7 @@ pub(super) fn write_script(shell: &str, out: &mut dyn io::Write) -> io::Result<(
         out,
     )?;
     if shell == "zsh" {
-        // zsh loads the file at the first tab key and runs it as the function that has to answer that one.
+        // zsh autoloads this file at the first completion, so the file itself must also perform that completion.
         writeln!(out, r#"[[ "${{funcstack[1]}}" = "_{name}" ]] && _clap_dynamic_completer_{name} "$@""#)?;
     }
     Ok(())

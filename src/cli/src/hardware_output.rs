@@ -19,12 +19,12 @@ use self::firmware::Firmware;
 use self::inventory::Inventory;
 use self::sensors::Sensor;
 
-/// How the line begins in which `bmc` names what it could not read.
+/// The prefix of the line in which `bmc` lists the resources that it could not read.
 pub(crate) const NOT_READ: &str = "not read: ";
 
 /// The second argument with which the built-in actions print values.
 pub(crate) const TYPED: &str = "typed";
-/// How a line with a value begins.
+/// The prefix of a line that contains a typed value.
 const VALUE_MARK: char = '\u{1e}';
 
 /// A line of standard output, with the JSON that follows it.

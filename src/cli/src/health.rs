@@ -39,7 +39,7 @@ pub(crate) fn problems(status: &Status) -> Vec<(Verdict, String)> {
     findings
 }
 
-/// Evaluates a state. Returns the verdict, a sentence and figures.
+/// Evaluates a status. Returns the Nagios state, the message and the performance data.
 pub(crate) fn evaluate_health(status: &Status) -> (Verdict, String, String) {
     let quorum = status.quorum;
     let findings = problems(status);
@@ -48,7 +48,7 @@ pub(crate) fn evaluate_health(status: &Status) -> (Verdict, String, String) {
     message.push(votes(quorum, status.tolerance.as_ref()));
     message.extend(status.tolerance.as_ref().and_then(Tolerance::weak_spots));
     let can_lose = status.tolerance.as_ref().map_or_else(|| "U".to_owned(), |tolerance| tolerance.servers.to_string());
-    // Nagios writes `U` for a figure that is not known.
+    // In Nagios performance data, `U` marks an unknown value.
     let managed = if status.unknown_managers > 0 { "U".to_owned() } else { status.managed.to_string() };
     let figures = format!(
         "votes={};;;0;{} tolerance={} alive={};;;0;{} nodes={} managed={managed} can_lose={can_lose}",
@@ -59,7 +59,7 @@ pub(crate) fn evaluate_health(status: &Status) -> (Verdict, String, String) {
         status.members.len(),
         status.data.nodes
     );
-    // A `|` would begin the figures.
+    // Nagios would read a `|` as the start of the performance data.
     (verdict, message.join("; ").replace(['|', '\n'], " "), figures)
 }
 

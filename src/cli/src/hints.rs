@@ -13,7 +13,7 @@ const WITHOUT_DAEMON: [&str; 5] = ["help", "config", "gen", "demo", "recover"];
 
 /// Adds the option that selects the daemon to the commands in a text. Those for other servers stay.
 pub(super) fn with_option(text: &str, option: Option<&(&str, String)>) -> String {
-    // A command line that is repeated has it already.
+    // A hint that repeats the user's command line already has the option.
     let is_missing = |(name, value): &&(&str, String)| !text.contains(if *name == "--socket" { value } else { *name });
     let Some((name, value)) = option.filter(is_missing) else { return text.to_owned() };
     let mut found = text.to_owned();

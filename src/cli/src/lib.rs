@@ -97,13 +97,13 @@ pub fn run(
     }
     let confluents = aliases::confluent_name(&args);
     let typed = args.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    // There, `@` belongs to a noderange.
+    // In Confluent's commands, `@` is part of a noderange.
     let (args, other) = if confluents.is_some() { (args, None) } else { without_member(args) };
     let args = match aliases::options::translate(confluents.as_deref().unwrap_or_default(), &args) {
         Ok(args) => with_action_arguments_apart(with_options_first(aliases::translate(args))),
         Err(refusal) => return report(&refusal, wants_json(&args, environment), io),
     };
-    // Confluent's commands accept the beginning of an option, too.
+    // Confluent's commands also accept abbreviated long options.
     let parser = Cli::command().infer_long_args(confluents.is_some()).override_help(overview::FIRST_SCREEN);
     let parsed = parser.try_get_matches_from(&args).and_then(|words| Ok((Cli::from_arg_matches(&words)?, words)));
     let (cli, words) = match parsed {
@@ -215,7 +215,7 @@ fn print_group_usage(is_asked_for: bool, io: &mut Io<'_>) -> u8 {
     if is_asked_for { 0 } else { ErrorCode::Usage.exit() }
 }
 
-/// Separates the member that is asked in place of this one: `collective @mgt2 events`. It stands before the command.
+/// Extracts the `@MEMBER` before the command, as in `collective @mgt2 events`. Requests are relayed to that member.
 fn without_member(mut args: Vec<OsString>) -> (Vec<OsString>, Option<String>) {
     let commands = Cli::command();
     let is_command = |word: &str| commands.get_subcommands().any(|command| command.get_name() == word);
@@ -225,8 +225,8 @@ fn without_member(mut args: Vec<OsString>) -> (Vec<OsString>, Option<String>) {
     (args, other)
 }
 
-/// Puts the options that every command takes before `attrib` if one of its own commands follows them: clap expects none
-/// after an option there.
+/// Moves global options before `attrib` if a subcommand follows them, because clap accepts no subcommand after an
+/// option there.
 fn with_options_first(mut args: Vec<OsString>) -> Vec<OsString> {
     if !args.iter().any(|word| word == "attrib") {
         return args;

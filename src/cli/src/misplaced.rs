@@ -85,7 +85,7 @@ fn noderange_of(command: &TypedCommand) -> Option<String> {
     arguments.into_iter().find(is_noderange).map(|argument| argument.value).filter(|value| !value.contains('='))
 }
 
-/// Points to the search for an address whose colons make it read as a range.
+/// Suggests `node find` for an address that was parsed as a range because of its colons.
 fn for_address(command: &TypedCommand) -> Option<String> {
     let word = noderange_of(command)?;
     let is_address = word.parse::<Ipv6Addr>().is_ok() || (word.contains(':') && hardware_address(&word).is_some());
@@ -178,7 +178,7 @@ fn for_unknown_name(command: &TypedCommand, usual: &str, is: Lookup<'_>) -> Opti
     None
 }
 
-/// Points to the search for a single word that may be an address or a serial number.
+/// Suggests `node find` for a single word that may be an address or a serial number.
 fn for_serial_number(word: &str, usual: &str) -> Option<String> {
     let may_be_found = NodeName::new(word).is_ok() && word.contains(|letter: char| letter.is_ascii_digit());
     may_be_found.then(|| format!("{usual}; if it is an address or a serial number: collective node find {word}"))

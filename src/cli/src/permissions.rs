@@ -4,7 +4,7 @@ use collective_api::{ErrorCode, Request};
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 
-/// Fails as a request would for a missing right. That comes before a question to the user, and before a dry run.
+/// Fails if the user lacks a right for a request. Call this before a confirmation prompt or a dry run.
 pub(crate) fn check_permission(cx: &mut Context<'_, '_>, request: Request) -> Result<(), Failure> {
     match cx.request(&Request::May { question: Box::new(request) }, ANSWER_TIMEOUT) {
         Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission => Err(refusal.into()),

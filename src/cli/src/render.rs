@@ -124,7 +124,7 @@ pub(super) fn text(response: &Response, style: Style) -> String {
     }
 }
 
-/// Formats the output of an action, with nodes whose lines are all equal in one.
+/// Formats the output of an action, grouping the nodes whose output is identical.
 pub(super) fn folded(results: &[&ActionResult], on_stderr: bool) -> String {
     let mut answers: Vec<(Vec<&str>, Vec<&str>)> = Vec::new();
     for result in results {

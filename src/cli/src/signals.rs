@@ -5,7 +5,7 @@ use tokio::signal::unix::{SignalKind, signal};
 /// The offset that a shell adds to a signal number to form an exit code.
 pub(crate) const SIGNALED: i32 = 128;
 
-/// Waits for a signal to end; none if the system does not allow it.
+/// Waits for a termination signal; `None` if the signal handlers cannot be installed.
 pub(crate) fn interrupted() -> Option<SignalKind> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
     runtime.block_on(async {

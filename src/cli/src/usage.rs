@@ -88,7 +88,7 @@ fn meant_subcommand<'a>(command: &'a TypedCommand, word: &str) -> Option<&'a Com
     parent.find_subcommand(resembling(word, &names)?)
 }
 
-/// Returns the name that a word begins or misspells.
+/// Returns the name of which a word is a prefix or a misspelling.
 fn resembling<'a>(word: &str, names: &[&'a str]) -> Option<&'a str> {
     let completed = names.iter().copied().find(|name| word.len() > 2 && name.starts_with(word));
     completed.or_else(|| schema::nearest(word, names.iter().copied()))

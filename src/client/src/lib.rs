@@ -48,7 +48,7 @@ const REUSE_WITHIN: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How much longer than the daemon the client waits, so that the daemon's own timeout error arrives.
 const GRACE: Duration = Duration::from_millis(200);
-/// How long to wait for a place in the daemon's queue of clients.
+/// How long to retry while the daemon's listen backlog is full.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Message = hyper::Request<Full<Bytes>>;
@@ -218,7 +218,7 @@ impl Connection {
         ))
     }
 
-    /// Speaks HTTP on a stream. `socket` is a second handle of the socket below it.
+    /// Performs the HTTP handshake on a stream. `socket` is a second handle of the underlying socket.
     async fn over(
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         socket: OwnedFd,
@@ -466,7 +466,7 @@ async fn dial(path: &Path) -> Result<UnixStream, ClientError> {
     loop {
         match UnixStream::connect(path).await {
             Ok(stream) => return Ok(stream),
-            // The daemon's queue is full, and unix sockets do not wait for a place in it by themselves.
+            // The listen backlog is full, and a non-blocking connect to a Unix socket fails instead of waiting.
             Err(error) if error.kind() == io::ErrorKind::WouldBlock && start.elapsed() < QUEUE_TIMEOUT => {
                 sleep(Duration::from_millis(5)).await;
             }
@@ -499,7 +499,7 @@ async fn socket_beside(path: &Path, denied: PathBuf) -> Result<(UnixStream, Path
     let users = path.with_file_name(USERS_SOCKET);
     match dial(&users).await {
         Ok(stream) => return Ok((stream, users)),
-        // No right would help.
+        // The daemon is not running, so a permission error would be misleading.
         Err(dead @ ClientError::Refused(_)) => return Err(dead),
         Err(_) => {}
     }

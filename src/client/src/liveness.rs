@@ -21,8 +21,8 @@ const PROBE_EVERY: Duration = Duration::from_secs(2);
 /// How many seconds a member may take to react to a probe.
 pub(crate) const SILENT_SECONDS_MAX: u32 = 6;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
-/// The daemon answers once its event loop has; that of release 0.4 at once. The deadline keeps it from reporting a
-/// timeout of its own, which would count as a reaction.
+/// The probe request. The daemon responds once its event loop has responded; release 0.4 responds immediately. The
+/// deadline keeps the daemon from reporting a timeout of its own, which would count as a reaction.
 const REQUEST: &[u8] =
     b"GET /livez?loop HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncollective-deadline-ms: 30000\r\n\r\n";
 
@@ -33,7 +33,7 @@ pub(crate) enum Probe {
     Https(Endpoint),
 }
 
-/// Awaits `work`, unless the member falls silent first.
+/// Awaits `work`, unless the member stops responding to probes first.
 pub(crate) async fn unless_silent<T>(probe: Option<&Probe>, work: impl Future<Output = T>) -> Result<T, ClientError> {
     let Some(probe) = probe else { return Ok(work.await) };
     tokio::select! {

@@ -17,7 +17,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 impl Client {
-    /// Gets a path from a boot service, or puts content of that many bytes there. Returns the body of the response.
+    /// Sends a GET to a boot service, or a PUT if there is content. Returns the body of the response.
     ///
     /// # Errors
     /// The connection failed, or the response is an error.

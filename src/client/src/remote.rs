@@ -74,7 +74,7 @@ impl fmt::Display for Host {
     }
 }
 
-/// Members on other hosts, with the credentials for them. Clones agree on which one is in use.
+/// Members on other hosts, with the credentials for them. Clones share the choice of the current host.
 #[derive(Clone, Debug)]
 pub struct Remote(Arc<Shared>);
 
@@ -106,7 +106,7 @@ impl Remote {
         self.0.hosts.get(self.0.current.load(Ordering::Relaxed).checked_rem(self.0.hosts.len())?)
     }
 
-    /// Moves on to the next host, unless another client has left this one already.
+    /// Fails over to the next host, unless another client has done so already.
     fn leave(&self, host: &str) {
         if self.current().is_some_and(|current| current.to_string() == host) {
             self.0.current.fetch_add(1, Ordering::Relaxed);

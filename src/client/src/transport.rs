@@ -23,7 +23,7 @@ pub const RESTORE_HEADER: &str = "collective-restore";
 pub const DATABASE_BYTES_MAX: u64 = 16 << 30;
 /// The beginning of the `server` header in every answer; the version follows.
 pub const SERVER_PREFIX: &str = "collective/";
-/// Bytes in the longest path of a unix socket.
+/// The maximum length of a Unix socket path in bytes.
 pub const SOCKET_PATH_BYTES_MAX: usize = 107;
 /// The default TCP port of the HTTPS API.
 pub const HTTPS_PORT: u16 = 7_464;

@@ -67,7 +67,7 @@ pub use Invocation as Job;
 pub struct Invocation {
     /// The node that the invocation acts for. The invocation's deadline moves with that node's claim.
     pub node: Option<NodeName>,
-    /// The device that it calls, if that takes one call at a time.
+    /// The BMC queue in which the invocation waits for its turn, if any.
     pub device: Option<Device>,
     /// Whether it has slots of its own in the runner, so that it never waits behind long invocations.
     pub is_urgent: bool,

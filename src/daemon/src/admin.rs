@@ -46,7 +46,7 @@ pub use thread::ServerThread;
 const SERVER: &str = concat!("collective/", env!("CARGO_PKG_VERSION"));
 /// How long a client may take to send the head of a request, and then each further 64 KiB of its body.
 const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a client may leave its answer unread, which stays in memory meanwhile.
+/// How long a client may take to read its response, which stays in memory until then.
 const UNREAD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the HTTP status of an answer.

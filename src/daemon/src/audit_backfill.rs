@@ -16,9 +16,9 @@ use super::handler::{PendingRequest, ask};
 
 /// How often a member checks whether it has joined: while it is alone, and after it has tried to copy.
 const LOOK_EVERY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
-/// How many lines each member reads at a time, and how often at most.
+/// The number of lines that each member returns per page, and the maximum number of pages.
 const PAGE: (usize, usize) = (2_000, 100);
-/// How long that may take.
+/// The timeout of each request.
 const WITHIN: Duration = Duration::from_secs(30);
 
 /// Starts the background task, which ends with the daemon.
@@ -51,7 +51,7 @@ pub(super) fn start(requests: mpsc::Sender<PendingRequest>, state_dir: PathBuf) 
     });
 }
 
-/// Returns the lines that only others have, the oldest first; none unless most members answer.
+/// Returns the audit lines that only other members have, oldest first; `None` unless most members respond.
 async fn lines_of_others(requests: &mpsc::Sender<PendingRequest>) -> Option<Vec<String>> {
     let (mut lines, mut until_ms) = (BTreeSet::new(), None);
     for _ in 0..PAGE.1 {

@@ -26,7 +26,7 @@ impl AuditBuffer {
         Arc::new(Self { audit_log: Mutex::new(audit_log), waiting: Mutex::default(), roster: Mutex::default() })
     }
 
-    /// Notes what has happened to members and votes, if this roster is a new one.
+    /// Records the changes of members and votes since the previous roster.
     pub(super) fn on_roster(self: &Arc<Self>, roster: &Roster) {
         let mut last = self.roster.lock().unwrap_or_else(PoisonError::into_inner);
         if last.as_ref().is_some_and(|last| last.version == roster.version) {

@@ -153,7 +153,7 @@ impl Change<'_> {
                 self.write(&self.others, &[next], &[]).await?;
             }
             Step::Commit { password } => {
-                // A restore compares these times, so they must rise whatever the clocks show.
+                // A restore compares these timestamps, so they must increase even if the clocks disagree.
                 let times = self.changed.values().filter_map(|time| humantime::parse_rfc3339(time).ok());
                 let last = times.max().unwrap_or(SystemTime::UNIX_EPOCH);
                 let now = humantime::format_rfc3339_millis(SystemTime::now().max(last + Duration::from_millis(1)));

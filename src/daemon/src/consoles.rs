@@ -37,9 +37,9 @@ const LINGER: Duration = Duration::from_secs(2);
 const ENDS_WITHIN: Duration = Duration::from_secs(3);
 /// The longest time to wait for text.
 const WAIT_MAX: Duration = Duration::from_secs(30);
-/// How often a waiting request renews the hold of its client on the keyboard.
+/// How often a long poll renews its client's write access.
 const RENEW_EVERY: Duration = Duration::from_secs(2);
-/// How long a client may go without polling before it loses the keyboard.
+/// How long a client may go without polling before it loses write access.
 const AWAY_AFTER: Duration = Duration::from_secs(5);
 /// How many chunks of input may be queued for a console.
 const TYPED_MAX: usize = 64;
@@ -61,7 +61,7 @@ pub(super) struct Session {
     pub(super) is_recorded: bool,
 }
 
-/// One session with a machine.
+/// The console session of one node.
 #[derive(Debug)]
 struct Console {
     session: u64,
@@ -69,7 +69,7 @@ struct Console {
     /// How many bytes were printed.
     printed: watch::Sender<u64>,
     typed: mpsc::Sender<String>,
-    /// How many people have it open.
+    /// The number of attached users.
     holders: watch::Sender<usize>,
     ended: watch::Sender<Option<Ended>>,
 }
@@ -81,7 +81,7 @@ struct Ended {
     errors: Vec<String>,
 }
 
-/// The recent output of a console, and the user who has its keyboard.
+/// The recent output of a console, and the user who has write access.
 #[derive(Debug, Default)]
 struct Screen {
     recent: VecDeque<u8>,
@@ -176,7 +176,7 @@ impl Consoles {
                     let on_line = |_, line: &str| errors.push(line.to_owned());
                     let outcome =
                         logins::run(&runner, command, login.as_ref(), console.left(), console.closed(), on_line).await;
-                    // The last text is still on its way.
+                    // Wait for the remaining output.
                     let _ = relay.await;
                     outcome
                 }
@@ -229,7 +229,7 @@ impl Console {
         self.screen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until nobody has had it open for a while.
+    /// Waits until no user has been attached for [`LINGER`].
     async fn left(&self) {
         let mut holders = self.holders.subscribe();
         loop {
@@ -242,13 +242,13 @@ impl Console {
         }
     }
 
-    /// Waits until its process should have ended by itself.
+    /// Waits until all users have left, and the process has had [`ENDS_WITHIN`] to exit.
     async fn closed(&self) {
         self.left().await;
         sleep(ENDS_WITHIN).await;
     }
 
-    /// Passes on what is typed and printed until the process ends. Its input ends when nobody is left.
+    /// Relays input and output until the process exits. Its input is closed when all users have left.
     async fn relay(
         self: Arc<Self>,
         stream: UnixStream,
@@ -347,7 +347,8 @@ impl Console {
     }
 }
 
-/// Records what was printed, or the last line if nothing follows. Returns the log unless it failed.
+/// Appends output to the console log, or flushes the last line if `text` is `None`. Returns the writer unless it
+/// failed.
 async fn record(log: Option<ConsoleWriter>, text: Option<Vec<u8>>) -> Option<ConsoleWriter> {
     let mut log = log?;
     let _permit = LOG_WRITERS.acquire().await;
@@ -369,7 +370,7 @@ async fn record(log: Option<ConsoleWriter>, text: Option<Vec<u8>>) -> Option<Con
 }
 
 impl Screen {
-    /// Gives the keyboard to a client if it is free, or if the client takes it over.
+    /// Grants write access to a client if nobody has it, or if the client takes it over.
     fn grant(&mut self, ask: &ConsoleAsk) {
         let is_free = self.writer.as_ref().is_none_or(|writer| writer.seen.elapsed() > AWAY_AFTER);
         if ask.watch {
@@ -379,7 +380,7 @@ impl Screen {
         }
     }
 
-    /// Notes that a viewer is still there, if it has the keyboard.
+    /// Renews a viewer's write access, if it has any.
     fn renew(&mut self, viewer: u64) {
         if let Some(writer) = self.writer.as_mut().filter(|writer| writer.viewer == viewer) {
             writer.seen = Instant::now();

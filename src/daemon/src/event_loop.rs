@@ -68,7 +68,7 @@ use crate::shutdown_timer;
 const QUEUE_MAX: usize = 4_096;
 /// How long to wait before retrying a save that a full disk refused.
 const SAVE_AGAIN: Duration = Duration::from_secs(1);
-/// After how much work the loop lets the network send and receive, although more events wait.
+/// How long the loop may process events before it yields to the network tasks.
 const YIELD_AFTER: Duration = Duration::from_millis(10);
 /// How long the result of a last step may take to reach the job's driver.
 const LAST_RESULTS_WITHIN: Duration = Duration::from_millis(100);
@@ -360,13 +360,14 @@ impl EventLoop {
         mut stop: Pin<&mut impl Future<Output = ()>>,
     ) -> anyhow::Result<Ended> {
         let mut stopping = false;
-        // When the core stops, while it still waits for the steps of jobs.
+        // The deadline for stopping the core, while the shutdown waits for running job steps.
         let mut stop_at = None;
         let (mut was_asked, mut has_invocation_ended) = (false, false);
         loop {
             // Requests and network events take turns: an overloaded member still answers, and requests delay no peer.
             let may_ask = !std::mem::take(&mut was_asked) || self.net_events.is_empty();
-            // So do the ends of invocations. Each may start the next, and thousands in a row may fail at once.
+            // Completed invocations also alternate with network events: each may start the next one, and thousands may
+            // fail in quick succession.
             let is_own_turn = !std::mem::take(&mut has_invocation_ended) || self.net_events.is_empty();
             tokio::select! {
                 biased;
@@ -404,8 +405,7 @@ impl EventLoop {
             }
             self.complete_batch(requests, was_asked);
             if self.worked >= YIELD_AFTER {
-                // The network runs on this thread. Answers to lease requests would wait for the last event of the
-                // queue.
+                // Yield to the network tasks on this thread, or lease responses would wait until the queue is empty.
                 self.worked = Duration::ZERO;
                 tokio::task::yield_now().await;
             }
@@ -431,7 +431,7 @@ impl EventLoop {
         }
     }
 
-    /// Stops the core, or returns until when it may first finish the steps of jobs. Killing one would leave its outcome
+    /// Stops the core, or returns a deadline if job steps must finish first. Killing a step would leave its outcome
     /// unknown.
     fn begin_stop(&mut self) -> Option<tokio::time::Instant> {
         if !self.core.wind_down_jobs() {
@@ -577,7 +577,7 @@ impl EventLoop {
         Ok(Ended::Restart(Box::new(state)))
     }
 
-    /// Lets the last frames leave, closes the network, and returns what the next session needs.
+    /// Sends the remaining frames, closes the network, and returns the state for the next session.
     async fn end(&mut self) -> anyhow::Result<(Box<dyn Storage>, Box<dyn Store>)> {
         self.invoker.stop().await;
         tokio::time::sleep(CLOSE_AFTER).await;

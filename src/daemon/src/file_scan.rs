@@ -17,7 +17,7 @@ const EVERY: Duration = Duration::from_secs(5);
 /// The size from which old database files are reported. Each join leaves a small one.
 const ASIDE_BYTES_MANY: u64 = 20_000_000;
 
-/// The content of longer files is not read. Their length counts.
+/// The maximum size of a file whose content is hashed. For a larger file, only the length is.
 const BYTES_MAX: u64 = 64 << 10;
 /// The execute permission bits.
 const RUN: u32 = 0o111;

@@ -16,7 +16,7 @@ use super::monitoring::{ANSWER_WITHIN, own_nodes};
 const PERIOD_HOURS: u64 = 14 * 24;
 const CHECK_EVERY: Duration = Duration::from_secs(600);
 
-/// Starts to renew; ends with the daemon.
+/// Starts the renewal task, which ends with the daemon.
 pub(super) fn start(requests: mpsc::Sender<PendingRequest>) {
     tokio::spawn(async move {
         let mut last_hour = None;
@@ -30,7 +30,7 @@ pub(super) fn start(requests: mpsc::Sender<PendingRequest>) {
     });
 }
 
-/// Renews the certificates that are due in an hour since 1970. Returns `None` if the daemon ends.
+/// Renews the certificates that are due in the given hour, counted from 1970. Returns `None` if the daemon ends.
 async fn renew(requests: &mpsc::Sender<PendingRequest>, hour: u64) -> Option<()> {
     let mut due = own_nodes(requests, None).await?;
     due.retain(|node| has_turn(node, hour));

@@ -115,7 +115,7 @@ impl Commands {
         }
     }
 
-    /// Notes that this member begins or ceases to manage a node, or has found it in another state.
+    /// Records a change of a node's manager or monitored state in the audit log.
     fn note(&self, event: &LoggedEvent, manager: MemberName, acts: bool) {
         let Some(node) = event.node.clone() else { return };
         if let Some(change) = &event.change {
@@ -156,7 +156,7 @@ impl Commands {
                     let reader = notes.audit_log().reader();
                     reader.read(query)
                 }
-                // The daemon itself answers questions.
+                // Queries do not reach this function: the event loop answers them.
                 _ => Ok(Vec::new()),
             };
             if let Err(error) = &ended {
@@ -185,7 +185,7 @@ impl Invoker for Commands {
                 return done(listed(invocation, member, &Actions::load(&self.actions_dir, &self.shared)));
             }
             Work::Classify { action, arguments } => {
-                // An action that cannot run is refused when it is to begin.
+                // A lookup error is ignored here, and reported when the action is started.
                 let class = Actions::find(&self.actions_dir, &self.shared, action).map(|action| ActionClass {
                     changes: action.changes_with(arguments),
                     is_urgent: action.is_urgent_with(arguments),
@@ -212,7 +212,7 @@ impl Invoker for Commands {
         });
         let (mut command, changes, has_terminal) = match prepared {
             Ok(prepared) => prepared,
-            // The console is opened again, which reports the error.
+            // Report no pause, so that the console is reopened. That attempt reports the error.
             Err(_) if is_monitor && action == CONSOLE_ACTION => return done(result_of(invocation, member)),
             Err(error) => {
                 if is_monitor {

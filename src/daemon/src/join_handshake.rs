@@ -73,7 +73,7 @@ async fn converse(
     }
 }
 
-/// Passes an event to the loop and waits for the core's answer; returns `None` if the daemon is about to end.
+/// Passes an event to the loop and waits for the core's response; returns `None` if the daemon is stopping.
 async fn ask(id: JoinId, event: Event, to_loop: &mpsc::UnboundedSender<LoopEvent>) -> Option<JoinAnswer> {
     let (reply, answer) = oneshot::channel();
     to_loop.send(LoopEvent::JoinOpen(id, reply)).ok()?;

@@ -32,7 +32,8 @@ const LOGIN_NOTICE: &str = "bmc: logged in";
 const LOGIN_ASSUMED_AFTER: Duration = Duration::from_secs(10);
 /// How long an urgent command, such as `power off`, waits for another invocation's login.
 const URGENT_WAIT_MAX: Duration = Duration::from_secs(5);
-/// How long a console's login vouches for further ones. No queue limits how many of them would fail together.
+/// How long after a successful console login further ones may run concurrently. Consoles bypass the BMC queues, so many
+/// could fail at once.
 const CONSOLE_TRUSTED_FOR: Duration = Duration::from_secs(5);
 /// The delay before the only automatic retry. It is longer than the period in which BMCs usually count failed logins.
 const RETRY_AFTER: Duration = Duration::from_secs(30 * 60);

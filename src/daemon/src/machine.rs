@@ -107,12 +107,12 @@ pub trait Machine: fmt::Debug + Send + Sync {
         None
     }
 
-    /// Returns what was last found on its disk beside the database.
+    /// Returns the result of the last scan of the files outside the database.
     fn found(&self) -> Found {
         Found::default()
     }
 
-    /// Opens the storage for what must outlive the daemon. It is locked until the returned value is dropped.
+    /// Opens the persistent storage. It is locked until the returned value is dropped.
     ///
     /// # Errors
     /// When it is in use or cannot be trusted.
@@ -190,7 +190,7 @@ pub trait Storage: fmt::Debug + Send {
     /// When the disk fails. The records are then where they were.
     fn set_store_aside(&mut self) -> anyhow::Result<()>;
 
-    /// Moves a store to a writer, so that nobody has to wait for the disk.
+    /// Hands a store to a background writer, so that saves do not block the caller.
     ///
     /// # Errors
     /// When the system cannot start a thread.
@@ -245,7 +245,7 @@ pub trait Invoker: fmt::Debug + Send + Sync {
         None
     }
 
-    /// Returns an action as a member without quorum runs it; none unless it only reads with these arguments.
+    /// Prepares an action to run without quorum; `None` unless it is read-only with these arguments.
     fn look(&self, _action: &str, _arguments: &[String]) -> Option<super::read_only_actions::ReadOnlyAction> {
         None
     }
@@ -263,7 +263,7 @@ pub trait Invoker: fmt::Debug + Send + Sync {
     /// Kills everything that runs for a node.
     fn cease(&self, node: &NodeName);
 
-    /// Notes new names of nodes, by their old ones. Their actions go on; hooks and services under an old name stop.
+    /// Applies node renames, keyed by the old names. Actions continue; hooks and services under an old name stop.
     fn rename(&mut self, names: &BTreeMap<NodeName, NodeName>) {
         names.keys().for_each(|old| self.cease(old));
     }
@@ -308,7 +308,7 @@ pub(super) struct Host {
     audit: OnceLock<Arc<AuditBuffer>>,
     /// The configured address, while this machine does not have it.
     missing: Arc<Mutex<Option<IpAddr>>>,
-    /// What is on the disk beside the database.
+    /// The result of the last scan of the files outside the database.
     found: OnceLock<Arc<Mutex<Found>>>,
     /// The service manager, if it wants to know the daemon's state.
     service: Option<Arc<Service>>,
@@ -353,8 +353,7 @@ impl Host {
     }
 }
 
-/// Notes and logs when this machine lacks the address to listen on, and when it has it again. Nothing else waits for
-/// it.
+/// Tracks and logs in the background when the listen address disappears from this host, and when it returns.
 async fn watch_address(
     address: IpAddr,
     mut is_here: bool,
@@ -514,7 +513,7 @@ impl Storage for StateDir {
         if key == Key::Next {
             fs_err::create_dir_all(&folder)?;
             fs_err::set_permissions(&folder, std::os::unix::fs::PermissionsExt::from_mode(0o700))?;
-            // The folder itself must outlive a power cut, too.
+            // Sync the parent directory, so that the subdirectory survives a power failure too.
             fs_err::File::open(self.path())?.sync_all()?;
         }
         let files = collective_store::Identity {
@@ -542,7 +541,7 @@ impl Storage for StateDir {
     fn set_store_aside(&mut self) -> anyhow::Result<()> {
         let database = self.path().join(collective_store::DATABASE_FILE);
         let aside = free_name(&database);
-        // First, so that a crash in between leaves it to no other database.
+        // Move the history first, so that a crash between the two steps cannot pair it with a new database.
         collective_store::set_history_aside(self.path(), &aside)?;
         fs_err::rename(&database, &aside)?;
         tracing::info!(kept = %aside.display(), "kept the database from before joining");

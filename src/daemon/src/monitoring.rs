@@ -16,7 +16,7 @@ use super::handler::{PendingRequest, ask};
 const PLAN_EVERY: Duration = Duration::from_secs(10);
 /// How often to check for nodes that are due.
 const TICK: Duration = Duration::from_millis(500);
-/// How long the member's own answers may take.
+/// The timeout of queries to this member.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// The time limit of a request to poll nodes. Each poll also has the timeout of its action.
 const LOOKS_WITHIN: Duration = Duration::from_secs(3_600);
@@ -123,7 +123,7 @@ impl Monitors {
     }
 }
 
-/// Starts to monitor; ends with the daemon.
+/// Starts the monitoring task, which ends with the daemon.
 pub(super) fn start(requests: mpsc::Sender<PendingRequest>, monitors: Arc<Monitors>) {
     tokio::spawn(async move {
         while let Some(plan) = plan(&requests, &monitors).await {
@@ -146,7 +146,7 @@ async fn look(requests: mpsc::Sender<PendingRequest>, monitors: Arc<Monitors>, a
     for node in &nodes {
         monitors.change(&action, node, |watched| {
             watched.is_asked = false;
-            // This member lost its quorum for a moment, or the node.
+            // The node was not polled, because this member lost quorum or no longer manages it. Retry soon.
             if watched.looked < began {
                 watched.due = watched.due.min(Instant::now() + PLAN_EVERY);
             }
@@ -154,8 +154,8 @@ async fn look(requests: mpsc::Sender<PendingRequest>, monitors: Arc<Monitors>, a
     }
 }
 
-/// Finds out which monitors watch which nodes of this member, and lets the states of other monitors be forgotten.
-/// Returns `None` if the daemon ends.
+/// Determines which monitors poll which of this member's nodes, and clears the states of disabled monitors. Returns
+/// `None` if the daemon ends.
 async fn plan(requests: &mpsc::Sender<PendingRequest>, monitors: &Monitors) -> Option<Plan> {
     let mut plan = Plan::new();
     let Response::Actions(found) = ask(requests, Request::Actions, ANSWER_WITHIN).await? else { return Some(plan) };
@@ -167,7 +167,7 @@ async fn plan(requests: &mpsc::Sender<PendingRequest>, monitors: &Monitors) -> O
         return Some(plan);
     }
     let machines: BTreeMap<_, _> = found.nodes.iter().map(|machine| (&machine.node, machine)).collect();
-    // The monitors that definitions enable for all nodes are meant for machines.
+    // Default monitors do not apply to nodes that only carry a service.
     let no_monitors = BTreeMap::new();
     let has_services = machines.values().flat_map(|it| it.states.keys()).any(|name| name.starts_with(SERVICE_STATE));
     let not_machines = if has_services && !for_all.is_empty() { not_machines(requests).await? } else { Vec::new() };

@@ -181,7 +181,7 @@ fn decode_in_parallel(mut snapshots: Vec<StoredSnapshot>) -> Vec<DecodedSnapshot
     const PARALLEL_FROM_BYTES: usize = 256 << 10;
     let bytes: usize = snapshots.iter().map(|snapshot| snapshot.bytes.len()).sum();
     let threads = if bytes < PARALLEL_FROM_BYTES { 1 } else { thread::available_parallelism().map_or(1, NonZero::get) };
-    // The largest first, so that no thread has one left when the others have ended.
+    // Start with the largest, so that the threads finish at about the same time.
     snapshots.sort_by_key(|snapshot| Reverse(snapshot.bytes.len()));
     let next = AtomicUsize::new(0);
     let work = || {

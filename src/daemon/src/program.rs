@@ -253,7 +253,7 @@ impl MakeWriter<'_> for Journal {
     }
 }
 
-/// Returns the second argument if the first one is this flag, with which the program is not the daemon but helps it.
+/// Returns the second argument if the first one is `flag`, which selects a helper mode such as the guard.
 fn argument_after(flag: &str) -> Option<String> {
     let mut arguments = std::env::args().skip(1);
     (arguments.next()? == flag).then(|| arguments.next())?

@@ -26,7 +26,7 @@ pub struct ReadOnlyAction {
     arguments: Vec<String>,
     runner: Runner,
     counts: Arc<Counts>,
-    /// The member's socket, for the action's own questions.
+    /// The member's socket, through which the action can send queries.
     socket: String,
 }
 
@@ -96,7 +96,7 @@ impl ReadOnlyAction {
             Ok(command) => command,
             Err(error) => return ActionResult { error: Some(refusal_of(member, &error)), ..result },
         };
-        // No claim on the node extends or ends it.
+        // Detach the invocation from the node, so that no change of the node's claim extends or cancels it.
         command.node = None;
         command.env.insert("COLLECTIVE_SOCKET".to_owned(), self.socket.clone());
         let mut captured = Captured::default();

@@ -64,7 +64,7 @@ pub fn initialise(config: &Config) -> anyhow::Result<(MemberName, bool)> {
 }
 
 impl State {
-    /// Opens the home that the configuration names.
+    /// Opens the configured storage.
     ///
     /// # Errors
     /// When it is locked, has loose permissions, is damaged so that other members cannot restore it, or the disk fails.
@@ -123,7 +123,7 @@ impl State {
         Self { home, store, kept, identity, milestone, pending_join: None }
     }
 
-    /// Replaces everything in a home by a new enrolment. The old records are kept beside it.
+    /// Replaces the stored state by a new enrolment. The old records are set aside, not deleted.
     ///
     /// # Errors
     /// When the disk fails. The old records are then still in place or beside it.
@@ -147,7 +147,7 @@ impl State {
         Ok(Self::new(home, store, kept, identity, Milestone::Joined))
     }
 
-    /// Creates the state again from a home and the records that [`read_for_next_session`] read there.
+    /// Rebuilds the state from the storage and the records that [`read_for_next_session`] read from it.
     ///
     /// # Errors
     /// When the key is missing.

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 
 use super::handler::{PendingRequest, ask};
 
-/// How often to read the votes.
+/// How often to poll the quorum status.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// The service manager that started this process.
@@ -48,7 +48,7 @@ enum Phase {
     /// Nothing is served yet.
     #[default]
     Starting,
-    /// The loop runs, but the others cannot count on this member yet.
+    /// The event loop is running, but the member is not ready yet.
     Begun,
     Serving,
     Stopping,

@@ -25,7 +25,7 @@ pub enum Architecture {
 }
 
 impl Architecture {
-    /// Returns that of this machine.
+    /// Returns the architecture of this host.
     pub fn native() -> Option<Self> {
         std::env::consts::ARCH.parse().ok()
     }

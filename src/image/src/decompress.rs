@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use crate::Error;
 
-/// The first bytes of each format, its program, and the Debian package of that.
+/// The magic bytes of each format, its decompressor, and the Debian package that provides it.
 const FORMATS: [(&[u8], &str, &str); 4] = [
     (b"\x1f\x8b", "gzip", "gzip"),
     (b"\x28\xb5\x2f\xfd", "zstd", "zstd"),

@@ -11,7 +11,7 @@ use crate::{Error, decompress};
 
 /// The modules with which the first stage mounts the image.
 const MOUNT_MODULES: [&str; 3] = ["squashfs", "overlay", "loop"];
-/// Parts of the paths at which the kernel has what a NIC may need.
+/// Path fragments of the kernel modules that a NIC may need.
 const DRIVER_PATHS: [&str; 8] = [
     "/net/ethernet/",
     "/net/phy/",
@@ -26,7 +26,7 @@ const DRIVER_PATHS: [&str; 8] = [
 const DRIVER_NAMES: &str = "8021q ehci_pci ehci_platform virtio_mmio virtio_net virtio_pci xen_netfront xhci_pci \
     xhci_plat_hcd bnxt_en e1000 e1000e ena i40e iavf ice idpf igb igc ionic ixgbe mlx4_en mlx5_core qede r8125 r8168 \
     sfc tg3";
-/// The drivers of switch chips, whose firmware is larger than all other.
+/// The drivers of switch chips, which have by far the largest firmware.
 const SWITCHES: [&str; 2] = ["/mlxsw/", "/prestera/"];
 /// The functions with which a driver creates an Ethernet device.
 const ETHERNET_SYMBOLS: [&[u8]; 2] = [b"alloc_etherdev_mqs", b"devm_alloc_etherdev_mqs"];

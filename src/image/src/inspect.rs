@@ -27,7 +27,7 @@ pub(crate) enum Selinux {
     /// Enforcing mode is not configured.
     NotEnforcing,
     Enforcing,
-    /// Enforcing mode is configured, but the files cannot be labelled without this.
+    /// Enforcing mode is configured, but the image lacks the named component for labelling its files.
     Lacks(&'static str),
 }
 
@@ -41,7 +41,7 @@ pub(crate) struct System {
     /// Whether the kernel reads a squashfs that is compressed with zstd.
     pub(crate) has_zstd: bool,
     pub(crate) selinux: Selinux,
-    /// It lacks the drivers and the architecture of the kernel, which the build finds out.
+    /// The image record, without the drivers and the kernel's architecture, which the build adds later.
     pub(crate) record: FullRecord,
     pub(crate) notes: Vec<String>,
 }
@@ -229,7 +229,7 @@ fn notes_on_files(root: &Root, survey: &Survey) -> Vec<String> {
     if root.text("etc/shadow").contains(":$") {
         notes.push("! the image contains password hashes, which the whole boot network can read".to_owned());
     }
-    // systemd-tmpfiles sets those of the journal again.
+    // systemd-tmpfiles restores the ACLs of the journal.
     let with_acls: Vec<_> = survey.with_acls.iter().filter(|path| !path.starts_with("/var/log/journal")).collect();
     if !with_acls.is_empty() {
         notes.push(format!("! an image has no ACLs, so the group gets the rights of the mask: {}", listed(with_acls)));

@@ -56,7 +56,7 @@ pub(crate) fn choose<'a>(kernels: &'a [Kernel], wanted: Option<&str>) -> Result<
     }
 }
 
-/// Orders releases by preference: no debug kernel, then the newest, then the one that is no variant.
+/// Orders releases by preference: non-debug kernels first, then the newest, then the plain kernel before its variants.
 fn compare_releases(a: &str, b: &str) -> Ordering {
     let is_debug = |release: &str| DEBUG_VARIANTS.iter().any(|variant| release.contains(variant));
     let [plain_a, plain_b] = [a, b].map(without_variants);

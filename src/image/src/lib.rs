@@ -139,7 +139,7 @@ fn build_in(work_dir: WorkDir, options: Options<'_>) -> Result<Image, Error> {
     // iPXE cannot start the compressed kernel that some distributions ship for ARM.
     fs::write(&kernel, decompress::read_all(&system.kernel.file)?).map_err(Error::at(&kernel))?;
     system.record.base.kernel_architecture = Architecture::of_kernel(&kernel);
-    // A mistyped driver shows before the slow work.
+    // Report a mistyped driver before the slow work starts.
     system.modules.require(&root, &system.kernel, options.drivers)?;
     let excluded = excludes::for_mksquashfs(&excludes::patterns(&root));
     squashfs::write(root.path(), &excluded, system.has_zstd, &rootfs, options.progress)?;

@@ -7,7 +7,7 @@ use std::path::{Component, Path, PathBuf};
 
 use crate::decompress::read_limited;
 
-/// The limit of Linux.
+/// The maximum number of symbolic links in one lookup, as in Linux.
 const LINKS_MAX: usize = 40;
 
 #[derive(Debug)]
@@ -67,7 +67,7 @@ impl Root {
         names
     }
 
-    /// Returns the paths of all that is below a directory and is no directory itself. It follows no link below it.
+    /// Returns the paths of all non-directory entries below a directory, without following symbolic links inside it.
     pub(crate) fn files_below(&self, dir: &str) -> Vec<String> {
         let Some(resolved) = self.resolve(dir) else { return Vec::new() };
         let mut found = Vec::new();

@@ -22,7 +22,7 @@ const EXCLUDED: [&str; 9] = [
     ".dockerenv",
 ];
 
-/// Where the superblock has the time at which the file was made.
+/// The offset of the creation time in the superblock.
 const CREATION_TIME_AT: u64 = 8;
 
 pub(crate) fn write(
@@ -63,7 +63,7 @@ pub(crate) fn write(
     if !child.wait().map_err(Error::at(path))?.success() {
         return Err(Error::Failed(format!("mksquashfs failed: {}", complaints.join("; "))));
     }
-    // The same source must make the same version.
+    // Overwrite the creation time, so that the image is reproducible.
     let file = File::options().write(true).open(path).map_err(Error::at(path))?;
     file.write_all_at(&[0; 4], CREATION_TIME_AT).map_err(Error::at(path))
 }

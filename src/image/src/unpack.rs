@@ -31,7 +31,7 @@ const FREE_BYTES_MIN: u64 = 16 << 20;
 /// The kind of a tar file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Only its end marker shows that it is complete.
+    /// A standalone archive. Only its end marker shows that it is complete.
     Whole,
     /// A layer, which modifies the layers below it.
     Layer,
@@ -49,7 +49,7 @@ impl Budget {
         Self { bytes: UNPACKED_BYTES_MAX, deadline }
     }
 
-    /// Accounts for an entry before it is written, so that an archive which expands fills no disk.
+    /// Charges an entry to the budget before it is written, so that a decompression bomb cannot fill the disk.
     fn spend(&mut self, size: u64, root: &Root) -> Result<(), Error> {
         if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             return Err(Error::TimedOut);
@@ -249,7 +249,7 @@ fn set_attribute(path: &Path, name: &str, value: &[u8]) -> io::Result<()> {
     }
 }
 
-/// Gives all directories one time, so that the same source always makes the same image.
+/// Sets the same timestamp on all directories, so that the image is reproducible.
 pub(crate) fn reset_directory_times(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;

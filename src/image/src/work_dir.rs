@@ -18,7 +18,7 @@ pub struct WorkDir {
 }
 
 impl WorkDir {
-    /// Creates one.
+    /// Creates the directory.
     ///
     /// # Errors
     /// The parent cannot be written to.

@@ -12,15 +12,15 @@ use serde::Serialize;
 use crate::Session;
 use crate::services::BootServices;
 
-/// The status of each member's boot service, with the address that answered; none if none did.
+/// The status of each member's boot service, with the address that responded; `None` if it is unreachable.
 pub type Servers = BTreeMap<MemberName, Option<(SocketAddr, Status)>>;
 
-/// Asks all boot services at once.
+/// Queries the status of all boot services concurrently.
 pub fn poll_servers(session: &dyn Session, profiles: &Profiles) -> Servers {
     poll_node(session, profiles, None)
 }
 
-/// Asks all boot services at once, also about a node.
+/// Like [`poll_servers`], including each service's status for one node.
 pub fn poll_node(session: &dyn Session, profiles: &Profiles, node: Option<&str>) -> Servers {
     let services = &BootServices::of(session);
     std::thread::scope(|scope| {
@@ -31,7 +31,7 @@ pub fn poll_node(session: &dyn Session, profiles: &Profiles, node: Option<&str>)
     })
 }
 
-/// Asks the boot service of one member.
+/// Queries the status of one member's boot service.
 pub fn poll(
     services: &BootServices,
     member: &MemberName,
@@ -44,7 +44,8 @@ pub fn poll(
     answers.find(|(_, status)| status.member == member.as_str())
 }
 
-/// Returns the address of a boot service that has all files of a profile. `consequence` begins the refusal if none has.
+/// Returns the address of a boot service that has all files of a profile. If there is none, the error message starts
+/// with `consequence`.
 pub fn require_server(
     session: &mut dyn Session,
     profile: &OsProfile,

@@ -19,12 +19,12 @@ const SYSTEM_MOUNTS: [&str; 3] = ["/", "/boot", "/boot/efi"];
 /// How many findings a command prints.
 pub const PRINTED_MAX: usize = 20;
 
-/// What a comparison has found.
+/// The errors and warnings from checking an overlay.
 #[derive(Debug, Default)]
 pub struct Findings {
     /// Each of these would stop every boot, or the delivery of the secrets.
     pub obstacles: Vec<String>,
-    /// What the user should know.
+    /// Problems that do not prevent a boot.
     pub warnings: Vec<String>,
 }
 

@@ -20,7 +20,7 @@ pub struct Layers {
     loaded: BTreeMap<String, Overlay>,
     /// Whether one of them is not stored yet. Its private files are not encrypted, so the others must be decrypted.
     has_replacement: bool,
-    /// The names of those whose private files are left out, and of those among them that had any.
+    /// The names of the overlays whose private files are withheld, and of those among them that have private files.
     withheld: Vec<String>,
     pub(crate) stripped: Vec<String>,
 }

@@ -227,7 +227,7 @@ pub fn check_image(
     if others.is_empty() {
         return Ok(());
     }
-    // These nodes cannot boot the image in any case, and must not keep its new version from the others.
+    // These nodes cannot boot the image anyway, so they must not block the new version for the other nodes.
     if others.len() < nodes.len() && stored_architecture(session, name)? == Some(architecture) {
         let others = shortened(&fold(others));
         session.note(&format!("! {others} cannot boot it: the image is for {architecture}; check id.architecture"));

@@ -20,7 +20,7 @@ use crate::templates::node::{Checked, check_all};
 
 /// The number of nodes checked against a template that reads all nodes, which takes quadratic time.
 const INVENTORY_CHECKS_MAX: usize = 20;
-/// Stands for the secret that each boot gets.
+/// A placeholder for the secret ticket of a boot.
 const TICKET: &str = "TICKET";
 
 /// Returns a version of a profile with its templates.
@@ -228,7 +228,7 @@ pub fn check_overlay(session: &mut dyn Session, name: &str, overlay: &Overlay) -
             Err(refusal) if refusal.code == ErrorCode::NotFound => continue,
             all => all?,
         };
-        // A node whose own list is wrong cannot boot in any case, and must not keep the overlay from the others.
+        // A node with an invalid list of overlays cannot boot anyway, so it must not block the update for other nodes.
         let is_broken = |node: &mut NodeSettings| {
             let names = overlay_names(overlays_of(node));
             names.len() > overlay::NAMED_MAX
@@ -241,7 +241,7 @@ pub fn check_overlay(session: &mut dyn Session, name: &str, overlay: &Overlay) -
             let nodes = shortened(&fold_for_people(broken.iter().map(|node| node.node.as_str())));
             session.note(&format!("! not checked for {nodes}, whose {OVERLAYS} names something that is no overlay"));
         }
-        // The caller compares the overlay of an image with the version of that image which it has.
+        // For an image's own overlay, the caller does this check against its version of the image.
         let record = if image == name { None } else { load_record(session, &all.profile)? };
         for mut preview in all.with_overlays(session, &mut layers)? {
             preview.load_other_nodes(session)?;

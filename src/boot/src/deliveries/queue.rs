@@ -31,7 +31,7 @@ pub(crate) struct Queue {
 #[derive(Default)]
 struct State {
     by_node: HashMap<NodeName, Arc<Delivery>>,
-    /// Those of them that no worker has taken yet, the oldest first.
+    /// The deliveries that no worker has started yet, oldest first.
     waiting: VecDeque<Arc<Delivery>>,
 }
 
@@ -52,7 +52,7 @@ impl Queue {
         lock(&self.state).find(node, ticket)
     }
 
-    /// Queues a delivery, in place of that to an earlier boot. The caller has verified the ticket.
+    /// Queues a delivery, replacing any for an earlier boot of the node. The caller has verified the ticket.
     pub(crate) fn add(&self, node: &NodeName, ticket: &str) -> Result<Arc<Delivery>, Refusal> {
         let mut state = lock(&self.state);
         if let Some(delivery) = state.find(node, ticket) {
@@ -60,7 +60,7 @@ impl Queue {
         }
         state.remove(node);
         if state.by_node.len() == DELIVERIES_MAX {
-            // A node that comes for its outcome after all gets another delivery.
+            // If a node polls after its outcome was dropped, it gets a new delivery.
             state.by_node.retain(|_, delivery| lock(&delivery.outcome).is_none());
         }
         if state.by_node.len() == DELIVERIES_MAX {
@@ -100,7 +100,7 @@ impl Queue {
         Some(outcome)
     }
 
-    /// Forgets a delivery. One that has begun goes on.
+    /// Removes a delivery from the queue. One that has already started continues.
     pub(crate) fn withdraw(&self, delivery: &Arc<Delivery>) {
         let mut state = lock(&self.state);
         if state.by_node.get(&delivery.node).is_some_and(|known| Arc::ptr_eq(known, delivery)) {

@@ -18,7 +18,7 @@ use crate::recent::ASSIGNED;
 use crate::{Service, about, read};
 
 const PROXY_PORT: u16 = 4_011;
-/// How late a member makes its offer if it may be unable to boot the node, so that another member's offer wins.
+/// The delay of an offer from a member that may be unable to boot the node, so that another member's offer wins.
 const LATE_BY: Duration = Duration::from_secs(2);
 /// How many late offers may wait.
 const LATE_MAX: usize = 16_384;
@@ -194,7 +194,7 @@ impl Listener {
         Some((reply, link))
     }
 
-    /// Records a machine that no node has, and answers it if its network has a pool.
+    /// Records an unknown machine for discovery, and answers it if its network has an address pool.
     fn answer_stranger(
         &self,
         service: &Service,

@@ -48,7 +48,8 @@ impl From<Refusal> for NoScript {
     }
 }
 
-/// Answers a node. `is_retry` says that a script of [`try_others`] has sent it here, and goes on if this fails.
+/// Answers `GET /boot`. `is_retry` means that the request comes from a script of [`try_others`], which continues if it
+/// fails.
 pub(super) fn answer(request: &NodeRequest<'_>, is_retry: bool) -> Response {
     let lines = match script(request, BOOT_SCRIPT) {
         Ok(script) => return Response::Text(200, script),
@@ -61,7 +62,7 @@ pub(super) fn answer(request: &NodeRequest<'_>, is_retry: bool) -> Response {
     Response::Text(200, format!("#!ipxe\n{lines}"))
 }
 
-/// Returns the script for a GRUB that runs [`grub_config`]. That goes on to the next member if the script returns.
+/// Returns the script that [`grub_config`] loads. If the script returns, GRUB tries the next member.
 pub(crate) fn grub_script(service: &Service, client: BootClient, server: SocketAddr) -> String {
     let request = NodeRequest { service, client, server, ticket: None };
     match service.daemon.admit(|| script(&request, GRUB_SCRIPT)) {

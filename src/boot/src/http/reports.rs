@@ -151,7 +151,7 @@ impl Reporter<'_> {
     fn report_running(&self, note: String) -> Result<String, Refusal> {
         self.send(InstallerReport::Progress(note.clone()))?;
         let answer = self.send(InstallerReport::Running)?;
-        // A boot that had failed has ignored the note.
+        // The first note was ignored if the boot was marked as failed, so send it again.
         if !note.is_empty() {
             self.send(InstallerReport::Progress(note))?;
         }

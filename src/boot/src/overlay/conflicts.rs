@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Content, Overlay, appends_to};
 
-/// The types of file systems that a node has for itself, unless they are bind mounts, read-only or on a SAN.
+/// The file system types that are local to a node, unless they are bind mounts, read-only or on a SAN.
 const LOCAL_TYPES: [&str; 12] =
     ["auto", "btrfs", "ext2", "ext3", "ext4", "f2fs", "overlay", "ramfs", "tmpfs", "vfat", "xfs", "zfs"];
 
@@ -67,7 +67,7 @@ fn account(line: &str) -> Option<(&str, u32)> {
     Some((fields.next()?, fields.nth(1)?.parse().ok()?))
 }
 
-/// Returns the place of a line of fstab, if the node would not write to that file system.
+/// Returns the mount point of an fstab line, if the file system is shared or read-only.
 fn foreign_mount(line: &str) -> Option<&str> {
     // The source may be an expression of a template, which has blanks.
     let mut fields = line.split_whitespace().skip(1).skip_while(|field| !field.starts_with('/'));

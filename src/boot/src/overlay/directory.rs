@@ -18,7 +18,7 @@ const ENTRIES_MAX: usize = 2_000;
 const TEXT_BYTES_MAX: u64 = 1 << 20;
 
 impl Overlay {
-    /// Reads a directory tree. What belongs to the owner of the directory itself belongs to root on the node.
+    /// Reads a directory tree. Files that have the same owner as the top directory are owned by root on the node.
     ///
     /// # Errors
     /// Fails with the path of a file that cannot be read or exceeds a limit.

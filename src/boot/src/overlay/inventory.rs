@@ -28,7 +28,8 @@ pub struct InventoryNode {
 }
 
 impl Inventory {
-    /// Returns the requests whose answers make it. A diskless node boots without quorum, so they accept stale data.
+    /// Returns the requests that read the inventory. They accept stale data, because diskless nodes boot without
+    /// quorum.
     pub fn requests() -> (call::Attributes, call::GroupAttributes) {
         let target = Target::Nodes(format!("@{EVERYTHING}"));
         (

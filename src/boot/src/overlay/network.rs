@@ -269,7 +269,7 @@ impl<'a> Plan<'a> {
         }
         Some(match (interface.bond_mode.as_deref().map(bond_mode), self.boot_nic.clone()) {
             (Some(mode), _) if !nics.is_empty() => Kind::Bond(mode, nics),
-            // Of several ports without a bond, the one that the node boots from has the cable.
+            // Among several unbonded ports, use the boot NIC, which is known to be connected.
             (_, Some(boot_nic)) if nics.contains(&boot_nic) || (nics.is_empty() && is_main) => Kind::Ethernet(boot_nic),
             _ if !nics.is_empty() => Kind::Ethernet(nics.swap_remove(0)),
             _ if interface.vlan.is_some() || interface.name.is_empty() => return None,

@@ -26,7 +26,7 @@ pub struct Delivery {
     pub public: Option<Files>,
     /// The private files.
     pub private: Option<Files>,
-    /// Whether files that no overlay has any more are removed, instead of named.
+    /// Whether obsolete files are removed, instead of only reported.
     pub prunes: bool,
     /// Whether a root password that an earlier delivery has set is taken back.
     pub withdraws_root_password: bool,

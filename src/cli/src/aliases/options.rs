@@ -31,7 +31,7 @@ const BIOS: &str =
     "to compare nodes: collective bios NODES; to copy the settings of one: collective bios NODE --store GROUP";
 const PASSWORD: &str = "omit the user and the password to set and store a random one: nodebmcpassword NODES";
 
-/// Stands for the letter of an option if that letter has another meaning here. No argument contains it.
+/// A placeholder for a short option whose letter has another meaning in `collective`. It matches no argument.
 const NO_LETTER: char = '\0';
 
 /// The command, the letter and the name of each option.
@@ -88,7 +88,7 @@ const OPTIONS: &[(&str, char, &str, Translation)] = &[
 
 /// The letters of options of these commands that take a value, beside those above.
 const WITH_VALUE: [&str; 5] = ["m", "l", "t", "o", "s"];
-/// The letters that may stand before another one in one word, as in `-js`.
+/// The short flags that may be combined with a following option, as in `-js`.
 const FLAGS: [char; 5] = ['j', 'c', 'x', 'q', 'y'];
 
 /// Translates the options in the command line of one of Confluent's commands. The first word is the program.

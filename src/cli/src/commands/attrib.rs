@@ -217,7 +217,7 @@ fn meant_otherwise(
         return Err(refusal.into());
     }
     let mut guesses = Vec::new();
-    // The short names of defined attributes mean these.
+    // Do not prefix the short names of built-in attributes with `custom.`.
     for name in names.iter_mut().filter(|name| !name.contains(['.', '*']) && !schema::is_known(schema::resolve(name))) {
         *name = format!("custom.{name}");
         guesses.push(name.clone());

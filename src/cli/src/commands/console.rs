@@ -23,8 +23,8 @@ use crate::context::{ANSWER_TIMEOUT, Context, Dialer, Failure, one_node, refuse,
 const HOLD: Duration = Duration::from_secs(3_000);
 /// How long one request waits for text.
 const WAIT: Duration = Duration::from_secs(2);
-/// The same if this member is the manager, which notices by itself when the client or the node is gone. A thousand idle
-/// consoles then cause few requests.
+/// The longer wait that applies if this member is the manager, and so detects a lost client or node itself. A thousand
+/// idle consoles then cause few requests.
 const LOCAL_WAIT: Duration = Duration::from_secs(30);
 /// How long to wait for text that was printed before the session ended.
 const LAST_TEXT: Duration = Duration::from_millis(500);
@@ -123,7 +123,7 @@ pub(crate) fn console(cx: &mut Context<'_, '_>, args: ConsoleArgs) -> Result<u8,
             None => work.await,
         }
     });
-    // A thread may wait for keys that nobody presses any more.
+    // Do not wait for a thread that may be blocked on keyboard input.
     runtime.shutdown_background();
     ended
 }
@@ -281,7 +281,7 @@ impl Visit<'_> {
                         return Ok(Next::Fail(error));
                     }
                     Ok(Response::Error(Refused { error })) if error.is_console_limit() => return Ok(Next::Again(error)),
-                    // It is about to open.
+                    // The console is not open yet.
                     Ok(_) => {
                         sleep(pause).await;
                         pause = (pause * 5 / 4).min(OPENING_PAUSE_MAX);
@@ -290,7 +290,7 @@ impl Visit<'_> {
                     Err(error) => return Ok(Next::Again(error.into())),
                 },
                 ended = &mut open => ended,
-                // A lost member is noticed later on its connections.
+                // Polling detects a lost manager sooner than its connections time out.
                 refusal = &mut moved, if is_local == Some(false) => return Ok(Next::Again(refusal)),
             };
             if let Ok(Ok(Response::Console(text))) = timeout(LAST_TEXT, text).await {
@@ -337,7 +337,7 @@ impl Visit<'_> {
 
     fn question(&self, typed: String, wait: Duration) -> ConsoleAsk {
         let place = self.place.borrow();
-        // An answer to what was typed needs no text: another request waits for that.
+        // A request that sends input asks for no output, because a separate request polls for it.
         let at = if typed.is_empty() { place.at } else { u64::MAX };
         ConsoleAsk {
             node: self.node.clone(),
@@ -507,7 +507,7 @@ impl Visit<'_> {
     }
 }
 
-/// Returns what follows a session that ended on its manager.
+/// Decides how to continue after a session has ended on its manager.
 fn next(ran: Ran) -> Next {
     let Some(result) = ran.results.into_iter().next() else { return Next::Leave };
     match (result.error.clone(), result.status) {
@@ -522,7 +522,7 @@ fn next(ran: Ran) -> Next {
     }
 }
 
-/// Returns what follows an error: most come from a change of the manager.
+/// Decides how to continue after an error. Most errors are caused by a failover.
 fn after(error: Refusal) -> Next {
     match error.code.general() {
         ErrorCode::TryAgain
@@ -551,7 +551,7 @@ fn typed() -> mpsc::Receiver<Vec<u8>> {
     receiver
 }
 
-/// Waits for a signal to end, so that the terminal is restored.
+/// Waits for a termination signal, so that the terminal can be restored before exiting.
 async fn signalled() {
     let wait = || tokio::task::spawn_blocking(crate::signals::interrupted);
     if !matches!(wait().await, Ok(Some(_))) {

@@ -44,7 +44,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeleteArgs) -> Result<u8, Fail
         Ok(code)
     })?;
     let when = if dry_run { "afterwards: " } else { "" };
-    // After a dry run, or if this member could not store the new roster.
+    // The members are still listed after a dry run, or if this member could not store the new roster.
     let is_listed = cx.call_optional(call::Members { expression: Some(names.clone()) }, ANSWER_TIMEOUT).is_some();
     if let Some(warning) = even_votes(cx, is_listed.then_some(names)) {
         cx.note(&format!("! {when}{warning}"))?;

@@ -168,7 +168,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         cx.request(&dry_run, MANY_TIMEOUT)?;
         Preflight::Deployment { nodes: noderange.clone(), profile: profile.clone(), boot }.run(cx)?;
     }
-    // Whoever may deploy may read the profile, but only the dry run waits for one that was just added.
+    // A profile that was just added may not have reached this member. The dry run waits for it, so retry after that.
     let stored = match stored_profile(cx, &profile, None) {
         Ok(stored) => stored,
         Err(_) => {

@@ -95,7 +95,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DiscoverArgs) -> Result<u8, Fa
     }
 }
 
-/// Returns the list of all members, and notes what it lacks.
+/// Returns the machines that all members have discovered, and prints a note if the list is incomplete.
 fn discovered(cx: &mut Context<'_, '_>) -> Result<Discovered, Failure> {
     let found = cx.call(call::Discover, MANY_TIMEOUT)?;
     if !found.unreachable.is_empty() {

@@ -81,7 +81,7 @@ fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure>
     }
     let (start, limit) = (Instant::now(), cx.timeout.unwrap_or(DRAIN_TIMEOUT));
     let mut drained = Done::try_from(cx.request(&Request::Drain { member: target, drain: true, now }, EPOCH_TIMEOUT)?)?;
-    // The user may want to stop draining, so these must not wait for its end.
+    // Print the notes before waiting, because they may make the user cancel the drain.
     std::mem::take(&mut drained.notes).iter().try_for_each(|note| cx.note(note))?;
     let mut reported = Vec::new();
     loop {

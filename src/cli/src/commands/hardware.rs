@@ -77,7 +77,7 @@ fn run_with_synonyms(cx: &mut Context<'_, '_>, run: &mut Run, order: &ActionCall
         // After a boot device, this argument is the boot mode.
         "bios" if at == 0 => Some("setup"),
         "soft" | "softoff" => Some("shutdown"),
-        // An action that takes no word for it has no choice.
+        // An action that rejects this argument offers no choice of boot mode, so drop it.
         "uefi" => None,
         other => Some(other),
     });

@@ -18,7 +18,7 @@ use crate::render::Form;
 use crate::timeouts::WRITE_TIMEOUT;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// How long an order may take to reach the job's driver. That covers a failover with the longest lease.
+/// How long a control command may take to reach the job's driver. That covers a failover with the longest lease.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The arguments of `collective jobs`.
@@ -129,7 +129,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: JobsArgs) -> Result<u8, Failur
     }
 }
 
-/// Cancels jobs. All orders are stored first, so that no job goes on while another one stops.
+/// Cancels jobs. All cancellations are stored first, so that no job continues while another one stops.
 fn cancel(cx: &mut Context<'_, '_>, jobs: Vec<String>, now: bool) -> Result<u8, Failure> {
     for job in jobs.iter().cloned() {
         if now {
@@ -209,7 +209,7 @@ fn control(cx: &mut Context<'_, '_>, id: String, order: JobOrder) -> Result<u8, 
     await_order(cx, id, order)
 }
 
-/// Waits until the driver of a job has applied an order, and prints the job.
+/// Waits until the driver of a job has applied a control command, and prints the job.
 fn await_order(cx: &mut Context<'_, '_>, id: String, order: JobOrder) -> Result<u8, Failure> {
     let Some(job) = poll(cx, &id, cx.timeout.or(Some(ORDER_TIMEOUT)), |job| job.pending.is_none())? else {
         let message = "the order is stored, and takes effect once a member drives the job";

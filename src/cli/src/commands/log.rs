@@ -135,7 +135,7 @@ fn keep_latest<T>(items: &mut Vec<T>, limit: usize) -> usize {
     items.drain(..items.len().saturating_sub(limit)).count()
 }
 
-/// Returns a note for each reason why something may be missing, with the way to see it.
+/// Returns a note for each reason why the output may be incomplete, with a hint on how to see the rest.
 fn missing(format: Format, clock: &Clock, log: &Log, limit: usize) -> Vec<String> {
     let mut notes = Vec::new();
     let cut = &log.cut;

@@ -20,7 +20,7 @@ use crate::options::{Format, duration};
 use crate::render::Form;
 use crate::timeouts::MANY_TIMEOUT;
 
-/// The monitors that are meant if none is named.
+/// The default monitors.
 const USUAL: [&str; 2] = ["power", "health"];
 /// The default polling interval.
 const EVERY: Duration = Duration::from_secs(60);
@@ -65,7 +65,7 @@ impl StateArgs {
     }
 }
 
-/// Shows the states of machines, or switches their monitors on or off.
+/// Shows the monitored states of nodes, or enables or disables their monitors.
 pub(crate) fn monitor(cx: &mut Context<'_, '_>, args: MonitorArgs) -> Result<u8, Failure> {
     let MonitorArgs { every, off, noderange, monitors } = args;
     let mut monitors: Vec<_> = monitors.iter().flat_map(|words| words.split(',')).collect();
@@ -114,7 +114,7 @@ fn check_actions(cx: &mut Context<'_, '_>, monitors: &[&str]) -> Result<(), Fail
     Err(refuse(code, message, format!("available monitors: {}", able.join(", "))))
 }
 
-/// Checks that monitors which are to stop are known as actions, or watch these nodes.
+/// Checks that each monitor to disable is a known action, or is enabled on these nodes.
 fn check_watched(cx: &mut Context<'_, '_>, nodes: &str, monitors: &[&str]) -> Result<(), Failure> {
     let states = machines(cx, Some(nodes.to_owned()), false)?.summary.states;
     let others = monitors.iter().copied().filter(|monitor| !states.iter().any(|found| found.monitor == *monitor));

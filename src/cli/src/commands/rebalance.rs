@@ -25,7 +25,7 @@ use crate::signals::{SIGNALED, interrupted};
 const PLAN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the managers may take to hand over nodes, and others to take them over.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How many plans to make in all while others move the same nodes.
+/// The maximum number of plans, if concurrent moves force replanning.
 const PLANS_MAX: u32 = 10;
 /// How often to check whether nodes are managed again.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -105,7 +105,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RebalanceArgs) -> Result<u8, F
 /// Waits until the members have synced. The planning member or a manager may not have received the last `undrain` yet.
 fn exchange_first(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
     match cx.request(&Request::Converge, ANSWER_TIMEOUT) {
-        // One slow member is no reason to move nothing.
+        // A slow member must not prevent the rebalance.
         Err(Failure::Refused(late)) if late.code == ErrorCode::TimedOut => {
             cx.note(&format!("{}; the plan may not reflect the latest changes", late.message))
         }
@@ -165,7 +165,7 @@ struct Work {
     waiting: VecDeque<Move>,
     /// The moves that were rejected at first, mostly because of a running action.
     refused: Vec<Move>,
-    /// Whether those are made now, once the actions have ended.
+    /// Whether the rejected moves are now being retried.
     is_last_try: bool,
     /// The nodes that were already moving, mostly because another user is rebalancing at the same time.
     on_their_way: BTreeSet<NodeName>,
@@ -212,7 +212,7 @@ impl Work {
         Ok(!self.waiting.is_empty())
     }
 
-    /// Waits until nodes that others moved have arrived, and plans what is left to do then.
+    /// Waits for concurrent moves to complete, and plans the remaining ones.
     fn plan_again(&mut self, cx: &mut Context<'_, '_>) -> Result<(), Failure> {
         let was_disturbed = !self.on_their_way.is_empty();
         wait_for_managers(cx, std::mem::take(&mut self.on_their_way).into_iter().map(|node| (node, None)).collect())?;
@@ -225,7 +225,7 @@ impl Work {
             return Ok(());
         }
         self.waiting = moves_of(&plan);
-        // The new plan has these again, unless they are where they should be.
+        // The new plan includes the rejected moves again if they are still needed.
         self.refused.clear();
         (self.plan, self.plans, self.is_last_try) = (plan, self.plans + 1, false);
         self.moved_by_plan.clear();

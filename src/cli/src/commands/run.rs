@@ -42,14 +42,14 @@ use crate::text::{Text, shown};
 
 /// How long the command may take. Each action has a deadline of its own.
 pub(crate) const RUN_TIMEOUT: Duration = Duration::from_secs(600);
-/// A daemon that is not there refuses a connection within this time.
+/// The time within which connecting fails if no daemon is running.
 const ANSWERS_AT_ONCE: Duration = Duration::from_millis(100);
-/// The name in a line of that list that reports an error.
+/// The name that marks an error line in the list of actions.
 const BROKEN: &str = "!";
 
-/// The exit status of a verdict on a machine with a critical fault.
+/// The exit status of a health check that found a critical fault.
 const VERDICT_CRITICAL: u8 = 2;
-/// The highest exit status of a verdict.
+/// The exit status for unknown health, which is the highest health status.
 const VERDICT_UNKNOWN: u8 = 3;
 
 /// How an action is run on many nodes.
@@ -125,7 +125,7 @@ impl RunOptions {
         Self { after, ..self }
     }
 
-    /// Returns what the user is asked about.
+    /// Returns the description of a call for the confirmation prompt.
     fn words_for(&self, order: &ActionCall) -> String {
         self.after.iter().chain([order]).map(ActionCall::words).collect::<Vec<_>>().join(" and then ")
     }
@@ -195,7 +195,7 @@ pub(crate) struct ActionCall {
 }
 
 impl ActionCall {
-    /// Creates an order for the nodes of a noderange.
+    /// Creates a call for the nodes of a noderange.
     pub(crate) fn new(nodes: &str, action: &str, arguments: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let arguments = arguments.into_iter().map(Into::into).collect();
         Self { nodes: nodes.to_owned(), action: action.to_owned(), arguments }
@@ -217,7 +217,7 @@ impl ActionCall {
         [std::slice::from_ref(&self.action), &self.arguments].concat().join(" ")
     }
 
-    /// Returns whether it changes machines, if its action is among the known ones.
+    /// Returns whether the call changes nodes; `None` if its action is unknown.
     fn changes(&self, known: &[ActionSummary]) -> Option<bool> {
         let known = known.iter().find(|known| known.action == self.action);
         known.map(|known| known.changes && !only_read(&known.reads, &self.arguments))
@@ -227,7 +227,7 @@ impl ActionCall {
 /// The state of one command that runs actions, from the confirmation prompt to the exit code.
 pub(crate) struct Run {
     run_options: RunOptions,
-    /// The order that the user was asked about.
+    /// The call that the confirmation prompt applies to.
     order: ActionCall,
     /// The preview that the user confirmed. No other node is affected, even if the noderange selects more by now.
     agreed: Option<Preview>,
@@ -250,7 +250,7 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// Asks the user if the order changes several machines, or is for too many. Returns none after a dry run.
+    /// Asks for confirmation if the call changes several nodes or exceeds the limit. Returns `None` after a dry run.
     pub(crate) fn allow(
         cx: &mut Context<'_, '_>,
         run_options: RunOptions,
@@ -335,7 +335,7 @@ impl Run {
         }
     }
 
-    /// Executes an order with the user's pacing options, and returns a result for each node.
+    /// Executes a call with the user's pacing options, and returns a result for each node.
     pub(crate) fn ask(&mut self, cx: &mut Context<'_, '_>, order: &ActionCall) -> Result<Ran, Failure> {
         if self.needs_job(cx, order, false)
             && let Some(ran) = self.try_job(cx, order.to_job())?
@@ -349,7 +349,7 @@ impl Run {
         self.ask_each(cx, &order.action, orders.collect(), None)
     }
 
-    /// Executes an order without pacing, and returns a result for each node.
+    /// Executes a call without pacing, and returns a result for each node.
     pub(crate) fn ask_at_once(&mut self, cx: &mut Context<'_, '_>, order: &ActionCall) -> Result<Ran, Failure> {
         let (start, limit) = (Instant::now(), cx.timeout.unwrap_or(RUN_TIMEOUT));
         let number = self.so_far.as_mut().map(Progress::begin);
@@ -360,7 +360,7 @@ impl Run {
             None => cx.request(&request, RUN_TIMEOUT),
         };
         let mut ran = match answer {
-            // This member's daemon ended meanwhile. Other managers go on.
+            // The daemon exited during the request, but other managers may still run the action.
             Err(Failure::Refused(refusal))
                 if refusal.code == ErrorCode::Unreachable && start.elapsed() > ANSWERS_AT_ONCE =>
             {
@@ -442,7 +442,8 @@ impl Run {
         let changes = has_trouble && self.order.changes(&known_actions(cx)).unwrap_or_else(is_in_doubt);
         let mut for_arguments = None;
         for result in &ran.results {
-            // The one line of an action that has failed is its cause. What a command of the user prints stays as it is.
+            // A failed action's only output line is treated as the cause. The output of a user's command is left
+            // unchanged.
             let has_failed = result.status.is_some_and(|status| status != 0) && self.order.action != "shell";
             let lines: Vec<_> = result.lines(true).collect();
             let cause = if has_failed && lines.len() == 1 { lines.first() } else { None };
@@ -597,7 +598,7 @@ fn require_action(cx: &mut Context<'_, '_>, nodes: &str, option: &str, action: &
     if known_actions(cx).iter().any(|known| known.action == action) {
         return Ok(());
     }
-    // Only the managers may have it.
+    // An action that this member lacks may still be defined on the managers.
     let listed = Ran::try_from(cx.request(&Request::run(nodes, LIST_ACTIONS, Vec::new()), RUN_TIMEOUT)?)?;
     if listed.results.iter().flat_map(|result| &result.output).any(|line| words(line).0 == action) {
         return Ok(());

@@ -22,9 +22,9 @@ const REPORT_AFTER: Duration = Duration::from_secs(3);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The shortest timeout of the first request for convergence.
 const CONVERGE_MIN: Duration = Duration::from_secs(1);
-/// Up to this many nodes, their managers are listed in each poll.
+/// The maximum number of nodes for which every poll lists the managers.
 const QUICK_LIST_NODES: usize = 20_000;
-/// After how long without progress those of more nodes are listed.
+/// With more nodes, the managers are listed after this long without progress.
 const STALLED_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
@@ -55,7 +55,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &WaitArgs) -> Result<u8, Failu
     let limit = cx.timeout.unwrap_or(WAIT_TIMEOUT);
     let start = Instant::now();
     let mut is_reported = false;
-    // Data that was exchanged once needs no further check: the condition is about what was there.
+    // Convergence needs to succeed only once, because it does not cover later writes.
     let mut is_exchanged = !args.converged;
     let mut progress = FailoverProgress::default();
     loop {

@@ -119,7 +119,7 @@ impl Clock {
         format!("{} {}", self.minute(at_ms, !self.is_today(at_ms)), self.zone(at_ms))
     }
 
-    /// Returns the same for a time in RFC 3339.
+    /// Like [`Self::words`], for a time in RFC 3339.
     pub(crate) fn words_for(&self, time: &str) -> String {
         ms_of(time).map_or_else(|| time.to_owned(), |at_ms| self.words(at_ms))
     }
@@ -134,7 +134,7 @@ pub(crate) fn ms_of(time: &str) -> Option<u64> {
     u64::try_from(time.parse::<Timestamp>().ok()?.as_millisecond()).ok()
 }
 
-/// Parses `18:00` or `18:00:30`. Also returns for how many seconds that holds.
+/// Parses `18:00` or `18:00:30`. Also returns its precision in seconds.
 fn time_of_day(text: &str) -> Option<(Time, i64)> {
     let minute = Time::strptime("%H:%M", text).ok().map(|time| (time, 60));
     minute.or_else(|| Some((Time::strptime("%H:%M:%S", text).ok()?, 1)))
@@ -148,7 +148,7 @@ fn offset(seconds: i32) -> String {
 
 /// Parses a time in RFC 3339, also with an offset from UTC, as in `2026-11-21T10:15:00+01:00`.
 fn utc(text: &str) -> Option<SystemTime> {
-    // The date has such signs, too.
+    // The dashes in the date must not be mistaken for the sign of an offset.
     let (time, ahead, offset) = match text.rfind(['+', '-']).filter(|at| *at > "2026-11-21".len()) {
         Some(at) => (&text[..at], text[at..].starts_with('+'), &text[at + 1..]),
         None => (text, true, "0000"),

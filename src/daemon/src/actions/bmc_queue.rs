@@ -24,7 +24,7 @@ pub enum Queue {
 }
 
 impl Queue {
-    /// Returns the queue for the arguments of the program `bmc`. What is not known to only read counts as a change.
+    /// Selects the queue for a call of `bmc` by its arguments. Unknown calls count as changes.
     pub(super) fn of<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Self {
         let words: Vec<_> = arguments.into_iter().filter(|word| !word.is_empty()).collect();
         match words[..] {
@@ -47,7 +47,7 @@ pub struct Device {
 }
 
 impl Device {
-    /// Names a queue of the BMC at this host and port. The URLs of its several machines mean one BMC.
+    /// Identifies a queue of the BMC at this host and port. All nodes behind that BMC share it.
     pub fn new(host: &str, port: &str, queue: Queue) -> Self {
         Self { address: bmc_key(host, port), queue }
     }
@@ -66,7 +66,7 @@ pub fn ping_instead_of(mut invocation: Invocation) -> Option<Invocation> {
     invocation
         .env
         .retain(|name, _| !["BMC_USER", "BMC_PASSWORD", "BMC_NEXT_PASSWORD", "BMC_KG"].contains(&name.as_str()));
-    // It does not act for the node, so its deadline does not follow a claim.
+    // A ping does not act for the node, so its deadline does not depend on the node's claim.
     Some(Invocation { node: None, device: Some(device), is_urgent: true, ..invocation })
 }
 

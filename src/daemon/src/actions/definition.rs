@@ -65,7 +65,7 @@ pub enum ActionError {
         /// How many it takes: at least, if too few were given, and otherwise at most.
         wanted: usize,
     },
-    /// The first argument is none of those that the action takes.
+    /// The first argument is not one of the allowed values.
     #[error("action {action:?} does not accept {given:?}; valid values: {choices}")]
     Choice {
         /// The action.
@@ -206,8 +206,8 @@ pub struct Actions {
 }
 
 impl Actions {
-    /// Reads every `NAME.toml` in a directory. It replaces a definition of the same name that all members share, and
-    /// that one a shipped action. A file that cannot be used is recorded as a problem and does not affect the others.
+    /// Reads every `NAME.toml` in a directory. A local file overrides a shared definition of the same name, which
+    /// overrides a built-in action. An invalid file is recorded as a problem and does not affect the others.
     pub fn load(dir: &Path, shared: &Definitions) -> Self {
         let shipped = shipped::all().map(|action| (action.name.clone(), action.clone()));
         let mut loaded = Self { actions: shipped.collect(), problems: Vec::new() };
@@ -283,13 +283,13 @@ impl Actions {
 }
 
 impl Action {
-    /// Returns whether it may change the machine when it is run with these arguments. With wrong ones it does not run.
+    /// Returns whether the action may change the node with these arguments. With invalid arguments it does not run.
     pub fn changes_with(&self, arguments: &[String]) -> bool {
         let reads = |arguments: &[String]| only_read(&self.reads, arguments);
         self.changes && !reads(arguments) && self.complete(arguments).is_ok_and(|complete| !reads(&complete))
     }
 
-    /// Returns the first arguments with which it only reads; the empty one stands for none.
+    /// Returns the first arguments that make the action read-only. An empty string stands for no argument.
     pub fn reading_words(&self) -> Vec<String> {
         let is_default = self.defaults.get("0").is_some_and(|word| !word.is_empty() && self.reads.contains(word));
         let none = (is_default && !self.reads.contains(&String::new())).then(String::new);
@@ -311,7 +311,7 @@ impl Action {
         self.queue_with(arguments).is_some()
     }
 
-    /// Returns whether it can be a monitor: without arguments it runs, and only reads.
+    /// Returns whether the action can be a monitor: it needs no arguments, and is read-only without them.
     pub fn may_monitor(&self) -> bool {
         // `identify` is harmless and counts as read-only, but it changes the LED.
         self.complete(&[]).is_ok() && !self.changes_with(&[]) && !self.terminal && self.name != "identify"
@@ -568,7 +568,7 @@ fn check_variable(name: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Parses the time of a key.
+/// Parses the value of a key as a duration.
 fn time(key: &str, value: &Spanned<toml::Value>) -> Result<Duration, (Option<usize>, String)> {
     let parsed = value.get_ref().as_str().and_then(|text| humantime::parse_duration(text).ok());
     if let Some(timeout) = parsed.filter(|timeout| !timeout.is_zero() && *timeout <= TIMEOUT_MAX) {

@@ -8,7 +8,7 @@ use collective_api::{ActionDescription, ErrorCode, JobAction, Refusal};
 use super::template::Template;
 use super::{ActionError, Actions, Definitions, shipped};
 
-/// Returns what this member knows about a call of an action. `refusal_of` puts an error into words.
+/// Describes a call of an action from this member's definitions. `refusal_of` converts errors to refusals.
 pub(crate) fn describe(
     dir: &Path,
     shared: &Definitions,

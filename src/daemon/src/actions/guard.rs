@@ -77,7 +77,7 @@ impl Guard {
     /// # Errors
     /// When the guard cannot be started. The service must not be started then.
     pub(super) async fn stop_at(&self, file: &Path, deadline: Instant) -> io::Result<()> {
-        // The first try may only find out that the guard has ended.
+        // Try twice: the first attempt may fail because the guard has exited, and the second starts a new one.
         for _ in 0..2 {
             let (tell, written) = oneshot::channel();
             self.send((format!("stop {} {}\n", deadline.as_nanos(), file.display()), Some(tell)))?;
@@ -112,7 +112,7 @@ impl Guard {
         lines: &'a mut Option<mpsc::UnboundedSender<Line>>,
     ) -> io::Result<&'a mpsc::UnboundedSender<Line>> {
         let mut command = Command::new(&self.program);
-        // The daemon may have been started through a link to the client's program, which goes by this name.
+        // The executable may be the client's, which runs as the daemon only when it is called by this name.
         command.arg0("collectived");
         command.arg(GUARD_FLAG).arg(std::process::id().to_string()).env_clear().current_dir("/").process_group(0);
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -159,7 +159,7 @@ struct Watched {
     group: Option<Pid>,
 }
 
-/// All that the guard watches.
+/// The invocations and services that the guard watches.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Charges {
     invocations: BTreeMap<String, Watched>,
@@ -172,7 +172,7 @@ struct Charges {
 ///
 /// This is the main function of a guard process. At the end of the input, it kills everything that the daemon started.
 pub fn keep_watch(daemon: u32) {
-    // Without it, the guard only has the daemon's name.
+    // If this fails, the guard just keeps the daemon's process name.
     let _ = std::fs::write("/proc/self/comm", NAME);
     let mut watched = Charges::default();
     let mut stopping: Vec<std::thread::JoinHandle<_>> = Vec::new();

@@ -17,7 +17,7 @@ use super::process::supervise;
 use super::runner::extend;
 use super::{Hooks, Outcome, Runner, Status, Stop, clock};
 
-/// How long the directory of hooks is not read again. Many events may happen within that time.
+/// The minimum interval between reads of the hook directory. One read serves all events in that time.
 const READ_PAUSE: Duration = Duration::from_millis(50);
 
 /// The hooks of a member that run or wait. Dropping this value ends them.

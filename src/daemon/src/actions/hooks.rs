@@ -13,13 +13,13 @@ use collective_core::hooks::{BATCH_DIR, Hook, SERVICE_DIR, Start, is_hook_file};
 use super::sources::files_in;
 use super::{Authority, Invocation, OUTPUT_BYTES_MAX, environment, health_check, permissions, script};
 
-/// The hooks of one directory, and those that all members share. Clones have the same.
+/// The local hooks of one directory, and those that all members share. Clones share the scripts.
 #[derive(Clone, Debug)]
 pub struct Hooks {
     dir: PathBuf,
     /// The socket of the member that runs them.
     socket: Option<String>,
-    /// The shared scripts, by name. A file of the same name goes first.
+    /// The shared scripts, by name. A local file of the same name takes precedence.
     shared: Arc<Mutex<BTreeMap<String, Arc<str>>>>,
 }
 

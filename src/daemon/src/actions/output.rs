@@ -16,12 +16,12 @@ const CHUNK_BYTES: usize = 8 * 1024;
 pub(super) struct Output<F> {
     on_line: F,
     mask: Mask,
-    /// How many bytes may still be passed on at once.
+    /// How many more bytes are passed on directly. Later output is buffered in `tail`.
     head_left: usize,
     /// The last lines so far, once the beginning is full.
     tail: Captured,
     tail_max: usize,
-    /// How many bytes are missing between the two.
+    /// How many bytes were dropped between the beginning and `tail`.
     left_out: usize,
     /// Whether output was dropped.
     pub(super) truncated: bool,

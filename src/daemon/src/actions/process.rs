@@ -34,7 +34,7 @@ const DRAIN: Duration = Duration::from_millis(200);
 /// How much lower the priority of an invocation is than that of the daemon, as `nice` counts. A daemon without
 /// processor time loses its leases, and with them the right to run the invocation.
 const NICER: i32 = 5;
-/// How long a start takes at most on a machine with processor time to spare, and the longest pause after a slower one.
+/// The longest time that spawning takes on an idle host, and the longest pause after a slower spawn.
 const QUICK_START: Duration = Duration::from_millis(3);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// How often the invocation of a console checks whether the machine was suspended. Thousands may be open, and the guard
@@ -85,8 +85,8 @@ pub(super) async fn supervise(
     }
 }
 
-/// Returns the permit to start after a pause. A start takes long on a machine whose processors are busy, and the next
-/// one then waits even longer: more processes would only keep the daemon from renewing its leases.
+/// Releases the start permit after a pause. A slow spawn indicates CPU load, so it delays the next one: more processes
+/// would keep the daemon from renewing its leases.
 fn return_later(permit: Option<OwnedSemaphorePermit>, start_took: Duration) {
     if let Some(permit) = permit
         && start_took > QUICK_START

@@ -140,8 +140,7 @@ impl Runner {
         self.run_when(invocation, async {}, withdrawn, unwanted, on_line).await
     }
 
-    /// Runs an invocation as [`Self::run_unless`] does, but not before `ready` completes. That is awaited once it has
-    /// its device.
+    /// Like [`Self::run_unless`], but also waits for `ready` after the invocation has acquired its device.
     pub(crate) async fn run_when(
         &self,
         mut invocation: Invocation,

@@ -29,7 +29,7 @@ const REREAD_INTERVAL: Duration = Duration::from_secs(5);
 /// The beginning of a line with which a successful hook reports a problem.
 const WARNING: &str = "warning: ";
 
-/// The services of a member, each from before its start until after its stop. Clones have the same.
+/// Tracks each service of a member from before its start until after its stop. Clones share the state.
 #[derive(Clone, Debug)]
 pub struct ServiceRunner {
     hooks: Hooks,
@@ -131,7 +131,7 @@ impl ServiceRunner {
         let hook = self.hook_of(service).await?;
         let authority = Authority { member, token: service.token.clone(), deadline: control.borrow().deadline };
         let Invocation { argv, mut env, .. } = self.invocation(&hook, ("stop", "manager-ceased"), service, &authority);
-        // By then there is no right to act.
+        // `stop` runs after the right to act has ended, so it gets no deadline.
         env.remove("COLLECTIVE_DEADLINE_MS");
         let stop = StopCommand { argv, env };
         let file = self.stops.file_of(&service.node, &service.name);
@@ -277,7 +277,7 @@ impl ServiceRunner {
                 return;
             }
             let renewed = async {
-                // Without a guard, this daemon still keeps the deadline.
+                // If the guard is unavailable, the daemon still enforces the deadline itself.
                 let _ = self.set_guard_deadline(file, deadline).await;
                 control.changed().await
             };

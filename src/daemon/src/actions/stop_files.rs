@@ -113,7 +113,7 @@ pub(super) fn stop(file: &Path) -> Result<(), String> {
     stopped.and(std::fs::remove_file(file)).map_err(failed)
 }
 
-/// Stops the services of several files side by side, and returns what went wrong. This blocks.
+/// Stops the services of several files in parallel, and returns the errors. This blocks.
 pub(super) fn stop_each(files: impl IntoIterator<Item = PathBuf>) -> Vec<String> {
     let threads: Vec<_> = files.into_iter().map(|file| std::thread::spawn(move || stop(&file))).collect();
     threads.into_iter().filter_map(|thread| thread.join().ok()?.err()).collect()

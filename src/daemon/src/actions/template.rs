@@ -97,7 +97,7 @@ impl Template {
         self.0.iter().map(needs).max().unwrap_or(0)
     }
 
-    /// Returns the text as far as it is the same for all nodes, with `*` for the rest.
+    /// Returns the text with `*` in place of the parts that differ between nodes.
     pub(super) fn outline(&self, arguments: &[String]) -> String {
         let parts = self.0.iter().map(|part| match part {
             Part::Text(text) => text.as_str(),

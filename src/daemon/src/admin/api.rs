@@ -169,7 +169,7 @@ impl Api {
         };
         caller.log(&request);
         let limited = match caller.known_person() {
-            // Anybody may send these, and sees the same.
+            // These requests need no rights, and their responses are the same for all users.
             _ if request.is_read_only() && !request.is_filtered() => None,
             // Each keystroke on a console is a request, and must not wait for the list of rights.
             Some(person) if request.follows_action() => Some(person),

@@ -54,7 +54,7 @@ pub struct RequestOrigin {
     pub arrived: Option<Instant>,
 }
 
-/// The process at the other end of a connection. Thousands of requests may follow on one.
+/// The client process of a connection, which all requests on that connection share.
 #[derive(Debug, Default)]
 pub(super) struct Process {
     pub(super) peer: PeerCredentials,
@@ -117,7 +117,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // The daemon ends.
+        // Log the writes that are still pending when the daemon stops.
         self.untold().filter(|times| *times > 0).into_iter().for_each(|times| self.log_writes(times));
     }
 }
@@ -127,14 +127,14 @@ impl Drop for Process {
 pub(super) struct Caller {
     process: Arc<Process>,
     pub(super) deadline: Duration,
-    /// Whether it has named that time. Such a client disconnects only when it gives up.
+    /// Whether the client has set the deadline explicitly. Such a client disconnects only when it gives up.
     pub(super) waits: bool,
     precondition: Option<String>,
     /// The change that it undoes.
     undoes: Option<String>,
     /// The command, as the client names it.
     command: Option<String>,
-    /// The person for whom it asks, if it is root.
+    /// The user on whose behalf the request is sent. Only root may set this.
     person: Option<String>,
     /// Its API token, over HTTPS.
     pub(super) bearer: Option<Arc<Bearer>>,

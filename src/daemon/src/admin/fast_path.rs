@@ -25,11 +25,11 @@ use super::limits::Connection;
 use super::server::Stream;
 use super::{FIRST_BYTE_TIMEOUT, SERVER, UNREAD_TIMEOUT, status_of};
 
-/// Bytes in the largest plain request, with its head.
+/// The maximum size of a fast-path request in bytes, including its headers.
 const REQUEST_BYTES_MAX: usize = 8 << 10;
-/// The largest number of its headers.
+/// The maximum number of headers in a fast-path request.
 const HEADERS_MAX: usize = 16;
-/// How long each further piece of it may take to come.
+/// The timeout for each further read of an incomplete request.
 const PIECE_WITHIN: Duration = Duration::from_millis(50);
 /// Headers that change how a request or its connection must be treated.
 const UNUSUAL: [&str; 3] = ["transfer-encoding", "expect", "upgrade"];
@@ -43,7 +43,7 @@ struct Unanswered {
 
 /// The result of parsing the start of the input.
 enum Next {
-    /// A plain request, and its length.
+    /// A request that qualifies for the fast path (see [`is_plain`]), and its length.
     Plain(Box<Request>, Caller, usize),
     /// An incomplete request that may turn out to be plain.
     Part,
@@ -61,7 +61,7 @@ pub(super) async fn serve(
 ) -> Option<Box<dyn Stream>> {
     let mut unanswered = Unanswered { bytes: BytesMut::new(), process, connection };
     if let first @ Next::Plain(..) = unanswered.next(&mut stream).await? {
-        // A socket wakes the thread that it was made on.
+        // A socket is tied to the runtime that registered it, so register it again with `runtime`.
         let socket = stream.into_std().ok()?;
         let work = runtime.spawn(async move {
             let mut stream = UnixStream::from_std(socket).ok()?;
@@ -81,7 +81,7 @@ impl Unanswered {
     async fn answer_plain(&mut self, stream: &mut UnixStream, api: &Api, mut next: Next) -> Option<()> {
         while let Next::Plain(request, caller, length) = next {
             let response = match api.authorize_and_execute(*request, &caller).await {
-                // The name was that of a group. Nothing was changed, so the web server may ask again.
+                // The name selected a group. Nothing was changed, so the web server can repeat the request.
                 Answer::Parts(_) => break,
                 Answer::Whole(Response::Attributes(found)) if found.nodes.len() > 1 => break,
                 Answer::Whole(response) => response,
@@ -98,7 +98,7 @@ impl Unanswered {
         Some(())
     }
 
-    /// Reads until it is known what comes next. Returns none if the client has gone, or idles.
+    /// Reads until the next request can be classified. Returns `None` if the client disconnects or stays idle.
     async fn next(&mut self, stream: &mut UnixStream) -> Option<Next> {
         loop {
             match self.parse().unwrap_or(Next::Other) {
@@ -119,7 +119,7 @@ impl Unanswered {
         }
     }
 
-    /// Returns none for anything unusual.
+    /// Parses the next request. Returns `None` if it must be left to the web server.
     fn parse(&self) -> Option<Next> {
         let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
         let mut head = httparse::Request::new(&mut headers);
@@ -151,7 +151,8 @@ fn is_closed(stream: &UnixStream) -> bool {
     matches!(recv(stream, &mut [0_u8], RecvFlags::PEEK | RecvFlags::DONTWAIT), Ok((0, _)))
 }
 
-/// Returns whether the answer to a request is small, and its client need not be watched meanwhile.
+/// Returns whether a request qualifies for the fast path: its response is small, and its client need not be monitored
+/// while it runs.
 fn is_plain(request: &Request) -> bool {
     match request {
         Request::SetAttributes { .. } | Request::SetAttributesIf { .. } => !request.is_dry_run(),

@@ -19,7 +19,7 @@ pub use self::counts::Counts;
 /// The content type of the text.
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// The states of machines that are values of a label.
+/// The node states that are exported as label values.
 const USUAL_STATES: [&str; 10] =
     ["on", "off", "ok", "warning", "critical", "ping", "no_ping", "started", "failed", STATE_UNKNOWN];
 
@@ -137,7 +137,7 @@ pub(super) fn text(status: &Status, counts: &Counts) -> String {
         let waiting = status.sites.iter().filter_map(|site| Some((label(site), site.waiting? as f64)));
         families.each("site_changes_waiting", "Number of changes that only this member's site has", waiting);
     }
-    // Several members may have the same trouble.
+    // Remove duplicates: the same alert may be raised for several members.
     let findings: BTreeSet<_> = status.health.iter().map(|finding| (&finding.code, &finding.severity)).collect();
     let findings = findings
         .into_iter()

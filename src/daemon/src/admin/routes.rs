@@ -36,13 +36,13 @@ use super::{
 };
 use crate::memory;
 
-/// The route for all requests. With the name of a request after a slash, the body need not have it.
+/// The route for all requests. The name of the request is either in the body or appended to the path.
 const REQUESTS_ROUTE: &str = "/v1/requests";
 /// The header with which a client makes the submission of a job safe to repeat.
 const IDEMPOTENCY_HEADER: &str = "idempotency-key";
-/// Bytes in the largest request that is no import.
+/// The maximum size of a request in bytes, except for imports.
 const REQUEST_BYTES_MAX: u64 = 1 << 20;
-/// Bytes in the largest import that is not a restore.
+/// The maximum size of an import in bytes, except for restores.
 const IMPORT_BYTES_MAX: u64 = 64 << 20;
 /// Maximum number of values in the JSON of a request. Only an import can be long enough, and it needs far fewer.
 const JSON_VALUES_MAX: usize = 1_000_000;
@@ -512,7 +512,7 @@ async fn metrics(State(api): State<Api>, caller: Caller) -> HttpResponse {
     }
 }
 
-/// Returns whether what is written would be stored, here and by a majority.
+/// Returns whether both this member and a majority can store writes.
 fn stores(status: &Status) -> bool {
     !status.health.iter().any(|finding| matches!(&*finding.code, "store" | "store-majority"))
 }

@@ -29,7 +29,7 @@ use super::{FIRST_BYTE_TIMEOUT, ServerCertificate, UNREAD_TIMEOUT, fast_path};
 
 /// How long a refused client gets to send its request, and then to read the error.
 const REFUSAL_LINGER: Duration = Duration::from_secs(1);
-/// Bytes in the largest head of a request.
+/// The maximum size of a request line with its headers, in bytes.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
 /// Serves all sockets until this future is dropped. No client can end it.
@@ -224,7 +224,7 @@ pub(super) async fn serve_client(
         let inner = inner.clone();
         let connection = Arc::clone(&connection);
         async move {
-            // A client with many requests in progress must not take the wait for a hung member.
+            // Liveness probes bypass the concurrency limit, or a busy client would conclude that the member hangs.
             if request.uri().path() != "/livez" {
                 connection.begin_request().await;
             }

@@ -379,7 +379,7 @@ fn the_response_of_the_daemon_at_the_deadline_reaches_the_client() {
     );
 }
 
-/// Returns a request on a connection that is kept.
+/// Returns the text of a keep-alive request.
 fn kept(body: &str, more_headers: &str) -> String {
     format!("POST /v1/requests HTTP/1.1\r\nhost: x\r\n{more_headers}Content-Length: {}\r\n\r\n{body}", body.len())
 }

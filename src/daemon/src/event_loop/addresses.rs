@@ -49,7 +49,7 @@ struct Advertised {
     has_networks: bool,
     /// Whether an entry is a loopback address or `localhost`.
     has_loopback: bool,
-    /// Why entries stand for no address.
+    /// The errors of the entries that resolve to no address.
     problems: Vec<String>,
 }
 

@@ -16,13 +16,14 @@ use crate::handler::PendingRequest;
 
 /// How long one batch may take before the log mentions it. The fastest profile renews leases every 167 ms.
 const BUSY: Duration = Duration::from_millis(100);
-/// For how long, and how often, the loop takes in more before the batch ends. Leases may wait meanwhile.
+/// The limits on the time and the iterations spent filling one batch, which may delay lease messages.
 const TAKING_FOR: Duration = Duration::from_millis(5);
 const TAKINGS_MAX: usize = 256;
 /// How many groups of writes may be on their way to the disk. Further writes could not be saved earlier, so they wait
 /// and form the next group.
 const GROUPS_AHEAD: usize = 2;
-/// How long they wait at most. A disk may hang, and a write must not begin long after its client has given up.
+/// The longest time for which a write is deferred. A disk may hang, and a write must not begin long after its client
+/// has given up.
 const HELD_FOR: Duration = Duration::from_millis(20);
 
 /// The batch that is open, and the writes that wait for a later one.
@@ -31,7 +32,7 @@ pub(super) struct Batching {
     /// The first event of the open batch, and its time.
     open: Option<(&'static str, Now)>,
     writes: VecDeque<PendingRequest>,
-    /// When they begin, whatever the disk does; none if no write waits.
+    /// When the deferred writes begin even if the disk is still busy; `None` if there are none.
     pub(super) writes_due: Option<Instant>,
     /// The last save of each of the latest groups.
     groups: Vec<Ticket>,
@@ -62,7 +63,7 @@ impl EventLoop {
         }
     }
 
-    /// Returns whether writes wait that may begin now.
+    /// Returns whether there are deferred writes that may begin now.
     pub(super) fn may_write(&self) -> bool {
         let ahead = || self.batching.groups.iter().filter(|ticket| self.unsaved.contains_key(ticket)).count();
         self.batching.writes_due.is_some_and(|due| ahead() < GROUPS_AHEAD || due <= Instant::now())
@@ -126,7 +127,7 @@ impl EventLoop {
         self.halted || self.fatal.is_some() || self.restart_reason.is_some()
     }
 
-    /// Lets the core derive what follows from the events of the open batch, and performs it.
+    /// Ends the open batch in the core, and performs the resulting effects.
     fn end_batch(&mut self) {
         let Some((what, began)) = self.batching.open.take() else { return };
         self.core.others_wait(!self.net_events.is_empty() || !self.loop_events.is_empty());

@@ -17,7 +17,7 @@ use crate::handler::PendingRequest;
 
 /// How often a member checks for missing history.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// The longest pause while no other member has what is missing, or the disk has no room for it again and again.
+/// The maximum backoff while no other member has the missing history, or the disk keeps filling up.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 /// How long another member may take for one part.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
@@ -26,7 +26,7 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(super) struct HistoryWatch {
     pub(super) due: tokio::time::Instant,
-    /// When it may copy again, and how long it waits after that.
+    /// The earliest time of the next backfill, and the backoff after it.
     copies_at: tokio::time::Instant,
     pause: Duration,
     task: Option<JoinHandle<()>>,
@@ -99,7 +99,7 @@ impl EventLoop {
         }
     }
 
-    /// Begins to copy what this member lacks, unless that is under way.
+    /// Starts a backfill of the missing history, unless one is running.
     pub(super) fn backfill_history(&mut self) {
         self.note_losses(self.machine.found().lost_history);
         let lacking = self.core.view().documents().without_past();
@@ -108,7 +108,7 @@ impl EventLoop {
         if lacking.is_empty() && now > watch.copies_at + PAUSE_MAX {
             watch.pause = LOOK_EVERY;
         }
-        // While the disk takes no documents, it takes no history either.
+        // A disk that cannot store documents cannot store history either.
         let may_copy = !lacking.is_empty() && self.save_again.is_none() && now >= watch.copies_at;
         if !may_copy {
             return;

@@ -26,14 +26,14 @@ impl EventLoop {
         }
     }
 
-    /// Lets an event about another member wait until it is known who runs its hooks.
+    /// Queues an event about another member until a member is selected to run its hooks.
     pub(super) fn await_hook_duty(&mut self, event: &LoggedEvent) {
         let since = self.machine.now().boot;
         let undecided = |source| Undecided { event: event.clone(), source, since };
         self.undecided.extend([Source::Own, Source::Shared].map(undecided));
     }
 
-    /// Runs the hooks for those events for which it is this member's turn.
+    /// Runs the hooks of the queued events for which this member was selected.
     pub(super) fn do_hook_duty(&mut self) {
         let Some(me) = self.undecided.first().and_then(|_| self.core.view().name()) else { return };
         let (view, now) = (self.core.view(), self.machine.now().boot);

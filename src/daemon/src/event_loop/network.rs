@@ -171,8 +171,7 @@ impl EventLoop {
     /// Restarts gossip once it has a new incarnation.
     pub(super) async fn start_gossip_again(&mut self) {
         let generation = self.core.view().incarnation();
-        // Others take the gossip of a member with an old disk for that of an earlier run, until it has a later
-        // incarnation.
+        // A member with an old disk also needs a later incarnation, or the others discard its gossip as outdated.
         let is_due = self.gossip_kit.is_due || self.core.view().has_old_disk();
         if !is_due || generation <= self.gossip_kit.config.generation {
             return;

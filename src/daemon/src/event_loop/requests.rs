@@ -320,10 +320,10 @@ impl EventLoop {
         });
     }
 
-    /// Finds out what undoes a change, outside the loop because that takes all documents, and lets the core write it.
+    /// Plans an undo outside the event loop, because that reads all documents, and passes the write to the core.
     fn undo(&mut self, mut asked: PendingRequest) {
         let Request::Undo { change, nodes, dry_run } = asked.request.clone() else { return };
-        // It is found in the same documents as its plan.
+        // An undo reads the same documents as `PlanUndo`, so use the snapshot for that request.
         let target = Target::Nodes(String::new());
         let plan = Request::PlanUndo { target, names: Vec::new(), change: Some(change.clone()) };
         // Without quorum, the core refuses it.
@@ -345,8 +345,8 @@ impl EventLoop {
         });
     }
 
-    /// Answers a query about nodes and groups, a large one outside the loop, so that no lease waits for it. Returns any
-    /// other request.
+    /// Answers a query about nodes and groups, and returns any other request unhandled. Large queries run outside the
+    /// event loop, so that they do not delay leases.
     fn answer_beside(&self, asked: PendingRequest) -> Option<PendingRequest> {
         let now = self.machine.now();
         if self.core.view().must_wait_for_grants(&asked.request) {

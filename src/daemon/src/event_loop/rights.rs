@@ -41,8 +41,8 @@ impl EventLoop {
         }
     }
 
-    /// Passes a request on if the rights that are known here allow it. Otherwise the barrier may still bring a new
-    /// right.
+    /// Authorizes a request against the local copy of the rights. A denied one is checked again after the read barrier,
+    /// which may deliver a new grant.
     fn check_rights_early(&self, asked: PendingRequest) {
         let (stored, to_loop) = (self.core.view().stored(), self.to_loop.clone());
         let gatherer = self.gatherer_for(&asked);

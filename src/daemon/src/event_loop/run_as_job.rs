@@ -40,7 +40,8 @@ async fn run(delegate: &Delegate, spec: JobSpec, request: Request) -> Result<Ran
     let is_optional = !Operation::from_job(&spec).requires_job();
     let id = match delegate.call(call::SubmitJob { job: Box::new(spec), idempotency_key: None }).await {
         Ok(stored) => only_job(stored)?.id,
-        // A power cycle must work whenever other power commands do, but not beside a job that may be stored.
+        // Fall back to a direct call, so that a power cycle works whenever other power commands do. That is safe only
+        // if the job was certainly not stored.
         Err(refusal) if is_optional && !matches!(refusal.code, ErrorCode::Indeterminate | ErrorCode::TimedOut) => {
             return Ran::try_from(delegate.pass_to_core(request).await);
         }
@@ -64,13 +65,13 @@ async fn run(delegate: &Delegate, spec: JobSpec, request: Request) -> Result<Ran
     Ok(ran)
 }
 
-/// Collects results until the job is at rest. It outlasts a failover, so errors are left to the next poll.
+/// Collects results until the job stops running. Errors are ignored, so that polling continues across a failover.
 async fn follow(delegate: &Delegate, id: &str, results: &mut BTreeMap<NodeName, ActionResult>) {
     let mut cursors: BTreeMap<MemberName, u64> = BTreeMap::new();
     loop {
         sleep(POLL_EVERY).await;
         let Ok(job) = read(delegate, id, false).await else { continue };
-        // A driver has a node's result before it stores the node's end, so none is missed.
+        // The driver has a node's result before it marks the node as finished, so no result is missed.
         while let Some(driver) = &job.member {
             let after = cursors.entry(driver.clone()).or_default();
             let call = call::JobOutput { job: id.to_owned(), after: *after };

@@ -12,7 +12,7 @@ const INNER: [&str; 10] = ["br-", "cali", "cni", "docker", "flannel", "lxcbr", "
 pub struct Interface {
     /// The address.
     pub ip: IpAddr,
-    /// How many of its first bits all addresses of its network share.
+    /// The prefix length of its network.
     pub prefix_bits: u8,
     /// Whether the interface is for containers or virtual machines. Other machines have the same addresses there.
     pub is_inner: bool,
@@ -24,7 +24,7 @@ pub(super) fn of_this_machine() -> Vec<Interface> {
         tracing::debug!(%error, "cannot list the addresses of this host");
         Vec::new()
     });
-    // Listed afterwards, so that it has those that were added meanwhile.
+    // List the virtual IPs after the interfaces, so that one added in between is still excluded.
     let virtual_ips = super::virtual_ips::list().unwrap_or_else(|error| {
         tracing::debug!(%error, "cannot list the virtual IPs of this host");
         Vec::new()

@@ -12,7 +12,7 @@ use std::time::UNIX_EPOCH;
 
 use collective_types::time::WallTime;
 
-/// It has the file's own identity, and for a copy the time at which that was noticed.
+/// The marker file. It contains its own identity and, in a copy, the time at which the copy was detected.
 const FILE: &str = "origin";
 
 /// Returns when a daemon first started from this copy of a state directory; none if it is the original.

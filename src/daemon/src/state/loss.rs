@@ -57,7 +57,7 @@ fn can_be_refilled(kept: &Restored) -> bool {
     kept.removed.is_some() || kept.roster.as_ref().is_some_and(others_vote)
 }
 
-/// Describes what happened, why this member does not start, and the ways out.
+/// Describes the loss, why this member does not start, and the recovery options.
 fn refusal(what: &str, known: Option<&Restored>, path: &Path) -> anyhow::Error {
     let dir = path.display();
     let why = match known.and_then(|kept| kept.roster.as_ref()) {

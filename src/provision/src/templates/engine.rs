@@ -86,8 +86,8 @@ impl Engine {
         environment.set_syntax(syntax.expect("the delimiters are the usual ones"));
         environment.set_undefined_behavior(UndefinedBehavior::SemiStrict);
         environment.set_auto_escape_callback(|_| AutoEscape::None);
-        // It makes errors name the undefined variable. They also get the values, so only `refusal_of` may describe
-        // them.
+        // Debug mode names undefined variables in errors. It also attaches their values, so only `refusal_of` may
+        // format these errors.
         environment.set_debug(true);
         let skipped = Arc::new(Mutex::new(BTreeSet::new()));
         let seen = Arc::clone(&skipped);
@@ -113,7 +113,7 @@ impl Engine {
         Ok(Self { environment, skipped })
     }
 
-    /// Returns the text that a template makes.
+    /// Renders a template.
     pub(super) fn fill(&self, name: &str, variables: Value) -> Result<Vec<u8>, Refusal> {
         let mut output = Output(Vec::new());
         let template = self.environment.get_template(name).map_err(|error| refusal_of(name, &error))?;
@@ -128,8 +128,7 @@ impl Engine {
     }
 }
 
-/// The filter that makes `/dev/sda` of `sda`, and leaves a path such as `/dev/disk/by-path/pci-0000:00:17.0-ata-1` as
-/// it is.
+/// The filter that expands `sda` to `/dev/sda`. A path such as `/dev/disk/by-path/pci-0000:00:17.0-ata-1` is unchanged.
 pub(crate) fn device(name: &str) -> Result<String, Error> {
     let name = name.trim().trim_start_matches("/dev/");
     let is_path = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/:._-+@".contains(&byte));

@@ -39,7 +39,7 @@ pub(super) fn fill(
         }
         let offenders = find_offenders(&others, |nodes| render(&[&kept, nodes].concat()).is_ok());
         let rest: Vec<_> = inventory.nodes.iter().filter(|node| !offenders.contains(&node.name)).collect();
-        // If nobody in a group fits the template, the template is wrong.
+        // If the template fails for every node of a group, the template is at fault.
         let empties_group = groups == Groups::Reduced
             && lists.iter().any(|list| list.len() > 1 && list.iter().all(|node| offenders.contains(node)));
         if !empties_group && let Ok(text) = render(&rest) {

@@ -13,9 +13,9 @@ use minijinja::value::{Enumerator, Object, Value};
 #[derive(Debug)]
 pub struct Attributes {
     values: Arc<BTreeMap<String, String>>,
-    /// What the names begin with, such as `location.`.
+    /// The common prefix of the attribute names, such as `location.`.
     family: String,
-    /// What is not an attribute.
+    /// Additional fields that are not attributes.
     more: BTreeMap<&'static str, Value>,
 }
 
@@ -47,7 +47,7 @@ impl Attributes {
         Self { values: Arc::new(values), family: self.family.clone(), more: self.more.clone() }
     }
 
-    /// Returns the names below a family, without it.
+    /// Returns the attribute names that have a prefix, with that prefix removed.
     fn below<'a>(&'a self, family: &'a str) -> impl Iterator<Item = &'a str> {
         self.values.range(family.to_owned()..).map_while(move |(name, _)| name.strip_prefix(family))
     }

@@ -44,7 +44,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
     for note in &plan.notes {
         cx.note(note)?;
     }
-    // The next undo reads in the history which changes were undone. A dry run needs the mark to accept old values.
+    // Mark the requests as an undo, so that the next undo finds in the history what was already undone. A dry run needs
+    // the mark to accept old values.
     cx.undoes = Some(plan.undoes.clone());
     let undone = plan.undone.as_ref().map(in_words);
     if args.dry_run {
@@ -94,8 +95,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
         };
         let answer = if step == 0 { begin(cx, args, &plan, &request) } else { cx.request(&request, HISTORY_TIMEOUT) };
         let response = match (answer, request) {
-            // A definition names secrets and addresses. If the daemon takes them from the history, that needs no right
-            // to them.
+            // Redefining a node may need rights for its secrets and addresses. `Request::Undo` does not, because the
+            // daemon reads them from the history.
             (Err(Failure::Refused(refusal)), Request::DefineNodes { nodes, .. })
                 if refusal.code == ErrorCode::Permission =>
             {

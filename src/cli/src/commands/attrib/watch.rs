@@ -71,7 +71,7 @@ fn read_remaining(cx: &mut Context<'_, '_>, request: &Request, shown: &Attribute
     read(cx, &request)
 }
 
-/// Returns the number after which to continue, if attributes may have changed after an event.
+/// Returns the new event cursor if attributes may have changed since the event `after`.
 fn last_change(cx: &mut Context<'_, '_>, after: Option<u64>) -> Result<Option<u64>, Failure> {
     let request = call::Events { after, kinds: vec![EventKind::AttributeChanged], limit: Some(1) };
     let found = cx.call(request, ANSWER_TIMEOUT)?;

@@ -58,7 +58,7 @@ struct Names<'a> {
     /// The ID by the name in the backup, and the present name by the ID, for those that were renamed.
     ids: BTreeMap<&'a str, &'a str>,
     present: &'a BTreeMap<String, String>,
-    /// The names that renames have given out.
+    /// The current names of all renamed nodes or groups.
     taken: BTreeSet<&'a str>,
 }
 
@@ -68,7 +68,7 @@ impl<'a> Names<'a> {
         Self { ids, present: now, taken: now.values().map(String::as_str).collect() }
     }
 
-    /// Returns the present name for a name in the backup; none if that was removed and another one has its name.
+    /// Maps a name in the backup to the current one; `None` if its owner was removed and a rename reused the name.
     fn present<'s>(&'s self, name: &'s str) -> Option<&'s str> {
         match self.present.get(self.ids.get(name).copied().unwrap_or(name)) {
             Some(present) => Some(present),

@@ -164,7 +164,7 @@ fn send(
     Ok((done, Ok(())))
 }
 
-/// Adds the answer about settings to that about nodes and groups.
+/// Merges the result of restoring the settings into that of restoring nodes and groups.
 fn add(done: &mut Done, more: Done) {
     done.changes.extend(more.changes);
     done.notes.extend(more.notes);

@@ -7,7 +7,7 @@ use rustix::termios::{self, InputModes, LocalModes, OptionalActions, Termios};
 /// The meaning of a key sequence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Key {
-    /// This goes to the machine.
+    /// Input for the node.
     Text(String),
     /// Ctrl-E c .
     Leave,
@@ -17,7 +17,7 @@ pub(super) enum Key {
     Help,
 }
 
-/// The beginning of all keys that do not go to the machine, as in Confluent and `conserver`.
+/// The prefix of all escape sequences, as in Confluent and `conserver`.
 const ESCAPE: &[u8] = b"\x05c";
 
 /// A parser for key sequences.
@@ -28,7 +28,7 @@ pub(super) struct Keys {
 }
 
 impl Keys {
-    /// Returns what these bytes of the terminal mean.
+    /// Parses terminal input into keys.
     pub(super) fn read(&mut self, bytes: &[u8]) -> Vec<Key> {
         self.pending.extend_from_slice(bytes);
         let mut found = Vec::new();
@@ -62,7 +62,7 @@ fn text_of(bytes: &mut Vec<u8>) -> Option<Key> {
     (!bytes.is_empty()).then(|| Key::Text(String::from_utf8_lossy(&bytes).into_owned()))
 }
 
-/// Lets the terminal pass on every key at once, Ctrl-C too, until this is dropped.
+/// Keeps the terminal in raw mode, which also passes on Ctrl-C, until this value is dropped.
 pub(super) struct RawTerminal(Termios);
 
 impl RawTerminal {

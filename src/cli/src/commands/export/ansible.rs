@@ -231,7 +231,7 @@ mod tests {
     fn reimporting_restores_the_data_that_ansible_cannot_express() {
         let mut fleet = fleet();
         assert_eq!(read_back(&ansible(&fleet, true), "hosts.json"), everything());
-        // A group whose name comes later is not the first one here, and an own value is like that of the group.
+        // Cover a group order that differs from Ansible's, and a node value that equals the inherited one.
         fleet.nodes[1].groups.reverse();
         let rack = |from| NodeValue { typed: "1-2".to_owned(), value: Some("1-2".to_owned()), from };
         fleet.nodes[1].attributes.insert("location.rack".to_owned(), rack(Some("rack1".to_owned())));

@@ -46,8 +46,7 @@ pub(crate) struct NodeValue {
     pub(crate) from: Option<String>,
 }
 
-/// Creates the targets of an exporter for BMCs, as Prometheus reads them from a file. Nodes without an
-/// address of theirs are left out.
+/// Creates Prometheus file-based discovery targets for a BMC exporter. Nodes without a BMC address are omitted.
 pub(crate) fn prometheus(fleet: &Fleet, managers: &BTreeMap<String, String>) -> String {
     let target = |node: &Node| {
         let address = node.attributes.get("hardwaremanagement.manager")?.value.as_deref()?;

@@ -249,7 +249,7 @@ fn store_settings(
     Ok(code)
 }
 
-/// Returns the assignment of a text that is no expression.
+/// Returns an assignment of a literal value, which is not evaluated as an expression.
 fn assignment(name: &str, value: &str) -> String {
     format!("{BIOS}{name}:={value}")
 }

@@ -68,7 +68,7 @@ fn print_and_clear(cx: &mut Context<'_, '_>, run: &mut Run, noderange: &str) -> 
     run.finish(cx, &ran)
 }
 
-/// Keeps the latest events. One without a time stays if the one before it does.
+/// Keeps the latest events. An event without a timestamp is kept if its predecessor is.
 fn keep_latest(result: &mut ActionResult, since: Option<SystemTime>, lines: Option<usize>) {
     let is_event = |line: &str| !line.starts_with(NOT_READ);
     if let Some(since) = since {

@@ -35,7 +35,7 @@ pub(crate) struct InventoryArgs {
 /// Prints the hardware inventory of nodes, or stores it.
 pub(crate) fn inventory(cx: &mut Context<'_, '_>, args: InventoryArgs) -> Result<u8, Failure> {
     let InventoryArgs { mut run_options, noderange, facts, json, store } = args;
-    // The machines are read in any case.
+    // A dry run still queries the BMCs; it only skips storing the results.
     let dry_run = store && std::mem::take(&mut run_options.dry_run);
     let order = ActionCall::new(&noderange, ACTION, listed(&facts));
     let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
@@ -51,7 +51,7 @@ pub(crate) fn inventory(cx: &mut Context<'_, '_>, args: InventoryArgs) -> Result
         }
         store::store(cx, &ran, dry_run)?;
     } else {
-        // This JSON has no place for what went wrong, so stderr gets it.
+        // Confluent's JSON has no field for errors, so print them on stderr.
         cx.format = Format::Table;
         writeln!(cx.io.stdout, "{:#}", as_in_confluent(&ran))?;
     }

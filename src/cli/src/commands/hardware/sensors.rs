@@ -50,7 +50,7 @@ pub(crate) fn sensors(cx: &mut Context<'_, '_>, args: SensorsArgs) -> Result<u8,
     if !csv {
         return run.finish(cx, &ran);
     }
-    // A table has no place for what went wrong, whatever format the environment asks for.
+    // CSV has no place for errors, so print them as text whatever format the environment selects.
     cx.format = Format::Table;
     cx.io.stdout.write_all(&table(&ran))?;
     note_unread(cx, &ran)?;
@@ -76,7 +76,7 @@ fn table(ran: &Ran) -> Vec<u8> {
             units.insert(sensor.unit.unwrap_or_default());
         }
     }
-    // One machine's fan has RPM, another one's percent.
+    // The unit of a sensor may differ between nodes, such as RPM and percent for a fan.
     let columns = units.iter().flat_map(|(name, units)| {
         units.iter().map(String::as_str).chain(units.is_empty().then_some("")).map(|unit| (name.as_str(), unit))
     });

@@ -245,7 +245,7 @@ pub(crate) fn read_macs(result: &ActionResult) -> Vec<String> {
     macs.filter(|mac| mac.contains(|sign| !matches!(sign, '0' | ':')) && seen.insert(mac.clone())).collect()
 }
 
-/// Returns the next number of a network of which the node has no attribute: an address there may be another NIC's.
+/// Returns the next network number that no attribute of the node uses. A used one may describe another NIC.
 fn free_network(node: &EntityAttributes, after: usize) -> usize {
     let is_used = |number: &usize| {
         let start = format!("{NETWORK}{number}.");
@@ -265,7 +265,7 @@ fn import_of(values: &[Value<'_>]) -> Request {
     for Value { node, attribute, new, .. } in values {
         nodes.entry(node).or_default().insert(attribute, json!({ "value": new }));
     }
-    // With our section, no text is taken for a secret.
+    // Collective's own section stops the import from guessing that a value is a secret.
     let document = json!({ "nodegroups": {}, "nodes": nodes, OUR_SECTION: {} }).to_string();
     let format = ImportFormat::As(Box::new(Reading::of(FileFormat::Confluent)));
     Request::Import(Import { format, document, dry_run: false })

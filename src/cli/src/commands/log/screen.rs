@@ -19,7 +19,7 @@ pub(super) struct Section {
     pub(super) is_chronological: bool,
     /// A digest of all lines, for the title of a shortened section.
     pub(super) digest: String,
-    /// How many lines it gets for each line of a section with the weight 1, if not all fit.
+    /// The section's relative share of the screen if not all lines fit.
     pub(super) weight: usize,
 }
 

@@ -20,7 +20,7 @@ use crate::render::votes;
 
 /// The states that the next shift should know of.
 const NOTABLE: [&str; 5] = ["off", "warning", "critical", "failed", STATE_UNKNOWN];
-/// The monitor that knows what is off.
+/// The monitor that reports the power state.
 const POWER: &str = "power";
 
 /// The answer with `-o json`.

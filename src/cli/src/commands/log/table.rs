@@ -14,7 +14,7 @@ use crate::text::{Text, shown};
 const NODES_CHARS_MAX: usize = 28;
 const ARGUMENTS_CHARS_MAX: usize = 40;
 const RESULT_CHARS_MAX: usize = 110;
-/// A longer WHAT moves its own result to the right, and not all others.
+/// The maximum width of the WHAT column. A longer entry shifts only its own row.
 const WHAT_COLUMN_MAX: usize = 44;
 
 /// How lines are shown.

@@ -16,7 +16,7 @@ use super::services::{BootServices, addresses, fetch_large};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 
 const BYTES_MAX: u64 = 4 << 30;
-/// How much of a file's name, and of its hash, the name of its profile has.
+/// How many characters of the file's name and of its hash are used in the profile name.
 const NAME_CHARS: (usize, usize) = (40, 10);
 
 /// A local firmware file.
@@ -105,7 +105,7 @@ fn fetch(cx: &mut Context<'_, '_>, name: &str) -> Result<(File, Option<String>),
     let variable = |name: &str| cx.environment.get(name).cloned().unwrap_or_default();
     let (bmc, file_name) = (bmc_key(&variable("BMC_HOST"), ""), variable("BMC_IMAGE_NAME"));
     let mut servers = addresses(cx)?;
-    // Of this member's addresses, the BMC most likely reaches the one from which it is called.
+    // Prefer the source address of the route to the BMC, which the BMC is most likely to reach.
     let own = source_address(&bmc);
     servers.sort_by_key(|address| Some(address.ip()) != own.map(|own| own.ip()));
     let server = servers.into_iter().find(|address| services.status(*address).is_ok_and(|it| it.of(file).ready));

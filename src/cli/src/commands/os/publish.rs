@@ -25,7 +25,7 @@ const POLL_EVERY: Duration = Duration::from_millis(250);
 const SERVICE_WITHIN: Duration = Duration::from_secs(10);
 /// The command stops waiting if the other members make no progress for this long.
 const STALLED_AFTER: Duration = Duration::from_secs(120);
-/// An error that a member reports for this long is not left from an earlier attempt.
+/// An error that persists for this long is treated as current, not as a leftover of an earlier attempt.
 const ERROR_COUNTS_AFTER: Duration = Duration::from_secs(12);
 
 /// Returns the directory for large temporary files. They may not fit into /tmp, which is often in memory.
@@ -142,7 +142,7 @@ fn upload(
     Ok(())
 }
 
-/// A file that shows how much of it was read.
+/// A file reader that displays its progress.
 struct Watched<'a> {
     file: File,
     name: &'a str,

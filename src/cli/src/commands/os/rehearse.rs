@@ -41,7 +41,7 @@ use crate::context::{Context, Failure, refuse};
 
 /// How long a boot may take, unless `--timeout` says otherwise. Emulating another architecture is slow.
 const BOOT_WITHIN: Duration = Duration::from_secs(15 * 60);
-/// What the machine gets by default beside the room for its image, and the least with which an OS starts.
+/// The default memory of the VM in addition to its image, and the minimum with which an OS boots.
 const SPARE_MIB: u64 = 1_536;
 const SPARE_MIB_MIN: u64 = 256;
 /// The name of the node if none is given.
@@ -275,7 +275,7 @@ fn example_node() -> NodeSettings {
     }
 }
 
-/// Makes the templates lead to the server of the rehearsal, and not to the members.
+/// Points the URLs in templates at the rehearsal's server instead of the members.
 fn set_links(input: &mut TemplateInput, machine: &Machine, ticket: &str, authority: &str) {
     let server = format!("http://{}", qemu::server_address(machine));
     input.variables["servers"] = vec![server.clone()].into();

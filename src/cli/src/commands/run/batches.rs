@@ -18,7 +18,7 @@ use crate::context::{Context, Failure, refuse};
 
 /// The maximum number of concurrent requests. The daemon limits the connections of each user.
 const REQUESTS_MAX: usize = 24;
-/// How many nodes one request names.
+/// The maximum number of nodes in one request.
 const NODES_A_REQUEST: usize = 1_000;
 
 /// A node with its arguments, or with the reason why there are none.

@@ -73,7 +73,7 @@ fn ask_at_terminal(
     Ok(Some(preview))
 }
 
-/// Refuses an order that changes more than [`NODES_UNASKED_MAX`] machines, unless the user confirms it.
+/// Refuses a call that changes more than [`NODES_UNASKED_MAX`] nodes, unless the user confirms it.
 fn refuse_very_many(cx: &mut Context<'_, '_>, order: &ActionCall) -> Result<(), Failure> {
     let found = cx.call_in_advance(call::Expand { expression: order.nodes.clone(), stale: false })?;
     let nodes = found.map_or(0, |found| found.nodes.len() - found.not_machines.len());

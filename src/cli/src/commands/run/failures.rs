@@ -109,7 +109,7 @@ fn repeated(typed: &[String], range: &str, nodes: &str) -> String {
     [program.into_owned()].into_iter().chain(words).collect::<Vec<_>>().join(" ")
 }
 
-/// Formats nodes before a cause. Of very many, it names the first.
+/// Formats the nodes that prefix a failure message. A long list is truncated.
 pub(super) fn named(nodes: &[&NodeName]) -> String {
     let all = fold_for_people(nodes.iter().map(|node| node.as_str()));
     let some = shortened(&all);

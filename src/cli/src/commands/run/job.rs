@@ -29,7 +29,7 @@ const POLL_INTERVALS: (Duration, Duration) = (Duration::from_millis(10), Duratio
 /// How long the command tries to reach a member with quorum. That covers a restart of the daemon.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// Why a command stopped following its job before the job came to rest.
+/// Why a command stopped following a job that was still running.
 enum Abort {
     TimedOut,
     Lost(String),
@@ -85,7 +85,7 @@ pub(super) fn check(cx: &mut Context<'_, '_>, options: &RunOptions, order: &Acti
             done.notes.retain(|note| Some(note) != options.printed_note.as_ref());
             done.notes.iter().try_for_each(|note| cx.note(note))
         }
-        // Nobody must agree to a deployment that has not passed its checks.
+        // Never ask the user to confirm a deployment that has not passed its checks.
         Err(failure) if is_deployment => Err(failure),
         // The submission waits for these to pass, or reports them.
         Err(Failure::Refused(refusal)) if is_transient(&refusal) || refusal.code == ErrorCode::NoQuorum => Ok(()),
@@ -111,7 +111,7 @@ pub(super) fn pace_of(job: &JobSpec, nodes: usize) -> Option<String> {
 }
 
 impl Run {
-    /// Returns whether an order runs as a job: it is a rollout, or it changes nodes in several batches or steps.
+    /// Returns whether a call runs as a job: it is a rollout, or it changes nodes in several batches or steps.
     pub(crate) fn needs_job(&self, cx: &mut Context<'_, '_>, order: &ActionCall, is_batched: bool) -> bool {
         let operation = Operation::from_call(&order.action, &order.arguments);
         if self.run_options.rollout.is_set() || operation.requires_job() {
@@ -146,7 +146,7 @@ impl Run {
         }
     }
 
-    /// Like [`Self::ask_each`], but as a job if the order needs one.
+    /// Like [`Self::ask_each`], but as a job if the call needs one.
     pub(crate) fn ask_each_as_job(
         &mut self,
         cx: &mut Context<'_, '_>,
@@ -207,7 +207,7 @@ impl Run {
             print_started(cx, job)?;
             return Ok(Ran::default());
         }
-        // If the member is lost later, the nodes are known at least.
+        // Read the nodes now, so that they can be reported even if the member becomes unreachable.
         let mut nodes = read(cx, &job.id, true).map(|job| job.nodes).unwrap_or_default();
         let mut results = Vec::new();
         let abort = self.follow(cx, &mut job, &mut results);
@@ -240,7 +240,7 @@ impl Run {
         Ok(self.with_left_out(Ran { results, ..Ran::default() }))
     }
 
-    /// Polls a job and its output until it is at rest.
+    /// Polls a job and its output until it stops running.
     fn follow(
         &mut self,
         cx: &mut Context<'_, '_>,
@@ -260,7 +260,7 @@ impl Run {
                 Err(refusal) if answered_at.elapsed() >= PATIENCE => break Some(Abort::Lost(refusal.message)),
                 Err(_) => {}
             }
-            // A driver has a node's result before it stores the node's end, so none is missed.
+            // The driver has a node's result before it marks the node as finished, so no result is missed.
             let more = job.member.as_ref().map(|member| fetch_output(cx, &job.id, member, &mut cursors));
             let more = more.unwrap_or_default();
             results.extend_from_slice(&more);
@@ -343,7 +343,7 @@ fn read(cx: &mut Context<'_, '_>, id: &str, nodes: bool) -> Result<JobReport, Re
     only_job(found)
 }
 
-/// Sends an order, and returns whether it is stored. Without it, the job pauses because its client is gone.
+/// Sends a control command, and returns whether it was stored. If not, the job pauses once its client is gone.
 fn order(cx: &mut Context<'_, '_>, id: &str, order: JobOrder) -> bool {
     call_briefly(cx, call::ControlJob { job: id.to_owned(), order }).is_ok()
 }

@@ -43,12 +43,12 @@ pub(super) struct Preview {
     places: BTreeMap<&'static str, BTreeMap<String, usize>>,
     /// How many are on, off, or in an unknown state.
     power: BTreeMap<String, usize>,
-    /// How many of these states are the last that a monitor found. The other machines were asked just now.
+    /// How many of these states come from a monitor's last poll. The other nodes were queried directly.
     last_known: usize,
     reserved: Vec<ReservedNodes>,
     /// The nodes of the noderange that would be refused, because others have reserved them.
     left_out: Vec<NodeName>,
-    /// The results of those.
+    /// The error results of the nodes in `left_out`.
     #[serde(skip)]
     pub(super) refusals: Vec<ActionResult>,
     /// Whether this member has the action.
@@ -57,7 +57,7 @@ pub(super) struct Preview {
 }
 
 impl Preview {
-    /// Builds the preview of an order. `known` are the actions of this member.
+    /// Builds the preview of a call. `known` are the actions of this member.
     pub(super) fn of(
         cx: &mut Context<'_, '_>,
         order: &ActionCall,

@@ -11,7 +11,7 @@ const HELP: &str = "--help";
 const DRY_RUN: &str = "--dry-run";
 /// Options that are more likely meant for this command than for the nodes.
 const OWN_OPTIONS: [&str; 5] = [DRY_RUN, "--at-once", "--canary", "--max-failures", "--fold"];
-/// Before such an option, it passes the option on.
+/// The separator after which such an option is passed to the action.
 const PASS_ON: &str = "--";
 
 /// Checks the last words of a command line for these options. Returns false if help was printed and nothing is left to

@@ -154,7 +154,7 @@ fn elevation(rack: &Rack, tally: &Tally, top: u8) -> Markup {
     let mut unit = 1;
     while unit <= top && !slots.is_empty() {
         let nodes = slots.get(&unit).map_or(&[][..], Vec::as_slice);
-        // A node that is higher than the space below the next one is drawn lower.
+        // Reduce the height of a node that would overlap the one above it.
         let space = slots.range(unit + 1..).next().map_or(HEIGHT_MAX, |(next, _)| HEIGHT_MAX.min(next - unit));
         let height = nodes.iter().map(|node| node.height).max().unwrap_or(1).min(space);
         rows.push((height, nodes));

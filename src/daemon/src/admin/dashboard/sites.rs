@@ -18,7 +18,7 @@ pub(super) fn is_behind_partition(status: &Status, member: &MemberStatus) -> boo
     if let Some(own) = status.partitioned_site() {
         return !own.members.contains(&member.name);
     }
-    // Only the members of a site know how many changes wait there. If it is this member's site, it has lost its quorum.
+    // `waiting` is set only for this member's own site, for which `Unreachable` means that it has lost its quorum.
     let is_cut_off = |site: &&SiteStatus| site.state == SiteState::Unreachable && site.waiting.is_none();
     status.quorum.quorate && status.sites.iter().filter(is_cut_off).any(|site| site.members.contains(&member.name))
 }

@@ -102,7 +102,7 @@ impl Outline {
     }
 }
 
-/// Returns the words of a simple command, from the program on that `sudo` runs.
+/// Returns the words of a simple command, without a leading `sudo`.
 fn words_of(command: &str) -> Vec<&str> {
     command.split([' ', '\t']).filter(|word| !word.is_empty()).skip_while(|word| *word == "sudo").collect()
 }

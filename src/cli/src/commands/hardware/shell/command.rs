@@ -14,7 +14,7 @@ use collective_types::name::NodeName;
 use super::allow_list::{Outline, VALUE};
 use crate::hints::quoted;
 
-/// After these, a shell has other rules for quotes.
+/// Shell syntax that changes the quoting rules for the text after it.
 const OTHER_RULES: [&str; 9] = ["`", "$(", "${", "$[", "$'", "$\"", "((", "[[", "<<"];
 
 /// A shell command, which may contain expressions that differ by node.
@@ -217,7 +217,7 @@ fn expression_at<'a>(before: &str, rest: &'a str, is_quoted: bool) -> Result<Opt
         return Ok(None);
     }
     let typed = &rest[..inner.len() + 2];
-    // Single words are also those of jq, rpm and git: '{model}', %{type}, @{u}.
+    // jq, rpm and git also use single words in braces: '{model}', %{type}, @{u}.
     let may_be_short = !is_quoted && !before.ends_with(['%', '@', '^']);
     let name = if may_be_short { schema::resolve(inner) } else { schema::canonical(inner) };
     if schema::is_sealed(name) && schema::is_known(name) {

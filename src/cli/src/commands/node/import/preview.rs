@@ -19,7 +19,7 @@ pub(super) fn reading(file: &str, inventory: &Inventory, is_whole: bool) -> Vec<
         let is_long = !is_whole && text.chars().count() > most;
         if is_long { text.chars().take(most - 3).chain("...".chars()).collect() } else { text.to_owned() }
     };
-    // Paths differ at their ends.
+    // Keep the end of a long path, because that is where paths differ.
     let path = |text: &str, most: usize| -> String {
         match text.chars().count().checked_sub(most + 1) {
             Some(over) if !is_whole => {
@@ -42,7 +42,7 @@ pub(super) fn reading(file: &str, inventory: &Inventory, is_whole: bool) -> Vec<
         |column: &&ColumnReading| column.to.starts_with("custom.") && !is_sealed(&column.to) && column.why.is_empty();
     let (left_out, mut kept): (Vec<_>, Vec<_>) = inventory.columns.iter().partition(|column| column.to.is_empty());
     kept.sort_by_key(|column| (column.to != NODE, !column.is_guess, is_custom(column)));
-    // Every column that becomes one of our attributes matters more than the length.
+    // Columns that map to built-in attributes get a row even if that makes the preview longer.
     let rows = kept.iter().filter(|column| !is_custom(column)).count().clamp(ROWS_MIN, ROWS_MAX);
     let (listed, rest) = kept.split_at(most(rows).min(kept.len()));
     let row = |column: &&ColumnReading| {

@@ -29,7 +29,7 @@ pub(super) enum Input {
     Console(Option<String>),
 }
 
-/// What the manager of the node would have.
+/// The data that the node's manager would use for a real delivery.
 pub(super) struct Manager {
     pub(super) keys: Keys,
     pub(super) authority: String,
@@ -167,7 +167,7 @@ impl Watch<'_> {
         }
     }
 
-    /// Passes the steps of the first stage that come before this one.
+    /// Marks the preceding steps of the first stage as passed.
     fn advance(&mut self, cx: &mut Context<'_, '_>, progress: &mut Progress, next: Step) -> Result<(), Failure> {
         self.steps.pass(cx, Step::FirstStage, &self.first_stage_detail)?;
         if next == Step::Login {
