@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_failure_of_a_manager_is_not_held_against_the_node() {
+    fn a_manager_failure_does_not_count_as_a_failed_delivery() {
         let outcome = |code| {
             outcome_of(&ActionResult::not_run(
                 NodeName::new("n1").expect("a name"),

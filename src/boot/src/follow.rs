@@ -26,7 +26,7 @@ pub(crate) fn run(service: &Service) {
         }
         // In a mass boot, each report changes the database, and each update makes the daemon hash all nodes.
         let slows_down = error.is_some() || service.deliveries.has_backlog();
-        // Sleep at least as long as the update took, so that constant changes cost the daemon at most half a CPU.
+        // Sleep longer after a slow update, so that constant changes cost the daemon about half a CPU.
         sleep(if slows_down { RETRY_AFTER } else { POLL_EVERY.max(began.elapsed()).min(RETRY_AFTER) });
         last_error = error;
     }

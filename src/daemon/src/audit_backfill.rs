@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use super::handler::{PendingRequest, ask};
 
 /// How often a member checks whether it has joined: while it is alone, and after it has tried to copy.
-const LOOK_EVERY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
+const CHECK_INTERVALS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
 /// The number of lines that each member returns per page, and the maximum number of pages.
 const PAGE: (usize, usize) = (2_000, 100);
 /// The timeout of each request.
@@ -24,16 +24,16 @@ const WITHIN: Duration = Duration::from_secs(30);
 /// Starts the background task, which ends with the daemon.
 pub(super) fn start(requests: mpsc::Sender<PendingRequest>, state_dir: PathBuf) {
     tokio::spawn(async move {
-        let mut pause = LOOK_EVERY.0;
+        let mut pause = CHECK_INTERVALS.0;
         loop {
             sleep(pause).await;
             let Some(Response::Show(show)) = ask(&requests, Request::Show, WITHIN).await else { continue };
-            pause = LOOK_EVERY.0;
+            pause = CHECK_INTERVALS.0;
             if !show.quorum || show.active.is_empty() {
                 continue;
             }
             let Some(Response::Status(status)) = ask(&requests, Request::Status, WITHIN).await else { continue };
-            pause = LOOK_EVERY.1;
+            pause = CHECK_INTERVALS.1;
             let mut audit_log = AuditLog::in_state_dir(&state_dir, AuditRetention::default());
             let merges =
                 status.sites.iter().filter_map(|site| Some(format!(" {} {}", site.name, site.merged.as_ref()?)));

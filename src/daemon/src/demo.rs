@@ -249,7 +249,7 @@ impl DemoCluster {
         let stage = Self { members, dir, begun };
         let addresses: Vec<_> =
             stage.members.iter().map(|member| format!("{} on {}", member.name, member.address)).collect();
-        stage.tell(Duration::ZERO, "three members start", &addresses.join(", "));
+        stage.print_step(Duration::ZERO, "three members start", &addresses.join(", "));
         Ok(stage)
     }
 
@@ -264,7 +264,7 @@ impl DemoCluster {
         }
     }
 
-    fn tell(&self, took: Duration, title: &str, what: &str) {
+    fn print_step(&self, took: Duration, title: &str, what: &str) {
         println!("[{:6.2}s] {title:<34} {:>5.2}s  {what}", self.begun.elapsed().as_secs_f64(), took.as_secs_f64());
     }
 
@@ -272,11 +272,11 @@ impl DemoCluster {
         let start = Instant::now();
         match act.await {
             Ok(what) => {
-                self.tell(start.elapsed(), title, &what);
+                self.print_step(start.elapsed(), title, &what);
                 Ok(())
             }
             Err(failure) => {
-                self.tell(start.elapsed(), title, &format!("FAILED: {failure}"));
+                self.print_step(start.elapsed(), title, &format!("FAILED: {failure}"));
                 Err(format!("{title}: {failure}"))
             }
         }

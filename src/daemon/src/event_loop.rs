@@ -206,8 +206,8 @@ impl EventLoop {
 
         let hello = Arc::new(RwLock::new(None));
         let hello_out = hello.clone();
-        let say_hello = move || encode_hello(hello_out.read().unwrap_or_else(PoisonError::into_inner).as_ref());
-        let network = machine.network(config, identity.clone(), Arc::new(say_hello))?;
+        let make_hello = move || encode_hello(hello_out.read().unwrap_or_else(PoisonError::into_inner).as_ref());
+        let network = machine.network(config, identity.clone(), Arc::new(make_hello))?;
         let address = network.socket.local_addr()?;
         let (to_loop, loop_events) = mpsc::unbounded_channel();
         let reports = to_loop.clone();
@@ -269,7 +269,7 @@ impl EventLoop {
             ))
         });
         let (gossip_in, frames) = mpsc::channel(QUEUE_MAX);
-        let (heard_in, gossip_events) = mpsc::channel(QUEUE_MAX);
+        let (gossip_sender, gossip_events) = mpsc::channel(QUEUE_MAX);
         let admission = Admission::default();
         let outgoing = net.clone();
         let transport = PeerTransport::new(
@@ -278,8 +278,8 @@ impl EventLoop {
             frames,
         );
         let config_of_gossip = GossipConfig { cluster, me: fingerprint, generation: incarnation, interval, admission };
-        let gossip = Arc::new(Gossip::start(config_of_gossip.clone(), &transport, heard_in.clone()).await?);
-        let gossip_kit = GossipKit { config: config_of_gossip, transport, heard_in, is_due: false };
+        let gossip = Arc::new(Gossip::start(config_of_gossip.clone(), &transport, gossip_sender.clone()).await?);
+        let gossip_kit = GossipKit { config: config_of_gossip, transport, gossip_sender, is_due: false };
         let (facts, facts_out) = watch::channel(Facts::default());
         let publisher = tokio::spawn(publish(gossip.clone(), facts_out));
 
@@ -492,8 +492,8 @@ impl EventLoop {
                 Effect::Serve { id, service, until } => {
                     let to_loop = self.to_loop.clone();
                     let Some(me) = self.core.view().name() else { continue };
-                    let tell = move |news| drop(to_loop.send(LoopEvent::Happened(Event::Service { id, news })));
-                    self.invoker.serve(id, service, me, until, Box::new(tell));
+                    let on_change = move |news| drop(to_loop.send(LoopEvent::Happened(Event::Service { id, news })));
+                    self.invoker.serve(id, service, me, until, Box::new(on_change));
                 }
                 Effect::Extend { id: Core::EVERY_HOOK, .. } => {
                     self.invoker.extend_hooks(&|node| self.core.view().acts_until(node));
@@ -601,7 +601,7 @@ impl EventLoop {
 struct GossipKit {
     config: GossipConfig,
     transport: PeerTransport,
-    heard_in: mpsc::Sender<GossipEvent>,
+    gossip_sender: mpsc::Sender<GossipEvent>,
     /// Whether gossip ended and restarts as soon as it has a new incarnation.
     is_due: bool,
 }

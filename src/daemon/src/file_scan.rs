@@ -43,7 +43,7 @@ pub(super) fn watch(config: &Config) -> Arc<Mutex<Found>> {
     tokio::spawn(async move {
         while kept.strong_count() > 0 {
             let dirs: [PathBuf; 3] = [hooks.clone(), actions.clone(), state.clone()];
-            let look = move || {
+            let scan = move || {
                 let history = History::in_state_dir(&dirs[2], HistoryLimits::default());
                 Found {
                     files: hash_of([&dirs[0], &dirs[1]]),
@@ -52,7 +52,7 @@ pub(super) fn watch(config: &Config) -> Arc<Mutex<Found>> {
                     lost_history: history.lost().unwrap_or_default(),
                 }
             };
-            if let (Ok(new), Some(found)) = (tokio::task::spawn_blocking(look).await, kept.upgrade()) {
+            if let (Ok(new), Some(found)) = (tokio::task::spawn_blocking(scan).await, kept.upgrade()) {
                 *found.lock().unwrap_or_else(PoisonError::into_inner) = new;
             }
             tokio::time::sleep(EVERY).await;

@@ -146,7 +146,7 @@ impl Commands {
     }
 
     /// Reads or writes this member's audit log outside the event loop.
-    fn keep_or_read(&self, invocation: Invocation, member: MemberName, done: Done) {
+    fn access_audit_log(&self, invocation: Invocation, member: MemberName, done: Done) {
         let notes = Arc::clone(&self.notes);
         tokio::task::spawn_blocking(move || {
             let ended = match &invocation.work {
@@ -156,7 +156,7 @@ impl Commands {
                     let reader = notes.audit_log().reader();
                     reader.read(query)
                 }
-                // Queries do not reach this function: the event loop answers them.
+                // `Work::Answer` needs nothing here: the event loop answers queries itself.
                 _ => Ok(Vec::new()),
             };
             if let Err(error) = &ended {
@@ -198,7 +198,7 @@ impl Invoker for Commands {
                 return self.ping_bmc(&invocation, action, arguments, &authority, done);
             }
             Work::Answer { .. } | Work::Keep { .. } | Work::ReadReceipts(_) => {
-                return self.keep_or_read(invocation, member, done);
+                return self.access_audit_log(invocation, member, done);
             }
         };
         let is_monitor = matches!(invocation.work, Work::Monitor { .. });
@@ -216,7 +216,7 @@ impl Invoker for Commands {
             Err(_) if is_monitor && action == CONSOLE_ACTION => return done(result_of(invocation, member)),
             Err(error) => {
                 if is_monitor {
-                    self.monitors.on_looked(&action, &invocation.node);
+                    self.monitors.on_polled(&action, &invocation.node);
                 }
                 if matches!(error, ActionError::Broken(_) | ActionError::Program { .. }) {
                     self.counts.action_broken(&action);
@@ -321,12 +321,12 @@ impl Invoker for Commands {
                 monitors.on_paused(&action, node);
                 result.error = Some(refusal);
             } else if is_monitor && result.error.as_ref().is_none_or(|error| error.code == ErrorCode::TimedOut) {
-                monitors.on_looked(&action, node);
+                monitors.on_polled(&action, node);
             } else if changes {
-                monitors.look_again(&action, node);
+                monitors.poll_now(&action, node);
             }
             if let Some(monitor) = bmc_results::drift_monitor_of(&action) {
-                monitors.look_again(monitor, node);
+                monitors.poll_now(monitor, node);
             }
             if may_be_repeated && result.error.is_none() && login.as_ref().is_some_and(Login::is_unanswered) {
                 result.error = Some(Refusal::new(ErrorCode::BmcUnreached, Work::BMC_UNREACHED, ""));
@@ -339,8 +339,15 @@ impl Invoker for Commands {
         self.running.get(&id).into_iter().for_each(|running| running.withdrawn.notify_one());
     }
 
-    fn serve(&mut self, id: InvocationId, service: Service, member: MemberName, until: Instant, tell: TellService) {
-        self.services.serve((id, service), member, until, tell);
+    fn serve(
+        &mut self,
+        id: InvocationId,
+        service: Service,
+        member: MemberName,
+        until: Instant,
+        on_change: TellService,
+    ) {
+        self.services.serve((id, service), member, until, on_change);
     }
 
     fn actions(&self) -> collective_api::Actions {
@@ -353,7 +360,7 @@ impl Invoker for Commands {
             reads: action.reading_words(),
             monitor_ms: action.monitor.map(millis),
             may_monitor: action.may_monitor(),
-            looked_ms: self.monitors.oldest_look(&action.name).map(millis),
+            looked_ms: self.monitors.oldest_poll_age(&action.name).map(millis),
             shared: if has_file(&action.name) { None } else { self.shared.get(&action.name).cloned() },
         };
         collective_api::Actions {
@@ -603,7 +610,7 @@ mod tests {
     }
 
     #[test]
-    fn an_action_that_took_too_long_leads_to_the_log_of_its_manager() {
+    fn an_action_timeout_points_to_the_log_of_the_manager() {
         let (status, stopped) = (Status::Signaled(15), Some(actions::Stop::Timeout));
         let outcome = Outcome { status, stopped, truncated: false, survived: false };
         let refusal = status_and_error(&outcome, &member(), Cause::Moved).1.expect("it did not end by itself");

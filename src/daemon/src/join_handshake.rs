@@ -34,7 +34,7 @@ const DECISION_PATIENCE: Duration = Duration::from_secs(20);
 /// Serves the join stream of an unknown peer.
 pub(super) async fn serve(mut stream: JoinStream, id: JoinId, to_loop: mpsc::UnboundedSender<LoopEvent>) {
     let from = stream.address();
-    match converse(&mut stream, id, &to_loop).await {
+    match run_handshake(&mut stream, id, &to_loop).await {
         Ok(Some((name, message))) => tracing::warn!(%name, %from, "rejected a join request: {message}"),
         Ok(None) => {}
         Err(error) => tracing::info!(%from, %error, "a join request failed"),
@@ -43,7 +43,7 @@ pub(super) async fn serve(mut stream: JoinStream, id: JoinId, to_loop: mpsc::Unb
 }
 
 /// Returns the name of a refused server, and why it was refused.
-async fn converse(
+async fn run_handshake(
     stream: &mut JoinStream,
     id: JoinId,
     to_loop: &mpsc::UnboundedSender<LoopEvent>,
@@ -245,7 +245,7 @@ impl JoinPlan {
                 permit.check(cluster)?;
                 (cluster, role)
             }
-            JoinAnswer::Refused { code, message } => return Err(turned_away(code, message)),
+            JoinAnswer::Refused { code, message } => return Err(join_refusal(code, message)),
             JoinAnswer::Welcome { .. } => return Err(nonsense()),
         };
         let transcript = Transcript {
@@ -273,7 +273,7 @@ impl JoinPlan {
                 let peers = self.peers(&roster, client.server(), &addresses);
                 Ok(Enrolled { identity: identity.clone(), me: member, roster, peers })
             }
-            JoinAnswer::Refused { code, message } => Err(turned_away(code, message)),
+            JoinAnswer::Refused { code, message } => Err(join_refusal(code, message)),
             JoinAnswer::Challenge { .. } => Err(nonsense()),
         }
     }
@@ -320,7 +320,7 @@ fn nonsense() -> Refusal {
 }
 
 /// Translates the refusal of a member: adds a hint to the codes that this version knows.
-fn turned_away(code: u8, message: String) -> Refusal {
+fn join_refusal(code: u8, message: String) -> Refusal {
     let (code, hint) = match code {
         75 => (ErrorCode::TryAgain, "try again shortly with the same token"),
         76 => (ErrorCode::VersionMismatch, "compare collective --version on both hosts"),

@@ -212,7 +212,14 @@ pub trait Invoker: fmt::Debug + Send + Sync {
     fn withdraw(&self, _id: InvocationId) {}
 
     /// Starts a service of that member. It is stopped at `until`, unless that is extended.
-    fn serve(&mut self, id: InvocationId, service: NodeService, member: MemberName, until: Instant, tell: TellService);
+    fn serve(
+        &mut self,
+        id: InvocationId,
+        service: NodeService,
+        member: MemberName,
+        until: Instant,
+        on_change: TellService,
+    );
 
     /// Returns the available actions.
     fn actions(&self) -> Actions {

@@ -19,7 +19,7 @@ const TICK: Duration = Duration::from_millis(500);
 /// The timeout of queries to this member.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// The time limit of a request to poll nodes. Each poll also has the timeout of its action.
-const LOOKS_WITHIN: Duration = Duration::from_secs(3_600);
+const POLL_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The maximum number of nodes in one request, and of outstanding polls per monitor.
 const NODES_A_REQUEST: usize = 100;
 const ASKED_MAX: usize = 800;
@@ -67,7 +67,7 @@ impl Monitors {
     }
 
     /// Records that a monitor has polled a node.
-    pub(super) fn on_looked(&self, action: &str, node: &NodeName) {
+    pub(super) fn on_polled(&self, action: &str, node: &NodeName) {
         self.change(action, node, |watched| watched.looked = Instant::now());
     }
 
@@ -81,12 +81,12 @@ impl Monitors {
     }
 
     /// Polls a node at once, because the monitor's action has just changed it.
-    pub(super) fn look_again(&self, action: &str, node: &NodeName) {
+    pub(super) fn poll_now(&self, action: &str, node: &NodeName) {
         self.change(action, node, |watched| watched.due = Instant::now());
     }
 
     /// Returns the age of a monitor's oldest poll; none if it has no nodes.
-    pub(super) fn oldest_look(&self, action: &str) -> Option<Duration> {
+    pub(super) fn oldest_poll_age(&self, action: &str) -> Option<Duration> {
         self.all().get(action)?.values().map(|watched| watched.looked.elapsed()).max()
     }
 
@@ -131,7 +131,7 @@ pub(super) fn start(requests: mpsc::Sender<PendingRequest>, monitors: Arc<Monito
             monitors.follow(plan);
             while Instant::now() < next {
                 for (action, nodes) in monitors.take_due() {
-                    tokio::spawn(look(requests.clone(), monitors.clone(), action, nodes));
+                    tokio::spawn(poll_nodes(requests.clone(), monitors.clone(), action, nodes));
                 }
                 sleep(if is_idle { PLAN_EVERY } else { TICK }).await;
             }
@@ -139,9 +139,14 @@ pub(super) fn start(requests: mpsc::Sender<PendingRequest>, monitors: Arc<Monito
     });
 }
 
-async fn look(requests: mpsc::Sender<PendingRequest>, monitors: Arc<Monitors>, action: String, nodes: Vec<NodeName>) {
+async fn poll_nodes(
+    requests: mpsc::Sender<PendingRequest>,
+    monitors: Arc<Monitors>,
+    action: String,
+    nodes: Vec<NodeName>,
+) {
     let began = Instant::now();
-    ask(&requests, Request::Monitor { action: action.clone(), nodes: nodes.clone(), is_off: false }, LOOKS_WITHIN)
+    ask(&requests, Request::Monitor { action: action.clone(), nodes: nodes.clone(), is_off: false }, POLL_TIMEOUT)
         .await;
     for node in &nodes {
         monitors.change(&action, node, |watched| {
@@ -244,8 +249,8 @@ mod tests {
         sleep(Duration::from_secs(59)).await;
         monitors.follow(plan());
         assert!(!is_due());
-        assert_eq!(monitors.oldest_look("power"), Some(Duration::from_secs(59)));
-        monitors.look_again("power", &node);
+        assert_eq!(monitors.oldest_poll_age("power"), Some(Duration::from_secs(59)));
+        monitors.poll_now("power", &node);
         assert!(is_due());
         sleep(Duration::from_secs(60)).await;
         assert!(is_due());

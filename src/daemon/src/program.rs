@@ -71,7 +71,7 @@ pub fn main() -> ExitCode {
     restart_with_allocator_settings();
     if std::process::id() == 1 {
         return crate::run_as_first_process().unwrap_or_else(|error| {
-            complain(&format!("{error:#}"));
+            print_error(&format!("{error:#}"));
             ExitCode::FAILURE
         });
     }
@@ -80,7 +80,7 @@ pub fn main() -> ExitCode {
     let config = match arguments.daemon.load(environment) {
         Ok((config, _)) => config,
         Err(error) => {
-            complain(&error.to_string());
+            print_error(&error.to_string());
             let file = for_signals.config.map(|file| format!(" {}", file.display())).unwrap_or_default();
             eprintln!("hint: correct the configuration, then check it: collective config check{file}");
             return ExitCode::from(78);
@@ -99,7 +99,7 @@ pub fn main() -> ExitCode {
     match run(config, Signals { arguments: for_signals, levels }) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            complain(&format!("{error:#}"));
+            print_error(&format!("{error:#}"));
             ExitCode::FAILURE
         }
     }
@@ -208,7 +208,7 @@ impl Signals {
 }
 
 /// Prints why the daemon does not run.
-fn complain(why: &str) {
+fn print_error(why: &str) {
     eprintln!("{}collectived: {why}", if is_journal() { "<3>" } else { "" });
 }
 

@@ -67,17 +67,17 @@ impl ReadOnlyAction {
         });
         let nodes = read.await.map_err(|error| Refusal::new(ErrorCode::Internal, error.to_string(), ""))??;
         tracing::info!(action = self.action.name, nodes = nodes.len(), "running a read-only action without quorum");
-        let looks = stream::iter(nodes).map(|(attributes, node)| self.at_one(&member, node, attributes, until));
-        let mut looks = looks.buffer_unordered(AT_ONCE);
+        let pending = stream::iter(nodes).map(|(attributes, node)| self.run_on_node(&member, node, attributes, until));
+        let mut pending = pending.buffer_unordered(AT_ONCE);
         let mut results = ActionResults::default();
-        while let Some(result) = looks.next().await {
+        while let Some(result) = pending.next().await {
             results.push(result);
         }
         results.sort();
         Ok(results)
     }
 
-    async fn at_one(
+    async fn run_on_node(
         &self,
         member: &MemberName,
         node: NodeName,

@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use super::handler::{PendingRequest, ask};
 
 /// How often to poll the quorum status.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The service manager that started this process.
 #[derive(Debug)]
@@ -156,12 +156,12 @@ impl Reported {
 /// Keeps the status up to date until the daemon ends.
 pub(super) async fn update_status_loop(service: Arc<Service>, requests: mpsc::Sender<PendingRequest>) {
     loop {
-        let Some(response) = ask(&requests, Request::Quorum { without: None }, LOOK).await else { return };
+        let Some(response) = ask(&requests, Request::Quorum { without: None }, POLL_INTERVAL).await else { return };
         if let Response::Quorum(report) = response {
             let failure_tolerance = report.tolerance.map_or(0, |tolerance| tolerance.servers);
             service.change(|reported| reported.votes = Some(Votes { failure_tolerance, ..report.quorum }));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

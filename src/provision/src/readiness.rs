@@ -179,10 +179,10 @@ pub(crate) fn nodes_of_another_architecture<'a>(
     nodes: &'a [NodeSettings],
     architecture: Architecture,
 ) -> Result<Vec<&'a str>, Refusal> {
-    let heard = heard_with_another(session, architecture)?;
+    let reported = nodes_reporting_another_architecture(session, architecture)?;
     let is_other = |node: &&NodeSettings| match architecture_of(&node.settings.attributes) {
         Some(own) => own != architecture,
-        None => heard.contains(node.node.as_str()),
+        None => reported.contains(node.node.as_str()),
     };
     Ok(nodes.iter().filter(is_other).map(|node| node.node.as_str()).collect())
 }
@@ -193,7 +193,10 @@ pub fn architecture_of(attributes: &Attributes) -> Option<Architecture> {
 }
 
 /// Returns the nodes whose firmware has reported a different architecture to a boot service.
-fn heard_with_another(session: &mut dyn Session, architecture: Architecture) -> Result<BTreeSet<String>, Refusal> {
+fn nodes_reporting_another_architecture(
+    session: &mut dyn Session,
+    architecture: Architecture,
+) -> Result<BTreeSet<String>, Refusal> {
     let servers = session.call(call::Profiles)?.servers;
     let services = &BootServices::of(session);
     let statuses: Vec<_> = std::thread::scope(|scope| {
@@ -201,8 +204,8 @@ fn heard_with_another(session: &mut dyn Session, architecture: Architecture) -> 
         let polls: Vec<_> = servers.values().map(|addresses| scope.spawn(move || ask(addresses))).collect();
         polls.into_iter().filter_map(|poll| poll.join().ok().flatten()).collect()
     });
-    let heard = statuses.into_iter().flat_map(|status| status.architectures);
-    Ok(heard.filter(|(word, _)| word != architecture.word()).flat_map(|(_, nodes)| nodes).collect())
+    let reported = statuses.into_iter().flat_map(|status| status.architectures);
+    Ok(reported.filter(|(word, _)| word != architecture.word()).flat_map(|(_, nodes)| nodes).collect())
 }
 
 /// Prints the attributes of these nodes that would not reach them with a profile.

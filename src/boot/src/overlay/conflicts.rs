@@ -67,7 +67,7 @@ fn account(line: &str) -> Option<(&str, u32)> {
     Some((fields.next()?, fields.nth(1)?.parse().ok()?))
 }
 
-/// Returns the mount point of an fstab line, if the file system is shared or read-only.
+/// Returns the mount point of an fstab line, if it is a shared, read-only or bind mount.
 fn foreign_mount(line: &str) -> Option<&str> {
     // The source may be an expression of a template, which has blanks.
     let mut fields = line.split_whitespace().skip(1).skip_while(|field| !field.starts_with('/'));

@@ -263,7 +263,7 @@ fn edits_on_the_node_survive_also_inside_the_added_lines() {
 }
 
 #[test]
-fn a_mount_replaces_the_one_at_its_place_and_all_swap_areas_arrive() {
+fn fstab_entries_are_replaced_by_mount_point_and_all_swap_entries_are_added() {
     if !can_run() {
         return;
     }
@@ -273,7 +273,7 @@ fn a_mount_replaces_the_one_at_its_place_and_all_swap_areas_arrive() {
 }
 
 #[test]
-fn only_the_own_file_systems_are_written_or_pruned() {
+fn only_local_file_systems_are_written_or_pruned() {
     if !can_run() {
         return;
     }
@@ -341,7 +341,7 @@ fn the_script_writes_any_name_and_content_and_nothing_if_it_is_truncated() {
 }
 
 #[test]
-fn lines_for_a_link_go_to_the_file_behind_it() {
+fn appending_to_a_symlink_writes_to_its_target() {
     if !can_run() {
         return;
     }

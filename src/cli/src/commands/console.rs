@@ -29,7 +29,7 @@ const LOCAL_WAIT: Duration = Duration::from_secs(30);
 /// How long to wait for text that was printed before the session ended.
 const LAST_TEXT: Duration = Duration::from_millis(500);
 /// How often to poll for a manager, and for how long at first. A failover takes a moment.
-const LOOK_AGAIN: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const FOUND_WITHIN: Duration = Duration::from_secs(10);
 /// How long the lookup of the manager may take. conserver starts all of its consoles at once.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -177,7 +177,7 @@ impl Visit<'_> {
             self.place.borrow_mut().manager = Some(manager.clone());
             let began = Instant::now();
             let was_open = self.place.borrow().seen.is_some();
-            match self.attend(&manager, output).await? {
+            match self.run_session(&manager, output).await? {
                 Next::Leave => return Ok(0),
                 Next::Fail(refusal) => return Err(refusal.into()),
                 // Only a console that was open before waits for a free slot.
@@ -189,7 +189,7 @@ impl Visit<'_> {
                     if failures > FAILURES_MAX {
                         return Err(refusal.into());
                     }
-                    sleep(LOOK_AGAIN).await;
+                    sleep(POLL_INTERVAL).await;
                 }
             }
         }
@@ -239,12 +239,12 @@ impl Visit<'_> {
             if was_open && !std::mem::replace(&mut was_noted, true) {
                 self.note(&format!("{}; waiting", refusal.message));
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Opens the console on its manager, and prints its text until it ends there.
-    async fn attend(&self, manager: &MemberName, output: &mut dyn Write) -> Result<Next, Failure> {
+    async fn run_session(&self, manager: &MemberName, output: &mut dyn Write) -> Result<Next, Failure> {
         let (mut holder, mut client) = match (self.connect().await, self.connect().await) {
             (Ok(holder), Ok(client)) => (holder, client),
             (Err(refusal), _) | (_, Err(refusal)) => return Ok(Next::Again(refusal)),

@@ -435,7 +435,7 @@ impl Run {
             return Ok(if is_verdict { verdict(ran) } else { exit_code(ran) });
         }
         // Many nodes usually fail in the same way, so equal messages are folded.
-        let (mut said, mut troubles, mut hints) = (Causes::default(), Causes::default(), BTreeMap::new());
+        let (mut printed, mut troubles, mut hints) = (Causes::default(), Causes::default(), BTreeMap::new());
         let has_trouble = ran.results.iter().any(|result| trouble(result).is_some());
         // A daemon that has ended cannot say what the action does.
         let is_in_doubt = || ran.results.iter().any(failures::is_in_doubt);
@@ -449,9 +449,9 @@ impl Run {
             let cause = if has_failed && lines.len() == 1 { lines.first() } else { None };
             let problem = if is_verdict && result.error.is_none() { None } else { trouble(result) };
             match (cause, problem) {
-                (Some(cause), Some(trouble)) if changes => said.add(&result.node, format!("{cause} ({trouble})")),
+                (Some(cause), Some(trouble)) if changes => printed.add(&result.node, format!("{cause} ({trouble})")),
                 (cause, trouble) => {
-                    cause.into_iter().for_each(|cause| said.add(&result.node, (*cause).to_owned()));
+                    cause.into_iter().for_each(|cause| printed.add(&result.node, (*cause).to_owned()));
                     trouble.into_iter().for_each(|trouble| troubles.add(&result.node, trouble));
                 }
             }
@@ -470,7 +470,7 @@ impl Run {
                 hints.entry(without_name(&hint, &result.node)).or_insert(hint);
             }
         }
-        let common: Vec<_> = said.into_lines().filter(|(nodes, _)| changes || nodes.len() > 1).collect();
+        let common: Vec<_> = printed.into_lines().filter(|(nodes, _)| changes || nodes.len() > 1).collect();
         let reported: BTreeSet<_> = common.iter().flat_map(|(nodes, _)| nodes).copied().collect();
         let others: Vec<_> = ran.results.iter().filter(|result| !reported.contains(&result.node)).collect();
         if fold {
@@ -669,13 +669,13 @@ mod tests {
 
     #[test]
     fn a_critical_node_is_not_hidden_by_one_of_unknown_health() {
-        let said = |status| result(Some(status), None);
+        let exited = |status| result(Some(status), None);
         for (results, code) in [
-            (vec![said(0), said(1)], 1),
-            (vec![said(1), said(69)], 3),
-            (vec![said(2), said(69)], 2),
-            (vec![said(2), result(None, Some(ErrorCode::TryAgain))], 2),
-            (vec![said(0), result(None, Some(ErrorCode::TryAgain))], 75),
+            (vec![exited(0), exited(1)], 1),
+            (vec![exited(1), exited(69)], 3),
+            (vec![exited(2), exited(69)], 2),
+            (vec![exited(2), result(None, Some(ErrorCode::TryAgain))], 2),
+            (vec![exited(0), result(None, Some(ErrorCode::TryAgain))], 75),
         ] {
             assert_eq!(verdict(&Ran { schema: Default::default(), results }), code);
         }

@@ -52,8 +52,8 @@ impl Sensor {
         let fault = mark.map(|mark| if mark == "warning" { State::Warning } else { State::Critical });
         // A name may contain the separator, so the first one that a number follows counts.
         for (at, separator) in bare.match_indices(": ") {
-            let said = bare[at + separator.len()..].trim();
-            let (measured, words) = said.split_once(", ").unwrap_or((said, ""));
+            let value_text = bare[at + separator.len()..].trim();
+            let (measured, words) = value_text.split_once(", ").unwrap_or((value_text, ""));
             let (digits, unit) = measured.split_once(' ').unwrap_or((measured, ""));
             if let Some(value) = number(digits) {
                 let sensor = Self::without_reading(&bare[..at], fault.or(Some(State::Ok)), words, digits);

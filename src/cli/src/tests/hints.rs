@@ -133,9 +133,9 @@ rack is short for location.rack
 
 #[test]
 fn the_old_name_of_a_renamed_node_gets_a_hint() {
-    let told = small().run("collective node rename sw1 sw2").err;
+    let stderr = small().run("collective node rename sw1 sw2").err;
     assert_data_eq!(
-        told,
+        stderr,
         str![[r#"
 net.eth0.switch of n[1-2] still refers to sw1; to update it: collective attrib 'n[1-2]' net.eth0.switch=sw2
 power.pdu of the group rack1 still refers to sw1; to update it: collective attrib --group rack1 power.pdu=sw2
@@ -259,9 +259,9 @@ fn members_that_are_still_missing_are_reported_with_the_next_command() {
         Request::Status => Response::Status(Box::new(status.clone())),
         _ => done("looked for"),
     });
-    let told = daemon.run("collective address mgt2 10.0.0.2 --timeout 1s").err;
+    let stderr = daemon.run("collective address mgt2 10.0.0.2 --timeout 1s").err;
     assert_data_eq!(
-        told,
+        stderr,
         str![[r#"
 mgt2 is reachable
 mgt3 is also unreachable; if its address changed too: collective member address mgt3 ADDR

@@ -52,14 +52,14 @@ COLLECTIVE UNKNOWN - socket /nowhere/admin.sock not found: the daemon is not run
 
 #[test]
 fn wait_succeeds_when_its_conditions_hold_and_otherwise_times_out() {
-    let looks = Mutex::new(0);
+    let polls = Mutex::new(0);
     let daemon = Daemon::start(move |request| {
         if *request == Request::Converge {
             return Response::Done(Done::default());
         }
-        let mut looks = looks.lock().expect("no panic before");
-        *looks += 1;
-        match *looks {
+        let mut polls = polls.lock().expect("no panic before");
+        *polls += 1;
+        match *polls {
             1 => Refusal::new(ErrorCode::TryAgain, "joining", "").into(),
             2 => Response::Status(Box::default()),
             _ => Response::Status(Box::new(sample_status())),
@@ -102,7 +102,7 @@ hint: increase --timeout, or check: collective status
 }
 
 #[test]
-fn wait_for_managers_ends_when_each_node_has_the_one_it_should() {
+fn wait_for_managers_ends_when_each_node_has_its_intended_manager() {
     let (mgt1, mgt2) = (Some("mgt1"), Some("mgt2"));
     for (manager, desired, words) in [
         (mgt1, mgt1, None),
@@ -250,12 +250,12 @@ fn a_misplaced_option_after_the_action_gets_a_hint() {
 
 /// A collective in which mgt2 manages n1 from the second check on, and no member manages n2.
 fn changing_over() -> Daemon {
-    let looks = Mutex::new(0);
+    let polls = Mutex::new(0);
     Daemon::start(move |request| match request {
         Request::Managers { nodes, .. } => {
             assert_eq!(nodes.as_deref(), Some("n[1:2]"));
-            let mut looks = looks.lock().expect("no panic before");
-            *looks += 1;
+            let mut polls = polls.lock().expect("no panic before");
+            *polls += 1;
             let status = |text: &str, manager, desired| ManagerStatus {
                 site: None,
                 node: node(text),
@@ -268,7 +268,7 @@ fn changing_over() -> Daemon {
                 ruled_out: Vec::new(),
                 unknown: Vec::new(),
             };
-            let manager = (*looks > 1).then(|| name("mgt2"));
+            let manager = (*polls > 1).then(|| name("mgt2"));
             let nodes = vec![status("n1", manager, Some(name("mgt2"))), status("n2", None, None)];
             Response::Managers(Managers { nodes, ..Managers::default() })
         }

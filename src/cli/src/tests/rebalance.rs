@@ -54,7 +54,7 @@ fn daemon(nodes: usize, refuse: fn(&str) -> Option<Refusal>) -> Daemon {
 }
 
 /// Returns how many nodes each request hands over.
-fn lots(daemon: &Daemon) -> Vec<usize> {
+fn batch_sizes(daemon: &Daemon) -> Vec<usize> {
     let of = |request: &Request| match request {
         Request::HandOver { nodes, .. } => Some(nodes.len()),
         _ => None,
@@ -68,13 +68,13 @@ fn nodes_move_a_stated_number_at_a_time() {
     let dry = daemon.run("collective rebalance --dry-run");
     let text = "FROM  TO    MOVES  NODES\nmgt1  mgt2  5      n[1-5]\n5 nodes would move; mgt[1-2]: 5 nodes each\n";
     assert_eq!((dry.code, dry.out.as_str()), (0, text), "{dry:?}");
-    assert!(lots(&daemon).is_empty());
+    assert!(batch_sizes(&daemon).is_empty());
 
     let moved = daemon.run("collective rebalance --at-a-time 2");
 
     let text = "FROM  TO    MOVED  NODES\nmgt1  mgt2  5      n[1-5]\n5 nodes moved; mgt[1-2]: 5 nodes each\n";
     assert_eq!((moved.code, moved.out.as_str()), (0, text), "{moved:?}");
-    assert_eq!(lots(&daemon), [2, 2, 1]);
+    assert_eq!(batch_sizes(&daemon), [2, 2, 1]);
     assert_eq!(daemon.run("collective rebalance --at-a-time 0").code, 64);
 }
 
@@ -100,7 +100,7 @@ waiting for actions on n2
 
 #[test]
 fn a_concurrent_rebalance_causes_a_new_plan() {
-    let (plans, told) = (AtomicUsize::new(0), AtomicUsize::new(0));
+    let (plans, handovers) = (AtomicUsize::new(0), AtomicUsize::new(0));
     let daemon = Daemon::start(move |request| match request {
         // At first four nodes are to move. Somebody else moves two of them meanwhile, so one is left at the end.
         Request::PlanBalance { .. } => {
@@ -108,7 +108,7 @@ fn a_concurrent_rebalance_causes_a_new_plan() {
             Response::Balance(plan(nodes))
         }
         Request::HandOver { nodes, .. } => {
-            let is_first = told.fetch_add(1, Ordering::Relaxed) == 0;
+            let is_first = handovers.fetch_add(1, Ordering::Relaxed) == 0;
             let refusal =
                 |number| (is_first && number > 1).then(|| Refusal::new(ErrorCode::TryAgain, "it has no manager", ""));
             let results = nodes.iter().enumerate().map(|(number, node)| result_of(node.clone(), refusal(number)));
@@ -121,7 +121,7 @@ fn a_concurrent_rebalance_causes_a_new_plan() {
     let answer = daemon.run("collective rebalance");
     assert_eq!((answer.code, answer.err.as_str()), (0, ""), "{answer:?}");
     assert!(answer.out.ends_with("3 nodes moved; mgt[1-2]: 1 node each\n"), "{answer:?}");
-    assert_eq!(lots(&daemon), [4, 1]);
+    assert_eq!(batch_sizes(&daemon), [4, 1]);
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn many_nodes_move_only_after_a_confirmation() {
     for (line, code) in [("", 107), ("-m 500", 107), ("--dry-run", 0), ("-y", 0), ("-m 501", 0)] {
         assert_eq!(daemon.run(&format!("collective rebalance {line}")).code, code, "{line}");
     }
-    assert_eq!(lots(&daemon).iter().sum::<usize>(), 2 * 501);
+    assert_eq!(batch_sizes(&daemon).iter().sum::<usize>(), 2 * 501);
 }
 
 #[test]

@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invocation_whose_node_has_moved_gets_no_more_time_not_even_if_it_was_cancelled_before() {
+    fn releasing_a_node_ends_the_grace_period_of_a_cancelled_invocation() {
         let mut control = until(60_000);
         let mut watchdog = watchdog();
         assert!(control.cancel(GRACE));

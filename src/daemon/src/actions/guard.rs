@@ -36,7 +36,7 @@ const STOP_AFTER: Duration = Duration::from_millis(50);
 /// The guard's process name. `pkill collectived` must not match it, because the guard cleans up after the daemon.
 const NAME: &str = "collective-grd";
 /// The longest sleep of the guard, so that it soon notices that the machine was suspended.
-const NAP: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How often a start is tried again while the program is still open for writing, and the pause before each.
 const BUSY_TRIES: u32 = 20;
 const BUSY_PAUSE: Duration = Duration::from_millis(2);
@@ -79,8 +79,8 @@ impl Guard {
     pub(super) async fn stop_at(&self, file: &Path, deadline: Instant) -> io::Result<()> {
         // Try twice: the first attempt may fail because the guard has exited, and the second starts a new one.
         for _ in 0..2 {
-            let (tell, written) = oneshot::channel();
-            self.send((format!("stop {} {}\n", deadline.as_nanos(), file.display()), Some(tell)))?;
+            let (ack, written) = oneshot::channel();
+            self.send((format!("stop {} {}\n", deadline.as_nanos(), file.display()), Some(ack)))?;
             if written.await.is_ok() {
                 return Ok(());
             }
@@ -146,8 +146,8 @@ async fn write(mut pipe: ChildStdin, mut lines: mpsc::UnboundedReceiver<Line>) {
         if pipe.write_all(text.as_bytes()).await.is_err() {
             return;
         }
-        for tell in batch.drain(..).filter_map(|(_, tell)| tell) {
-            let _ = tell.send(());
+        for ack in batch.drain(..).filter_map(|(_, ack)| ack) {
+            let _ = ack.send(());
         }
     }
 }
@@ -179,7 +179,7 @@ pub fn keep_watch(daemon: u32) {
     let mut text = Vec::new();
     let stdin = rustix::stdio::stdin();
     loop {
-        let wait = rustix::event::Timespec { tv_sec: 0, tv_nsec: NAP.subsec_nanos().into() };
+        let wait = rustix::event::Timespec { tv_sec: 0, tv_nsec: POLL_INTERVAL.subsec_nanos().into() };
         let timeout = (watched != Charges::default()).then_some(&wait);
         let ready = poll(&mut [PollFd::new(&stdin, PollFlags::IN)], timeout);
         if ready.is_ok_and(|ready| ready > 0) {

@@ -104,7 +104,7 @@ impl HookRunner {
         state.controls.values().for_each(|control| cancel(control, GRACE));
         let summary = state.queue.close(clock::now());
         drop(state);
-        summary.iter().for_each(tell);
+        summary.iter().for_each(log_summary);
         self.0.changed.notify_one();
     }
 
@@ -209,7 +209,7 @@ async fn start_hooks(shared: Arc<Shared>) {
                 let shared = shared.clone();
                 tokio::spawn(async move { shared.run(start, control).await });
             }
-            state.queue.summary(now).iter().for_each(tell);
+            state.queue.summary(now).iter().for_each(log_summary);
             let read_at = state.queue.has_arrived().then_some(read_at);
             state.queue.next_due().into_iter().chain(read_at).min()
         };
@@ -220,7 +220,7 @@ async fn start_hooks(shared: Arc<Shared>) {
 }
 
 /// Logs one summary for many hooks.
-fn tell(summary: &Summary) {
+fn log_summary(summary: &Summary) {
     let Summary { missed, stopped, failed_again } = summary;
     if missed.late + missed.refused > 0 {
         tracing::warn!(count = missed.total(), "hooks were not started: {missed}");

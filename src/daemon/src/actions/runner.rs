@@ -27,7 +27,7 @@ const WAIT_NOTICE: &str = "--waiting--";
 
 /// How often a queued invocation checks whether it may still run. The interval is long because many invocations can be
 /// queued.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The invocation was refused because too many are queued already. Nothing was started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -312,7 +312,7 @@ async fn ended(control: &mut watch::Receiver<Control>) -> Stop {
         tokio::select! {
             biased;
             // The check is repeated when the invocation's turn comes.
-            () = tokio::time::sleep(current.term_at().since(clock::now()).min(LOOK_AGAIN)) => {}
+            () = tokio::time::sleep(current.term_at().since(clock::now()).min(RECHECK_INTERVAL)) => {}
             result = control.changed() => {
                 if result.is_err() {
                     return Stop::Cancelled;

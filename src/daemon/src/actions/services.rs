@@ -58,21 +58,21 @@ impl ServiceRunner {
         Self { hooks, stops, guard: beside.guard(), running: Arc::default() }
     }
 
-    /// Starts a service, and stops it at `until` unless that is extended. `tell` receives every change of its state.
+    /// Starts a service, and stops it at `until` unless that is extended. `on_change` receives each state change.
     pub fn serve(
         &self,
         (id, service): (InvocationId, Service),
         member: MemberName,
         until: Instant,
-        tell: impl Fn(ServiceNews) + Send + Sync + 'static,
+        on_change: impl Fn(ServiceNews) + Send + Sync + 'static,
     ) {
         let (sender, control) = watch::channel(Control { deadline: until, cancelled: None });
         self.running().insert(id, (service.node.clone(), sender));
         let runner = self.clone();
         tokio::spawn(async move {
             let (node, name) = (&service.node, &service.name);
-            let report = |news: ServiceNews| {
-                match &news {
+            let report = |change: ServiceNews| {
+                match &change {
                     ServiceNews::Started => {
                         tracing::info!(%node, service = name, token = service.token, "service started");
                     }
@@ -82,7 +82,7 @@ impl ServiceRunner {
                     ServiceNews::Failed(trouble) => tracing::warn!(%node, service = name, trouble, "service failed"),
                     _ => {}
                 }
-                tell(news);
+                on_change(change);
             };
             let ended = runner.run(&service, member, control, report).await;
             match &ended {
@@ -90,7 +90,7 @@ impl ServiceRunner {
                 Err(trouble) => tracing::warn!(%node, service = name, trouble, "service failed"),
             }
             runner.running().remove(&id);
-            tell(ServiceNews::Ended(ended));
+            on_change(ServiceNews::Ended(ended));
         });
     }
 

@@ -24,7 +24,7 @@ use super::{TIMEOUT, clock, permissions};
 /// The flag with which the daemon's program only stops the services that are left in a runtime directory.
 pub const STOP_FLAG: &str = "--stop-services";
 /// How often to check whether a hook has exited.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How much of the output of a hook that has failed is read.
 const OUTPUT_BYTES_MAX: u64 = 64 << 10;
 
@@ -82,7 +82,7 @@ impl StopCommand {
                 None if clock::now() >= until => drop(kill_process_group(Pid::from_child(&child), Signal::KILL)),
                 None => {}
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         };
         let mut printed = Vec::new();
         output.rewind()?;
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_is_stopped_once_however_many_try() {
+    fn concurrent_stops_run_the_stop_hook_once() {
         let dir = tempfile::tempdir().expect("a directory");
         let (stops, file) = left_behind(dir.path(), "echo stopped >>$DIR/said");
         assert_eq!(stop_each(vec![file; 4]), [""; 0]);

@@ -210,7 +210,7 @@ async fn the_guard_receives_the_renewed_deadline_of_an_invocation_that_waited() 
 }
 
 #[tokio::test]
-async fn more_invocations_than_may_wait_are_refused() {
+async fn a_full_queue_rejects_further_invocations() {
     let runner = Runner::new(1, 0);
     let (task, _lines) = started(&runner, shell("echo up; exec sleep 1000", &[], now() + LONG)).await;
     let refused = runner.run(shell(":", &[], now() + LONG), |_, _| {}).await;
@@ -287,7 +287,7 @@ async fn hostile_values_arrive_as_they_are_each_as_one_argument() {
 }
 
 #[tokio::test]
-async fn a_nul_or_a_missing_program_is_an_outcome_and_no_panic() {
+async fn a_nul_byte_or_a_missing_program_fails_without_a_panic() {
     let nul = shell(":", &["a\0b"], now() + LONG);
     let missing = Invocation { argv: vec!["/no/such/program".to_owned()], ..shell(":", &[], now() + LONG) };
     let empty = Invocation { argv: Vec::new(), ..missing.clone() };
@@ -514,7 +514,7 @@ async fn an_action_runs_with_the_attributes_of_its_node() {
 }
 
 #[tokio::test]
-async fn one_call_at_a_time_reaches_a_device_and_others_go_on() {
+async fn calls_to_one_device_are_serialized_without_blocking_others() {
     let runner = Runner::new(1, 100);
     let began = std::time::Instant::now();
     let call = |device: &str| {

@@ -266,7 +266,7 @@ mod tests {
     }
 
     /// A resolver that knows one name.
-    fn knows(name: &'static str, found: &'static [&'static str]) -> Resolver {
+    fn resolver_with(name: &'static str, found: &'static [&'static str]) -> Resolver {
         Arc::new(move |asked| {
             let answer = if asked == name { Ok(addresses(found)) } else { Err(io::Error::other("no such name")) };
             Box::pin(async move { answer })
@@ -280,22 +280,26 @@ mod tests {
         [("10.1.0.7", false), ("10.2.0.7", false), ("10.3.0.7", false), ("172.17.0.1", true)].map(interface).into()
     }
 
-    async fn told(advertise: &str, listen: &str, resolver: &Resolver) -> (Vec<SocketAddr>, Vec<String>, String) {
+    async fn published_for(
+        advertise: &str,
+        listen: &str,
+        resolver: &Resolver,
+    ) -> (Vec<SocketAddr>, Vec<String>, String) {
         let found = find(Some(advertise), &addresses(&[listen]), &interfaces(), resolver).await;
         (found.addresses, found.names, found.warnings.into_iter().collect())
     }
 
     #[tokio::test]
     async fn an_advertised_name_is_published_with_its_addresses() {
-        let resolver = knows("mgt1:7461", &["10.0.0.1:7461", "[2001:db8::1]:7461"]);
-        let (found, names, warnings) = told("mgt1", "10.0.0.1:7461", &resolver).await;
+        let resolver = resolver_with("mgt1:7461", &["10.0.0.1:7461", "[2001:db8::1]:7461"]);
+        let (found, names, warnings) = published_for("mgt1", "10.0.0.1:7461", &resolver).await;
         assert_eq!(found, addresses(&["10.0.0.1:7461", "[2001:db8::1]:7461"]));
         assert_eq!((names, warnings), (vec!["mgt1:7461".to_owned()], String::new()));
     }
 
     #[tokio::test]
     async fn unusable_addresses_are_omitted_with_a_warning() {
-        let resolver = knows("mgt1:7461", &["127.0.1.1:7461"]);
+        let resolver = resolver_with("mgt1:7461", &["127.0.1.1:7461"]);
         for (advertise, cause) in [
             (
                 "mgt1",
@@ -307,7 +311,7 @@ mod tests {
             ("0.0.0.0", "is not a valid address"),
             ("mgt9", "no such name"),
         ] {
-            let (found, _, warnings) = told(advertise, "10.0.0.1:7461", &resolver).await;
+            let (found, _, warnings) = published_for(advertise, "10.0.0.1:7461", &resolver).await;
             assert_eq!(found, addresses(&["10.0.0.1:7461"]), "{advertise}");
             assert!(warnings.contains(cause) && warnings.contains("10.0.0.1:7461"), "{advertise}: {warnings}");
         }
@@ -315,7 +319,7 @@ mod tests {
 
     #[tokio::test]
     async fn entries_may_be_networks_names_and_addresses() {
-        let resolver = knows("mgt1:1", &["192.0.2.1:1"]);
+        let resolver = resolver_with("mgt1:1", &["192.0.2.1:1"]);
         for (advertise, published, warning) in [
             ("10.3.0.0/24, 10.1.0.0/16,", &["10.3.0.7:1", "10.1.0.7:1"][..], ""),
             ("172.17.0.0/16,192.0.2.9:5, mgt1", &["172.17.0.1:1", "192.0.2.9:5", "192.0.2.1:1"], ""),
@@ -323,11 +327,11 @@ mod tests {
             ("10.9.0.0/24", &[], "advertising no address"),
             ("10.1.0.0/24, 10.2.0.0/33", &["10.1.0.7:1"], "must be a number from 0 to 32"),
         ] {
-            let (found, _, warnings) = told(advertise, "[::]:1", &resolver).await;
+            let (found, _, warnings) = published_for(advertise, "[::]:1", &resolver).await;
             assert_eq!(found, addresses(published), "{advertise}");
             assert!(warnings.contains(warning) && warnings.is_empty() == warning.is_empty(), "{advertise}: {warnings}");
         }
-        assert_eq!(told("10.0.0.0/8", "10.2.0.7:1", &resolver).await.0, addresses(&["10.2.0.7:1"]));
+        assert_eq!(published_for("10.0.0.0/8", "10.2.0.7:1", &resolver).await.0, addresses(&["10.2.0.7:1"]));
     }
 
     #[tokio::test]
@@ -336,7 +340,7 @@ mod tests {
         for (advertise, count, are_chosen) in
             [(None, 3, false), (Some("10.0.0.0/14"), 3, true), (Some("10.1.0.7"), 1, true)]
         {
-            let found = find(advertise, &[listen], &interfaces(), &knows("", &[])).await.networks;
+            let found = find(advertise, &[listen], &interfaces(), &resolver_with("", &[])).await.networks;
             assert_eq!((found.subnets.len(), found.are_chosen), (count, are_chosen), "{advertise:?}");
             assert_eq!(found.subnets[0].to_string(), "10.1.0.0/24");
         }
@@ -344,30 +348,30 @@ mod tests {
 
     #[tokio::test]
     async fn an_address_without_brackets_is_read_as_one() {
-        let (found, ..) = told("fd00::1", "10.0.0.1:7461", &knows("", &[])).await;
+        let (found, ..) = published_for("fd00::1", "10.0.0.1:7461", &resolver_with("", &[])).await;
         assert_eq!(found, addresses(&["[fd00::1]:7461"]));
     }
 
     #[tokio::test]
     async fn loopback_is_published_if_all_members_share_a_host() {
-        let resolver = knows("localhost:99", &["127.0.0.1:99"]);
-        assert_eq!(told("localhost", "127.0.0.1:99", &resolver).await.0, addresses(&["127.0.0.1:99"]));
-        assert_eq!(told("127.0.0.1:5", "127.0.0.1:99", &resolver).await.0, addresses(&["127.0.0.1:5"]));
+        let resolver = resolver_with("localhost:99", &["127.0.0.1:99"]);
+        assert_eq!(published_for("localhost", "127.0.0.1:99", &resolver).await.0, addresses(&["127.0.0.1:99"]));
+        assert_eq!(published_for("127.0.0.1:5", "127.0.0.1:99", &resolver).await.0, addresses(&["127.0.0.1:5"]));
     }
 
     #[tokio::test]
     async fn an_explicit_loopback_address_is_published_before_those_of_the_interfaces() {
-        let resolver = knows("localhost:1", &["127.0.0.1:1"]);
+        let resolver = resolver_with("localhost:1", &["127.0.0.1:1"]);
         for (advertise, listen, first) in [
             ("::1", "[::]:1", "[::1]:1"),
             ("localhost", "0.0.0.0:1", "127.0.0.1:1"),
             ("::1", "0.0.0.0:1", "10.1.0.7:1"),
         ] {
-            let (found, ..) = told(advertise, listen, &resolver).await;
+            let (found, ..) = published_for(advertise, listen, &resolver).await;
             assert_eq!(found[0].to_string(), first, "{advertise} on {listen}");
             assert!(found.ends_with(&addresses(&["10.1.0.7:1", "10.2.0.7:1", "10.3.0.7:1"])), "{found:?}");
         }
-        let (found, ..) = told("mgt1", "[::]:1", &knows("mgt1:1", &["127.0.1.1:1"])).await;
+        let (found, ..) = published_for("mgt1", "[::]:1", &resolver_with("mgt1:1", &["127.0.1.1:1"])).await;
         assert_eq!(found[0].to_string(), "10.1.0.7:1");
     }
 

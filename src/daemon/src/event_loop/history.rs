@@ -16,7 +16,7 @@ use super::{EventLoop, LoopEvent};
 use crate::handler::PendingRequest;
 
 /// How often a member checks for missing history.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum backoff while no other member has the missing history, or the disk keeps filling up.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 /// How long another member may take for one part.
@@ -33,18 +33,18 @@ pub(super) struct HistoryWatch {
     /// The number of the last loss that is known of each document.
     lost: BTreeMap<ShardId, u64>,
     /// The incomplete histories that were already copied from other members, and are not requested again.
-    heard: Heard,
+    heard: CopiedParts,
 }
 
-type Heard = Arc<Mutex<BTreeSet<(ShardId, MemberName)>>>;
+type CopiedParts = Arc<Mutex<BTreeSet<(ShardId, MemberName)>>>;
 
 impl HistoryWatch {
     pub(super) fn new() -> Self {
         let now = tokio::time::Instant::now();
         Self {
-            due: now + LOOK_EVERY,
+            due: now + CHECK_INTERVAL,
             copies_at: now,
-            pause: LOOK_EVERY,
+            pause: CHECK_INTERVAL,
             task: None,
             lost: BTreeMap::new(),
             heard: Arc::default(),
@@ -76,7 +76,7 @@ impl HistoryWatch {
     }
 }
 
-fn lock(heard: &Heard) -> MutexGuard<'_, BTreeSet<(ShardId, MemberName)>> {
+fn lock(heard: &CopiedParts) -> MutexGuard<'_, BTreeSet<(ShardId, MemberName)>> {
     heard.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -86,7 +86,7 @@ struct Copying {
     others: Vec<MemberName>,
     /// The losses that a complete copy repairs.
     lost: BTreeMap<ShardId, u64>,
-    heard: Heard,
+    heard: CopiedParts,
     to_loop: mpsc::UnboundedSender<LoopEvent>,
 }
 
@@ -104,9 +104,9 @@ impl EventLoop {
         self.note_losses(self.machine.found().lost_history);
         let lacking = self.core.view().documents().without_past();
         let (watch, now) = (&mut self.history_watch, tokio::time::Instant::now());
-        watch.due = now + LOOK_EVERY;
+        watch.due = now + CHECK_INTERVAL;
         if lacking.is_empty() && now > watch.copies_at + PAUSE_MAX {
-            watch.pause = LOOK_EVERY;
+            watch.pause = CHECK_INTERVAL;
         }
         // A disk that cannot store documents cannot store history either.
         let may_copy = !lacking.is_empty() && self.save_again.is_none() && now >= watch.copies_at;
@@ -142,8 +142,8 @@ impl Copying {
         }
         for member in &self.others {
             let place = (shard, member.clone());
-            let is_heard = lock(&self.heard).contains(&place);
-            if !is_heard && self.copy_from(member, shard, false).await.is_some() {
+            let is_copied = lock(&self.heard).contains(&place);
+            if !is_copied && self.copy_from(member, shard, false).await.is_some() {
                 lock(&self.heard).insert(place);
             }
         }

@@ -44,9 +44,9 @@ impl EventLoop {
     pub(super) fn note_routes(&mut self) {
         self.probe_for_restored_members();
         let routes = self.net.routes();
-        let is_news = self.route_watch.had_routes || !routes.links.is_empty();
+        let must_report = self.route_watch.had_routes || !routes.links.is_empty();
         self.route_watch = RouteWatch { had_routes: !routes.links.is_empty(), ..RouteWatch::new() };
-        if is_news {
+        if must_report {
             self.handle(Event::Routes(routes));
         }
     }
@@ -181,8 +181,8 @@ impl EventLoop {
         self.publisher.abort();
         // The old instance may still be running, and only one can use the transport.
         self.gossip.shutdown().await;
-        let GossipKit { config, transport, heard_in, .. } = &self.gossip_kit;
-        match Gossip::start(config.clone(), transport, heard_in.clone()).await {
+        let GossipKit { config, transport, gossip_sender, .. } = &self.gossip_kit;
+        match Gossip::start(config.clone(), transport, gossip_sender.clone()).await {
             Ok(gossip) => {
                 self.gossip = Arc::new(gossip);
                 let mut facts = self.facts.subscribe();

@@ -78,7 +78,7 @@ impl EventLoop {
         if matches!(asked.request, Request::Status) {
             asked.answer = self.address_check.attach(self.core.view(), asked.answer);
         }
-        let Some(PendingRequest { request, by, within, answer }) = self.answer_beside(asked) else { return };
+        let Some(PendingRequest { request, by, within, answer }) = self.try_answer_query(asked) else { return };
         match request {
             request if passwords::are_clear_in(&request) => {
                 let (to_loop, machine, stored) =
@@ -274,7 +274,7 @@ impl EventLoop {
         self.last_request = self.last_request.next();
         let id = self.last_request;
         let answer = match &request {
-            Request::Run { .. } => self.stop_without_asker(id, answer),
+            Request::Run { .. } => self.cancel_on_disconnect(id, answer),
             _ => answer,
         };
         let Ok(entropy) = random(self.machine.as_ref()) else {
@@ -347,7 +347,7 @@ impl EventLoop {
 
     /// Answers a query about nodes and groups, and returns any other request unhandled. Large queries run outside the
     /// event loop, so that they do not delay leases.
-    fn answer_beside(&self, asked: PendingRequest) -> Option<PendingRequest> {
+    fn try_answer_query(&self, asked: PendingRequest) -> Option<PendingRequest> {
         let now = self.machine.now();
         if self.core.view().must_wait_for_grants(&asked.request) {
             let to_loop = self.to_loop.clone();
@@ -402,7 +402,7 @@ impl EventLoop {
     }
 
     /// Notifies the core when the client of an action disconnects. Returns the sender for the response.
-    fn stop_without_asker(&self, id: RequestId, mut answer: oneshot::Sender<Answer>) -> oneshot::Sender<Answer> {
+    fn cancel_on_disconnect(&self, id: RequestId, mut answer: oneshot::Sender<Answer>) -> oneshot::Sender<Answer> {
         let (reply, replied) = oneshot::channel();
         let to_loop = self.to_loop.clone();
         tokio::spawn(async move {

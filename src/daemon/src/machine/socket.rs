@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_the_system_chose_is_noted_and_given_up_only_if_it_is_taken() {
+    fn an_ephemeral_port_is_reused_after_a_restart_unless_it_is_taken() {
         let dir = tempfile::tempdir().expect("a directory");
         let start = || listen_as_before(address("127.0.0.1:0"), dir.path()).expect("a free port").socket;
         let noted = || std::fs::read_to_string(dir.path().join(PORT_FILE)).expect("noted");

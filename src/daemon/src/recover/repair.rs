@@ -29,7 +29,7 @@ struct Loss {
 pub(super) fn repair(home: &mut StateDir, keep: &str, is_agreed: bool) -> Result<Option<Done>, Refusal> {
     let machine = Host::default();
     let now = machine.now().wall;
-    let (loss, kept) = look(home)?;
+    let (loss, kept) = assess_damage(home)?;
     let (Some(me), Some(roster)) = (kept.me, &kept.roster) else { return Ok(None) };
     let is_whole = loss.remains.is_none() && !loss.needs_key;
     if is_whole || roster.len() > 1 || kept.removed.is_some() {
@@ -67,7 +67,7 @@ pub(super) fn repair(home: &mut StateDir, keep: &str, is_agreed: bool) -> Result
 }
 
 /// Finds out what is lost and what is left.
-fn look(home: &mut StateDir) -> Result<(Loss, Restored), Refusal> {
+fn assess_damage(home: &mut StateDir) -> Result<(Loss, Restored), Refusal> {
     let needs_key = match home.load_identity(Key::Current) {
         Ok(identity) => identity.is_none(),
         // An intact key stays, whatever is wrong with its permissions or its disk.

@@ -35,7 +35,7 @@ impl Attributes {
             ("groups", groups.iter().collect()),
             ("candidates", candidates.iter().copied().collect()),
             ("networks", networks.iter().map(|network| Value::from_pairs(fields(network))).collect()),
-            ("controller", controller(name, &values).unwrap_or(Value::UNDEFINED)),
+            ("controller", bmc_of(name, &values).unwrap_or(Value::UNDEFINED)),
         ]);
         (Self { values: Arc::new(values), family: String::new(), more }, networks)
     }
@@ -86,7 +86,7 @@ fn networks_of(node: &str, values: &BTreeMap<String, String>, notes: &mut Vec<St
 }
 
 /// Returns the IP address of a node's BMC, and a name for it.
-fn controller(node: &str, values: &BTreeMap<String, String>) -> Option<Value> {
+fn bmc_of(node: &str, values: &BTreeMap<String, String>) -> Option<Value> {
     let typed = values.get(schema::CONTROLLER).filter(|address| !is_unusable(address))?;
     let address = schema::address::read(schema::address::without_url(typed))?;
     let hostname = interfaces::name_with_suffix(node, interfaces::BMC);

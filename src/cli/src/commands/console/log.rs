@@ -58,7 +58,7 @@ pub(super) fn print_log(
     let surplus = log.lines.len().saturating_sub(last);
     log.lines.drain(..surplus);
     if log.lines.is_empty() {
-        // A removed node may still have a log, so the node must exist only if there are no lines.
+        // A removed node may still have a log, so check that the node exists only if the log is empty.
         let request = call::Expand { expression: node.to_string(), stale: true };
         let found = cx.call(request, ANSWER_TIMEOUT)?;
         if !found.nodes.contains(&node) {

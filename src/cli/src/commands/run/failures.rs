@@ -123,7 +123,7 @@ mod tests {
     #[test]
     fn failures_are_grouped_across_addresses_but_not_across_error_codes() {
         let nodes = ["n1", "n2", "alpha", "n4", "n5"].map(|name| NodeName::new(name).expect("a name"));
-        let said = [
+        let messages = [
             "10.0.0.1:623: no answer in 5 s",
             "bmc-2.example.org:623: no answer in 5 s",
             "alpha-bmc: no answer in 5 s",
@@ -131,7 +131,7 @@ mod tests {
             "HTTP 500 for n5",
         ];
         let mut causes = Causes::default();
-        nodes.iter().zip(said).for_each(|(node, sentence)| causes.add(node, sentence.to_owned()));
+        nodes.iter().zip(messages).for_each(|(node, sentence)| causes.add(node, sentence.to_owned()));
         let lines: Vec<_> = causes.into_lines().map(|(nodes, cause)| format!("{}: {cause}", named(&nodes))).collect();
         assert_eq!(lines, ["alpha,n[1-2]: ...: no answer in 5 s", "n4: HTTP 401 for n4", "n5: HTTP 500 for n5"]);
     }

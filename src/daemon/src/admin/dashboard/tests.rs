@@ -87,7 +87,7 @@ fn a_critical_node_leaves_the_collective_healthy_but_a_failed_service_does_not()
 }
 
 #[test]
-fn the_head_office_does_not_vouch_for_an_unreachable_site() {
+fn the_nodes_of_an_unreachable_site_are_not_shown_as_healthy() {
     let health = vec![
         check("member-down", "warning", "leeds1 is down: no response"),
         check("site-unreachable", "warning", "site leeds is unreachable; its nodes can only be changed there"),
