@@ -279,7 +279,7 @@ impl Checker {
     /// I2: checks the members that hold quorum now, each with the voters that it counts.
     pub(crate) fn quorums(&mut self, at: u64, held: &[(usize, &BTreeSet<MemberId>)]) {
         for (i, (a, voters_a)) in held.iter().enumerate() {
-            // Two majorities of the same set always meet.
+            // Two majorities of the same set always intersect.
             for (b, voters_b) in held[i + 1..].iter().filter(|(_, voters_b)| !std::ptr::eq(*voters_a, *voters_b)) {
                 let all = voters_a.union(voters_b).count();
                 if majority(voters_a.len()) + majority(voters_b.len()) <= all {

@@ -9,7 +9,7 @@ use collective_core::event::Ticket;
 use collective_daemon::persist::{self, Restored};
 use collective_store::{MemoryStore, Store};
 
-/// One disk, with records in the shipped format.
+/// One disk, with records in the production format.
 #[derive(Debug, Default)]
 pub(crate) struct Disk {
     store: MemoryStore,

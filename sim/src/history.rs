@@ -177,7 +177,7 @@ impl Histories {
         self.begin(time, member, commands)
     }
 
-    /// Records the answer to a request.
+    /// Records the response to a request.
     pub(crate) fn end(&mut self, time: u64, ticket: Ticket, answer: &Answer) {
         // A member that hangs may execute the request after the client has given up.
         let ended = if matches!(answer, Answer::Silent) { NEVER } else { self.stamp(time) };

@@ -52,7 +52,7 @@ pub(crate) struct Host {
     kept: Option<Restored>,
     /// Events that arrived while the process was paused or busy.
     pub(crate) inbox: VecDeque<Event>,
-    /// Whether its core has taken in events whose effects are still to come.
+    /// Whether its core has handled events whose effects it has not emitted yet.
     pub(crate) is_batch_open: bool,
     /// Whether a slow processor is busy, so that events must wait.
     pub(crate) is_busy: bool,

@@ -1,4 +1,5 @@
-//! The simulation levels, and the table of what each supports. A level refuses a scenario that it cannot play whole.
+//! The simulation levels, and the table of what each supports. A level refuses a scenario that it cannot run
+//! completely.
 
 mod counters;
 

@@ -79,7 +79,7 @@ pub(crate) trait Platform: Clone + Send + Sync + 'static {
     fn boot(&self, member: usize);
     /// Ends the process of a member, if it is running.
     fn die(&self, member: usize, death: Death);
-    /// Ends the process of a member because of a fault, whose number decides about its random values.
+    /// Ends the process of a member because of a fault, whose number determines its random draws.
     fn crash(&self, member: usize, death: Death, _number: u64) {
         self.die(member, death);
     }
@@ -347,11 +347,11 @@ impl<P: Platform> Runner<P> {
 /// The optional outputs and the length of a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Options {
-    /// Whether to record the story, a readable line for each event.
+    /// Whether to record the log of `--story`, which has a readable line for each event.
     pub(crate) story: bool,
     /// Whether to record the trace, which contains what is visible from outside.
     pub(crate) trace: bool,
-    /// Whether to try each second what users can do.
+    /// Whether to probe availability once per second.
     pub(crate) probe: bool,
     /// Whether the run only serves its probes, and so needs no final checks.
     pub(crate) skips_final_checks: bool,

@@ -106,7 +106,7 @@ pub(crate) enum Check {
 pub(crate) enum Managers {
     /// Records the managers.
     Note,
-    /// The managers are the same as when last recorded, or as a member foresaw.
+    /// The managers are the same as when last recorded, or as a member predicted.
     Same,
     /// At least one node has another manager than that.
     Changed,
@@ -286,7 +286,7 @@ pub(crate) enum What {
         #[serde(with = "As::<Group>")]
         keep: Vec<usize>,
     },
-    /// Asks what happens if these members are lost, and notes the managers that are foreseen.
+    /// Requests a forecast for the loss of these members, and records the predicted managers.
     #[serde(rename = "what-if")]
     Foresee {
         #[serde(with = "As::<Group>")]

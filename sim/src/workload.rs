@@ -72,7 +72,7 @@ impl Turn {
     }
 }
 
-/// Of how many actions one is asked for with `--anyway`.
+/// One in this many actions is requested with `--anyway`.
 const ONE_INSISTS_IN: usize = 16;
 /// The argument of such an action, by which the checker knows it.
 pub(crate) const ANYWAY: &str = "anyway";

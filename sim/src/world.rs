@@ -91,7 +91,7 @@ pub(crate) struct World {
     queue: BTreeMap<(u64, u64), Due>,
     /// The number of events that were ever put into the queue.
     queued: u64,
-    /// Whether a task that drives this world has something to do. It must wait for it, or the run stands still.
+    /// Whether a task that drives this world is ready to run. Such a task must wait on the world, or the run stalls.
     is_woken: bool,
     pub(crate) hosts: Vec<Host>,
     pub(crate) network: Network,

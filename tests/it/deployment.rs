@@ -130,7 +130,7 @@ fn block_of_guide(member: &TestMember, page: &str, heading: &str) -> Command {
     shell
 }
 
-/// Returns what the member tells its boot service about all nodes.
+/// Returns the data on all nodes that the member sends to its boot service.
 fn boot_nodes(member: &TestMember) -> serde_json::Value {
     let body = r#"{"request":"boot-nodes","member":"mgt1","known":[]}"#;
     let mut curl = clean("curl");
@@ -243,7 +243,7 @@ fn no_attribute_undo_or_restore_arms_a_deployment() {
         ok(&member, end);
         service.serves_no_installer(1);
         ok(&member, undo);
-        // Only what the user types may make the node look armed.
+        // Only an explicit assignment may set the pending profile, and never an undo or a restore.
         let is_typed = !undo.contains("undo") && !undo.contains("restore");
         assert_eq!(member.attribute("n1", "deployment.pendingprofile").as_deref(), is_typed.then_some("tiny"), "{end}");
         assert_ne!(member.attribute("n1", "deployment.state").as_deref(), Some("waiting"), "{end}");

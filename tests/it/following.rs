@@ -9,7 +9,7 @@ use crate::test_member::{PATIENCE, Plan, TestMember, assemble, clean, run, settl
 
 const ADDRESS: &str = "192.0.2.50";
 
-/// Waits until another member than `former` has the address, and returns it. Two never have it.
+/// Waits until a member other than `former` has the address, and returns it. Asserts that two never have it at once.
 #[track_caller]
 fn next_holder(lab: &Lab, former: Option<usize>) -> usize {
     let has_it = |at: usize| {

@@ -178,7 +178,7 @@ fn an_export_makes_the_same_nodes_in_an_empty_collective() {
     let values = |member: &TestMember| member.ok(&["attrib", "everything", "--reveal"]);
     let origins = |member: &TestMember| {
         let lines = member.ok(&["attrib", "everything", "-b", "--reveal"]);
-        // When it was written differs.
+        // The modification times differ.
         lines.lines().map(|line| line.split("written by").next().unwrap_or_default().to_owned()).collect::<Vec<_>>()
     };
     for format in ["ansible", "confluent", "csv"] {

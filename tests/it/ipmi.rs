@@ -98,7 +98,7 @@ const SENSORS: &[Sensor] = &[
     Sensor { count: 3, ..with_states("Bay ", [0x0d, 0x6f], &[0]) },
 ];
 
-/// States as `bmc`, `ipmitool` and `ipmi-sensors` call them.
+/// The names of states in `bmc`, `ipmitool` and `ipmi-sensors`.
 const WORDS: &[[&str; 3]] = &[
     ["present", "Presence detected", "Presence detected"],
     ["present", "Presence Detected", "Processor Presence detected"],
@@ -281,7 +281,7 @@ struct Said {
 }
 
 impl Said {
-    /// Reads the parts of a program's line. `column` is the program's in [`WORDS`] and [`UNITS`].
+    /// Parses the fields of an output line. `column` is the program's index in [`WORDS`] and [`UNITS`].
     fn read<'a>(column: usize, value: &str, states: impl Iterator<Item = &'a str>, severity: &'static str) -> Self {
         let ours =
             |table: &[[&'static str; 3]], word: &str| table.iter().find(|row| row[column] == word).map(|row| row[0]);
@@ -312,7 +312,7 @@ fn sensors_are_as_ipmitool_shows_them() {
     if is_missing("ipmi_sim") || is_missing("ipmitool") {
         return;
     }
-    // It shows only the first sensor of a shared record.
+    // `ipmitool` shows only the first sensor of a shared record.
     let sensors: Vec<_> = SENSORS.iter().copied().filter(|sensor| sensor.count == 1).collect();
     let simulator = Simulator::start(&sensors, "");
     let (mut ours, theirs) = (by_bmc(&simulator), simulator.ipmitool("sdr elist"));
@@ -325,7 +325,7 @@ fn sensors_are_as_ipmitool_shows_them() {
         let severity = match status {
             "lnc" | "unc" => "warning",
             "lcr" | "ucr" | "lnr" | "unr" => "critical",
-            // It does not rate states.
+            // `ipmitool` assigns no severity to discrete states.
             _ if !ours.states.is_empty() => ours.severity,
             _ => "",
         };
@@ -338,7 +338,7 @@ fn sensors_are_as_freeipmi_shows_them() {
     if is_missing("ipmi_sim") || is_missing("ipmi-sensors") {
         return;
     }
-    // It gives up at a controller that is not there, and its cube roots are wrong.
+    // FreeIPMI aborts at a missing satellite controller, and its cube roots are wrong.
     let sensors: Vec<_> = SENSORS.iter().copied().filter(|it| it.owner != NOBODY && it.name != "Cube root").collect();
     let simulator = Simulator::start(&sensors, "");
     let (mut ours, theirs) = (by_bmc(&simulator), simulator.ipmi_sensors());
@@ -350,7 +350,7 @@ fn sensors_are_as_freeipmi_shows_them() {
         let severity = match state {
             "Critical" => "critical",
             "Warning" => "warning",
-            // It does not warn at the limits that are meant for that.
+            // FreeIPMI reports no warning at the non-critical thresholds.
             _ if states.contains("Non-Critical Threshold") => "warning",
             _ => "",
         };

@@ -1,4 +1,4 @@
-//! Tests of stored jobs and rollouts with real members. They are judged by the calls that the nodes' BMCs receive.
+//! Tests of stored jobs and rollouts with real members. They assert on the calls that the nodes' BMCs receive.
 
 use std::fs;
 use std::os::unix::process::CommandExt;

@@ -24,7 +24,7 @@ fn table_with(member: &TestMember, words: &[&str], texts: &[&str]) -> String {
     })
 }
 
-/// Runs the client as a person would with sudo. Only root may speak for others.
+/// Runs the client as a person would with sudo. Only root may act on behalf of other users.
 fn sudo(member: &TestMember, person: &str, words: &[&str]) -> Output {
     run(member.client().env("SUDO_USER", person).env("TZ", "UTC").args(words))
 }

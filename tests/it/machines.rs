@@ -11,7 +11,8 @@ use crate::actions::{action, script};
 use crate::power::at_terminal;
 use crate::test_member::{COLLECTIVE, Output, PATIENCE, Plan, TestMember, clean, run, wait_until};
 
-/// Notes each call, waits while its gate is closed, and prints the file `NODE.COMMAND`, or else its last word.
+/// A mock `bmc` that records each call, waits while its gate is closed, and prints the file `NODE.COMMAND`, or else its
+/// last word.
 const BMC: &str = r#"cd "$(dirname "$0")/.."
 echo "$COLLECTIVE_NODE" $* >>calls
 flock -s "gate.$1.$2" true
@@ -19,7 +20,7 @@ flock -s "gate.$1.$2" true
 [ "$1 $2" = "power status" ] && { echo off; exit; }
 cat "$COLLECTIVE_NODE.$1" 2>/dev/null || echo "$2""#;
 
-/// Runs the command here.
+/// A mock `ssh` that runs the command locally.
 const SSH: &str = r#"cd "$(dirname "$0")/.."; for last; do :; done; exec sh -c "$last""#;
 
 fn member_with(nodes: &str) -> TestMember {

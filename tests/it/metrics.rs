@@ -58,7 +58,7 @@ fn alerts(running: &[&TestMember], silent: &[&str]) -> BTreeSet<String> {
         .into_iter()
         .map(|(series, value)| serde_json::json!({ "series": series, "values": format!("{value}x20") }))
         .collect();
-    // Nobody fires an alert of this name, so promtool says what fires instead.
+    // No alert has this name, so promtool fails and prints the alerts that do fire.
     let question = serde_json::json!({
         "expr": "count by (alertname) (ALERTS{alertstate=\"firing\"})",
         "eval_time": "15m",

@@ -32,7 +32,8 @@ fn events(member: &TestMember, kind: &str) -> usize {
     member.json(&["events", "--kind", kind])["events"].as_array().map_or(0, Vec::len)
 }
 
-/// Starts three members with leases that outlast a busy machine, and waits until they hear each other on both networks.
+/// Starts three members with leases that outlast a busy machine, and waits until they reach each other on both
+/// networks.
 fn three_on_both(lab: &Lab) -> [TestMember; 3] {
     let members = [1, 2, 3].map(|member| lab.plan_on_both(member).wan().start());
     assemble(&members);

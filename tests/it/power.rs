@@ -39,12 +39,12 @@ pub(crate) fn in_background(member: &TestMember, words: &[&str]) -> Child {
     client.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts")
 }
 
-/// Runs a command as root does for a person; none if the tests do not run as root.
+/// Runs a command as if a user had invoked it with sudo. Returns `None` if the tests do not run as root.
 fn with_sudo(member: &TestMember, person: &str, words: &[&str]) -> Option<Output> {
     rustix::process::geteuid().is_root().then(|| run(member.client().env("SUDO_USER", person).args(words)))
 }
 
-/// Runs a command line at a terminal on which this is typed. Returns its exit code and the screen.
+/// Runs a command line on a terminal with the given input. Returns its exit code and its output.
 pub(crate) fn at_terminal(member: &TestMember, line: &str, typed: &str) -> (Option<i32>, String) {
     answer(begin_at_terminal(member, line), typed)
 }
@@ -55,7 +55,7 @@ fn begin_at_terminal(member: &TestMember, line: &str) -> Child {
     script.args(["-qec", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("util-linux")
 }
 
-/// Begins a command line at a terminal, and returns it with the screen once it asks.
+/// Starts a command line on a terminal, and returns the process and its output once it prompts.
 fn until_asked(member: &TestMember, line: &str) -> (Child, String) {
     let (mut asking, mut screen) = (begin_at_terminal(member, line), Vec::new());
     while !screen.ends_with(b"[y/N]") {

@@ -10,13 +10,13 @@ use nix::unistd::{Uid, User};
 use crate::actions::script;
 use crate::test_member::{COLLECTIVE, Output, PATIENCE, Plan, TestMember, assemble, clean, run, wait_until};
 
-/// Notes each call. As a console it greets, and repeats what is typed.
+/// A mock `bmc` that records each call. As a console, it prints a greeting and echoes its input.
 pub(crate) const BMC: &str = r#"cd "$(dirname "$0")/.."
 echo "$COLLECTIVE_NODE" $* >>calls
 [ "$1" = console ] && { echo "login:"; exec cat; }
 echo on"#;
 
-/// Five people, each in one group. The system knows no names for these IDs, so they stand for themselves.
+/// Five users, each in one group. Their IDs have no names on the system, so the numbers serve as names.
 pub(crate) const PEOPLE: [(u32, &str); 5] = [
     (61_001, "look"),
     (61_002, "switch --nodes rack1"),
@@ -96,7 +96,7 @@ fn every_member_enforces_the_rights_of_five_users() {
     members.iter().for_each(|server| drop(server.ok(&["wait", "--converged", "--managed"])));
     let ask = |id: u32, member: usize, line: &str| {
         let mut command = clean(&programs[member].to_string_lossy());
-        // Only root may speak for others.
+        // Only root may act on behalf of other users.
         run(command.uid(id).gid(id).env("SUDO_USER", "root").arg("-s").arg(members[member].socket()).args(words(line)))
     };
 
@@ -146,7 +146,7 @@ impl Limited {
         run(clean(COLLECTIVE).arg("-s").arg(self.0.home().join("run/users.sock")).args(words(line)))
     }
 
-    /// Runs commands. Each is refused with these words and changes nothing, or is allowed if there are none.
+    /// Runs commands. Each must fail with the given message and change nothing, or succeed if the message is empty.
     #[track_caller]
     fn tries(&self, cases: &[(&str, &str)]) {
         let stored = || self.0.ok(&words("node export --format confluent"));

@@ -23,7 +23,7 @@ fn loop_of_the_page() -> String {
     blocks.filter(|block| block.contains("for server in ")).collect()
 }
 
-/// The servers of the loop: programs with the names of the real ones, which do the same to the members under test.
+/// Mocks of the programs that the loop calls, which act on the members under test.
 struct Servers {
     home: PathBuf,
     child: Child,

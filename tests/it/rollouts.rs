@@ -1,4 +1,5 @@
-//! Tests that a bad change stops at its canary: rollouts wait for effects, stop when told, and leave nothing unseen.
+//! Tests that a bad change stops at its canary: rollouts wait for effects, stop on request, and report unfinished
+//! nodes.
 
 use std::fs;
 use std::os::unix::process::CommandExt;

@@ -62,7 +62,7 @@ fn the_loss_of_a_member_runs_a_hook_on_one_other() {
     wait_until("both have seen it", PATIENCE, || has_seen(&members[1]) && has_seen(&members[2]));
     wait_until("the hook has run", PATIENCE, || !lines_of(&hook_log).is_empty());
 
-    // The same hook for a later event shows that mgt3 has had its time.
+    // The same hook for a later event shows that mgt3 has had enough time to run it.
     let later = add_logging_hook(&members[2], "attribute-changed", "$COLLECTIVE_MEMBER");
     members[2].ok(&["node", "define", "n1", "custom.x=1"]);
     wait_until("mgt3 has run hooks since", PATIENCE, || lines_of(&later).contains(&"mgt3".to_owned()));

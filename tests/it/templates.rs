@@ -99,8 +99,8 @@ fn kea_and_conserver_accept_their_files() {
     }
 }
 
-/// Starts a DHCP server with a shell command, and checks what firmware, iPXE and an OS get from it. `more` asks
-/// further. Returns the answers to that.
+/// Starts a DHCP server with a shell command, and checks what firmware, iPXE and an OS get from it. `more` sends
+/// further requests, whose responses are returned.
 fn ask_dhcp_server(member: &TestMember, server: &str, more: &str) -> Option<String> {
     if !Command::new("unshare").args(["-n", "true"]).output().is_ok_and(|output| output.status.success()) {
         test_support::skip("network namespaces need root");

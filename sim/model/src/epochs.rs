@@ -416,7 +416,7 @@ impl Shipped {
         }
     }
 
-    /// Passes a message to the shipped acceptor with that record.
+    /// Passes a message to the production acceptor with that record.
     fn read(&self, record: Record, message: Message) -> Option<(Record, Reply)> {
         let promised = usize::from(record.promised).checked_sub(1).map(|at| self.ballots[at].0);
         let target = self.roster.version.next();
@@ -455,7 +455,7 @@ impl Shipped {
     }
 }
 
-/// Creates a shipped proposer that has just begun a ballot of that round.
+/// Creates a production proposer that has just begun a ballot of that round.
 fn begun(roster: &Roster, proposer: usize, round: u64) -> (Ballot, Proposer) {
     let change = add(20 + proposer.min(VALUES - 1) as u8, Role::Voter);
     let mut made = Proposer::new(id(proposer as u8 + 1), round);

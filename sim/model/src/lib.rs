@@ -94,7 +94,7 @@ pub(crate) enum Rule {
     SiteConsents,
     /// Under a joint roster, a command holds the locks of the collective and of the site.
     BothLocks,
-    /// Whoever takes the lock of a site from outside needs the promises of half of its members.
+    /// A member outside a site that takes its lock needs the promises of half of its members.
     SitePromises,
     /// It also needs a claim at the voters, which keeps other outsiders away.
     OneOutsider,

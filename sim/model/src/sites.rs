@@ -252,7 +252,8 @@ impl Sites {
         let Some(&to) = self.bounds.phases.get(usize::from(state.decided) + 1) else { return };
         let from = self.phase(state.decided);
         let Bounds { voters, site, .. } = self.bounds;
-        // Falling back from a joint roster is like entering one: every quorum of the new roster meets every older one.
+        // Falling back from a joint roster is like entering one: every quorum of the new roster intersects every older
+        // one.
         let moves = matches!(
             (from, to),
             (Phase::Adding, Phase::Site) | (Phase::Ending, Phase::Collective) | (_, Phase::Forced)

@@ -80,8 +80,8 @@ impl Active {
         self.0.retain(|holding| holding.number != number);
     }
 
-    /// Returns whether traffic from one member reaches another, whichever way it takes. A cut of one network is a short
-    /// pause, as long as the other one works.
+    /// Returns whether traffic from one member reaches another, whichever way it takes. A partition of one network
+    /// causes only a short pause, as long as the other one works.
     pub(crate) fn passes(&self, from: usize, to: usize, now: u64) -> bool {
         let mut is_cut = [false; 2];
         for holding in self.0.iter().filter(|holding| holding.cuts(from, to, now)) {

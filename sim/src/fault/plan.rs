@@ -187,8 +187,8 @@ fn timing_changes(
 
 /// Removes other faults around a clone. Two processes with one identity break an assumption, because both vote. The
 /// others tell them apart as soon as one member has received messages from both (R9, and R4 for a session), and the
-/// original stops acting within a lease. Cuts and crashes could separate the members that know of the clone from those
-/// that grant.
+/// original stops acting within a lease. Partitions and crashes could separate the members that know of the clone from
+/// those that grant.
 fn undisturbed(faults: Vec<Fault>) -> Vec<Fault> {
     let is_clone = |fault: &Fault| matches!(fault.kind, Kind::Clone { .. });
     let near = |fault: &Fault, clone: &Fault| {

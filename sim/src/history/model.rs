@@ -11,7 +11,7 @@ use super::facts::{Fact, Facts};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Id(Kind, usize, usize);
 
-/// Something that has one value at a time. Cells without a value of their own, such as a membership, are empty texts.
+/// A single-valued entry of the database. Cells that only record presence, such as a membership, hold an empty string.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Cell {
     Exists(Id),

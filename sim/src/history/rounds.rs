@@ -141,7 +141,8 @@ pub(crate) async fn play_round(cluster: &impl Cluster, number: u64, mix: Mix, st
     let allowed = if has_groups { &FAMILIES[..] } else { &NODE_FAMILIES };
     let mut families = [10, 11, 12].map(|index| allowed[below(mix, index, allowed.len())]);
     if start.is_some() {
-        // Such a round meets a fault, and only plain writes are still stored on a member that was just partitioned.
+        // Such a round coincides with a fault, and only plain writes are still stored on a member that was just
+        // partitioned.
         families[2] = Family::Set;
     }
     let round = Round { cluster, number, mix, families, has_groups, progress: Mutex::default() };
@@ -199,7 +200,7 @@ impl<C: Cluster> Round<'_, C> {
         let mut member = (below(self.mix, 2, self.cluster.size()) + offset) % self.cluster.size();
         for turn in 0..COMMANDS {
             let mix = self.mix.fork(Purpose::Client, 100 * (client as u64 + 1) + turn);
-            // Most commands overlap. The others follow a command that the member may not have heard of.
+            // Most commands overlap. The others follow a command that the member may not have received.
             let longest_us = if mix.chance(Purpose::Client, 0, 800) { 10_000 } else { 600_000 };
             self.cluster.delay(Duration::from_micros(mix.range(Purpose::Client, 1, 0, longest_us))).await;
             if self.is_over() {

@@ -93,7 +93,7 @@ pub(crate) fn named(name: &str) -> Option<&'static HandshakeTest> {
     ALL.iter().find(|test| test.name == name)
 }
 
-/// One shipped network without a daemon.
+/// One instance of the production network layer, without a daemon.
 struct BareNetwork {
     net: Net,
     identity: Identity,

@@ -38,7 +38,7 @@ impl SimInvoker {
         Self { cluster, member, process, started: BTreeMap::new(), served: BTreeMap::new() }
     }
 
-    /// Moves the stops of the process's services that match.
+    /// Reschedules the stops of the process's matching services.
     fn stop_at(&self, until: Instant, is_meant: impl Fn(InvocationId, &NodeName) -> bool) {
         let state = &mut *self.cluster.lock();
         let now = state.hosts[self.member].clock.now(state.time()).boot;

@@ -69,7 +69,7 @@ impl SimMachine {
         })
     }
 
-    /// Returns the shipped network's configuration, with everything simulated or seeded.
+    /// Returns the production network's configuration, with everything simulated or seeded.
     pub(super) fn net_config(&self, identity: Identity, hello: MakeHello) -> NetConfig {
         NetConfig {
             socket: Socket::open(&self.cluster, self.member),

@@ -73,7 +73,7 @@ impl Storage for SimStorage {
     }
 }
 
-/// The shipped store. It records in the cluster state what is durable.
+/// The production store. It records in the cluster state what is durable.
 struct Watched {
     store: RedbStore,
     cluster: Arc<Cluster>,
@@ -108,7 +108,7 @@ impl Store for Watched {
     }
 }
 
-/// Writes to a store as the shipped writer thread does: all waiting groups go into one transaction.
+/// Writes to a store as the production writer thread does: all waiting groups go into one transaction.
 #[derive(Clone, derive_more::Debug)]
 #[debug("Writer")]
 pub(super) struct Writer(Arc<Shared>);

@@ -113,7 +113,7 @@ pub(super) fn of_nodes(samples: &Samples<'_>) -> Finding {
     Finding::new(label, sentences(totals, "had no manager", |nodes| samples.list_nodes(nodes)).join(" "))
 }
 
-/// Groups the members or nodes that fared alike, and describes the groups, the worst first.
+/// Groups the members or nodes with similar outages, and describes the groups, the worst first.
 fn sentences<T>(mut totals: Vec<(T, Total)>, predicate: &str, list: impl Fn(&[T]) -> String) -> Vec<String> {
     totals.sort_by_key(|(_, total)| Reverse((total.endless_from.is_some(), total.seconds)));
     let mut groups: Vec<(Vec<T>, Total)> = Vec::new();

@@ -27,13 +27,13 @@ pub(crate) struct Action {
     serial: Option<String>,
     /// The end of the lease, on the machine's clock.
     pub(crate) until: Instant,
-    /// Whether it was asked for with `--anyway`.
+    /// Whether it was requested with `--anyway`.
     insists: bool,
     /// Whether it is a `power off --anyway`, whose arguments cannot show the override.
     is_fencing: bool,
     /// Set if it is a step of a stored job.
     pub(super) step: Option<JobStep>,
-    /// What it asks of a machine with a state, and the answer.
+    /// The command that it sends to a simulated machine, and the machine's reply.
     command: Option<Command>,
     pub(crate) reply: Option<Reply>,
     /// The fencing token, if a job needs it to tell that the result comes from the daemon that ran the action.
@@ -114,7 +114,7 @@ impl Run {
         let others = self.actions.values().filter(|other| is_same_machine(other) && now(other.member) < other.until);
         let (own, others): (Vec<_>, Vec<_>) = others.partition(|other| other.member == action.member);
         let mut acting: Vec<_> = others.iter().map(|other| other.member).collect();
-        // The member's word for an override counts only while a user has really ordered one.
+        // An override that the member reports is accepted only while a user has actually requested one.
         let is_override = action.insists || (action.is_fencing && self.is_being_fenced(&action.node));
         if own.iter().any(|other| !other.is_read_only()) && !action.is_read_only() && !is_override {
             let what = format!("{} runs two actions on {} at once", name(action.member), action.node);

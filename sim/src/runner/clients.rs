@@ -16,7 +16,7 @@ use crate::workload::{Errand, GROUPS, Load};
 
 /// How often a client tries an edit before it gives up.
 const TRIES_MAX: usize = 4;
-/// The length of a cut that members do not notice.
+/// The duration of a partition that is too short for members to detect.
 const SHORT: u64 = 300 * MS;
 
 impl<P: Platform> Runner<P> {
@@ -143,7 +143,7 @@ impl<P: Platform> Runner<P> {
         }
     }
 
-    /// Asks a member to write values which others write, too. Records and returns the outcome.
+    /// Sends a member a write to values that other clients also write. Records and returns the outcome.
     pub(super) async fn edit(&self, member: usize, request: Request) -> Outcome {
         let what = words(&request);
         let ticket = {
@@ -167,7 +167,7 @@ impl<P: Platform> Runner<P> {
     }
 }
 
-/// Returns what a request writes, for the story.
+/// Describes what a request writes, for `--story`.
 fn words(request: &Request) -> String {
     match request {
         Request::SetAttributes { target: Target::Nodes(nodes), assignments, clear, .. } => {

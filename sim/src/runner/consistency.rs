@@ -21,7 +21,7 @@ use crate::workload::Load;
 /// How often the state of a member is requested at the end, a second apart.
 const READ_TRIES: usize = 10;
 
-/// How many rounds meet the beginning of each fault, and the number of the first of them.
+/// How many rounds coincide with the start of each fault, and the number of the first such round.
 const ROUNDS_PER_FAULT: u64 = 3;
 const FIRST_FAULT_ROUND: u64 = 1_000_000;
 /// How long before that moment their nodes are defined, in nanoseconds.

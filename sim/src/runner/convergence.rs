@@ -1,4 +1,5 @@
-//! The last phase of a run: the members converge (I4), and their data is compared with what clients were told.
+//! The last phase of a run: the members converge (I4), and their data is compared with the responses that clients
+//! received.
 //!
 //! Liveness is demanded only of members that the remaining faults leave with a majority of the voters.
 
@@ -120,7 +121,7 @@ impl<P: Platform> Runner<P> {
         !with_majority(&*state, &state.healthy()).is_empty()
     }
 
-    /// Asks all members who manages each node and why, and for their status, if a story is printed.
+    /// Asks all members who manages each node and why, and for their status, if `--story` is set.
     async fn post_mortem(&self, core: &[usize]) {
         if !self.lock().has_story {
             return;
@@ -173,7 +174,8 @@ fn with_majority(state: &impl View, healthy: &[usize]) -> Vec<usize> {
     // R9: a vote is lost with its disk.
     let mut intact = healthy.to_vec();
     intact.retain(|at| state.is_on_roster(*at) == Some(true) && state.held[*at].set_back.is_none());
-    // The earlier voters count too, so that a collective is not excused for giving its votes to lost members.
+    // The earlier voters count too, so that a collective that gave its votes to lost members is still required to
+    // converge.
     let electorates = [state.voters(), state.voters_before_loss.clone()];
     let mut core = healthy.to_vec();
     core.retain(|at| electorates.iter().any(|voters| reached(state, *at, voters, &intact) >= majority(voters.len())));

@@ -24,7 +24,7 @@ use crate::workload::Load;
 const PROFILE: &str = "installer";
 /// The number of the first turn, so that these draws differ from those of other clients.
 const FIRST_TURN: u64 = 1 << 32;
-/// The number of the first turn of the deployments that meet a partition.
+/// The number of the first turn of the deployments that coincide with a partition.
 const FIRST_PARTITION_TURN: u64 = 1 << 20;
 /// How long before the partition their nodes are defined.
 const PREPARED_WITHIN_MS: u64 = 2_000;
@@ -35,7 +35,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// How often a node boots from each member after its deployment has ended, and the pause in between.
 const BOOTS: (usize, Duration) = (8, Duration::from_millis(700));
 
-/// A node of its own, and what the boot service would send for it.
+/// The dedicated node of one deployment, and the data that the boot service would send for it.
 #[derive(Clone)]
 struct Machine {
     node: NodeName,

@@ -171,7 +171,7 @@ impl<P: Platform> Runner<P> {
         self.lock().clock(member).into_iter().for_each(|clock| clock.set_wall(by_ms));
     }
 
-    /// Sends the request of which a fault consists, and records it if that certainly had no effect.
+    /// Sends the request that implements a fault, and records if it certainly had no effect.
     fn request_for_fault(&self, fault: usize, member: usize, request: Request) {
         let runner = self.clone();
         tokio::spawn(async move {

@@ -47,7 +47,7 @@ impl JobStep {
     }
 }
 
-/// What was asked of a job, and what its nodes have seen.
+/// The parameters of a job, and the steps that ran on its nodes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TrackedJob {
     at_once: usize,

@@ -31,7 +31,7 @@ pub(crate) struct Quiet {
 
 /// Returns for how long nothing must have happened before members agree, in nanoseconds: T(4+m).
 ///
-/// The longest way back is that after a power cut. Voters grant nothing for T(1+m) (R6). A member waits up to T for the
+/// The slowest recovery is that after a power cut. Voters grant nothing for T(1+m) (R6). A member waits up to T for the
 /// former manager of a node to return, and up to T more because other candidates go first (R10). The last T is for
 /// records, and for messages that were lost.
 pub(crate) fn settles_in(timing: Timing) -> u64 {

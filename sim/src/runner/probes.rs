@@ -131,7 +131,7 @@ impl<P: Platform> Runner<P> {
             // A host that lost its disk may run a collective of its own.
             let is_outsider = runner.lock().is_on_roster(via) == Some(false);
             let response = if is_outsider { None } else { runner.request(via, write, WITHIN).await };
-            // A step may have removed the node. Only a member that takes writes says so.
+            // A step may have removed the node. Only a member that accepts writes returns that error.
             let outcome = response.as_ref().map(Outcome::of);
             let is_done = matches!(outcome, Some(Outcome::Done | Outcome::Refused(ErrorCode::NotFound)));
             for member in members {

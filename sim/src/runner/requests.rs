@@ -80,7 +80,7 @@ impl<P: Platform> Runner<P> {
         }
     }
 
-    /// Asks a member what happens if others are lost, and notes the managers that it foresees.
+    /// Asks a member what happens if others are lost, and records the managers that it predicts.
     async fn foresee(&self, via: usize, lose: &[usize]) -> Outcome {
         let lose = lose.iter().filter_map(|member| MemberName::new(&name(*member)).ok()).collect();
         match self.request(via, Request::WhatIf { lose }, WITHIN).await {

@@ -1,4 +1,4 @@
-//! Rolls out reboots and images to machines that have a state, and judges each job by what happens to its machines.
+//! Rolls out reboots and images to simulated machines, and checks each job against what happens to its machines.
 //!
 //! - I21: a job never has more machines down than it allows.
 //! - I22: a change that breaks every machine reaches only the canaries, even if other machines reboot by themselves.
@@ -202,7 +202,7 @@ impl Plan {
 }
 
 impl Run {
-    /// Returns whether a node is a machine with a state.
+    /// Returns whether a node has a simulated machine.
     pub(crate) fn has_machine(&self, node: &NodeName) -> bool {
         self.fleets.values().any(|fleet| fleet.machines.contains_key(node))
     }
@@ -215,7 +215,8 @@ impl Run {
             .any(|ledger| ledger.fencing.as_ref() == Some(node))
     }
 
-    /// Carries out an action that starts now. Returns none if the node is no machine, or if an invariant is violated.
+    /// Carries out an action that starts now. Returns none if the node has no simulated machine, or if an invariant is
+    /// violated.
     pub(super) fn execute_on_machine(&mut self, time: u64, node: &NodeName, command: Command) -> Option<Reply> {
         let verdict = self.fleets.values_mut().find_map(|fleet| fleet.execute(time, node, command))?;
         verdict.map_err(|(rule, what)| self.checker.violate(time, rule, what)).ok()
@@ -245,7 +246,7 @@ impl<P: Platform> Runner<P> {
         });
     }
 
-    /// Waits until all rollouts are judged.
+    /// Waits until all rollouts have been checked.
     pub(super) async fn await_rollouts(&self) {
         self.wait(2 * AT_REST_WITHIN / SECOND, |state| state.fleets.is_empty()).await;
     }

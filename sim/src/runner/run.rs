@@ -47,11 +47,11 @@ pub(crate) struct Run {
     pub(crate) active: Active,
     pub(crate) faults: Vec<Fault>,
     pub(crate) planted: Planted,
-    /// Whether events share turns of a core, as on a busy member. They do with every fourth seed.
+    /// Whether a core handles events in batches, as on a busy member. This is enabled for every fourth seed.
     pub(crate) shares_turns: bool,
     /// The collective that the first member founded. At some levels, other members start in collectives of their own.
     pub(crate) cluster: Option<ClusterId>,
-    /// What each member had after its last event, at levels that observe the cores.
+    /// The state of each member after its last event, at levels that observe the cores.
     pub(crate) watched: Vec<Watched>,
     /// Whether different rosters are in force.
     pub(super) has_many_rosters: bool,
@@ -110,7 +110,7 @@ pub(crate) struct Run {
     /// The writes that a partitioned site acknowledged, each with the members of that site. Level `core` reads the
     /// disks instead.
     pub(super) site_writes: BTreeMap<usize, Vec<usize>>,
-    /// What clients requested and were told, for the consistency checker.
+    /// The requests and responses of clients, for the consistency checker.
     pub(crate) histories: Histories,
     pub(crate) rewrites: Rewrites,
     /// The number of writes that are not yet answered.
@@ -125,7 +125,7 @@ pub(crate) struct Run {
     pub(crate) events: u64,
     /// What users could do in each second, if that is probed.
     pub(crate) probes: Vec<Probe>,
-    /// Whether a story is printed, and its lines so far.
+    /// Whether `--story` is set, and its lines so far.
     pub(crate) has_story: bool,
     pub(crate) story: Vec<String>,
 }
@@ -172,7 +172,7 @@ impl Run {
     }
 
     /// Checks the expectations of a scenario at the end of a run, and records each unmet one as a violation. A run that
-    /// the user cut short is not whole, and only fails for steps that have failed by then.
+    /// the user cut short only fails for steps that have failed by then.
     pub(crate) fn judge(&mut self, scenario: &Scenario, time: u64, is_whole: bool) {
         let was_stopped = !self.checker.violations.is_empty();
         for step in self.steps.clone() {

@@ -33,7 +33,7 @@ pub(crate) struct Served {
 }
 
 impl Served {
-    /// Moves the beginning of its stop, unless that has come. `lease_ms` is the member's current lease length.
+    /// Reschedules its stop, unless that has already begun. `lease_ms` is the member's current lease length.
     pub(crate) fn stop_at(&mut self, until: Instant, now: Instant, lease_ms: u32) {
         if now < self.until {
             if until > self.until {

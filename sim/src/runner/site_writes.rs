@@ -21,7 +21,7 @@ pub(crate) fn record(state: &mut impl View, member: usize, write: usize, outcome
     }
 }
 
-/// Stops demanding the recorded writes of the sites whose members have all been removed.
+/// Exempts from the durability check the recorded writes of sites whose members have all been removed.
 pub(super) fn write_off_lost(state: &mut impl View) {
     for (write, site) in std::mem::take(&mut state.site_writes) {
         if site.iter().all(|member| state.is_on_roster(*member) == Some(false)) {

@@ -21,14 +21,15 @@ use crate::trace::{Line, Seen, story_line};
 pub(crate) trait View: DerefMut<Target = Run> {
     /// Returns the time in nanoseconds since the run began.
     fn time(&self) -> u64;
-    /// Formats a line of the story. Its clock starts again when the collective is ready, like that of the scenario.
+    /// Formats a line of the `--story` log. Its clock starts again when the collective is ready, like that of the
+    /// scenario.
     fn story_line(&self, what: &str) -> String {
         match self.begun {
             Some(begun) => story_line(self.time().saturating_sub(begun), what),
             None => story_line(self.time(), &format!("(setup) {what}")),
         }
     }
-    /// Adds a line to the story, if there is one.
+    /// Adds a line to the `--story` log, if that is enabled.
     fn tell(&mut self, line: impl FnOnce() -> String) {
         if self.has_story {
             let line = self.story_line(&line());

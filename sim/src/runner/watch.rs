@@ -22,7 +22,7 @@ use crate::trace::FEW_NODES;
 /// Later than any clock time.
 const FOREVER: Instant = Instant::from_nanos(u64::MAX);
 
-/// What a core had after its last event. Its authority ends by itself, on the member's own clock.
+/// The state of a core after its last event. Its authority ends by itself, on the member's own clock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Watched {
     me: Option<MemberId>,
@@ -38,7 +38,7 @@ pub(crate) struct Watched {
     serials: BTreeMap<NodeName, String>,
     /// Whether no other member has acted for these nodes since it acts for them.
     acts_alone: bool,
-    /// What identifies its documents, and the members that manage nothing for now according to them.
+    /// The version of its documents, and the members that these currently exclude from managing nodes.
     documents: [u8; 8],
     draining: Vec<MemberId>,
     pub(crate) lease_requests: LeaseRequests,
@@ -116,7 +116,7 @@ impl Run {
             self.histories.forget_member(at);
         }
         let is_cached = self.planted.contains(PlantedBug::ActingIsCached);
-        // A planted bug may concern single nodes, so only thousands of them are looked at together.
+        // A planted bug may affect single nodes, so nodes are checked in bulk only if there are thousands.
         let of_all = if self.nodes.len() > FEW_NODES { view.acts_for_all_until() } else { None };
         let until = |node: &NodeName| if is_cached { Some(FOREVER) } else { of_all.or_else(|| view.acts_until(node)) };
         let acting: Vec<_> = view.acting().filter_map(|node| Some((node.clone(), until(node)?))).collect();
@@ -150,7 +150,7 @@ impl Run {
             self.count("quorate");
             let actor = Authority { member: at, me: view.id(), voters: roster.voters(), timing: roster.timing };
             self.checker.authority(time, actor, mine.as_nanos(), "holds quorum");
-            // Two majorities of the same voters always meet.
+            // Two majorities of the same voters always intersect.
             if self.has_many_rosters {
                 let quorate = self.ours().filter(|(other, watched, _)| watched.is_quorate(now(*other)));
                 let held: Vec<_> = quorate.map(|(other, _, roster)| (other, roster.clone())).collect();
@@ -191,7 +191,7 @@ impl Run {
         }
     }
 
-    /// Notes that a clock was set back, so that the time of a member's lease may begin again.
+    /// Records that a clock was set back, which may make an expired lease valid again.
     pub(crate) fn distrust_clocks(&mut self) {
         self.watched.iter_mut().for_each(|watched| watched.acts_alone = false);
     }
@@ -233,7 +233,7 @@ impl Run {
         self.checker.incarnation(time, at, incarnation, durable, is_start);
     }
 
-    /// Forgets what a member had, because its process starts or ends.
+    /// Clears the observed state of a member, because its process starts or ends.
     pub(crate) fn forget(&mut self, at: usize) {
         self.watched[at] = Watched::default();
         self.disturb_truth();

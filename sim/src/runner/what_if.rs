@@ -6,7 +6,7 @@ use crate::scenario::Scenario;
 /// How many collectives are tried.
 const CASES: u64 = 200;
 
-/// Returns numbers that look random, the same ones for each seed.
+/// Returns a deterministic pseudo-random sequence for a seed.
 fn numbers(seed: u64) -> impl FnMut(usize) -> usize {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     move |below| {

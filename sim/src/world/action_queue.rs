@@ -1,4 +1,4 @@
-//! Simulates the queue of a busy daemon, in which actions on machines with a state wait before they start.
+//! Simulates the queue of a busy daemon, in which actions on simulated machines wait before they start.
 
 use collective_api::{ActionResult, ErrorCode, Refusal};
 use collective_core::event::{Event, Invocation, InvocationId};

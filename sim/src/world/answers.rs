@@ -28,7 +28,7 @@ use crate::runner::{Platform as _, View as _};
 use crate::trace::Seen;
 use crate::workload::{Write, changes_roster};
 
-/// How much later than it should an answer may arrive.
+/// How long after its deadline a response may still arrive.
 const GRACE: u64 = SECOND;
 
 /// A request without an answer so far.
@@ -86,7 +86,7 @@ impl World {
                         let inventory = Box::new(collective_inventory::read(&import).ok()?);
                         Request::ImportParsed { inventory, dry_run: import.dry_run }
                     }
-                    // The action is told when it was requested and, in a round, for which name.
+                    // The action receives the time of its request and, in a round, the name that the request used.
                     Request::Run { nodes, action, mut arguments, number, anyway, part_of } => {
                         if self.histories.is_in_round(&nodes) {
                             arguments.splice(..0, [self.time.to_string(), nodes.clone()]);

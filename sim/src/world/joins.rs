@@ -75,7 +75,7 @@ impl World {
         joined
     }
 
-    /// Carries a frame between a joiner and its host, unless they are cut apart or the joiner has given this attempt
+    /// Carries a frame between a joiner and its host, unless they are partitioned or the joiner has given this attempt
     /// up. A real joiner closes the connection then, and never reads a late welcome.
     fn carry(&mut self, id: JoinId, arrive: impl FnOnce(&mut Self) + Send + 'static) {
         self.then(FRAME_TAKES, move |world| match world.joins.get(&id) {

@@ -26,7 +26,7 @@ use crate::trace::{Seen, seconds};
 
 /// How long an ending daemon waits for its last frames to be sent, as in `daemon::event_loop`.
 const FAREWELL: u64 = 150 * MS;
-/// The longest time for which a turn stays open.
+/// The longest time for which a batch of events stays open.
 const TURN: u64 = 2 * MS;
 /// The longest time that encoding a snapshot takes.
 const ENCODING: u64 = 50 * MS;
@@ -72,7 +72,7 @@ impl World {
         if !self.hosts[at].is_up() {
             return;
         }
-        // A fault may have meant it to end while it performs its next effects.
+        // A fault may have scheduled a crash during its next effects.
         let death = self.hosts[at].pending_crash.take().map_or(death, |(_, death)| death);
         let pending = self.hosts[at].disk.pending();
         let survive = match death {
@@ -181,7 +181,7 @@ impl World {
         }
         self.charge(at, kind, work);
         if !was_open {
-            // A wake-up shares no turn. It ends this one, unless the process is paused or busy.
+            // A wake-up is never batched. It ends the current batch, unless the process is paused or busy.
             self.then(self.run.mix.range(Purpose::Turn, !self.queued, 0, TURN), move |world| {
                 if world.hosts[at].life == life && world.hosts[at].is_batch_open {
                     world.handle(at, Event::Wake);
@@ -190,8 +190,8 @@ impl World {
         }
     }
 
-    /// Lets a core derive what follows from the events that it has taken in, and performs it. `kind` and `work` are
-    /// those of the event that ends the turn.
+    /// Ends a batch of events: lets the core compute their effects, and performs them. `kind` and `work` are those of
+    /// the batch's last event.
     fn end_batch(&mut self, at: usize, kind: &str, work: u64) {
         let host = &mut self.hosts[at];
         host.is_batch_open = false;

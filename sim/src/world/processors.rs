@@ -26,7 +26,7 @@ const ELECTION: u64 = 1_000;
 const EFFECT: u64 = 3_000;
 
 impl World {
-    /// Returns what an event costs before its member answers.
+    /// Returns the cost of an event, without that of its effects.
     pub(super) fn cost_of_event(&self, event: &Event) -> u64 {
         EVENT
             + match event {
@@ -44,7 +44,7 @@ impl World {
             }
     }
 
-    /// Returns what the answer to an event costs. `elections` is the work on nodes that it contained.
+    /// Returns the cost of an event's effects. `elections` is the work on nodes that the event caused.
     pub(super) fn cost_of_effects(&self, effects: &[Effect], elections: u64) -> u64 {
         let sent = effects.iter().filter(|effect| matches!(effect, Effect::Send { .. })).count() as u64;
         sent * FRAME + (effects.len() as u64 - sent) * EFFECT + elections * ELECTION

@@ -47,7 +47,7 @@ impl World {
         }
     }
 
-    /// Reports to a member that has started its address and the name under which others can look it up.
+    /// Gives a newly started member its own address, and the DNS name under which others can look it up.
     pub(super) fn report_address_and_name(&mut self, at: usize) {
         if self.whereabouts.has_names {
             let address = self.hosts[at].address;

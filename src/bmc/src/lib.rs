@@ -91,15 +91,15 @@ enum Method {
 /// How long to wait for a BMC and its machine.
 #[derive(Clone, Copy, Debug)]
 struct Timeouts {
-    /// For one response. Some BMCs take ten seconds.
+    /// The timeout of one response. Some BMCs take ten seconds.
     answer: Duration,
-    /// For a BMC that is busy or starts.
+    /// How long to retry while a BMC is busy or starting.
     recovery: Duration,
-    /// For the machine, until it has reached the state that it was switched to.
+    /// How long the machine may take to reach the requested power state.
     machine: Duration,
-    /// For a whole reading. Then what was read is printed, before the action is ended.
+    /// The time limit of a whole read. Partial results are then printed, before the action itself times out.
     reading: Duration,
-    /// For a read that includes optional resources.
+    /// The time budget of a read that includes optional resources.
     extras: Duration,
     /// The polling interval.
     pause: Duration,
@@ -145,7 +145,8 @@ struct Access {
     prints_assignments: bool,
     /// The desired BIOS settings or firmware versions, as JSON.
     desired: Option<String>,
-    /// The firmware file. It is no argument, because those come from users who must not name the manager's files.
+    /// The firmware file. It is not passed as an argument, because arguments come from users, who must not have access
+    /// to the manager's files.
     image: Option<PathBuf>,
     image_name: Option<String>,
     during_update: DuringUpdate,
@@ -266,7 +267,7 @@ fn run_with(
     variable: impl Fn(&str) -> Option<String>,
     interrupt: Arc<Interrupt>,
 ) -> Result<Answer, CommandError> {
-    // An action passes an empty word for an argument that nobody gave.
+    // An action passes an empty string for an omitted argument.
     let words: Vec<_> = arguments.iter().map(String::as_str).filter(|word| !word.is_empty()).collect();
     match words[..] {
         ["help" | "--help" | "-h"] => return Ok((format!("{USAGE}\n"), 0)),
@@ -370,7 +371,7 @@ fn open(access: &Access) -> Result<Box<dyn Controller + '_>, CommandError> {
     })
 }
 
-/// Joins lines, without what a terminal would interpret: BMCs may send anything.
+/// Joins lines and removes terminal control characters, because text from a BMC is untrusted.
 fn lines(lines: impl IntoIterator<Item = String>) -> String {
     let mut text = String::new();
     for line in lines {

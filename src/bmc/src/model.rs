@@ -39,7 +39,7 @@ impl Severity {
     }
 }
 
-/// Something that the BMC names, and that could not be read.
+/// A resource that the BMC lists, but that could not be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Unread {
     what: String,

@@ -145,7 +145,7 @@ fn replace(old: &Access, new: &str, is_resumed: bool, storage: Storage<'_>) -> R
     Err(still_pending(CommandError::Refused("the BMC does not accept the new password yet".to_owned())))
 }
 
-/// Makes `actual`, which the BMC has made of `wanted`, the current password.
+/// Stores `actual` as the current password. It differs from `wanted` if the BMC has truncated it.
 fn commit(wanted: &str, actual: &str, storage: Storage<'_>) -> Result<(), CommandError> {
     storage(json!({ "step": "commit", "password": actual }))?;
     if actual == wanted {

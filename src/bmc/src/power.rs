@@ -258,7 +258,7 @@ mod tests {
     use crate::interface::{Boot, Device, Light};
     use crate::model::{Inventory, Log, SensorReport};
 
-    /// A node that first goes through some states, whatever it is told. Afterwards it follows commands at once.
+    /// A node that first goes through some states, regardless of commands. Afterwards it follows commands at once.
     struct Node {
         /// The responses to the next polls; none for a poll that gets no response.
         script: VecDeque<Option<PowerState>>,

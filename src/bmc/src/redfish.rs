@@ -78,7 +78,7 @@ pub(crate) type Open<'o, 'a> = &'o dyn Fn() -> Result<Machine<'a>, CommandError>
 pub(super) struct Machine<'a> {
     service: Service<'a>,
     tree: Tree,
-    /// Where its system is. The BMC of an enclosure or a switch has none.
+    /// The path of its `ComputerSystem`. The BMC of an enclosure or a switch has none.
     path: Option<String>,
     /// The paths of the BMC's other systems.
     others: Vec<String>,
@@ -135,10 +135,10 @@ impl<'a> Machine<'a> {
         Ok(self.system.clone())
     }
 
-    /// Returns what a reader makes of the machine's documents, and what could not be read.
+    /// Runs a reader on the machine's resources. Returns its result and the resources that could not be read.
     fn gather<T>(&mut self, reader: impl for<'t> Fn(&'t Tree, System<'t>) -> T) -> Result<(T, Vec<Gap>), CommandError> {
         if let (None, Some(path)) = (&self.system, &self.path) {
-            // The root is needed next, and comes in the same time.
+            // The service root is needed next, and can be fetched in parallel.
             let (_, gaps) =
                 self.tree.gather(&mut self.service, |tree| tree.find(Some(path)).is_some() & tree.root().is_some());
             // A retry would only lock the account, or time out again.
@@ -164,15 +164,15 @@ impl<'a> Machine<'a> {
         }))
     }
 
-    /// Returns what a reader makes of the documents that the BMC serves promptly. Nothing is retried, and no error
-    /// affects later requests.
+    /// Runs a reader on the resources that the BMC serves promptly. Nothing is retried, and no error affects later
+    /// requests.
     fn gather_briefly<T>(&mut self, reader: impl Fn(&Tree) -> T) -> T {
         let mut time = self.service.brief_time();
         Tree::default().gather_from(|paths| self.service.read_briefly(paths, &mut time), reader).0
     }
 
-    /// Returns what a reader finds. If something could not be read, it might have found something else, so that is an
-    /// error.
+    /// Runs a reader that searches for a resource. Fails if any resource is unreadable, because the result might then
+    /// be wrong.
     fn look_for<T>(
         &mut self,
         none: &str,
@@ -196,7 +196,7 @@ fn only_host(tree: &Tree, paths: &[String]) -> Option<String> {
     (!System::among(host, &others).has_neighbours()).then(|| host.id().to_owned())
 }
 
-/// Returns the system that is meant.
+/// Selects the node's system.
 fn choose<'p>(wanted: Option<&str>, paths: &'p [String]) -> Result<&'p str, CommandError> {
     let choices = || printable(&paths.iter().map(|path| id_of(path)).collect::<Vec<_>>().join(", "));
     let what = match (wanted, paths) {
@@ -223,7 +223,7 @@ fn no_log(unread: &[Unread]) -> CommandError {
     CommandError::Refused(printable(&not_read(unread).map_or(none, |gaps| format!("no event log was found; {gaps}"))))
 }
 
-/// Returns each gap once.
+/// Lists the unreadable resources, without duplicates.
 fn unread(gaps: &[Gap]) -> Vec<Unread> {
     let mut seen = std::collections::BTreeSet::new();
     gaps.iter().map(Gap::unread).filter(|unread| seen.insert(unread.to_string())).collect()

@@ -12,7 +12,7 @@ const KINDS: [(&[&str], Quantity); 6] = [
     (&["current"], Quantity::Current),
 ];
 
-/// The words for facts, and the lines of the inventory that each stands for.
+/// The field names that users may select, and the inventory lines that each covers.
 const FACTS: [(&[&str], &[&str]); 12] = [
     (&["model"], &["model"]),
     (&["serial"], &["serial"]),
@@ -33,14 +33,14 @@ const FACTS: [(&[&str], &[&str]); 12] = [
 pub(super) struct Selection(Vec<String>);
 
 impl Selection {
-    /// Reads names or kinds of sensors, in words of their own or with commas between.
+    /// Parses sensor names or kinds, given as separate arguments or separated by commas.
     pub(super) fn of_sensors(words: &[&str]) -> Self {
         let names = words.iter().flat_map(|word| word.split(',')).map(plain).filter(|name| !name.is_empty());
         let names: Vec<_> = names.collect();
         Self(if names.iter().any(|name| name == "all") { Vec::new() } else { names })
     }
 
-    /// Reads words for facts in the same way.
+    /// Parses the names of inventory fields in the same way.
     pub(super) fn of_facts(words: &[&str]) -> Result<Self, CommandError> {
         let mut names = Vec::new();
         for word in Self::of_sensors(words).0 {
@@ -81,7 +81,7 @@ impl Selection {
         let chosen = facts.iter().filter(|(name, _)| self.0.iter().any(|wanted| wanted == name));
         let missing = self.0.iter().filter(|wanted| facts.iter().all(|(name, _)| name != wanted));
         let missing: Vec<_> = missing.map(String::as_str).collect();
-        // A list of addresses may be incomplete; a serial number is there or not.
+        // Unread resources matter only for missing fields and for lists, which may be incomplete.
         let may_lack =
             !missing.is_empty() || self.0.iter().any(|name| ["mac", "processors", "accelerators"].contains(&&**name));
         let gaps = if may_lack { not_read(&inventory.unread) } else { None };
@@ -99,7 +99,7 @@ fn kind(name: &str) -> Option<Quantity> {
     KINDS.iter().find(|(words, _)| words.contains(&name)).map(|(_, quantity)| *quantity)
 }
 
-/// Returns whether a name stands for a part. One that several parts have stands for all, whatever their places.
+/// Returns whether a name selects a part. A shared name selects all parts that have it, whatever their locations.
 fn means(name: &str, part: &Part) -> bool {
     let is_called = plain(&part.name).strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with("_("));
     is_called || kind(name) == Some(part.quantity())

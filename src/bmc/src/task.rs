@@ -48,7 +48,7 @@ impl DuringUpdate {
     }
 }
 
-/// One thing to ask of a BMC.
+/// One operation on a BMC.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Task {
     Status,
@@ -163,7 +163,7 @@ impl Task {
                 Ok((lines(std::iter::once("cleared".to_owned()).chain(controller.clear_events()?)), 0))
             }
             Self::Restart => match controller.restart() {
-                // Many restart before they answer.
+                // Many BMCs restart before they respond.
                 Ok(()) | Err(CommandError::Unanswered(_)) => done("restarting"),
                 Err(error) => Err(error),
             },

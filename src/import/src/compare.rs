@@ -55,7 +55,7 @@ impl Inventory {
         all - self.nodes.len()
     }
 
-    /// Removes the noderanges of groups that would follow one another in a circle.
+    /// Removes the noderanges of dynamic groups that would form a cycle.
     ///
     /// # Errors
     /// [`InventoryProblem::Misfits`] names such a circle, if the import is strict.

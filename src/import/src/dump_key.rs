@@ -29,7 +29,7 @@ const VERSION: u8 = 2;
 /// Separates the two keys in the text that stands for both.
 const SECOND: char = '!';
 
-/// Opens and seals the secrets of a dump.
+/// Decrypts and encrypts the secrets of a dump.
 #[derive(Clone, PartialEq, Eq)]
 pub struct DumpKey {
     key: Zeroizing<[u8; 32]>,
@@ -105,17 +105,17 @@ impl DumpKey {
 
     /// Returns a `keys.json` with this key, protected by a password. The salt must be random.
     pub fn to_protected_file(&self, password: &str, salt: &[u8; 32]) -> String {
-        // The salt makes the derived key unique. That key seals nothing else, so any number will do.
+        // The salt makes the derived key unique. That key encrypts nothing else, so any nonce is safe.
         let sealed = seal(&AES_128_GCM, &derive(password, salt)[..16], 0, &self.key[..]);
         keys_file(&format!("{}!{sealed}", BASE64.encode(salt)))
     }
 
-    /// Seals a secret. Each secret that this key seals needs its own number.
+    /// Encrypts a secret. The number determines the nonce, and must be unique for this key.
     pub fn seal(&self, secret: &str, number: u64) -> String {
         seal(&AES_256_GCM, &self.key[..], number, secret.as_bytes())
     }
 
-    /// Opens a secret.
+    /// Decrypts a secret.
     ///
     /// # Errors
     /// Why it stays closed.
@@ -180,7 +180,7 @@ fn seal(algorithm: &'static Algorithm, key: &[u8], number: u64, text: &[u8]) -> 
     [&nonce[..], &text, tag.as_ref(), &[VERSION]].map(|part| BASE64.encode(part)).join("!")
 }
 
-/// Opens `nonce!text!tag!version`, or `start!text!code` if there is a key for the code.
+/// Decrypts `nonce!ciphertext!tag!version`, or `iv!ciphertext!hmac` if there is an HMAC key.
 fn open(
     algorithm: &'static Algorithm,
     key: &[u8],

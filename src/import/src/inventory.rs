@@ -52,7 +52,7 @@ pub struct Inventory {
     /// Whether the format has no attributes of groups, as in a table. Then a value that a node already has, from its
     /// groups or an expression, is not written.
     pub is_flat: bool,
-    /// Secrets whose names or values only look like it, each with the attribute that they would be otherwise.
+    /// Values that are only suspected to be secrets, each with the attribute that would hold it in clear text.
     pub supposed: BTreeMap<AttributeName, AttributeName>,
     /// Nodes that may be groups: in most tables of xCAT, rows about both look the same.
     pub doubtful: BTreeSet<NodeName>,

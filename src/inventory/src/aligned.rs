@@ -21,7 +21,8 @@ pub(super) fn split(lines: &[(usize, &str)]) -> Option<Vec<Line>> {
     let mut cuts = vec![0];
     for start in (indent + 2..head.len().min(2_000)).filter(|at| !is_blank(head, *at) && is_blank(head, at - 1)) {
         let cut = (0..start).rev().take_while(|at| is_blank(head, *at)).min_by_key(crossing)?;
-        // One blank may be within a name. Then values cross it, or none stands below the next word.
+        // A single space may be part of a column name. In that case values span it, or there is no value below the next
+        // word.
         let has_values = (start..).take_while(|at| !is_blank(head, *at)).any(|at| crossing(&at) > 0);
         if is_blank(head, start - 2) || crossing(&cut) == 0 && has_values {
             cuts.push(cut);

@@ -35,7 +35,7 @@ pub(super) struct InventoryBuilder {
     pub(super) reading: Reading,
     /// The inventory that has been read so far.
     pub(super) plan: Inventory,
-    /// Whether this is an export of a collective. There a secret has the name of one.
+    /// Whether the file is an export of a collective, in which secrets already have the names of secret attributes.
     pub(super) is_export: bool,
     /// Whether `all` is a group like any other, as in Confluent and here. In most formats, it is the group of all
     /// nodes.
@@ -71,7 +71,7 @@ impl InventoryBuilder {
         Self { reading, ..Self::default() }
     }
 
-    /// Remembers what the file is taken for, and whether that format has no attributes of groups.
+    /// Records the detected format, and whether it lacks group attributes.
     pub(super) fn taken_for(&mut self, name: &'static str, is_flat: bool) {
         (self.plan.read_as, self.plan.is_flat) = (name, is_flat);
     }
@@ -94,7 +94,7 @@ impl InventoryBuilder {
         }
     }
 
-    /// Reports a finding. The same message from several places is one finding.
+    /// Reports a diagnostic. Identical messages from several locations are merged.
     pub(super) fn report(&mut self, weight: Severity, place: impl Display, message: String) {
         self.findings.report(weight, place, message);
     }
@@ -145,7 +145,7 @@ impl InventoryBuilder {
         self.announce(values, bytes)
     }
 
-    /// Asks for the memory by which the plan has grown, and for further values with that many bytes.
+    /// Reserves the memory by which the plan has grown, and for further values with that many bytes.
     fn announce(&mut self, values: usize, bytes: usize) -> Result<(), InventoryError> {
         let owners = self.plan.nodes.len() + self.plan.groups.len();
         let size = owners * OWNER_BYTES + (self.values + values) * VALUE_BYTES + self.text_bytes + bytes;
@@ -209,13 +209,13 @@ impl InventoryBuilder {
         let known = self.name(name);
         let meant = match name.trim() {
             _ if known.specified.is_some() => None,
-            // The hierarchy of groups already uses it.
+            // The priority is already applied when the group hierarchy is read.
             GROUP_PRIORITY if matches!(owner, Owner::Group(_)) => return,
             name @ (GROUPS | EVERYTHING) => {
                 let message = format!("{name}: skipped: group membership is taken from the inventory's groups");
                 return self.report(Severity::Note, place, message);
             }
-            // The second one is its older name.
+            // `ansible_ssh_host` is the former name of `ansible_host`.
             "ansible_host" | "ansible_ssh_host" => match values::reached_at(value) {
                 Some(found) if self.plan.value_of(owner, found).is_some() => return,
                 found => found,
@@ -538,7 +538,7 @@ impl InventoryBuilder {
         }
     }
 
-    /// Returns the inventory, with all findings as warnings.
+    /// Returns the inventory, with all diagnostics as warnings.
     ///
     /// # Errors
     /// [`InventoryProblem::Misfits`] if something is not valid, and the import is strict or has no valid node.

@@ -12,10 +12,10 @@ use super::fields::{self, ADDRESS, FAR, HWADDR, METHOD, NODE, OF_OTHERS};
 use super::table::Table;
 use super::{InventoryError, ranges, refuse, secrets, values};
 
-/// How many rows give evidence. The others are taken to be alike.
+/// How many rows are sampled. The others are assumed to be similar.
 const LOOKED_AT: usize = 500;
 
-/// Where a column goes.
+/// The mapping of a column.
 #[derive(Debug)]
 pub(super) struct Column {
     /// The attribute; empty to leave it out, none for the custom one of its name.
@@ -61,8 +61,8 @@ pub(super) fn nic_column(table: &Table<'_>) -> Option<usize> {
     })
 }
 
-/// Returns the column that names the nodes: one whose values are names that differ, and of those the one with the most
-/// likely name.
+/// Returns the column with the node names. Among the columns whose values are distinct names, the most likely header
+/// wins.
 ///
 /// # Errors
 /// [`InventoryError`] with the names of the columns if there is none.
@@ -90,7 +90,8 @@ pub(super) fn naming(table: &mut Table<'_>, builder: &mut InventoryBuilder) -> R
     let has_names = |at: usize| is_most(at, &is_name);
     let has_own =
         |at: usize| differ(samples[at].iter().map(|(row, text)| (text, nics.map(|nics| table.rows[*row].text(nics)))));
-    // A column with an unknown name needs more: names such as hosts have, and a sign that the rows are machines.
+    // A column with an unknown header needs more evidence: values that look like host names, and a sign that the rows
+    // describe machines.
     let has_machines = (0..names.len()).any(|at| {
         samples[at].first().is_some_and(|(_, text)| fields::is_of_machine(&names[at], text))
             || by_values(&names[at], &samples[at]).is_some()
@@ -168,7 +169,8 @@ pub(super) fn destinations(table: &Table<'_>, naming: usize, builder: &mut Inven
         let specified = known.specified.as_deref().filter(|to| *to != NODE);
         let own = known.own.as_deref().filter(|own| *own != GROUPS && specified.is_none());
         let texts = || sample.iter().map(|(_, text)| *text);
-        // Values can speak against a name: `iDRAC` may have the kind of licence, `Address` hardware addresses.
+        // The values may contradict the header: `iDRAC` may hold the licence type, and `Address` may hold MAC
+        // addresses.
         let is_refuted = |to: &str| match to {
             _ if sample.is_empty() || table.format.is_some() => false,
             CONTROLLER => !differ(texts()) && !texts().any(|text| text.contains(['.', ':', '{', '-'])),

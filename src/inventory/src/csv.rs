@@ -19,7 +19,8 @@ pub(super) enum Split {
     Aligned(usize),
 }
 
-/// Finds how a text is split best, and how many columns of its header are known then; none if it is no table.
+/// Finds the best way to split a text, and the number of known columns in its header. Returns `None` if it is not a
+/// table.
 pub(super) fn recognise(text: &str, reading: &Reading) -> Option<(Split, usize)> {
     let separators = named_separator(text).map_or(SEPARATORS.to_vec(), |named| vec![named]).into_iter().map(Split::At);
     let judged = separators.chain((0..5).map(Split::Aligned)).filter_map(|split| {
@@ -92,7 +93,7 @@ fn lines(text: &str, split: Split, most: usize) -> (Vec<Line>, Option<InventoryE
             if widths.map(|width| width.max(header)).sum::<usize>() > CELLS_MAX {
                 return (Vec::new(), Some(too_many("", "cells", CELLS_MAX)));
             }
-            // These signs are in the lines of other formats.
+            // These characters indicate other formats.
             let is_header = |line: &str| {
                 !line.contains(SEPARATORS)
                     && !line.contains(['=', '{', '"'])
@@ -128,7 +129,8 @@ fn without_count(text: &str) -> &str {
     }
 }
 
-/// Splits a text at a separator. People often type blanks before a quote, so it counts behind them, too.
+/// Splits a text at a separator. People often type blanks before a quote, so a quote after blanks also starts a quoted
+/// cell.
 fn separated(text: &str, separator: char, most: usize) -> (Vec<Line>, Option<InventoryError>) {
     let (mut lines, mut cells): (Vec<Line>, Vec<String>) = (Vec::new(), Vec::new());
     let (mut rest, mut line, mut begun) = (text, 1, 1);
@@ -158,7 +160,7 @@ fn separated(text: &str, separator: char, most: usize) -> (Vec<Line>, Option<Inv
             continue;
         }
         let cells = std::mem::take(&mut cells);
-        // In a box, a row goes on below its first line.
+        // In a table with borders, a row may span several lines.
         let is_boxed =
             !matches!(separator, ',' | ';' | '\t') && cells.len() > 2 && grid::filled(&cells[..2]).count() == 0;
         match lines.last_mut() {

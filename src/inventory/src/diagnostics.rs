@@ -5,12 +5,12 @@ use std::fmt::Display;
 
 use collective_types::name::AttributeName;
 
-/// Maximum number of places that are listed for one finding. The others are counted.
+/// Maximum number of locations that are listed for one diagnostic. The others are counted.
 const PLACES_MAX: usize = 5;
-/// Maximum number of findings that are listed. The others are counted.
+/// Maximum number of diagnostics that are listed. The others are counted.
 const FINDINGS_MAX: usize = 1_000;
 
-/// The importance of a finding.
+/// The severity of a diagnostic.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Severity {
     /// Information for the user, such as why a secret is left out.
@@ -40,7 +40,7 @@ struct Finding {
     more: usize,
 }
 
-/// All findings of one inventory.
+/// All diagnostics of one inventory.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
     found: Vec<Finding>,
@@ -50,7 +50,7 @@ pub(super) struct Findings {
 }
 
 impl Findings {
-    /// Reports a finding. The same message from several places is one finding.
+    /// Reports a diagnostic. Identical messages from several locations are merged.
     pub(super) fn report(&mut self, weight: Severity, place: impl Display, message: String) {
         if let Some(finding) = self.known.get(&message).and_then(|at| self.found.get_mut(*at)) {
             if finding.places.len() < PLACES_MAX {
@@ -69,12 +69,12 @@ impl Findings {
         }
     }
 
-    /// Returns whether there is none.
+    /// Returns whether there are no diagnostics.
     pub(super) fn is_empty(&self) -> bool {
         self.found.is_empty()
     }
 
-    /// Returns what is not valid.
+    /// Returns the diagnostics about invalid entries.
     pub(super) fn misfits(&self) -> Vec<String> {
         self.found.iter().filter(|finding| finding.weight == Severity::Misfit).map(Finding::to_string).collect()
     }
@@ -91,7 +91,7 @@ impl Findings {
         kinds
     }
 
-    /// Returns all findings as text.
+    /// Returns all diagnostics as text.
     pub(super) fn into_warnings(self) -> Vec<String> {
         let mut warnings: Vec<String> = self.found.iter().map(Finding::to_string).collect();
         if self.untold > 0 {

@@ -10,7 +10,7 @@ use super::secrets::words;
 use super::values;
 
 pub(super) use collective_import::NODE;
-/// Where addresses go. Those of the other family go to its attribute.
+/// The default attribute for addresses. An address of the other IP version goes to the attribute of that version.
 pub(super) const ADDRESS: &str = "net.ipv4_address";
 pub(super) const HWADDR: &str = "net.hwaddr";
 pub(super) const METHOD: &str = "hardwaremanagement.method";
@@ -88,7 +88,8 @@ const WORDS: &[(&str, &str)] = &[
     ("", "information attrs vars variables facts dmi"),
 ];
 
-/// Where columns go, and their names as words in any order. Of those for nodes, an earlier one is the more likely.
+/// The destinations of columns, each with its column names as unordered words. Among the names for the node column,
+/// earlier ones are preferred.
 const MEANINGS: &[(&str, &str)] = &[
     (
         NODE,
@@ -163,7 +164,7 @@ fn find(name: &str) -> Option<(&'static str, usize)> {
     // Of `Hostname (short)` and `Hostname (FQDN)`, the short one is preferred.
     let long = if words.contains(&"fqdn") { FAR / 2 } else { 0 };
     let in_form = || without(&["fqdn", "short"]).filter(|(to, _)| *to == NODE).map(|(to, rank)| (to, rank + long));
-    // What is left may mean the node's address, but not its name.
+    // After generic words are dropped, a column may map to an attribute, but never to the node name.
     let is_meant = |to: &str| to != NODE && (to != GROUPS || name.to_lowercase().ends_with(".groups"));
     let of_part = || without(&["", "device", "system", "server", "machine"]).filter(|(to, _)| is_meant(to));
     without(&[]).or_else(in_form).or_else(of_part)

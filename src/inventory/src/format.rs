@@ -58,7 +58,7 @@ fn guess(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryErro
     let Some((_, first)) = lists::lines(text).find(|(_, line)| !line.starts_with("//")) else {
         return Err(refuse("", "the input is empty, or contains only comments"));
     };
-    // A line of `<` begins a part that git could not merge.
+    // A line of `<` is a git merge conflict marker.
     if first.starts_with('<') && !first.starts_with("<<") {
         return Err(markup(text));
     }

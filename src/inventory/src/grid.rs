@@ -21,7 +21,7 @@ pub(super) fn filled(cells: &[String]) -> impl Iterator<Item = &str> {
     cells.iter().map(|cell| cell.trim()).filter(|cell| !cell.is_empty())
 }
 
-/// Returns whether a text is only drawn, as the line below a header.
+/// Returns whether a text is a horizontal rule, such as the line below a header.
 pub(super) fn is_rule(text: &str) -> bool {
     text.chars().all(|sign| matches!(sign, '-' | ':' | '=' | '+' | '|' | ' ' | '\u{2500}'..='\u{257f}'))
 }

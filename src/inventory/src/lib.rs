@@ -193,7 +193,7 @@ fn read_bytes_within(
     }
     memory.spend(footprint::of_text(&read.text))?;
     format::read(&read.text, &mut builder).map_err(|error| match (error.problem, read.assumed) {
-        // In another encoding, letters look like signs that a format does not allow.
+        // In the wrong encoding, letters may decode as characters that the format does not allow.
         (InventoryProblem::Format(cause), Some(assumed)) => refuse(error.place, format!("{cause}\n  {assumed}")),
         (problem, _) => InventoryError { problem, ..error },
     })?;

@@ -125,7 +125,7 @@ impl<'a, 'r> Records<'a, 'r> {
     fn cell(&mut self, name: &str, tree: Tree<'a>) -> Cell<'a> {
         let (text, tree) =
             tree.text().map_or_else(|| (lines(&tree), Some(Box::new(tree))), |text| (text.into_owned(), None));
-        // Blanks may be meant where a value keeps its name.
+        // Surrounding whitespace may be intentional in a value that is stored under its own name.
         let text = if self.wanted(name) == Wanted::Never { text } else { text.trim().to_owned() };
         Cell { column: self.table.column(name), text, tree, is_typed: false }
     }
@@ -252,8 +252,8 @@ impl<'a, 'r> Records<'a, 'r> {
     }
 }
 
-/// Returns whether the name of a list's item says nothing, and that name. An item is called by what it says it is:
-/// `{"type": "bmc", ...}`, or as a pair `{"Key": "Name", "Value": ...}`.
+/// Returns whether the label of a list item is uninformative, and the label. It comes from the item's own fields:
+/// `{"type": "bmc", ...}`, or a pair such as `{"Key": "Name", "Value": ...}`.
 fn label<'a>(item: &Tree<'a>, is_pair: bool) -> Option<(bool, Cow<'a, str>)> {
     let is_ipmi = item.get("port").and_then(|port| port.text()).is_some_and(|port| port == "623");
     let judge = |label: Cow<'a, str>| match fields::column(&label) {

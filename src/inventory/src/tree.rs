@@ -40,7 +40,7 @@ pub(super) enum Value<'a> {
     Map(Entries<'a>),
     /// An encrypted value.
     Sealed,
-    /// JSON that is not opened yet.
+    /// JSON that has not been parsed yet.
     Closed(&'a RawValue),
 }
 
@@ -148,7 +148,7 @@ impl<'a> Tree<'a> {
         self.mark.is_none()
     }
 
-    /// Returns the value, opened by one level.
+    /// Returns the value, with its top level parsed.
     pub(super) fn open(&self) -> Cow<'_, Value<'a>> {
         match &self.value {
             Value::Closed(raw) => Cow::Owned(open(raw)),
@@ -199,7 +199,7 @@ impl<'a> Tree<'a> {
     }
 }
 
-/// Opens one level of valid JSON.
+/// Parses one level of valid JSON.
 fn open(raw: &RawValue) -> Value<'_> {
     #[derive(Deserialize)]
     struct Text<'a>(#[serde(borrow)] Cow<'a, str>);

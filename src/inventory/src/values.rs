@@ -35,7 +35,7 @@ pub(super) fn read<'v>(to: &str, value: &'v str) -> Result<(Option<String>, Cow<
             let to = if address(found) == Some(ADDRESS) { to.to_owned() } else { to.replace("ipv4", "ipv6") };
             return Ok((Some(to), found.into()));
         }
-        // Searches compare texts, so there is one spelling.
+        // Searches compare strings, so the notation is normalized.
         _ if to.starts_with("net.") && to.ends_with("hwaddr") && !value.contains('{') => {
             hardware_address(value).ok_or("is not a MAC address (six pairs of hexadecimal digits)")?.into()
         }

@@ -92,8 +92,8 @@ pub(super) fn adjust(table: &mut Table<'_>, builder: &mut InventoryBuilder) {
     convert(table, builder);
 }
 
-/// Makes expressions of formulas. Of `MAC!NAME|MAC!NAME`, only the first address is the node's own, and all of them are
-/// kept under another name.
+/// Converts formulas to expressions. Of `MAC!NAME|MAC!NAME`, only the first address is the node's own, and all of them
+/// are kept under another name.
 fn convert(table: &mut Table<'_>, builder: &mut InventoryBuilder) {
     let macs = table.format.map(|_| table.column("macs"));
     for row in table.rows.iter_mut().filter(|row| macs.is_some() || row.is_group) {

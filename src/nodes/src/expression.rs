@@ -90,7 +90,8 @@ pub struct ExpressionError {
     pub problem: String,
 }
 
-/// Returns whether a value may be an expression. Two searches for one character take a fraction of one for both.
+/// Returns whether a value may be an expression. Searching for each brace separately is much faster than searching for
+/// both at once.
 pub fn has_braces(text: &str) -> bool {
     text.contains('{') || text.contains('}')
 }

@@ -35,7 +35,7 @@ pub const INDEX: &str = "id.index";
 
 /// The prefix of the attributes that set the polling interval of a monitor. The action's name follows.
 pub const MONITOR: &str = "collective.monitor.";
-/// The value of such an attribute if the action does not watch the node.
+/// The value that disables a monitor for a node.
 pub const MONITOR_OFF: &str = "off";
 /// The shortest polling interval of a monitor.
 pub const MONITOR_EVERY_MIN: Duration = Duration::from_secs(5);
@@ -495,7 +495,7 @@ fn fits_one(pattern: &[u8], byte: u8) -> Option<usize> {
     let first = *pattern.first()?;
     let is_negated = pattern.get(1) == Some(&b'!');
     let start = 1 + usize::from(is_negated);
-    // A bracket right at the start of a set is one of its characters; a set that is never closed is none.
+    // A bracket right at the start of a set is one of its characters; a set that is never closed is literal text.
     let end = if first == b'[' { pattern.iter().skip(start + 1).position(|end| *end == b']') } else { None };
     let Some(end) = end.map(|end| start + 1 + end) else { return (first == b'?' || first == byte).then_some(1) };
     let (mut rest, mut is_in) = (&pattern[start..end], false);

@@ -1,5 +1,5 @@
-//! Tests that each attribute does to a node what the schema declares, and that the user hears of those which do
-//! nothing.
+//! Tests that each attribute does to a node what the schema declares, and that the user is warned about attributes
+//! without effect.
 
 use collective::nodes::schema::{DEFINITIONS, Effect, is_sealed};
 

@@ -30,7 +30,7 @@ fn nodes_share_an_image_with_the_overlays_of_their_groups() {
     assert_eq!(ok(member, "os render compute n1 /etc/slurm.conf"), slurm);
     assert!(receives(&rack, 1, slurm));
 
-    // Its versions are its own.
+    // An overlay is versioned independently of the image.
     let image = member.json(&["os", "show", "compute"])["versions"].as_array().map(Vec::len);
     rack.add_overlay("cuda", &[("etc/role", "a newer driver")]);
     assert!(receives(&rack, 2, "a newer driver"));

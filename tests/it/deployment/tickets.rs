@@ -1,4 +1,4 @@
-//! Tests which HTTP requests start an installer, and what its ticket opens.
+//! Tests which HTTP requests start an installer, and what its ticket gives access to.
 
 use super::*;
 

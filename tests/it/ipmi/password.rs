@@ -78,8 +78,8 @@ fn nodes_that_share_a_bmc_get_one_new_password_which_undo_and_restore_keep() {
     member.ok(&["inventory", "n2"]);
 }
 
-/// Puts a `bmc` before the real one that stops for good at one message between it and the daemon, once. The file
-/// `stop-at` names the message: `STEP` is the request for a step, and `STEP-done` its response.
+/// Wraps `bmc` so that one run hangs at a chosen message between it and the daemon. The file `stop-at` names the
+/// message: `STEP` is the request for a step, and `STEP-done` its response.
 fn intercept(member: &TestMember, directory: &Path) {
     let body = r#"[ "$1" = password ] && [ -e "$dir/stop-at" ] || exec "$bmc" "$@"
         point=$(cat "$dir/stop-at")

@@ -142,7 +142,7 @@ impl Walk {
     }
 
     /// A holder sends a request to a voter, in the model and in the production code. The model must confirm what the
-    /// shipped voter confirms.
+    /// production voter confirms.
     fn exchange(&mut self, at: usize, to: usize, is_answer_lost: bool) {
         let epoch = self.state.holders[at].epoch;
         let node = NodeName::new("n1").expect("a valid name");
@@ -198,8 +198,8 @@ impl Walk {
         self.voters[to].on_request(roster, STAMP, id(10 + at), request, &|_| Recorded::default(), now)
     }
 
-    /// Compares both sides: a holder that acts in the production code must act in the model, and the shipped voters and
-    /// the model must agree on who holds the node.
+    /// Compares both sides: a holder that acts in the production code must act in the model, and the production voters
+    /// and the model must agree on who holds the node.
     fn compare(&mut self) {
         let node = NodeName::new("n1").expect("a valid name");
         for (at, holder) in self.state.holders.iter().enumerate() {

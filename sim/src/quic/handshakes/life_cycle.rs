@@ -1,8 +1,8 @@
 //! Random life cycles of whole daemons: servers wait for their seeds, join, and are reinstalled, deleted and restored,
 //! while a client writes to all of them.
 //!
-//! The invariant is that a write which *any* server has acknowledged is in the collective at the end. The only excuse
-//! is `join --replace` on a server that acknowledged it outside the collective.
+//! The invariant is that a write which *any* server has acknowledged is in the collective at the end. The only
+//! exception is `join --replace` on a server that acknowledged it outside the collective.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -162,7 +162,7 @@ impl Lives {
             match &response {
                 Some(Response::Done(_)) => {
                     self.ledger().retain(|write| !(replace && write.server == server && write.was_alone));
-                    // A later `--replace` is no excuse for what this join has lost.
+                    // A later `--replace` must not exempt writes that this join has lost.
                     self.ledger().iter_mut().for_each(|write| write.was_alone &= write.server != server);
                     return Ok(());
                 }

@@ -1,8 +1,8 @@
 //! A seeded operator, who gives one order after another while machines reboot by themselves and members fail.
 //!
 //! Some images and overlays hang at boot, and some boot with a failed unit. The invariants are in `ledger.rs`. An order
-//! whose outcome is unknown may take effect at any later time, so it ends the operator's play unless it can be repeated
-//! safely.
+//! whose outcome is unknown may take effect at any later time, so it ends the operator's session unless it can be
+//! repeated safely.
 
 mod boots;
 mod ledger;
@@ -54,7 +54,7 @@ struct Operator<P: Platform> {
     turn: u64,
     mix: Mix,
     draws: u64,
-    /// When the play ends.
+    /// When the operator stops.
     end: u64,
     nodes: Vec<NodeName>,
     /// The newest version of the image.

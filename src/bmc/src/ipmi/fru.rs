@@ -61,7 +61,7 @@ struct Record<'a, S> {
     bytes: usize,
     /// The BMC's access unit, in bytes.
     word_bytes: usize,
-    /// The status with which the BMC refused a part of it.
+    /// The completion code with which the BMC rejected a read.
     refusal: Option<u8>,
 }
 
@@ -72,7 +72,7 @@ impl<'a, S: Source> Record<'a, S> {
         Self { source, bytes: byte(1) << 8 | byte(0), word_bytes: 1 + (byte(2) & 1), refusal }
     }
 
-    /// Returns these bytes, as far as the BMC gives them.
+    /// Reads a range of bytes. The result is shorter if the BMC does not return all of them.
     fn read(&mut self, range: Range<usize>) -> Result<Vec<u8>, CommandError> {
         let (mut bytes, mut piece_bytes, end) = (Vec::new(), PIECE_BYTES, range.end.min(self.bytes));
         while range.start + bytes.len() < end {
@@ -98,7 +98,7 @@ impl<'a, S: Source> Record<'a, S> {
         Ok(bytes)
     }
 
-    /// Returns the texts of an area; none if the record does not have it.
+    /// Returns the string fields of an area, or none if the FRU data lacks the area.
     fn texts(&mut self, header: &[u8], (area, head): (usize, usize)) -> Result<Vec<String>, CommandError> {
         // Memory that was never written has all bits set.
         let Some(begin) = header.get(area).filter(|begin| ![0, 0xff].contains(*begin)) else { return Ok(Vec::new()) };
@@ -113,7 +113,7 @@ impl<'a, S: Source> Record<'a, S> {
     }
 }
 
-/// Returns the texts that follow the head of an area.
+/// Returns the string fields that follow the header of an area.
 fn fields(mut rest: &[u8]) -> Vec<String> {
     const END: u8 = 0xc1;
     let mut fields = Vec::new();

@@ -46,7 +46,7 @@ pub fn ipmi_answers(bytes: &[u8]) {
     };
 }
 
-/// A BMC whose responses are given: each is a byte for its length and then its data, or the status of a refusal.
+/// A scripted BMC. Each response is a length byte followed by the data, or an error completion code.
 struct Script<'a> {
     rest: &'a [u8],
     width: usize,

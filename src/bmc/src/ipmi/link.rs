@@ -26,16 +26,16 @@ pub(super) struct Link {
     interrupt: Arc<Interrupt>,
     /// The BMC's session ID, and the session keys.
     session: Option<(u32, Arc<Keys>)>,
-    /// The number of the last packet that was sent with keys.
+    /// The sequence number of the last authenticated packet that was sent.
     pub(super) sequence: u32,
-    /// The highest such number so far, for the logout on a signal.
+    /// The highest sequence number so far, which the signal thread needs to log out.
     highest: Arc<AtomicU32>,
-    /// The last messages that have arrived, as their packets.
+    /// The most recently received packets, for duplicate detection.
     seen: VecDeque<Vec<u8>>,
 }
 
 impl Link {
-    /// Creates a link without keys, from a port of its own.
+    /// Creates an unauthenticated link with its own source port.
     pub(super) fn new(address: SocketAddr, interrupt: Arc<Interrupt>) -> std::io::Result<Self> {
         let any: SocketAddr =
             if address.is_ipv4() { (Ipv4Addr::UNSPECIFIED, 0).into() } else { (Ipv6Addr::UNSPECIFIED, 0).into() };
@@ -65,7 +65,7 @@ impl Link {
         }));
     }
 
-    /// Sends a packet of the login.
+    /// Sends an unencrypted handshake packet.
     pub(super) fn send_in_clear(&self, kind: u8, payload: &[u8]) {
         self.interrupt.halt_if_received();
         // An unreachable host shows as an error of the next call, and may be reachable in a moment.
@@ -82,7 +82,7 @@ impl Link {
         Ok(())
     }
 
-    /// Waits for a packet of the login, and returns its payload; none on timeout.
+    /// Waits for a handshake packet, and returns its payload, or `None` on timeout.
     pub(super) fn receive_in_clear(&self, kind: u8, until: Instant) -> Option<Vec<u8>> {
         self.wait(until, |packet| decode(packet, kind, None))
     }

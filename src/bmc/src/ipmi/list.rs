@@ -22,16 +22,16 @@ const FIRST: u16 = 0;
 const END: u16 = 0xffff;
 /// The size of a record's header, which contains its length.
 const HEAD_BYTES: u8 = 5;
-/// How many bytes of a record are asked for at first, where 255 means all, and how many at a time after that. Many BMCs
-/// have small buffers, so the sizes are tried in turn.
+/// The read sizes for the first chunk of a record (255 means the whole record) and for later chunks. Many BMCs have
+/// small buffers, so the sizes are tried in turn.
 const FIRST_BYTES: [u8; 3] = [0xff, 32, HEAD_BYTES];
 const PIECE_BYTES: [u8; 3] = [32, 16, 8];
 /// How often in a row a reservation may be lost.
 pub(super) const RESERVATIONS_MAX: u32 = 20;
-/// How far beyond a record that cannot be read the next one is looked for.
+/// How many IDs after an unreadable record are searched for the next record.
 const GAP_MAX: usize = 8;
 
-/// The commands of a list.
+/// A record repository, and the commands that read it.
 pub(super) struct List {
     /// The name of its records in messages.
     name: &'static str,
@@ -102,7 +102,7 @@ impl List {
         outcome.map(|()| reader.records)
     }
 
-    /// Makes a reservation. Controllers that have none take zero for it.
+    /// Reserves the repository. BMCs that do not support reservations accept the reservation ID 0.
     pub(super) fn reserve(&self, source: &mut impl Source) -> Result<[u8; 2], CommandError> {
         let [reply] = source.read([Request::new(self.function, self.reserve, &[])])?;
         Ok(reply.good().and_then(<[u8]>::first_chunk).copied().unwrap_or_default())
@@ -124,7 +124,7 @@ struct Beginning {
     stamp: Option<Vec<u8>>,
 }
 
-/// A record, or its beginning.
+/// A completely or partially read record.
 struct Begun {
     id: u16,
     next: u16,
@@ -149,12 +149,12 @@ fn content(reply: &Reply) -> Option<(u16, &[u8])> {
     (!bytes.is_empty()).then_some((u16::from_le_bytes(*next), bytes))
 }
 
-/// How often each difference between the numbers of two neighbours was seen.
+/// A histogram of the differences between consecutive record IDs.
 #[derive(Default)]
 struct Steps(BTreeMap<i32, usize>);
 
 impl Steps {
-    /// Returns the numbers that are likely to follow one.
+    /// Predicts the record IDs that follow the given one.
     fn after(&self, id: u16) -> impl Iterator<Item = u16> + use<> {
         let usual = self.0.iter().max_by_key(|(step, count)| (**step == 1, **count)).map_or(1, |(step, _)| *step);
         let ids = (1..).map_while(move |count| u16::try_from(i32::from(id) + count * usual).ok());
@@ -210,7 +210,7 @@ impl<S: Source> Reader<'_, S> {
             }
             let reply = self.insist(id, reply)?;
             if let Some((next, bytes)) = content(&reply) {
-                // Zero is not the first record's own number.
+                // ID 0 is only an alias for the first record.
                 let own = match bytes.first_chunk() {
                     Some(own) if id == FIRST => u16::from_le_bytes(*own),
                     _ => id,
@@ -288,7 +288,7 @@ impl<S: Source> Reader<'_, S> {
         Ok(())
     }
 
-    /// Reads the rest of the records of which only the beginning is there.
+    /// Reads the remainder of each partially read record.
     fn complete(&mut self, begun: &mut Vec<Begun>) -> Result<(), CommandError> {
         let mut refusals = BTreeMap::new();
         let (mut size, mut setbacks) = (0, 0);
@@ -398,18 +398,18 @@ mod tests {
     #[derive(Default)]
     struct Shelf {
         ids: Vec<u16>,
-        /// The most bytes that it sends at once.
+        /// The maximum number of bytes in a response.
         room: Option<usize>,
         /// The records that it refuses.
         bad: Vec<u16>,
-        /// After how many requests somebody else makes a reservation, repeatedly.
+        /// The interval, in requests, at which another client cancels the reservation.
         disturbed: Option<usize>,
-        /// The number that its last record names as the next.
+        /// The next-record ID of its last record.
         last: Option<u16>,
         /// When its list was last changed.
         changed: u8,
         cache: Option<Cache>,
-        /// For how many requests there is time.
+        /// How many requests succeed before the deadline.
         time_for: Option<usize>,
         reservation: u8,
         requests: usize,
@@ -448,7 +448,7 @@ mod tests {
             Ok([&next.to_le_bytes(), piece].concat())
         }
 
-        /// Checks that all good records are read in order, and returns what is said about the others.
+        /// Checks that all good records are read in order, and returns the report about the others.
         fn check(&mut self) -> Vec<Unread> {
             let records = SENSORS.read(self, None).expect("it answers");
             let good = self.ids.iter().filter(|id| !self.bad.contains(id));

@@ -79,7 +79,7 @@ impl Request {
         Self { owner: Owner::read(CONTROLLER, 0), function, command, data: data.to_vec() }
     }
 
-    /// Returns its message. The response repeats the `tag`, which has six bits.
+    /// Encodes the request. The response echoes the six-bit `tag`.
     pub(super) fn encode(&self, tag: u8) -> Vec<u8> {
         if !self.owner.is_behind() {
             return self.encode_from(PROGRAM, tag);
@@ -94,12 +94,12 @@ impl Request {
         [&head[..], &[sum(&head)], &body, &[sum(&body)]].concat()
     }
 
-    /// Reads a message that has this request's tag; none if it is about something else.
+    /// Decodes a message with this request's tag. Returns `None` if it responds to a different request.
     pub(super) fn hear(&self, message: &[u8]) -> Option<Heard> {
         const DUPLICATE: u8 = 0xcf;
         let (mut about, mut reply) = split(message)?;
         if self.owner.is_behind() && about == (APP + 1, SEND_MESSAGE) {
-            // The other controller's answer is in this message, or comes in one of its own.
+            // The satellite controller's response is either embedded in this message or sent separately.
             match split(&reply.data) {
                 _ if reply.status != 0 => about = (self.function + 1, self.command),
                 Some(inner) => (about, reply) = inner,
@@ -136,7 +136,7 @@ pub(super) struct Reply {
 }
 
 impl Reply {
-    /// Creates a refusal.
+    /// Creates a response with an error completion code.
     pub(super) const fn refusal(status: u8) -> Self {
         Self { status, data: Vec::new() }
     }
@@ -146,18 +146,18 @@ impl Reply {
         matches!(self.status, 0xc0 | 0xc4 | 0xd2)
     }
 
-    /// Returns its data; none if it is a refusal.
+    /// Returns the response data, or `None` if the command failed.
     pub(super) fn good(&self) -> Option<&[u8]> {
         (self.status == 0).then_some(&self.data)
     }
 
-    /// Returns its data, or the refusal as an error.
+    /// Returns the response data, or an error that describes the completion code.
     pub(super) fn accepted(self) -> Result<Vec<u8>, CommandError> {
         if self.status == 0 { Ok(self.data) } else { Err(CommandError::Refused(reason(self.status))) }
     }
 }
 
-/// Returns what a status means.
+/// Describes a completion code.
 pub(super) fn reason(status: u8) -> String {
     if status == TOO_LATE {
         return "the BMC is too slow".to_owned();

@@ -38,7 +38,7 @@ impl Suite {
         [self.authentication, self.integrity, 1]
     }
 
-    /// Returns the authentication code of a text in several parts.
+    /// Returns the HMAC of the concatenated parts.
     pub(super) fn code(&self, key: &[u8], parts: &[&[u8]]) -> Vec<u8> {
         let mut context = hmac::Context::with_key(&hmac::Key::new(self.hmac, key));
         parts.iter().for_each(|part| context.update(part));
@@ -92,7 +92,8 @@ impl Keys {
     }
 }
 
-/// Encodes a packet, sealed if there are keys. `random` is the initialisation vector of the cipher.
+/// Encodes a packet, encrypted and authenticated if there are keys. `random` is the initialisation vector of the
+/// cipher.
 pub(super) fn encode(
     kind: u8,
     (session, sequence): (u32, u32),
@@ -116,7 +117,8 @@ pub(super) fn encode(
     [&RMCP[..], &packet].concat()
 }
 
-/// Decodes a packet of one kind; returns none for anything else, for a wrong code and for what is cut short.
+/// Decodes a packet of the given payload type. Returns `None` if it has another type, fails authentication or is
+/// truncated.
 pub(super) fn decode(packet: &[u8], kind: u8, keys: Option<&Keys>) -> Option<Vec<u8>> {
     let packet = packet.strip_prefix(&RMCP)?;
     let length = usize::from(u16::from_le_bytes(packet.get(10..12)?.try_into().ok()?));

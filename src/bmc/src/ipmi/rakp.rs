@@ -16,12 +16,12 @@ use super::link::{Link, random};
 use super::packet::{Keys, SUITES, Suite};
 use crate::{Access, CommandError};
 
-// Kinds of payloads. Each is answered with the next one.
+// The payload types of the handshake requests. A response has the type of its request plus one.
 const OPEN: u8 = 0x10;
 const RAKP_1: u8 = 0x12;
 const RAKP_3: u8 = 0x14;
 
-// Statuses of their responses.
+// The status codes of the handshake responses.
 const NO_ROOM: [u8; 2] = [0x01, 0x0b];
 const NO_SUCH_SESSION: [u8; 2] = [0x02, 0x08];
 const LEVEL_REFUSED: [u8; 2] = [0x09, 0x0a];
@@ -47,7 +47,7 @@ pub(super) struct Login {
     pub(super) link: Link,
     /// The highest privilege level that the session may take.
     pub(super) level: u8,
-    /// How long the quickest answer took.
+    /// The shortest round-trip time of the handshake.
     pub(super) delay: Duration,
 }
 
@@ -99,7 +99,7 @@ fn unreachable(access: &Access, error: &std::io::Error) -> CommandError {
     CommandError::Unreachable(format!("{}: {error}", access.host))
 }
 
-/// Reads the key K_G, as text or in hexadecimal digits after `0x`. A key of zeros is none.
+/// Reads the key K_G, as text or in hexadecimal digits after `0x`. An all-zero key means that no key is set.
 fn read_key(text: &str) -> Result<Option<Vec<u8>>, CommandError> {
     let key = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
         Some(digits) => data_encoding::HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok(),
@@ -120,7 +120,7 @@ fn log_in_at(address: SocketAddr, access: &Access, key: Option<&[u8]>) -> Result
     for suite in &SUITES {
         let mut level = ADMINISTRATOR;
         loop {
-            // From a port of its own, so that the responses to an earlier attempt do not arrive.
+            // Use a new source port, so that late responses to an earlier attempt are not received.
             let link = Link::new(address, access.interrupt.clone()).map_err(|error| unreachable(access, &error))?;
             let wait = WAIT_MAX.min(WAIT_FIRST * (1 << late));
             match (Attempt { link, level, wait, delay: wait, tag: &mut tag }).run(suite, access, key) {
@@ -134,7 +134,7 @@ fn log_in_at(address: SocketAddr, access: &Access, key: Option<&[u8]>) -> Result
                 Err(LoginFailure::OtherSuite) => break,
                 Err(LoginFailure::OtherLevel) if level > OPERATOR => level = OPERATOR,
                 Err(LoginFailure::OtherLevel) => {
-                    // Each suite has a highest level of its own.
+                    // Each cipher suite has its own maximum privilege level.
                     refused = "the BMC user needs at least Operator privilege";
                     break;
                 }
@@ -145,15 +145,15 @@ fn log_in_at(address: SocketAddr, access: &Access, key: Option<&[u8]>) -> Result
     Err(CommandError::Refused(refused.to_owned()))
 }
 
-/// One pass through the three steps.
+/// One attempt at the three-step handshake.
 struct Attempt<'a> {
     link: Link,
     level: u8,
     /// How long a response may take.
     wait: Duration,
-    /// How long the quickest one took.
+    /// The shortest round-trip time so far.
     delay: Duration,
-    /// The number of the last message, which its response repeats.
+    /// The tag of the last message, which its response echoes.
     tag: &'a mut u8,
 }
 
@@ -198,7 +198,7 @@ impl Attempt<'_> {
         Ok(Login { link: self.link, level: self.level, delay: self.delay })
     }
 
-    /// Offers a suite. Returns the BMC's number for the session, and the suite that it has agreed to.
+    /// Proposes a cipher suite. Returns the BMC's session ID and the suite that it accepted.
     fn open(&mut self, offer: &'static Suite, ours: [u8; 4]) -> Result<([u8; 4], &'static Suite), LoginFailure> {
         let algorithms = offer.algorithms().into_iter().zip(0..).flat_map(|(it, kind)| [kind, 0, 0, 8, it, 0, 0, 0]);
         let request: Vec<_> = [self.level, 0, 0].into_iter().chain(ours).chain(algorithms).collect();
@@ -215,7 +215,8 @@ impl Attempt<'_> {
             return Err(LoginFailure::OtherSuite);
         }
         let suite = match [16, 24, 32].map(|at| answer.get(at).map(|algorithm| algorithm & 0x3f)) {
-            // Anybody can send this answer, so it never leads to a session without authentication or encryption.
+            // This response is not authenticated, so it must not downgrade the session to one without authentication or
+            // encryption.
             [Some(a), Some(b), Some(c)] => SUITES.iter().find(|suite| suite.algorithms() == [a, b, c]),
             _ => Some(offer),
         };
@@ -244,7 +245,7 @@ impl Attempt<'_> {
     }
 }
 
-/// Returns the status of a response, unless it means the same in each step.
+/// Returns the status code of a response. Codes that mean the same in every step are returned as errors.
 fn status(answer: &[u8]) -> Result<u8, LoginFailure> {
     match answer.get(1) {
         Some(status) if NO_ROOM.contains(status) => Err(LoginFailure::Full),

@@ -16,7 +16,7 @@ const UNITS: [&str; 93] = [
 ];
 const RATES: [&str; 7] = ["", "/microsecond", "/ms", "/s", "/minute", "/hour", "/day"];
 
-/// The numbers of the curves whose factors depend on the reading.
+/// The linearization codes of non-linear sensors, whose conversion factors depend on the reading.
 const UNEVEN: std::ops::RangeInclusive<u8> = 0x70..=0x7f;
 
 /// A sensor's conversion formula: a linear function, followed by a linearization function.
@@ -30,7 +30,7 @@ pub(super) struct Scale {
 }
 
 impl Scale {
-    /// Reads the bytes of a record from its units to its exponents; none if the sensor has no numbers.
+    /// Parses the bytes of an SDR from the units to the exponents. Returns `None` if the sensor has no analog reading.
     pub(super) fn read(bytes: [u8; 10]) -> Option<Self> {
         let [form, base, modifier, curve, factors @ ..] = bytes;
         let format = form >> 6;
@@ -47,7 +47,7 @@ impl Scale {
         Self { curve: 0, factors, ..self.clone() }
     }
 
-    /// Returns the number that a byte stands for; none if there is none, as for 1/0.
+    /// Converts a raw reading. Returns `None` if the result is undefined, as for 1/0.
     pub(super) fn value(&self, raw: u8) -> Option<f64> {
         let raw = match self.format {
             0 => f64::from(raw),

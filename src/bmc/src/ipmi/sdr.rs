@@ -44,9 +44,9 @@ pub(super) struct Sensor {
     pub(super) class: Class,
     /// Whether the sensor is readable, as opposed to event-only.
     pub(super) is_readable: bool,
-    /// A bit for each state that it can show.
+    /// The mask of the states that the sensor supports.
     pub(super) shows: u16,
-    /// None if it measures nothing.
+    /// `None` if the sensor has no analog reading.
     pub(super) scale: Option<Scale>,
     pub(super) limits: Limits,
 }
@@ -90,14 +90,14 @@ pub(super) fn describe(record: &[u8]) -> Option<Vec<Sensor>> {
     let [subject, reading] = part(record, class_at)?;
     let class = Class { subject, reading: reading & 0x7f };
     let scale = if kind == FULL { Scale::read(part(record, 20)?) } else { None };
-    // A sensor with states measures something only if it has a unit.
+    // A discrete sensor has an analog reading only if it has a unit.
     let scale = scale.filter(|scale| class.reading == THRESHOLD || !scale.unit.is_empty());
     let limits = match &scale {
         Some(scale) if class.reading == THRESHOLD => limits(record, scale),
         _ => None,
     };
     let owner = Owner::read(address, more);
-    // One record may stand for several sensors with numbers in a row.
+    // One record may describe several sensors with consecutive numbers.
     let [sharing, first] = sharing_at.map_or(Some([0, 0]), |at| part(record, at))?;
     let count = (sharing & 15).max(1);
     let sensors = (0..count).map_while(|nth| {

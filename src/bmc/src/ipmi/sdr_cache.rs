@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use data_encoding::HEXLOWER;
 
-/// How long records are used. Some firmware changes them without saying so.
+/// The maximum age of the cache. Some firmware changes records without updating the repository's timestamp.
 const AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
 const FILE_BYTES_MAX: u64 = 4 << 20;
 /// The last line. A file that was cut short by a crash lacks it.
@@ -19,7 +19,7 @@ const END: &str = "kept\n";
 #[derive(Clone)]
 pub(super) struct Cache {
     path: PathBuf,
-    /// Records that took less time to read are not kept.
+    /// Records are cached only if reading them took at least this long.
     pub(super) worthwhile: Duration,
 }
 
@@ -30,7 +30,7 @@ impl Cache {
         Self { path: directory.join(format!("sensors-{host}-{port}")), worthwhile: Duration::from_secs(1) }
     }
 
-    /// Returns the records, if they were kept with this stamp.
+    /// Returns the cached records, if they were stored with this stamp.
     pub(super) fn load(&self, stamp: &[u8]) -> Option<Vec<Vec<u8>>> {
         let file = std::fs::File::open(&self.path).ok()?;
         let age = file.metadata().ok()?.modified().ok()?.elapsed().ok()?;
@@ -40,7 +40,7 @@ impl Cache {
         if age < AGE_MAX && lines.next()?? == stamp { lines.collect() } else { None }
     }
 
-    /// Keeps records. Another process sees either the old file or the new one.
+    /// Stores the records atomically. Another process sees either the old file or the new one.
     pub(super) fn store(&self, stamp: &[u8], records: &[Vec<u8>]) -> std::io::Result<()> {
         let directory = self.path.parent().unwrap_or(&self.path);
         std::fs::create_dir_all(directory)?;

@@ -26,7 +26,7 @@ const TRIGGER: u8 = 1;
 const PRIVATE: u8 = 2;
 const DETAIL: u8 = 3;
 
-/// How long the names of the sensors may take. Without them, events have the sensors' numbers.
+/// The timeout for reading sensor names. Without them, events show sensor numbers.
 const NAMES_WITHIN: Duration = Duration::from_secs(20);
 
 type Entry = [u8; 16];
@@ -166,7 +166,7 @@ fn find(sensors: &[Sensor], owner: Owner, number: u8, subject: u8) -> Option<&Se
     }
 }
 
-/// Returns the name of a sensor, with its place if one in another place has the same.
+/// Returns the name of a sensor, followed by its location if a sensor elsewhere has the same name.
 fn name_among(sensor: &Sensor, sensors: &[Sensor]) -> String {
     let is_shared = sensors.iter().any(|other| other.name == sensor.name && other.place != sensor.place);
     if is_shared { format!("{} ({})", sensor.name.trim(), sensor.place) } else { sensor.name.trim().to_owned() }

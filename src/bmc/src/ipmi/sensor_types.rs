@@ -15,7 +15,7 @@ const UNUSED: State = State::NotInUse;
 /// States, indexed by offset. A state without a description is undefined.
 pub(super) type States = &'static [(&'static str, State)];
 
-/// The limits that a reading may be beyond.
+/// The thresholds that a reading may cross.
 pub(super) const LIMITS: States = &[
     ("below the warning limit", WARNING),
     ("below the critical limit", CRITICAL),

@@ -22,7 +22,7 @@ const NOBODY_THERE: [u8; 4] = [TIMED_OUT, 0x81, 0x82, 0x83];
 /// The time that is left for the readings if the records take too long.
 const FOR_READINGS: Duration = Duration::from_secs(15);
 
-/// Reads all sensors that can be asked.
+/// Reads all readable sensors.
 pub(super) fn read_all(source: &mut impl Source) -> Result<SensorReport, CommandError> {
     let until = source.end().and_then(|end| end.checked_sub(FOR_READINGS));
     let (mut sensors, unread) = sdr::read_all(source, until)?;
@@ -48,7 +48,7 @@ pub(super) fn read_all(source: &mut impl Source) -> Result<SensorReport, Command
         }
         let mut part = part(&sensor, &reading);
         if !sensor.owner.is_behind() && (reading.is_busy() || reading.status == FORBIDDEN) {
-            // Nothing is wrong with the sensor, and it may show a fault.
+            // The failure is the BMC's, and the unread sensor may be reporting a fault.
             report.unread.push(Unread::failed(&part.name, reason(reading.status)));
             part.state = State::Unrated;
         }
@@ -94,7 +94,7 @@ fn query_satellite(source: &mut impl Source, requests: &[Request]) -> Vec<Reply>
     replies
 }
 
-/// Returns what the response about a sensor means.
+/// Converts a sensor's response to a component of the model.
 pub(super) fn part(sensor: &Sensor, reading: &Reply) -> Part {
     let mut part = Part::new(sensor.class.kind(), &sensor.name, State::Unrated);
     part.place = Some(sensor.place.clone());

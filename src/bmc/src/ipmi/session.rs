@@ -20,7 +20,7 @@ const WIDTH_MAX: usize = 32;
 const WIDTH_BEHIND: usize = 4;
 /// The window grows by one request per this much latency, so that a nearby BMC is not flooded.
 const DELAY_A_REQUEST: Duration = Duration::from_millis(8);
-/// How far a packet's number may be ahead of the last that the BMC got.
+/// How far a sequence number may be ahead of the last one that the BMC received.
 const AHEAD_MAX: u32 = 15;
 
 /// The initial and the maximum retransmission timeout. It doubles with each retransmission.
@@ -44,9 +44,9 @@ pub(crate) struct Session {
     pause: Duration,
     /// The tags that no response is expected for, the longest unused first.
     free: VecDeque<u8>,
-    /// The others, the oldest first. They are used last, because their responses may still come.
+    /// The tags of unanswered requests, oldest first. They are reused last, because their responses may still come.
     taken: VecDeque<u8>,
-    /// The highest number of a packet that is known to have arrived.
+    /// The highest sequence number that the BMC is known to have received.
     arrived: u32,
     cache: Option<Cache>,
     /// The deadline for long reads.
@@ -65,15 +65,15 @@ struct Batch {
     /// The requests that the BMC rejected as busy.
     put_off: BTreeMap<usize, Reply>,
     replies: BTreeMap<usize, Reply>,
-    /// The request and the number of the packet that each tag was sent with.
+    /// The request and the sequence number for each tag.
     tags: BTreeMap<u8, (usize, u32)>,
-    /// How many replies there were at the last pause without one.
+    /// The number of replies at the last timeout.
     replies_before: usize,
     /// The most that were in flight at once.
     widest: usize,
-    /// How many pauses have passed since the last response.
+    /// The number of timeouts since the last response.
     silences: u32,
-    /// The highest number of a packet that was sent.
+    /// The highest sequence number that was sent.
     highest: u32,
 }
 
@@ -135,7 +135,7 @@ impl Session {
         self.post(MESSAGE, &Request::new(function, command, &[]).encode(tag))
     }
 
-    /// Takes the highest privilege level that the user has, unless that was done.
+    /// Raises the session to the user's highest privilege level, unless that was already done.
     fn take_level(&mut self) -> Result<(), CommandError> {
         let Some(highest) = self.level.take() else { return Ok(()) };
         for level in (OPERATOR..=highest).rev() {
@@ -143,7 +143,7 @@ impl Session {
                 break;
             }
         }
-        // Without either, the BMC refuses what the user may not do, and says so.
+        // If neither level is granted, privileged commands fail later with the BMC's own error.
         Ok(())
     }
 
@@ -151,7 +151,7 @@ impl Session {
         self.exchange(&[request], repeats)?.pop().ok_or_else(CommandError::cut_short)
     }
 
-    /// Sends requests and returns their responses. `repeats` sends them again if none comes.
+    /// Sends requests and returns their responses. With `repeats`, unanswered requests are retransmitted.
     fn exchange(&mut self, requests: &[Request], repeats: bool) -> Result<Vec<Reply>, CommandError> {
         let mut batch = Batch { unsent: (0..requests.len()).collect(), ..Batch::default() };
         let mut answered = Instant::now();

@@ -13,14 +13,14 @@ use super::message::{APP, DEVICE_ID};
 use super::packet::MESSAGE;
 use crate::CommandError;
 
-/// The kind of payload that carries a console.
+/// The payload type of SOL.
 pub(super) const CONSOLE: u8 = 1;
 const ACTIVATE: u8 = 0x48;
 const DEACTIVATE: u8 = 0x49;
 
 /// The first console, with encryption and authentication; alerts wait until it ends.
 const WANTED: [u8; 6] = [CONSOLE, 1, 0xc6, 0, 0, 0];
-/// The status of an activation when somebody else has the console.
+/// The completion code of Activate Payload if SOL is already active.
 const IN_USE: u8 = 0x80;
 
 /// Maximum number of attempts to take the console over from another session.
@@ -36,7 +36,7 @@ const HEAD_BYTES: usize = 4;
 /// The bounds on the text in one packet. The BMC's own limit is not trusted, because some send it in the wrong byte
 /// order.
 const TEXT_BYTES: (usize, usize) = (8, 128);
-/// After how long a packet is sent again, and how often.
+/// The retransmission timeout, and the maximum number of retransmissions.
 const AGAIN_AFTER: Duration = Duration::from_millis(500);
 const TRIES_MAX: u32 = 12;
 /// A BMC closes a session after 30 to 60 seconds without a command. SOL packets do not count as commands.
@@ -50,7 +50,7 @@ struct Typed {
     text: Vec<u8>,
     /// How often it was sent again without a response.
     tries: u32,
-    /// How often the BMC has answered that it takes none of it.
+    /// How often the BMC has responded without accepting any of it.
     refusals: u32,
 }
 
@@ -167,7 +167,7 @@ fn exchange(
     }
 }
 
-/// Returns why the rest of what was typed cannot be delivered, if so.
+/// Returns the reason for discarding the remaining input, if it cannot be delivered.
 fn why_dropped(typed: &Typed, state: u8) -> Option<&'static str> {
     if typed.text.is_empty() {
         None
@@ -178,7 +178,7 @@ fn why_dropped(typed: &Typed, state: u8) -> Option<&'static str> {
     }
 }
 
-/// Waits until a packet has arrived or something was typed, and returns whether it was typed.
+/// Waits for a packet or for input, and returns whether input is available.
 fn wait(session: &Session, input: Option<BorrowedFd<'_>>, longest: Duration) -> Result<bool, CommandError> {
     let mut sources = vec![PollFd::new(&session.link, PollFlags::IN)];
     sources.extend(input.map(|input| PollFd::from_borrowed_fd(input, PollFlags::IN)));

@@ -32,12 +32,12 @@ pub(super) struct Class {
 }
 
 impl Class {
-    /// Returns what it watches, such as `power supply`.
+    /// Returns the name of the sensor type, such as `power supply`.
     pub(super) const fn subject_name(self) -> &'static str {
         sensor_types::specific(self.subject).0
     }
 
-    /// Returns what it is in the report of a machine.
+    /// Returns the kind of component that the sensor is reported as.
     pub(super) const fn kind(self) -> Kind {
         match self.subject {
             FAN | COOLING => Kind::Fan,
@@ -57,7 +57,8 @@ impl Class {
             return (format!("state {number}"), State::Unrated);
         };
         let state = match (self.reading, number, self.subject) {
-            // The standard does not say what is asserted. For these it is a fault by custom, as FreeIPMI takes it, too.
+            // The specification does not define what "asserted" means. For these sensor types it conventionally means a
+            // fault, as in FreeIPMI.
             (ASSERTION, 1, TEMPERATURE | VOLTAGE | CURRENT | FAN | SUPPLY | POWER_UNIT) => {
                 State::Rated(Severity::Warning)
             }

@@ -40,7 +40,7 @@ struct Fake {
     statuses: Vec<u8>,
     /// The level that the session has taken.
     taken: u8,
-    /// Whether its console takes nothing, because the machine is off.
+    /// Whether its console rejects all input, because the machine is off.
     is_deaf: bool,
     /// Whether power follows a command at once.
     obeys: bool,
@@ -165,7 +165,7 @@ fn serve(socket: &UdpSocket, fake: &Mutex<Fake>) {
         let mut fake = fake.lock().expect("no test panics while it holds the lock");
         let password = PASSWORD.as_bytes();
         if packet[5] & 0xc0 != 0 {
-            // As the standard says: a number counts once, and only near the highest.
+            // As specified, a sequence number is accepted once, and only within a window around the highest one.
             let (number, highest) = (u32::from(packet[10]) | u32::from(packet[11]) << 8, *seen.last().unwrap_or(&0));
             count += 1;
             if fake.drops.contains(&count) || number > highest + 15 || number + 16 < highest || !seen.insert(number) {
@@ -327,7 +327,7 @@ fn an_abandoned_console_is_taken_over_without_losing_or_repeating_text() {
     let mut printed = Vec::new();
     relay(&mut session, theirs.as_fd(), &mut printed).expect("the input ends");
     assert_eq!(String::from_utf8_lossy(&typing.join().expect("it ends")), "to be or not to be");
-    // What the last packet prints may be lost with the end.
+    // The output for the last packet may be lost when the session closes.
     assert!("TO BE OR NOT TO BE".starts_with(&*String::from_utf8_lossy(&printed)) && printed.len() > 8, "{printed:?}");
 }
 

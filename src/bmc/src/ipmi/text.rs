@@ -2,7 +2,7 @@
 
 /// Decodes a text. `kind` is the byte before it, whose two highest bits name the encoding.
 ///
-/// The first encoding means bytes to the record of a board, and Unicode to that of a sensor: `plain` decodes it.
+/// The first encoding is binary in FRU data and Unicode in SDRs, so the caller supplies its decoder as `plain`.
 pub(super) fn decode(kind: u8, bytes: &[u8], plain: fn(&[u8]) -> String) -> String {
     match kind >> 6 {
         0 => plain(bytes),

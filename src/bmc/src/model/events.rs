@@ -19,8 +19,8 @@ pub(crate) enum When {
 }
 
 impl When {
-    /// Returns what a BMC's clock means, which counts seconds since 1970 in UTC. A clock that was not set begins at 0:
-    /// IPMI keeps all times up to 1987 for that.
+    /// Interprets a BMC timestamp, in seconds since 1970 in UTC. An unset clock starts at 0, so IPMI reserves all
+    /// values up to 1987 for the time since startup.
     pub(crate) const fn from_clock(seconds: u64) -> Self {
         match seconds {
             0 | 0xffff_ffff => Self::Unknown,
@@ -59,8 +59,8 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// Sorts events that may have come in any order. Those of one second, and those without a time, keep their
-    /// neighbours: a log that has the newest first is turned round before.
+    /// Sorts the events by time. Events within one second, and those without a time, keep their relative order. A log
+    /// that lists the newest event first is reversed beforehand.
     pub(crate) fn sort(&mut self) {
         let times: Vec<_> = self.events.iter().filter_map(|event| event.when.time()).collect();
         let steps = || times.iter().zip(times.iter().skip(1));

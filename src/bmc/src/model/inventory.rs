@@ -31,7 +31,7 @@ const PLACEHOLDER_PREFIXES: [&str; 5] = ["defaultstring", "notspecified", "tobef
 /// Placeholders often name their own field, as in `Chassis Serial Number`.
 const FIELD_NAMES: [&str; 4] = ["manufacturer", "partnumber", "productname", "serialnumber"];
 
-/// A name or number that somebody has filled in.
+/// An inventory value that is neither empty nor a placeholder.
 #[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub(crate) struct Fact(String);
 
@@ -61,7 +61,7 @@ fn is_filler(text: &[u8]) -> bool {
     })
 }
 
-/// Reads hexadecimal digits, with or without signs between them.
+/// Reads hexadecimal digits, with or without separators.
 fn bytes_of<const N: usize>(text: &str) -> Option<[u8; N]> {
     let digits = text.trim().replace([':', '-', '.', '{', '}'], "");
     HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok()?.try_into().ok()
@@ -168,7 +168,7 @@ fn text_fact(name: &'static str, value: Option<impl ToString>) -> Option<(&'stat
     Some(fact(name, &text, json!({ name.replace(' ', "_"): text })))
 }
 
-/// Returns each value where it comes first.
+/// Removes duplicates, keeping the first occurrence of each value.
 fn distinct<T: PartialEq>(values: &[T]) -> impl Iterator<Item = &T> {
     values.iter().enumerate().filter(|(at, value)| !values[..*at].contains(value)).map(|(_, value)| value)
 }

@@ -63,7 +63,7 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// Returns how bad a reading is. Firmware writes 0 or less for an upper limit that it does not have.
+    /// Rates a reading against the thresholds. Firmware reports an unset upper threshold as 0 or less.
     fn rate(self, reading: f64) -> Severity {
         let beyond = |low: Option<f64>, high: Option<f64>| {
             low.is_some_and(|low| reading < low) || high.is_some_and(|high| high > 0.0 && reading > high)
@@ -214,7 +214,7 @@ impl Part {
 /// The components that were read, and those that could not be.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct SensorReport {
-    /// In the order of the BMC, with those that are absent: they keep the numbers of the others right.
+    /// The components in the BMC's order. Absent ones are included, so that the numbering of the others is stable.
     pub(crate) parts: Vec<Part>,
     pub(crate) unread: Vec<Unread>,
     /// Whether the BMC reports a bad rollup for a node that is powered off. It may date from before.
@@ -222,16 +222,16 @@ pub(crate) struct SensorReport {
 }
 
 impl SensorReport {
-    /// Returns the parts to show, each with a name of its own. An empty place is shown only if there are words for it.
+    /// Returns the parts to show, with unique names. An empty slot is shown only if its state has a description.
     pub(crate) fn shown(&self) -> Vec<Part> {
         let mut parts = self.named();
         parts.retain(|part| part.state != State::Absent || !part.words.is_empty());
         parts
     }
 
-    /// Returns all parts, each with a name of its own.
+    /// Returns all parts, with unique names.
     ///
-    /// Parts with one name get their place. Where that does not help, they get their number among those of that name.
+    /// Parts that share a name get their location as a suffix, or a number if that is still ambiguous.
     pub(crate) fn named(&self) -> Vec<Part> {
         let mut places = BTreeMap::<_, Vec<_>>::new();
         for part in &self.parts {

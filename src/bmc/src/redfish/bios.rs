@@ -115,7 +115,7 @@ impl Bios {
         }
     }
 
-    /// Has the values take effect at the next boot.
+    /// Stages the values, so that they take effect at the next boot.
     pub(crate) fn stage(&self, machine: &mut Machine<'_>, values: &Map<String, Value>) -> Result<(), CommandError> {
         let plain = json!({ "Attributes": values });
         let has_apply_time =
@@ -152,7 +152,7 @@ impl Bios {
         }
     }
 
-    /// Checks that the BMC shows the values. Some answer with success and drop those that they do not like.
+    /// Checks that the BMC shows the values. Some answer with success and silently ignore some values.
     fn confirm(&self, machine: &mut Machine<'_>, values: &Map<String, Value>) -> Result<(), CommandError> {
         let began = Instant::now();
         loop {

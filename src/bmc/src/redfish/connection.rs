@@ -26,7 +26,7 @@ static ONLY_TLS12: &[&rustls::SupportedProtocolVersion] = &[&rustls::version::TL
 
 type Stream = StreamOwned<ClientConnection, Bounded>;
 
-/// The encryption that a BMC is offered.
+/// The TLS parameters that are offered to a BMC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Offer {
     Usual,
@@ -34,7 +34,7 @@ pub(super) enum Offer {
     ForShortKey,
 }
 
-/// A connection. If it is dropped before its last request was answered, the system drops what it has not sent yet.
+/// A connection. If it is dropped before its last request was answered, the kernel discards its unsent data.
 pub(super) struct Connection {
     stream: BufReader<Stream>,
 }
@@ -81,7 +81,7 @@ impl Connection {
         }
     }
 
-    /// Reads the response to a request that the other side did not take to its end.
+    /// Reads the response of a server that stopped receiving before the end of the request.
     pub(super) fn early_answer(&mut self, timeout: Duration) -> io::Result<Answer> {
         let tls = self.stream.get_mut();
         tls.sock.until = Instant::now() + timeout;
@@ -131,7 +131,8 @@ fn is_pin_of(pin: &str, certificate: &[u8]) -> bool {
 /// Connects and performs the TLS handshake. Returns the certificate whose key the server has proved to own.
 fn shake_hands(access: &Access, offer: &mut Offer, timeout: Duration) -> Result<(Stream, Vec<u8>), CommandError> {
     let mut outcome = agree(access, *offer, timeout)?;
-    // A short key shows only when its signature cannot be checked, or when it cannot make the one that was asked for.
+    // A short key can only be detected by a failure: its signature cannot be verified, or it cannot sign with the
+    // requested scheme.
     let may_be_short = matches!(
         outcome,
         Err(TlsError::InvalidCertificate(_) | TlsError::AlertReceived(AlertDescription::InternalError))
@@ -147,7 +148,7 @@ fn shake_hands(access: &Access, offer: &mut Offer, timeout: Duration) -> Result<
     Ok((stream, certificate.ok_or_else(|| CommandError::Refused("the BMC has no certificate".to_owned()))?))
 }
 
-/// Makes one handshake. The inner error is one of TLS.
+/// Performs one handshake. The inner error is a TLS error.
 fn agree(access: &Access, offer: Offer, timeout: Duration) -> Result<Result<Stream, TlsError>, CommandError> {
     let unreachable = |error: io::Error| CommandError::Unreachable(format!("{}: {error}", access.host));
     let mut failed = CommandError::silent();
@@ -215,7 +216,7 @@ fn refused(error: TlsError) -> CommandError {
     CommandError::Refused(format!("{what}, or use IPMI: collective attrib NODE hardwaremanagement.method=ipmi"))
 }
 
-/// A socket whose reads and writes end in time, even if the other side sends a byte now and then.
+/// A socket whose reads and writes have an overall deadline, even if the peer keeps sending single bytes.
 struct Bounded {
     socket: TcpStream,
     until: Instant,

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 pub(super) use crate::desired::plain;
 
-/// Reads the value at a place such as `/Boot/BootSourceOverrideTarget`.
+/// Reads the value at a JSON pointer such as `/Boot/BootSourceOverrideTarget`.
 pub(super) trait Fields {
     /// Returns none if it is missing or null.
     fn at(&self, place: &str) -> Option<&Value>;
@@ -57,7 +57,7 @@ impl Fields for Value {
     }
 }
 
-/// A document, and where it is.
+/// A resource and its path.
 #[derive(Clone, Copy)]
 pub(super) struct Document<'a> {
     pub(super) path: &'a str,
@@ -69,7 +69,7 @@ impl<'a> Document<'a> {
         id_of(self.path)
     }
 
-    /// Returns where an action of it is sent to.
+    /// Returns the target URI of one of its actions.
     pub(super) fn target(self, action: &str) -> String {
         let named = self.text(&format!("/Actions/#{action}/target"));
         named.map_or_else(|| format!("{}/Actions/{action}", bare(self.path)), str::to_owned)
@@ -84,12 +84,12 @@ impl Deref for Document<'_> {
     }
 }
 
-/// Returns the link that a value is.
+/// Interprets a value as a link.
 pub(super) fn link_of(value: &Value) -> Option<&str> {
     value.get("@odata.id").or_else(|| value.get("href")).unwrap_or(value).as_str().filter(|link| !link.is_empty())
 }
 
-/// Returns a path without the `/` that some services put at its end, and not always.
+/// Removes the trailing `/`, which some services add inconsistently.
 pub(super) fn bare(path: &str) -> &str {
     path.trim_end_matches('/')
 }

@@ -30,7 +30,7 @@ pub(super) fn read(mut entries: Vec<Document<'_>>, zone: i64, system: System<'_>
         // An entry may be made long after its event, when the service copies it from another log.
         let mut when = time("/EventTimestamp").or_else(|| time("/Created")).unwrap_or(When::Unknown);
         let (mut text, severity) = sentence::read(&entry, is_worded);
-        // HPE counts an event that comes again in its first entry.
+        // HPE records a repeated event by incrementing a count in its first entry.
         let own = if entry.at("/Oem/Hp").is_some() { "/Oem/Hp" } else { "/Oem/Hpe" };
         if let Some(count) = entry.number(&format!("{own}/Count")).filter(|count| *count > 1.0) {
             text = match time(&format!("{own}/Updated")) {

@@ -85,7 +85,7 @@ fn is_nobodys(chassis: Document<'_>) -> bool {
     chassis.links("/Links/ComputerSystems").is_empty()
 }
 
-/// Returns whether a chassis is a part of a machine, and no housing.
+/// Returns whether a chassis is a component of a machine rather than its enclosure.
 pub(super) fn is_small(chassis: Document<'_>) -> bool {
     matches!(chassis.text("/ChassisType"), Some("Card" | "Component" | "Module" | "Cartridge" | "StorageEnclosure"))
 }

@@ -117,7 +117,7 @@ fn usual_parts<'a>(tree: &'a Tree, system: System<'a>, chassis: &[Document<'a>])
     parts
 }
 
-/// Adds a verdict on many parts, unless one of them is as bad and so names the cause.
+/// Adds a health rollup, unless a component with at least that severity already explains it.
 fn add_unexplained(parts: &mut Vec<Part>, of: Option<Kind>, name: &str, verdict: Option<Severity>) {
     let causes = parts.iter().filter(|part| of.is_none_or(|kind| part.kind == kind));
     if let Some(verdict) = verdict.filter(|verdict| Some(*verdict) > causes.filter_map(Part::severity).max()) {
@@ -126,7 +126,7 @@ fn add_unexplained(parts: &mut Vec<Part>, of: Option<Kind>, name: &str, verdict:
     }
 }
 
-/// Adds a cause in the BMC's words, unless a part has them already.
+/// Adds a cause as the BMC describes it, unless a component already has that description.
 fn add_words(parts: &mut Vec<Part>, name: &str, severity: Severity, text: String) {
     if parts.iter().any(|part| part.words.contains(&text)) {
         return;
@@ -197,7 +197,7 @@ pub(super) fn read_disk(json: &Value) -> Part {
     }
 }
 
-/// Adds the verdicts of the system on groups of parts.
+/// Adds the system's health summaries for groups of components.
 fn summaries(system: &Value, is_bad: bool, parts: &mut Vec<Part>) {
     let groups = [("/MemorySummary", Kind::Memory, "Memory"), ("/ProcessorSummary", Kind::Processor, "Processors")];
     for (place, kind, name) in groups {

@@ -4,7 +4,7 @@ use std::io::{self, BufRead, ErrorKind, Read as _};
 
 use crate::CommandError;
 
-/// The longest head of a response, and the longest body. Event logs are the longest.
+/// The maximum sizes of a response's header and body. Event logs have the largest bodies.
 const HEAD_BYTES_MAX: u64 = 64 * 1024;
 pub(super) const BODY_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// The most JSON values in a body. Parsed, each takes up to 700 bytes, however short its text is.
@@ -127,7 +127,7 @@ fn read_exactly(stream: &mut impl BufRead, length: u64) -> io::Result<Vec<u8>> {
     if length > BODY_BYTES_MAX {
         return Err(TOO_LARGE.into());
     }
-    // Memory grows with what arrives, not with what was promised.
+    // Allocate as the data arrives, because the declared length cannot be trusted.
     let mut body = Vec::new();
     stream.by_ref().take(length).read_to_end(&mut body)?;
     if (body.len() as u64) < length { Err(ErrorKind::UnexpectedEof.into()) } else { Ok(body) }

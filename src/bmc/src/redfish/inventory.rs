@@ -89,7 +89,7 @@ fn housing<'a>(tree: &'a Tree, system: System<'a>) -> Option<Document<'a>> {
     })
 }
 
-/// Returns the machine's chassis. They only stand in for the system, so it is no loss if there are none.
+/// Returns the machine's chassis. They are only a fallback for the system's fields, so their absence is not reported.
 fn chassis<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Document<'a>> {
     let (all, gaps) = tree.apart(|| family::chassis(tree, system));
     tree.report(gaps.into_iter().filter(|gap| gap.error.is_some()));
@@ -216,7 +216,7 @@ fn memory<'a>(tree: &'a Tree, system: Document<'a>) -> Option<f64> {
     let is_whole = |size: f64| (size - size.round()).abs() < 0.005;
     match reported {
         Some(size) if size % 8.0 == 0.0 => reported,
-        // Some take the GiB for GB, and convert them once more.
+        // Some BMCs mistake GiB for GB, and convert the value a second time.
         Some(size) if !is_whole(size) && is_whole(size * GB_IN_GIB) => Some((size * GB_IN_GIB).round()),
         _ => {
             let (modules, gaps) = tree.apart(|| tree.members(system.json.link("/Memory")));
@@ -244,8 +244,8 @@ fn macs<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Mac> {
     if system.document.path.is_empty() {
         return macs;
     }
-    // Newer services have them only at the cards, and others have some only there: virtual ones, or those of InfiniBand
-    // cards.
+    // Newer services list MAC addresses only under the network adapters. Others list just some there, such as virtual
+    // or InfiniBand ones.
     let of_cards = || macs_of_cards(tree, system);
     macs.extend(if macs.is_empty() { of_cards() } else { tree.if_time("the addresses of network cards", of_cards) });
     // A virtual card may repeat the address of the link to the BMC.
@@ -281,7 +281,7 @@ fn macs_of_cards<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Mac> {
             continue;
         }
         let ports = card.json.link("/Ports").or(card.json.link("/NetworkPorts"));
-        // The name of a port for Fibre Channel looks like an address of InfiniBand.
+        // A Fibre Channel port name looks like an InfiniBand address.
         let is_for_storage = |port: &Document<'_>| port.text("/ActiveLinkTechnology") == Some("FibreChannel");
         for port in tree.members(ports).into_iter().filter(|port| !is_for_storage(port)) {
             let lists =

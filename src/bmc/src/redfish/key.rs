@@ -57,7 +57,7 @@ impl Key {
 #[derive(Debug)]
 pub(super) struct OwnerOnly {
     pub(super) algorithms: WebPkiSupportedAlgorithms,
-    /// The kinds of signature that are asked for, and taken.
+    /// The signature schemes that are offered and accepted.
     pub(super) schemes: Vec<SignatureScheme>,
 }
 

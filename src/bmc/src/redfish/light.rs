@@ -25,7 +25,7 @@ pub(super) fn set(machine: &mut Machine<'_>, light: Light) -> Result<(), Command
         // Dell's light is lit all the time, and blinks to identify the machine.
         (Light::On | Light::Blink, true) => &["Blinking"],
         (Light::Off, true) => &["Off", "Lit"],
-        // Some can only do one of the two.
+        // Some BMCs support only one of `Lit` and `Blinking`.
         (Light::On, false) => &["Lit", "Blinking"],
         (Light::Blink, false) => &["Blinking", "Lit"],
         (Light::Off, false) => &["Off"],

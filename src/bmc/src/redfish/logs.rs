@@ -14,9 +14,9 @@ use crate::model::{Event, Log, Severity};
 /// The names of event logs, the best first.
 const NAMES: [&str; 10] =
     ["sel", "systemeventlog", "iml", "platformlog", "standardlog", "eventlog", "event", "log1", "log", "logs"];
-/// Logs that list what is wrong now.
+/// The logs that list active faults.
 const FAULTS: [&str; 3] = ["faultlist", "activelog", "fault"];
-/// Parts of the names of logs that have something else: logins, or the output of programs.
+/// Substrings that identify logs without hardware events, such as login or program logs.
 const OTHERS: [&str; 14] = [
     "active", "audit", "crash", "debug", "diag", "dump", "fault", "host", "journal", "maint", "operat", "post", "run",
     "secur",
@@ -76,8 +76,8 @@ pub(super) fn best<'a>(tree: &'a Tree, system: System<'a>) -> Option<Document<'a
             }
             return if entries.is_empty() { spare.or(Some(log)) } else { Some(log) };
         }
-        // Many keep a SEL only for IPMI's sake: it is empty, or has no words. Any other log that is empty has been
-        // cleared.
+        // Many BMCs have a SEL only for IPMI compatibility, which is empty or lacks messages. Any other log that is
+        // empty has been cleared.
         if !entries.is_empty() && !entries.iter().any(sentence::is_mute) {
             return tree.settled(|| tree.apart(|| superset(tree, &logs, path, entries)).0.unwrap_or(log));
         }
@@ -180,7 +180,7 @@ fn sorted(events: Vec<Event>) -> Vec<Event> {
     log.events
 }
 
-/// Reads what the BMC lists as wrong now.
+/// Reads the active faults that the BMC lists.
 pub(super) fn faults<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Event> {
     let list = listed(tree, system).into_iter().flatten().find(|log| FAULTS.contains(&&*plain(id_of(log))));
     let mut faults = events::read(tree.entries(tree.find(list).and_then(|list| list.json.link("/Entries"))), 0, system);

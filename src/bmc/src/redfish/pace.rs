@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-/// As many as a browser opens to the web page of the BMC.
+/// As many connections as a browser opens to the BMC's web interface.
 const FEW: usize = 6;
 /// Machines with accelerators have some hundred documents with a sensor each.
 const MOST: usize = 32;
-/// If a BMC that needs this long answers requests one after the other, the last of a few would come too late.
+/// At this latency, the last of several concurrent requests would time out on a BMC that handles them serially.
 const SLOW: Duration = Duration::from_secs(2);
 
 /// The number of requests at a time.
@@ -31,7 +31,8 @@ impl Pace {
         self.width
     }
 
-    /// Returns how long one more connection may take. A BMC that serves only one lets the others wait for ever.
+    /// Returns the timeout for an additional connection. A BMC that serves only one connection never accepts the
+    /// others.
     pub(super) fn connects_within(self) -> Duration {
         Duration::from_secs(1) + self.alone * 3
     }
@@ -41,7 +42,7 @@ impl Pace {
         Duration::from_millis(100) + self.alone
     }
 
-    /// Notes how long some requests took that were sent together, and how many documents still wait.
+    /// Records the latency of a round of concurrent requests, and how many resources are still pending.
     pub(super) fn answered(&mut self, together: usize, took: Duration, waiting: usize) {
         if took > self.alone * 3 {
             self.width = self.width.min(FEW.max(self.width / 2));
@@ -50,7 +51,7 @@ impl Pace {
         }
     }
 
-    /// Notes that the BMC takes no more than that many at a time.
+    /// Records the maximum number of concurrent requests that the BMC accepts.
     pub(super) fn limit(&mut self, most: usize) {
         self.most = self.most.min(most.max(1));
         self.width = self.width.min(self.most);

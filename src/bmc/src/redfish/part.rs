@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::document::{Fields as _, id_of, link_of};
 use crate::model::{Fact, Kind, Limits, Part, Severity, State};
 
-/// Returns what a word such as `Warning` means. Old firmware has words of its own.
+/// Parses a health value such as `Warning`. Old firmware uses non-standard values.
 pub(super) fn severity(word: Option<&str>) -> Option<Severity> {
     match word?.to_ascii_lowercase().as_str() {
         "ok" | "good" | "normal" | "informational" => Some(Severity::Good),
@@ -57,7 +57,7 @@ pub(super) fn read(kind: Kind, json: &Value, unnamed: &str) -> Part {
     };
     words.extend(vendor.into_iter().flatten().filter(|word| is_bad && is_cause(word)).map(in_words));
     let state = match health {
-        // Its place is not meant to be empty.
+        // The slot is supposed to be populated, so the absence is a fault.
         Some(health) if is_bad && vendor.contains(&Some("ExpectedButMissing")) => State::Rated(health),
         _ => state(kind, reported, health),
     };

@@ -35,7 +35,7 @@ pub(super) fn state(machine: &mut Machine<'_>) -> Result<PowerState, CommandErro
             Some("Off") => return Ok(PowerState::Off),
             Some("PoweringOn") => return Ok(PowerState::PoweringOn),
             Some("PoweringOff") => return Ok(PowerState::PoweringOff),
-            // A BMC that starts does not know yet.
+            // A BMC that is starting does not know the power state yet.
             _ if began.elapsed() < timeouts.recovery => std::thread::sleep(timeouts.pause),
             _ => return Err(CommandError::Refused("the BMC does not report the node's power state".to_owned())),
         }
@@ -78,8 +78,8 @@ pub(super) fn switch(machine: &mut Machine<'_>, power: Power) -> Result<(), Comm
     let timeouts = machine.service.access.timeouts;
     loop {
         let reply = machine.service.post(&target, &body)?;
-        // The caller repeats these two. A reset must not arrive twice, and such a reply does not show that it had no
-        // effect.
+        // The caller retries power-on and power-off. A reset must not arrive twice, and such a reply does not show that
+        // it had no effect.
         if let Reply::Refused { status: 408 | 429 | 500 | 502..=504, reason } = &reply
             && matches!(power, Power::On | Power::Off)
         {

@@ -28,7 +28,7 @@ struct List {
     unit: &'static str,
 }
 
-/// How far back a fan is looked for that is listed twice.
+/// How many preceding entries are searched for a duplicate of a fan.
 const FANS_MAX: usize = 256;
 
 const CONSUMPTION: &str = "/PowerControl";
@@ -315,8 +315,8 @@ fn by_name(parts: &[Part]) -> BTreeMap<String, Vec<usize>> {
     positions
 }
 
-/// Returns whether two sensors are different ones, whatever their names: some call them after the part that they sit
-/// on.
+/// Returns whether two sensors are different ones, whatever their names: some BMCs name all sensors after their
+/// component.
 fn measure_other_things(one: &Part, other: &Part) -> bool {
     let is_known = |part: &Part| part.kind == Kind::Sensor && part.quantity() != Quantity::Other;
     is_known(one) && is_known(other) && one.quantity() != other.quantity()

@@ -7,7 +7,7 @@ use super::part;
 use crate::ipmi;
 use crate::model::Severity;
 
-/// Redfish's names for what IPMI's sensors watch, in the order of their numbers from 1 on.
+/// Redfish's names for the IPMI sensor types, ordered by type code from 1.
 #[rustfmt::skip]
 const SUBJECTS: [&str; 0x2c] = [
     "Temperature", "Voltage", "Current", "Fan", "Physical Chassis Security", "Platform Security Violation Attempt",
@@ -64,7 +64,7 @@ fn is_number(message: &str) -> bool {
     digits.chars().all(|digit| digit.is_ascii_hexdigit()) && message.contains(|digit: char| digit.is_ascii_digit())
 }
 
-/// Returns whether a message is only the name of a list of messages, such as `OpenBMC.0.1`.
+/// Returns whether a message is only the name of a message registry, such as `OpenBMC.0.1`.
 fn is_registry(message: &str) -> bool {
     !message.contains(' ') && message.rsplit_once('.').is_some_and(|(_, end)| end.parse::<u8>().is_ok())
 }

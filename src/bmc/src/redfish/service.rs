@@ -22,10 +22,10 @@ use crate::interrupt::Logout;
 use crate::{Access, CommandError, printable};
 
 pub(super) const ROOT: &str = "/redfish/v1/";
-/// How often a request is sent to another place of the same service.
+/// Maximum number of redirects that are followed within the service.
 const REDIRECTS_MAX: usize = 3;
 
-/// A document of the service, with its version.
+/// A Redfish resource with its ETag.
 #[derive(Clone)]
 pub(super) struct Resource {
     path: String,
@@ -86,7 +86,7 @@ impl Deref for Resource {
 /// A document, none if the service does not have it, or why it could not be read.
 pub(super) type Found = Result<Option<Resource>, CommandError>;
 
-/// How a service took a change.
+/// A service's response to a change.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Reply {
     Done,
@@ -109,7 +109,7 @@ impl Reply {
         }
     }
 
-    /// The same for a command that may take long.
+    /// Like [`Self::done`], but a task that is still running also counts as a success.
     pub(super) fn accepted(self) -> Result<(), CommandError> {
         if self == Self::Begun { Ok(()) } else { self.done() }
     }
@@ -134,7 +134,7 @@ struct Session {
 pub(super) struct Service<'a> {
     pub(super) access: &'a Access,
     offer: Offer,
-    /// The one that was used last is at the end.
+    /// The idle connections, with the most recently used one last.
     idle: Vec<Connection>,
     session: Option<Session>,
     /// Whether the authentication scheme has been chosen.
@@ -180,7 +180,7 @@ impl<'a> Service<'a> {
         })
     }
 
-    /// Reads a document that every service has. One that starts does not know it for a while.
+    /// Reads a mandatory resource. A service that is starting may briefly report it as missing.
     pub(super) fn get(&mut self, path: &str) -> Result<Resource, CommandError> {
         let began = Instant::now();
         loop {
@@ -193,7 +193,7 @@ impl<'a> Service<'a> {
         }
     }
 
-    /// Reads a document. A service that starts answers with errors or nonsense for a while.
+    /// Reads a resource. A service that is starting may briefly return errors or invalid responses.
     pub(super) fn find(&mut self, path: &str) -> Found {
         let began = Instant::now();
         loop {
@@ -216,7 +216,7 @@ impl<'a> Service<'a> {
         }
     }
 
-    /// Waits a moment and returns true, unless the service had enough time.
+    /// Sleeps before a retry. Returns false if the time for retries is up.
     pub(super) fn pause(&self, began: Instant) -> bool {
         let has_time = began.elapsed() <= self.access.timeouts.recovery;
         if has_time {
@@ -232,7 +232,7 @@ impl<'a> Service<'a> {
         timeouts.reading.saturating_sub(self.began.elapsed()).min(timeouts.answer)
     }
 
-    /// Reads the first few of some documents side by side: at least one.
+    /// Reads the first few of the given resources in parallel, and always at least one.
     pub(super) fn read_some<'p>(&mut self, paths: &[&'p str]) -> Vec<(&'p str, Found)> {
         if self.is_rejected {
             return paths.iter().map(|path| (*path, Err(CommandError::Login))).collect();
@@ -324,7 +324,7 @@ impl<'a> Service<'a> {
         })
     }
 
-    /// Reads one of many documents. They share the time for which a busy service is waited for.
+    /// Reads one resource of a batch. The whole batch shares one time limit for retries while the service is busy.
     fn read_alone(&mut self, path: &str) -> Found {
         let mut is_first = true;
         loop {
@@ -393,8 +393,8 @@ impl<'a> Service<'a> {
         }
     }
 
-    /// Watches the task that a change has begun. Its failure is an error and no refusal: part of the change may be
-    /// done.
+    /// Polls the task that a change has started. A failed task is an error rather than a refusal, because the change
+    /// may be partly applied.
     fn follow(&mut self, mut answer: Answer) -> Result<Reply, CommandError> {
         let json = |answer: &Answer| serde_json::from_slice::<Value>(&answer.body).unwrap_or_default();
         let task = json(&answer);
@@ -409,7 +409,7 @@ impl<'a> Service<'a> {
                 // The task waits for the node's next boot.
                 (Some("Pending"), _) if !is_first => return Ok(Reply::Done),
                 (Some(_), _) | (None, 202 | 503) => None,
-                // A task that has ended is soon forgotten.
+                // Services soon delete finished tasks.
                 (None, status) => Some(status >= 400 && !matches!(status, 404 | 405 | 410)),
             };
             let place = match (has_failed, &place) {
@@ -512,7 +512,7 @@ impl<'a> Service<'a> {
         scheme.store(self.access);
     }
 
-    /// Returns why the user is not served. The password is called wrong only if the service names no other reason.
+    /// Returns why access was denied. The password is reported as wrong only if the service names no other reason.
     fn turned_away(&mut self, answer: &Answer, at_login: bool) -> CommandError {
         if mentions(answer, "SessionLimit") {
             no_session()
@@ -627,7 +627,7 @@ fn logout_on_signal(access: &Access, mut offer: Offer, token: &str, path: &str) 
     })
 }
 
-/// Returns the document in a response, or that there is none; none if the response says neither.
+/// Returns the resource in a response, or its absence. The outer `None` means that the response is inconclusive.
 fn found(path: &str, answer: &Answer) -> Option<Option<Resource>> {
     let is_missing = matches!(answer.status, 204 | 400 | 404 | 405 | 410 | 501) && !mentions(answer, "SessionLimit");
     if is_missing {

@@ -366,7 +366,7 @@ fn unsent_data_is_discarded_with_its_connection() {
     let fake = Fake::start(|request, _| if request.is("POST", RESET) { status(0) } else { None });
     let access = Access { timeouts: Timeouts { answer: Duration::from_secs(1), ..TIMEOUTS }, ..access(&fake) };
     assert_eq!(ask_as(&access, "power on"), Err(CommandError::unanswered()));
-    // The system drops what waits in a connection exactly if it resets it.
+    // The kernel discards unsent data if and only if it resets the connection.
     assert_eq!(fake.state().ended, Some(ErrorKind::ConnectionReset));
 }
 

@@ -21,7 +21,7 @@ const MEMBERS_MAX: usize = 10_000;
 /// How much is kept of all responses together, in bytes and in JSON values.
 const TOTAL_BYTES_MAX: usize = 64 << 20;
 const TOTAL_VALUES_MAX: usize = 2 * VALUES_MAX;
-/// The members of a longer list wait for other documents, behind which there may be more to read.
+/// The members of a longer collection are fetched after other resources, which may link to further ones.
 const SHORT_LIST: usize = 8;
 /// An optional step that needs more documents than this must not use up the time of the others.
 const LONG_STEP: usize = 64;
@@ -55,7 +55,7 @@ impl Gap {
     }
 }
 
-/// How soon a document is wanted.
+/// The priority of a resource.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Need {
     First,
@@ -65,11 +65,11 @@ enum Need {
     Last,
 }
 
-/// The time for documents that a reader can do without.
+/// The time budget for optional resources.
 #[derive(Clone, Copy)]
 pub(super) struct Budget {
     pub(super) began: Instant,
-    /// With a BMC that answers in a fifteenth of it. A slower one gets up to three times as much.
+    /// The budget for a BMC whose latency is at most a fifteenth of it. A slower BMC gets up to three times as much.
     pub(super) usual: Duration,
     /// How long the first response took, with its connection.
     pub(super) alone: Duration,
@@ -81,7 +81,7 @@ pub(super) struct Tree {
     found: BTreeMap<String, Found>,
     /// The bytes and the JSON values of all that was found.
     size: (usize, usize),
-    /// The paths that the reader has missed, each with how soon it is wanted.
+    /// The paths that the reader did not find in the cache, with their priorities.
     wanted: RefCell<Vec<(Need, String)>>,
     /// None if there is time for everything.
     pub(super) budget: Option<Budget>,
@@ -90,17 +90,17 @@ pub(super) struct Tree {
     /// The most documents that one round has brought.
     widest: usize,
     gaps: RefCell<Vec<Gap>>,
-    /// Whether the service has failed to give a list with its members, though it offers that.
+    /// Whether `$expand` has failed, although the service advertises it.
     expands_badly: Cell<bool>,
 }
 
 impl Tree {
-    /// Returns what a reader makes of the service's documents, and what could not be read.
+    /// Runs a reader on the service's resources. Returns its result and the resources that could not be read.
     pub(super) fn gather<T>(&mut self, service: &mut Service<'_>, reader: impl Fn(&Self) -> T) -> (T, Vec<Gap>) {
         self.gather_from(|paths| service.read_some(paths), reader)
     }
 
-    /// Does the same with any source of documents.
+    /// Like [`Self::gather`], for any source of resources.
     pub(super) fn gather_from<T>(
         &mut self,
         mut read_some: impl for<'p> FnMut(&[&'p str]) -> Vec<(&'p str, Found)>,
@@ -167,7 +167,7 @@ impl Tree {
 
     fn has_time(&self) -> bool {
         let (least, most) = self.rounds.unwrap_or_default();
-        // A BMC that answers in turn needs longer for a full round than for any so far.
+        // A BMC that handles requests serially needs longer for a full round than for any so far.
         let next = if self.is_uneven() { most * 2 } else { most };
         self.budget
             .is_none_or(|Budget { began, usual, .. }| began.elapsed() + next < (least * 15).clamp(usual, usual * 3))
@@ -186,7 +186,7 @@ impl Tree {
         (self.wanted.borrow().len() == before).then_some(result)
     }
 
-    /// Returns whether the reader has missed nothing so far that it cannot do without.
+    /// Returns whether all required resources that the reader has looked up so far were in the cache.
     pub(super) fn is_settled(&self) -> bool {
         self.wanted.borrow().iter().all(|(need, _)| *need >= Need::IfTime)
     }
@@ -269,7 +269,8 @@ impl Tree {
         }
     }
 
-    /// Returns the members of a list that usually has them in it, such as a log. Some services refuse to expand those.
+    /// Returns the members of a collection that usually embeds them, such as a log. Some services refuse to expand
+    /// those.
     pub(super) fn entries<'a>(&'a self, link: Option<&'a str>) -> Vec<Document<'a>> {
         let Some(first) = self.find(link) else { return Vec::new() };
         if !first.list("/Members").iter().all(is_whole) {
@@ -284,7 +285,7 @@ impl Tree {
         self.find(link).map(|first| self.pages(first)).into_iter().flatten().filter_map(link_of).collect()
     }
 
-    /// Returns the first page of a list: with its members if that works, and else as it is.
+    /// Returns the first page of a collection, expanded if the service supports that.
     fn expanded<'a>(&'a self, link: &'a str) -> Option<Document<'a>> {
         let root = self.settled(|| self.root())?;
         let query = if link.contains(['?', '#']) { None } else { root.and_then(expansion) };
@@ -303,7 +304,7 @@ impl Tree {
         self.find(Some(link))
     }
 
-    /// Returns what all pages of a list have, and reports if that is not all.
+    /// Returns the members from all pages of a collection, and reports if some are missing.
     pub(super) fn pages<'a>(&'a self, first: Document<'a>) -> Vec<&'a Value> {
         let (mut members, mut seen, mut page) = (Vec::new(), BTreeSet::from([first.path]), first);
         let mut known = BTreeSet::new();
@@ -332,7 +333,7 @@ impl Tree {
     }
 }
 
-/// Returns how a service is asked for a list with its members; none if it does not offer that.
+/// Returns the `$expand` query for a collection, or `None` if the service does not support it.
 fn expansion(root: &Value) -> Option<&'static str> {
     let offers = |what: &str| root.at(&format!("/ProtocolFeaturesSupported/ExpandQuery/{what}")) == Some(&true.into());
     match (offers("NoLinks"), offers("ExpandAll"), offers("Levels")) {

@@ -120,7 +120,7 @@ pub(crate) fn install(order: &Order, access: &Access, open: Open<'_, '_>) -> Res
     }
     if let Some(obsolete) = &before.obsolete_task {
         task::delete(&mut machine.service, &obsolete.path).map_err(|error| still_scheduled(obsolete, error))?;
-        // It would answer from the documents that it has read.
+        // Reconnect, because this client would answer from its cached resources.
         drop(machine);
         if Survey::read(&mut open()?, order)?.obsolete_task.is_some() {
             return Err(still_scheduled(obsolete, "the BMC has kept the task"));

@@ -8,7 +8,7 @@ use super::http::Answer;
 use crate::{Access, CommandError, printable};
 
 pub(super) const SESSIONS: &str = "/redfish/v1/SessionService/Sessions";
-/// How much of a service's own words is shown.
+/// The maximum length of a quoted error message from the service.
 const REASON_CHARS_MAX: usize = 200;
 
 /// A request to one path.
@@ -16,16 +16,16 @@ const REASON_CHARS_MAX: usize = 200;
 pub(super) struct Call<'a> {
     pub(super) method: &'a str,
     pub(super) body: Option<&'a Value>,
-    /// The version of the document that may be changed; any if none.
+    /// The ETag for `If-Match`. Without one, the change is unconditional.
     pub(super) version: Option<&'a str>,
     /// Whether it is sent without credentials.
     pub(super) is_anonymous: bool,
 }
 
 impl Call<'_> {
-    /// Reads.
+    /// A GET request.
     pub(super) const GET: Self = Self { method: "GET", body: None, version: None, is_anonymous: false };
-    /// Deletes.
+    /// A DELETE request.
     pub(super) const DELETE: Self = Self { method: "DELETE", ..Self::GET };
 
     /// Returns the request, with the token of a session or else with the password.
@@ -61,7 +61,7 @@ fn host(access: &Access) -> String {
     if access.host.contains(':') { format!("[{}]", access.host) } else { access.host.clone() }
 }
 
-/// Returns the path of a link on this BMC. A link to another machine would take the password there.
+/// Returns the path of a link on this BMC. A link to another machine would leak the password to it.
 pub(super) fn local(access: &Access, link: &str) -> Result<String, CommandError> {
     let host = host(access);
     let own = [format!("https://{host}"), format!("https://{host}:{}", access.port)];
@@ -103,7 +103,7 @@ pub(super) fn words_in(access: &Access, json: &Value) -> Option<String> {
     let general = json.text("/error/message").or(json.text("/Message")).or(json.text("/Oem/Dell/Message"));
     let telling = general.filter(|text| !text.contains("ExtendedInfo"));
     let mut text = field("/Message").or(telling).or_else(|| field("/MessageId")).or(general)?.to_owned();
-    // Some repeat what they were sent.
+    // Some services echo the request in their error messages.
     let next = access.next_password.as_deref().unwrap_or_default();
     for secret in [access.password.as_str(), &basic(access), next].into_iter().filter(|secret| !secret.is_empty()) {
         text = printable(&text.replace(secret, "********")).replace(secret, "********");
@@ -129,7 +129,7 @@ pub(super) fn account_in(answer: &Answer) -> Option<String> {
     named.or_else(|| mentions(answer, "SWC1908").then(|| DELL_ATTRIBUTES.to_owned()))
 }
 
-/// Returns whether a response has the name of a message.
+/// Returns whether a response contains a message ID.
 pub(super) fn mentions(answer: &Answer, name: &str) -> bool {
     answer.body.windows(name.len()).any(|window| window == name.as_bytes())
 }

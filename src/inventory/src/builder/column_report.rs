@@ -29,9 +29,9 @@ pub(crate) struct Name {
     pub(crate) is_secret: bool,
     /// The attribute under `custom`.
     pub(super) custom: Option<String>,
-    /// Why it goes where it goes, and whether that is a guess.
+    /// The reason for its mapping, and whether that is a guess.
     why: RefCell<(String, bool)>,
-    /// Where its values went so far.
+    /// The attributes into which its values were imported so far.
     shown: RefCell<Vec<String>>,
     /// Whether one of its values was skipped as invalid.
     pub(crate) has_invalid_values: Cell<bool>,
@@ -58,12 +58,12 @@ impl InventoryBuilder {
         new
     }
 
-    /// Remembers why a column goes where it goes.
+    /// Records the reason for a column's mapping.
     pub(crate) fn explain(&mut self, name: &str, why: String, is_guess: bool) {
         self.name(name).why.replace((why, is_guess));
     }
 
-    /// Remembers where a column goes, with its first value that goes there.
+    /// Records a column's destination, with its first value as an example.
     pub(crate) fn show(&mut self, name: &str, to: &str, value: &str) {
         let known = self.name(name);
         if value.is_empty() && !to.is_empty() || known.shown.borrow().iter().any(|shown| shown == to) {
@@ -186,7 +186,7 @@ impl InventoryBuilder {
         // A column is not left out because some of its values are.
         let is_kept = |name: &str| self.names.get(name).is_some_and(|known| known.shown.borrow().len() > 1);
         self.plan.columns.retain(|column| !column.to.is_empty() || !is_kept(&column.name));
-        // The reason is not about the copy that keeps the column's name.
+        // The reason for a mapping does not apply to the column's additional copy under `custom`.
         for column in self.plan.columns.iter_mut().filter(|it| !it.to.starts_with("custom.") || !is_kept(&it.name)) {
             (column.why, column.is_guess) = self.names[&column.name].why.borrow().clone();
         }

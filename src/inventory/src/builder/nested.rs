@@ -81,9 +81,9 @@ impl InventoryBuilder {
         }
     }
 
-    /// Returns a value as compact JSON, unless nothing is left of it without its secrets. These are stored by
-    /// themselves; `found` has their names so far. `at` ends with whether the whole value becomes a secret: then they
-    /// stay in it.
+    /// Returns a value as compact JSON without its secrets, or `None` if nothing else is left. The secrets are stored
+    /// separately, and `found` collects their names. If the flag in `at` is set, the whole value is stored as a secret,
+    /// so nested secrets stay in it.
     fn json(
         &mut self,
         at: (&Owner, &dyn Display, bool),

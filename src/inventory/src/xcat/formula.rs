@@ -11,7 +11,7 @@ use collective_nodes::expression::Expression;
 pub(super) enum Formula {
     /// The expression with the same meaning.
     Expression(String),
-    /// There is none.
+    /// The formula has no equivalent expression.
     Other,
 }
 
@@ -21,7 +21,7 @@ impl Formula {
         let (pattern, template) = ['|', '/'].into_iter().find_map(|mark| {
             let inner = value.strip_prefix(mark)?.strip_suffix(mark)?;
             match inner.rsplit_once(mark) {
-                // A pattern may contain the mark.
+                // The pattern itself may contain the delimiter.
                 Some((pattern, template)) if pattern.contains(['(', '\\', '^', '$', '[', '*', '+']) => {
                     (mark == '|' || !pattern.contains(mark)).then_some((Some(pattern), template))
                 }

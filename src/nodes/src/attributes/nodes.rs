@@ -188,8 +188,8 @@ impl<'a, S: Source> Nodes<'a, S> {
             match self.dynamic_nodes(group, text) {
                 Ok(nodes) => nodes.into_iter().for_each(|place| found.entry(place).or_default().push(name)),
                 Err(problem) if comparison.is_exact() => return Err(problem),
-                // Nobody named this group: its problem does not matter, nor that it may follow the one under
-                // evaluation.
+                // The noderange does not name this group, so its errors are ignored, including a cycle with the group
+                // under evaluation.
                 Err(_) => self.skip()?,
             }
         }

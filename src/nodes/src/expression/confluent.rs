@@ -24,7 +24,7 @@ impl Expression {
         let is_known = self.0.iter().all(|part| match part {
             Part::Text(_) => true,
             Part::Field(term, format) => {
-                // There, digits that were cut out of a text are a number, and this format is an error.
+                // In Confluent, digits in a substring are a number, and this format is an error.
                 let is_error = format.is_for_text() && term.cuts_out();
                 format.typed.len() <= FORMAT_BYTES_MAX
                     && !format.has_brace()

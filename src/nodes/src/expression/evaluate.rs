@@ -133,8 +133,8 @@ fn written(value: Value<'_>, format: &Format, text: &mut String) -> Result<(), F
 }
 
 impl Term {
-    /// Returns whether the term cuts something out of a text. Digits from a name are a number then, as in `{n1}` and as
-    /// in Confluent: they lose the leading zeros.
+    /// Returns whether the term takes a substring. Digits from a name are a number then, as in `{n1}` and as in
+    /// Confluent: they lose the leading zeros.
     pub(super) fn cuts_out(&self) -> bool {
         matches!(self, Self::Letter(..) | Self::Slice(..) | Self::Call(Function::Replace, ..))
     }

@@ -33,7 +33,7 @@ pub struct LoginAddress {
     pub host: String,
 }
 
-/// How likely it is that a node boots from an interface. The least is the most likely.
+/// How likely it is that a node boots from an interface. The lowest rank is the most likely.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
     is_unmarked: bool,
@@ -128,7 +128,7 @@ fn unnamed_address(attributes: &[(&str, &str)]) -> Option<LoginAddress> {
 }
 
 fn is_candidate(interface: &Interface) -> bool {
-    // `net.ipv4_method` alone is a default of a group, and no interface.
+    // `net.ipv4_method` alone is a group's default, and does not define an interface.
     let is_dynamic = interface.ipv4.method == Method::Dhcp && !interface.hwaddrs.is_empty();
     let can_boot = interface.is_bootable() && !interface.is_bmc() && !interface.is_infiniband();
     can_boot && (is_dynamic || stored_address(interface).is_some())
@@ -141,7 +141,7 @@ fn stored_address(interface: &Interface) -> Option<(&'static str, IpAddr)> {
     enabled.find_map(|(last, settings)| Some((last, settings.address?)))
 }
 
-/// Accepts an address or a host name. Anything else might mean more to a program than a host.
+/// Accepts an address or a host name. A program might interpret anything else as more than a host.
 fn usable_host(value: &str) -> Option<String> {
     match address::read(value) {
         Some(address) if address.is_unspecified() || is_link_local(address) => None,

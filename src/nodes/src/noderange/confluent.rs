@@ -21,7 +21,7 @@ impl Expression {
     pub fn for_confluent(&self, is_node: Known<'_>, is_group: Known<'_>) -> Option<String> {
         let names = written(&self.selection, is_node, is_group)?;
         let Some(Page { skip, limit }) = self.selection.page else { return Some(names) };
-        // Confluent combines the names before a page with it by the last operator. Only a union has no effect.
+        // Confluent applies the last operator to the pagination too, so any operator but a union needs parentheses.
         let is_joined = self.selection.steps.last().is_some_and(|step| step.operator != Operator::Union);
         let names = if is_joined { format!("({names})") } else { names };
         Some(format!("{names}<{skip}") + &limit.map_or_else(String::new, |limit| format!(">{limit}")))

@@ -415,7 +415,7 @@ impl<'u> Evaluation<'u> {
                 self.spelt.push(name.to_owned());
             }
             found.push(place);
-            // The same number of names may be excluded again.
+            // Allow twice the limit, because excluded names are counted too.
             if self.spelt.len() > 2 * NAMES_MAX { Err(NoderangeProblem::TooMany) } else { Ok(()) }
         };
         match pieces {

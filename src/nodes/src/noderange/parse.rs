@@ -22,7 +22,7 @@ use NoderangeProblem::TooMany;
 const DEPTH_MAX: usize = 16;
 /// Maximum number of parentheses, patterns and conditions in one noderange, because each may check every node.
 const COSTLY_MAX: usize = 64;
-/// As how many of those a large pattern counts.
+/// The cost of a large pattern, as a number of such parts.
 const LARGE_PATTERN_COST: usize = 8;
 
 type Read<T> = Result<T, Fault<NoderangeProblem>>;

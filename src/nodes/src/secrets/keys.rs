@@ -84,7 +84,7 @@ impl PublicKey {
         HEXLOWER.encode(&self.0[..4])
     }
 
-    /// Returns a number that does the same.
+    /// Returns a number that distinguishes this key from others.
     pub fn number(&self) -> u64 {
         self.0.first_chunk().copied().map_or(0, u64::from_le_bytes)
     }

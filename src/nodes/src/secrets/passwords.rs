@@ -53,7 +53,7 @@ pub fn is_of(hash: &str, password: &str) -> bool {
     let bytes = |text: &str| HEXUPPER_PERMISSIVE.decode(text.as_bytes()).ok();
     let [rounds, salt, hash] = parts[..] else { return false };
     let (Ok(rounds), Some(salt), Some(hash)) = (rounds.parse(), bytes(salt), bytes(hash)) else { return false };
-    // A shorter hash would fit more passwords.
+    // A truncated hash would match more passwords.
     hash.len() == 64 && pbkdf2::verify(PBKDF2_HMAC_SHA512, rounds, &salt, password.as_bytes(), &hash).is_ok()
 }
 

@@ -50,7 +50,7 @@ struct Exposure {
     machines: BTreeSet<NodeName>,
 }
 
-/// The orders of one operator. A permission is entered before its order is sent, and a prohibition once it is
+/// The orders of one operator. A permission is recorded before its order is sent, and a prohibition once it is
 /// acknowledged.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ledger {
@@ -66,12 +66,12 @@ pub(crate) struct Ledger {
     pub(crate) fencing: Option<NodeName>,
     /// The number of the last rollback, unless a version was published since.
     pub(super) rollback: Option<usize>,
-    /// Whether the play has ended, possibly with an order of unknown outcome.
+    /// Whether the operator has stopped, possibly with an order of unknown outcome.
     pub(super) is_closed: bool,
 }
 
 impl Ledger {
-    /// Enters a new version, and returns its profile.
+    /// Records a new version, and returns its profile.
     pub(super) fn on_published(&mut self, build: Build, name: &str) -> OsProfile {
         let file = |part: Part| ProfileFile { sha256: format!("{:08x}", part.number).repeat(8), bytes: 1 };
         let files = [(IMAGE_FILE.to_owned(), file(build.image)), (OVERLAY_FILE.to_owned(), file(build.overlay))].into();
@@ -163,7 +163,7 @@ impl Ledger {
         self.powered_off.remove(node);
     }
 
-    /// I27: enters a power-off that has succeeded.
+    /// I27: records a power-off that has succeeded.
     pub(super) fn on_powered_off(&mut self, node: &NodeName, is_still_off: bool) -> Verdict {
         self.powered_off.insert(node.clone());
         if is_still_off { Ok(()) } else { self.on_command(node, Command::On) }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::{Found, Pace, Resource, Service};
 use crate::redfish::auth::cache_file;
 
-/// For how long a document that has hung gets no more time than a prompt one.
+/// For how long a resource that has timed out gets only a short timeout.
 const HANG_REMEMBERED: Duration = Duration::from_secs(3_600);
 /// The cache file with the path of that document.
 const HANGING: &str = "hanging";
@@ -15,7 +15,7 @@ const HANGING: &str = "hanging";
 pub(in crate::redfish) struct BriefTime {
     per_request: Duration,
     until: Instant,
-    /// The document that an earlier command has waited for in vain.
+    /// The resource on which an earlier command has timed out.
     hanging: Option<String>,
 }
 

@@ -13,7 +13,7 @@ use crate::redfish::wire::{Call, local};
 /// A request body that is too large for memory.
 pub(in crate::redfish) struct Upload<R> {
     pub(in crate::redfish) content_type: String,
-    /// All but the end. A service acts only once it has that.
+    /// The body without its last bytes. A service acts only after it has received those.
     pub(in crate::redfish) beginning: R,
     pub(in crate::redfish) end: String,
     pub(in crate::redfish) bytes: u64,

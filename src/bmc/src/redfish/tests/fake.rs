@@ -47,7 +47,7 @@ pub(super) fn status(status: u16) -> Option<Reply> {
     Some(Reply(status, Vec::new(), String::new()))
 }
 
-/// What a service does instead of the right thing; none for the right thing.
+/// Overrides the response to a request; `None` selects the standard behaviour.
 type Quirk = Box<dyn FnMut(&Request, &mut State) -> Option<Reply> + Send>;
 
 /// What the service knows.
@@ -121,7 +121,7 @@ pub(super) struct Fake {
 }
 
 impl Fake {
-    /// Starts a service that always does the right thing.
+    /// Starts a service without quirks.
     pub(super) fn good() -> Self {
         Self::start(|_, _| None)
     }

@@ -39,7 +39,7 @@ pub(super) fn set(fake: &Fake, place: &str, value: Value) {
     fake.state().edit(SYSTEM, place, value);
 }
 
-/// Returns a machine that is on and well.
+/// Returns a machine that is powered on and healthy.
 pub(super) fn well() -> Fake {
     let fake = Fake::good();
     set(&fake, "/PowerState", "On".into());
@@ -52,7 +52,7 @@ pub(super) fn verdict(text: &str, code: u8) -> Result<Answer, CommandError> {
     Ok((format!("{text}\n"), code))
 }
 
-/// Adds a chassis with one temperature, which has its name.
+/// Adds a chassis with one temperature sensor of the same name.
 fn heated(fake: &Fake, id: &str, mut chassis: Value) {
     put(fake, &format!("{id}/Thermal"), json!({ "Temperatures": [{ "Name": id, "ReadingCelsius": 30 }] }));
     chassis["Thermal"] = link(&format!("{id}/Thermal"));

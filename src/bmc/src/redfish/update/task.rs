@@ -28,7 +28,7 @@ pub(in crate::redfish) enum Activity {
     AwaitsReset,
     Completed,
     Failed(String),
-    /// The BMC has its task no longer.
+    /// The BMC has deleted its task.
     Forgotten,
     /// The BMC has named no task.
     Untracked,
@@ -130,7 +130,7 @@ impl UpdateTask {
         })
     }
 
-    /// Interprets a response that is no task, as a task monitor gives.
+    /// Interprets a response that is not a task resource, such as that of a task monitor.
     fn interpret_status(&mut self, service: &Service<'_>, answer: &Answer) -> Result<Activity, CommandError> {
         let id = id_of(&self.path);
         match answer.status {

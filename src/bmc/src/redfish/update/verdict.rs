@@ -21,7 +21,7 @@ pub(super) enum Verdict {
     Succeeded(Vec<String>),
     Failed(String),
     WrongFile(String),
-    /// The BMC does not run the version after a restart, but may still come to.
+    /// The BMC does not run the version after a restart, but may still activate it.
     Inactive(String),
     Unknown(String),
 }

@@ -20,7 +20,7 @@ use crate::{Access, Answer, CommandError, lines, printable};
 /// many, they become rare.
 const FREQUENT_LOGINS: u32 = 3;
 
-/// How long to wait, as multiples of the time that a machine gets to switch its power: a minute.
+/// The timeouts of an update, as multiples of the timeout for a power state change (one minute).
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
     /// For the whole update. The action has an hour.
@@ -42,7 +42,7 @@ pub(super) struct Watch<'a> {
     limits: Limits,
     began: Instant,
     checkpoint: Checkpoint,
-    /// Only the process that has sent the update has these three.
+    /// This field and the next two are set only in the process that sent the update.
     before: Option<&'a Survey>,
     task: Option<UpdateTask>,
     applies_on_reset: bool,
@@ -122,7 +122,7 @@ impl<'a> Watch<'a> {
                 return Verdict::Unknown(error.to_string());
             }
             self.idle_since = None;
-            // An expired session is no rejected password.
+            // An expired session does not mean that the password was rejected.
             let had_session = self.service.take().is_some_and(|service| service.has_session());
             if error == CommandError::Login && !had_session {
                 rejected_logins += 1;
