@@ -38,7 +38,7 @@ impl<'a> Address<'a> {
             () if ["redfish", "virtualmedia", "https", "http", "ilo5"].into_iter().any(has) => Method::Redfish,
             () => return wrong("must begin with https://, redfish:// or ipmi://"),
         };
-        // The password is never sent without TLS, and the port of a plain HTTP URL does not offer it.
+        // The password is never sent without TLS, so port 80 of an HTTP URL is ignored.
         let port = port.filter(|port| *port != 80 || !has("http"));
         let system = path.split('/').skip_while(|part| !part.eq_ignore_ascii_case("Systems")).nth(1);
         Ok(Self { host, port, method: Some(method), system: system.filter(|system| !system.is_empty()) })

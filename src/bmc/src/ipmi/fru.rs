@@ -47,7 +47,7 @@ pub(super) fn read(source: &mut impl Source) -> Result<Inventory, CommandError> 
         model: first(&[product.get(1), board.get(1)]),
         part_number: first(&[product.get(2), board.get(3)]),
         serial: first(&[product.get(4), chassis.get(1), board.get(2)]),
-        uuid: guid.good().and_then(<[u8]>::first_chunk).and_then(|bytes| Uuid::new(in_order(*bytes))),
+        uuid: guid.good().and_then(<[u8]>::first_chunk).and_then(|bytes| Uuid::new(in_display_order(*bytes))),
         // The minor version is encoded as BCD.
         bmc: firmware.and_then(|(major, minor)| Fact::new(&format!("{major}.{minor:02x}"))),
         unread: unread.into_iter().collect(),
@@ -130,7 +130,7 @@ fn fields(mut rest: &[u8]) -> Vec<String> {
 /// BMCs use one of three byte orders: that of SMBIOS, with the first three fields reversed; that of IPMI, fully
 /// reversed; or the printed order. This selects the order in which the version and variant are valid, or else the most
 /// common one.
-fn in_order(bytes: [u8; 16]) -> [u8; 16] {
+fn in_display_order(bytes: [u8; 16]) -> [u8; 16] {
     let (mut smbios, mut ipmi) = (bytes, bytes);
     [0..4, 4..6, 6..8].into_iter().for_each(|part| smbios[part].reverse());
     ipmi.reverse();
@@ -155,10 +155,10 @@ mod tests {
     fn a_uuid_is_read_in_the_byte_order_that_makes_it_valid() {
         let printed = 0x0011_2233_4455_4677_8899_aabb_ccdd_eeff_u128;
         let smbios = 0x3322_1100_5544_7746_8899_aabb_ccdd_eeff_u128.to_be_bytes();
-        assert_eq!(in_order(smbios), printed.to_be_bytes());
-        assert_eq!(in_order(printed.to_le_bytes()), printed.to_be_bytes());
+        assert_eq!(in_display_order(smbios), printed.to_be_bytes());
+        assert_eq!(in_display_order(printed.to_le_bytes()), printed.to_be_bytes());
         let plain = 0x0011_2233_4455_46f7_8899_aabb_ccdd_eeff_u128.to_be_bytes();
-        assert_eq!(in_order(plain), plain);
-        assert_eq!(in_order((1_u128 << 120).to_be_bytes()), (1_u128 << 96).to_be_bytes(), "valid in none");
+        assert_eq!(in_display_order(plain), plain);
+        assert_eq!(in_display_order((1_u128 << 120).to_be_bytes()), (1_u128 << 96).to_be_bytes(), "valid in none");
     }
 }

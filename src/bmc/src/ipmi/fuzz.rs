@@ -20,7 +20,7 @@ pub fn ipmi_packet(bytes: &[u8]) {
     }
     tag_of(bytes);
     for address in [0x20, 0x2c] {
-        Request { owner: Owner::read(address, 0), ..Request::new(SENSOR, 0x2d, &[]) }.hear(bytes);
+        Request { owner: Owner::read(address, 0), ..Request::new(SENSOR, 0x2d, &[]) }.decode_response(bytes);
     }
 }
 

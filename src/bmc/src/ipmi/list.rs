@@ -43,7 +43,7 @@ pub(super) struct List {
     /// The length of each record; `None` if it is in the record's header.
     record_bytes: Option<usize>,
     /// Whether the list changes rarely enough to be cached.
-    is_kept: bool,
+    is_cached: bool,
 }
 
 /// The records about the sensors of the machine (SDR repository).
@@ -54,10 +54,10 @@ pub(super) const SENSORS: List = List {
     reserve: 0x22,
     read: 0x23,
     record_bytes: None,
-    is_kept: true,
+    is_cached: true,
 };
 /// The device SDRs, which describe the BMC's own sensors. Some BMCs have no others.
-pub(super) const OWN_SENSORS: List = List { function: SENSOR, count: None, read: 0x21, is_kept: false, ..SENSORS };
+pub(super) const OWN_SENSORS: List = List { function: SENSOR, count: None, read: 0x21, is_cached: false, ..SENSORS };
 /// The event log.
 pub(super) const EVENTS: List = List {
     name: "event",
@@ -66,7 +66,7 @@ pub(super) const EVENTS: List = List {
     reserve: 0x42,
     read: 0x43,
     record_bytes: Some(16),
-    is_kept: false,
+    is_cached: false,
 };
 
 /// The records that were read from a list.
@@ -82,7 +82,7 @@ pub(super) struct Records {
 impl List {
     /// Reads as much of the list as the deadline allows.
     pub(super) fn read(&self, source: &mut impl Source, until: Option<Instant>) -> Result<Records, CommandError> {
-        let cache = if self.is_kept { source.cache().cloned() } else { None };
+        let cache = if self.is_cached { source.cache().cloned() } else { None };
         let mut reader =
             Reader { list: self, source, until, reservation: None, first_size: 0, records: Records::default() };
         let began = Instant::now();
@@ -208,7 +208,7 @@ impl<S: Source> Reader<'_, S> {
             if is_empty {
                 break;
             }
-            let reply = self.insist(id, reply)?;
+            let reply = self.retry_rejected(id, reply)?;
             if let Some((next, bytes)) = content(&reply) {
                 // ID 0 is only an alias for the first record.
                 let own = match bytes.first_chunk() {
@@ -259,7 +259,7 @@ impl<S: Source> Reader<'_, S> {
     }
 
     /// Retries a rejected record with a smaller read size, and with a reservation.
-    fn insist(&mut self, id: u16, mut reply: Reply) -> Result<Reply, CommandError> {
+    fn retry_rejected(&mut self, id: u16, mut reply: Reply) -> Result<Reply, CommandError> {
         let before = (self.first_size, self.reservation);
         for _ in 0..RESERVATIONS_MAX {
             if content(&reply).is_some() {
@@ -396,7 +396,7 @@ mod tests {
 
     /// A BMC with a list of SDRs.
     #[derive(Default)]
-    struct Shelf {
+    struct FakeRepository {
         ids: Vec<u16>,
         /// The maximum number of bytes in a response.
         room: Option<usize>,
@@ -420,7 +420,7 @@ mod tests {
         id.to_le_bytes().into_iter().chain([0x51, 1, 55]).chain((0..55).map(|at| at ^ id as u8)).collect()
     }
 
-    impl Shelf {
+    impl FakeRepository {
         fn answer(&mut self, request: &Request) -> Result<Vec<u8>, u8> {
             self.requests += 1;
             if self.time_for.is_some_and(|most| self.requests > most) {
@@ -457,7 +457,7 @@ mod tests {
         }
     }
 
-    impl Source for Shelf {
+    impl Source for FakeRepository {
         fn read_all(&mut self, requests: &[Request]) -> Result<Vec<Reply>, CommandError> {
             self.rounds += 1;
             let answers = requests.iter().map(|request| self.answer(request));
@@ -478,34 +478,38 @@ mod tests {
         for ids in
             [(1..=150).collect(), (0..150).collect(), (0..150).map(|n| 4 + n * 67).collect(), (1..=150).rev().collect()]
         {
-            let mut shelf = Shelf { ids, ..Shelf::default() };
-            assert_eq!(shelf.check(), []);
-            assert_eq!((shelf.rounds, shelf.requests, shelf.reservation), (6, 152, 0));
+            let mut repository = FakeRepository { ids, ..FakeRepository::default() };
+            assert_eq!(repository.check(), []);
+            assert_eq!((repository.rounds, repository.requests, repository.reservation), (6, 152, 0));
         }
     }
 
     #[test]
     fn irregular_record_ids_waste_few_speculative_requests() {
-        let mut shelf = Shelf { ids: (1..=100).map(|n| n * n).collect(), ..Shelf::default() };
-        assert_eq!(shelf.check(), []);
-        assert!(shelf.requests < 350, "{}", shelf.requests);
+        let mut repository = FakeRepository { ids: (1..=100).map(|n| n * n).collect(), ..FakeRepository::default() };
+        assert_eq!(repository.check(), []);
+        assert!(repository.requests < 350, "{}", repository.requests);
     }
 
     #[test]
     fn all_records_are_read_despite_a_small_bmc_buffer_and_a_concurrent_reader() {
         for (room, disturbed) in [(32, None), (16, Some(7)), (10, Some(11))] {
-            assert_eq!(Shelf { ids: (1..=20).collect(), room: Some(room), disturbed, ..Shelf::default() }.check(), []);
+            assert_eq!(
+                FakeRepository { ids: (1..=20).collect(), room: Some(room), disturbed, ..FakeRepository::default() }
+                    .check(),
+                []
+            );
         }
     }
 
     #[test]
     fn a_bad_record_is_reported_and_the_others_are_read() {
         for (bad, name) in [(1, "0x0000"), (3, "0x0003"), (5, "0x0005")] {
-            let unread = Shelf { ids: (1..=5).collect(), bad: vec![bad], ..Shelf::default() }.check();
+            let unread = FakeRepository { ids: (1..=5).collect(), bad: vec![bad], ..FakeRepository::default() }.check();
             assert_eq!(unread, [Unread::missing(format!("sensor record {name}"))]);
         }
-        let mut shelf = Shelf { ids: vec![1, 2, 500, 501], bad: vec![2], ..Shelf::default() };
-        let unread = SENSORS.read(&mut shelf, None).expect("it answers").unread;
+        let mut repository = FakeRepository { ids: vec![1, 2, 500, 501], bad: vec![2], ..FakeRepository::default() };
+        let unread = SENSORS.read(&mut repository, None).expect("it answers").unread;
         assert_eq!(unread, [Unread::failed("sensor record 0x0002 and those after it", reason(0xcc))]);
     }
 
@@ -514,16 +518,16 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let mut cache = Cache::new(directory.path(), "bmc", 623);
         cache.worthwhile = std::time::Duration::ZERO;
-        let is_kept = |ids: [u16; 3], changed, bad: &[u16]| {
+        let is_cached = |ids: [u16; 3], changed, bad: &[u16]| {
             let (ids, bad, cache) = (ids.into(), bad.into(), Some(cache.clone()));
-            let mut shelf = Shelf { ids, changed, bad, cache, ..Shelf::default() };
-            shelf.check();
-            shelf.rounds == 1
+            let mut repository = FakeRepository { ids, changed, bad, cache, ..FakeRepository::default() };
+            repository.check();
+            repository.rounds == 1
         };
-        assert!(!is_kept([1, 2, 3], 1, &[2]) && !is_kept([1, 2, 3], 1, &[]), "a gap is asked for again");
-        assert!(is_kept([1, 2, 3], 1, &[]));
-        assert!(!is_kept([1, 2, 4], 2, &[]));
-        assert!(!is_kept([1, 2, 3], 0, &[]) && !is_kept([1, 2, 4], 0, &[]), "it does not tell of changes");
+        assert!(!is_cached([1, 2, 3], 1, &[2]) && !is_cached([1, 2, 3], 1, &[]), "a gap is asked for again");
+        assert!(is_cached([1, 2, 3], 1, &[]));
+        assert!(!is_cached([1, 2, 4], 2, &[]));
+        assert!(!is_cached([1, 2, 3], 0, &[]) && !is_cached([1, 2, 4], 0, &[]), "it does not tell of changes");
     }
 
     #[test]
@@ -533,24 +537,24 @@ mod tests {
             let mut cache = Cache::new(directory.path(), "bmc", 623);
             cache.worthwhile = std::time::Duration::ZERO;
             let (ids, cache): (Vec<_>, _) = ((1..=50).collect(), Some(cache));
-            let shelf = || Shelf {
+            let repository = || FakeRepository {
                 ids: ids.clone(),
                 room,
                 changed: 1,
                 cache: cache.clone(),
                 time_for: Some(45),
-                ..Shelf::default()
+                ..FakeRepository::default()
             };
-            let unread = || SENSORS.read(&mut shelf(), None).expect("it answers").unread;
+            let unread = || SENSORS.read(&mut repository(), None).expect("it answers").unread;
             assert!(unread().iter().any(|gap| gap.to_string().ends_with("after it (the BMC is too slow)")));
             assert!((0..9).any(|_| unread().is_empty()), "{room:?}");
-            assert_eq!(shelf().check(), []);
+            assert_eq!(repository().check(), []);
         }
     }
 
     #[test]
     fn empty_and_circular_record_lists_are_handled() {
-        assert_eq!(Shelf::default().check(), []);
-        assert_eq!(Shelf { ids: vec![1, 2, 3], last: Some(1), ..Shelf::default() }.check(), []);
+        assert_eq!(FakeRepository::default().check(), []);
+        assert_eq!(FakeRepository { ids: vec![1, 2, 3], last: Some(1), ..FakeRepository::default() }.check(), []);
     }
 }

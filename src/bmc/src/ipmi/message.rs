@@ -24,7 +24,7 @@ pub(super) const NOT_PRESENT: u8 = 0xcb;
 pub(super) const FORBIDDEN: u8 = 0xd4;
 
 /// The BMC's address on the IPMB.
-pub(super) const CONTROLLER: u8 = 0x20;
+pub(super) const BMC_ADDRESS: u8 = 0x20;
 /// The software ID of a remote console.
 const PROGRAM: u8 = 0x81;
 /// The Send Message command, which bridges a request, and its flag for response tracking.
@@ -42,12 +42,12 @@ pub(super) struct Owner {
 impl Owner {
     /// Reads the two bytes with which records and events name an owner.
     pub(super) const fn read(address: u8, more: u8) -> Self {
-        Self { address, channel: if address == CONTROLLER { 0 } else { more >> 4 }, unit: more & 3 }
+        Self { address, channel: if address == BMC_ADDRESS { 0 } else { more >> 4 }, unit: more & 3 }
     }
 
     /// Returns whether requests to it must be bridged.
-    pub(super) const fn is_behind(self) -> bool {
-        self.address != CONTROLLER
+    pub(super) const fn is_bridged(self) -> bool {
+        self.address != BMC_ADDRESS
     }
 
     /// Returns whether it is system software, such as the BIOS, which reports events but accepts no requests.
@@ -67,7 +67,7 @@ pub(super) struct Request {
 
 /// The meaning of a received message for a request.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Heard {
+pub(super) enum Received {
     Reply(Reply),
     /// The request has arrived, and its response will follow.
     Later,
@@ -76,15 +76,15 @@ pub(super) enum Heard {
 impl Request {
     /// Creates a request for the BMC itself.
     pub(super) fn new(function: u8, command: u8, data: &[u8]) -> Self {
-        Self { owner: Owner::read(CONTROLLER, 0), function, command, data: data.to_vec() }
+        Self { owner: Owner::read(BMC_ADDRESS, 0), function, command, data: data.to_vec() }
     }
 
     /// Encodes the request. The response echoes the six-bit `tag`.
     pub(super) fn encode(&self, tag: u8) -> Vec<u8> {
-        if !self.owner.is_behind() {
+        if !self.owner.is_bridged() {
             return self.encode_from(PROGRAM, tag);
         }
-        let inner = [&[TRACKED | self.owner.channel][..], &self.encode_from(CONTROLLER, tag)].concat();
+        let inner = [&[TRACKED | self.owner.channel][..], &self.encode_from(BMC_ADDRESS, tag)].concat();
         Self::new(APP, SEND_MESSAGE, &inner).encode_from(PROGRAM, tag)
     }
 
@@ -95,18 +95,18 @@ impl Request {
     }
 
     /// Decodes a message with this request's tag. Returns `None` if it responds to a different request.
-    pub(super) fn hear(&self, message: &[u8]) -> Option<Heard> {
+    pub(super) fn decode_response(&self, message: &[u8]) -> Option<Received> {
         const DUPLICATE: u8 = 0xcf;
         let (mut about, mut reply) = split(message)?;
-        if self.owner.is_behind() && about == (APP + 1, SEND_MESSAGE) {
+        if self.owner.is_bridged() && about == (APP + 1, SEND_MESSAGE) {
             // The satellite controller's response is either embedded in this message or sent separately.
             match split(&reply.data) {
                 _ if reply.status != 0 => about = (self.function + 1, self.command),
                 Some(inner) => (about, reply) = inner,
-                None => return Some(Heard::Later),
+                None => return Some(Received::Later),
             }
         }
-        let heard = if reply.status == DUPLICATE { Heard::Later } else { Heard::Reply(reply) };
+        let heard = if reply.status == DUPLICATE { Received::Later } else { Received::Reply(reply) };
         (about == (self.function + 1, self.command)).then_some(heard)
     }
 }
@@ -221,11 +221,11 @@ mod tests {
     fn a_bridged_response_may_be_embedded_or_separate() {
         let inner = [0x20, 0x14, 0, 0x2c, 0x15, 0x2d, 0, 41, 0xc0, 0];
         let wrapped = |status: u8, inner: &[u8]| [&[0x81, 0x1c, 0, 0x20, 0x14, 0x34, status], inner, &[0]].concat();
-        let value = Some(Heard::Reply(Reply { status: 0, data: vec![41, 0xc0] }));
-        assert_eq!(behind().hear(&inner), value);
-        assert_eq!(behind().hear(&wrapped(0, &inner)), value);
-        assert_eq!(behind().hear(&wrapped(0, &[])), Some(Heard::Later));
-        assert_eq!(behind().hear(&wrapped(0x83, &[])), Some(Heard::Reply(Reply::refusal(0x83))));
-        assert_eq!(Request::new(SENSOR, 0x27, &[8]).hear(&inner), None);
+        let value = Some(Received::Reply(Reply { status: 0, data: vec![41, 0xc0] }));
+        assert_eq!(behind().decode_response(&inner), value);
+        assert_eq!(behind().decode_response(&wrapped(0, &inner)), value);
+        assert_eq!(behind().decode_response(&wrapped(0, &[])), Some(Received::Later));
+        assert_eq!(behind().decode_response(&wrapped(0x83, &[])), Some(Received::Reply(Reply::refusal(0x83))));
+        assert_eq!(Request::new(SENSOR, 0x27, &[8]).decode_response(&inner), None);
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::message::{APP, Heard, Request};
+use super::message::{APP, Received, Request};
 use crate::scan::Probe;
 use crate::{Access, CommandError};
 
@@ -37,8 +37,8 @@ impl Ping {
         let Ok(length) = self.0.set_read_timeout(Some(wait)).and_then(|()| self.0.recv(&mut buffer)) else {
             return Probe::Nothing;
         };
-        match buffer[..length].get(HEADER.len() + 1..).and_then(|message| request().hear(message)) {
-            Some(Heard::Reply(_)) => Probe::Found(json!({ "kind": "ipmi" })),
+        match buffer[..length].get(HEADER.len() + 1..).and_then(|message| request().decode_response(message)) {
+            Some(Received::Reply(_)) => Probe::Found(json!({ "kind": "ipmi" })),
             _ => Probe::Malformed,
         }
     }

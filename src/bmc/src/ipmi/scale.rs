@@ -17,7 +17,7 @@ const UNITS: [&str; 93] = [
 const RATES: [&str; 7] = ["", "/microsecond", "/ms", "/s", "/minute", "/hour", "/day"];
 
 /// The linearization codes of non-linear sensors, whose conversion factors depend on the reading.
-const UNEVEN: std::ops::RangeInclusive<u8> = 0x70..=0x7f;
+const NONLINEAR: std::ops::RangeInclusive<u8> = 0x70..=0x7f;
 
 /// A sensor's conversion formula: a linear function, followed by a linearization function.
 #[derive(Clone, Debug, PartialEq)]
@@ -38,8 +38,8 @@ impl Scale {
     }
 
     /// Returns whether the BMC has to be asked for the factors of each reading.
-    pub(super) fn is_uneven(&self) -> bool {
-        UNEVEN.contains(&self.curve)
+    pub(super) fn is_nonlinear(&self) -> bool {
+        NONLINEAR.contains(&self.curve)
     }
 
     /// Returns the scale for one reading, with the factors that the BMC gave for it.

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use super::list::{EVENTS, RESERVATIONS_MAX};
-use super::message::{CONTROLLER, Owner, RESERVATION_LOST, Request, STORAGE, Source, reason};
+use super::message::{BMC_ADDRESS, Owner, RESERVATION_LOST, Request, STORAGE, Source, reason};
 use super::sdr::{self, Sensor};
 use super::sensor_types::{FIRMWARE_ERRORS, FIRMWARE_STEPS};
 use super::session::Session;
@@ -161,7 +161,7 @@ fn find(sensors: &[Sensor], owner: Owner, number: u8, subject: u8) -> Option<&Se
         sensors.iter().find(|it| (it.owner.address, it.owner.unit, it.number, it.class.subject) == key)
     };
     match of(owner.address) {
-        None if owner.is_software() => of(CONTROLLER),
+        None if owner.is_software() => of(BMC_ADDRESS),
         found => found,
     }
 }

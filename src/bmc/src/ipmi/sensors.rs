@@ -18,7 +18,7 @@ const UNAVAILABLE: u8 = 0x20;
 /// The status of a sensor that cannot be read now, as when the machine is off.
 const NOT_NOW: u8 = 0xd5;
 /// The completion codes for an address that did not respond in time, or is absent from the bus.
-const NOBODY_THERE: [u8; 4] = [TIMED_OUT, 0x81, 0x82, 0x83];
+const NO_RESPONDER: [u8; 4] = [TIMED_OUT, 0x81, 0x82, 0x83];
 /// The time that is left for the readings if the records take too long.
 const FOR_READINGS: Duration = Duration::from_secs(15);
 
@@ -30,7 +30,7 @@ pub(super) fn read_all(source: &mut impl Source) -> Result<SensorReport, Command
     let mut report = SensorReport { unread, ..SensorReport::default() };
     let readings = ask(source, sensors.iter().map(|sensor| Some(request(sensor, READING, &[]))))?;
     let uneven = sensors.iter().zip(&readings).map(|(sensor, reading)| {
-        if !sensor.scale.as_ref()?.is_uneven() {
+        if !sensor.scale.as_ref()?.is_nonlinear() {
             return None;
         }
         let raw = reading.good()?.first()?;
@@ -47,7 +47,7 @@ pub(super) fn read_all(source: &mut impl Source) -> Result<SensorReport, Command
             sensor.scale = sensor.scale.map(|scale| scale.with(*factors));
         }
         let mut part = part(&sensor, &reading);
-        if !sensor.owner.is_behind() && (reading.is_busy() || reading.status == FORBIDDEN) {
+        if !sensor.owner.is_bridged() && (reading.is_busy() || reading.status == FORBIDDEN) {
             // The failure is the BMC's, and the unread sensor may be reporting a fault.
             report.unread.push(Unread::failed(&part.name, reason(reading.status)));
             part.state = State::Unrated;
@@ -69,13 +69,13 @@ fn ask(source: &mut impl Source, requests: impl Iterator<Item = Option<Request>>
         replies.push(Reply::refusal(NOT_PRESENT));
         if let Some(request) = request.filter(|request| !request.owner.is_software()) {
             let (indices, requests) =
-                by_controller.entry((request.owner.is_behind(), Owner { unit: 0, ..request.owner })).or_default();
+                by_controller.entry((request.owner.is_bridged(), Owner { unit: 0, ..request.owner })).or_default();
             indices.push(index);
             requests.push(request);
         }
     }
-    for ((is_behind, _), (indices, requests)) in by_controller {
-        let answers = if is_behind { query_satellite(source, &requests) } else { source.read_all(&requests)? };
+    for ((is_bridged, _), (indices, requests)) in by_controller {
+        let answers = if is_bridged { query_satellite(source, &requests) } else { source.read_all(&requests)? };
         for (index, answer) in indices.into_iter().zip(answers) {
             replies[index] = answer;
         }
@@ -87,7 +87,7 @@ fn ask(source: &mut impl Source, requests: impl Iterator<Item = Option<Request>>
 fn query_satellite(source: &mut impl Source, requests: &[Request]) -> Vec<Reply> {
     let (first, others) = requests.split_at(requests.len().min(1));
     let mut replies = source.read_all(first).unwrap_or_default();
-    if replies.first().is_some_and(|reply| !NOBODY_THERE.contains(&reply.status)) {
+    if replies.first().is_some_and(|reply| !NO_RESPONDER.contains(&reply.status)) {
         replies.extend(source.read_all(others).unwrap_or_default());
     }
     replies.resize(requests.len(), Reply::refusal(TIMED_OUT));
@@ -108,7 +108,7 @@ pub(super) fn part(sensor: &Sensor, reading: &Reply) -> Part {
             part.reading = sensor.scale.as_ref().and_then(|scale| scale.value(*raw));
             if let Some(&low) = states.first() {
                 let states = u16::from_le_bytes([low, states.get(1).map_or(0, |high| high & 0x7f)]);
-                (part.state, part.words) = sensor.class.judge(states, sensor.shows);
+                (part.state, part.words) = sensor.class.interpret(states, sensor.shows);
             }
             if sensor.class.reading == THRESHOLD && part.reading.is_some() {
                 // The reading makes the description redundant.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use super::link::Link;
-use super::message::{APP, FORBIDDEN, Heard, Reply, Request, Source, TIMED_OUT, TOO_LATE, tag_of};
+use super::message::{APP, FORBIDDEN, Received, Reply, Request, Source, TIMED_OUT, TOO_LATE, tag_of};
 use super::packet::MESSAGE;
 use super::rakp::{Login, OPERATOR, log_in};
 use super::sdr_cache::Cache;
@@ -17,7 +17,7 @@ const TAGS: u8 = 64;
 /// Maximum number of requests in flight, which is the size of a BMC's sequence number window.
 const WIDTH_MAX: usize = 32;
 /// Maximum number of requests in flight to a satellite controller, whose bus is slow.
-const WIDTH_BEHIND: usize = 4;
+const WIDTH_BRIDGED: usize = 4;
 /// The window grows by one request per this much latency, so that a nearby BMC is not flooded.
 const DELAY_A_REQUEST: Duration = Duration::from_millis(8);
 /// How far a sequence number may be ahead of the last one that the BMC received.
@@ -27,7 +27,7 @@ const AHEAD_MAX: u32 = 15;
 const PAUSE_MIN: Duration = Duration::from_millis(400);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// How many consecutive timeouts are tolerated if one request is lost, and if many are.
-const SILENCES_MAX: (u32, u32) = (4, 7);
+const TIMEOUTS_MAX: (u32, u32) = (4, 7);
 /// How long the response to a command that is sent only once may take.
 const ONCE_WITHIN: Duration = Duration::from_secs(4);
 /// How long requests to a busy BMC are retried: if it answers nothing else, and if it does.
@@ -63,7 +63,7 @@ struct Batch {
     /// The requests that the BMC has promised to answer.
     promised: BTreeSet<usize>,
     /// The requests that the BMC rejected as busy.
-    put_off: BTreeMap<usize, Reply>,
+    deferred: BTreeMap<usize, Reply>,
     replies: BTreeMap<usize, Reply>,
     /// The request and the sequence number for each tag.
     tags: BTreeMap<u8, (usize, u32)>,
@@ -72,7 +72,7 @@ struct Batch {
     /// The most that were in flight at once.
     widest: usize,
     /// The number of timeouts since the last response.
-    silences: u32,
+    timeouts_in_a_row: u32,
     /// The highest sequence number that was sent.
     highest: u32,
 }
@@ -111,13 +111,13 @@ impl Session {
 
     /// Sends an idempotent command, and returns its response.
     pub(super) fn ask(&mut self, function: u8, command: u8, data: &[u8]) -> Result<Reply, CommandError> {
-        self.take_level()?;
+        self.raise_privilege()?;
         self.exchange_one(Request::new(function, command, data), true)
     }
 
     /// Sends a command at most once. Without a response, its outcome is unknown.
     pub(super) fn call_once(&mut self, function: u8, command: u8, data: &[u8]) -> Result<Vec<u8>, CommandError> {
-        self.take_level()?;
+        self.raise_privilege()?;
         self.exchange_one(Request::new(function, command, data), false)?.accepted()
     }
 
@@ -136,7 +136,7 @@ impl Session {
     }
 
     /// Raises the session to the user's highest privilege level, unless that was already done.
-    fn take_level(&mut self) -> Result<(), CommandError> {
+    fn raise_privilege(&mut self) -> Result<(), CommandError> {
         let Some(highest) = self.level.take() else { return Ok(()) };
         for level in (OPERATOR..=highest).rev() {
             if self.exchange_one(Request::new(APP, SET_LEVEL, &[level]), true)?.status == 0 {
@@ -163,21 +163,21 @@ impl Session {
             self.send_more(requests, &mut batch)?;
             if batch.under_way.is_empty() {
                 if answered.elapsed() > if batch.replies.is_empty() { BUSY_MAX.0 } else { BUSY_MAX.1 } {
-                    batch.replies.append(&mut batch.put_off);
+                    batch.replies.append(&mut batch.deferred);
                 } else {
                     std::thread::sleep(PAUSE_MIN);
-                    batch.unsent.extend(std::mem::take(&mut batch.put_off).into_keys());
+                    batch.unsent.extend(std::mem::take(&mut batch.deferred).into_keys());
                 }
                 continue;
             }
-            let pause = if repeats { PAUSE_MAX.min(self.pause * (1 << batch.silences)) } else { ONCE_WITHIN };
+            let pause = if repeats { PAUSE_MAX.min(self.pause * (1 << batch.timeouts_in_a_row)) } else { ONCE_WITHIN };
             match self.receive(requests, &mut batch, Instant::now() + pause) {
                 Some((index, reply)) if reply.is_busy() => {
                     // The BMC may be busy with our other requests.
                     if !batch.under_way.is_empty() {
                         self.width = (self.width - 1).max(1);
                     }
-                    batch.put_off.insert(index, reply);
+                    batch.deferred.insert(index, reply);
                 }
                 Some((index, reply)) => {
                     batch.replies.insert(index, reply);
@@ -194,8 +194,8 @@ impl Session {
     fn send_more(&mut self, requests: &[Request], batch: &mut Batch) -> Result<(), CommandError> {
         while let Some((&index, request)) = batch.unsent.front().and_then(|index| Some((index, requests.get(*index)?)))
         {
-            let width = if request.owner.is_behind() { self.width.min(WIDTH_BEHIND) } else { self.width };
-            if batch.under_way.len() >= if batch.silences > 0 { 1 } else { width } {
+            let width = if request.owner.is_bridged() { self.width.min(WIDTH_BRIDGED) } else { self.width };
+            if batch.under_way.len() >= if batch.timeouts_in_a_row > 0 { 1 } else { width } {
                 break;
             }
             let tag = self.take_tag();
@@ -223,10 +223,12 @@ impl Session {
             else {
                 continue;
             };
-            let Some(heard) = requests.get(index).and_then(|request| request.hear(&message)) else { continue };
+            let Some(heard) = requests.get(index).and_then(|request| request.decode_response(&message)) else {
+                continue;
+            };
             self.arrived = self.arrived.max(sequence);
             self.link.sequence = self.link.sequence.max(sequence);
-            let Heard::Reply(reply) = heard else {
+            let Received::Reply(reply) = heard else {
                 batch.promised.insert(index);
                 continue;
             };
@@ -236,9 +238,9 @@ impl Session {
             // A request that was sent twice may be answered twice.
             if !batch.replies.contains_key(&index) {
                 batch.under_way.remove(&index);
-                batch.put_off.remove(&index);
+                batch.deferred.remove(&index);
                 batch.unsent.retain(|unsent| *unsent != index);
-                batch.silences = 0;
+                batch.timeouts_in_a_row = 0;
                 return Some((index, reply));
             }
         }
@@ -246,7 +248,7 @@ impl Session {
 
     /// Prepares to retransmit the requests in flight after a timeout.
     fn recover(&mut self, requests: &[Request], batch: &mut Batch) -> Result<(), CommandError> {
-        batch.silences += 1;
+        batch.timeouts_in_a_row += 1;
         let lost = std::mem::take(&mut batch.under_way);
         let answers = batch.replies.len() - std::mem::replace(&mut batch.replies_before, batch.replies.len());
         if lost.len() > 2 {
@@ -257,11 +259,11 @@ impl Session {
             self.width = self.width.saturating_sub(lost.len()).max(1);
         }
         for index in lost.into_iter().rev() {
-            let is_behind = requests.get(index).is_some_and(|request| request.owner.is_behind());
-            if is_behind && batch.promised.contains(&index) && batch.silences > 1 {
+            let is_bridged = requests.get(index).is_some_and(|request| request.owner.is_bridged());
+            if is_bridged && batch.promised.contains(&index) && batch.timeouts_in_a_row > 1 {
                 // The BMC responds, so it is the satellite controller that has timed out.
                 batch.replies.insert(index, Reply::refusal(TIMED_OUT));
-                batch.silences = 0;
+                batch.timeouts_in_a_row = 0;
             } else {
                 batch.unsent.push_front(index);
             }
@@ -269,9 +271,9 @@ impl Session {
         // If many packets in a row were lost, the BMC drops the next one for being too far ahead. If only their
         // answers were, it drops a number that it has seen. So the numbers between both cases are tried in turn.
         let steps = batch.highest.saturating_sub(self.arrived) / AHEAD_MAX + 1;
-        let step = batch.silences.saturating_sub(1) % steps + 1;
+        let step = batch.timeouts_in_a_row.saturating_sub(1) % steps + 1;
         self.link.sequence = batch.highest.min(self.arrived.saturating_add(step * AHEAD_MAX - 1));
-        if batch.silences < if steps > 1 { SILENCES_MAX.1 } else { SILENCES_MAX.0 } {
+        if batch.timeouts_in_a_row < if steps > 1 { TIMEOUTS_MAX.1 } else { TIMEOUTS_MAX.0 } {
             Ok(())
         } else {
             Err(CommandError::silent())
@@ -281,14 +283,14 @@ impl Session {
 
 impl Source for Session {
     fn read_all(&mut self, requests: &[Request]) -> Result<Vec<Reply>, CommandError> {
-        if requests.iter().any(|request| request.owner.is_behind()) {
-            self.take_level()?;
+        if requests.iter().any(|request| request.owner.is_bridged()) {
+            self.raise_privilege()?;
         }
         let replies = self.exchange(requests, true)?;
         if self.level.is_none() || replies.iter().all(|reply| reply.status != FORBIDDEN) {
             return Ok(replies);
         }
-        self.take_level()?;
+        self.raise_privilege()?;
         self.exchange(requests, true)
     }
 

@@ -37,10 +37,10 @@ const HEAD_BYTES: usize = 4;
 /// order.
 const TEXT_BYTES: (usize, usize) = (8, 128);
 /// The retransmission timeout, and the maximum number of retransmissions.
-const AGAIN_AFTER: Duration = Duration::from_millis(500);
+const RETRANSMIT_AFTER: Duration = Duration::from_millis(500);
 const TRIES_MAX: u32 = 12;
 /// A BMC closes a session after 30 to 60 seconds without a command. SOL packets do not count as commands.
-const ASK_EVERY: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const SILENT_AFTER: Duration = Duration::from_secs(40);
 
 /// Input that the BMC has not acknowledged yet.
@@ -104,7 +104,7 @@ fn exchange(
     let (mut printed, mut heard, mut sent, mut asked) = ((0, 0), Instant::now(), Instant::now(), Instant::now());
     loop {
         let is_free = typed.text.is_empty();
-        if wait(session, is_free.then_some(input), if is_free { ASK_EVERY / 4 } else { AGAIN_AFTER })? {
+        if wait(session, is_free.then_some(input), if is_free { KEEPALIVE_INTERVAL / 4 } else { RETRANSMIT_AFTER })? {
             let mut text = vec![0; room];
             let length = rustix::io::read(input, &mut text).unwrap_or_default();
             if length == 0 {
@@ -149,7 +149,7 @@ fn exchange(
                 }
             }
         }
-        if !typed.text.is_empty() && sent.elapsed() >= AGAIN_AFTER {
+        if !typed.text.is_empty() && sent.elapsed() >= RETRANSMIT_AFTER {
             typed.tries += 1;
             if typed.tries > TRIES_MAX {
                 return Err(CommandError::silent());
@@ -160,7 +160,7 @@ fn exchange(
         if heard.elapsed() >= SILENT_AFTER {
             return Err(CommandError::silent());
         }
-        if asked.elapsed() >= ASK_EVERY {
+        if asked.elapsed() >= KEEPALIVE_INTERVAL {
             session.post_command(APP, DEVICE_ID)?;
             asked = Instant::now();
         }

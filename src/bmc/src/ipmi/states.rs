@@ -70,7 +70,7 @@ impl Class {
 
     /// Returns the state and the descriptions for these asserted bits. `shows` is the mask of the bits that the sensor
     /// supports.
-    pub(super) fn judge(self, bits: u16, shows: u16) -> (State, Vec<String>) {
+    pub(super) fn interpret(self, bits: u16, shows: u16) -> (State, Vec<String>) {
         let good = State::Rated(Severity::Good);
         let numbers = if self.reading == THRESHOLD { 0..LIMITS.len() as u8 } else { 0..15 };
         let (mut words, states): (Vec<_>, Vec<_>) =

@@ -374,7 +374,7 @@ fn login_falls_back_to_the_operator_level() {
 }
 
 #[test]
-fn a_wrong_key_is_not_called_a_wrong_password() {
+fn a_wrong_key_is_not_reported_as_a_wrong_password() {
     let with = |port, key: &str| {
         let others = environment(port, PASSWORD);
         run(&["power".to_owned()], |name| if name == "BMC_KG" { Some(key.to_owned()) } else { others(name) })

@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 pub(crate) use self::registry::Registry;
 use super::document::{Fields as _, bare, id_of};
 use super::service::{Reply, Resource};
-use super::wire::words_in;
+use super::wire::error_message_in;
 use super::{Machine, tasks};
 use crate::{Access, CommandError};
 
@@ -66,7 +66,7 @@ impl Bios {
                 continue;
             }
             let related = message.texts("/RelatedProperties");
-            let words = words_in(access, &json!({ "Messages": [message] }));
+            let words = error_message_in(access, &json!({ "Messages": [message] }));
             if related.iter().chain(&message.texts("/MessageArgs")).any(|property| id_of(property) == name) {
                 return words;
             }

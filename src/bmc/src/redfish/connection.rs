@@ -42,7 +42,7 @@ pub(super) struct Connection {
 impl Connection {
     /// Connects to a BMC that has the expected certificate. Changes the offer if it needs another one.
     pub(super) fn open(access: &Access, offer: &mut Offer, timeout: Duration) -> Result<Self, CommandError> {
-        let (stream, certificate) = shake_hands(access, offer, timeout)?;
+        let (stream, certificate) = connect_tls(access, offer, timeout)?;
         let is_expected = access.pin.as_ref().is_some_and(|pin| is_pin_of(pin, &certificate));
         if !is_expected {
             let found = fingerprint(&certificate);
@@ -61,7 +61,7 @@ impl Connection {
     /// Connects without verifying the certificate, for requests without credentials. Also returns the certificate's
     /// fingerprint.
     pub(super) fn open_unverified(access: &Access, timeout: Duration) -> Result<(Self, String), CommandError> {
-        let (stream, certificate) = shake_hands(access, &mut Offer::Usual, timeout)?;
+        let (stream, certificate) = connect_tls(access, &mut Offer::Usual, timeout)?;
         Ok((Self { stream: BufReader::new(stream) }, fingerprint(&certificate)))
     }
 
@@ -110,7 +110,7 @@ impl Connection {
 
 /// Returns the fingerprint of a BMC's certificate, without logging in.
 pub(super) fn fingerprint_at(access: &Access) -> Result<String, CommandError> {
-    shake_hands(access, &mut Offer::Usual, access.timeouts.answer).map(|(_, certificate)| fingerprint(&certificate))
+    connect_tls(access, &mut Offer::Usual, access.timeouts.answer).map(|(_, certificate)| fingerprint(&certificate))
 }
 
 pub(super) fn fingerprint(certificate: &[u8]) -> String {
@@ -129,8 +129,8 @@ fn is_pin_of(pin: &str, certificate: &[u8]) -> bool {
 }
 
 /// Connects and performs the TLS handshake. Returns the certificate whose key the server has proved to own.
-fn shake_hands(access: &Access, offer: &mut Offer, timeout: Duration) -> Result<(Stream, Vec<u8>), CommandError> {
-    let mut outcome = agree(access, *offer, timeout)?;
+fn connect_tls(access: &Access, offer: &mut Offer, timeout: Duration) -> Result<(Stream, Vec<u8>), CommandError> {
+    let mut outcome = try_handshake(access, *offer, timeout)?;
     // A short key can only be detected by a failure: its signature cannot be verified, or it cannot sign with the
     // requested scheme.
     let may_be_short = matches!(
@@ -139,7 +139,7 @@ fn shake_hands(access: &Access, offer: &mut Offer, timeout: Duration) -> Result<
     );
     if may_be_short
         && *offer == Offer::Usual
-        && let Ok(Ok(stream)) = agree(access, Offer::ForShortKey, timeout)
+        && let Ok(Ok(stream)) = try_handshake(access, Offer::ForShortKey, timeout)
     {
         (*offer, outcome) = (Offer::ForShortKey, Ok(stream));
     }
@@ -149,7 +149,7 @@ fn shake_hands(access: &Access, offer: &mut Offer, timeout: Duration) -> Result<
 }
 
 /// Performs one handshake. The inner error is a TLS error.
-fn agree(access: &Access, offer: Offer, timeout: Duration) -> Result<Result<Stream, TlsError>, CommandError> {
+fn try_handshake(access: &Access, offer: Offer, timeout: Duration) -> Result<Result<Stream, TlsError>, CommandError> {
     let unreachable = |error: io::Error| CommandError::Unreachable(format!("{}: {error}", access.host));
     let mut failed = CommandError::silent();
     for address in (access.host.as_str(), access.port).to_socket_addrs().map_err(unreachable)? {

@@ -78,7 +78,7 @@ pub(super) fn best<'a>(tree: &'a Tree, system: System<'a>) -> Option<Document<'a
         }
         // Many BMCs have a SEL only for IPMI compatibility, which is empty or lacks messages. Any other log that is
         // empty has been cleared.
-        if !entries.is_empty() && !entries.iter().any(sentence::is_mute) {
+        if !entries.is_empty() && !entries.iter().any(sentence::has_no_message) {
             return tree.settled(|| tree.apart(|| superset(tree, &logs, path, entries)).0.unwrap_or(log));
         }
         is_emptied |= entries.is_empty() && is_bmc_log(path) && log.text("/LogEntryType") == Some("SEL");
@@ -136,11 +136,11 @@ fn merge_sel<'a>(tree: &'a Tree, sel: &'a str, entries: &mut Vec<Document<'a>>) 
     let copies = tree.entries(tree.find(Some(sel)).and_then(|sel| sel.json.link("/Entries")));
     let mut copies: BTreeMap<_, _> = copies.into_iter().filter_map(|copy| Some((key(copy.json)?, copy))).collect();
     let count = copies.len();
-    let has_words = !copies.values().any(|copy| sentence::is_mute(copy));
+    let has_words = !copies.values().any(|copy| sentence::has_no_message(copy));
     let severity = |entry: &Value| sentence::read(entry, false).1;
     for entry in entries.iter_mut() {
         if let Some(copy) = key(entry.json).and_then(|key| copies.remove(&key))
-            && (sentence::is_mute(entry) || has_words && severity(&copy) >= severity(entry))
+            && (sentence::has_no_message(entry) || has_words && severity(&copy) >= severity(entry))
         {
             *entry = copy;
         }

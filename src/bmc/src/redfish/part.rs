@@ -182,8 +182,8 @@ pub(super) fn measured(part: Part, json: &Value, readings: &[&str], usual: &str)
     let reading = reading.filter(|reading| *reading != 0.0 || unit != "degrees C" || !json.is_made_by("hp"));
     // A voltage may be only good or bad, and a supply may have no meter. But this one should have a number, so its `OK`
     // says nothing.
-    let is_mute = reading.is_none() && matches!(unit, "degrees C" | "RPM" | "%" | "Pa");
-    let state = if is_mute && part.kind == Kind::Sensor && part.state == State::Rated(Severity::Good) {
+    let lacks_reading = reading.is_none() && matches!(unit, "degrees C" | "RPM" | "%" | "Pa");
+    let state = if lacks_reading && part.kind == Kind::Sensor && part.state == State::Rated(Severity::Good) {
         State::Unrated
     } else {
         part.state

@@ -70,7 +70,7 @@ fn is_registry(message: &str) -> bool {
 }
 
 /// Returns whether an entry's message has no information, not even numeric codes.
-pub(super) fn is_mute(entry: &Value) -> bool {
+pub(super) fn has_no_message(entry: &Value) -> bool {
     entry.text("/Message").is_some_and(is_registry)
 }
 

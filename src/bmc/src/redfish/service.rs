@@ -17,7 +17,7 @@ use super::connection::{Connection, Offer};
 use super::document::{Document, Fields as _, bare, link_of};
 use super::http::{Answer, TOO_LARGE, too_large};
 use super::pace::Pace;
-use super::wire::{Call, SESSIONS, account_in, demands_new_password, local, mentions, own_words, reason};
+use super::wire::{Call, SESSIONS, account_in, demands_new_password, error_message, local, mentions, reason};
 use crate::interrupt::Logout;
 use crate::{Access, CommandError, printable};
 
@@ -117,7 +117,7 @@ impl Reply {
 
 /// Why there is no response.
 #[derive(derive_more::From)]
-enum Trouble {
+enum RequestFailure {
     /// Nothing that can be understood came back, though the request may have arrived.
     NoAnswer,
     #[from]
@@ -204,10 +204,10 @@ impl<'a> Service<'a> {
                         self.pace.get_or_insert_with(|| Pace::new(asked.elapsed() + self.connected_in));
                         return Ok(found);
                     }
-                    None => own_words(self.access, &answer),
+                    None => error_message(self.access, &answer),
                 },
-                Err(Trouble::NoAnswer) => None,
-                Err(Trouble::Failed(error)) => return Err(error),
+                Err(RequestFailure::NoAnswer) => None,
+                Err(RequestFailure::Failed(error)) => return Err(error),
             };
             if !self.pause(began) {
                 let busy = |words| CommandError::Unreachable(format!("the BMC is starting or busy: {words}"));
@@ -339,9 +339,9 @@ impl<'a> Service<'a> {
                     }
                     None => (matches!(answer.status, 429 | 503), CommandError::Refused(reason(self.access, &answer))),
                 },
-                Err(Trouble::NoAnswer) => (false, CommandError::silent()),
+                Err(RequestFailure::NoAnswer) => (false, CommandError::silent()),
                 Err(_) if self.time_left().is_zero() => return Err(too_late()),
-                Err(Trouble::Failed(error)) => return Err(error),
+                Err(RequestFailure::Failed(error)) => return Err(error),
             };
             let waits = is_busy && !is_expanded(path) && {
                 let since = *self.busy_since.get_or_insert_with(Instant::now);
@@ -388,8 +388,8 @@ impl<'a> Service<'a> {
             Ok(answer) if answer.status == 202 => self.follow(answer),
             Ok(answer) if answer.status / 100 == 2 => Ok(Reply::Done),
             Ok(answer) => Ok(Reply::Refused { status: answer.status, reason: reason(self.access, &answer) }),
-            Err(Trouble::NoAnswer) => Err(CommandError::unanswered()),
-            Err(Trouble::Failed(error)) => Err(error),
+            Err(RequestFailure::NoAnswer) => Err(CommandError::unanswered()),
+            Err(RequestFailure::Failed(error)) => Err(error),
         }
     }
 
@@ -414,7 +414,7 @@ impl<'a> Service<'a> {
             };
             let place = match (has_failed, &place) {
                 (Some(true), _) => {
-                    let words = own_words(self.access, &answer).unwrap_or_else(|| "no reason given".to_owned());
+                    let words = error_message(self.access, &answer).unwrap_or_else(|| "no reason given".to_owned());
                     return Err(CommandError::Refused(format!(
                         "the BMC accepted the request, but its task failed: {words}"
                     )));
@@ -430,17 +430,17 @@ impl<'a> Service<'a> {
         }
     }
 
-    fn send(&mut self, path: &str, call: Call<'_>) -> Result<Answer, Trouble> {
+    fn send(&mut self, path: &str, call: Call<'_>) -> Result<Answer, RequestFailure> {
         self.send_within(path, call, self.access.timeouts.answer)
     }
 
     /// Sends a request, logs in if the service wants a session, and follows redirects.
-    fn send_within(&mut self, path: &str, call: Call<'_>, timeout: Duration) -> Result<Answer, Trouble> {
+    fn send_within(&mut self, path: &str, call: Call<'_>, timeout: Duration) -> Result<Answer, RequestFailure> {
         let mut path = local(self.access, path)?;
         for _ in 0..=REDIRECTS_MAX {
             let answer = self.authenticated(&path, call, timeout)?;
             match answer.status {
-                401 | 403 => return Err(self.turned_away(&answer, answer.status == 401).into()),
+                401 | 403 => return Err(self.access_error(&answer, answer.status == 401).into()),
                 307 | 308 => {}
                 // These redirects would turn a write into a GET.
                 301..=303 if call.method == "GET" => {}
@@ -453,7 +453,7 @@ impl<'a> Service<'a> {
 
     /// Sends a request with credentials. A wrong password costs one failed login, except on a service that advertises
     /// neither scheme and has never accepted a login from this host.
-    fn authenticated(&mut self, path: &str, call: Call<'_>, timeout: Duration) -> Result<Answer, Trouble> {
+    fn authenticated(&mut self, path: &str, call: Call<'_>, timeout: Duration) -> Result<Answer, RequestFailure> {
         let access = self.access;
         if !self.is_negotiated {
             self.negotiate(path, timeout)?;
@@ -475,7 +475,7 @@ impl<'a> Service<'a> {
     }
 
     /// Opens a session if that is the only safe way to try the password. Requests without credentials find that out.
-    fn negotiate(&mut self, path: &str, timeout: Duration) -> Result<(), Trouble> {
+    fn negotiate(&mut self, path: &str, timeout: Duration) -> Result<(), RequestFailure> {
         match self.scheme {
             Some(Scheme::Basic) => return Ok(()),
             Some(Scheme::Session) => return self.log_in().map(drop),
@@ -502,7 +502,7 @@ impl<'a> Service<'a> {
                 Ok(())
             }
             // Basic authentication may work although no session is free.
-            Err(Trouble::Failed(error)) if error == no_session() => Ok(()),
+            Err(RequestFailure::Failed(error)) if error == no_session() => Ok(()),
             result => result.map(drop),
         }
     }
@@ -513,7 +513,7 @@ impl<'a> Service<'a> {
     }
 
     /// Returns why access was denied. The password is reported as wrong only if the service names no other reason.
-    fn turned_away(&mut self, answer: &Answer, at_login: bool) -> CommandError {
+    fn access_error(&mut self, answer: &Answer, at_login: bool) -> CommandError {
         if mentions(answer, "SessionLimit") {
             no_session()
         } else if demands_new_password(answer) {
@@ -528,7 +528,7 @@ impl<'a> Service<'a> {
     }
 
     /// Sends one request, unless the login was rejected or the process is terminating.
-    fn request(&mut self, path: &str, call: Call<'_>, timeout: Duration) -> Result<Answer, Trouble> {
+    fn request(&mut self, path: &str, call: Call<'_>, timeout: Duration) -> Result<Answer, RequestFailure> {
         if self.is_rejected {
             return Err(CommandError::Login.into());
         }
@@ -551,7 +551,7 @@ impl<'a> Service<'a> {
         path: &str,
         call: Call<'_>,
         timeout: Duration,
-    ) -> Result<Answer, Trouble> {
+    ) -> Result<Answer, RequestFailure> {
         let request = call.written(self.access, self.session.as_ref().map(|session| &*session.token), path);
         // The others would be idle for long, and a command must not go into one that the service has closed.
         if call.method != "GET" {
@@ -568,13 +568,13 @@ impl<'a> Service<'a> {
             Err(error) if error.kind() == TOO_LARGE && call.method == "GET" => Err(too_large().into()),
             Err(_) => {
                 self.idle.clear();
-                Err(Trouble::NoAnswer)
+                Err(RequestFailure::NoAnswer)
             }
         }
     }
 
     /// Opens a session, and returns false if the service has no sessions. BMCs allow only a few at a time.
-    fn log_in(&mut self) -> Result<bool, Trouble> {
+    fn log_in(&mut self) -> Result<bool, RequestFailure> {
         let login = json!({ "UserName": self.access.user, "Password": self.access.password });
         let call = Call { method: "POST", body: Some(&login), version: None, is_anonymous: true };
         let access = self.access;
@@ -591,7 +591,7 @@ impl<'a> Service<'a> {
                 Ok(true)
             }
             (404 | 405 | 501, _) => Ok(false),
-            (400 | 401 | 403, _) => Err(self.turned_away(&answer, true).into()),
+            (400 | 401 | 403, _) => Err(self.access_error(&answer, true).into()),
             _ => Err(no_session().into()),
         }
     }

@@ -215,7 +215,7 @@ fn a_wrong_password_is_tried_once() {
 
 /// Quirk 4.
 #[test]
-fn missing_kinds_of_reset_are_replaced_but_never_by_force() {
+fn an_unsupported_reset_type_has_a_fallback_but_a_shutdown_is_never_forced() {
     let allow = |fake: &Fake, kinds: Value, has_info: bool| {
         let place = "/Actions/#ComputerSystem.Reset";
         let mut state = fake.state();
@@ -309,7 +309,7 @@ fn a_ping_needs_the_expected_certificate_and_sends_no_request() {
 
 /// Quirk 8.
 #[test]
-fn a_refused_command_succeeds_if_the_state_is_reached_or_later() {
+fn a_refused_power_command_is_retried_unless_the_state_is_already_reached() {
     for refusal in [400, 409] {
         let fake = Fake::start(move |request, state| {
             if request.is("POST", RESET) {

@@ -91,7 +91,7 @@ pub(super) struct Tree {
     widest: usize,
     gaps: RefCell<Vec<Gap>>,
     /// Whether `$expand` has failed, although the service advertises it.
-    expands_badly: Cell<bool>,
+    has_expand_failed: Cell<bool>,
 }
 
 impl Tree {
@@ -290,7 +290,7 @@ impl Tree {
         let root = self.settled(|| self.root())?;
         let query = if link.contains(['?', '#']) { None } else { root.and_then(expansion) };
         let path = query.map(|query| format!("{link}?$expand={query}"));
-        if let Some(path) = path.filter(|path| !self.expands_badly.get() || self.found.contains_key(path)) {
+        if let Some(path) = path.filter(|path| !self.has_expand_failed.get() || self.found.contains_key(path)) {
             match self.answer(&path, false)? {
                 Ok(Some(list))
                     if !list.list("/Members").is_empty() || list.number("/Members@odata.count") == Some(0.0) =>
@@ -298,7 +298,7 @@ impl Tree {
                     return Some(Document { path: link, json: list });
                 }
                 Ok(_) => {}
-                Err(_) => self.expands_badly.set(true),
+                Err(_) => self.has_expand_failed.set(true),
             }
         }
         self.find(Some(link))

@@ -80,7 +80,7 @@ pub(super) fn local(access: &Access, link: &str) -> Result<String, CommandError>
 
 /// Returns why the service rejected a request, with its own message if there is one.
 pub(super) fn reason(access: &Access, answer: &Answer) -> String {
-    match (own_words(access, answer), answer.status) {
+    match (error_message(access, answer), answer.status) {
         (Some(words), 403) => format!("the BMC user has insufficient privileges: {words}"),
         (None, 403) => "the BMC user has insufficient privileges".to_owned(),
         (Some(words), _) => format!("the BMC rejected the request: {words}"),
@@ -89,12 +89,12 @@ pub(super) fn reason(access: &Access, answer: &Answer) -> String {
 }
 
 /// Returns the message of an error or a failed task. Some services give only the name of a message.
-pub(super) fn own_words(access: &Access, answer: &Answer) -> Option<String> {
-    words_in(access, &serde_json::from_slice(&answer.body).ok()?)
+pub(super) fn error_message(access: &Access, answer: &Answer) -> Option<String> {
+    error_message_in(access, &serde_json::from_slice(&answer.body).ok()?)
 }
 
-/// Like [`own_words`], for a document.
-pub(super) fn words_in(access: &Access, json: &Value) -> Option<String> {
+/// Like [`error_message`], for a document.
+pub(super) fn error_message_in(access: &Access, json: &Value) -> Option<String> {
     let lists = ["/error/@Message.ExtendedInfo", "/@Message.ExtendedInfo"].map(|place| json.list(place));
     // The last message of a task has its result.
     let mut messages: Vec<_> = lists.into_iter().flatten().chain(json.list("/Messages").iter().rev()).collect();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{Service, Trouble};
+use super::{RequestFailure, Service};
 use crate::CommandError;
 use crate::redfish::http::Answer;
 use crate::redfish::wire::{Call, local};
@@ -28,7 +28,7 @@ impl Service<'_> {
     pub(in crate::redfish) fn ask(&mut self, path: &str) -> Result<Answer, CommandError> {
         // The service may have closed an idle connection.
         let sent = match self.send(path, Call::GET) {
-            Err(Trouble::NoAnswer) => self.send(path, Call::GET),
+            Err(RequestFailure::NoAnswer) => self.send(path, Call::GET),
             sent => sent,
         };
         answer_of(sent)?.ok_or_else(CommandError::silent)
@@ -76,10 +76,10 @@ impl Service<'_> {
     }
 }
 
-fn answer_of(sent: Result<Answer, Trouble>) -> Result<Option<Answer>, CommandError> {
+fn answer_of(sent: Result<Answer, RequestFailure>) -> Result<Option<Answer>, CommandError> {
     match sent {
         Ok(answer) => Ok(Some(answer)),
-        Err(Trouble::NoAnswer) => Ok(None),
-        Err(Trouble::Failed(error)) => Err(error),
+        Err(RequestFailure::NoAnswer) => Ok(None),
+        Err(RequestFailure::Failed(error)) => Err(error),
     }
 }

@@ -65,7 +65,7 @@ fn desired_values_are_staged_in_their_types_and_drift_until_the_boot() {
 }
 
 #[test]
-fn a_pending_value_that_is_not_desired_is_taken_back() {
+fn an_undesired_pending_value_is_reverted() {
     let fake = with_bios(Fake::good());
     fake.state().edit(PENDING, "/Attributes/Delay", 9.into());
     wanting(&fake, &json!({ "Delay": "5" }), "bios apply").expect("staged");
@@ -128,7 +128,7 @@ fn cray_describes_each_setting_by_an_object() {
 }
 
 #[test]
-fn an_apply_time_is_sent_where_it_is_taken_and_an_old_idrac_gets_a_job() {
+fn an_apply_time_is_sent_where_supported_and_an_old_idrac_gets_a_job() {
     for (maker, takes_time, requests) in [("Dell Inc.", true, 1), ("Lenovo", false, 2), ("Dell Inc.", false, 3)] {
         let fake = with_bios(Fake::start(move |request, _| {
             status(400).filter(|_| !takes_time && request.text.contains("@Redfish.SettingsApplyTime"))

@@ -13,7 +13,7 @@ use super::{ask, success, trouble};
 use crate::redfish::connection::fingerprint;
 
 #[test]
-fn the_right_certificate_without_its_key_gets_no_request() {
+fn a_server_without_the_private_key_of_the_pinned_certificate_gets_no_request() {
     let [own, other] = [(); 2].map(|()| rcgen::generate_simple_self_signed(["bmc".to_owned()]).expect("a certificate"));
     for version in [&TLS12, &TLS13] {
         let signed_by = |key: &rcgen::KeyPair| {

@@ -53,7 +53,7 @@ pub(super) fn verdict(text: &str, code: u8) -> Result<Answer, CommandError> {
 }
 
 /// Adds a chassis with one temperature sensor of the same name.
-fn heated(fake: &Fake, id: &str, mut chassis: Value) {
+fn add_chassis_with_sensor(fake: &Fake, id: &str, mut chassis: Value) {
     put(fake, &format!("{id}/Thermal"), json!({ "Temperatures": [{ "Name": id, "ReadingCelsius": 30 }] }));
     chassis["Thermal"] = link(&format!("{id}/Thermal"));
     put(fake, &format!("Chassis/{id}"), chassis);
@@ -65,11 +65,15 @@ fn a_node_owns_only_the_chassis_that_link_to_it() {
     put(&fake, "Systems", list(&["Systems/Left", "Systems/Right"]));
     put(&fake, "Systems/Left", json!({ "Links": { "Chassis": [link("Chassis/Gone")] } }));
     put(&fake, "Systems/Right", json!({}));
-    heated(&fake, "Tray", json!({ "Links": { "ComputerSystems": [link("Systems/Left/")] } }));
-    heated(&fake, "Riser", json!({ "ChassisType": "Card", "Links": { "ContainedBy": link("Chassis/Tray") } }));
-    heated(&fake, "Right", json!({}));
-    heated(&fake, "Stray", json!({ "ChassisType": "Card" }));
-    heated(&fake, "Box", json!({ "ChassisType": "Enclosure" }));
+    add_chassis_with_sensor(&fake, "Tray", json!({ "Links": { "ComputerSystems": [link("Systems/Left/")] } }));
+    add_chassis_with_sensor(
+        &fake,
+        "Riser",
+        json!({ "ChassisType": "Card", "Links": { "ContainedBy": link("Chassis/Tray") } }),
+    );
+    add_chassis_with_sensor(&fake, "Right", json!({}));
+    add_chassis_with_sensor(&fake, "Stray", json!({ "ChassisType": "Card" }));
+    add_chassis_with_sensor(&fake, "Box", json!({ "ChassisType": "Enclosure" }));
     put(&fake, "Chassis", list(&["Chassis/Box", "Chassis/Stray", "Chassis/Right", "Chassis/Riser", "Chassis/Tray"]));
     for (system, names) in
         [("Left", &["Tray", "Riser", "Box", "Stray (Stray)"][..]), ("Right", &["Right", "Box", "Stray (Stray)"])]

@@ -76,7 +76,7 @@ fn no_other_log_is_cleared_if_the_right_one_cannot_be_read() {
 }
 
 #[test]
-fn a_change_is_done_when_its_task_is() {
+fn a_change_waits_for_its_task_to_complete() {
     let failed = json!({ "TaskState": "Exception", "Messages": [{ "Message": "The drive is locked." }] });
     for (end, outcome) in [
         (json!({ "TaskState": "Completed" }), Ok("network\n")),

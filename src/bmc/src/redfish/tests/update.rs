@@ -147,7 +147,7 @@ fn an_update_succeeds_only_with_a_new_version() {
 }
 
 #[test]
-fn a_task_fails_in_each_dialect() {
+fn a_failed_task_is_recognized_in_each_vendor_format() {
     let messages = json!([{ "Message": "bad signature" }]);
     for end in [
         json!({ "TaskState": "Exception", "Messages": messages }),

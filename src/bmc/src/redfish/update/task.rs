@@ -6,7 +6,7 @@ use crate::CommandError;
 use crate::redfish::document::{Fields as _, id_of};
 use crate::redfish::http::Answer;
 use crate::redfish::service::Service;
-use crate::redfish::wire::{own_words, reason};
+use crate::redfish::wire::{error_message, reason};
 
 /// An iDRAC deletes a finished task, but keeps its job here.
 const DELL_JOBS: &str = "/redfish/v1/Managers/iDRAC.Embedded.1/Oem/Dell/Jobs";
@@ -123,7 +123,7 @@ impl UpdateTask {
         let job = handover.and_then(|message| message.text("/MessageArgs/0")).filter(|job| *job != self.path);
         Ok(match (activity, job) {
             (Activity::Failed(_), _) => {
-                Activity::Failed(own_words(service.access, &answer).unwrap_or_else(|| "no reason given".to_owned()))
+                Activity::Failed(error_message(service.access, &answer).unwrap_or_else(|| "no reason given".to_owned()))
             }
             (Activity::Completed, Some(job)) => self.move_to(job.to_owned()),
             (activity, _) => activity,

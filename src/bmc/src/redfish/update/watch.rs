@@ -13,7 +13,7 @@ use super::verdict::{Evidence, Verdict};
 use super::{Activity, Order};
 use crate::redfish::Open;
 use crate::redfish::service::Service;
-use crate::redfish::wire::words_in;
+use crate::redfish::wire::error_message_in;
 use crate::{Access, Answer, CommandError, lines, printable};
 
 /// A BMC that restarts may reject a correct login for minutes, but each attempt may count towards a lockout. After so
@@ -155,7 +155,7 @@ impl<'a> Watch<'a> {
         }
         self.service = None;
         let now = Survey::read(&mut open()?, self.order)?;
-        Ok(self.judge(&now))
+        Ok(self.evaluate(&now))
     }
 
     fn idle(&mut self) -> Duration {
@@ -176,7 +176,7 @@ impl<'a> Watch<'a> {
     }
 
     /// Decides by the versions and the list of tasks, once the update's own task has nothing more to tell.
-    fn judge(&mut self, now: &Survey) -> Option<Verdict> {
+    fn evaluate(&mut self, now: &Survey) -> Option<Verdict> {
         // An image may count as being updated for as long as it waits for a reset.
         let awaits_reset = matches!(self.activity, Activity::Scheduled | Activity::AwaitsReset);
         if now.task_that_is(&Activity::Working).is_some() || (!awaits_reset && now.activity().is_some()) {
@@ -203,7 +203,9 @@ impl<'a> Watch<'a> {
         let now = scope.survey;
         let ended = if current.last_task == self.checkpoint.last_task { None } else { now.last_ended_task() };
         if let Some(task) = ended.filter(|task| matches!(task.activity, Activity::Failed(_))) {
-            return Activity::Failed(words_in(self.access, &task.json).unwrap_or_else(|| "no reason given".to_owned()));
+            return Activity::Failed(
+                error_message_in(self.access, &task.json).unwrap_or_else(|| "no reason given".to_owned()),
+            );
         }
         // An error that an earlier update has left counts only once the BMC has worked on this one without a task.
         let is_untracked = ended.is_none() && self.activity == Activity::Untracked;
