@@ -104,7 +104,7 @@ fn read_host(
             Err(rule) => builder.refuse_value(name, collective_nodes::secrets::shown(name, typed), &rule, place),
         }
     }
-    let mut said = builder.plan.assignments.remove(&owner).unwrap_or_default();
+    let mut imported_values = builder.plan.assignments.remove(&owner).unwrap_or_default();
     let plan = &builder.plan;
     let groups = plan.nodes.get(node).map_or(&[][..], Vec::as_slice);
     let list = groups.iter().map(GroupName::as_str).collect::<Vec<_>>().join(",");
@@ -112,18 +112,19 @@ fn read_host(
     let values = LazyCell::new(|| attributes::all_of(&kept, node));
     // Somebody has taken this variable out of the file. An expression without a value never has one.
     let is_gone = |name: &&AttributeName| {
-        !said.iter().any(|(other, _)| other == *name)
+        !imported_values.iter().any(|(other, _)| other == *name)
             && values.get(name.as_str()).is_some_and(|shown| shown.value.is_ok())
     };
     let gone: Vec<AttributeName> = own.keys().filter(is_gone).cloned().collect();
     let is_new = |address: &Cow<'_, str>| {
         let value = |name: &str| values.get(name).and_then(|shown| shown.value.as_deref().ok());
-        !said.iter().any(|(name, _)| ADDRESSES.contains(&name.as_str())) && ansible_host(value) != Some(&**address)
+        !imported_values.iter().any(|(name, _)| ADDRESSES.contains(&name.as_str()))
+            && ansible_host(value) != Some(&**address)
     };
     let reached_at = reached_at.filter(is_new);
-    leave_repeated(&kept, node, groups, &mut said, &|_, secret| Some(secret.to_owned()));
+    leave_repeated(&kept, node, groups, &mut imported_values, &|_, secret| Some(secret.to_owned()));
     own.retain(|name, _| !gone.contains(name));
-    own.extend(said);
+    own.extend(imported_values);
     builder.plan.assignments.extend((!own.is_empty()).then(|| (owner.clone(), own.into_iter().collect())));
     if let Some(address) = reached_at {
         builder.variable(&owner, REACHED_AT, &address, place);

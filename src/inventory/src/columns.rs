@@ -13,7 +13,7 @@ use super::table::Table;
 use super::{InventoryError, ranges, refuse, secrets, values};
 
 /// How many rows are sampled. The others are assumed to be similar.
-const LOOKED_AT: usize = 500;
+const SAMPLE_SIZE: usize = 500;
 
 /// The mapping of a column.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub(super) struct Column {
 /// Returns the values of each column in the first rows, each with the number of its row.
 fn samples<'t>(table: &'t Table<'_>) -> Vec<Vec<(usize, &'t str)>> {
     let mut samples = vec![Vec::new(); table.names.len()];
-    for (at, row) in table.rows.iter().enumerate().take(LOOKED_AT) {
+    for (at, row) in table.rows.iter().enumerate().take(SAMPLE_SIZE) {
         for cell in row.cells.iter().filter(|cell| !values::is_no_value(&cell.text)) {
             let first = cell.text.lines().min_by_key(|line| values::is_private_to_host(line));
             samples[cell.column].push((at, first.unwrap_or_default()));
@@ -85,7 +85,7 @@ pub(super) fn naming(table: &mut Table<'_>, builder: &mut InventoryBuilder) -> R
         return Ok(*first);
     }
     let is_most = |at: usize, is_so: &dyn Fn(&str) -> bool| {
-        samples[at].iter().filter(|(_, text)| is_so(text)).count() * 2 >= table.rows.len().min(LOOKED_AT)
+        samples[at].iter().filter(|(_, text)| is_so(text)).count() * 2 >= table.rows.len().min(SAMPLE_SIZE)
     };
     let has_names = |at: usize| is_most(at, &is_name);
     let has_own =
@@ -195,7 +195,7 @@ pub(super) fn destinations(table: &Table<'_>, naming: usize, builder: &mut Inven
     reassign_management_address(table, &samples, &mut columns, builder);
     // Columns that most rows fill have the first choice.
     let mut order: Vec<usize> = (0..table.names.len()).collect();
-    order.sort_by_key(|at| samples[*at].len() * 2 <= table.rows.len().min(LOOKED_AT));
+    order.sort_by_key(|at| samples[*at].len() * 2 <= table.rows.len().min(SAMPLE_SIZE));
     for at in order {
         let name = &table.names[at];
         if at == naming || columns[at].to.is_some() || columns[at].is_secret || table.format.is_some() {

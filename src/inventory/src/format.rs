@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn records_of_programs_are_a_table() {
+    fn records_from_other_programs_are_imported_as_a_table() {
         let expected = ["node web01: net.ipv4_address=192.0.2.1", "node web02:"];
         for text in [
             r#"[{"name": "web01", "ip": "192.0.2.1"}, {"name": "web02", "ip": null}]"#,

@@ -15,7 +15,7 @@ use super::{InventoryError, Reading, kubernetes, refuse, values};
 /// How deep records are searched.
 const DEPTH_MAX: usize = 6;
 /// How many records are sampled before the others are assumed to be alike.
-const LOOKED_AT: usize = 20;
+const SAMPLE_SIZE: usize = 20;
 /// Names of lists that contain nodes, whatever their records hold. The first five never contain parts of nodes.
 const LISTS_OF_MACHINES: [&str; 10] =
     ["nodes", "node", "hosts", "machines", "servers", "devices", "systems", "computers", "baremetal", "inventory"];
@@ -161,7 +161,7 @@ fn find<'a>(
         reading.told(key).is_some()
             || fields::rank(key).map_or(fields::is_known(key), |_| values::address(&text).is_none())
     };
-    if reading.part.is_some() && keyed.iter().take(LOOKED_AT * 10).any(is_field) {
+    if reading.part.is_some() && keyed.iter().take(SAMPLE_SIZE * 10).any(is_field) {
         take(&values.iter().map(|tree| (None, tree.clone())).collect::<Vec<_>>());
     }
     let has_name = |tree: &Tree<'a>| reading.columns.iter().any(|(path, to)| to == NODE && tree.at(path).is_some());
@@ -193,7 +193,7 @@ fn find<'a>(
 /// Returns whether records describe nodes, judging by their content or by the name of their list.
 fn are_machines(path: &str, records: &[Record<'_>], reading: &Reading) -> bool {
     let mut sample = Records::new(reading);
-    records.iter().take(LOOKED_AT).for_each(|record| sample.add(record));
+    records.iter().take(SAMPLE_SIZE).for_each(|record| sample.add(record));
     let (names, rows, is_list) = (&sample.table.names, &sample.table.rows, records[0].0.is_none());
     let is_address =
         |text: &str| values::address(text).is_some() && !values::is_network(text) || values::is_hardware_address(text);
@@ -224,7 +224,7 @@ fn are_machines(path: &str, records: &[Record<'_>], reading: &Reading) -> bool {
         if is_list_of_nodes(path) && are_names && records.iter().all(|(_, tree)| !tree.entries().is_empty()) {
             return true;
         }
-        return shown > 0 && (shown + records.iter().take(LOOKED_AT).filter(is_bare).count()) * 2 > rows.len();
+        return shown > 0 && (shown + records.iter().take(SAMPLE_SIZE).filter(is_bare).count()) * 2 > rows.len();
     }
     // A top-level list needs less evidence than a nested one.
     let is_ours = |name: &String| schema::is_known(name) || fields::column(name) == Some(fields::ADDRESS);

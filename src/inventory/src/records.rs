@@ -256,13 +256,13 @@ impl<'a, 'r> Records<'a, 'r> {
 /// `{"type": "bmc", ...}`, or a pair such as `{"Key": "Name", "Value": ...}`.
 fn label<'a>(item: &Tree<'a>, is_pair: bool) -> Option<(bool, Cow<'a, str>)> {
     let is_ipmi = item.get("port").and_then(|port| port.text()).is_some_and(|port| port == "623");
-    let judge = |label: Cow<'a, str>| match fields::column(&label) {
+    let classify = |label: Cow<'a, str>| match fields::column(&label) {
         Some(CONTROLLER) => (false, label),
         _ if !is_pair && fields::names_bmc(&label) => (false, "bmc".into()),
         _ if !is_pair && label.split([' ', '-', '_', '.']).any(fields::is_bmc) => (false, "management".into()),
         _ => (!fields::is_bmc(&label) && !fields::is_known(&label), label),
     };
-    is_ipmi.then(|| "bmc".into()).into_iter().chain(labels(item)).map(judge).min_by_key(|label| label.0)
+    is_ipmi.then(|| "bmc".into()).into_iter().chain(labels(item)).map(classify).min_by_key(|label| label.0)
 }
 
 /// Returns the texts by which a list's item may be called.

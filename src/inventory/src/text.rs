@@ -77,7 +77,7 @@ pub(super) fn read<'a>(bytes: &'a [u8], encoding: Option<&str>) -> Result<Text<'
     if was_wrong {
         return refuse("the file is binary; supported inventories are JSON, YAML, INI, CSV, xlsx and lists of names");
     }
-    Ok(Text { text: without_dressing(unix_lines(text)), assumed })
+    Ok(Text { text: strip_formatting(unix_lines(text)), assumed })
 }
 
 /// Returns whether a text is in UTF-8 apart from some letters in another encoding, as when two files were joined.
@@ -112,7 +112,7 @@ fn unquoted(text: &str) -> Option<String> {
 }
 
 /// Removes what a terminal or chat added to the text: colours, and the fences of a code block.
-fn without_dressing(text: Cow<'_, str>) -> Cow<'_, str> {
+fn strip_formatting(text: Cow<'_, str>) -> Cow<'_, str> {
     let mut text = text;
     if text.contains("\x1b[") {
         let mut parts = text.split("\x1b[");

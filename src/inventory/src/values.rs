@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_known_by_its_form() {
+    fn an_address_is_recognized_by_its_syntax() {
         assert_eq!(address("192.0.2.1/24"), Some("net.ipv4_address"));
         assert_eq!(address("Main street 3"), None);
         assert_eq!(address("10.0.{location.row}.{n1+100}/24"), Some("net.ipv4_address"));

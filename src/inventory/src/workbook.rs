@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_workbook_is_read_as_it_is_seen_in_every_format() {
+    fn cells_are_imported_as_displayed_in_every_workbook_format() {
         let xlsx = include_bytes!("testdata/merged.xlsx");
         for (bytes, asset) in [
             (&xlsx[..], "0007"),

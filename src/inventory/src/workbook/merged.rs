@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_merged_cell_is_seen_in_all_its_rows() {
+    fn a_merged_cell_applies_to_all_its_rows() {
         let merged = Merged::of([Dimensions::new((3, 1), (5, 2)), Dimensions::new((6, 1), (7, 1))]);
         let above = |row, column| merged.row_above(row, column);
         assert_eq!([above(3, 1), above(4, 1), above(5, 1), above(6, 1)], [None, Some(3), Some(3), None]);

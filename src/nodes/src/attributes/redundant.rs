@@ -18,7 +18,7 @@ pub fn leave_repeated(
     source: &impl Source,
     node: &NodeName,
     groups: &[GroupName],
-    said: &mut Vec<(AttributeName, String)>,
+    assigned: &mut Vec<(AttributeName, String)>,
     open: &dyn Fn(&str, &str) -> Option<String>,
 ) {
     let everything = GroupName::new(EVERYTHING).ok();
@@ -29,7 +29,8 @@ pub fn leave_repeated(
         }
         groups.iter().chain(&everything).find_map(|group| source.group_attribute(group, name))
     };
-    let said_of: BTreeMap<&str, &str> = said.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+    let assigned_by_name: BTreeMap<&str, &str> =
+        assigned.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     let texts = Texts::default();
     let is_needed = |(name, value): &(AttributeName, String)| {
         let name = name.as_str();
@@ -48,14 +49,14 @@ pub fn leave_repeated(
             Ok(Some(expression)) => expression.text(),
             _ => Some(value.clone()),
         };
-        let raw = |other: &str| match said_of.get(other) {
-            Some(said) if other != name => Some(*said),
+        let raw = |other: &str| match assigned_by_name.get(other) {
+            Some(assigned) if other != name => Some(*assigned),
             _ => typed(other),
         };
         let found = Derivation::new(node.as_str(), &raw, &texts).value(name, text);
         wanted.is_none_or(|wanted| found.ok().as_deref() != Some(wanted.as_str()))
     };
-    let needed: Vec<bool> = said.iter().map(is_needed).collect();
+    let needed: Vec<bool> = assigned.iter().map(is_needed).collect();
     let mut needed = needed.into_iter();
-    said.retain(|_| needed.next().unwrap_or(true));
+    assigned.retain(|_| needed.next().unwrap_or(true));
 }

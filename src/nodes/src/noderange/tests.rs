@@ -146,7 +146,7 @@ fn folding_agrees_with_what_confluent_recorded() {
 }
 
 #[test]
-fn folding_keeps_padding_apart_and_reads_well() {
+fn folding_separates_numbers_with_different_zero_padding() {
     for (nodes, folded) in [
         ("r3u4,r3u5,r3u6,r3u9,r4u1", "r3u[4:6,9],r4u1"),
         ("n7,n8,n09,n10,n11,n20", "n[7:8],n[09:11,20]"),

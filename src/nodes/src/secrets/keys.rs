@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_opens_with_its_key_and_as_its_attribute_only() {
+    fn a_value_decrypts_only_with_its_key_and_attribute_name() {
         let (key, other) = (key(1), key(2));
         let ring = Keyring::from_iter([key.clone(), other.clone()]);
         let sealed = key.seal("node n1", "secret.ipmikg", "hush {n1} ü");
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_data_key_opens_for_the_member_that_it_was_sealed_for() {
+    fn a_data_key_is_decrypted_by_the_member_that_it_was_encrypted_for() {
         let (mine, theirs) = (MemberKey::new(&[1; 32]), MemberKey::new(&[2; 32]));
         let mut random = ChaCha20Rng::from_seed([3; 32]);
         let key = key(4);
