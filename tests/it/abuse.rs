@@ -12,7 +12,8 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use crate::test_member::{
-    COLLECTIVE, Output, PATIENCE, Plan, TestMember, clean, collective, given_up, run, settle, three, wait_until,
+    COLLECTIVE, Output, PATIENCE, Plan, TestMember, clean, collective, run, run_failing_daemon, settle, three,
+    wait_until,
 };
 
 /// Asserts that a daemon that did not start reported the reason in one line, without a panic.
@@ -41,7 +42,7 @@ fn two_daemons_on_one_runtime_directory_are_refused() {
     let two = Plan::new("mgt2").prepare();
     let mut command = two.daemon();
     command.arg("--runtime-dir").arg(one.home().join("run"));
-    let output = given_up(&mut command);
+    let output = run_failing_daemon(&mut command);
     assert_ne!(output.code, 0, "{output:?}");
     one.shows("Quorum: True\nLeader: mgt1\n");
 }
@@ -211,7 +212,7 @@ fn the_status_socket_serves_reads_and_refuses_writes() {
 }
 
 #[test]
-fn a_wrong_socket_gets_one_clear_line() {
+fn a_wrong_socket_causes_a_one_line_error() {
     let member = Plan::new("mgt1").prepare();
     let file = member.home().join("file");
     std::fs::write(&file, "not a socket").expect("a file in our own directory");
@@ -237,11 +238,11 @@ fn a_wrong_configuration_is_refused_with_file_and_line() {
     let member = Plan::new("mgt1").prepare();
     let file = member.home().join("collective.toml");
     std::fs::write(&file, "name = \"mgt1\"\nlisten = \"nowhere\"\n").expect("a file in our own directory");
-    let output = given_up(member.daemon().arg("--config").arg(&file));
+    let output = run_failing_daemon(member.daemon().arg("--config").arg(&file));
     assert_startup_error(&output, 78, &["collective.toml:2"]);
-    let output = given_up(member.daemon().env("COLLECTIVE_VOLUNTEER", "perhaps"));
+    let output = run_failing_daemon(member.daemon().env("COLLECTIVE_VOLUNTEER", "perhaps"));
     assert_startup_error(&output, 78, &["COLLECTIVE_VOLUNTEER"]);
-    let output = given_up(member.daemon().arg("--frobnicate"));
+    let output = run_failing_daemon(member.daemon().arg("--frobnicate"));
     assert_eq!(output.code, 64, "{output:?}");
 }
 

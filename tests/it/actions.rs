@@ -222,9 +222,9 @@ fn each_hook_that_starts_for_many_nodes_ends_by_itself_and_a_batch_hook_starts_a
     different.dedup();
     assert_eq!((different.len(), begun.len()), (COUNT, COUNT), "once for each node");
     let events = lines(&members[2], "batched");
-    let told =
+    let batched_node =
         |line: &String| serde_json::from_str::<serde_json::Value>(line).ok()?["node"].as_str().map(str::to_owned);
-    let mut batched: Vec<_> = events.iter().filter_map(told).collect();
+    let mut batched: Vec<_> = events.iter().filter_map(batched_node).collect();
     batched.sort_unstable();
     assert_eq!(batched, begun);
     let batches = lines(&members[2], "batches").len();

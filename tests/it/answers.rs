@@ -259,7 +259,7 @@ fn a_firewall_between_two_of_three_is_reported_on_each_side() {
         wait_until("all is well again", PATIENCE, || member.run(&["check"]).code == 0);
     }
     // A single blocked direction separates the two. Each side reports what it observes.
-    lab.deafen(2, 3);
+    lab.block_one_way(2, 3);
     wait_until("the deaf one names it", PATIENCE, || {
         members[2].ok(&["status"]).contains("mgt2 is only reachable through mgt1")
     });
@@ -295,7 +295,7 @@ fn a_stopped_member_stays_on_the_roster_and_manages_nothing() {
 }
 
 #[test]
-fn a_planned_stop_causes_no_warning_and_a_change_one_line() {
+fn a_planned_stop_logs_no_warning_and_a_change_logs_one_line() {
     let mut members = three();
     members[0].ok(&["group", "define", "g1"]);
     let log = members[0].log();

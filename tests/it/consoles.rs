@@ -17,13 +17,13 @@ const MACHINE: &str = "script = '''\n#!/bin/sh\necho \"$COLLECTIVE_MEMBER is con
                        while read -r line; do echo \"machine: $line\"; done\n'''\nterminal = true\n";
 
 /// A user who is attached to a console.
-pub(crate) struct Visitor {
+pub(crate) struct ConsoleUser {
     child: Child,
     keys: Option<ChildStdin>,
     printed: Arc<Mutex<String>>,
 }
 
-impl Visitor {
+impl ConsoleUser {
     pub(crate) fn enter(member: &TestMember, words: &[&str]) -> Self {
         let mut command = member.client();
         command.arg("console").args(words).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
@@ -52,7 +52,7 @@ impl Visitor {
     }
 }
 
-impl Drop for Visitor {
+impl Drop for ConsoleUser {
     fn drop(&mut self) {
         let _ = self.child.kill().and_then(|()| self.child.wait().map(drop));
     }
@@ -71,16 +71,16 @@ fn a_console_is_shared_recorded_and_follows_its_node() {
     members[0].ok(&["node", "define", "n1", "collective.managercandidates=mgt1,mgt2", "collective.manager=mgt1"]);
     members[2].ok(&["wait", "--managed", "--converged"]);
 
-    let mut first = Visitor::enter(&members[2], &["n1"]);
+    let mut first = ConsoleUser::enter(&members[2], &["n1"]);
     first.sees("mgt1 is connected");
     first.type_line("h\u{e9}llo");
     first.sees("machine: h\u{e9}llo");
     // A user who attaches later sees the earlier output, and cannot type without taking the keyboard.
-    let second = Visitor::enter(&members[0], &["--watch", "n1"]);
+    let second = ConsoleUser::enter(&members[0], &["--watch", "n1"]);
     second.sees("machine: h\u{e9}llo");
     let refused = members[0].run_with(&["console", "n1"], "ignored\n");
     assert!(refused.code == 75 && refused.stderr.contains("--take"), "{refused:?}");
-    let mut third = Visitor::enter(&members[1], &["--take", "n1"]);
+    let mut third = ConsoleUser::enter(&members[1], &["--take", "n1"]);
     third.sees("machine: h\u{e9}llo");
     third.type_line("taken");
     for visitor in [&first, &second, &third] {
@@ -106,7 +106,7 @@ fn a_console_closes_when_the_member_that_opened_it_is_lost() {
     share_machine(&members);
     members[0].ok(&["node", "define", "n1", "collective.managercandidates=mgt1"]);
     members[2].ok(&["wait", "--managed", "--converged"]);
-    let visitor = Visitor::enter(&members[2], &["n1"]);
+    let visitor = ConsoleUser::enter(&members[2], &["n1"]);
     visitor.sees("mgt1 is connected");
 
     members[2].kill();
@@ -137,7 +137,7 @@ fn a_console_without_a_terminal_answers_its_input_and_exits() {
     share_machine(std::slice::from_ref(&member));
     member.ok(&["node", "define", "n1"]);
     member.ok(&["wait", "--managed"]);
-    let mut visitor = Visitor::enter(&member, &["n1"]);
+    let mut visitor = ConsoleUser::enter(&member, &["n1"]);
     visitor.type_line("one");
     visitor.type_line("two");
     visitor.keys = None;
@@ -194,7 +194,7 @@ fn hundreds_of_open_consoles_block_neither_requests_nor_actions() {
 
     member.ok(&["attrib", "n1", "info.note=x"]);
     member.ok(&["run", "n1", "daemon"]);
-    Visitor::enter(&member, &["n540"]).sees("login:");
+    ConsoleUser::enter(&member, &["n540"]).sees("login:");
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn a_console_past_the_open_file_limit_gets_a_clear_error_and_actions_still_run()
 #[test]
 fn the_keyboard_passes_on_when_its_holder_is_killed() {
     let member = member_with_consoles("n1");
-    let mut first = Visitor::enter(&member, &["n1"]);
+    let mut first = ConsoleUser::enter(&member, &["n1"]);
     first.type_line("first");
     first.sees("first");
     assert_eq!(member.run_with(&["console", "n1"], "second\n").code, 75);

@@ -49,7 +49,7 @@ fn refuses(member: &TestMember, file: &str, words: &[&str]) {
 }
 
 #[test]
-fn a_member_alone_never_starts_without_its_data() {
+fn a_single_member_never_starts_without_its_data() {
     let mut member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n1", "custom.x=1"]);
     member.stop();

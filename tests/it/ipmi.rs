@@ -308,7 +308,7 @@ fn by_bmc(simulator: &Simulator) -> BTreeMap<String, Said> {
 }
 
 #[test]
-fn sensors_are_as_ipmitool_shows_them() {
+fn sensor_readings_match_ipmitool() {
     if is_missing("ipmi_sim") || is_missing("ipmitool") {
         return;
     }
@@ -334,7 +334,7 @@ fn sensors_are_as_ipmitool_shows_them() {
 }
 
 #[test]
-fn sensors_are_as_freeipmi_shows_them() {
+fn sensor_readings_match_freeipmi() {
     if is_missing("ipmi_sim") || is_missing("ipmi-sensors") {
         return;
     }
@@ -354,9 +354,9 @@ fn sensors_are_as_freeipmi_shows_them() {
             _ if states.contains("Non-Critical Threshold") => "warning",
             _ => "",
         };
-        let said = Said::read(2, &format!("{value} {unit}"), states.split('\'').map(str::trim), severity);
+        let freeipmi_reading = Said::read(2, &format!("{value} {unit}"), states.split('\'').map(str::trim), severity);
         let name = name.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert_eq!(ours.remove(&name), Some(said), "{line}");
+        assert_eq!(ours.remove(&name), Some(freeipmi_reading), "{line}");
     }
 }
 

@@ -42,7 +42,7 @@ fn a_nonvoting_member_is_marked_and_a_lost_one_is_listed_offline() {
 }
 
 #[test]
-fn the_token_comes_alone_on_stdout_and_goes_in_without_the_command_line() {
+fn the_token_is_printed_alone_and_accepted_from_stdin_or_a_file() {
     let [one, two, three] = ["mgt1", "mgt2", "mgt3"].map(TestMember::on_loopback);
     let output = one.run(&["invite", "mgt2"]);
     assert_eq!(output.code, 0, "{output:?}");
@@ -141,7 +141,7 @@ fn the_token_determines_the_member_name() {
 }
 
 #[test]
-fn a_member_with_nodes_of_its_own_joins_only_when_told_to_replace_them() {
+fn a_member_with_nodes_of_its_own_joins_only_with_replace() {
     let [one, two] = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     one.ok(&["node", "define", "theirs"]);
     two.ok(&["node", "define", "mine"]);
@@ -226,7 +226,7 @@ fn a_taken_name_is_reported_on_both_sides_and_displaces_no_member() {
 }
 
 #[test]
-fn join_answers_once_the_vote_is_there_and_finds_the_port_in_the_token() {
+fn join_waits_for_the_vote_and_takes_the_port_from_the_token() {
     let [one, two] = ["mgt1", "mgt5"].map(TestMember::on_loopback);
     let token = one.ok(&["invite", "mgt2"]);
 
@@ -335,7 +335,7 @@ fn lists(member: &TestMember, names: &str) {
 }
 
 #[test]
-fn an_invitation_works_at_every_member_while_its_maker_is_down() {
+fn an_invitation_works_at_every_member_while_the_inviter_is_down() {
     let mut members = three();
     let token = members[0].ok(&["invite", "rack", "--reusable", "3"]);
     let file = members[1].home().join("token");
@@ -376,7 +376,7 @@ fn an_invitation_ends_everywhere_when_it_is_revoked_anywhere_or_its_maker_is_del
 }
 
 #[test]
-fn an_invitation_that_is_revoked_without_quorum_ends_elsewhere_when_that_is_back() {
+fn an_invitation_revoked_without_quorum_ends_everywhere_when_quorum_returns() {
     let mut members = ["mgt1", "mgt2"].map(TestMember::on_loopback);
     assemble(&members);
     members[0].ok(&["invite", "mgt3"]);

@@ -86,7 +86,7 @@ impl Lab {
 
     /// Drops all packets from one member to another, but not those in the other direction.
     #[track_caller]
-    pub(crate) fn deafen(&self, from: usize, to: usize) {
+    pub(crate) fn block_one_way(&self, from: usize, to: usize) {
         self.change(|pairs| pairs.push((from - 1, to - 1)));
     }
 

@@ -34,7 +34,7 @@ fn a_secret_that_an_action_repeats_is_neither_shown_nor_stored() {
 }
 
 #[test]
-fn much_output_arrives_whole_from_another_member() {
+fn large_output_from_another_member_is_not_truncated() {
     let members = ["mgt1", "mgt2"].map(|name| Plan::new(name).wan().start());
     assemble(&members);
     let lines = 1..=40_000;
@@ -94,7 +94,7 @@ fn a_template_is_stopped_at_its_limits() {
 }
 
 #[test]
-fn the_history_names_the_person_behind_root() {
+fn the_history_names_the_user_who_acted_as_root() {
     if !Uid::effective().is_root() || fs::read_to_string("/proc/self/loginuid").is_err() {
         return test_support::skip("only root can start a login session, and only if the kernel has auditing");
     }

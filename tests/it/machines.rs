@@ -187,7 +187,7 @@ fn the_commands_of_confluent_reach_the_bmc() {
 }
 
 #[test]
-fn answers_come_in_the_forms_that_confluents_options_ask_for() {
+fn the_output_options_of_confluent_select_the_format() {
     let member = member_with("n[1-2]");
     says(&member, "n1.sensors", &["Inlet: -3.5 degrees C (warning)", "=cmd|x: a \"b\", c", "Fan: 40 %", "not read: a"]);
     says(&member, "n2.sensors", &["Inlet: no reading", "Fan: 900 RPM", "PSU (critical)"]);
@@ -297,8 +297,9 @@ esac"#;
     member.ok(&["attrib", "n[1-3]", "net.ipv4_address=10.1.1.{n1}/24"]);
     let alive = member.run(&["alive", "n[1-4]"]);
     assert_eq!(alive.stdout, "n1: ping\nn2: no_ping\n");
-    for said in ["n3: mgt1 cannot ping the node: Network is unreachable", "n4: the name cannot be resolved"] {
-        assert!(alive.stderr.contains(said), "{alive:?}");
+    for expected_message in ["n3: mgt1 cannot ping the node: Network is unreachable", "n4: the name cannot be resolved"]
+    {
+        assert!(alive.stderr.contains(expected_message), "{alive:?}");
     }
 
     // The configuration of ssh has a HostName for n2.

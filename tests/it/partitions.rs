@@ -168,8 +168,8 @@ fn a_member_whose_outgoing_packets_are_dropped_loses_quorum_and_its_nodes() {
 
     // Packets from mgt3 are lost, but it receives those of the others.
     let moment = Instant::now();
-    lab.deafen(3, 1);
-    lab.deafen(3, 2);
+    lab.block_one_way(3, 1);
+    lab.block_one_way(3, 2);
     wait_until("the mute member knows", PATIENCE, || members[2].run(&["show"]).stdout.starts_with("Quorum: False\n"));
     let locked = moment.elapsed();
     let taken = taken_over(&members[0], "mgt3", moment);

@@ -231,7 +231,7 @@ fn queued_actions_do_not_start_after_the_requesting_member_crashes() {
 }
 
 #[test]
-fn a_batch_that_runs_when_the_member_of_the_user_dies_is_the_last_of_its_job() {
+fn no_further_batch_starts_after_the_requesting_member_crashes() {
     let mut members = three();
     let (begun, gate) = work(&members);
     managed(&members[0], "n[1-2]", &["collective.managercandidates=mgt2"]);

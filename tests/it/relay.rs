@@ -1,7 +1,7 @@
 //! Tests of remote calls between network segments that only a third member connects.
 
 use crate::actions::{action, manager};
-use crate::consoles::{Visitor, share_machine};
+use crate::consoles::{ConsoleUser, share_machine};
 use crate::lab::Lab;
 use crate::test_member::{PATIENCE, wait_until};
 
@@ -30,7 +30,7 @@ fn actions_consoles_and_the_audit_log_reach_another_segment() {
     assert!(log.to_string().contains("who") && log["silent"].as_array().is_none_or(Vec::is_empty), "{log}");
     assert_eq!(members[0].json(&["@mgt3", "status"])["self"], "mgt3");
 
-    let mut visitor = Visitor::enter(&members[0], &["n1"]);
+    let mut visitor = ConsoleUser::enter(&members[0], &["n1"]);
     visitor.sees("mgt3 is connected");
     visitor.type_line("hello");
     visitor.sees("machine: hello");

@@ -54,7 +54,7 @@ fn a_canary_that_has_not_rebooted_is_never_checked() {
 }
 
 #[test]
-fn a_canary_without_a_check_is_warned_of() {
+fn a_canary_without_a_check_causes_a_warning() {
     let (member, _machines) = one_member();
     let warns = |line| member.run(&words(line)).stderr.contains("add: --check alive");
     assert!(warns("power n[1-3] reboot --canary 1 --dry-run"));

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, SystemTime};
 
 use crate::actions::{action, manager, script};
-use crate::consoles::{Visitor, share_machine};
+use crate::consoles::{ConsoleUser, share_machine};
 use crate::lab::Lab;
 use crate::manual::bmcs::{self, Bmcs};
 use crate::metrics::get;
@@ -73,7 +73,7 @@ fn a_partitioned_site_stays_operational_and_merges_its_changes_on_reconnect() {
     assert_eq!(ok(branch, "power fra1 on"), "fra1: on\n");
     ok(branch, "wait --managed fra[1-2]");
     assert!(refuses(branch, "wait --managed fra1,hq1 --timeout 1s", 124).contains("no quorum"));
-    let visitor = Visitor::enter(branch, &["fra4"]);
+    let visitor = ConsoleUser::enter(branch, &["fra4"]);
     visitor.sees("mgt3 is connected");
     drop(visitor);
     let edit = branch.run(&words("attrib fra1 custom.during=branch bmcpass=hush-new"));

@@ -44,7 +44,7 @@ fn export(member: &TestMember, name: &str) -> (String, String) {
 }
 
 #[test]
-fn no_value_adds_a_line_or_an_option() {
+fn no_attribute_value_injects_a_line_or_an_option() {
     let member = member();
     let hosts = "10.7.0.5 ignore\n10.7.0.1 n1.lan n1\n10.9.0.1 n1-bmc\n10.7.0.2 n2\n10.7.0.3 n3\n10.7.0.4 n4\n";
     assert_eq!(export(&member, "hosts").1.split_once('\n').map(|(_, rest)| rest), Some(hosts));

@@ -73,7 +73,7 @@ pub(crate) fn run(command: &mut Command) -> Output {
 
 /// Runs a daemon that must refuse to start. Returns its output.
 #[track_caller]
-pub(crate) fn given_up(command: &mut Command) -> Output {
+pub(crate) fn run_failing_daemon(command: &mut Command) -> Output {
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
     let child = child.as_mut().unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let start = Instant::now();
@@ -335,7 +335,7 @@ impl TestMember {
     /// Starts a daemon that must refuse to start. Returns its output.
     #[track_caller]
     pub(crate) fn fails_to_start(&self) -> Output {
-        given_up(&mut self.daemon())
+        run_failing_daemon(&mut self.daemon())
     }
 
     fn signal(&self, signal: Signal) {

@@ -10,7 +10,9 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
 
 use super::{blocks, read};
-use crate::test_member::{COLLECTIVE, COLLECTIVED, PATIENCE, Plan, TestMember, clean, given_up, run, wait_for};
+use crate::test_member::{
+    COLLECTIVE, COLLECTIVED, PATIENCE, Plan, TestMember, clean, run, run_failing_daemon, wait_for,
+};
 
 /// A process that is killed with all of its children when the test ends.
 struct ProcessGroup(Child);
@@ -107,13 +109,13 @@ fn a_daemon_that_cannot_start_names_the_option_that_helps() {
 
     let mut daemon = clean(COLLECTIVED);
     daemon.args(["--name", "mgt1", "--runtime-dir", "/dev/null/run", "--state-dir"]).arg(member.state_dir());
-    let error = given_up(&mut daemon).stderr;
+    let error = run_failing_daemon(&mut daemon).stderr;
     assert!(error.contains("--runtime-dir") && error.matches("os error").count() == 1, "{error}");
 
     for (argument, hint) in
         [("--hostname", "with --name"), ("--frobnicate", "collectived --help"), ("status", "use collective")]
     {
-        let error = given_up(clean(COLLECTIVED).arg(argument)).stderr;
+        let error = run_failing_daemon(clean(COLLECTIVED).arg(argument)).stderr;
         assert!(error.contains(hint), "{error}");
     }
 }

@@ -7,7 +7,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::Service;
-use crate::consoles::Visitor;
+use crate::consoles::ConsoleUser;
 use crate::test_member::{PATIENCE, Plan, clean, run, wait_until};
 
 const SSHD: &str = "/usr/sbin/sshd";
@@ -92,7 +92,7 @@ fn the_console_uses_ssh_only_with_the_pinned_host_key() {
     assert_eq!(server.logins("Failed password"), 1);
 
     member.ok(&["attrib", "n1", &format!("bmcpass={PASSWORD}")]);
-    let mut visitor = Visitor::enter(&member, &["n1"]);
+    let mut visitor = ConsoleUser::enter(&member, &["n1"]);
     visitor.sees("login:");
     visitor.type_line("~.");
     visitor.sees("machine: ~.");
