@@ -93,7 +93,7 @@ pub(crate) enum Rule {
 
 impl Rule {
     /// Returns the name for users, and the exit code for a violation.
-    const fn told(self) -> (&'static str, u8) {
+    const fn name_and_exit_code(self) -> (&'static str, u8) {
         match self {
             Self::OneManager => ("I1 one manager", 2),
             Self::OneRoster => ("I2 one roster", 2),
@@ -134,13 +134,13 @@ impl Rule {
 
     /// Returns the exit code for this violation.
     pub(crate) const fn exit(self) -> u8 {
-        self.told().1
+        self.name_and_exit_code().1
     }
 }
 
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.told().0)
+        f.pad(self.name_and_exit_code().0)
     }
 }
 
@@ -427,28 +427,28 @@ type Named = [Option<MemberName>; 2];
 ///
 /// A non-voter reads the managers from their records. A record remains when a manager releases a node that no other
 /// member can manage, so a non-voter's reports about unmanaged nodes are not checked.
-pub(crate) fn untruths<'a>(
-    told: &[Told],
+pub(crate) fn misreported_managers<'a>(
+    reports: &[Told],
     acting: impl Fn(&NodeName) -> Vec<&'a MemberName>,
 ) -> BTreeMap<NodeName, String> {
     let mut by_node: BTreeMap<&NodeName, Vec<(&Told, &Named)>> = BTreeMap::new();
-    for teller in told {
-        teller.managers.iter().for_each(|(node, named)| by_node.entry(node).or_default().push((teller, named)));
+    for reporter in reports {
+        reporter.managers.iter().for_each(|(node, named)| by_node.entry(node).or_default().push((reporter, named)));
     }
     let shown =
         |manager: &Option<MemberName>| manager.as_ref().map_or_else(|| "nobody".to_owned(), ToString::to_string);
-    let untrue = by_node.into_iter().filter_map(|(node, named)| {
+    let misreported = by_node.into_iter().filter_map(|(node, named)| {
         let acting = acting(node);
-        let is_true = |(teller, named): &(&Told, &Named)| {
+        let is_true = |(reporter, named): &(&Told, &Named)| {
             let is_acting = |manager: &Option<MemberName>| manager.iter().eq(acting.iter().copied());
-            named.iter().all(is_acting) || (acting.is_empty() && !teller.votes)
+            named.iter().all(is_acting) || (acting.is_empty() && !reporter.votes)
         };
-        if named.len() == told.len() && named.iter().all(is_true) {
+        if named.len() == reports.len() && named.iter().all(is_true) {
             return None;
         }
-        let tells = |(teller, [named, asked]): &(&Told, &Named)| {
+        let tells = |(reporter, [named, asked]): &(&Told, &Named)| {
             let asks = if named == asked { String::new() } else { format!(" and asks {}", shown(asked)) };
-            format!("{} names {}{asks}", name(teller.member), shown(named))
+            format!("{} names {}{asks}", name(reporter.member), shown(named))
         };
         let tells: Vec<_> = named.iter().map(tells).collect();
         let acting: Vec<_> = acting.iter().map(ToString::to_string).collect();
@@ -456,7 +456,7 @@ pub(crate) fn untruths<'a>(
             if acting.is_empty() { "nobody acts".to_owned() } else { format!("{} acts", acting.join(" and ")) };
         Some((node.clone(), format!("{}; {acting}", tells.join(", "))))
     });
-    untrue.collect()
+    misreported.collect()
 }
 
 /// Parses a fencing token: generation, epoch, term.
@@ -562,7 +562,7 @@ mod tests {
         };
         let right = tells(0, Some(&m1), Some(&m1));
         let wrong = |other: Told, acting: &[&MemberName]| {
-            untruths(&[right.clone(), other], |_| acting.to_vec()).into_values().collect::<Vec<_>>()
+            misreported_managers(&[right.clone(), other], |_| acting.to_vec()).into_values().collect::<Vec<_>>()
         };
         assert_eq!(wrong(tells(1, Some(&m1), Some(&m1)), &[&m1]), Vec::<String>::new());
         assert_eq!(wrong(tells(1, None, None), &[&m1]), ["m0 names m1, m1 names nobody; m1 acts"]);
@@ -571,8 +571,8 @@ mod tests {
         let unaware = Told { managers: Vec::new(), ..tells(1, None, None) };
         assert_eq!(wrong(unaware, &[&m1]), ["m0 names m1; m1 acts"], "m1 does not know the node");
         let without_vote = |named| [Told { votes: false, ..tells(2, named, named) }];
-        assert_eq!(untruths(&without_vote(Some(&m1)), |_| Vec::new()), BTreeMap::new(), "an old record");
-        assert_eq!(untruths(&without_vote(Some(&m1)), |_| vec![&m2]).len(), 1);
-        assert_eq!(untruths(&[tells(0, None, None)], |_| Vec::new()), BTreeMap::new(), "nobody manages it");
+        assert_eq!(misreported_managers(&without_vote(Some(&m1)), |_| Vec::new()), BTreeMap::new(), "an old record");
+        assert_eq!(misreported_managers(&without_vote(Some(&m1)), |_| vec![&m2]).len(), 1);
+        assert_eq!(misreported_managers(&[tells(0, None, None)], |_| Vec::new()), BTreeMap::new(), "nobody manages it");
     }
 }

@@ -332,8 +332,8 @@ fn carry_out(command: Command) -> anyhow::Result<u8> {
         }
         Command::Selftest { bug, search, scenario, budget } => match (bug, search) {
             (Some(bug), Some(seeds)) => planted::search(&bug, &scenario, seeds, budget),
-            (Some(bug), None) => planted::look_again(Some(&bug)),
-            (None, _) => Ok(selftest::run().max(planted::look_again(None)?)),
+            (Some(bug), None) => planted::verify_detection(Some(&bug)),
+            (None, _) => Ok(selftest::run().max(planted::verify_detection(None)?)),
         },
         Command::Model { model, without } => {
             let has_passed = model::run(model.as_deref(), without.as_deref())?;

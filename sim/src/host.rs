@@ -97,7 +97,7 @@ impl Death {
     }
 
     /// Returns whether the machine lost power.
-    pub(crate) fn is_dark(self) -> bool {
+    pub(crate) fn is_power_loss(self) -> bool {
         matches!(self, Self::Power | Self::Torn)
     }
 }

@@ -80,7 +80,7 @@ fn first_that_finds(
 ///
 /// # Errors
 /// Fails if this build cannot plant bugs, or if there is no bug of that name.
-pub(crate) fn look_again(only: Option<&str>) -> anyhow::Result<u8> {
+pub(crate) fn verify_detection(only: Option<&str>) -> anyhow::Result<u8> {
     ensure!(Planted::POSSIBLE, "a release build plants no bugs; build it with `--features planted`");
     let finds: Vec<_> = TABLE.iter().filter(|find| only.is_none_or(|only| find.bug.name() == only)).collect();
     ensure!(!finds.is_empty(), "there is no such bug; see `collective-sim selftest`");

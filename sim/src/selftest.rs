@@ -7,7 +7,7 @@ use collective_types::identity::{InviteId, MemberId, RosterHash};
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::{Timing, Version};
 
-use crate::check::{Authority, Checker, Final, Rule, Told, unconverged, untruths};
+use crate::check::{Authority, Checker, Final, Rule, Told, misreported_managers, unconverged};
 use crate::history::{Answer, Fact, Histories};
 use crate::step::set;
 
@@ -149,8 +149,8 @@ const TRIALS: [Trial; 12] = [
                 votes: true,
                 managers: vec![(node.clone(), [manager.cloned(), manager.cloned()])],
             };
-            let told = [tells(0, Some(&m1)), tells(1, Some(&m1)), tells(2, either(feed, Some(&m1), None))];
-            for (node, what) in untruths(&told, |_| vec![&m1]) {
+            let reported = [tells(0, Some(&m1)), tells(1, Some(&m1)), tells(2, either(feed, Some(&m1), None))];
+            for (node, what) in misreported_managers(&reported, |_| vec![&m1]) {
                 checker.violate(1, Rule::OneTruth, format!("{node}: {what}"));
             }
         },

@@ -123,7 +123,7 @@ impl Shrinker {
     /// Replaces each fault by a simpler one, if possible.
     fn simplify(&mut self, least: &mut Scenario) {
         for number in 0..least.faults.len() {
-            for kind in plainer(&least.faults[number].kind) {
+            for kind in simpler_faults(&least.faults[number].kind) {
                 let mut smaller = least.clone();
                 smaller.faults[number].kind = kind;
                 if self.takes(least, smaller) {
@@ -163,7 +163,7 @@ impl Shrinker {
 }
 
 /// Returns simpler faults that are similar to this one.
-fn plainer(kind: &Kind) -> Vec<Kind> {
+fn simpler_faults(kind: &Kind) -> Vec<Kind> {
     match kind {
         Kind::Split(groups) => {
             let single = groups.iter().filter(|group| group.len() == 1).map(|group| Kind::Isolate(group[0]));

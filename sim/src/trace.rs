@@ -260,7 +260,7 @@ pub(crate) fn tell(lines: &[Line]) -> Vec<String> {
 #[derive(Default)]
 struct Story<'a> {
     /// The lines: time, text, and the nodes that they concern.
-    told: Vec<(String, String, Vec<&'a str>)>,
+    lines: Vec<(String, String, Vec<&'a str>)>,
     acting: BTreeSet<(&'a str, &'a str)>,
 }
 
@@ -294,14 +294,14 @@ impl<'a> Story<'a> {
     }
 
     fn say(&mut self, time: &str, what: String) {
-        self.told.push((time.to_owned(), what, Vec::new()));
+        self.lines.push((time.to_owned(), what, Vec::new()));
     }
 
     /// Adds a node to the last line if time and text are the same, and otherwise starts a new line.
     fn push_node_event(&mut self, time: &str, what: String, node: &'a str) {
-        match self.told.last_mut() {
+        match self.lines.last_mut() {
             Some((at, same, nodes)) if at == time && *same == what => nodes.push(node),
-            _ => self.told.push((time.to_owned(), what, vec![node])),
+            _ => self.lines.push((time.to_owned(), what, vec![node])),
         }
     }
 
@@ -310,7 +310,7 @@ impl<'a> Story<'a> {
             let nodes = if nodes.len() > FEW_NODES { format!("{} nodes", nodes.len()) } else { nodes.join(" ") };
             format!("{time} {what} {nodes}").trim_end().to_owned()
         };
-        self.told.into_iter().map(line).collect()
+        self.lines.into_iter().map(line).collect()
     }
 }
 

@@ -65,7 +65,7 @@ impl Turn {
         let draw = |index, of: usize| (mix.bits(Purpose::Job, index) as usize).checked_rem(of);
         let (at, (node, _)) = (*awake.get(draw(0, awake.len())?)?, nodes.get(draw(1, nodes.len())?)?);
         let mut request = crate::step::run_action(node.as_str());
-        if let (Request::Run { anyway, arguments, .. }, Some(0)) = (&mut request, draw(2, ONE_INSISTS_IN)) {
+        if let (Request::Run { anyway, arguments, .. }, Some(0)) = (&mut request, draw(2, ANYWAY_ONE_IN)) {
             (*anyway, *arguments) = (true, vec![ANYWAY.to_owned()]);
         }
         Some((at, request))
@@ -73,7 +73,7 @@ impl Turn {
 }
 
 /// One in this many actions is requested with `--anyway`.
-const ONE_INSISTS_IN: usize = 16;
+const ANYWAY_ONE_IN: usize = 16;
 /// The argument of such an action, by which the checker knows it.
 pub(crate) const ANYWAY: &str = "anyway";
 

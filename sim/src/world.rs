@@ -40,7 +40,7 @@ use answers::PendingRequest;
 use budget::Budget;
 use gossip::Received;
 use joins::Join;
-use links::LOOK_EVERY;
+use links::CHECK_INTERVAL;
 pub(crate) use platform::Cores;
 use renumbering::Addresses;
 
@@ -162,7 +162,7 @@ impl World {
             for b in a + 1..count {
                 world.keep_dialling(a, b);
             }
-            world.then(LOOK_EVERY, move |world| world.keep_looking(a));
+            world.then(CHECK_INTERVAL, move |world| world.start_link_checks(a));
             world.then(500 * MS, move |world| world.gossip_periodically(a));
         }
         let cluster = ClusterId(mix.bytes(Purpose::Identity, 1_000));

@@ -96,9 +96,9 @@ fn is_impossible() -> bool {
 }
 
 /// A temporary directory.
-struct Room(tempfile::TempDir);
+struct ScratchDir(tempfile::TempDir);
 
-impl Room {
+impl ScratchDir {
     fn new() -> Self {
         Self(tempfile::tempdir().expect("a directory"))
     }
@@ -132,9 +132,10 @@ fn namespaces(run: u32) -> Vec<String> {
     text.lines().filter(|line| line.starts_with(&prefix)).map(str::to_owned).collect()
 }
 
-fn check(room: &Room, trace: &[Value]) -> (Option<i32>, String) {
+fn check(scratch: &ScratchDir, trace: &[Value]) -> (Option<i32>, String) {
     let text: String = trace.iter().map(|line| format!("{line}\n")).collect();
-    let output = Command::new(SIM).args(["check", &room.file("trace.jsonl", &text)]).output().expect("the simulator");
+    let output =
+        Command::new(SIM).args(["check", &scratch.file("trace.jsonl", &text)]).output().expect("the simulator");
     (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
@@ -151,26 +152,26 @@ fn a_partition_of_real_daemons_is_clean_and_a_modified_trace_fails() {
         return;
     }
     let _alone = run_alone();
-    let room = Room::new();
-    let child = room.start(&room.file("cut-off.toml", CUT_OFF), "jsonl");
+    let scratch = ScratchDir::new();
+    let child = scratch.start(&scratch.file("cut-off.toml", CUT_OFF), "jsonl");
     let run = child.id();
     let output = child.wait_with_output().expect("it ends");
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
-    assert_eq!((namespaces(run), room.left()), (Vec::new(), Vec::new()), "nothing is left");
+    assert_eq!((namespaces(run), scratch.left()), (Vec::new(), Vec::new()), "nothing is left");
     let trace: Vec<Value> =
         String::from_utf8_lossy(&output.stdout).lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
     let of = |is: &str| trace.iter().filter(|line| line["is"] == is).count();
     for (is, least) in [("granted", 50), ("acts", 200), ("action", 20), ("acknowledged", 10), ("roster", 3)] {
         assert!(of(is) >= least, "{is}: {}", of(is));
     }
-    let (code, printed) = check(&room, &trace);
+    let (code, printed) = check(&scratch, &trace);
     assert_eq!(code, Some(0), "{printed}");
 
     // Changes one thing in the trace at a time.
     let doctored = |what: &str, change: &dyn Fn(&mut Vec<Value>), rule: &str| {
         let mut trace = trace.clone();
         change(&mut trace);
-        let (code, printed) = check(&room, &trace);
+        let (code, printed) = check(&scratch, &trace);
         assert_eq!(code, Some(2), "{what}: {printed}");
         assert!(printed.contains(&format!("VIOLATION {rule}")), "{what}: {printed}");
     };
@@ -206,13 +207,13 @@ fn a_daemon_without_the_quiet_start_is_caught_and_the_shipped_one_is_clean() {
         return;
     }
     let _alone = run_alone();
-    let room = Room::new();
-    let planted = room.file("planted.toml", &format!("{FORGETFUL}[expect]\nplanted = \"R6-quiet-start\"\n"));
-    let sound = room.start(&room.file("forgetful.toml", FORGETFUL), "json");
+    let scratch = ScratchDir::new();
+    let planted = scratch.file("planted.toml", &format!("{FORGETFUL}[expect]\nplanted = \"R6-quiet-start\"\n"));
+    let sound = scratch.start(&scratch.file("forgetful.toml", FORGETFUL), "json");
     // Each run must catch the bug. Two managers overlap only if the restart takes less than a lease, which it may not
     // on a busy machine.
     let has_overlap = (0..3).any(|_| {
-        let run = room.start(&planted, "json").wait_with_output().expect("it ends");
+        let run = scratch.start(&planted, "json").wait_with_output().expect("it ends");
         let report: Value = serde_json::from_slice(&run.stdout).expect("JSON");
         assert_eq!(run.status.code(), Some(2), "{report}");
         report["violations"].to_string().contains("act for")
@@ -228,11 +229,11 @@ fn an_interrupted_run_cleans_up() {
         return;
     }
     let _alone = run_alone();
-    let room = Room::new();
-    let mut child = room.start("healthy-three", "text");
+    let scratch = ScratchDir::new();
+    let mut child = scratch.start("healthy-three", "text");
     let run = child.id();
     let begun = Instant::now();
-    while !Path::new(&format!("/run/netns/cs{run}x0m2")).exists() || room.left().is_empty() {
+    while !Path::new(&format!("/run/netns/cs{run}x0m2")).exists() || scratch.left().is_empty() {
         assert!(begun.elapsed() < PATIENCE && matches!(child.try_wait(), Ok(None)), "the run does not begin");
         std::thread::sleep(Duration::from_millis(20));
     }
@@ -242,13 +243,13 @@ fn an_interrupted_run_cleans_up() {
     assert_eq!(output.status.code(), Some(1));
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(stderr.contains("interrupted"), "{stderr}");
-    assert_eq!((namespaces(run), room.left()), (Vec::new(), Vec::new()), "nothing is left");
+    assert_eq!((namespaces(run), scratch.left()), (Vec::new(), Vec::new()), "nothing is left");
 }
 
 /// A trial of three members, which prints its rounds.
-fn trial(room: &Room, words: &[&str]) -> Child {
+fn trial(scratch: &ScratchDir, words: &[&str]) -> Child {
     let mut command = Command::new(SIM);
-    command.args(["trial", "--members", "3"]).args(words).env("TMPDIR", room.0.path());
+    command.args(["trial", "--members", "3"]).args(words).env("TMPDIR", scratch.0.path());
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the simulator")
 }
 
@@ -258,13 +259,13 @@ fn real_members_keep_all_that_they_acknowledged_while_everything_fails() {
         return;
     }
     let _alone = run_alone();
-    let room = Room::new();
-    let child = trial(&room, &["--for", "12s"]);
+    let scratch = ScratchDir::new();
+    let child = trial(&scratch, &["--for", "12s"]);
     let run = child.id();
     let output = child.wait_with_output().expect("it ends");
     let printed = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert_eq!(output.status.code(), Some(0), "{printed}");
-    assert_eq!((namespaces(run), room.left()), (Vec::new(), Vec::new()), "nothing is left");
+    assert_eq!((namespaces(run), scratch.left()), (Vec::new(), Vec::new()), "nothing is left");
     // A trial in which nothing happened would find nothing.
     let seen = |what: &str| {
         let words: Vec<_> = printed.lines().last().unwrap_or_default().split([' ', ',']).collect();

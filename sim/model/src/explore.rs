@@ -128,14 +128,14 @@ pub(crate) fn explore<M: Model>(model: &M, states_max: usize) -> Explored {
         let before = |at: &usize| if *at == 0 { None } else { found.get_index(*at).map(|(_, from)| *from) };
         let mut way: Vec<_> = successors(Some(at), before).filter_map(|at| Some(*found.get_index(at)?.0)).collect();
         way.reverse();
-        retell(model, &way)
+        replay_path(model, &way)
     });
     depth += usize::from(counterexample.is_some());
     Explored { states, transitions, depth, is_complete, counterexample, took: started.elapsed() }
 }
 
 /// Repeats a path without canonical forms, so that each member keeps its name throughout the counterexample.
-fn retell<M: Model>(model: &M, way: &[M::State]) -> Counterexample {
+fn replay_path<M: Model>(model: &M, way: &[M::State]) -> Counterexample {
     let mut state = model.start();
     let mut steps = Vec::new();
     for wanted in &way[1..] {

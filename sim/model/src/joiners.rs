@@ -38,12 +38,12 @@ impl Joiners {
     }
 
     /// Returns whether a member reports that it is ready for its vote: it runs and has received all documents.
-    fn says_ready(&self, member: &Member) -> bool {
+    fn reports_ready(&self, member: &Member) -> bool {
         member.runs && (member.has_documents || !self.has(Rule::ResyncedFirst))
     }
 
     fn may_vote(&self, member: &Member) -> bool {
-        let is_ready = self.says_ready(member) && (member.ready == T || !self.has(Rule::QuietFirst));
+        let is_ready = self.reports_ready(member) && (member.ready == T || !self.has(Rule::QuietFirst));
         member.is_let_in && !member.votes && (is_ready || !self.has(Rule::LearnerFirst))
     }
 }
@@ -77,7 +77,7 @@ impl Model for Joiners {
         }
         let later = members.map(|member| Member {
             quiet: member.quiet.saturating_sub(1),
-            ready: if self.says_ready(&member) { T.min(member.ready + 1) } else { 0 },
+            ready: if self.reports_ready(&member) { T.min(member.ready + 1) } else { 0 },
             ..member
         });
         if later != *members {

@@ -19,7 +19,7 @@ use crate::runner::View as _;
 use crate::runner::actions::Action;
 
 /// How often to check whether a service has stopped.
-const SERVICE_LOOK: Duration = Duration::from_millis(20);
+const SERVICE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The actions and services that one process of a member started.
 #[derive(Debug)]
@@ -114,7 +114,7 @@ impl Invoker for SimInvoker {
         self.process.run(async move {
             tell(ServiceNews::Started);
             while !is_gone() {
-                sleep(SERVICE_LOOK).await;
+                sleep(SERVICE_POLL_INTERVAL).await;
             }
             tell(ServiceNews::Ended(Ok(())));
         });

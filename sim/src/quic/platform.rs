@@ -121,7 +121,7 @@ impl Platform for Simulated {
             // A random number of the waiting groups was written before the process was killed.
             writer.commit(mix.range(Purpose::Crash, 0, 0, writer.waiting() as u64) as usize);
         }
-        if death.is_dark() {
+        if death.is_power_loss() {
             disk.cut_power(mix, death == Death::Torn);
         } else {
             disk.detach();
@@ -129,7 +129,7 @@ impl Platform for Simulated {
         running.process.kill();
         let mut state = self.cluster.lock();
         state.gone(member, death);
-        if death.is_dark() {
+        if death.is_power_loss() {
             let time = state.time();
             state.hosts[member].clock.reboot(time);
             state.actions.retain(|_, action| action.member != member);

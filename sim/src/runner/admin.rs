@@ -10,7 +10,7 @@ use crate::member::name;
 use crate::host::Death;
 
 /// How often an administrator checks all members.
-const LOOKS_AT_ALL: Duration = Duration::from_secs(1);
+const FULL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<P: Platform> Runner<P> {
     /// Monitors and repairs the first `members` members until the run ends.
@@ -20,7 +20,7 @@ impl<P: Platform> Runner<P> {
         let runner = self.clone();
         tokio::spawn(async move {
             while !runner.is_over() {
-                runner.sleep(LOOKS_AT_ALL).await;
+                runner.sleep(FULL_CHECK_INTERVAL).await;
                 (0..members).for_each(|member| runner.look_after(member));
             }
         });

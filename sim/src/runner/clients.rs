@@ -50,14 +50,14 @@ impl<P: Platform> Runner<P> {
                 }
             });
             let begin = self.lock().begun.unwrap_or_default();
-            self.meet_short_cuts(begin, end);
-            self.meet_outages(begin, end);
+            self.write_during_short_partitions(begin, end);
+            self.write_during_outages(begin, end);
         }
     }
 
     /// Starts a client whenever a member is briefly partitioned. That member gets the second write without having
     /// received the first. Clients that start at random times rarely hit this window.
-    fn meet_short_cuts(&self, begin: u64, end: u64) {
+    fn write_during_short_partitions(&self, begin: u64, end: u64) {
         let state = self.lock();
         for (number, fault) in state.faults.iter().enumerate() {
             let is_short = fault.until.is_some_and(|until| until - fault.at <= SHORT);
@@ -78,7 +78,7 @@ impl<P: Platform> Runner<P> {
 
     /// Starts a client whenever other members lose power while one is partitioned. It writes through the partitioned
     /// member, and then writes another value through one that has restarted (R18).
-    fn meet_outages(&self, begin: u64, end: u64) {
+    fn write_during_outages(&self, begin: u64, end: u64) {
         let state = self.lock();
         let Some((node, _)) = state.nodes.first() else { return };
         for partition in &state.faults {

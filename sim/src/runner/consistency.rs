@@ -61,7 +61,7 @@ impl<P: Platform> Cluster for Clients<P> {
     fn count_reply(&self, reply: &Reply) {
         let mut state = self.runner.lock();
         // Nodes come and go, and so do their managers.
-        state.disturb_truth();
+        state.reset_quiescence();
         state.count(match reply {
             Reply::Ok => "command acknowledged",
             Reply::Rejected(_) => "command rejected",
@@ -95,12 +95,12 @@ impl<P: Platform> Runner<P> {
             let clients = Clients { runner: runner.clone(), end };
             tokio::spawn(async move { play_round(&clients, round, mix, None).await });
         });
-        self.meet_faults(end);
+        self.start_rounds_at_faults(end);
     }
 
     /// Starts rounds whose commands are in progress when a fault begins. Only those leave writes on a minority, and
     /// rounds at random times rarely meet that moment.
-    fn meet_faults(&self, end: u64) {
+    fn start_rounds_at_faults(&self, end: u64) {
         let state = self.lock();
         for fault in state.faults.iter().filter(|fault| fault.at >= PREPARED_WITHIN) {
             let begins = state.begun.unwrap_or_default() + fault.at;

@@ -86,7 +86,7 @@ impl<P: Platform> Runner<P> {
         }
         self.lock().note(None, Seen::Converged);
         self.check_writes(&core).await;
-        self.check_truth(healed).await;
+        self.check_agreement_when_quiet(healed).await;
         self.wait(QUIET_WITHIN_S, |state| !state.assignments.are_due_at(&core)).await;
         self.check_histories(&core).await;
         since.map(|since| since - healed)
@@ -135,7 +135,7 @@ impl<P: Platform> Runner<P> {
     }
 
     /// I7: waits for a quiescent period after `since`, in which all members report the managers of the nodes.
-    async fn check_truth(&self, since: u64) {
+    async fn check_agreement_when_quiet(&self, since: u64) {
         // In real time, cores are not observed.
         if !P::IS_REAL && self.lock().active.is_quiet() {
             self.wait(QUIET_WITHIN_S, |state| state.quiet.true_at > Some(since)).await;
@@ -157,7 +157,7 @@ impl<P: Platform> Runner<P> {
         site_writes::write_off_lost(&mut *state);
         for (at, values) in written {
             for (write, found) in state.writes.clone().into_iter().zip(values) {
-                if let Some((rule, what)) = write.judge(&state.rewrites, at, found.as_deref()) {
+                if let Some((rule, what)) = write.check_final_value(&state.rewrites, at, found.as_deref()) {
                     state.violate(rule, what);
                 }
             }

@@ -118,7 +118,7 @@ impl<P: Platform> Runner<P> {
             format!("net.ipv4_address={}", machine.address),
             format!("collective.managercandidates={}", candidates.join(",")),
         ];
-        self.lock().disturb_truth();
+        self.lock().reset_quiescence();
         self.until_acknowledged(first + 1, &Request::DefineNodes { nodes, assignments }, end).await?;
         Some(machine)
     }

@@ -77,7 +77,7 @@ impl<P: Platform> Runner<P> {
             state.note(None, Seen::Fault { number: fault.number, kind: kind.word().to_owned(), what });
             let since = if P::IS_REAL { time } else { state.time() };
             state.active.begin_fault(number, since, &fault);
-            state.disturb_truth();
+            state.reset_quiescence();
             kind
         };
         match &kind {
@@ -114,7 +114,7 @@ impl<P: Platform> Runner<P> {
             let Fault { number: draw, kind, until, at, .. } = state.faults[number].clone();
             state.note(None, Seen::Healed { number: draw, what });
             state.active.end(number);
-            state.disturb_truth();
+            state.reset_quiescence();
             (kind, until.unwrap_or(at) - at)
         };
         match &kind {

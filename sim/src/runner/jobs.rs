@@ -115,7 +115,7 @@ impl TrackedJob {
     }
 
     /// Compares the report of a job at rest with what happened.
-    fn judge(&self, report: &JobReport) -> Result<(), (Rule, String)> {
+    fn check_report(&self, report: &JobReport) -> Result<(), (Rule, String)> {
         if self.max_failures.is_some_and(|limit| report.counts.failed >= limit + self.at_once) {
             return Err((Rule::JobStops, format!("{} nodes have failed, far beyond the limit", report.counts.failed)));
         }
@@ -264,7 +264,7 @@ impl<P: Platform> Runner<P> {
                 return;
             }
             let verdict = match &last {
-                Some(report) if report.is_at_rest() => self.lock().jobs[&turn].judge(report),
+                Some(report) if report.is_at_rest() => self.lock().jobs[&turn].check_report(report),
                 Some(report) => Err((Rule::JobEnds, format!("it does not come to rest: {}", report.counts.words()))),
                 None => Err((Rule::JobEnds, "no member reports it".to_owned())),
             };

@@ -123,7 +123,7 @@ impl<P: Platform> Runner<P> {
             if let Some(Turn::Ask { request, .. }) = &drawn {
                 state.count(if changes_roster(request) { "change of members" } else { "other request" });
                 if !moves_nothing(request) {
-                    state.disturb_truth();
+                    state.reset_quiescence();
                 }
             }
             drawn

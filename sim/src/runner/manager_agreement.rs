@@ -13,7 +13,7 @@ use collective_types::roster::Timing;
 use collective_types::time::Instant;
 
 use super::run::Run;
-use crate::check::{Rule, Told, untruths};
+use crate::check::{Rule, Told, misreported_managers};
 
 /// Tracks the quiescent periods of a run, and the members' reports in the current one.
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ pub(crate) fn settles_in(timing: Timing) -> u64 {
 
 impl Run {
     /// Notes that something happened after which members may need time to agree.
-    pub(crate) fn disturb_truth(&mut self) {
+    pub(crate) fn reset_quiescence(&mut self) {
         self.quiet.is_disturbed = true;
     }
 
@@ -64,41 +64,41 @@ impl Run {
             return;
         }
         if !self.active.is_quiet() {
-            return self.disturb_truth();
+            return self.reset_quiescence();
         }
         let has_seat = |run: &Self, at: usize| run.watched[at].is_seated() && run.watched[at].is_quorate(now(at));
-        if has_seat(self, at) && self.quiet.told.iter().all(|told| told.member != at) {
+        if has_seat(self, at) && self.quiet.told.iter().all(|reported| reported.member != at) {
             let name = |id: Option<MemberId>| Some(view.roster().member(id?)?.name.clone());
-            let managers = view.managers().into_iter().map(|(node, told)| (node, told.map(name))).collect();
+            let managers = view.managers().into_iter().map(|(node, reported)| (node, reported.map(name))).collect();
             let votes = view.roster().voters().contains(&view.id());
             self.quiet.told.push(Told { member: at, votes, managers });
         }
-        let is_told = |at: usize| self.quiet.told.iter().any(|told| told.member == at);
-        if !self.quiet.told.is_empty() && self.ours().all(|(at, ..)| is_told(at) || !has_seat(self, at)) {
+        let has_reported = |at: usize| self.quiet.told.iter().any(|reported| reported.member == at);
+        if !self.quiet.told.is_empty() && self.ours().all(|(at, ..)| has_reported(at) || !has_seat(self, at)) {
             self.compare_told(time, timing, now);
         }
     }
 
     fn compare_told(&mut self, time: u64, timing: Timing, now: &dyn Fn(usize) -> Instant) {
-        let told = std::mem::take(&mut self.quiet.told);
+        let reported = std::mem::take(&mut self.quiet.told);
         let acting = |node: &NodeName| {
             let acting = self.ours().filter(|(at, watched, _)| watched.acts(node, now(*at)));
             acting.filter_map(|(_, watched, _)| watched.name()).collect()
         };
-        let mut untrue = untruths(&told, acting);
+        let mut misreported = misreported_managers(&reported, acting);
         // R20: the member of a site keeps its nodes during a partition, in which the others cannot know that.
         let keeps = |at: usize, node: &NodeName| self.is_lost(at) && self.watched[at].acts(node, now(at));
-        untrue.retain(|node, _| {
+        misreported.retain(|node, _| {
             !self.ours().any(|(at, _, roster)| roster.sites().of_name(node).is_some() && keeps(at, node))
         });
         self.count("managers compared");
-        if untrue.is_empty() {
+        if misreported.is_empty() {
             self.quiet.true_at = Some(time);
         }
         // A node may be on its way to another member. It arrives within a lease.
-        let again = if untrue.is_empty() { settles_in(timing) } else { timing.lease().as_nanos() as u64 };
+        let again = if misreported.is_empty() { settles_in(timing) } else { timing.lease().as_nanos() as u64 };
         self.quiet.ask_at = time + again;
-        let before = std::mem::replace(&mut self.quiet.doubtful, untrue);
+        let before = std::mem::replace(&mut self.quiet.doubtful, misreported);
         let mut lasting = self.quiet.doubtful.iter().filter(|(node, _)| before.contains_key(*node));
         if let Some((node, what)) = lasting.next() {
             let what = format!("{node}: {what}; {} other nodes like it", lasting.count());

@@ -19,7 +19,7 @@ impl<P: Platform> Runner<P> {
         let is_down = !self.lock().is_running(via);
         let outcome = self.ask_for(via, what.clone(), allowed).await;
         if !matches!(what, What::Write { .. }) {
-            self.lock().disturb_truth();
+            self.lock().reset_quiescence();
         }
         // A node is not tracked while it is renamed, so it must be found again after a refusal too.
         if what.changes_placement() && (outcome == Outcome::Done || matches!(what, What::Rename { .. })) {
@@ -35,9 +35,9 @@ impl<P: Platform> Runner<P> {
             What::Write { .. } if self.lock().nodes.is_empty() => return Outcome::Refused(ErrorCode::NotFound),
             What::Write { again } => return self.write(via, 0, again).await.unwrap_or(Outcome::Unknown),
             What::Invite { member, dies } => return self.let_in(member, via, dies).await,
-            What::InviteAll { members, .. } => return self.let_all_in(&members, via).await,
+            What::InviteAll { members, .. } => return self.join_concurrently(&members, via).await,
             What::Renumber { told } => return self.renumber_all(via, &told).await,
-            What::Recover { keep } => return self.go_on_with(via, &named(&keep)).await,
+            What::Recover { keep } => return self.recover_with(via, &named(&keep)).await,
             What::Foresee { lose } => return self.foresee(via, &lose).await,
             What::Delete { .. } | What::Leave {} | What::Role { .. } | What::Timing { .. } => P::DECIDED_WITHIN,
             What::AddSite { .. } | What::ChangeSite { .. } | What::EndSite { .. } => P::DECIDED_WITHIN * 2,
@@ -110,7 +110,7 @@ impl<P: Platform> Runner<P> {
     }
 
     /// Lets several members join with one token at the same time.
-    async fn let_all_in(&self, joiners: &[usize], via: usize) -> Outcome {
+    async fn join_concurrently(&self, joiners: &[usize], via: usize) -> Outcome {
         joiners.iter().for_each(|joiner| self.boot(*joiner));
         self.sleep(LOOK).await;
         let Ok(name) = MemberName::new("spare") else { return Outcome::Unknown };
@@ -158,7 +158,7 @@ impl<P: Platform> Runner<P> {
 
     /// R11: recovers a member as an administrator would: stops it, removes the lost members from its roster, and
     /// restarts it.
-    async fn go_on_with(&self, member: usize, keep: &str) -> Outcome {
+    async fn recover_with(&self, member: usize, keep: &str) -> Outcome {
         self.stop_or_kill(member).await;
         let recovered = self.recover(member, keep);
         self.boot(member);

@@ -287,7 +287,7 @@ impl<P: Platform> Runner<P> {
             if plan.machine(index).boots_from_network {
                 assignments.push(format!("deployment.profile={}", plan.profile_name()));
             }
-            self.lock().disturb_truth();
+            self.lock().reset_quiescence();
             let define = Request::DefineNodes { nodes: node.to_string(), assignments };
             self.until_acknowledged(plan.member + index, &define, plan.end).await?;
         }

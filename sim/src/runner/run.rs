@@ -147,7 +147,7 @@ pub(crate) struct Held {
 }
 
 impl Run {
-    pub(crate) fn new(scenario: &Scenario, seed: u64, is_told: bool) -> Self {
+    pub(crate) fn new(scenario: &Scenario, seed: u64, has_story: bool) -> Self {
         names::set(&scenario.mesh.members, scenario.mesh.spare);
         let mut requests = scenario.steps.iter().flat_map(|step| &step.act).map(|act| &act.what);
         Self {
@@ -166,7 +166,7 @@ impl Run {
             known_nodes: scenario.node_names(),
             steps: scenario.steps.iter().map(StepResult::pending).collect(),
             shares_turns: seed % 4 == 3,
-            has_story: is_told,
+            has_story,
             ..Self::default()
         }
     }
@@ -275,7 +275,12 @@ impl Write {
 
     /// Checks what a member holds for this write at the end of the run: an acknowledged value must be present, a
     /// refused one must not.
-    pub(super) fn judge(&self, rewrites: &Rewrites, member: usize, found: Option<&str>) -> Option<(Rule, String)> {
+    pub(super) fn check_final_value(
+        &self,
+        rewrites: &Rewrites,
+        member: usize,
+        found: Option<&str>,
+    ) -> Option<(Rule, String)> {
         let Self { key, value, outcome, .. } = self;
         match outcome {
             Some(Outcome::Done) if found != Some(value) && self.counts_since(rewrites).is_some() => {

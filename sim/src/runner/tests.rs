@@ -40,7 +40,7 @@ fn every_line_takes_effect_at_its_time() {
 }
 
 #[test]
-fn expectations_judge_what_a_user_would_see() {
+fn expectations_check_what_a_user_would_see() {
     check("Expectations");
 }
 

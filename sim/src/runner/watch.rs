@@ -139,7 +139,7 @@ impl Run {
             self.watch_values(time, at, view.documents());
         }
         if standing != Some(view.standing()) {
-            self.disturb_truth();
+            self.reset_quiescence();
         }
         let Some(roster) = self.watched[at].roster.clone().filter(|roster| Some(roster.cluster) == self.cluster) else {
             return;
@@ -210,7 +210,7 @@ impl Run {
             self.checker.members(time, roster.version, roster.ids().collect());
         }
         let known = self.watched.iter().filter_map(|watched| watched.roster.as_ref()).find(is_it).cloned();
-        self.disturb_truth();
+        self.reset_quiescence();
         self.watched[at].roster = Some(known.unwrap_or_else(|| Arc::new(roster.clone())));
         let newest = self.newest_roster().map(|newest| newest.version);
         let is_older = self.ours().any(|(_, _, roster)| Some(roster.version) != newest);
@@ -236,7 +236,7 @@ impl Run {
     /// Clears the observed state of a member, because its process starts or ends.
     pub(crate) fn forget(&mut self, at: usize) {
         self.watched[at] = Watched::default();
-        self.disturb_truth();
+        self.reset_quiescence();
     }
 
     /// Returns the running members of the collective under test, each with its roster.

@@ -40,8 +40,8 @@ impl Received {
     }
 
     /// Returns the latest publication of one member that each member has received.
-    fn of(&self, teller: usize) -> &[u64] {
-        &self.numbers[teller * self.hosts..][..self.hosts]
+    fn of(&self, publisher: usize) -> &[u64] {
+        &self.numbers[publisher * self.hosts..][..self.hosts]
     }
 }
 

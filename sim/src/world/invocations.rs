@@ -16,7 +16,7 @@ use crate::runner::services::Served;
 use crate::trace::{Seen, seconds};
 
 /// How long a service takes to start, and how often to check whether it has stopped.
-const SERVICE_LOOK: u64 = 20 * MS;
+const SERVICE_POLL_INTERVAL: u64 = 20 * MS;
 
 impl World {
     /// Starts an action for a core.
@@ -41,7 +41,7 @@ impl World {
         let number = self.run.begin_service(time, (at, service, until), &|at| hosts[at].now(time).boot);
         self.invocations.insert((at, id), number);
         let life = self.hosts[at].life;
-        self.then(SERVICE_LOOK, move |world| world.poll_service((at, life), id, ServiceNews::Started));
+        self.then(SERVICE_POLL_INTERVAL, move |world| world.poll_service((at, life), id, ServiceNews::Started));
     }
 
     /// Notifies a core that its service has started, and then polls until the service stops.
@@ -59,7 +59,7 @@ impl World {
             self.count("service stopped");
             return self.handle(at, Event::Service { id, news });
         }
-        self.then(SERVICE_LOOK, move |world| world.poll_service((at, life), id, ServiceNews::Ended(Ok(()))));
+        self.then(SERVICE_POLL_INTERVAL, move |world| world.poll_service((at, life), id, ServiceNews::Ended(Ok(()))));
     }
 
     /// Begins to stop the services of a member, for one node or for all.

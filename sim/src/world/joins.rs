@@ -93,7 +93,7 @@ impl World {
     /// Aborts the joins through a host that ended, after the frames that it sent before. The joiners do not notice if
     /// the host lost power.
     pub(super) fn break_joins(&mut self, host: usize, death: Death) {
-        let theirs = self.joins.iter().filter(|(_, join)| join.via == host && !death.is_dark());
+        let theirs = self.joins.iter().filter(|(_, join)| join.via == host && !death.is_power_loss());
         for id in theirs.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.then(FRAME_TAKES, move |world| world.end_join(id, Err(CUT.to_owned())));
         }

@@ -15,7 +15,7 @@ use crate::trace::Seen;
 /// How often a link that is down is dialled.
 const DIAL_EVERY: u64 = 300 * MS;
 /// How often the links that are up are checked.
-pub(super) const LOOK_EVERY: u64 = SECOND;
+pub(super) const CHECK_INTERVAL: u64 = SECOND;
 
 impl World {
     /// Dials repeatedly until the link is up, unless that is already in progress.
@@ -130,9 +130,9 @@ impl World {
     }
 
     /// Starts the periodic check of a member's links.
-    pub(super) fn keep_looking(&mut self, at: usize) {
+    pub(super) fn start_link_checks(&mut self, at: usize) {
         self.look(at);
-        self.then(LOOK_EVERY, move |world| world.keep_looking(at));
+        self.then(CHECK_INTERVAL, move |world| world.start_link_checks(at));
     }
 
     /// Checks the links of a member. A link ends when its peer is silent for too long, or has forgotten it.

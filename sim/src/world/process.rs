@@ -82,7 +82,7 @@ impl World {
         };
         for peer in self.network.linked(at) {
             if let Some(link) = self.network.link(at, peer)
-                && !death.is_dark()
+                && !death.is_power_loss()
                 && self.run.active.passes(at, peer, self.time)
             {
                 let delay = self.delay(at, peer);
@@ -100,7 +100,7 @@ impl World {
         self.watch(at);
         self.stop_services(at, None);
         self.invocations.retain(|(host, _), _| *host != at);
-        if death.is_dark() {
+        if death.is_power_loss() {
             self.services.retain(|_, served| served.member != at);
             self.actions.retain(|_, action| action.member != at);
             self.hosts[at].clock.reboot(self.time);

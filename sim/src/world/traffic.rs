@@ -41,7 +41,7 @@ impl World {
         self.sent.bytes += bytes.len() as u64;
         let Some(link) = self.network.end(from, to).map(|end| end.link) else { return };
         let channel = message.channel();
-        let delay = self.delay(from, to) + self.squeezed(from, to, bytes.len());
+        let delay = self.delay(from, to) + self.bandwidth_delay(from, to, bytes.len());
         let large = bytes.len() > DATAGRAM_BYTES_MAX;
         match delivery {
             Delivery::Stream => {
@@ -91,7 +91,7 @@ impl World {
     }
 
     /// Returns the extra delay of a frame due to limited bandwidth.
-    fn squeezed(&mut self, from: usize, to: usize, bytes: usize) -> u64 {
+    fn bandwidth_delay(&mut self, from: usize, to: usize, bytes: usize) -> u64 {
         let Some((kbit, link)) = self.run.active.bandwidth((from, to)) else { return 0 };
         let packets = bytes.div_ceil(PACKET_BYTES_MAX).max(1);
         self.network.narrow.carry(link, self.time, bytes + packets * (SEAL_BYTES + HEADER_BYTES), kbit)

@@ -10,9 +10,9 @@ fn text(output: &Output) -> String {
 }
 
 /// A temporary directory.
-struct Room(tempfile::TempDir);
+struct ScratchDir(tempfile::TempDir);
 
-impl Room {
+impl ScratchDir {
     fn new() -> Self {
         Self(tempfile::tempdir().expect("a directory"))
     }
@@ -59,9 +59,9 @@ loss = "10%"
 
 #[test]
 fn a_failure_is_kept_shrunk_and_replayed_bit_for_bit() {
-    let room = Room::new();
-    let scenario = room.file("forgetful.toml", FORGETFUL);
-    let failures = room.path("failures");
+    let scratch = ScratchDir::new();
+    let scenario = scratch.file("forgetful.toml", FORGETFUL);
+    let failures = scratch.path("failures");
     let swept = sim(&["sweep", &scenario, "--seeds", "0..3", "--out", &failures]);
     assert_eq!(swept.status.code(), Some(2), "{}", text(&swept));
     let output = text(&swept);
@@ -87,9 +87,9 @@ fn a_failure_is_kept_shrunk_and_replayed_bit_for_bit() {
     );
 
     // Any change to the case is reported.
-    let other = room.file("other.toml", &kept.replace("members = 3", "members = 4"));
+    let other = scratch.file("other.toml", &kept.replace("members = 3", "members = 4"));
     let trace = std::fs::read_to_string(case.replace(".toml", ".jsonl")).expect("its trace");
-    room.file("other.jsonl", &trace);
+    scratch.file("other.jsonl", &trace);
     let refused = sim(&["replay", &other]);
     assert_eq!(refused.status.code(), Some(6), "{}", text(&refused));
     assert!(text(&refused).contains("first difference, line"), "{}", text(&refused));
@@ -100,12 +100,12 @@ fn a_failure_is_kept_shrunk_and_replayed_bit_for_bit() {
 
 #[test]
 fn shrinking_writes_a_case_to_stdout() {
-    let room = Room::new();
-    let scenario = room.file("forgetful.toml", FORGETFUL);
+    let scratch = ScratchDir::new();
+    let scenario = scratch.file("forgetful.toml", FORGETFUL);
     let found = (0..4).find(|seed| sim(&["run", &scenario, "--seed", &seed.to_string()]).status.code() == Some(2));
     let seed = found.expect("a seed that fails").to_string();
     let shrunk = sim(&["shrink", &scenario, "--seed", &seed]);
-    let case = room.file("case.toml", &String::from_utf8_lossy(&shrunk.stdout));
+    let case = scratch.file("case.toml", &String::from_utf8_lossy(&shrunk.stdout));
     let replayed = sim(&["replay", &case]);
     assert_eq!(replayed.status.code(), Some(2), "{}", text(&replayed));
     let sound = sim(&["shrink", "healthy-three", "--seed", "1"]);
@@ -115,29 +115,29 @@ fn shrinking_writes_a_case_to_stdout() {
 
 #[test]
 fn a_trace_is_checked_on_its_own() {
-    let room = Room::new();
+    let scratch = ScratchDir::new();
     let run = sim(&["run", "leader-killed", "-o", "jsonl"]);
     let trace = String::from_utf8_lossy(&run.stdout).into_owned();
-    let sound = sim(&["check", &room.file("sound.jsonl", &trace)]);
+    let sound = sim(&["check", &scratch.file("sound.jsonl", &trace)]);
     assert_eq!(sound.status.code(), Some(0), "{}", text(&sound));
     // Adds another member that acts for the same node.
     let last = trace.lines().rfind(|line| line.contains("\"is\":\"acts\"")).expect("somebody acts");
     let other = ["m1", "m2"].into_iter().find(|other| !last.contains(other)).expect("two are alive");
     let broken: String = trace.lines().map(|line| format!("{line}\n")).collect::<String>()
         + &last.replace("\"m1\"", "\"x\"").replace("\"m2\"", "\"x\"").replace("\"x\"", &format!("\"{other}\""));
-    let broken = sim(&["check", &room.file("broken.jsonl", &broken)]);
+    let broken = sim(&["check", &scratch.file("broken.jsonl", &broken)]);
     assert_eq!(broken.status.code(), Some(2), "{}", text(&broken));
     assert!(text(&broken).contains("I1 one manager"), "{}", text(&broken));
-    let none = sim(&["check", &room.file("none.jsonl", "hello")]);
+    let none = sim(&["check", &scratch.file("none.jsonl", "hello")]);
     assert_eq!(none.status.code(), Some(1), "{}", text(&none));
 }
 
 #[test]
 fn each_outcome_has_its_exit_code() {
-    let room = Room::new();
+    let scratch = ScratchDir::new();
     let head = "name = \"x\"\nabout = \"y\"\n[mesh]\nmembers = 3\n[workload]\nfor = \"2s\"\n";
     let run = |name: &str, more: &str| {
-        let output = sim(&["run", &room.file(name, &format!("{head}{more}"))]);
+        let output = sim(&["run", &scratch.file(name, &format!("{head}{more}"))]);
         (output.status.code(), text(&output))
     };
     let (clean, printed) = run("clean.toml", "");

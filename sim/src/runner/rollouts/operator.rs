@@ -201,7 +201,7 @@ impl<P: Platform> Operator<P> {
                 format!("deployment.profile={}", self.image_name()),
                 format!("id.serial=first-{node}"),
             ];
-            self.runner.lock().disturb_truth();
+            self.runner.lock().reset_quiescence();
             self.order(&Request::DefineNodes { nodes: node.to_string(), assignments }).await?;
         }
         self.fleet(|fleet| fleet.machines.values_mut().for_each(Machine::crash));
@@ -378,7 +378,7 @@ impl<P: Platform> Operator<P> {
         if ran.results.first()?.status? == 0 {
             let is_off = self.fleet(|fleet| fleet.machines[&node].state == State::Off);
             let verdict = self.ledger(|ledger| ledger.on_powered_off(&node, is_off));
-            self.runner.judge(verdict)?;
+            self.runner.stop_on_violation(verdict)?;
             self.runner.lock().count("operator power-off");
         }
         self.ledger(|ledger| ledger.fencing = None);

@@ -10,7 +10,7 @@ use crate::runner::{Platform, Runner, View, WITHIN};
 
 impl<P: Platform> Runner<P> {
     /// Ends the run if an invariant is violated, and returns none then.
-    pub(super) fn judge(&self, verdict: Verdict) -> Option<()> {
+    pub(super) fn stop_on_violation(&self, verdict: Verdict) -> Option<()> {
         verdict.map_err(|(rule, what)| self.fail(rule, what)).ok()
     }
 
@@ -54,7 +54,7 @@ impl<P: Platform> Runner<P> {
             && matches!(self.request(member, fetch, WITHIN).await, Some(Response::BootSettings(_)));
         if has_started {
             self.lock().count("operator erasure");
-            self.judge(self.in_ledger(boot, |ledger| ledger.on_erased(&boot.node, had_consent))?)?;
+            self.stop_on_violation(self.in_ledger(boot, |ledger| ledger.on_erased(&boot.node, had_consent))?)?;
         }
         Some(has_started)
     }
@@ -62,7 +62,7 @@ impl<P: Platform> Runner<P> {
     async fn boot_image(&self, boot: &Boot, version: &str, rollback: Option<usize>) -> Option<()> {
         self.lock().tell(|| format!("{} loads version {version}", boot.node));
         let build = self.in_ledger(boot, |ledger| ledger.build_of(version))?;
-        self.judge(self.in_ledger(boot, |ledger| ledger.on_loaded(&boot.node, build, rollback))?)?;
+        self.stop_on_violation(self.in_ledger(boot, |ledger| ledger.on_loaded(&boot.node, build, rollback))?)?;
         self.send_during(boot, &boot.start_request(version)).await?;
         self.spend(boot, 300, 2_000).await?;
         if build.flaws().any(|part| part.flaw == Some(Flaw::Hangs)) {
