@@ -381,10 +381,11 @@ fn run_one(args: &RunArgs) -> anyhow::Result<u8> {
         Level::Quic => quic::play(&scenario, test, args.seed, options),
         Level::Netns => netns::run(&scenario, &netns::How { seed: args.seed, bin_dir: args.bin_dir.clone(), options }),
     };
-    // Probes are writes, and a seed must give the same run here as in a sweep. So they get a run of their own, except
-    // in real time, where no run can be repeated anyway.
+    // Probes are writes, and a seed must give the same run here as in a sweep. So they get a run of their own. In
+    // real time, no run can be repeated anyway, and a second one is worth its time only if it protects the verdict.
+    let shares_run = args.level == Level::Netns && !netns::probes_disturb_steps(&scenario);
     let shows_outages = !args.no_probe && args.output != Output::Jsonl && test.is_none();
-    let probe = args.probe || (shows_outages && args.level == Level::Netns);
+    let probe = args.probe || (shows_outages && shares_run);
     let until_ms = args.until.map(|until| until / fault::MS);
     let mut report = play(Options { story: args.story, trace, probe, until_ms, ..Options::default() })?;
     if shows_outages && !probe {

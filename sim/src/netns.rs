@@ -36,6 +36,7 @@ use crate::scenario::Scenario;
 use crate::trace::{self, Head, Line, Seen, seconds};
 use cluster::{Cluster, Fabric};
 use lab::Lab;
+pub(crate) use limits::probes_disturb_steps;
 use machine::{Machine, Setup};
 use platform::Namespaces;
 use ports::Between;

@@ -20,6 +20,11 @@ pub(super) fn between(scenario: &Scenario) -> Between {
     if is_slow || counts_packets || scenario.faults.iter().any(is_more) { Between::Ports } else { Between::Bridge }
 }
 
+/// Returns whether probes could make a step fail, by congesting a degraded network.
+pub(crate) fn probes_disturb_steps(scenario: &Scenario) -> bool {
+    !scenario.steps.is_empty() && between(scenario) == Between::Ports
+}
+
 /// Returns the scenario in the form that this level runs, with the seed's random faults written out.
 ///
 /// # Errors
@@ -60,6 +65,15 @@ mod tests {
         assert_eq!(between("[net]\ndelay = \"10ms..90ms\"\n"), Between::Ports);
         assert_eq!(between(&fault("jam = [\"m0\", \"m1\"]")), Between::Ports);
         assert_eq!(between(&fault("flap = { member = \"m0\", period = \"1s\" }")), Between::Bridge);
+    }
+
+    #[test]
+    fn probes_disturb_steps_only_on_a_degraded_network() {
+        let mut degraded = crate::scenario::find("rough-network").expect("the library has it");
+        assert!(probes_disturb_steps(&degraded));
+        degraded.steps.clear();
+        assert!(!probes_disturb_steps(&degraded));
+        assert!(!probes_disturb_steps(&crate::scenario::find("split-minority").expect("the library has it")));
     }
 
     #[test]
