@@ -110,7 +110,7 @@ class Trial:
         self.wait_for_service()
 
     def wait_for_service(self) -> None:
-        wait_until("the profile is served", lambda: "mgt1" in self.member.expect("os list"))
+        wait_until("the profile is served", lambda: self.member.run(f"deploy --dry-run n{NODES} tiny").returncode == 0)
 
     def submit(self, fault: str = "", step: str = "") -> Job:
         nodes = [next(self.free_nodes), next(self.free_nodes)]
