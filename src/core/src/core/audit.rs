@@ -24,8 +24,8 @@ use crate::context::Context;
 use crate::core::Core;
 use crate::event::{Effect, RequestId, Work};
 
-/// The requests that clients send by the thousand.
-const ATTRIBUTE_WRITES: [&str; 2] = ["set-attributes", "set-attributes-if"];
+/// The request that clients send by the thousand.
+const SET: &str = "set-attributes";
 /// The burst size and the rate limit for giving such requests their own audit records.
 const OWN_LINES: (u32, Duration) = (50, Duration::from_secs(1));
 /// A change to more nodes than this always gets its own audit record.
@@ -99,7 +99,7 @@ impl ChangeLog {
         (line.nodes, line.groups, line.message) = (nodes, groups, audit_text::cut(message));
         (line.change, line.undo) = undo.unzip();
         let now = cx.now.boot;
-        let is_small = ATTRIBUTE_WRITES.contains(&line.request.as_str()) && line.nodes.len() <= SHARING_NODES_MAX;
+        let is_small = line.request == SET && line.nodes.len() <= SHARING_NODES_MAX;
         let spent_until = self.spent_until.entry(line.user.clone()).or_insert(now);
         if is_small && spent_until.since(now) >= OWN_LINES.1 * OWN_LINES.0 && cx.stopping.is_none() {
             *stage = Stage::Sharing;
@@ -141,7 +141,6 @@ impl ChangeLog {
         let is_crowded = self.shared.len() >= SHARED_MAX;
         let is_alike = |other: &&mut ChangeLine| {
             (&other.user, &other.command, other.outcome) == (&line.user, &line.command, line.outcome)
-                && other.request == line.request
                 && (is_crowded || other.has_same_attributes(&line))
         };
         let Some(other) = self.shared.iter_mut().rev().find(is_alike) else { return self.shared.push(line) };
@@ -280,11 +279,7 @@ fn write(cx: &mut Context, line: &ChangeLine) {
     for _ in 0..nodes.len().max(groups.len()).max(1) {
         let (nodes, groups) = (nodes.next().unwrap_or_default().to_vec(), groups.next().unwrap_or_default().to_vec());
         let part = Box::new(ChangeLine { nodes, groups, ..frame.clone() });
-        let part = if ATTRIBUTE_WRITES.contains(&line.request.as_str()) {
-            AuditRecord::Values(part)
-        } else {
-            AuditRecord::Change(part)
-        };
+        let part = if line.request == SET { AuditRecord::Values(part) } else { AuditRecord::Change(part) };
         cx.out.audit_lines.extend(serde_json::to_string(&part).ok());
     }
 }

@@ -32,30 +32,6 @@ fn an_action_that_changes_machines_has_an_audit_record_before_it_begins() {
 }
 
 #[test]
-fn conditional_writes_share_an_audit_record_only_after_a_burst() {
-    let mut lone = Lone::start_migrated();
-    lone.define("n1");
-    lone.finish_saves();
-    for number in 0..60 {
-        let request = serde_json::json!({"request": "set-attributes-if", "target": {"nodes": "n1"},
-            "conditions": ["custom.a!=never"], "assignments": [format!("custom.a={number}")]});
-        lone.handle(Event::Request {
-            id: RequestId(100 + number),
-            request: serde_json::from_value(request).expect("a request"),
-            requester: Some(collective_db::Requester::new("anna", "attrib")),
-            within_ms: 10_000,
-            entropy: Box::new([0; 40]),
-        });
-        lone.finish_saves();
-    }
-    lone.wake_after(Duration::from_millis(500));
-    let records = lone.audit_records();
-    let Some((AuditRecord::Values(shared), separate)) = records.split_last() else { panic!("{records:?}") };
-    // A separate write is recorded at its start and at its end.
-    assert_eq!((separate.len(), shared.repeats + 1), (2 * 50, 10));
-}
-
-#[test]
 fn a_lost_client_kills_every_action_but_a_change_through_the_bmc() {
     for (is_bmc, changes, is_killed) in [(true, true, false), (true, false, true), (false, true, true)] {
         let mut lone = Lone::start();
