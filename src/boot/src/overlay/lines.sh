@@ -27,6 +27,8 @@ without_keys() { sed "s/$fence.*$fence//"; }
 rows_in() { # FILE GREP-OPTION...
     keys=$(mktemp -p "$work")
     with_keys <"$1" | sed "s/[^$fence]*\$//" >"$keys"
+    # This key matches no row. Without any key, GNU grep would exit at once, and break the pipe.
+    echo "$fence$fence$fence" >>"$keys"
     shift
     with_keys | filter "$@" -Ff "$keys" | without_keys
 }

@@ -409,3 +409,12 @@ fn only_a_delivered_root_password_is_withdrawn() {
     node.sync(&none);
     assert!(node.text("etc/shadow").starts_with("root:own:"));
 }
+
+#[test]
+fn a_lookup_without_keys_reads_all_rows_and_selects_none() {
+    let work = tempfile::tempdir().expect("a directory");
+    let functions = concat!("trap '' PIPE; filter() { grep \"$@\"; }\n", include_str!("lines.sh"));
+    let script = format!("{functions}\nseq 100000 | rows_in /dev/null; echo kept | rows_in /dev/null -v");
+    let output = Command::new("sh").args(["-c", &script]).env("work", work.path()).output().expect("sh");
+    assert!(output.stdout == b"kept\n" && output.stderr.is_empty(), "{output:?}");
+}
