@@ -328,3 +328,22 @@ fn staging_and_rollbacks_need_the_right_programs() {
     bench.expect("ann", &[(ROLL_BACK, DENIED), (r#"record-sync {"node":"n1","revision":"compute@1"}"#, DENIED)]);
     bench.expect("bob", &[(ROLL_BACK, OK)]);
 }
+
+#[test]
+fn a_sync_is_recorded_only_for_a_stored_revision_of_the_running_image() {
+    let mut bench = running();
+    bench.prepare(&[&image(ADD, 1, 1).replace("compute", "login"), "deploy n2 login"]);
+    bench.boot("n2", "");
+    let record = |revision: &str| format!("record-sync {}", json!({"node": "n1", "revision": revision}));
+    let [own, other] = ["n1", "n2"].map(|name| record(&bench.revision(name, "sync")));
+    bench.expect(ADMIN, &[(&record("compute@1"), NOT_FOUND), (&other, Some(ErrorCode::ConditionFailed)), (&own, OK)]);
+}
+
+#[test]
+fn the_groups_of_an_overlay_need_a_valid_name_and_hash() {
+    let mut bench = running();
+    for (profile, length, outcome) in [("slurm", 64, OK), ("slurm", 63, BAD_DATA), ("a b", 64, BAD_DATA)] {
+        let record = json!({"profile": profile, "sha256": "1".repeat(length), "groups": ["rack1"]});
+        bench.expect(ADMIN, &[(&format!("record-overlay-groups {record}"), outcome)]);
+    }
+}
