@@ -310,3 +310,19 @@ fn a_rollout_disarms_the_older_installers_of_its_nodes_at_once() {
     bench.expect(ADMIN, &[("start n2 t2", NOT_FOUND), ("start n3 t3", NOT_FOUND), ("start n4 t4", OK)]);
     assert_eq!(bench.all_served(), ["211", "111", "111"]);
 }
+
+#[test]
+fn a_firmware_update_must_be_the_operation_of_its_job_and_reboots_in_one_way() {
+    let update = |last: &str| json!({"action": "firmware-install", "arguments": ["http://a/b", "", "", "", last]});
+    let other = json!({"action": "drain"});
+    for (job, outcome) in [
+        (json!({"nodes": "n1", "run": update(""), "before": other, "boot": true}), OK),
+        // This form is valid, but needs the shipped actions, which the bench lacks.
+        (json!({"nodes": "n1", "run": update("reboot")}), Some(ErrorCode::VersionMismatch)),
+        (json!({"nodes": "n1", "run": other, "before": update("")}), USAGE),
+        (json!({"nodes": "n1", "run": update("reboot"), "boot": true}), USAGE),
+        (json!({"nodes": "n1", "run": update("rebot")}), USAGE),
+    ] {
+        running().expect(ADMIN, &[(&format!("submit-job {}", json!({ "job": job })), outcome)]);
+    }
+}
