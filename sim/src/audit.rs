@@ -45,6 +45,8 @@ struct State<'a> {
     ids: BTreeMap<usize, MemberId>,
     /// The fencing token of each node when a disk was copied, by the number of the fault that brings the copy back.
     snapshots: BTreeMap<u64, BTreeMap<String, [u64; 3]>>,
+    /// The token of each node that a rollback may have lost, so that it can be issued again.
+    lost_tokens: BTreeMap<String, [u64; 3]>,
 }
 
 impl<'a> Auditor<'a> {
@@ -136,13 +138,14 @@ impl<'a> Auditor<'a> {
     }
 
     /// Forgets the fencing tokens that are newer than the disk which a fault has brought back, because that disk may
-    /// have completed their majority. The tokens of managers that keep acting are recorded again.
+    /// have completed their majority.
     fn roll_back_tokens(&mut self, fault: u64) {
         let Some(snapshot) = self.state.snapshots.remove(&fault) else { return };
         let newer = self.checker.tokens().filter(|(node, token)| snapshot.get(*node) != Some(token));
-        let nodes: Vec<_> = newer.map(|(node, _)| node.to_owned()).collect();
-        for node in &nodes {
-            self.checker.forget_token(node);
+        let lost: Vec<_> = newer.map(|(node, token)| (node.to_owned(), token)).collect();
+        for (node, token) in lost {
+            self.checker.forget_token(&node);
+            self.state.lost_tokens.insert(node, token);
         }
     }
 
@@ -163,6 +166,10 @@ impl<'a> Auditor<'a> {
         if let Some(token) = token.and_then(token_of) {
             self.count("token");
             self.checker.token(at, node, member, token);
+            // An isolated manager keeps using a lost token until its lease ends, which does not store it again.
+            if self.state.lost_tokens.get(node) == Some(&token) {
+                self.checker.forget_token(node);
+            }
         }
     }
 
@@ -273,6 +280,9 @@ mod tests {
         let is_violated =
             |lines: &[&str]| rules(&format!("{STARTS}{}\n", lines.join("\n"))).contains(&Rule::OneManager);
         assert!(!is_violated(&[snapshot, issued, healed, reused]));
+        let continued = r#"{"t":1.85,"m":"a","is":"acts","node":"n1","until":1.9,"token":"0.1.1"}"#;
+        assert!(!is_violated(&[snapshot, issued, healed, continued, reused]));
+        assert!(is_violated(&[snapshot, issued, healed, &continued.replace("0.1.1", "0.1.2"), reused]));
         assert!(is_violated(&[issued, snapshot, healed, reused]));
         assert!(is_violated(&[snapshot, issued, reused]));
         assert!(is_violated(&[issued, healed, reused]));
