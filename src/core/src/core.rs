@@ -36,6 +36,8 @@ mod jobs;
 mod planted_bugs;
 mod receive;
 mod site_standing;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 #[cfg(test)]
 mod tests;
 mod transitions;

@@ -4,7 +4,6 @@ mod advice;
 mod audit;
 mod batches;
 mod compaction;
-mod guards;
 mod hand_over;
 mod jobs;
 mod life_cycle;
@@ -20,22 +19,22 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use collective_api::{ActionResult, ErrorCode, ImportFormat, Request, Response, Standing, Target, Wait};
-use collective_db::{Actor, Documents, Entity, Put, SHARDS};
+use collective_db::{Documents, Entity, Put, SHARDS};
 use collective_nodes::secrets::MemberKey;
 use collective_planner::lookups::streaming::Answer;
 use collective_planner::placement::election;
 use collective_protocols::invite::JoinAnswer;
-use collective_protocols::lease::Stamp;
 use collective_protocols::record::Record;
-use collective_types::identity::{ClusterId, Fingerprint, InviteId, MemberId, SessionId};
+use collective_types::identity::{ClusterId, Fingerprint, InviteId, MemberId};
 use collective_types::invite_token::Seed;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::{Change, Member, Role, Roster, Timing};
 use collective_types::time::{Instant, Now, WallTime};
 
 use crate::core::Core;
+use crate::core::testing::{initial_state, roster_of_one};
 use crate::data::writes::{CHUNKS_AHEAD, OnConfirmed};
-use crate::event::{Effect, Event, InitialState, InvocationId, RequestId, Ticket, Work};
+use crate::event::{Effect, Event, InvocationId, RequestId, Ticket, Work};
 
 /// A single member.
 struct Lone {
@@ -75,14 +74,6 @@ fn bytes_of(records: &[Record]) -> usize {
     records.iter().map(bytes).sum()
 }
 
-/// Returns the first roster of mgt1.
-fn roster_of_one() -> Roster {
-    let (id, fingerprints) = (MemberId([1; 16]), vec![Fingerprint([1; 32])]);
-    let name = MemberName::new("mgt1").expect("a valid name");
-    let member = Member { id, name, role: Role::Voter, learner: false, fingerprints };
-    Roster::genesis(ClusterId([9; 16]), Timing::LAN, member)
-}
-
 impl Lone {
     fn start() -> Self {
         let lone = Self::start_in(roster_of_one());
@@ -107,30 +98,7 @@ impl Lone {
     /// Starts the member for the `run`-th time, with these documents on its disk.
     fn start_with(roster: Roster, documents: Documents, run: u8) -> Self {
         let now = Instant::ZERO + Duration::from_secs(100);
-        let (me, fingerprint) = (MemberId([1; 16]), Fingerprint([1; 32]));
-        let initial = InitialState {
-            me,
-            session: SessionId([run; 8]),
-            stamp: Stamp { incarnation: run.into(), sequence: 0 },
-            fingerprint,
-            roster,
-            acceptor: None,
-            invites: Vec::new(),
-            peers: BTreeMap::new(),
-            documents,
-            removed: None,
-            is_refilling: false,
-            old_disk: Default::default(),
-            site_changes: None,
-            logical_time: None,
-            addresses: vec![SocketAddr::from(([127, 0, 0, 1], 1_000))],
-            software: "test".to_owned(),
-            seed: [1; 32],
-            decoy: Seed::new([1; 32]),
-            member_key: MemberKey::new(&[1; 32]),
-            actor: Actor::new(me, [run; 8]),
-            intent: Default::default(),
-        };
+        let initial = initial_state(roster, documents, run);
         let (core, effects) = Core::start(initial, Now { boot: now, wall: WallTime(1_000_000) });
         let mut lone = Self {
             core,

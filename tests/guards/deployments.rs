@@ -55,21 +55,12 @@ impl Bench {
 
     /// Returns a member that begins with the same data, and whose writes are concurrent with this one's.
     fn fork(&self, run: u8) -> Self {
-        let Lone { core, now, .. } = Lone::start_with(roster_of_one(), self.core.view().documents().clone(), run);
-        Self {
-            core,
-            now: Now { boot: now, ..self.now },
-            requests: 1_000 * u64::from(run),
-            runs: run,
-            replies: Vec::new(),
-            invocations: Vec::new(),
-            withdrawn: Vec::new(),
-        }
+        Self { requests: 1_000 * u64::from(run), ..Self::start(self.core.view().documents().clone(), run, self.now) }
     }
 
     /// Receives the changes that another member has made to n1.
     fn receive_from(&mut self, other: &Self) {
-        let (documents, shard) = (&mut self.core.data.documents, Entity::Node(node("n1")).shard());
+        let (documents, shard) = (self.core.documents_mut(), Entity::Node(node("n1")).shard());
         let missing = other.core.view().documents().missing(shard, documents.vector(shard), usize::MAX);
         for bytes in missing.changes().changes {
             let received = documents.receive(shard, Default::default(), &bytes, &|_| true, true);
@@ -195,7 +186,7 @@ fn a_deployment_of_release_0_4_overrides_only_earlier_reservations() {
         record.as_object_mut().and_then(|record| record.remove("reservations")).expect("the newer field");
         let put =
             Put { entity: Entity::Node(node(name)), attribute: DEPLOYMENT.into(), value: Some(record.to_string()) };
-        bench.core.data.write_in_background(&mut bench.core.cx, vec![put]);
+        bench.core.write_unchecked(vec![put]);
         bench.wake_after(Duration::from_millis(1));
     }
     bench.expect(ADMIN, &[("start n1 t1", OK), ("start n2 t2", NOT_FOUND)]);

@@ -33,7 +33,7 @@ impl Bench {
     }
 
     fn store(&mut self, puts: Vec<Put>) {
-        self.core.data.write_in_background(&mut self.core.cx, puts);
+        self.core.write_unchecked(puts);
         self.settle_managers();
     }
 

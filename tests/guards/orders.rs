@@ -3,8 +3,7 @@
 use collective_api::ActionResult;
 
 use super::*;
-use crate::core::tests::guards::revisions::{ADD, MUNGE, STAGE, image, running};
-use crate::event::Work;
+use crate::revisions::{ADD, MUNGE, STAGE, image, running};
 
 /// The beginning of an action's line, and its exit status or error.
 type Mishap<'a> = (&'a str, Result<i32, ErrorCode>);
@@ -183,7 +182,7 @@ fn of_two_jobs_that_take_a_node_at_the_same_moment_one_gives_way() {
     let jobs = [bench.reboot("n1"), bench.reboot("n1")];
     let holder = collective_planner::jobs::record::JobName::new(&holder, None);
     let removal = holder.put_removal(bench.core.view().documents().values());
-    bench.core.data.write_in_background(&mut bench.core.cx, removal);
+    bench.core.write_unchecked(removal);
     bench.wake_after(Duration::ZERO);
     bench.restart_in(roster_of_one());
     let mut states = jobs.map(|job| bench.node_states(&job));

@@ -4,7 +4,7 @@ use collective_api::revision::Revision;
 use collective_protocols::facts::Facts;
 
 use super::*;
-use crate::core::tests::guards::deployments::deployable;
+use crate::deployments::deployable;
 
 pub(super) const ADD: &str = "add-profile";
 pub(super) const STAGE: &str = "add-profile-for-deployment";
@@ -241,7 +241,8 @@ fn nothing_is_staged_that_an_older_member_would_serve_at_once() {
         let mut bench = running();
         bench.restart_with_m2(Role::Nonvoting);
         let setup = capabilities.iter().map(|key| ((*key).to_owned(), true)).collect();
-        bench.core.peers.facts.insert(MemberId([2; 16]), (Facts { setup, ..Facts::default() }, bench.now.boot));
+        let peer = member(2, Role::Nonvoting).fingerprints[0];
+        bench.handle(Event::Gossip { peer, facts: Facts { setup, ..Facts::default() } });
         let rows =
             [(&*image(STAGE, 1, 2), of_overlay), (&*slurm(STAGE, 2), of_overlay), (&*image(STAGE, 2, 1), of_image)];
         bench.expect(ADMIN, &rows);
@@ -269,7 +270,7 @@ fn the_records_of_release_0_6_give_each_node_the_version_that_it_had() {
                 }
             }
         }
-        bench.core.data.write_in_background(&mut bench.core.cx, puts);
+        bench.core.write_unchecked(puts);
         bench.work();
         assert_eq!(bench.value("n2", "!revision-assigned"), None);
         assert_eq!(bench.all_served(), ["211", "111", "111"], "{request}");

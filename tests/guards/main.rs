@@ -15,14 +15,21 @@ mod sites;
 mod tenants;
 mod tokens;
 
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
-use collective_api::{Needs, Person, Refusal};
-use collective_db::Requester;
+use collective_api::{ErrorCode, ImportFormat, Needs, Person, Refusal, Request, Response};
+use collective_core::core::Core;
+use collective_core::core::testing::{initial_state, roster_of_one};
+use collective_core::event::{Effect, Event, Invocation, InvocationId, RequestId, Work};
+use collective_db::{Documents, Entity, Put, Requester};
+use collective_types::identity::MemberId;
+use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::testing::{add, member};
+use collective_types::roster::{Change, Role, Roster};
+use collective_types::time::{Instant, Now, WallTime};
 use serde_json::{Value, json};
-
-use super::*;
 
 /// The expected outcome of a request: success, or the code of its error.
 type Outcome = Option<ErrorCode>;
@@ -47,15 +54,30 @@ struct Bench {
     runs: u8,
     replies: Vec<Response>,
     /// The actions that have started and have no result yet.
-    invocations: Vec<(InvocationId, crate::event::Invocation)>,
+    invocations: Vec<(InvocationId, Invocation)>,
     withdrawn: Vec<InvocationId>,
 }
 
 impl Bench {
     fn new() -> Self {
-        let Lone { core, now, .. } = Lone::start();
-        let now = Now { boot: now, wall: WallTime(1_800_000_000_000) };
-        Self { core, now, requests: 0, runs: 1, replies: Vec::new(), invocations: Vec::new(), withdrawn: Vec::new() }
+        let now = Now { boot: Instant::ZERO + Duration::from_secs(100), wall: WallTime(1_800_000_000_000) };
+        Self::start(Documents::new(), 1, now)
+    }
+
+    /// Starts the only member for the `run`-th time.
+    fn start(documents: Documents, run: u8, now: Now) -> Self {
+        let (core, effects) = Core::start(initial_state(roster_of_one(), documents, run), now);
+        let mut bench = Self {
+            core,
+            now,
+            requests: 0,
+            runs: run,
+            replies: Vec::new(),
+            invocations: Vec::new(),
+            withdrawn: Vec::new(),
+        };
+        bench.perform(effects);
+        bench
     }
 
     /// Starts with n1 and n2 in rack1, and n3 and n4 in rack2.
@@ -67,9 +89,11 @@ impl Bench {
 
     /// Restarts with the same data and another roster, and waits until the member could have quorum.
     fn restart_in(&mut self, roster: Roster) {
+        let documents = self.core.view().documents().clone();
         self.runs += 1;
-        let Lone { core, now, .. } = Lone::start_with(roster, self.core.view().documents().clone(), self.runs);
-        (self.core, self.now.boot) = (core, now);
+        let (core, effects) = Core::start(initial_state(roster, documents, self.runs), self.now);
+        self.core = core;
+        self.perform(effects);
         for _ in 0..50 {
             self.wake_after(Duration::from_millis(100));
         }
@@ -90,9 +114,15 @@ impl Bench {
     }
 
     fn handle(&mut self, event: Event) {
-        let mut events = VecDeque::from([event]);
-        while let Some(event) = events.pop_front() {
-            for effect in self.core.handle(event, self.now) {
+        let effects = self.core.handle(event, self.now);
+        self.perform(effects);
+    }
+
+    /// Performs these effects and all that follow from them. The disk and the planner answer at once.
+    fn perform(&mut self, mut effects: Vec<Effect>) {
+        let mut events = VecDeque::new();
+        loop {
+            for effect in effects {
                 match effect {
                     Effect::Save { ticket, .. } => events.push_back(Event::Saved { tickets: vec![ticket] }),
                     Effect::Plan { id, job } => events.extend(job.run().map(|plan| Event::Planned { id, plan })),
@@ -102,6 +132,8 @@ impl Bench {
                     _ => {}
                 }
             }
+            let Some(event) = events.pop_front() else { return };
+            effects = self.core.handle(event, self.now);
         }
     }
 

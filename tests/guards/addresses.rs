@@ -126,7 +126,8 @@ fn the_address_of_a_member_needs_rights_for_all_nodes() {
 #[test]
 fn a_member_without_a_boot_service_has_addresses_too() {
     let mut bench = Bench::new();
-    bench.core.cx.addresses = ["10.0.0.250:7461", "127.0.0.1:7461"].map(|it| it.parse().expect("an address")).into();
+    let addresses = ["10.0.0.250:7461", "127.0.0.1:7461"].map(|it| it.parse().expect("an address")).into();
+    bench.handle(Event::Addresses { addresses, names: Vec::new() });
     assert!(bench.warnings("define n1 net.ipv4_address=10.0.0.250").contains("the member mgt1"));
     assert_eq!(bench.warnings("define n2 bmc=127.0.0.1"), "");
 }
