@@ -104,7 +104,7 @@ struct Batch {
     weight: Weight,
     /// Nodes whose action waits to run here, the next one last.
     queue: Vec<NodeName>,
-    /// Nodes that came here after the audit record for the queue was begun. They need another one.
+    /// Nodes that need another audit record than the queue, because they came later or had no fencing token yet.
     unlisted: Vec<NodeName>,
     permission: Permission,
     /// Nodes whose managers are still to be looked up.

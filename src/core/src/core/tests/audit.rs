@@ -100,3 +100,30 @@ fn a_shared_action_is_a_setting_of_the_collective() {
     let Some(Response::Error(refused)) = lone.ask(share(None), 1_000) else { panic!("there is none") };
     assert_eq!(refused.error.code, ErrorCode::NotFound);
 }
+
+#[test]
+fn an_action_during_a_takeover_is_recorded_with_the_new_fencing_token() {
+    let mut lone = Lone::start();
+    lone.needs_audit_records = true;
+    lone.define("n[1-2]");
+    lone.finish_saves();
+    lone.set("n1", "collective.managercandidates=mgt1");
+    lone.finish_saves();
+    lone.set("n2", "collective.managercandidates=mgt1");
+    let n2 = NodeName::new("n2").expect("a name");
+    while !lone.core.ownership.is_about_to_act(&n2) {
+        assert!(lone.finish_save(), "n2 is not claimed");
+    }
+    lone.request(Request::run("n[1-2]", "tick", Vec::new()));
+    assert_eq!(lone.ran.len(), 1, "n1 does not wait for n2");
+    lone.finish_saves();
+    assert_eq!(lone.ran.len(), 2);
+
+    let mut recorded = Vec::new();
+    for record in lone.audit_records() {
+        let AuditRecord::Begun { nodes, .. } = record else { panic!("{record:?}") };
+        recorded.extend(nodes);
+    }
+    let token_of = |node| lone.core.ownership.token(node).expect("it is managed").to_string();
+    assert_eq!(recorded, Vec::from_iter(lone.ran.iter().map(|node| (token_of(node), vec![node.clone()]))));
+}

@@ -153,7 +153,9 @@ impl Actions {
         if batch.queue.is_empty() && !batch.unlisted.is_empty() {
             (batch.queue, batch.audit_stage) = (std::mem::take(&mut batch.unlisted), AuditStage::Needed);
         }
-        let Batch { task: Task::Run { action, arguments }, audit_stage, until, queue, .. } = batch else { return true };
+        let Batch { task: Task::Run { action, arguments }, audit_stage, until, queue, unlisted, .. } = batch else {
+            return true;
+        };
         let until = *until;
         let is_current = |round, scope| RESERVATIONS_ARE_KNOWN.requires(inputs.data.has_passed(cx, round, scope));
         match &*audit_stage {
@@ -166,7 +168,12 @@ impl Actions {
                 false
             }
             AuditStage::Needed => {
-                self.write_audit_record(cx, inputs, key);
+                // The record names the fencing tokens, so a node that is still being taken over gets a later one.
+                let lacks_token = |node: &NodeName| inputs.expects_token(cx, node);
+                if !queue.iter().all(lacks_token) {
+                    unlisted.extend(queue.extract_if(.., |node| lacks_token(node)));
+                    self.write_audit_record(cx, inputs, key);
+                }
                 false
             }
             AuditStage::Writing { id, missing, barrier, scope, .. }

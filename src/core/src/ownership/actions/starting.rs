@@ -114,6 +114,13 @@ impl Batch {
     }
 }
 
+impl ActionInputs<'_> {
+    /// Returns whether this member is about to get a fencing token for a node, or a higher one.
+    pub(super) fn expects_token(&self, cx: &Context, node: &NodeName) -> bool {
+        self.ownership.is_about_to_act(node) || self.ownership.awaits_token(cx, self.data, node)
+    }
+}
+
 impl Actions {
     /// Starts a batch's actions while there is room. If this member is about to act for a node, the node stays in the
     /// queue, so that a request right after a failover need not be repeated.
@@ -188,10 +195,7 @@ impl Actions {
             }
         }
         let ownership = inputs.ownership;
-        if ownership.is_about_to_act(node)
-            || ownership.is_leaving(node)
-            || ownership.awaits_token(cx, inputs.data, node)
-        {
+        if inputs.expects_token(cx, node) || ownership.is_leaving(node) {
             return Readiness::Changing;
         }
         let until = match ownership.claim_valid_until(cx, inputs.leases, node) {
