@@ -1,5 +1,5 @@
 //! Fills gaps in the audit log of a few nodes from their change history. A change has no audit record if a release
-//! before 0.3 made it, or if the record has expired.
+//! before 0.3 made it, or if the record has expired or was lost in a crash.
 
 use collective_api::{History, LineKind, LogFilter, LogLine, PastValue, Target, call};
 use collective_types::name::{MemberName, NodeName};
@@ -33,11 +33,12 @@ pub(super) fn complete(
     for node in &found.nodes {
         let request = call::History { target: Target::Nodes(node.to_string()), names: Vec::new(), stale: true };
         let Some(history) = cx.call_optional(request, LOG_TIMEOUT) else { continue };
+        let mut matched = vec![0; lines.len()];
         for line in history.written.chunk_by(|a, b| a.change == b.change).filter_map(|values| line_of(node, values)) {
             let is_wanted = line.at_ms >= since_ms
                 && filter.until_ms.is_none_or(|until| line.at_ms < until)
                 && filter.wants_user(line.user.as_deref(), line.member.as_ref());
-            if !is_wanted || lines.iter().any(|known| covers(known, &line)) {
+            if !is_wanted || match_with_log(&line, lines, &mut matched) {
                 continue;
             }
             let is_same = |other: &LogLine| {
@@ -64,6 +65,21 @@ pub(super) fn complete(
     };
     lines.extend(more.into_iter().map(whole));
     lines.sort_by_key(|line| line.at_ms);
+}
+
+/// Returns whether the log has a change of a node. `matched` counts, for each line, the node's changes that it covers.
+fn match_with_log(change: &LogLine, lines: &[LogLine], matched: &mut [u64]) -> bool {
+    if lines.iter().any(|known| known.repeats == 0 && covers(known, change)) {
+        return true;
+    }
+    for (known, count) in lines.iter().zip(matched) {
+        // A folded line covers one change per request. Further ones lost their audit records in a crash.
+        if *count <= known.repeats && covers(known, change) {
+            *count += 1;
+            return true;
+        }
+    }
+    false
 }
 
 /// Returns whether a line of the log stands for a change of the history. A folded line has no label, and one of a
@@ -94,4 +110,19 @@ fn line_of(node: &NodeName, values: &[PastValue]) -> Option<LogLine> {
         change: Some(first.change.clone()),
         ..LogLine::new(LineKind::Change, at_ms, at_ms)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_folded_line_covers_no_more_changes_than_it_has_requests() {
+        let line = LogLine::new(LineKind::Change, 5_000, 5_000);
+        let change = |label: &str| LogLine { change: Some(label.to_owned()), ..line.clone() };
+        let log = [LogLine { repeats: 1, ..line.clone() }, change("a")];
+        let mut matched = [0; 2];
+        let found = ["a", "b", "c", "d"].map(|label| match_with_log(&change(label), &log, &mut matched));
+        assert_eq!(found, [true, true, true, false]);
+    }
 }
