@@ -15,6 +15,8 @@ pub mod preview;
 pub mod readiness;
 pub mod services;
 pub mod templates;
+#[cfg(test)]
+mod tests;
 pub mod worker;
 
 use collective_api::call::{self, Call};

@@ -1,0 +1,231 @@
+//! Tests the checks against a member and a boot service that exist only in memory.
+
+mod deployments;
+mod overlays;
+mod versions;
+
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::net::SocketAddr;
+
+use collective_api::operation::DeployMode;
+use collective_api::{
+    AttributeValue, Attributes, BOOT_SCRIPT, BootSettings, BootVersion, Done, EntityAttributes, ErrorCode, IMAGE_FILE,
+    NodeSettings, Nodes, OVERLAY_FILE, OVERLAY_KEY, OVERLAYS, OsProfile, ProfileFile, ProfileKind, ProfileSettings,
+    Profiles, Refusal, Request, Response, stored_name,
+};
+use collective_boot::RECORD_FILE;
+use collective_boot::overlay::{Content, Entry, Overlay};
+use collective_image::{Architecture, FullRecord, Record};
+use serde_json::json;
+
+use crate::Session;
+use crate::preflight::{BootMethod, Preflight};
+use crate::services::Relay;
+
+const KEY: &str = "the key of overlays";
+/// A template that renders only for a node with `location.rack`.
+const NEEDS_RACK: &str = "{{ node.location.rack }}";
+
+/// A member with the image `compute`, and the nodes `ant` and `bee`.
+#[derive(Default)]
+struct Bench {
+    /// The attributes of each node.
+    nodes: BTreeMap<String, BTreeMap<String, String>>,
+    profiles: BTreeMap<String, OsProfile>,
+    service: BootService,
+    denies_secrets: bool,
+    notes: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct BootService {
+    /// The content for each hash.
+    files: BTreeMap<String, Vec<u8>>,
+}
+
+/// Returns the record of an image without faults.
+fn record() -> FullRecord {
+    let disk_programs = ["blkdiscard", "mdadm"].map(str::to_owned).into();
+    let base = Record { architecture: Some(Architecture::X86_64), disk_programs, ..Record::default() };
+    FullRecord { base, ..FullRecord::default() }
+}
+
+/// Returns an overlay of templates. Those whose names end in `key` are private.
+fn overlay(templates: &[(&str, &str)]) -> Overlay {
+    let mut overlay = Overlay::default();
+    for &(path, text) in templates {
+        let mode = if path.ends_with("key") { 0o400 } else { 0o644 };
+        let entry = Entry { mode, owner: "root:root".to_owned(), content: Content::Template(text.into()) };
+        overlay.entries.insert(path.to_owned(), entry);
+    }
+    overlay
+}
+
+impl Bench {
+    fn new() -> Self {
+        Self::with_image(&record(), &[])
+    }
+
+    fn with_image(record: &FullRecord, templates: &[(&str, &str)]) -> Self {
+        let mut bench = Self::default();
+        bench.set("ant", "net.hwaddr=02:00:00:00:00:01");
+        bench.set("bee", "net.hwaddr=02:00:00:00:00:02");
+        let image = bench.upload_image(record, templates);
+        bench.profiles.insert(image.name.clone(), image);
+        bench
+    }
+
+    /// Sets attributes, given as `NAME=VALUE` with blanks between them.
+    fn set(&mut self, node: &str, attributes: &str) {
+        let pairs = attributes.split_whitespace().map(|word| word.split_once('=').expect("an assignment"));
+        self.nodes.entry(node.to_owned()).or_default().extend(pairs.map(|(name, value)| (name.into(), value.into())));
+    }
+
+    fn upload(&mut self, content: Vec<u8>) -> ProfileFile {
+        let file = collective_boot::hash(&content[..]).expect("a hash");
+        self.service.files.insert(file.sha256.clone(), content);
+        file
+    }
+
+    /// Returns a version of a named overlay, whose file the boot service has.
+    fn upload_overlay(&mut self, name: &str, overlay: Overlay) -> OsProfile {
+        let files = [(OVERLAY_FILE.to_owned(), self.upload(overlay.into_stored(KEY)))].into();
+        OsProfile { name: name.to_owned(), kind: ProfileKind::Diskless, files, templates: BTreeMap::new() }
+    }
+
+    /// Returns a version of `compute`, whose files the boot service has. Each record has its own root file system.
+    fn upload_image(&mut self, record: &FullRecord, templates: &[(&str, &str)]) -> OsProfile {
+        let mut image = self.upload_overlay("compute", overlay(templates));
+        image.files.insert(IMAGE_FILE.to_owned(), self.upload(format!("{record:?}").into()));
+        image.files.insert(RECORD_FILE.to_owned(), self.upload(json!(record).to_string().into()));
+        image.templates.insert(BOOT_SCRIPT.to_owned(), "# passes deployment.wipedisks on".to_owned());
+        image
+    }
+
+    fn add_overlay(&mut self, name: &str, templates: &[(&str, &str)]) {
+        let profile = self.upload_overlay(name, overlay(templates));
+        self.profiles.insert(name.to_owned(), profile);
+    }
+
+    /// Returns the stored version of `compute`.
+    fn image(&mut self) -> &mut OsProfile {
+        self.profiles.get_mut("compute").expect("the image")
+    }
+
+    /// Runs checks, and returns their notes.
+    fn check(&mut self, preflight: &Preflight) -> Result<String, Refusal> {
+        self.notes.clear();
+        preflight.run(self).map(|()| self.notes.join("\n"))
+    }
+
+    /// Expands a list of names and `ATTRIBUTE=VALUE`.
+    fn select(&self, noderange: &str) -> Vec<NodeSettings> {
+        let mut selected = Vec::new();
+        for (node, attributes) in &self.nodes {
+            let matches = |term: &str| match term.split_once('=') {
+                Some((name, value)) => attributes.get(name).is_some_and(|found| found == value),
+                None => term == node || term == "@everything",
+            };
+            if noderange.split(',').any(matches) {
+                selected.push(NodeSettings {
+                    node: node.parse().expect("a name"),
+                    settings: BootSettings { attributes: attributes.clone(), ..BootSettings::default() },
+                    secrets: Vec::new(),
+                    trusted_host_key: None,
+                    log: String::new(),
+                });
+            }
+        }
+        selected
+    }
+
+    fn profile(&self, name: String) -> Result<OsProfile, Refusal> {
+        let stored =
+            self.profiles.get(stored_name(&name)).ok_or_else(|| Refusal::new(ErrorCode::NotFound, &name, ""))?;
+        let kind = if DeployMode::from_name(&name) == DeployMode::Boot { stored.kind } else { ProfileKind::Install };
+        Ok(OsProfile { name, kind, ..stored.clone() })
+    }
+}
+
+impl Session for Bench {
+    fn send(&mut self, request: Request) -> Result<Response, Refusal> {
+        let member = "mgt1".parse().expect("a name");
+        Ok(match request {
+            Request::Expand { expression, .. } => Response::Nodes(Nodes {
+                nodes: self.select(&expression).into_iter().map(|found| found.node).collect(),
+                ..Nodes::default()
+            }),
+            Request::Profiles => Response::Profiles(Profiles {
+                profiles: self.profiles.values().cloned().collect(),
+                servers: [(member, vec![SocketAddr::from(([127, 0, 0, 1], 0))])].into(),
+                ..Profiles::default()
+            }),
+            Request::ProfileSettings { profile, nodes, .. } => Response::ProfileSettings(ProfileSettings {
+                profile: profile.map(|name| self.profile(name)).transpose()?,
+                nodes: self.select(&nodes.unwrap_or_default()),
+                ..ProfileSettings::default()
+            }),
+            Request::BootVersion => Response::BootVersion(BootVersion {
+                schema: Default::default(),
+                member,
+                stale: false,
+                version: String::new(),
+            }),
+            Request::Attributes { names, .. } => attributes_response(&self.nodes, &names),
+            Request::GroupAttributes { .. } => Response::Attributes(Attributes::default()),
+            Request::Reveal { .. } if self.denies_secrets => Refusal::new(ErrorCode::Permission, "denied", "").into(),
+            Request::Reveal { names, .. } => {
+                attributes_response(&[("everything".into(), [(OVERLAY_KEY.into(), KEY.into())].into())].into(), &names)
+            }
+            Request::Preview { .. } => {
+                Response::Done(Done { changes: vec!["compute@1".to_owned()], ..Done::default() })
+            }
+            other => panic!("unexpected request: {other:?}"),
+        })
+    }
+
+    fn note(&mut self, line: &str) {
+        self.notes.push(line.to_owned());
+    }
+
+    fn relay(&self) -> Option<Box<dyn Relay>> {
+        Some(Box::new(self.service.clone()))
+    }
+}
+
+fn attributes_response(entities: &BTreeMap<String, BTreeMap<String, String>>, names: &[String]) -> Response {
+    let mut response = Attributes::default();
+    for (node, all) in entities {
+        let mut attributes = BTreeMap::new();
+        for (name, value) in all.iter().filter(|(name, _)| names.is_empty() || names.contains(name)) {
+            let value = AttributeValue { value: Some(value.clone()), ..AttributeValue::default() };
+            attributes.insert(name.parse().expect("a name"), value);
+        }
+        response.nodes.push(EntityAttributes { node: node.clone(), attributes });
+    }
+    Response::Attributes(response)
+}
+
+impl Relay for BootService {
+    fn send(&self, _: SocketAddr, path: &str, _: Option<(u64, &mut dyn Read)>) -> io::Result<Vec<u8>> {
+        if let Some(hash) = path.strip_prefix("files/") {
+            return self.files.get(hash).cloned().ok_or_else(|| io::ErrorKind::NotFound.into());
+        }
+        let mut status = json!({ "member": "mgt1", "networks": ["10.0.0.0/24"], "files": {} });
+        for (hash, content) in &self.files {
+            status["files"][&hash[..16]] = json!({ "ready": true, "bytes": content.len() });
+        }
+        Ok(status.to_string().into())
+    }
+}
+
+/// Asserts that checks have passed, or else have failed with `bad-data` for this cause.
+#[track_caller]
+fn assert_verdict(verdict: Result<String, Refusal>, cause: Option<&str>) {
+    match (verdict, cause) {
+        (Ok(_), None) => {}
+        (Err(refusal), Some(cause)) if refusal.code == ErrorCode::BadData && refusal.message.contains(cause) => {}
+        (verdict, _) => panic!("expected {cause:?}, found {verdict:?}"),
+    }
+}
