@@ -1,5 +1,11 @@
 //! Tests that the verdict on a user's scenario is true. Each case is a paragraph of `verdicts.txt`.
 
+mod conditions;
+mod probes;
+mod recovery;
+mod steps;
+mod stub;
+
 use crate::report::text::render;
 use crate::run::run_with;
 use crate::runner::Options;

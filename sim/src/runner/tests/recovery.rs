@@ -1,0 +1,89 @@
+//! Tests which members must recover at the end of a run, as "Recovery under permanent faults" in the manual says.
+
+use super::stub::{Stub, stub, under};
+use crate::runner::Platform as _;
+
+/// Plays the recovery phase, and checks its violation, or else the reason why none is reported.
+async fn assert_recovery(mut state: Stub, expected: &str) {
+    state.scenario.expect.converge_ms = 500;
+    let (runner, scenario) = state.into_runner();
+    let recovered = runner.converge(&scenario).await.map(|_| "recovered");
+    let state = runner.lock();
+    let result = state.checker.violations.first().map(|first| first.what.as_str()).or(state.no_recovery).or(recovered);
+    assert!(result.is_some_and(|it| it.contains(expected)), "{result:?} instead of {expected}: {:?}", state.faults);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_member_that_reaches_a_majority_must_recover() {
+    for (faults, expected) in [
+        ("isolate = 'm2', for = '1s'", "m2 has no quorum"),
+        ("split = [['m0', 'm2'], 'm1']", "m2 has no quorum"),
+        ("split = [['m0', 'm1'], 'm2']", "recovered"),
+        ("one-way = { from = 'm0', to = 'm2' }; one-way = { from = 'm2', to = 'm1' }", "recovered"),
+        ("power = ['m0', 'm1']", "no member with a majority"),
+        ("disk-full = 'm0'; crash = 'm1'", "disks are intact"),
+    ] {
+        assert_recovery(Stub { locked: vec![2], ..under(faults) }, expected).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_that_lost_its_disk_does_not_count() {
+    let mut state = Stub { outsiders: vec![1], ..under("power = 'm1', disk = 'wiped', for = '1s'") };
+    state.held[1].downs = 0;
+    state.held[2].set_back = Some(0);
+    assert_recovery(state, "disks are intact").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_recovery_is_required_while_a_link_stays_unreliable() {
+    for (tolerable, unreliable) in [
+        ("loss = '10%'", "loss = '10.1%'"),
+        ("delay = '166ms'", "jitter = '167ms'"),
+        ("bandwidth = 1000", "bandwidth = 999"),
+        ("mtu = 1200", "mtu = 1199"),
+        ("loss = '50%', for = '1s'", "slow-cpu = { member = 'm0', event = '1ms' }"),
+    ] {
+        assert_recovery(Stub { diverged: vec![1], ..under(tolerable) }, "different data").await;
+        assert_recovery(Stub { diverged: vec![1], ..under(unreliable) }, "stays unreliable").await;
+    }
+    assert_recovery(under("loss = '50%'"), "recovered").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_needs_a_manager_only_if_a_candidate_can_manage_it() {
+    for (state, expected) in [
+        (under("crash = 'm2'"), "n0 has a live candidate"),
+        (stub("mesh.candidates = ['m2']").under("crash = 'm2'"), "recovered"),
+        (stub("mesh.candidates = ['m2']\nmesh.witnesses = 'm2'"), "recovered"),
+        (under("crash = 'm2'").with_site(&[1, 2]), "n0 has a live candidate"),
+        (stub("mesh.members = 5").under("power = ['m3', 'm4']").with_site(&[2, 3, 4]), "recovered"),
+    ] {
+        assert_recovery(Stub { acting: vec![], ..state }, expected).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recovery_counts_once_it_has_lasted_five_seconds() {
+    for (relapse, has_recovered) in [(4, false), (6, true)] {
+        let (runner, scenario) = stub("").into_runner();
+        let diverge = async {
+            runner.wait(relapse, |_| false).await;
+            runner.lock().diverged = vec![1];
+        };
+        assert_eq!(tokio::join!(runner.converge(&scenario), diverge).0.is_some(), has_recovered);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn while_probes_write_quorum_is_required_but_equal_data_is_not() {
+    for (state, fails) in [
+        (Stub { diverged: vec![1], ..stub("") }, false),
+        (Stub { locked: vec![1], ..stub("") }, true),
+        (Stub { locked: vec![1], ..under("loss = '50%'") }, false),
+    ] {
+        let (runner, scenario) = state.into_runner();
+        runner.check_recovery_while_probing(&scenario).await;
+        assert_eq!(runner.is_over(), fails);
+    }
+}
