@@ -1,5 +1,9 @@
 //! Tests the sentences of a report on constructed probes.
 
+mod outages;
+mod timeline;
+mod verdict;
+
 use super::*;
 use crate::runner::probes::MemberSample;
 
@@ -7,20 +11,42 @@ use crate::runner::probes::MemberSample;
 const SCENARIO: &str = "[mesh]\nmembers = ['a1', 'a2']\nlease = '1s'\nsample = 3\n\
     pools = [{ nodes = 'n[100-399]', candidates = 'all' }, { nodes = 'n[400-499]', candidates = 'a2' }]";
 
-/// Reads a letter a second for each member (`w` writes, `?` has no answer), and a manager for each simulated node.
 fn measured(writes: [&str; 2], managers: [&str; 3]) -> Availability {
-    let scenario = Scenario::parse(SCENARIO).expect("valid");
+    evaluate(SCENARIO, &writes, &managers)
+}
+
+/// Evaluates any number of members and nodes, with further keys of the scenario. A lease lasts a second.
+fn observed(keys: &str, writes: &[&str], managers: &[&str]) -> Availability {
+    let members = if keys.contains("members") { String::new() } else { format!("mesh.members = {}", writes.len()) };
+    evaluate(&format!("{keys}\n{members}\nmesh.nodes = {}\nmesh.lease = '1s'", managers.len()), writes, managers)
+}
+
+/// Reads a letter a second. A member writes (`w`), only within its site (`s`), both (`S`), or has no answer (`?`). A
+/// simulated node has the number of its manager, or is in a failover (`f`). Either may be down (`.`) or absent (`-`).
+fn evaluate(scenario: &str, writes: &[&str], managers: &[&str]) -> Availability {
+    let scenario = Scenario::parse(scenario).expect("valid");
     let nodes = scenario.inventory().nodes;
-    assert_eq!(nodes.len(), 3);
-    let mut probes = Vec::new();
-    for second in 0..writes[0].len() {
-        let managers = managers.map(|row| row[second..=second].parse().map_err(|_| Cause::CandidatesDown));
-        probes.push(Probe {
-            writes: writes.map(|row| &row[second..=second]).map(|it| (it != "?").then_some(it == "w")).into(),
-            members: vec![MemberSample { is_member: true, ..MemberSample::default() }; 2],
-            nodes: nodes.iter().map(|(node, _)| node.clone()).zip(managers).collect(),
-            ..Probe::default()
-        });
+    assert_eq!(nodes.len(), managers.len());
+    let mut probes = vec![Probe::default(); writes[0].len()];
+    for (second, probe) in probes.iter_mut().enumerate() {
+        for letter in writes.iter().map(|row| &row[second..=second]) {
+            probe.writes.push((!"?-".contains(letter)).then_some("wS".contains(letter)));
+            probe.members.push(MemberSample {
+                is_member: letter != "-",
+                obstacle: if letter == "-" { Cause::DiskLost } else { Cause::Down },
+                site_node: "sS".contains(letter).then(|| nodes[0].0.clone()),
+                writes_in_site: "sS".contains(letter),
+                ..MemberSample::default()
+            });
+        }
+        for ((node, _), row) in nodes.iter().zip(managers) {
+            let manager = match &row[second..=second] {
+                "-" => continue,
+                "f" => Err(Cause::Failover),
+                letter => letter.parse().map_err(|_| Cause::CandidatesDown),
+            };
+            probe.nodes.insert(node.clone(), manager);
+        }
     }
     Availability::of(&scenario, &probes).expect("there are probes")
 }
