@@ -1,5 +1,8 @@
 //! The command-line interface of `collective-sim`: its arguments and subcommands.
 
+#[cfg(test)]
+mod tests;
+
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;

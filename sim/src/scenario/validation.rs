@@ -1,5 +1,8 @@
 //! Rejects scenarios that are well-formed, but contradict themselves or have lines that could not take effect.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeSet;
 
 use collective_nodes::attributes::assigned_name;
