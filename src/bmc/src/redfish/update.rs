@@ -9,6 +9,8 @@ mod parameters;
 mod request;
 mod survey;
 mod task;
+#[cfg(test)]
+mod tests;
 mod verdict;
 mod watch;
 

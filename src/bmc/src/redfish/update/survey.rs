@@ -64,7 +64,7 @@ impl Survey {
         Ok(survey)
     }
 
-    fn take_obsolete_task(&mut self, order: &Order) -> Option<ListedTask> {
+    pub(super) fn take_obsolete_task(&mut self, order: &Order) -> Option<ListedTask> {
         let scheduled = hash_task(Scope::new(self, order).scheduled_task()?);
         if !order.replaces_scheduled && order.checkpoint.is_none_or(|before| before.obsolete_task != scheduled) {
             return None;
@@ -74,7 +74,7 @@ impl Survey {
         Some(tasks.remove(index))
     }
 
-    fn from_tree<'a>(tree: &'a Tree, system: System<'a>) -> Self {
+    pub(super) fn from_tree<'a>(tree: &'a Tree, system: System<'a>) -> Self {
         let none = Document { path: "", json: &Value::Null };
         let service = tree.find(tree.root().and_then(|root| root.link("/UpdateService"))).unwrap_or(none);
         let manager = family::managers(tree, system).first().copied().unwrap_or(none);

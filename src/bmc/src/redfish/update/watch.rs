@@ -46,11 +46,11 @@ pub(super) struct Watch<'a> {
     before: Option<&'a Survey>,
     task: Option<UpdateTask>,
     applies_on_reset: bool,
-    activity: Activity,
+    pub(super) activity: Activity,
     /// The connection on which the task is polled.
     service: Option<Service<'a>>,
     /// Since when the BMC has answered without a break, and has shown no work.
-    idle_since: Option<Instant>,
+    pub(super) idle_since: Option<Instant>,
     was_busy: bool,
 }
 
@@ -163,7 +163,7 @@ impl<'a> Watch<'a> {
     }
 
     /// Decides whether a task that does not start waits for the next boot.
-    fn on_not_started(&mut self) -> Option<Verdict> {
+    pub(super) fn on_not_started(&mut self) -> Option<Verdict> {
         let is_as_requested = self.applies_on_reset && self.activity == Activity::Pending;
         if self.idle() <= if is_as_requested { self.limits.settle } else { self.limits.start } {
             return None;
@@ -176,7 +176,7 @@ impl<'a> Watch<'a> {
     }
 
     /// Decides by the versions and the list of tasks, once the update's own task has nothing more to tell.
-    fn evaluate(&mut self, now: &Survey) -> Option<Verdict> {
+    pub(super) fn evaluate(&mut self, now: &Survey) -> Option<Verdict> {
         // An image may count as being updated for as long as it waits for a reset.
         let awaits_reset = matches!(self.activity, Activity::Scheduled | Activity::AwaitsReset);
         if now.task_that_is(&Activity::Working).is_some() || (!awaits_reset && now.activity().is_some()) {
