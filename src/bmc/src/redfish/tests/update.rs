@@ -1,7 +1,9 @@
 //! Tests of `update` and of the firmware baseline.
 
 mod baseline;
+mod polling;
 mod protection;
+mod sending;
 mod vendors;
 
 use std::sync::{Arc, Mutex};
@@ -10,6 +12,7 @@ use super::fake::State;
 use super::*;
 
 const SERVICE: &str = "/redfish/v1/UpdateService";
+const MANAGER: &str = "/redfish/v1/Managers/BMC";
 const BIOS: &str = "/firmware/BIOS";
 const PUSH: &str = "/upload";
 const TASK: &str = "/tasks/1";
@@ -24,6 +27,14 @@ struct Updater {
 
 fn document(status: u16, body: &Value) -> Option<Reply> {
     Some(Reply(status, Vec::new(), body.to_string()))
+}
+
+fn rejected_login() -> Option<Reply> {
+    Some(Reply(401, vec![("WWW-Authenticate", "Basic".to_owned())], String::new()))
+}
+
+fn exit_code(answer: Result<Answer, CommandError>) -> u8 {
+    answer.map_or_else(|error| error.exit_code(), |(_, code)| code)
 }
 
 fn task(state: &str) -> Value {
@@ -52,6 +63,24 @@ fn add_image(state: &mut State, id: &str, name: &str, version: &str) {
     add_member(state, "/firmware", id, json!({ "Name": name, "Version": version }));
 }
 
+/// Adds a firmware inventory with the BIOS 1.0, and an empty list of tasks.
+fn add_update_service(fake: &Fake) {
+    let link = |path: &str| json!({ "@odata.id": path });
+    let simple = json!({ "#UpdateService.SimpleUpdate": { "target": "/simple" } });
+    let documents = [
+        ("/redfish/v1/", json!({ "UpdateService": link(SERVICE), "TaskService": link("/taskservice") })),
+        (SERVICE, json!({ "FirmwareInventory": link("/firmware"), "MultipartHttpPushUri": PUSH, "Actions": simple })),
+        ("/firmware", json!({ "Members": [link(BIOS), link("/firmware/BMC"), link("/firmware/BMC-Backup")] })),
+        (BIOS, json!({ "Name": "BIOS", "Version": "1.0" })),
+        ("/firmware/BMC", json!({ "Name": "BMC", "Version": "v7.1 May 2026" })),
+        ("/firmware/BMC-Backup", json!({ "Name": "BMC-Backup", "Version": "6" })),
+        ("/taskservice", json!({ "Tasks": link("/tasks") })),
+        ("/tasks", json!({ "Members": [] })),
+    ];
+    fake.state().documents.extend(documents.map(|(path, document)| (path.to_owned(), document)));
+    fake.state().edit(SYSTEM, "/BiosVersion", "1.0".into());
+}
+
 impl Updater {
     /// `later` also gets the number of requests since the update.
     fn start(
@@ -70,23 +99,7 @@ impl Updater {
             since = since.map(|count| count + 1);
             later(request, state, since?)
         });
-        let link = |path: &str| json!({ "@odata.id": path });
-        let simple = json!({ "#UpdateService.SimpleUpdate": { "target": "/simple" } });
-        let documents = [
-            ("/redfish/v1/", json!({ "UpdateService": link(SERVICE), "TaskService": link("/taskservice") })),
-            (
-                SERVICE,
-                json!({ "FirmwareInventory": link("/firmware"), "MultipartHttpPushUri": PUSH, "Actions": simple }),
-            ),
-            ("/firmware", json!({ "Members": [link(BIOS), link("/firmware/BMC"), link("/firmware/BMC-Backup")] })),
-            (BIOS, json!({ "Name": "BIOS", "Version": "1.0" })),
-            ("/firmware/BMC", json!({ "Name": "BMC", "Version": "v7.1 May 2026" })),
-            ("/firmware/BMC-Backup", json!({ "Name": "BMC-Backup", "Version": "6" })),
-            ("/taskservice", json!({ "Tasks": link("/tasks") })),
-            ("/tasks", json!({ "Members": [] })),
-        ];
-        fake.state().documents.extend(documents.map(|(path, document)| (path.to_owned(), document)));
-        fake.state().edit(SYSTEM, "/BiosVersion", "1.0".into());
+        add_update_service(&fake);
         let mut file = tempfile::NamedTempFile::new().expect("writable");
         file.write_all(b"new firmware").expect("writable");
         Self { fake, sent, file }
@@ -183,7 +196,7 @@ fn an_update_is_followed_through_a_restart_that_reuses_the_id_of_its_task() {
         |_, _| document(202, &task("Running")),
         |request, state, since| match since {
             ..=3 => status(503),
-            4..=7 => Some(Reply(401, vec![("WWW-Authenticate", "Basic".to_owned())], String::new())),
+            4..=7 => rejected_login(),
             _ => {
                 install(state);
                 document(200, &json!({ "TaskState": "Exception", "StartTime": "10:05" }))
@@ -327,4 +340,24 @@ fn the_baseline_concerns_only_running_firmware() {
     assert_eq!(drift(json!({ "bios": "1.0", "BM": "7.1" })), success("ok"));
     let warnings = "warning: BMC has v7.1 May 2026, not 7\nwarning: the BMC lists no component NIC\n";
     assert_eq!(drift(json!({ "BMC": "7", "NIC": "1" })), Ok((warnings.to_owned(), 1)));
+}
+
+#[test]
+fn only_scheduled_updates_are_listed_with_the_firmware() {
+    let fake = Updater::doing(install).fake;
+    add_task(&mut fake.state(), 1, "NIC Update", "Completed");
+    add_task(&mut fake.state(), 2, "Export logs", "Scheduled");
+    add_task(&mut fake.state(), 3, "CPLD Update", "Scheduled");
+    let (listed, _) = ask(&fake, "firmware").expect("read");
+    let scheduled: Vec<_> = listed.lines().filter(|line| line.contains("scheduled")).collect();
+    assert_eq!(scheduled, ["CPLD Update: scheduled (pending)"]);
+}
+
+#[test]
+fn an_unreadable_manager_is_reported_only_without_a_firmware_inventory() {
+    for (fake, is_reported) in [(Fake::good(), true), (Updater::doing(install).fake, false)] {
+        fake.state().documents.insert(MANAGER.to_owned(), "no resource".into());
+        let (listed, _) = ask(&fake, "firmware").expect("read");
+        assert_eq!(listed.contains("Managers/BMC"), is_reported, "{listed}");
+    }
 }

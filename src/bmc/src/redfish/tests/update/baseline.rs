@@ -15,10 +15,6 @@ impl Updater {
     }
 }
 
-fn exit_code(answer: Result<Answer, CommandError>) -> u8 {
-    answer.map_or_else(|error| error.exit_code(), |(_, code)| code)
-}
-
 fn schedule(state: &mut State) {
     add_task(state, 1, "Firmware Update: BIOS", "Scheduled");
 }
@@ -171,6 +167,7 @@ fn a_scheduled_task_of_another_file_is_not_a_success_for_a_sender_or_a_watcher()
     let before = comparison_in(updater.for_bios("firmware compare replace"));
     assert_eq!((before.conformance, updater.compared().conformance), (Conformance::Differs, Conformance::Pending));
     assert_eq!(exit_code(updater.for_bios(&format!("update watch since={}", before.checkpoint))), 109);
+    assert!(updater.for_bios("firmware compare replace").expect("compared").0.contains("another file is scheduled"));
     // This BMC deletes no task.
     assert!(trouble(updater.for_bios("update allow-staged,replace")).contains("another file is scheduled"));
     assert!(trouble(updater.update("replace")).contains("only with --component"));

@@ -70,3 +70,11 @@ fn a_hanging_task_list_is_remembered_until_it_answers_and_protects_again() {
     assert!((0..20).any(|_| matches!(ask_as(&access, "power reset"), Err(CommandError::Updating(_)))));
     assert!(!record.exists());
 }
+
+#[test]
+fn the_bmc_of_a_node_that_is_off_is_not_restarted_during_an_update() {
+    let fake = node_with_task("Firmware Update", "Running", Fake::good());
+    fake.state().edit(SYSTEM, "/PowerState", "Off".into());
+    assert!(matches!(ask(&fake, "restart"), Err(CommandError::Updating(_))));
+    assert!(fake.state().got.is_empty());
+}

@@ -2,7 +2,6 @@
 
 use super::*;
 
-const MANAGER: &str = "/redfish/v1/Managers/BMC";
 const TIME: &str = "@Redfish.OperationApplyTime";
 
 #[test]
