@@ -1,5 +1,7 @@
 //! Tests of `bios`.
 
+mod staging;
+
 use super::*;
 
 const BIOS: &str = "/redfish/v1/Systems/437XR1138R2/Bios";
@@ -41,6 +43,17 @@ fn add_bios(fake: &Fake) {
 fn with_bios(fake: Fake) -> Fake {
     add_bios(&fake);
     fake
+}
+
+fn add_job(fake: &Fake, name: &str, job_state: &str) {
+    for (path, document) in [
+        ("/redfish/v1/", json!({ "Tasks": "/service" })),
+        ("/service", json!({ "Tasks": "/tasks" })),
+        ("/tasks", json!({ "Members": ["/tasks/1"] })),
+        ("/tasks/1", json!({ "Name": name, "JobState": job_state })),
+    ] {
+        fake.state().documents.insert(path.to_owned(), document);
+    }
 }
 
 fn wanting(fake: &Fake, desired: &Value, line: &str) -> Result<Answer, CommandError> {
@@ -244,14 +257,7 @@ fn an_idrac_gets_a_job_for_pending_values_unless_it_has_one() {
         let fake = with_bios(Fake::good());
         fake.state().edit(SYSTEM, "/Manufacturer", "Dell Inc.".into());
         fake.state().edit(PENDING, "/Attributes/Delay", 9.into());
-        for (path, document) in [
-            ("/redfish/v1/", json!({ "Tasks": "/service" })),
-            ("/service", json!({ "Tasks": "/tasks" })),
-            ("/tasks", json!({ "Members": ["/tasks/1"] })),
-            ("/tasks/1", json!({ "Name": "Configure: BIOS.Setup.1-1", "JobState": job_state })),
-        ] {
-            fake.state().documents.insert(path.to_owned(), document);
-        }
+        add_job(&fake, "Configure: BIOS.Setup.1-1", job_state);
         wanting(&fake, &json!({ "Delay": "9" }), "bios apply").expect("staged");
         assert_eq!(fake.state().got.concat().contains("TargetSettingsURI"), gets_job);
     }
