@@ -118,5 +118,6 @@ mod tests {
         let scale = |curve| Scale::read([0, 18, 0, curve, 1, 0, 0, 0, 0, 0]).expect("it has numbers");
         assert_eq!((scale(7).value(4), scale(7).value(0), scale(0x70).value(4)), (Some(0.25), None, None));
         assert_eq!(scale(0x70).with([3, 0, 0, 0, 0, 0]).value(4), Some(12.0));
+        assert_eq!([7, 0x6f, 0x70, 0x7f].map(|curve| scale(curve).is_nonlinear()), [false, false, true, true]);
     }
 }
