@@ -8,6 +8,7 @@ mod hand_over;
 mod jobs;
 mod life_cycle;
 mod maintenance;
+mod mesh;
 mod releases;
 mod rosters;
 mod secrets;
@@ -18,11 +19,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use collective_api::{ActionResult, ErrorCode, ImportFormat, Request, Response, Standing, Target, Wait};
+use collective_api::{ActionResult, ErrorCode, Health, ImportFormat, Request, Response, Standing, Target, Wait};
 use collective_db::{Documents, Entity, Put, SHARDS};
 use collective_nodes::secrets::MemberKey;
 use collective_planner::lookups::streaming::Answer;
 use collective_planner::placement::election;
+use collective_planner::planning::PlanTask;
 use collective_protocols::invite::JoinAnswer;
 use collective_protocols::record::Record;
 use collective_types::identity::{ClusterId, Fingerprint, InviteId, MemberId};
@@ -34,7 +36,7 @@ use collective_types::time::{Instant, Now, WallTime};
 use crate::core::Core;
 use crate::core::testing::{initial_state, roster_of_one};
 use crate::data::writes::{CHUNKS_AHEAD, OnConfirmed};
-use crate::event::{Effect, Event, InvocationId, RequestId, Ticket, Work};
+use crate::event::{Effect, Event, InitialState, InvocationId, RequestId, Ticket, Work};
 
 /// A single member.
 struct Lone {
@@ -63,6 +65,11 @@ struct Lone {
     /// Keys that the member asked to switch to.
     switched_to: Vec<Fingerprint>,
     join_answers: Vec<JoinAnswer>,
+    /// Its messages and gossip.
+    sent: Vec<Effect>,
+    /// Whether commands are left unplanned, and the tasks of those.
+    is_planner_stalled: bool,
+    unplanned: Vec<PlanTask>,
 }
 
 /// Returns the bytes of changes in a save.
@@ -97,8 +104,12 @@ impl Lone {
 
     /// Starts the member for the `run`-th time, with these documents on its disk.
     fn start_with(roster: Roster, documents: Documents, run: u8) -> Self {
-        let now = Instant::ZERO + Duration::from_secs(100);
-        let initial = initial_state(roster, documents, run);
+        Self::start_from(initial_state(roster, documents, run), Duration::ZERO)
+    }
+
+    /// Starts a member when some time of the test has already passed.
+    fn start_from(initial: InitialState, elapsed: Duration) -> Self {
+        let now = Instant::ZERO + Duration::from_secs(100) + elapsed;
         let (core, effects) = Core::start(initial, Now { boot: now, wall: WallTime(1_000_000) });
         let mut lone = Self {
             core,
@@ -116,6 +127,9 @@ impl Lone {
             needs_audit_records: false,
             switched_to: Vec::new(),
             join_answers: Vec::new(),
+            sent: Vec::new(),
+            is_planner_stalled: false,
+            unplanned: Vec::new(),
         };
         lone.perform(effects);
         lone.finish_saves();
@@ -153,6 +167,8 @@ impl Lone {
                 }
                 Effect::Extend { id, until } if until <= self.now => self.ended.push(id),
                 Effect::Withdraw { id } => self.withdrawn.push(id),
+                Effect::Send { .. } | Effect::Publish(_) => self.sent.push(effect),
+                Effect::Plan { job, .. } if self.is_planner_stalled => self.unplanned.push(job),
                 Effect::Plan { id, job } => done.extend(job.run().map(|plan| Event::Planned { id, plan })),
                 Effect::EncodeSnapshot(draft) => done.push(Event::SnapshotEncoded(Box::new(draft.encode()))),
                 Effect::SwitchIdentity { fingerprint } => self.switched_to.push(fingerprint),
@@ -196,6 +212,16 @@ impl Lone {
             yes: false,
         };
         self.request(request);
+    }
+
+    fn store_unchecked(&mut self, puts: Vec<Put>) {
+        self.core.write_unchecked(puts);
+        self.handle(Event::Wake);
+        self.finish_saves();
+    }
+
+    fn health_check(&self, code: &str) -> Option<Health> {
+        self.core.view().status().health.into_iter().find(|check| check.code == code)
     }
 
     fn define(&mut self, nodes: &str) {

@@ -1,5 +1,9 @@
 //! Tests of the guards of the life cycle: waiting, joining, replacing a member, and stopping after a restore.
 
+mod joins;
+mod replacement;
+mod seeds;
+
 use collective_db::internal_keys::DRAIN_PREFIX;
 use collective_protocols::facts::Facts;
 use collective_protocols::invite::{JoinHello, JoinProof, Transcript, prove};
@@ -14,6 +18,7 @@ use crate::life_cycle::{LifeCycle, Milestone, SeedIntent, Stage};
 use crate::membership::restore_proof;
 
 const OTHER: MemberId = MemberId([2; 16]);
+const JOINER: Fingerprint = Fingerprint([8; 32]);
 
 fn address() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 2], 1_000))
@@ -30,6 +35,10 @@ fn foreign_token() -> InviteToken {
     }
 }
 
+fn invitation(name: &str, role: Role, uses: u32) -> Request {
+    Request::Invite { name: name.parse().expect("a name"), role, ttl_ms: 600_000, uses }
+}
+
 /// Returns a sole voter whose collective has a nonvoting member, and the entry of that member.
 fn with_nonvoter() -> (Lone, Member) {
     let other = member(2, Role::Nonvoting);
@@ -39,14 +48,14 @@ fn with_nonvoter() -> (Lone, Member) {
 }
 
 impl Lone {
-    fn pass_seconds(&mut self, seconds: u64) {
+    pub(super) fn pass_seconds(&mut self, seconds: u64) {
         for _ in 0..seconds * 4 {
             self.wake_after(Duration::from_millis(250));
             self.finish_saves();
         }
     }
 
-    fn last_outcome(&mut self) -> Result<Response, ErrorCode> {
+    pub(super) fn last_outcome(&mut self) -> Result<Response, ErrorCode> {
         self.finish_saves();
         match self.replies.pop().expect("a reply") {
             Response::Error(refused) => Err(refused.error.code),
@@ -60,7 +69,11 @@ impl Lone {
     }
 
     fn try_invite(&mut self, name: &str, role: Role) -> Result<InviteToken, ErrorCode> {
-        self.request(Request::Invite { name: name.parse().expect("a name"), role, ttl_ms: 600_000, uses: 1 });
+        self.request(invitation(name, role, 1));
+        self.last_token()
+    }
+
+    pub(super) fn last_token(&mut self) -> Result<InviteToken, ErrorCode> {
         let Response::Invited(invited) = self.last_outcome()? else { panic!("no invitation") };
         Ok(InviteToken::parse(&invited.token.0).expect("a token"))
     }
@@ -72,21 +85,26 @@ impl Lone {
 
     /// Lets another server join with a token. Returns its entry if it is admitted.
     fn admit_with(&mut self, token: &InviteToken) -> Option<Member> {
+        self.present(token);
+        self.pass_seconds(1);
+        self.core.view().roster().by_fingerprint(JOINER).cloned()
+    }
+
+    /// Lets another server prove that it has a token.
+    pub(super) fn present(&mut self, token: &InviteToken) {
         let id = JoinId(1);
         let name = token.name.clone();
         let hello =
             JoinHello { wire_min: WIRE_MIN, wire_max: WIRE_MAX, id: token.id, name: name.clone(), invited: None };
         self.handle(Event::JoinHello { id, hello });
         let Some(JoinAnswer::Challenge { cluster, role, .. }) = self.join_answers.pop() else { panic!("no challenge") };
-        let peer = Fingerprint([8; 32]);
+        let peer = JOINER;
         let exporter = [0; 32];
         let transcript =
             Transcript { cluster, invite: token.id, name, role, exporter, server: token.inviter, joiner: peer };
         let proof =
             JoinProof { proof: prove(&token.seed, &transcript), addresses: Vec::new(), software: "test".into() };
         self.handle(Event::JoinProof { id, proof, peer, exporter, address: address() });
-        self.pass_seconds(1);
-        self.core.view().roster().by_fingerprint(peer).cloned()
     }
 
     fn stage_with(&mut self, seeds: SeedIntent) -> Stage {
@@ -95,8 +113,8 @@ impl Lone {
         self.core.view().stage()
     }
 
-    fn severity_of(&self, code: &str) -> Option<String> {
-        self.core.view().status().health.into_iter().find(|check| check.code == code).map(|check| check.severity)
+    pub(super) fn severity_of(&self, code: &str) -> Option<String> {
+        self.health_check(code).map(|check| check.severity)
     }
 }
 

@@ -169,3 +169,19 @@ fn a_command_that_waits_for_all_members_shares_no_turn() {
     assert_eq!(with_nodes().turns_of(&[first.clone(), second]), [2]);
     assert_eq!(with_nodes().turns_of(&[first, for_all]), [1, 1]);
 }
+
+#[test]
+fn only_a_single_compare_and_set_of_one_node_is_planned_as_quick_work() {
+    for (requests, is_quick) in [
+        (vec![swap("n1", "", "x")], true),
+        (vec![swap("everything", "", "x")], false),
+        (vec![swap("n1", "", "x"), swap("n2", "", "x")], false),
+    ] {
+        let mut lone = Lone::start_migrated();
+        lone.define("n[1-2]");
+        lone.is_planner_stalled = true;
+        requests.iter().for_each(|request| lone.send(request));
+        lone.finish_saves();
+        assert_eq!(lone.unplanned[0].is_quick(), is_quick, "{requests:?}");
+    }
+}

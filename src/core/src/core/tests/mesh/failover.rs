@@ -1,0 +1,67 @@
+//! Tests of actions and assignments during and after a failover.
+
+use super::*;
+
+impl Mesh {
+    /// Starts with nodes that are assigned to m2, and have m3 as their standby manager.
+    fn with_assigned_nodes(count: usize) -> Self {
+        let mut mesh = Self::start("vnn", &[]);
+        mesh.define(&format!("n[1-{count}]"), &["collective.manager=m2", "collective.managercandidates=m2,m3"]);
+        mesh.until(|mesh| mesh.managed_by(2) == count);
+        mesh
+    }
+
+    fn managed_by(&self, number: u8) -> usize {
+        self.view(number).acting().count()
+    }
+
+    /// Requests an action on m1, and returns the members that it calls at once.
+    fn called_for(&mut self, nodes: &str) -> Vec<u8> {
+        let m1 = self.member(1);
+        m1.sent.clear();
+        m1.request(Request::run(nodes, "tick", Vec::new()));
+        let called = m1.sent.iter().filter_map(|effect| match effect {
+            Effect::Send { to, message: Message::RemoteRequest(_), .. } => Some(to.0[0]),
+            _ => None,
+        });
+        called.collect()
+    }
+}
+
+#[test]
+fn an_action_waits_for_the_next_manager_of_its_node() {
+    let mut mesh = Mesh::with_assigned_nodes(1);
+    assert_eq!(mesh.called_for("n1"), [2]);
+    mesh.blocked.insert((3, 1));
+    mesh.stop(2);
+    mesh.member(1).replies.clear();
+    assert_eq!(mesh.called_for("n1"), [3]);
+    assert_eq!(mesh.member(1).replies, []);
+    mesh.blocked.clear();
+    mesh.until(|mesh| !mesh.running[&3].ran.is_empty());
+}
+
+#[test]
+fn only_the_nodes_of_a_small_command_fail_over_first() {
+    let mut mesh = Mesh::with_assigned_nodes(101);
+    mesh.blocked.insert((3, 1));
+    mesh.stop(2);
+    assert!(mesh.called_for("n[1-101]").is_empty());
+    assert_eq!(mesh.called_for("n[1-100]"), [3]);
+}
+
+#[test]
+fn a_node_stays_with_its_standby_manager_until_it_is_assigned_again() {
+    let mut mesh = Mesh::with_assigned_nodes(1);
+    // Repeating an assignment that is already met leaves none pending.
+    mesh.member(1).set("n1", "collective.manager=m2");
+    mesh.await_reply();
+    mesh.stop(2);
+    mesh.until(|mesh| mesh.managed_by(3) == 1);
+    mesh.restart(2);
+    mesh.pass(LEASE * 5);
+    assert_eq!(mesh.managed_by(3), 1);
+
+    mesh.member(1).set("n1", "collective.manager=m2");
+    mesh.until(|mesh| mesh.managed_by(2) == 1);
+}

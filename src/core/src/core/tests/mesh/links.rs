@@ -1,0 +1,159 @@
+//! Tests of how missing links are detected, and of the alerts and forecasts that follow from them.
+
+use collective_types::roster::testing::site;
+
+use super::*;
+
+impl Mesh {
+    /// Like [`Self::start`], but also waits until the missing links are known.
+    fn settled(roles: &str, missing_links: &[(u8, u8)]) -> Self {
+        let mut mesh = Self::start(roles, missing_links);
+        mesh.pass(LEASE * 2);
+        mesh
+    }
+
+    /// Returns who does not reach which voter, as far as m1 knows.
+    fn unreached(&self) -> Vec<(u8, u8)> {
+        let reports = self.view(1).voter_pool().reach.unreached.into_iter();
+        reports.flat_map(|(member, voters)| voters.into_iter().map(move |voter| (member.0[0], voter.0[0]))).collect()
+    }
+
+    /// Returns the fewest and the most votes that a member has after the loss of another.
+    fn votes_without(&self, on: u8, lost: u8) -> (usize, usize) {
+        let remaining = self.view(on).remaining_votes(&[name(lost)]).expect("a forecast");
+        (remaining.fewest.votes, remaining.most.votes)
+    }
+
+    /// Returns how many members may fail, and the sets of one more member whose failure leaves a node unmanaged.
+    fn tolerance(&mut self) -> (usize, Vec<Vec<MemberName>>) {
+        self.until(|mesh| mesh.view(1).status().tolerance.is_some());
+        let tolerance = self.view(1).status().tolerance.expect("all nodes are elected");
+        (tolerance.servers, tolerance.weakest.into_iter().map(|spot| spot.members).collect())
+    }
+}
+
+#[test]
+fn a_missing_link_is_reported_by_live_members_until_it_works() {
+    let mut mesh = Mesh::settled("vvv", &[(2, 3)]);
+    assert_eq!(mesh.unreached(), [(2, 3), (3, 2)]);
+    mesh.assert_alert(1, "voters-unreached", "m[2-3] cannot reach all voters, and would lose quorum");
+    mesh.stop(3);
+    mesh.until(|mesh| !mesh.view(2).is_live(id(3)));
+    assert_eq!(mesh.unreached(), [(2, 3)]);
+    mesh.restart(3);
+    mesh.connect(2, 3);
+    mesh.until(|mesh| mesh.unreached().is_empty());
+}
+
+#[test]
+fn a_crashed_voter_is_not_mistaken_for_a_missing_link() {
+    let mut mesh = Mesh::start("vvvn", &[]);
+    mesh.stop(4);
+    mesh.crash(3);
+    for _ in 0..12 {
+        mesh.pass(LEASE / 4);
+        assert_eq!(mesh.unreached(), []);
+    }
+    mesh.assert_alert(1, "quorum-at-risk", "m3 is unreachable, so");
+}
+
+#[test]
+fn a_voter_that_has_just_appeared_gets_half_a_lease_to_connect() {
+    let mut lone = Lone::start_in(voters(2));
+    for expected in [BTreeSet::new(), [id(2)].into()] {
+        lone.core.peers.on_contact(&mut lone.core.cx, id(2));
+        assert_eq!(lone.core.leases.find_unreached(&lone.core.cx, &lone.core.peers), expected);
+        lone.core.cx.now.boot = lone.now + LEASE / 2;
+    }
+}
+
+#[test]
+fn a_link_that_stays_open_but_loses_messages_is_reported() {
+    let mut mesh = Mesh::settled("vvv", &[]);
+    assert_eq!((mesh.alert(2, "one-way"), mesh.alert(3, "no-direct-way")), (None, None));
+    mesh.blocked.insert((2, 3));
+    mesh.pass(LEASE * 3);
+    assert_eq!(mesh.unreached(), [(2, 3), (3, 2)]);
+    mesh.assert_alert(2, "one-way", "m3");
+    mesh.assert_alert(3, "no-direct-way", "m2 is only reachable through m1");
+}
+
+#[test]
+fn a_missing_link_is_a_warning_only_if_one_of_its_ends_votes() {
+    for (roles, severity) in [("vvn", "warning"), ("vnn", "info")] {
+        let mesh = Mesh::settled(roles, &[(2, 3)]);
+        for end in [2, 3] {
+            assert_eq!(mesh.alert(end, "no-direct-way").expect("an alert").severity, severity, "{roles}: m{end}");
+        }
+    }
+}
+
+#[test]
+fn a_member_with_a_vote_to_spare_raises_no_alert() {
+    let mesh = Mesh::settled("vvvvv", &[(4, 5)]);
+    assert_eq!(mesh.unreached(), [(4, 5), (5, 4)]);
+    assert_eq!(mesh.alert(1, "voters-unreached"), None);
+}
+
+#[test]
+fn a_member_that_misses_only_a_failed_voter_is_not_named_in_the_alert() {
+    let mut mesh = Mesh::settled("vvvn", &[(2, 3), (2, 4)]);
+    mesh.stop(3);
+    let alert = mesh.alert(1, "voters-unreached").expect("an alert");
+    assert_eq!(alert.message, "m4 cannot reach all voters, and cannot keep quorum");
+}
+
+#[test]
+fn a_forecast_counts_the_votes_of_the_surviving_members() {
+    let mut mesh = Mesh::settled("vvvn", &[(2, 3)]);
+    assert_eq!(mesh.view(1).quorum_report(&[]).then, None);
+    assert_eq!(mesh.votes_without(1, 2), (2, 2));
+    assert_eq!(mesh.votes_without(1, 1), (1, 2));
+    assert!(mesh.view(1).quorum_report(&[name(1)]).then.is_some_and(|votes| !votes.quorate));
+    mesh.stop(4);
+    assert_eq!(mesh.votes_without(1, 1), (1, 1));
+}
+
+#[test]
+fn a_member_without_quorum_counts_only_in_its_own_forecast() {
+    let mesh = Mesh::settled("vvvn", &[(2, 4), (3, 4)]);
+    assert_eq!(mesh.votes_without(1, 3), (2, 2));
+    assert_eq!(mesh.votes_without(4, 3), (1, 1));
+}
+
+#[test]
+fn a_candidate_counts_only_while_it_reaches_a_majority() {
+    let mut mesh = Mesh::settled("vvvn", &[(3, 4)]);
+    mesh.define("n1", &["collective.managercandidates=m3,m4"]);
+    assert_eq!(mesh.tolerance(), (1, Vec::new()));
+    mesh.define("n2", &["collective.managercandidates=m2,m4"]);
+    assert_eq!(mesh.tolerance(), (0, vec![vec![name(2)]]));
+    assert_eq!([1, 2].map(|lost| mesh.view(1).quorum_report(&[name(lost)]).stranded_then), [Some(0), Some(1)]);
+}
+
+#[test]
+fn accepting_a_single_manager_does_not_accept_its_dependence_on_another_voter() {
+    let mut mesh = Mesh::settled("vvv", &[(2, 3)]);
+    mesh.define("n1", &["collective.managercandidates=m2", "collective.singlemanager=true"]);
+    assert_eq!(mesh.tolerance(), (0, vec![vec![name(1)]]));
+}
+
+#[test]
+fn the_member_of_a_site_keeps_its_nodes_without_reaching_a_majority() {
+    let change = Change::AddSite { site: site("leeds", &[4], &["n1"]) };
+    let mut mesh = Mesh::start_in(&roster_of("vvvn").next(&change, WallTime(0)).expect("a site"), &[(3, 4)]);
+    mesh.pass(LEASE * 2);
+    mesh.define("n1", &["collective.managercandidates=m4", "collective.singlemanager=true"]);
+    assert_eq!(mesh.tolerance(), (1, Vec::new()));
+}
+
+#[test]
+fn a_member_without_quorum_does_not_claim_that_unreachable_members_have_its_data() {
+    let lags = |mesh: &Mesh| Vec::from_iter(mesh.view(2).status().members.iter().map(|member| member.lag));
+    let mut mesh = Mesh::settled("vnnn", &[]);
+    mesh.stop(4);
+    assert_eq!(lags(&mesh), [Some(0); 4]);
+    mesh.stop(1);
+    mesh.until(|mesh| mesh.view(2).standing() == Standing::Isolated);
+    assert_eq!(lags(&mesh), [None, Some(0), Some(0), None]);
+}
