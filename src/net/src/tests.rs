@@ -3,6 +3,7 @@
 mod joins;
 mod keys;
 mod links;
+mod rejections;
 
 use std::io::{self, IoSliceMut};
 use std::pin::Pin;
