@@ -97,3 +97,13 @@ fn a_desired_setting_that_the_bios_lacks_is_shown() {
     let missing: Vec<_> = shown.lines().filter(|line| line.contains("no such setting")).collect();
     assert_eq!(missing, ["Colour: no such setting (desired: red)"]);
 }
+
+#[test]
+fn a_pending_value_is_validated_before_an_idrac_gets_a_job_for_it() {
+    let fake = with_bios(Fake::good());
+    fake.state().edit(SYSTEM, "/Manufacturer", "Dell Inc.".into());
+    fake.state().edit(PENDING, "/Attributes/Delay", 61.into());
+    add_job(&fake, "Export logs", "Completed");
+    assert!(trouble(wanting(&fake, &json!({ "Delay": "61" }), "bios apply")).contains("at most 60"));
+    assert!(fake.state().got.is_empty());
+}

@@ -273,3 +273,17 @@ fn a_file_that_changes_another_component_is_wrong_unless_the_baseline_may_follow
     watcher(FOR_BIOS, &new_bmc).ends(WrongFile, 10).mentions("another component; BIOS: 1.0");
     watcher(VERIFY_BIOS, &new_bmc).ends(Inactive, 60);
 }
+
+#[test]
+fn an_ilo_reports_a_failure_in_its_update_service() {
+    let ilo = |state| bmc().set("/update", "Oem", json!({ "Hpe": { "State": state } }));
+    sender("allow-staged", Untracked, &["Idle", "Writing", "Error"].map(ilo)).ends(Failed, 0);
+    sender("allow-staged", Untracked, &["Idle", "Writing", "Complete"].map(ilo)).ends(Succeeded, 90);
+}
+
+#[test]
+fn a_failed_task_counts_if_it_has_ended_since_the_checkpoint() {
+    let failed = || bmc().task("Update", "Exception");
+    watcher(FOR_BIOS, &[failed(), failed()]).ends(Unknown, 90);
+    watcher(FOR_BIOS, &[bmc(), failed().scheduled("NIC")]).ends(Failed, 0);
+}

@@ -15,7 +15,7 @@ fn targets(line: &str, survey: &Survey, allowed: &[&str]) -> Option<Value> {
 }
 
 #[test]
-fn a_bmc_with_several_nodes_is_never_told_to_flash_them_all() {
+fn a_bmc_with_several_nodes_needs_a_target_for_host_firmware() {
     let mut shared = bmc().survey();
     shared.shared_system_path = Some("/system".to_owned());
     assert_eq!(targets("", &shared, &[]), Some(json!(["/system"])));
@@ -72,4 +72,13 @@ fn supermicro_preserves_the_bios_settings_and_flashes_only_the_named_component()
         assert_eq!(body["Oem"]["Supermicro"]["BIOS"][flag], true, "{flag}");
     }
     assert_eq!(targets("component=CPLD", &survey, &[]), Some(json!(["/firmware/CPLD"])));
+}
+
+#[test]
+fn only_firmware_for_the_bmc_is_applied_immediately_because_that_may_reboot_the_host() {
+    let action = json!({ "@Redfish.OperationApplyTimeSupport": { "SupportedValues": ["Immediate", "OnReset"] } });
+    for (line, time) in [("component=BMC", "Immediate"), ("component=BIOS", "OnReset"), ("", "OnReset")] {
+        let body = request(line, &bmc().survey(), &action, &[]).expect("a request");
+        assert_eq!(body["@Redfish.OperationApplyTime"], time, "{line}");
+    }
 }
