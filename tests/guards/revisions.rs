@@ -1,5 +1,16 @@
 //! Which revision a node is assigned after imports, rollouts and rollbacks, and whose private files it may get.
 
+mod failed_units;
+mod holds;
+mod job_writes;
+mod listing;
+mod release_0_6;
+mod removed_nodes;
+mod rollbacks;
+mod staging;
+mod transcript;
+mod wipes;
+
 use collective_api::revision::Revision;
 use collective_protocols::facts::Facts;
 
@@ -243,8 +254,14 @@ fn nothing_is_staged_that_an_older_member_would_serve_at_once() {
         let setup = capabilities.iter().map(|key| ((*key).to_owned(), true)).collect();
         let peer = member(2, Role::Nonvoting).fingerprints[0];
         bench.handle(Event::Gossip { peer, facts: Facts { setup, ..Facts::default() } });
-        let rows =
-            [(&*image(STAGE, 1, 2), of_overlay), (&*slurm(STAGE, 2), of_overlay), (&*image(STAGE, 2, 1), of_image)];
+        // An unchanged version has no new overlay.
+        bench.expect(ADMIN, &[(&image(STAGE, 1, 1), of_image)]);
+        let rows = [
+            (&*image(STAGE, 1, 2), of_overlay),
+            (&*slurm(STAGE, 2), of_overlay),
+            (&*slurm(STAGE, 9), of_overlay),
+            (&*image(STAGE, 2, 1), of_image),
+        ];
         bench.expect(ADMIN, &rows);
     }
 }
@@ -343,7 +360,9 @@ fn a_sync_is_recorded_only_for_a_stored_revision_of_the_running_image() {
 #[test]
 fn the_groups_of_an_overlay_need_a_valid_name_and_hash() {
     let mut bench = running();
-    for (profile, length, outcome) in [("slurm", 64, OK), ("slurm", 63, BAD_DATA), ("a b", 64, BAD_DATA)] {
+    for (profile, length, outcome) in
+        [("slurm", 64, OK), ("slurm", 63, BAD_DATA), ("a b", 64, BAD_DATA), ("a/b", 64, BAD_DATA)]
+    {
         let record = json!({"profile": profile, "sha256": "1".repeat(length), "groups": ["rack1"]});
         bench.expect(ADMIN, &[(&format!("record-overlay-groups {record}"), outcome)]);
     }

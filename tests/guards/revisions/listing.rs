@@ -1,0 +1,73 @@
+//! What `deploy --revisions` shows, and which revision a sync sends.
+
+use super::transcript::play;
+
+#[test]
+fn a_node_is_listed_if_it_is_assigned_or_runs_a_diskless_profile() {
+    play(&[
+        "revisions n1 !~ reason; set n4 deployment.profile=os; revisions n4 !~ n4",
+        "deploy n4 compute; reason n4 => it has not booted yet",
+        "clear n1 deployment.profile; reason n1 => deployment.profile names no image",
+    ]);
+}
+
+#[test]
+fn a_revision_has_named_overlays_only_for_an_image_and_only_if_they_are_overlays() {
+    play(&["deploy n1 live; assigned n1 !~ slurm; set n2 deployment.overlays=slurm,live; assigned n2 => 111"]);
+}
+
+#[test]
+fn the_reason_says_what_brings_a_node_to_its_assigned_revision() {
+    play(&[
+        "reason n1 => none; import slurm 2; reason n1 => it needs a sync",
+        "sync n1; reason n1 => it has not booted since its last sync",
+        "import login 11; deploy n2 login; reason n2 => it needs a reboot",
+        "deploy n3 compute/disk; start n3 t3; report n3 t3 done",
+        "import 21; reason n1 => it needs a reboot; reason n3 => it needs a new installation",
+    ]);
+}
+
+#[test]
+fn the_reason_says_what_keeps_the_newest_version_from_a_node() {
+    play(&[
+        "roll-out; stage 21; reason n2 ~ is staged",
+        "import 31 ~ keeps n; reason n1 ~ no rollout has given it; reason n2 ~ has not reached it",
+    ]);
+}
+
+#[test]
+fn a_node_runs_its_revision_until_an_installer_starts_whatever_the_clocks_show() {
+    play(&[
+        "import 21; deploy n1 compute/disk; running n1 => 111; start n1 t1; running n1 => none",
+        "clock -1 hours; report n1 t1 done; running n1 => 211",
+    ]);
+}
+
+#[test]
+fn a_sync_sends_a_stored_revision_that_the_node_has_run_while_its_deployment_is_pending() {
+    play(&["import 12; sync n1; import 23; sync n2; deploy n[1-2] compute; to-sync n1 => 121; to-sync n2 => 111"]);
+}
+
+#[test]
+fn no_sync_is_recorded_for_a_profile_that_has_become_an_installer() {
+    play(&[
+        "deploy n4 live; boot n4; clear n4 deployment.profile; add-profile live install OTHER",
+        "sync n4 => ConditionFailed",
+    ]);
+}
+
+#[test]
+fn the_nodes_that_an_overlay_leaves_out_are_reported_until_the_next_sync() {
+    play(&[
+        "begin-boot n1; n1 reports progress omitted nodes: n3,n4; n1 reports running",
+        r#"reason n1 ~ leave out n3,n4,; machines ~ "incomplete""#,
+        r#"sync n1; reason n1 => none; machines !~ "incomplete""#,
+    ]);
+}
+
+#[test]
+fn a_long_list_of_omitted_nodes_ends_with_a_whole_name() {
+    // The limit of 200 characters would turn n345 into n3.
+    let report = format!("n1 reports progress omitted nodes: {}n345", "n2,".repeat(66));
+    play(&["begin-boot n1", &report, "reason n1 ~ n2, whose"]);
+}

@@ -1,0 +1,182 @@
+//! Which version a rollback returns to, and which named overlays return with it.
+
+use super::transcript::{play, play_each, play_each_after};
+
+#[test]
+fn a_version_has_worked_if_at_least_as_many_nodes_came_up_as_failed() {
+    play_each_after(
+        "import 21; boot n1; fail-boot n2",
+        &["import 31; rollback; served n1 => 211", "fail-boot n3; import 31; rollback; served n1 => 111"],
+    );
+}
+
+#[test]
+fn an_unfinished_boot_or_a_first_boot_with_failed_units_proves_no_version() {
+    play_each_after(
+        "import 21",
+        &[
+            "begin-boot n1; import 31; rollback; served n1 => 111",
+            "deploy n4 compute; boot n4 failing munge; import 31; rollback; served n1 => 111",
+        ],
+    );
+}
+
+#[test]
+fn a_version_with_failed_units_has_worked_if_no_version_has_done_better() {
+    play(&[
+        "import login 11; deploy n4 login; boot n4 failing munge",
+        "import login 21; import login 31; rollback login; served n4 => 11",
+    ]);
+}
+
+#[test]
+fn a_synced_version_has_worked_unless_a_node_has_not_come_up_with_it() {
+    play_each_after(
+        "import 12; sync n1",
+        &[
+            "import 13; rollback; served n1 => 121",
+            "fail-boot n2; import 13; rollback; served n1 => 111",
+            "begin-boot n2; import 13; rollback; served n1 => 111",
+        ],
+    );
+}
+
+#[test]
+fn a_sync_proves_nothing_on_a_failed_node_or_after_a_failed_check() {
+    play_each(&[
+        "fail-boot n1; import 12; sync n1; import 13; rollback; served n1 => 111",
+        "import 12; roll-out n1 os-sync; sync n1; fail-check n1; import 13; rollback; served n1 => 111",
+    ]);
+}
+
+#[test]
+fn a_rollback_skips_untested_versions_and_never_leaves_a_good_one_for_them() {
+    play(&[
+        "import 21; deploy n1 compute; begin-boot n1; import 31; import 21; import 41",
+        "rollback; served => 111 111 111; rollback => NotFound",
+    ]);
+}
+
+#[test]
+fn without_a_good_version_a_rollback_returns_to_the_previous_default() {
+    play_each_after(
+        "import login 11; import login 21; set n4 deployment.profile=login; stage login 31",
+        &["import login 41; rollback login; served n4 => 21", "stage login 41; rollback login; served n4 => 21"],
+    );
+}
+
+#[test]
+fn a_good_staged_version_can_be_rolled_back_to_an_untested_default() {
+    play(&[
+        "import login 11; deploy n3 login; stage login 21; deploy n4 login; boot n4",
+        "stage login 31; stage login 21; rollback login; served n4 => 11",
+    ]);
+}
+
+#[test]
+fn a_staged_version_that_was_rolled_back_does_not_return_although_it_has_worked() {
+    play(&[
+        "stage 21; deploy n1 compute; boot n1; stage 31; deploy n2 compute; stage 41; rollback; served => 211 211 111",
+        "rollback; served => 111 111 111; rollback => NotFound",
+    ]);
+}
+
+#[test]
+fn a_second_rollback_reverts_the_first_only_if_that_version_has_worked_or_could_not_show_it() {
+    play(&[
+        "import 21; boot n1,n2,n3; rollback; served n1 => 111; rollback; served n1 => 211",
+        "import login 11; import login 21; rollback login; rollback login => NotFound",
+        "import cuda 1; import cuda 2; rollback cuda; rollback cuda => NotFound",
+        "add-profile live diskless SILENT; rollback live; rollback live",
+        "add-profile os install ticket state done; rollback os; rollback os",
+    ]);
+}
+
+#[test]
+fn a_named_version_becomes_the_default_and_leaves_staged_overlays_alone() {
+    play(&[
+        "stage 21; stage slurm 2; deploy n1 compute; rollback compute 31 => NotFound",
+        "rollback compute 21; served => 212 211 211",
+    ]);
+}
+
+#[test]
+fn a_rollback_to_the_default_ends_the_holds_of_a_rollout() {
+    play(&["import 21; boot n1; roll-out; stage 31; served => 211 111 111; rollback; served => 211 211 211"]);
+}
+
+#[test]
+fn a_rollout_never_holds_a_node_on_a_staged_version_that_was_rolled_back() {
+    play(&[
+        "stage 21; deploy n[1-2] compute; boot n1,n2; stage 31; deploy n2 compute; roll-out; served => 311 311 111",
+        "rollback; served => 211 211 111; import 41; served => 211 211 111",
+    ]);
+}
+
+#[test]
+fn an_image_is_not_rolled_back_while_it_is_being_installed() {
+    play(&["import 21; deploy n1 compute/disk; rollback => NeedsForce; cancel n1; rollback"]);
+}
+
+#[test]
+fn a_rollback_warns_about_secrets_only_if_the_overlay_of_the_image_returns() {
+    play(&["import 12; rollback ~ secret; import 21; rollback !~ secret; import slurm 2; rollback slurm !~ secret"]);
+}
+
+#[test]
+fn an_image_that_has_worked_keeps_its_version_if_only_an_overlay_has_failed() {
+    play_each_after(
+        "import 21; boot n1,n2,n3",
+        &[
+            "import slurm 2; fail-boot n1; rollback; served n1 => 211",
+            "rollback; import slurm 2; fail-boot n1; rollback; served n1 => 111",
+        ],
+    );
+}
+
+#[test]
+fn a_staged_or_untested_image_returns_together_with_its_overlays() {
+    play_each(&[
+        "stage 21; stage slurm 2; deploy n1 compute; boot n1; rollback; served n1 => 111",
+        "import 21; import slurm 2; fail-boot n1; rollback; served n1 => 111",
+        "import 21; import slurm 2; import 31; rollback; served n1 => 111",
+    ]);
+}
+
+#[test]
+fn the_rollback_of_a_staged_image_spares_an_overlay_that_has_not_failed() {
+    play(&[
+        "import slurm 2; stage 21; rollback; served n1 => 112",
+        "sync n1; stage 21; rollback; served n1 => 112",
+        "boot n1,n2; fail-boot n3; stage 21; rollback; served n1 => 112",
+    ]);
+}
+
+#[test]
+fn a_rollback_spares_a_staged_overlay_that_no_node_of_the_image_has() {
+    play(&["stage slurm 2; import 21; rollback; deploy n1 compute; served => 112 111 111"]);
+}
+
+#[test]
+fn the_rollback_of_an_overlay_spares_the_other_overlays() {
+    play(&[
+        "import cuda 1; set n1 deployment.overlays=slurm,cuda; boot n1",
+        "import cuda 2; import slurm 2; fail-boot n1; rollback slurm !~ cuda; served n1 => 111",
+    ]);
+}
+
+#[test]
+fn an_overlay_that_another_image_uses_returns_only_if_it_has_failed() {
+    play_each_after(
+        "import login 11; deploy n3 login; import 21; import slurm 2",
+        &[
+            "rollback ~ overlay slurm stays; served => 112 112 112",
+            "fail-boot n1; rollback !~ overlay slurm stays; served => 111 111 111",
+        ],
+    );
+}
+
+#[test]
+fn a_rollback_warns_about_an_overlay_whose_former_version_is_deleted() {
+    play(&["import 21; import slurm 2; boot n1,n2,n3; import slurm 3", "rollback ~ is deleted; served n1 => 113"]);
+}
