@@ -1,5 +1,7 @@
 //! Tests of when a node gets an installer, and of what its ticket gives access to.
 
+mod boot_nodes;
+
 use collective_db::Received;
 use collective_db::internal_keys::DEPLOYMENT;
 

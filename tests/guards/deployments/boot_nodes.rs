@@ -1,0 +1,52 @@
+//! What the boot service learns about the nodes.
+
+use collective_api::{BootNode, BootNodes};
+
+use super::*;
+
+fn list(bench: &mut Bench, known: &[u64]) -> BootNodes {
+    match bench.send(ADMIN, request(&format!("boot-nodes {}", json!({"member": "mgt1", "known": known})))) {
+        Ok(Response::BootNodes(found)) => found,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn listed(bench: &mut Bench, name: &str) -> BootNode {
+    let mut nodes = list(bench, &[]).buckets.into_iter().flat_map(|bucket| bucket.nodes);
+    nodes.find(|found| found.node == node(name)).expect("it is listed")
+}
+
+#[test]
+fn only_a_diskless_profile_is_offered_without_a_deployment() {
+    let mut bench = deployable();
+    bench.prepare(&["set n1 deployment.profile=live", "set n2 deployment.profile=os"]);
+    assert_eq!(listed(&mut bench, "n1").profile.as_deref(), Some("live"));
+    assert_eq!(listed(&mut bench, "n2").profile, None);
+}
+
+#[test]
+fn firmwarenone_turns_dhcp_off_for_its_own_interface_only() {
+    let mut bench = deployable();
+    bench.prepare(&[
+        "set n1 net.ipv4_method=static net.data.ipv4_method=firmwarenone",
+        "set n1 net.data.hwaddr=02:00:00:00:00:11 net.data.ipv4_address=10.1.0.1",
+    ]);
+    let interfaces = listed(&mut bench, "n1").interfaces;
+    let offer_to = |last| {
+        let found = interfaces.iter().find(|it| it.hwaddrs == [[2, 0, 0, 0, 0, last]]).expect("a known MAC address");
+        (found.address, found.bootable)
+    };
+    assert_eq!(offer_to(0x01), (Some([10, 0, 0, 1].into()), true));
+    assert_eq!(offer_to(0x11), (None, false));
+    assert!(interfaces.iter().any(|it| it.address == Some([10, 1, 0, 1].into())), "it keeps its static address");
+}
+
+#[test]
+fn a_large_inventory_arrives_in_several_responses() {
+    let mut bench = Bench::new();
+    bench.prepare(&["define n[1-1040]"]);
+    let first = list(&mut bench, &[]);
+    let second = list(&mut bench, &Vec::from_iter(first.buckets.iter().map(|bucket| bucket.digest)));
+    assert_eq!((first.more, second.more), (true, false));
+    assert_eq!(first.buckets.iter().chain(&second.buckets).map(|bucket| bucket.nodes.len()).sum::<usize>(), 1_040);
+}
