@@ -586,3 +586,36 @@ fn a_short_burst_of_traffic_does_not_cause_endless_early_probes() {
     }
     assert!((1..=8).contains(&asked), "asked {asked} times in a minute");
 }
+
+#[test]
+fn only_an_answer_to_a_scheduled_probe_improves_the_local_health() {
+    for (is_scheduled, expected) in [(true, 1), (false, 2)] {
+        let mut swim = prober(1);
+        swim.health = 2;
+        swim.start_probe(id(1), is_scheduled, T0, &mut Vec::new());
+        let seq = swim.probes.get(id(1)).expect("a probe").seq;
+        swim.on_frame(id(1), SwimFrame::Ack { seq, incarnation: 1 }, at(1));
+        assert_eq!(swim.health, expected);
+    }
+}
+
+#[test]
+fn a_large_cluster_probes_only_some_of_its_silent_members_at_once() {
+    for (others, expected) in [(5, 5), (200, LARGE_CLUSTER)] {
+        let mut out = Vec::new();
+        prober(others).probe_silent_members(at(2_000), &mut out);
+        assert_eq!(sent(&out).len(), expected);
+    }
+}
+
+#[test]
+fn each_suspect_gets_its_full_time_to_refute() {
+    let mut swim = prober(2);
+    let mut out = Vec::new();
+    for (suspect, since) in [(id(1), at(0)), (id(2), at(1_000))] {
+        swim.suspect(suspect, since, Cause::Silent { through: Vec::new(), silence: None }, since, &mut out);
+        swim.suspicions.make_own(suspect, Vec::new());
+    }
+    swim.expire_suspicions(at(2_000), &mut out);
+    assert_eq!([state(&swim, 1), state(&swim, 2)], [Liveness::Down, Liveness::Suspect]);
+}

@@ -1,10 +1,12 @@
 //! Tests of the lease holder: whether and for how long it may act, depending on the voters' replies.
 
 use collective_types::roster::Change;
+use collective_types::roster::testing::site;
+use collective_types::time::WallTime;
 
-use super::super::Voter;
 use super::super::fixture::{TIMING, add, at, changed, id, node, roster, session, stamp};
 use super::super::voter::Recorded;
+use super::super::{OPS_MAX, Voter};
 use super::*;
 
 /// Member 1's holder and the voters it sends requests to. Some voters may be away.
@@ -692,4 +694,48 @@ fn late_answers_count_while_claims_change_all_the_time() {
         }
         assert_eq!(bench.holder.quorum(&bench.roster, at(now)).granted, 3, "after {now} ms");
     }
+}
+
+#[test]
+fn a_grant_under_a_new_roster_does_not_extend_the_quorum_under_the_previous_one() {
+    let mut bench = Bench::new(1);
+    bench.round(at(0));
+    let previous = bench.roster.clone();
+    let name = "renamed".parse().expect("a name");
+    bench.roster = previous.next(&Change::Rename { id: id(1), name }, WallTime(0)).expect("a free name");
+    let (_, request) = bench.tick(at(1_000)).remove(0);
+    let ack = bench.answer(1, &request, at(1_000));
+    assert_eq!(bench.holder.quorum_until(&previous), Some(at(1_900)));
+    bench.on_ack(1, &ack, at(1_000));
+    assert_eq!(bench.holder.quorum_until(&bench.roster), Some(at(2_900)));
+    assert!(bench.holder.quorum_until(&previous) <= Some(at(1_900)));
+}
+
+#[test]
+fn a_voter_outside_a_site_cannot_refuse_a_claim_that_the_site_decides() {
+    // R20.
+    let mut bench = Bench::new(3);
+    bench.held_by_other(&[3], 1, at(0));
+    let site = site("leeds", &[1], &["n1"]);
+    let name = site.name.clone();
+    for change in [Change::AddSite { site }, Change::CompleteSite { name }] {
+        bench.roster = bench.roster.next(&change, WallTime(0)).expect("a valid site");
+    }
+    bench.holder.claim(node("n1"), 2, at(0));
+    let own = bench.voters.remove_entry(&1);
+    assert_eq!(bench.round(at(0)), []);
+    bench.voters.extend(own);
+    assert_eq!([500, 1_000].map(|time| bench.round(at(time))).concat(), [confirmed(2)]);
+}
+
+#[test]
+fn a_request_has_a_limited_number_of_claims_however_short_their_names_are() {
+    let mut bench = Bench::new(1);
+    let letters = || ('0'..='z').filter(char::is_ascii_alphanumeric);
+    let pairs = letters().flat_map(|first| letters().map(move |second| format!("{first}{second}")));
+    for name in pairs.chain((100..400).map(|number| number.to_string())) {
+        bench.holder.claim(node(&name), 1, at(0));
+    }
+    let part = bench.holder.ledger.oldest_holds();
+    assert_eq!((part.changes.len(), part.complete), (OPS_MAX, false));
 }

@@ -364,3 +364,13 @@ fn a_promoted_member_does_not_displace_claims_at_its_own_voter() {
     bench.voter.on_vote(id(2), &holder, &former, at(100));
     assert_eq!(bench.holder("n1", at(100)), Some(id(3)));
 }
+
+#[test]
+fn a_restarted_member_numbers_its_requests_from_the_beginning() {
+    let mut bench = Bench::new();
+    let first = bench.request(1, ClaimSet::Full { version: 0, complete: true, holds: Vec::new() });
+    assert_eq!(bench.send(1, &first, at(0)), granted(0));
+    assert_eq!(bench.send(1, &first, at(1)), Verdict::Outdated);
+    let restarted = LeaseRequest { session: session(11), stamp: Stamp { incarnation: 2, ..first.stamp }, ..first };
+    assert_eq!(bench.send(1, &restarted, at(2_000)), granted(0));
+}
