@@ -1,9 +1,11 @@
 //! Test harness for a single member with a manually driven disk, and tests of chunked writes, imports and reads.
 
 mod advice;
+mod assignments;
 mod audit;
 mod batches;
 mod compaction;
+mod conflicting_actions;
 mod hand_over;
 mod jobs;
 mod life_cycle;
@@ -52,6 +54,8 @@ struct Lone {
     ran: Vec<NodeName>,
     /// The invocation IDs of these actions.
     jobs: Vec<InvocationId>,
+    /// Whether the last of these may interrupt a firmware update.
+    may_fence: bool,
     /// Invocations that were terminated early.
     ended: Vec<InvocationId>,
     /// Invocations that must not start any more.
@@ -120,6 +124,7 @@ impl Lone {
             replies: Vec::new(),
             ran: Vec::new(),
             jobs: Vec::new(),
+            may_fence: false,
             ended: Vec::new(),
             withdrawn: Vec::new(),
             class: Vec::new(),
@@ -162,6 +167,7 @@ impl Lone {
                     done.push(Event::JobDone { id, result });
                 }
                 Effect::Run { id, job, .. } => {
+                    self.may_fence = job.may_fence();
                     self.ran.push(job.node);
                     self.jobs.push(id);
                 }

@@ -52,3 +52,21 @@ fn a_large_write_postpones_the_snapshot_of_its_document_for_a_limited_time() {
     write(&mut lone, 0..3);
     assert!(!lone.core.view().documents().is_snapshot_due(shard));
 }
+
+#[test]
+fn only_the_first_large_write_to_a_document_postpones_its_snapshot() {
+    let mut documents = Documents::new();
+    documents.snapshot_after(1_000);
+    let mut lone = Lone::start_with(roster_of_one(), documents, 1);
+    for (node, values, is_postponed) in
+        [("n1", 200, false), ("n2", 600, true), ("n2", 600, true), ("n2", 600, false), ("n3", 600, true)]
+    {
+        let entity = Entity::Node(node.parse().expect("a name"));
+        let put = |number| Put::new(entity.clone(), format!("custom.a{number}"), Some(format!("{:?}", lone.now)));
+        let puts = (0..values).map(put).collect();
+        lone.store_unchecked(puts);
+        assert_eq!(lone.core.view().documents().is_snapshot_due(entity.shard()), is_postponed, "{node}");
+        // No event comes between the writes, which could begin the snapshot.
+        lone.now = lone.now + Timing::LAN.lease() / 2;
+    }
+}

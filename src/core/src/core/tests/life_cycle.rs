@@ -40,7 +40,7 @@ fn invitation(name: &str, role: Role, uses: u32) -> Request {
 }
 
 /// Returns a sole voter whose collective has a nonvoting member, and the entry of that member.
-fn with_nonvoter() -> (Lone, Member) {
+pub(super) fn with_nonvoter() -> (Lone, Member) {
     let other = member(2, Role::Nonvoting);
     let mut lone = Lone::start_in(roster_of_one().next(&add(other.clone(), 2), WallTime(0)).expect("a new member"));
     lone.pass_seconds(10);

@@ -64,6 +64,8 @@ struct Mesh {
     blocked: BTreeSet<(u8, u8)>,
     /// The members whose gossip is lost.
     muted: BTreeSet<u8>,
+    /// Whether the disk of m1 stops when it is to store a new roster.
+    stalls_new_rosters: bool,
     published: BTreeMap<u8, Facts>,
     /// The members that have proposed a roster.
     proposers: BTreeSet<u8>,
@@ -150,7 +152,8 @@ impl Mesh {
         loop {
             let mut effects = Vec::new();
             for (number, member) in &mut self.running {
-                member.finish_saves();
+                let stalls = self.stalls_new_rosters && *number == 1;
+                while !(stalls && member.core.membership.is_adopting(&member.core.cx)) && member.finish_save() {}
                 effects.extend(member.sent.drain(..).map(|effect| (*number, effect)));
             }
             if effects.is_empty() {

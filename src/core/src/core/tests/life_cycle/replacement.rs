@@ -44,7 +44,10 @@ fn a_token_does_not_displace_a_member_that_has_returned() {
     let (mut lone, other) = with_nonvoter();
     let token = lone.try_invite("m2", Role::Voter).expect("the member is down");
     lone.hear_from_other(Standing::Seated, 1, 1);
+    lone.store_unchecked(flag(DRAIN_PREFIX));
+    let data = lone.core.view().documents().root();
     assert_eq!(lone.admit_with(&token), None);
+    assert_eq!(lone.core.view().documents().root(), data, "nothing is inherited");
     assert!(matches!(lone.join_answers[..], [JoinAnswer::Refused { code: 108, .. }]));
     assert_eq!(lone.core.view().roster().member(OTHER), Some(&other));
 }

@@ -65,3 +65,22 @@ fn a_node_stays_with_its_standby_manager_until_it_is_assigned_again() {
     mesh.member(1).set("n1", "collective.manager=m2");
     mesh.until(|mesh| mesh.managed_by(2) == 1);
 }
+
+#[test]
+fn a_lease_request_causes_new_elections_only_if_its_sender_has_gained_or_lost_its_seat() {
+    let mut mesh = Mesh::start("vn", &[]);
+    mesh.pass(LEASE);
+    mesh.member(2).wake_after(LEASE / 4);
+    let request = mesh.member(2).sent.drain(..).find_map(|effect| match effect {
+        Effect::Send { message: Message::LeaseRequest(request), .. } => Some(request),
+        _ => None,
+    });
+    let mut request = request.expect("a renewal is due");
+    let core = &mut mesh.member(1).core;
+    for (seated, is_change) in [(true, false), (false, true), (false, false), (true, true)] {
+        request.seq += 1;
+        request.seated = seated;
+        assert_eq!(core.on_message(id(2), Message::LeaseRequest(request.clone())), is_change);
+        assert_eq!(core.cx.changed.members.remove(&id(2)), is_change);
+    }
+}

@@ -12,6 +12,17 @@ impl Mesh {
         mesh
     }
 
+    /// Returns members of which m2 manages the site of n1 without the collective.
+    fn with_partitioned_site() -> Self {
+        let change = Change::AddSite { site: site("leeds", &[2], &["n1"]) };
+        let mut mesh = Self::start_in(&roster_of("vn").next(&change, WallTime(0)).expect("a site"), &[]);
+        mesh.pass(LEASE * 4);
+        mesh.define("n1", &[]);
+        mesh.crash(1);
+        mesh.until(|mesh| mesh.view(2).cx.is_autonomous);
+        mesh
+    }
+
     /// Returns who does not reach which voter, as far as m1 knows.
     fn unreached(&self) -> Vec<(u8, u8)> {
         let reports = self.view(1).voter_pool().reach.unreached.into_iter();
@@ -156,4 +167,33 @@ fn a_member_without_quorum_does_not_claim_that_unreachable_members_have_its_data
     mesh.stop(1);
     mesh.until(|mesh| mesh.view(2).standing() == Standing::Isolated);
     assert_eq!(lags(&mesh), [None, Some(0), Some(0), None]);
+}
+
+#[test]
+fn a_collective_with_all_links_has_no_alerts() {
+    assert_eq!(Mesh::settled("vvv", &[]).view(1).status().health, []);
+}
+
+#[test]
+fn an_indirect_path_is_reported_only_if_a_member_offers_one() {
+    let mut mesh = Mesh::settled("vn", &[]);
+    mesh.crash(2);
+    assert_eq!(mesh.alert(1, "no-direct-way"), None);
+}
+
+#[test]
+fn a_site_that_works_alone_is_advised_to_check_its_link() {
+    let mesh = Mesh::with_partitioned_site();
+    assert!(mesh.view(2).quorum_hint().contains("link to the rest of the collective"));
+}
+
+#[test]
+fn a_site_member_that_is_joining_accepts_no_write_for_its_site() {
+    let mut mesh = Mesh::with_partitioned_site();
+    let m2 = mesh.member(2);
+    for (is_joining, expected) in [(false, None), (true, Some(ErrorCode::TryAgain))] {
+        m2.core.cx.life.is_joining = is_joining;
+        m2.set("n1", &format!("custom.a={is_joining}"));
+        assert_eq!(m2.last_outcome().err(), expected);
+    }
 }

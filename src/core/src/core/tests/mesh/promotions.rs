@@ -97,12 +97,23 @@ fn the_leader_does_not_take_its_own_vote() {
 fn a_learner_that_loses_quorum_through_another_vote_follows_unless_it_has_restarted() {
     for restarts in [false, true] {
         let mut mesh = Mesh::start("vll", &[(2, 3)]);
-        mesh.until(|mesh| mesh.has_vote(2));
+        // A slow disk and lost messages delay the second promotion until m3 has lost its seat.
+        mesh.stalls_new_rosters = true;
+        mesh.until(|mesh| !mesh.running[&1].saves.is_empty());
+        mesh.pass(LEASE / 2);
+        mesh.stalls_new_rosters = false;
+        mesh.blocked.insert((2, 1));
+        mesh.pass(LEASE);
+        assert!(mesh.has_vote(2) && mesh.view(3).standing() == Standing::Isolated);
         // R3: only the previous run of m3 is known to have synced.
         if restarts {
+            // Its report of the missing link stays in place.
+            mesh.muted.insert(3);
             mesh.stop(3);
             mesh.restart(3);
+            mesh.until(|mesh| mesh.view(1).voter_pool().reach.unreached.contains_key(&id(3)));
         }
+        mesh.blocked.remove(&(2, 1));
         mesh.pass(PROMOTED_WITHIN);
         assert_eq!(mesh.has_vote(3), !restarts);
     }
@@ -142,6 +153,16 @@ fn the_replacement_of_a_lost_voter_gets_its_vote_only_after_syncing() {
     let token = mesh.member(1).last_token().expect("the member is down");
     mesh.member(1).present(&token);
     mesh.until(|mesh| !mesh.running[&1].join_answers.is_empty());
+    assert_eq!(mesh.view(1).roster().version.epoch, voters(3).version.epoch + 2, "R2: the vote is removed first");
     assert!(!mesh.has_vote(3));
     assert!(mesh.view(1).roster().by_name(&name(3)).is_some_and(|successor| successor.learner));
+}
+
+#[test]
+fn the_leader_takes_and_returns_votes_to_meet_the_ideal_number() {
+    let mut mesh = Mesh::start("vv", &[]);
+    for ideal in [1, 2] {
+        mesh.set_ideal_voters(ideal);
+        mesh.until(|mesh| mesh.view(1).roster().voters().len() == ideal);
+    }
 }

@@ -1,7 +1,8 @@
 //! R21: tests of when a member stores a restore proof, and where the others present it.
 
 use collective_db::internal_keys::RESTORE_PROOF_PREFIX;
-use collective_protocols::restore_proof::{Proof, Statement};
+use collective_protocols::restore_proof::{Proof, Statement, verify};
+use collective_types::roster::{REMOVED_MAX, Removed};
 
 use super::key_mismatches::dial;
 use super::*;
@@ -104,4 +105,27 @@ fn a_proof_stops_a_restored_server_once_and_durably() {
     restored.handle(Event::Wake);
     assert_eq!(restored.core.view().stage(), Stage::Superseded);
     assert!(restored.saves.iter().any(|(_, records)| matches!(records[..], [Record::Removed(_)])));
+}
+
+#[test]
+fn a_sole_voter_whose_roster_may_have_forgotten_the_proven_member_continues() {
+    let mut mesh = Mesh::with_author("vv", 1, Milestone::Founded);
+    mesh.member(2).core.set_key_mismatches(vec![dial(1, 9)]);
+    let frame = mesh.view(2).restore_probes()[0].frame(&[0; 32]);
+    let secret = life(Milestone::Founded).proof_key.expect("a key");
+    for (removed, must_stop) in [(REMOVED_MAX - 1, true), (REMOVED_MAX, false)] {
+        assert_eq!(verify(&secret, &alone_after_removals(removed), &frame, &[0; 32]), must_stop);
+    }
+}
+
+/// Returns a roster of m1 that lists many removed members, but not m2. Removing them one by one would take too long.
+fn alone_after_removals(count: usize) -> Roster {
+    let roster = voters(2).next(&Change::Remove { id: id(2) }, WallTime(0)).expect("one voter remains");
+    let entry = Removed { fingerprints: Vec::new(), ..roster.removed(id(2)).expect("just removed").clone() };
+    let many: BTreeMap<_, _> = (0_u128..).take(count).map(|number| (MemberId(number.to_be_bytes()), &entry)).collect();
+    let one = minicbor::to_vec(BTreeMap::from([(id(2), roster.removed(id(2)))])).expect("plain data");
+    let mut bytes = minicbor::to_vec(&roster).expect("plain data");
+    let at = bytes.windows(one.len()).position(|window| window == one).expect("the removed members");
+    bytes.splice(at..at + one.len(), minicbor::to_vec(many).expect("plain data"));
+    minicbor::decode(&bytes).expect("a roster")
 }

@@ -1,0 +1,117 @@
+//! Tests of which actions may begin on a node that an action, a job or a user has reserved, and which ones start it.
+
+use collective_api::{JobAction, JobSpec};
+use collective_db::Requester;
+
+use super::*;
+
+fn with_managed_nodes() -> Lone {
+    let mut lone = Lone::start();
+    let assignments = vec!["collective.managercandidates=mgt1".to_owned()];
+    lone.request(Request::DefineNodes { nodes: "n[1-2]".into(), assignments });
+    lone.pass_seconds(1);
+    lone.needs_audit_records = true;
+    lone
+}
+
+/// Returns a member on which the step of a job runs for n1.
+fn with_job(anyway: bool) -> Lone {
+    let mut lone = with_managed_nodes();
+    let job = JobSpec { nodes: "n1".into(), run: Some(JobAction::new("tick", &[])), anyway, ..JobSpec::default() };
+    lone.request(Request::SubmitJob { job: Box::new(job), idempotency_key: None });
+    lone.pass_seconds(2);
+    assert_eq!(lone.ran.len(), 1);
+    lone
+}
+
+/// Returns a power command for n1, which may claim to be a step of the action on a node.
+fn power(command: &str, anyway: bool, part_of: Option<&str>) -> Request {
+    let part_of = part_of.map(|node| node.parse().expect("a name"));
+    let arguments = vec![command.to_owned()];
+    Request::Run { nodes: "n1".into(), action: "power".into(), arguments, number: None, anyway, part_of }
+}
+
+/// Returns whether an action begins. Otherwise it must be refused as a conflict.
+fn begins(lone: &mut Lone, request: Request) -> bool {
+    lone.ran.clear();
+    lone.request(request);
+    if lone.ran.is_empty() {
+        let Some(Response::Ran(ran)) = lone.replies.pop() else { panic!("no result") };
+        assert_eq!(ran.results[0].error.as_ref().map(|error| error.code), Some(ErrorCode::NeedsForce));
+    }
+    !lone.ran.is_empty()
+}
+
+#[test]
+fn only_its_own_step_or_a_forced_action_begins_beside_a_running_action() {
+    for (anyway, part_of, expected) in
+        [(false, None, false), (false, Some("n2"), false), (false, Some("n1"), true), (true, None, true)]
+    {
+        let mut direct = with_managed_nodes();
+        assert!(begins(&mut direct, Request::run("n1", "tick", Vec::new())));
+        for mut lone in [direct, with_job(false)] {
+            assert_eq!(begins(&mut lone, power("reset", anyway, part_of)), expected, "{anyway} {part_of:?}");
+        }
+    }
+}
+
+#[test]
+fn a_step_passes_a_job_only_while_an_action_runs_on_its_node() {
+    let mut lone = with_job(false);
+    // The job holds the node until the result is stored.
+    lone.end_action();
+    assert!(begins(&mut lone, Request::run("n2", "tick", Vec::new())));
+    assert!(begins(&mut lone, Request::run("n1", "console", Vec::new())));
+    assert!(!begins(&mut lone, power("reset", false, Some("n1"))));
+}
+
+#[test]
+fn the_step_of_a_read_only_action_respects_the_reservation_of_another_user() {
+    let mut lone = with_managed_nodes();
+    let request = Request::Reserve { nodes: "n1".into(), for_ms: 600_000, reason: "repair".into() };
+    let requester = Some(Requester::new("alice", "reserve"));
+    lone.handle(Event::Request {
+        id: RequestId(99),
+        request,
+        requester,
+        within_ms: 10_000,
+        entropy: Box::new([0; 40]),
+    });
+    assert!(lone.last_outcome().is_ok());
+    lone.needs_audit_records = false;
+    assert!(begins(&mut lone, Request::run("n1", "tick", Vec::new())));
+    lone.needs_audit_records = true;
+    assert!(!begins(&mut lone, power("reset", false, Some("n1"))));
+}
+
+#[test]
+fn only_a_forced_action_outside_a_job_may_interrupt_a_firmware_update() {
+    for anyway in [false, true] {
+        let mut lone = with_managed_nodes();
+        lone.request(power("off", anyway, None));
+        lone.pass_seconds(1);
+        assert_eq!((lone.ran.len(), lone.may_fence), (1, anyway));
+    }
+    assert!(!with_job(true).may_fence);
+}
+
+#[test]
+fn a_boot_is_expected_only_after_a_successful_power_on_or_restart() {
+    for (command, status, boots) in [("on", 0, true), ("reset", 0, true), ("on", 1, false), ("status", 0, false)] {
+        let mut lone = with_managed_nodes();
+        assert!(begins(&mut lone, power(command, false, None)));
+        let node = lone.ran.remove(0);
+        let result = ActionResult {
+            node,
+            manager: None,
+            token: None,
+            status: Some(status),
+            output: Vec::new(),
+            stderr: Vec::new(),
+            error: None,
+        };
+        let Core { actions, cx, states, .. } = &mut lone.core;
+        actions.on_invocation_done(cx, lone.jobs[0], result, states);
+        assert_eq!(actions.take_powered_on().len(), usize::from(boots), "{command} with status {status}");
+    }
+}
