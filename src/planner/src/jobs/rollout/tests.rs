@@ -2,7 +2,10 @@
 
 mod convergence;
 mod evidence;
+mod exits;
+mod failures;
 mod stops;
+mod stored_jobs;
 
 use std::num::NonZeroUsize;
 
@@ -28,6 +31,8 @@ struct Harness {
     facts: Vec<NodeFacts>,
     /// The last number that a write or an order got.
     number: u64,
+    /// How many steps the driver has asked to be cleared.
+    clearances: usize,
 }
 
 impl Harness {
@@ -66,7 +71,16 @@ impl Harness {
             has_key: false,
         };
         let rollout = Rollout::new(&definition, status.clone(), states.clone(), LEASE, now);
-        Self { definition, rollout, now, status, progress: states.progress, facts: states.facts, number: 0 }
+        Self {
+            definition,
+            rollout,
+            now,
+            status,
+            progress: states.progress,
+            facts: states.facts,
+            number: 0,
+            clearances: 0,
+        }
     }
 
     /// Replaces the driver by one that knows only what is stored.
@@ -101,6 +115,7 @@ impl Harness {
         self.store();
         tasks.extend(self.rollout.take_tasks(self.now));
         while let Some(index) = tasks.iter().position(|task| task.kind == TaskKind::Clear) {
+            self.clearances += 1;
             self.rollout.on_cleared(tasks.remove(index).node, self.now);
             tasks.extend(self.rollout.take_tasks(self.now));
         }
@@ -138,6 +153,24 @@ impl Harness {
 
     fn fail(&mut self, node: usize) -> Vec<String> {
         self.report(node, Outcome::Failed(self.failure(node, ErrorCode::Failure)))
+    }
+
+    /// Lets the action of the first node exit with a status, and returns the tasks of the next ten seconds.
+    fn exit_with(&mut self, status: i32) -> Vec<String> {
+        let failure = Failure { status: Some(status), code: None, ..self.failure(0, ErrorCode::Failure) };
+        self.rollout.on_outcome(0, Outcome::Failed(failure), self.now);
+        self.after(Duration::from_secs(10))
+    }
+
+    /// Lets the steps of the first node succeed until this one has been sent.
+    #[track_caller]
+    fn at(mut self, step: &str) -> Self {
+        let mut tasks = self.tasks();
+        while !tasks.contains(&format!("0 {step}")) {
+            assert!(!tasks.is_empty(), "the node does not reach {step}");
+            tasks = self.succeed(0);
+        }
+        self
     }
 
     fn lose(&mut self, node: usize) -> Vec<String> {
@@ -405,6 +438,20 @@ fn a_large_job_has_a_bounded_number_of_busy_nodes_but_any_number_of_installers()
         job.tasks();
     }
     assert_eq!(job.status.counts.running, 2 * BUSY_MAX);
+}
+
+/// Returns a job whose action is not safe to repeat, for one node at a time.
+fn flash() -> JobSpec {
+    paced("flash", "bios", 1)
+}
+
+fn with_canary(spec: JobSpec) -> JobSpec {
+    JobSpec { canary: NonZeroUsize::new(1), ..spec }
+}
+
+/// Raises the failure limit of a job, so that it is never reached.
+fn tolerant(spec: JobSpec) -> JobSpec {
+    JobSpec { max_failures: Some(9), ..spec }
 }
 
 fn with_check(spec: JobSpec) -> JobSpec {

@@ -1,11 +1,15 @@
 //! Tests of the steps for firmware and BIOS settings.
 
+mod actions;
+mod desired_state;
+mod recovery;
+mod stored_updates;
+
 use collective_types::bmc::Conformance::{self, Conforms, Differs, Pending};
 use collective_types::bmc::{Activation, Comparison};
 
 use super::*;
 use crate::jobs::convergence::may_flash;
-use crate::jobs::record::Failure;
 use crate::jobs::steps::requests_of;
 
 const STAGE: &[&str] = &["firmware-install", "file", "", "BIOS"];
@@ -13,17 +17,22 @@ const UPDATE: &[&str] = &["firmware-install", "file", "", "BIOS", "", "reboot"];
 const APPLY: &[&str] = &["bios-apply", "reboot"];
 
 impl Harness {
-    /// Starts a job with a canary and a drain, and screens its nodes with these results.
-    fn screened(operation: &[&str], found: &[Conformance]) -> Self {
+    /// Creates a job with canaries and a drain.
+    fn converging(operation: &[&str], nodes: usize, canaries: usize) -> Self {
         let spec = JobSpec {
             run: Some(JobAction::new(operation[0], &operation[1..])),
             before: Some(JobAction::new("drain", &[])),
             after: Some(JobAction::new("undrain", &[])),
-            canary: NonZeroUsize::new(1),
+            canary: NonZeroUsize::new(canaries),
             ..JobSpec::default()
         };
         let layout = Layout { awaits_boot: true, has_built_in_power: true, converges: true, ..Layout::default() };
-        let mut job = Self::with_layout(found.len(), spec, layout);
+        Self::with_layout(nodes, spec, layout)
+    }
+
+    /// Starts a job with one canary, and screens its nodes with these results.
+    fn screened(operation: &[&str], found: &[Conformance]) -> Self {
+        let mut job = Self::converging(operation, found.len(), 1);
         assert_eq!(job.tasks().len(), found.len(), "the screening does not wait for the canary");
         for (node, conformance) in found.iter().enumerate() {
             assert_eq!(job.tasks(), NONE, "the canary waits for the screening");
@@ -54,17 +63,19 @@ impl Harness {
         self.tasks()
     }
 
+    /// Brings the first of two nodes to the verification after its reboot.
+    fn verifying(operation: &[&str]) -> Self {
+        let mut job = Self::sending(operation);
+        job.reboot_until_the_wait(Activation::Reboot);
+        assert_eq!(job.succeed(0), ["0 verification"]);
+        job
+    }
+
     fn reboot_until_the_wait(&mut self, activation: Activation) {
         assert_eq!(self.decided(activation), ["0 identify the present boot"]);
         for step in ["0 power shutdown", "0 power on", "0 wait for the new boot"] {
             assert_eq!(self.succeed(0), [step]);
         }
-    }
-
-    fn exit_with(&mut self, status: i32) -> Vec<String> {
-        let failure = Failure { status: Some(status), code: None, ..self.failure(0, ErrorCode::Failure) };
-        self.rollout.on_outcome(0, Outcome::Failed(failure), self.now);
-        self.after(Duration::from_secs(10))
     }
 }
 
@@ -155,9 +166,7 @@ fn a_retried_canary_that_did_not_boot_must_boot_although_it_conforms() {
 
 #[test]
 fn a_verification_is_repeated_until_the_change_is_rejected() {
-    let mut job = Harness::sending(UPDATE);
-    job.reboot_until_the_wait(Activation::Reboot);
-    job.succeed(0);
+    let mut job = Harness::verifying(UPDATE);
     for status in [2, 1, 69] {
         assert_eq!(job.exit_with(status), ["0 verification"]);
     }
@@ -207,9 +216,7 @@ fn an_update_needs_the_right_for_power_control_only_with_a_reboot() {
 
 #[test]
 fn only_a_cancelled_job_soon_gives_up_on_firmware_that_does_not_show() {
-    let mut job = Harness::sending(UPDATE);
-    job.reboot_until_the_wait(Activation::Reboot);
-    job.succeed(0);
+    let mut job = Harness::verifying(UPDATE);
     for _ in 0..8 {
         assert_eq!(job.exit_with(1), ["0 verification"]);
     }

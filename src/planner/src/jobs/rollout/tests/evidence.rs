@@ -71,3 +71,59 @@ fn a_node_that_has_failed_its_check_starts_over_with_a_new_revision() {
     job.fail(0);
     assert_eq!(job.give(Order { starts_over: true, ..Order::new(0, JobOrder::Retry, "ann".to_owned()) }), ["0 arm"]);
 }
+
+#[test]
+fn the_failure_of_a_canary_without_a_boot_id_pauses_the_job() {
+    let mut job = Harness::rollout(2, tolerant(with_canary(paced("power", "reboot", 1)))).at("power shutdown");
+    job.fail(0);
+    assert_eq!(job.status.state(), JobState::Paused);
+}
+
+#[test]
+fn a_later_node_is_an_additional_canary_only_if_it_has_better_evidence_than_the_first() {
+    let reboot = paced("power", "reboot", 1);
+    for (spec, last_step, has_boot_id, state) in [
+        (reboot.clone(), "wait for the new boot", true, JobState::Paused),
+        (reboot.clone(), "wait for the new boot", false, JobState::Running),
+        (with_check(reboot), "check: probe", true, JobState::Running),
+        (deployment(1), "install", true, JobState::Running),
+    ] {
+        let mut job = Harness::rollout(3, tolerant(with_canary(spec))).at(last_step);
+        job.succeed(0);
+        if has_boot_id {
+            job.identify(1);
+        }
+        job.fail(1);
+        assert_eq!(job.status.state(), state, "{last_step} {has_boot_id}");
+    }
+}
+
+#[test]
+fn only_the_reboot_of_a_node_waits_for_the_additional_canary() {
+    let mut job = Harness::rollout(3, with_canary(paced("power", "cycle", 3))).at("wait for the new boot");
+    job.succeed(0);
+    assert_eq!(job.identify(1), ["1 power status"]);
+    assert_eq!(job.identify(2), ["2 power status"]);
+    assert_eq!(job.succeed(2), ["2 power off"]);
+    assert_eq!(job.succeed(1), NONE);
+}
+
+#[test]
+fn a_retry_reads_the_boot_id_again() {
+    let mut job = rolling_reboot(1);
+    job.identify(0);
+    job.fail(0);
+    assert_eq!(job.order(JobOrder::Retry), ["0 identify the present boot"]);
+    assert_eq!(job.rollout.running_step(0).expect("it runs").old_boot, None);
+}
+
+#[test]
+fn a_job_keeps_running_while_one_of_its_failed_canaries_is_retried() {
+    let mut job = Harness::new(3, JobSpec { canary: NonZeroUsize::new(2), ..paced("flash", "bios", 3) });
+    job.tasks();
+    job.fail(0);
+    job.fail(1);
+    job.take_up(0, false);
+    assert_eq!(job.tasks(), NONE);
+    assert_eq!(job.status.state(), JobState::Running);
+}

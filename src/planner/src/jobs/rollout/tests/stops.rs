@@ -112,3 +112,31 @@ fn a_removed_or_reserved_node_is_neither_a_failure_nor_a_canary() {
     assert_eq!(job.report(1, Outcome::Failed(job.failure(1, ErrorCode::NeedsForce))), ["2 before: drain"]);
     assert_eq!((job.status.failures, job.status.left_behind), (0, 0));
 }
+
+#[test]
+fn a_reboot_whose_os_is_shutting_down_is_completed_even_after_an_abort() {
+    let mut job = Harness::rollout(1, paced("power", "reboot", 1)).at("power shutdown");
+    job.after(Duration::from_secs(60));
+    assert_eq!(job.exit_with(1), ["0 power shutdown"]);
+    assert_eq!(job.order(JobOrder::Pause), NONE);
+    job.abort();
+    assert_eq!(job.lose(0), ["0 power shutdown"]);
+    assert_eq!(job.succeed(0), ["0 power on"]);
+}
+
+#[test]
+fn a_withdrawn_node_causes_no_pause_between_batches() {
+    let mut job = Harness::new(1, JobSpec { every_ms: Some(60_000), ..flash() }).at("flash bios");
+    job.order(JobOrder::Pause);
+    job.report(0, Outcome::Withdrawn);
+    assert_eq!(job.order(JobOrder::Resume), ["0 flash bios"]);
+}
+
+#[test]
+fn a_cancellation_does_not_fail_a_node_that_awaits_the_retry_of_its_check() {
+    let mut job = Harness::new(2, tolerant(with_check(flash()))).at("check: probe");
+    job.fail(0);
+    job.order(JobOrder::Retry);
+    job.order(JobOrder::Cancel);
+    assert_eq!(job.states(), ["waiting", "running"]);
+}
