@@ -81,4 +81,12 @@ mod tests {
         assert_eq!(outcome(ErrorCode::Indeterminate), Outcome::AwaitsManager("why".to_owned()));
         assert_eq!(outcome(ErrorCode::TimedOut), Outcome::Failed("why".to_owned()));
     }
+
+    #[test]
+    fn only_a_sync_that_exits_with_zero_has_delivered() {
+        for status in [Some(0), Some(1), None] {
+            let result = ActionResult { status, ..ActionResult::new(NodeName::new("n1").expect("a name"), None) };
+            assert_eq!(outcome_of(&result) == Outcome::Delivered, status == Some(0));
+        }
+    }
 }

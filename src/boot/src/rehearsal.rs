@@ -230,4 +230,10 @@ mod tests {
             assert_eq!((example.address, &example.untested[..]), (EXAMPLE_ADDRESS, &["net".to_owned()][..]));
         }
     }
+
+    #[test]
+    fn scratch_partitions_are_reported_as_untested() {
+        let attributes = [("disk.tmp.device".into(), "sdb".into()), ("disk.tmp.mount".into(), "/tmp".into())];
+        assert_eq!(Machine::of("n1", &attributes.into()).untested, ["disk.*"]);
+    }
 }

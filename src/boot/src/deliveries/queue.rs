@@ -151,4 +151,14 @@ mod tests {
         queue.serve_next(|_| Outcome::Delivered);
         assert!(queue.add(&node(DELIVERIES_MAX), "a").is_ok());
     }
+
+    #[test]
+    fn withdrawing_the_delivery_to_an_earlier_boot_keeps_that_to_the_current_one() {
+        let queue = Queue::default();
+        let [old, new] = ["old", "new"].map(|ticket| queue.add(&node(1), ticket).expect("room"));
+        queue.withdraw(&old);
+        assert!(queue.has_backlog());
+        queue.withdraw(&new);
+        assert!(!queue.has_backlog());
+    }
 }

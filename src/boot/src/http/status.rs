@@ -108,3 +108,27 @@ fn offers(service: &Service, node: &BootNode) -> Vec<Offer> {
     offers.dedup();
     offers
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_interface_is_without_dhcp_only_if_a_second_entry_has_its_address() {
+        let named = BootInterface { names: vec!["n1".to_owned()], ..BootInterface::default() };
+        let nic = BootInterface { hwaddrs: vec![[2; 6]], ..named.clone() };
+        let address = Some([10, 0, 0, 1].into());
+        for (second, expected) in [
+            (BootInterface { address, ..named.clone() }, true),
+            (BootInterface { address, hwaddrs: vec![[4; 6]], ..named.clone() }, false),
+            (BootInterface { address, ..BootInterface::default() }, false),
+            (named, false),
+        ] {
+            let node = json!({ "node": "n1", "served": true, "interfaces": [nic, second], "domain": "",
+                "dns": [], "ntp": [], "boot_id": "", "secure_boot": false });
+            assert_eq!(is_without_dhcp(&serde_json::from_value(node).expect("a node"), &nic), expected, "{second:?}");
+        }
+    }
+}

@@ -104,6 +104,9 @@ mod tests {
             ("{{ server }}:/home /home/ nfs defaults 0 0", 1),
             ("/dev/sdb /home xfs _netdev 0 0", 1),
             ("/dev/sdb /home xfs defaults 0 0", 0),
+            ("/dev/sdb /home xfs noatime,ro 0 0", 1),
+            ("/srv /home auto bind 0 0", 1),
+            ("files:/root / nfs defaults 0 0", 0),
             ("files:/home /hom nfs defaults 0 0", 0),
         ] {
             let overlay = overlay_of(&[("/etc/fstab.append", line), ("/home/ann/key", "")]);

@@ -9,13 +9,16 @@ pub(super) fn overlay_of(texts: &[(&str, &str)]) -> Overlay {
     Overlay { entries, is_sealed: false }
 }
 
-fn rendered(overlay: &Overlay, are_private: bool) -> Files {
+fn target() -> Target<'static> {
     let node = NodeName::new("n1").expect("a name");
     let settings = collective_api::BootSettings::default();
     let input = TemplateInput { node, settings, variables: serde_json::json!({}), inventory: None };
-    let target = Target { input, hosts: &[], trusted: &[], inventory: None, boot_hwaddr: None };
+    Target { input, hosts: &[], trusted: &[], inventory: None, boot_hwaddr: None }
+}
+
+fn rendered(overlay: &Overlay, are_private: bool) -> Files {
     overlay
-        .rendered(are_private, &target, |templates, _| Ok(templates.clone()), &mut Vec::new())
+        .rendered(are_private, &target(), |templates, _| Ok(templates.clone()), &mut Vec::new())
         .expect("the overlay renders")
 }
 
@@ -95,4 +98,69 @@ fn shadow_files_are_private_whatever_their_mode() {
     let of_release_0_6 = Overlay::combine([overlay_of(&[("/etc/shadow.append", "hash")])]);
     assert!(rendered(&of_release_0_6, false).is_empty());
     assert!(rendered(&of_release_0_6, true)["/etc/shadow.append"].is_private());
+}
+
+fn sealed(overlay: Overlay) -> Overlay {
+    Overlay::from_reader(&overlay.into_stored("key")[..]).expect("a valid overlay")
+}
+
+#[test]
+fn a_private_file_is_never_rendered_with_the_public_ones_or_while_it_is_encrypted() {
+    let dir = directory_with(&[("key.j2", 0o600, "hush"), ("motd.j2", 0o644, "hello")]);
+    let overlay = Overlay::from_directory(dir.path()).expect("a valid overlay");
+    assert_eq!(Vec::from_iter(overlay.templates(false).into_keys()), ["/motd.j2"]);
+    assert_eq!(Vec::from_iter(rendered(&overlay, false).into_keys()), ["/motd"]);
+    let private = |overlay: &Overlay| overlay.private_files(&target(), |texts, _| Ok(texts.clone())).expect("files");
+    assert_eq!(Vec::from_iter(private(&overlay).into_keys()), ["/key"]);
+    assert!(private(&sealed(overlay)).is_empty());
+}
+
+#[test]
+fn backups_of_shadow_files_and_old_passwords_are_private_but_a_link_is_not() {
+    let mut overlay = overlay_of(&[("/etc/shadow-", ""), ("/etc/security/opasswd", ""), ("/etc/shadow", "")]);
+    overlay.entries.get_mut("/etc/shadow").expect("the entry").content = Content::Link("/local/shadow".to_owned());
+    assert_eq!(Vec::from_iter(rendered(&overlay, false).into_keys()), ["/etc/shadow"]);
+}
+
+#[test]
+fn account_ids_are_compared_within_one_file_unless_it_is_encrypted() {
+    let conflicts = |overlay: &Overlay| overlay.id_conflicts("/etc/group", &BTreeMap::new());
+    let expected = ["/etc/group: b and a both have the GID 7"];
+    let mut overlay = overlay_of(&[("/etc/group", "a:x:7:\nb:x:7:"), ("/etc/passwd", "c:x:7:7")]);
+    assert_eq!(conflicts(&sealed(overlay.clone())), expected);
+    overlay.entries.get_mut("/etc/group").expect("the entry").mode = 0o600;
+    assert_eq!(conflicts(&overlay), expected);
+    overlay.is_sealed = true;
+    assert!(conflicts(&overlay).is_empty());
+}
+
+#[test]
+fn a_sync_without_files_withdraws_none() {
+    let delivery = |public| script::for_delivery(script::Delivery { public, ..Default::default() }, "key", None);
+    let files = overlay_of(&[("/etc/motd", "hello")]).entries;
+    assert_eq!(script::for_sync(files.clone(), "key", None), delivery(Some(files)));
+    assert_eq!(script::for_sync(Files::new(), "key", None), delivery(None));
+    let pruning = script::Delivery { prunes: true, ..Default::default() };
+    assert_eq!(script::for_delivery(pruning, "key", None), delivery(None));
+}
+
+#[test]
+fn a_sync_leaves_the_network_settings_of_a_running_node_alone() {
+    let mut files = overlay_of(&[("/etc/motd", "hello")]).entries;
+    let without_network = script::for_sync(files.clone(), "key", None);
+    files.insert("/etc/udev/rules.d/60-collective-infiniband.rules".to_owned(), Entry::file(String::new()));
+    assert_eq!(script::for_sync(files, "key", None), without_network);
+}
+
+#[test]
+fn a_delivery_sets_or_withdraws_the_root_password_only_on_request() {
+    for (hash, withdraws_root_password) in [(None, false), (None, true), (Some("$6$hash"), false)] {
+        let delivery = script::Delivery { private: Some(Files::new()), withdraws_root_password, ..Default::default() };
+        let secrets =
+            script::HostCredentials { host_certificate: String::new(), root_password: hash.map(str::to_owned) };
+        let text = script::for_delivery(delivery, "key", Some(&secrets));
+        assert_eq!(text.contains("record_root_password '$6$hash'"), hash.is_some());
+        assert_eq!(text.contains("'$6$hash' | chpasswd -e"), hash.is_some());
+        assert_eq!(text.contains("\nwithdraw_root_password\n"), withdraws_root_password);
+    }
 }

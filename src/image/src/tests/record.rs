@@ -153,3 +153,17 @@ fn a_tar_file_loses_nothing_silently() {
     let notes = import(&dir, "@SCHILY.acl.access").expect("the import succeeds").notes;
     assert!(notes.iter().any(|note| note.contains("ACLs") && note.ends_with("/opt/file")), "{notes:?}");
 }
+
+#[test]
+fn the_import_names_its_excludes_and_ignores_comments_and_paths_outside_the_image() {
+    if !can_build() {
+        return;
+    }
+    let dir = workplace();
+    let note =
+        || import(&dir, "@root").expect("the import succeeds").notes.iter().find(|it| it.contains("excludes")).cloned();
+    change(&dir, r"mkdir etc/warewulf; printf '# caches\n../outside\n/boot/*\n' >etc/warewulf/excludes");
+    assert_eq!(note(), None);
+    change(&dir, "echo /opt/cache >>etc/warewulf/excludes");
+    assert!(note().expect("a note").ends_with(": opt/cache"));
+}

@@ -138,4 +138,13 @@ mod tests {
         assert_eq!((&*partial["list"], &*partial[OMITTED]), ("234569", "n1,n7,n8"));
         assert!(list_without(&[5]).is_err());
     }
+
+    #[test]
+    fn all_nodes_of_a_group_may_be_left_out_if_it_is_only_printed_or_has_one_node() {
+        let printed = "{{ groups.gpu | join }}:{% for it in nodes %}{{ it.custom.cpus }}{% endfor %}";
+        assert_eq!(render_without(printed, &[1, 2, 3]).expect("it renders")["list"], "n1n2n3:456789");
+        let looked_up = "{% for name in groups.heads %}\
+                         {{ (nodes | selectattr('name', 'eq', name) | first).custom.cpus }}{% endfor %}";
+        assert_eq!(render_without(looked_up, &[9]).expect("it renders")[OMITTED], "n9");
+    }
 }
