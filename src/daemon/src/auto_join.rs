@@ -158,4 +158,20 @@ mod tests {
         assert_eq!(join.next_seed(InviteId([1; 8]), now + PAUSE_MAX), None);
         assert_eq!(join.next_seed(InviteId([2; 8]), now + PAUSE_MAX).as_deref(), Some("a"));
     }
+
+    #[test]
+    fn only_a_refusal_that_needs_an_administrator_causes_a_long_pause() {
+        let now = Instant::now();
+        for (code, pause) in [
+            (ErrorCode::Unreachable, PAUSE_FIRST),
+            (ErrorCode::Exists, PAUSE_LONG),
+            (ErrorCode::NeedsForce, PAUSE_LONG),
+        ] {
+            let mut join = AutoJoin::new(vec!["a".to_owned()], now);
+            assert!(join.next_seed(InviteId([1; 8]), now).is_some());
+            join.on_refused(Refusal::new(code, "refused", ""), now);
+            assert!(join.next_seed(InviteId([1; 8]), now + pause / 2).is_none(), "{code:?}");
+            assert!(join.next_seed(InviteId([1; 8]), now + pause).is_some(), "{code:?}");
+        }
+    }
 }

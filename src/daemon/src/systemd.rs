@@ -199,5 +199,19 @@ mod tests {
         assert_eq!(reported.status_line(), "no quorum 1/3, 2 needed; 1 node");
         reported.stage = Some(Stage::Removed);
         assert_eq!(reported.status_line(), "removed from its collective; 1 node");
+        reported.stage = Some(Stage::Superseded);
+        assert!(reported.status_line().contains("must join again"));
+        reported.stage = Some(Stage::Waiting);
+        assert!(reported.status_line().starts_with("waiting to join"));
+    }
+
+    #[test]
+    fn only_the_first_event_changes_the_phase() {
+        for (before, after) in [(Phase::Starting, Phase::Begun), (Phase::Stopping, Phase::Stopping)] {
+            let service =
+                Service { feed: None, reported: Mutex::new(Reported { phase: before, ..Reported::default() }) };
+            service.before();
+            assert_eq!(service.reported.into_inner().expect("no panic").phase, after);
+        }
     }
 }

@@ -733,4 +733,21 @@ mod tests {
         let action = parse("x", "command = [\"no-such-program\"]").expect("a definition");
         assert!(action.find_program().expect_err("not there").to_string().contains("install it"));
     }
+
+    #[test]
+    fn reboot_is_suggested_only_for_power_and_only_once() {
+        for (name, choices, typed, suggestions) in [
+            ("service", &["shutdown"][..], "restart", 0),
+            ("power", &["shutdown"], "reboot", 0),
+            ("power", &["shutdown", "reboot"], "restart", 1),
+        ] {
+            let mut action =
+                crate::actions::shipped::all().find(|action| action.name == "power").expect("shipped").clone();
+            action.name = name.to_owned();
+            action.choices = choices.iter().map(|&word| word.to_owned()).collect();
+            let error = action.complete(&[typed.to_owned()]).expect_err("no such argument").to_string();
+            let (_, rest) = error.split_once("shutdown").expect("the valid values");
+            assert_eq!(rest.matches(" reboot").count(), suggestions, "{error}");
+        }
+    }
 }

@@ -33,3 +33,24 @@ pub(super) async fn warning(api: &Api, caller: &Caller, booted: Option<String>) 
         _ => None,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use collective_api::{JobAction, JobSpec};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_call_or_job_that_boots_nodes_is_looked_up() {
+        for (word, booted) in [("on", Some("n1")), ("reset", Some("n1")), ("off", None), ("status", None)] {
+            let run = json!({ "request": "run", "nodes": "n1", "action": "power", "arguments": [word] });
+            let run = serde_json::from_value(run).expect("a request");
+            let action = Some(JobAction::new("power", &[word]));
+            let job = Box::new(JobSpec { nodes: "n1".to_owned(), run: action, ..JobSpec::default() });
+            for request in [run, Request::SubmitJob { job, idempotency_key: None }] {
+                assert_eq!(booted_by(&request).as_deref(), booted, "{request:?}");
+            }
+        }
+    }
+}

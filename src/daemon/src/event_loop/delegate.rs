@@ -1,5 +1,8 @@
 //! Sends requests to the event loop on behalf of a client whose request takes several of them.
 
+#[cfg(test)]
+mod tests;
+
 use std::time::Duration;
 
 use collective_api::call::Call;

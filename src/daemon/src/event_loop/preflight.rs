@@ -5,6 +5,8 @@
 //! ```
 
 pub(crate) mod process;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,8 @@
 //! Serves the request `run` for an operation that runs as a job: submits one, and collects its results.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -47,4 +47,13 @@ mod tests {
             assert_eq!(result.error, error);
         }
     }
+
+    #[test]
+    fn an_earlier_error_is_kept() {
+        let error = Refusal::new(ErrorCode::TimedOut, "too late", "");
+        let mut result = ActionResult::not_run(NodeName::new("n1").expect("a name"), None, error.clone());
+        result.status = Some(ExitStatus::Unanswered as i32);
+        mark_unanswered(&mut result);
+        assert_eq!(result.error, Some(error));
+    }
 }

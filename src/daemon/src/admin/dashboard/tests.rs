@@ -275,3 +275,17 @@ fn deployments_show_in_the_racks_the_tiles_and_the_alerts() {
     ];
     assert_shows(&render(seated(), vec![rack("R1", nodes)]), &shown, &[]);
 }
+
+#[test]
+fn a_removed_member_is_out_of_service_and_its_data_may_be_out_of_date() {
+    let texts = ["Out of service", "Data may be out of date"];
+    let status = Status { health: vec![check("removed", "critical", "it was removed")], ..Status::default() };
+    assert_shows(&render(status, Vec::new()), &texts, &[]);
+    assert_shows(&render(seated(), Vec::new()), &[], &texts);
+}
+
+#[test]
+fn a_risk_to_the_quorum_without_another_cause_keeps_its_own_message() {
+    let status = Status { health: vec![check("quorum-at-risk", "warning", "one vote is void")], ..seated() };
+    assert_shows(&render(status, Vec::new()), &["vote is void"], &["One more failure stops writes."]);
+}
