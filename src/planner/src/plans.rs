@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use collective_api::change_line::{self, ChangeLine};
 use collective_api::{ErrorCode, Refusal, Request, Response, StateChange, Target, Wait};
+use collective_db::internal_keys::PRIVATE_FILES;
 use collective_db::{Entity, PRESENT, Put, Values};
 use collective_nodes::attributes::plan::Draft;
 use collective_nodes::attributes::{self, Assignment, Owner, Source};
@@ -142,6 +143,12 @@ impl Planner {
         };
         let review = review(&self.values, &plan.puts, context)?;
         plan.notes.extend(review.warnings);
+        if let Some(stored) = &mut plan.stored_as {
+            // A rename stores none of `puts`, but may change which private files its node gets.
+            let is_renamed = |entity: &Entity| stored.iter().any(|put| put.entity == *entity);
+            let access = review.puts.iter().find(|put| &*put.attribute == PRIVATE_FILES && is_renamed(&put.entity));
+            stored.extend(access.cloned());
+        }
         plan.puts.extend(review.puts);
         plan.compared = review.compared;
         plan.puts.append(&mut plan.bookkeeping);

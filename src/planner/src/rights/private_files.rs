@@ -141,10 +141,12 @@ pub(super) fn record_write(held: Option<&Held<'_>>, effect: &Effect<'_>, is_from
     let mut giver = None;
     let mut puts = Vec::new();
     for node in &effect.nodes {
-        // A rename moves the record, and changes nothing in it.
-        let Some(name) = node.new.as_ref().filter(|new| node.old.as_ref().is_none_or(|old| old == *new)) else {
+        let Some(new_name) = &node.new else { continue };
+        // A rename moves the record. It lifts no restriction, but an expression may select other overlays afterwards.
+        let name = node.old.as_ref().unwrap_or(new_name);
+        if is_trusted && name != new_name {
             continue;
-        };
+        }
         let mut access = Access::of(effect.before, name);
         if is_from_past && node.old.is_none() {
             access.withheld = RemovedNode::read(effect.before, name).withheld;
@@ -157,7 +159,7 @@ pub(super) fn record_write(held: Option<&Held<'_>>, effect: &Effect<'_>, is_from
             access.returnable.clear();
         }
         let old = node.old.as_ref().map(|old| profiles_of(effect.before, old)).unwrap_or_default();
-        let new = profiles_of(&effect.after, name);
+        let new = profiles_of(&effect.after, new_name);
         if old != new {
             let giver = giver.get_or_insert_with(|| Giver::new(held, effect.before, &Right::Edit));
             old.difference(&new).for_each(|taken| giver.take(&mut access, taken));
