@@ -560,3 +560,11 @@ fn by_automerge(changes: &[NewChange]) -> Documents {
     assert_eq!(damages, []);
     loaded
 }
+
+#[test]
+fn a_history_is_whole_until_one_of_its_documents_has_a_gap() {
+    let mut documents = Documents::new();
+    assert!(documents.history(ShardId::all()).is_whole());
+    documents.record_history_loss(ShardId::SETTINGS, 1);
+    assert!(!documents.history(ShardId::all()).is_whole());
+}

@@ -1,5 +1,7 @@
 //! Differential tests of a shard against the Automerge library.
 
+mod validation;
+
 use automerge::transaction::{CommitOptions, Transactable};
 use automerge::{ActorId, Automerge, Change, ScalarValue};
 
