@@ -1,5 +1,7 @@
 //! Tests of the JSON encoding of requests and responses, and that the request reference in the manual is current.
 
+mod classification;
+
 use std::fmt::Write as _;
 
 use collective_import::Replace;

@@ -178,3 +178,11 @@ fn a_bmc_password_change_offers_no_undo() {
     let lines = log(&records, 10, LogFilter::default()).lines.unwrap_or_default();
     assert_eq!(lines.iter().map(|line| line.undo.is_some()).collect::<Vec<_>>(), [true, false]);
 }
+
+#[test]
+fn repeated_changes_of_one_node_are_folded_unless_they_are_the_reports_of_its_installer() {
+    for (request, lines) in [("set-attributes", 1), ("report-installation", 5)] {
+        let records = Vec::from_iter((1..=5).map(|at_ms| change(at_ms, request, "n1", Some("done"))));
+        assert_eq!(summary_lines(&records).len(), lines, "{request}");
+    }
+}

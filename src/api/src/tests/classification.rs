@@ -1,0 +1,100 @@
+//! What clients and members conclude from jobs, profiles, refusals and health checks.
+
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::operation::{Artifact, FirmwareArguments};
+use crate::text::{armed_note, stranded_note};
+use crate::*;
+
+fn parsed<T: DeserializeOwned>(value: Value) -> T {
+    serde_json::from_value(value).expect("valid")
+}
+
+#[test]
+fn a_job_reboots_only_if_its_action_has_that_word_in_its_place() {
+    for (action, arguments, expected) in [
+        ("power", &["reboot"][..], true),
+        ("power", &["reset"], false),
+        ("bios-apply", &["reboot"], true),
+        ("bios-apply", &["later"], false),
+        ("firmware-install", &["source", "file", "", "", "reboot"], true),
+        ("firmware-install", &["source", "reboot", "", "", ""], false),
+    ] {
+        let job = JobSpec { run: Some(JobAction::new(action, arguments)), ..JobSpec::default() };
+        assert_eq!(job.is_reboot(), expected, "{action} {arguments:?}");
+    }
+}
+
+#[test]
+fn the_options_of_a_reboot_do_not_reach_the_firmware_action() {
+    let arguments = ["source", "file", "bios", "", "reboot", "force"].map(str::to_owned);
+    assert_eq!(FirmwareArguments::new(&arguments).of_action, &arguments[..5]);
+}
+
+#[test]
+fn overlays_and_firmware_are_not_mistaken_for_bootable_profiles() {
+    for (kind, file, expected) in [
+        ("diskless", OVERLAY_FILE, Artifact::Overlay),
+        ("diskless", FIRMWARE_FILE, Artifact::Firmware),
+        ("diskless", "kernel", Artifact::Diskless),
+        ("install", "kernel", Artifact::Installer),
+    ] {
+        let files = json!({file: {"sha256": "0".repeat(64), "bytes": 1}});
+        let profile: OsProfile = parsed(json!({"name": "a", "kind": kind, "files": files, "templates": {}}));
+        assert_eq!(profile.artifact(), expected);
+    }
+}
+
+#[test]
+fn a_node_of_a_job_without_output_has_either_an_exit_status_or_an_error() {
+    for (state, status, expected) in [
+        ("done", None, (Some(0), None)),
+        ("failed", Some(3), (Some(3), None)),
+        ("unknown", None, (None, Some(ErrorCode::Indeterminate))),
+        ("waiting", None, (None, Some(ErrorCode::Failure))),
+        ("running", None, (None, Some(ErrorCode::TimedOut))),
+    ] {
+        let node: JobNode = parsed(json!({"node": "n1", "state": state, "status": status}));
+        let result = node.into_result(JobState::Paused);
+        assert_eq!((result.status, result.error.map(|error| error.code)), expected, "{state}");
+    }
+}
+
+#[test]
+fn an_unknown_request_is_recognized_in_the_words_of_each_release() {
+    for (message, expected) in [
+        ("unknown variant `jobs`, expected one of `show`, `status`", true),
+        ("invalid request: there is none named jobs", true),
+        ("unknown variant `chief`, expected one of `voter`, `witness`", false),
+    ] {
+        assert_eq!(Refusal::new(ErrorCode::Usage, message, "").is_unknown_request(), expected, "{message}");
+    }
+}
+
+#[test]
+fn only_a_critical_check_of_the_life_cycle_means_out_of_service() {
+    for code in ["removed", "superseded", "not-joined", "joining", "member-down"] {
+        for severity in ["warning", "critical"] {
+            let check: Health = parsed(json!({"code": code, "severity": severity, "message": "", "hint": ""}));
+            assert_eq!(check.is_out_of_service(), severity == "critical" && code != "member-down", "{check:?}");
+        }
+    }
+}
+
+#[test]
+fn the_warning_about_armed_deployments_names_only_the_nodes_that_would_be_installed() {
+    let deployments = [("n1", DeploymentState::Done), ("n2", DeploymentState::Installing)].map(|(node, state)| {
+        parsed(json!({"node": node, "profile": "os", "state": state, "since_ms": 0, "detail": ""}))
+    });
+    assert_eq!(armed_note(&deployments[..1], "rack1"), None);
+    assert!(armed_note(&deployments, "rack1").is_some_and(|note| note.contains("armed on n2:")));
+}
+
+#[test]
+fn the_note_on_stranded_nodes_counts_them() {
+    for (nodes, expected) in [(&["n1"][..], "1 node gets no"), (&["n1", "n2"], "2 nodes get no")] {
+        let note = stranded_note(&parsed(json!({"nodes": nodes, "folded": "", "allowed": "mgt1"})));
+        assert!(note.starts_with(expected), "{note}");
+    }
+}
