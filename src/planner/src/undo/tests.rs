@@ -380,3 +380,33 @@ fn removed_nodes_come_back_with_the_last_change_of_their_group() {
     );
     assert_eq!(member.undo("@gpu", None), "gpu would be restored to: custom.key=k", "the change before it");
 }
+
+/// Returns the warnings of the request `undo` for the last change of a node or group.
+fn warnings_of_undo(member: &Member, name: &str) -> Result<String, ErrorCode> {
+    let history = member.documents.history(collective_db::ShardId::all());
+    let undo = Undo { now: member.documents.values(), returning: BTreeSet::new() };
+    let change = member.changes(name).pop().expect("a change");
+    let found = undo.takeback(&history, &change, None).map_err(|refusal| refusal.code)?;
+    Ok(found.into_inventory().warnings.concat())
+}
+
+#[test]
+fn a_bmc_password_change_cannot_be_undone_as_a_whole_command() {
+    for (command, expected) in [("attrib", Ok(String::new())), (schema::bmc_password::ACTION, Err(ErrorCode::BadData))]
+    {
+        let mut member = Member::default();
+        member.ask(&[&format!("n1 {PRESENT} 1")]);
+        member.write(1, Some(command), &["n1 custom.a 1"]);
+        assert_eq!(warnings_of_undo(&member, "n1"), expected);
+    }
+}
+
+#[test]
+fn the_request_undo_reports_the_nodes_and_groups_that_it_does_not_remove() {
+    for (name, expected) in [("n1", "defined 1 node and 0 groups"), ("@rack", "defined 0 nodes and 1 group")] {
+        let mut member = Member::default();
+        member.ask(&[&format!("{name} {PRESENT} 1")]);
+        let warnings = warnings_of_undo(&member, name).expect("it can be undone");
+        assert!(warnings.contains(expected), "{warnings}");
+    }
+}
