@@ -4,16 +4,25 @@
 mod addresses;
 mod adoption;
 mod assignments;
+mod authorities;
 mod deployments;
 mod effects;
+mod imports;
+mod independence;
 mod isolation;
 mod orders;
+mod placement;
+mod private_files;
 mod repetition;
 mod revisions;
 mod rights;
 mod sites;
+mod snapshots;
+mod spellings;
 mod tenants;
 mod tokens;
+mod voters;
+mod warnings;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,0 +1,105 @@
+//! No write deletes an SSH certificate authority unnoticed while members need it to log in to a node.
+
+use collective_api::{OLD_SSH_AUTHORITY, SSH_AUTHORITY};
+
+use super::deployments::deployable;
+use super::revisions::{ADD, image};
+use super::snapshots::{planned, planner_of};
+use super::*;
+
+const RETIRE: &str =
+    r#"set-attributes {"target":{"group":"everything"},"assignments":[],"clear":["secret.oldsshauthority"]}"#;
+const SET_HOST_KEY: &str = r#"set-attributes {"target":{"nodes":"n1"},
+    "assignments":["pubkeys.ssh=ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"]}"#;
+
+/// Returns the beginning of a private key in OpenSSH's format, up to the end of the public key.
+fn key(number: u8) -> String {
+    let header = b"openssh-key-v1\0\0\0\0\x04none\0\0\0\x04none\0\0\0\0\0\0\0\x01";
+    let kind = b"\0\0\0\x33\0\0\0\x0bssh-ed25519\0\0\0\x20";
+    data_encoding::BASE64.encode(&[&header[..], kind, &[number; 32]].concat())
+}
+
+fn rotate(old: u8, new: u8) -> String {
+    format!("set-group everything {OLD_SSH_AUTHORITY}={} {SSH_AUTHORITY}={}", key(old), key(new))
+}
+
+fn record_sync(name: &str, number: u8) -> String {
+    let public_key = collective_nodes::ssh::public_key(&key(number));
+    format!("record-authority {}", json!({"node": name, "public_key": public_key}))
+}
+
+/// Starts during the rotation from the first key to the second, and sends these requests.
+fn rotating(lines: &[&str]) -> Bench {
+    let mut bench = deployable();
+    bench.prepare(&[&rotate(1, 2)]);
+    bench.prepare(lines);
+    bench
+}
+
+#[test]
+fn the_old_authority_stays_until_a_node_with_a_host_key_has_received_the_new_one() {
+    rotating(&[SET_HOST_KEY]).expect(
+        ADMIN,
+        &[
+            (RETIRE, NEEDS_FORCE),
+            (&rotate(2, 3), NEEDS_FORCE),
+            (&record_sync("n1", 1), OK),
+            (&record_sync("n2", 2), OK),
+            (&record_sync("n9", 2), NOT_FOUND),
+            (RETIRE, NEEDS_FORCE),
+            (&record_sync("n1", 2), OK),
+            (RETIRE, OK),
+        ],
+    );
+}
+
+#[test]
+fn a_node_without_a_host_key_needs_the_old_authority_once_its_installer_has_started() {
+    for (lines, reason) in [
+        (&["deploy n1 os"][..], None),
+        (&["deploy n1 os", "start n1 t1"], Some("n1 may be booting")),
+        (&["deploy n1 os", "start n1 t1", "report n1 t1 done"], Some("n1 may trust only")),
+        (&["deploy n1 compute/wipe anyway", "start n1 t2", "report n1 t2 done"], None),
+    ] {
+        let mut bench = rotating(&[&image(ADD, 1, 1)]);
+        bench.prepare(lines);
+        match (bench.send(ADMIN, request(RETIRE)), reason) {
+            (Ok(_), None) => {}
+            (Err(refusal), Some(reason)) if refusal.needs_flag && refusal.message.contains(reason) => {}
+            other => panic!("{lines:?}: {other:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_node_with_its_own_or_a_blank_authority_does_not_need_the_old_one() {
+    for own in [key(7), String::new()] {
+        rotating(&[SET_HOST_KEY, &format!("set n1 {SSH_AUTHORITY}={own}")]).expect(ADMIN, &[(RETIRE, OK)]);
+    }
+}
+
+#[test]
+fn no_record_of_a_sync_is_required_while_a_member_of_release_0_6_may_have_done_it() {
+    let mut planner = planner_of(&rotating(&[SET_HOST_KEY]));
+    planner.others.lacks_revisions = true;
+    assert_eq!(planned(&planner, RETIRE).changed, Some(true));
+}
+
+#[test]
+fn a_write_that_keeps_both_authorities_needs_no_confirmation() {
+    let mut bench = rotating(&[SET_HOST_KEY]);
+    for line in ["set-group everything custom.a=1", &rotate(3, 4).replace("everything", "rack2"), &rotate(2, 1)] {
+        assert_eq!(bench.warnings(line), "", "{line}");
+    }
+}
+
+#[test]
+fn deleting_an_authority_names_the_nodes_that_it_locks_out() {
+    let replace = |number| format!("set-group everything {SSH_AUTHORITY}={}", key(number));
+    let mut bench = rotating(&[]);
+    assert_eq!(bench.warnings(&replace(3)), "");
+    bench.prepare(&[SET_HOST_KEY]);
+    assert!(bench.warnings(&replace(4)).contains("with which members log in to n1;"));
+    let confirmed = RETIRE.replace(r#""clear""#, r#""yes":true,"clear""#);
+    assert!(bench.warnings(&confirmed).contains("deletes the old authority, although n1 may trust"));
+}
