@@ -307,3 +307,17 @@ fn nics_with_different_uuids_are_not_one_machine() {
     bench.expect(ADMIN, &[(&adopt(&both), BAD_DATA), (&adopt_with(true, &both), BAD_DATA), (&adopt(&both[..1]), OK)]);
     assert_eq!(problems(&bench), ["", "id.uuid differs"]);
 }
+
+#[test]
+fn an_adopted_nic_goes_to_the_interface_in_a_boot_network() {
+    for (unnamed, attribute) in [("192.0.2.1", "net.prov.hwaddr"), ("10.0.0.2", "net.hwaddr")] {
+        let mut bench = Bench::new();
+        bench.prepare(&[
+            r#"register-boot-networks {"networks":["10.0.0.0/24"]}"#,
+            r#"register-boot-server {"addresses":["10.0.0.250:7463"]}"#,
+            &format!("define n1 net.ipv4_address={unnamed} net.prov.ipv4_address=10.0.0.1"),
+            &adopt(&["n1 pxe mac=1"]),
+        ]);
+        assert_eq!(bench.value("n1", attribute), Some("02:00:00:00:00:01"), "{unnamed}");
+    }
+}

@@ -4,6 +4,7 @@ use collective_planner::placement::assignment_records::AssignedManager;
 use collective_planner::placement::manager_records::{put_record, record_of};
 use collective_types::manager_record::ManagerRecord;
 
+use super::private_files::send_as_undo;
 use super::*;
 
 impl Bench {
@@ -113,4 +114,20 @@ fn repeating_an_assignment_needs_the_right_for_its_nodes() {
     assert_eq!(bench.failed_over(), "n1,n2,n3");
     bench.expect("ann", &[("set-group rack1 collective.manager=m2", OK), ("claim n4", DENIED)]);
     assert_eq!(bench.failed_over(), "n3");
+}
+
+#[test]
+fn an_import_or_undo_assigns_only_the_managers_that_it_changes() {
+    let mut bench = Bench::after_failover();
+    bench.notes("import name,collective.manager,custom.a\nn1,m2,1\nn3,m2,1\nn4,m2,1");
+    send_as_undo(&mut bench, ADMIN, "set n3 collective.manager=m2 custom.a=2");
+    assert!(bench.failed_over().ends_with("n2,n3"), "{}", bench.failed_over());
+    assert!(bench.pending_assignment("n4").is_some());
+}
+
+#[test]
+fn the_assignment_of_a_new_group_is_pending_for_its_nodes() {
+    let mut bench = Bench::after_failover();
+    bench.prepare(&["define-group row collective.manager=m2", "set n4 groups=row"]);
+    assert!(bench.pending_assignment("n4").is_some());
 }

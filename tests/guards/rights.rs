@@ -309,3 +309,10 @@ fn only_its_owner_releases_a_reservation_unless_that_is_overridden() {
     bench.expect("ann", &[("release n2", OK)]);
     bench.expect("bob", &[("release n[1-2]", OK)]);
 }
+
+#[test]
+fn the_settings_of_members_need_only_the_right_members() {
+    let mut bench = Bench::with_racks();
+    bench.prepare(&["grant user:ann members"]);
+    bench.expect("ann", &[(r#"voters {"ideal":3}"#, OK), (r#"drain {"member":"mgt1","drain":true}"#, OK)]);
+}

@@ -2,6 +2,7 @@
 
 use collective_api::token_user;
 
+use super::private_files::store_overlay;
 use super::*;
 
 fn tenants() -> Bench {
@@ -212,4 +213,56 @@ fn a_node_that_the_trust_list_of_another_rack_names_keeps_its_name() {
     let mut bench = tenants();
     bench.prepare(&["set-group rack2 ssh.trustnodes=rack2,n1"]);
     bench.expect("ann", &[("rename n1 n8", DENIED), ("remove n1", DENIED), ("rename n2 n9", OK)]);
+}
+
+#[test]
+fn a_trust_list_that_is_already_invalid_does_not_block_renames() {
+    let mut bench = tenants();
+    bench.prepare(&["set-group rack2 ssh.trustnodes=n4", "remove n4"]);
+    bench.expect("ann", &[("rename n1 n8", OK)]);
+}
+
+#[test]
+fn no_node_enters_a_foreign_group_that_the_templates_of_another_rack_read() {
+    let record = json!({"profile": "site", "sha256": "0".repeat(64), "groups": ["nfs"]});
+    let is_read = "set n3 deployment.overlays=site";
+    for (lines, expected) in [
+        (&[is_read][..], DENIED),
+        (&["set n2 deployment.overlays=site"], OK),
+        (&[is_read, "set n2 groups=rack1,nfs"], OK),
+        (&[is_read, "grant user:ann edit nfs"], OK),
+    ] {
+        let mut bench = tenants();
+        bench.prepare(&["define-group nfs,gpu", &store_overlay(false), &format!("record-overlay-groups {record}")]);
+        bench.prepare(lines);
+        bench.expect("ann", &[("set n1 groups=rack1,gpu", OK), ("set n1 groups=rack1,nfs", expected)]);
+    }
+}
+
+#[test]
+fn whoever_could_submit_a_job_may_pause_and_show_it_but_does_not_list_or_cancel_it() {
+    let mut bench = tenants();
+    bench.prepare(&["grant user:cy look"]);
+    let id = bench.ask(ADMIN, &slow_job("rack1"))["jobs"][0]["id"].clone();
+    let order = |order: &str| format!("control-job {}", json!({"job": id, "order": order}));
+    let show = format!("jobs {}", json!({ "job": id }));
+    for (user, line, shown) in [("ann", &*show, 1), ("ann", "jobs", 0), ("bob", &show, 0)] {
+        assert_eq!(bench.ask(user, line)["jobs"].as_array().map_or(0, Vec::len), shown, "{user}: {line}");
+    }
+    bench.expect("bob", &[(&order("pause"), DENIED)]);
+    bench.expect("ann", &[(&order("pause"), OK), (&order("resume"), DENIED), (&order("cancel"), DENIED)]);
+    bench.prepare(&["remove rack1"]);
+    bench.expect("cy", &[(&order("pause"), DENIED)]);
+}
+
+#[test]
+fn a_group_that_the_templates_of_another_rack_read_is_foreign_before_it_is_defined() {
+    let mut bench = tenants();
+    let record = json!({"profile": "site", "sha256": "0".repeat(64), "groups": ["nfs"]});
+    bench.prepare(&[
+        &store_overlay(false),
+        &format!("record-overlay-groups {record}"),
+        "set n3 deployment.overlays=site",
+    ]);
+    bench.expect("ann", &[("define n5 groups=rack1", OK), ("define-group nfs nodes=n1", DENIED)]);
 }
