@@ -349,6 +349,9 @@ pub struct NodeFacts {
     /// Whether a failed node needs no `after` action, because `after` has already run or `before` never did.
     #[serde(rename = "serving", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_in_service: bool,
+    /// Whether it was still awaiting `after` when it was retried, and has not had it since.
+    #[serde(rename = "drained", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_still_drained: bool,
     #[serde(rename = "state", skip_serializing_if = "Convergence::is_blank")]
     pub convergence: Convergence,
 }

@@ -527,7 +527,7 @@ pub(crate) fn is_left_behind(steps: &[Step], progress: &Progress, facts: &NodeFa
         }
         // Without an exit status or a timeout, the action was refused before it ran.
         Progress::Failed(Failure { step, status: None, code, .. })
-            if steps[*step].is_before() && *code != Some(ErrorCode::TimedOut) =>
+            if steps[*step].is_before() && *code != Some(ErrorCode::TimedOut) && !facts.is_still_drained =>
         {
             false
         }

@@ -25,6 +25,7 @@ fn a_page_of_the_longest_failures_fits_into_a_value() {
         is_retried: true,
         is_skipped: true,
         is_in_service: true,
+        is_still_drained: true,
         convergence: Convergence {
             found: Some(collective_types::bmc::Conformance::Differs),
             checkpoint: "f".repeat(64),

@@ -4,7 +4,7 @@ use collective_api::{ErrorCode, JobOrder};
 use collective_types::time::{Instant, Now};
 
 use crate::jobs::record::{Failure, Order, Progress, one_line};
-use crate::jobs::rollout::{RETRY_PAUSE, Rollout, Task, TaskKind};
+use crate::jobs::rollout::{RETRY_PAUSE, Rollout, Task, TaskKind, is_left_behind};
 use crate::jobs::steps::{Role, Step};
 
 /// For how many leases the acknowledgement of an order waits for managers. One that is silent for longer has lost its
@@ -83,6 +83,7 @@ impl Rollout {
         let Some(Progress::Failed(failure) | Progress::Unknown(failure)) = self.nodes.get(node) else { return };
         let skips_step = order.selected.as_ref().is_some_and(|selected| selected.skips_step);
         self.facts[node].is_retried = true;
+        self.facts[node].is_still_drained = is_left_behind(&self.steps, &self.nodes[node], &self.facts[node]);
         let failed = failure.step;
         if let Some(step) = self.prepare_retry(node, failed, skips_step) {
             return self.set(node, Progress::Retrying(step));

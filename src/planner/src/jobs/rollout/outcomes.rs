@@ -125,6 +125,7 @@ impl Rollout {
             Outcome::Succeeded => match running.exit {
                 Some(exit) => {
                     self.facts[node].is_in_service = true;
+                    self.facts[node].is_still_drained = false;
                     self.continue_exit(node, running.step, Exit { is_drained: false, ..exit }, now);
                 }
                 None => self.enter(node, self.step_after(running.step), now),

@@ -193,3 +193,24 @@ fn after_a_restore_a_node_at_its_after_step_starts_over_only_if_it_was_not_chang
         assert_eq!(job.order(JobOrder::RetryUnknown), [next]);
     }
 }
+
+#[test]
+fn a_drained_node_is_still_reported_if_the_drain_of_its_retry_cannot_start() {
+    for (step, left_behind) in [("before: drain", 0), ("flash bios", 1)] {
+        let mut job = Harness::new(1, with_drain(flash())).at(step);
+        job.fail(0);
+        for code in [ErrorCode::NeedsForce, ErrorCode::Unreachable] {
+            assert_eq!(job.order(JobOrder::Retry), ["0 before: drain"]);
+            job.report(0, Outcome::Failed(job.failure(0, code)));
+            assert_eq!(job.status.left_behind, left_behind, "{step} {code:?}");
+        }
+
+        job.order(JobOrder::Retry);
+        job.order(JobOrder::Pause);
+        assert_eq!(job.succeed(0), ["0 after: undrain"]);
+        job.succeed(0);
+        job.order(JobOrder::Resume);
+        job.fail(0);
+        assert_eq!(job.status.left_behind, 0, "the pause has returned it to service");
+    }
+}
