@@ -1,12 +1,23 @@
 //! Jobs with real steps: the evidence that they need, and the newer orders that overrule them.
 
-use collective_api::ActionResult;
+mod boots;
+mod clearance;
+mod newer_orders;
+mod output;
+mod retries;
+mod submissions;
+mod updates;
+
+use collective_api::{ActionDescription, ActionResult, JobSpec};
 
 use super::*;
+use crate::deployments::deployable;
 use crate::revisions::{ADD, MUNGE, STAGE, image, running};
 
 /// The beginning of an action's line, and its exit status or error.
 type Mishap<'a> = (&'a str, Result<i32, ErrorCode>);
+/// The beginning of an action's line, and the lines that it prints. Those that begin with `error` go to stderr.
+type Output<'a> = (&'a str, &'a str);
 /// Leaves an action without a result, as if it waited in the daemon's queue.
 const QUEUED: Result<i32, ErrorCode> = Ok(-1);
 
@@ -18,6 +29,11 @@ impl Bench {
 
     /// Like [`Self::work`], except for some actions.
     pub(super) fn work_with(&mut self, mishaps: &[Mishap<'_>]) -> Vec<String> {
+        self.work_with_output(mishaps, &[])
+    }
+
+    /// Like [`Self::work_with`], with actions that print something.
+    fn work_with_output(&mut self, mishaps: &[Mishap<'_>], outputs: &[Output<'_>]) -> Vec<String> {
         let mut lines = Vec::new();
         for _ in 0..150 {
             self.now.wall.0 += 20;
@@ -25,19 +41,24 @@ impl Bench {
             for (id, invocation) in std::mem::take(&mut self.invocations) {
                 let mut outcome =
                     Ok(i32::from(matches!(&invocation.work, Work::Classify { action, .. } if action != "boot-id")));
+                let mut output = Vec::new();
                 if let Work::Run { action, arguments } = &invocation.work {
                     let line = format!("{} {action} {}", invocation.node, arguments.join(" "));
-                    if mishaps.contains(&(line.as_str(), QUEUED)) {
+                    if mishaps.iter().any(|(start, outcome)| line.starts_with(start) && *outcome == QUEUED) {
                         self.invocations.push((id, invocation));
                         continue;
                     }
                     outcome = mishaps.iter().find(|(start, _)| line.starts_with(start)).map_or(outcome, |it| it.1);
+                    let printed = outputs.iter().find(|(start, _)| line.starts_with(start)).map_or("", |it| it.1);
+                    output.extend(printed.lines().map(str::to_owned));
                     lines.push(line.trim_end().to_owned());
                 }
                 let result = ActionResult {
                     status: outcome.ok(),
                     error: outcome.err().map(|code| Refusal::new(code, "lost", "")),
                     token: Some(invocation.token),
+                    stderr: (0..output.len()).filter(|index| output[*index].starts_with("error")).collect(),
+                    output,
                     ..ActionResult::new(invocation.node, None)
                 };
                 self.handle(Event::JobDone { id, result });
@@ -77,12 +98,29 @@ impl Bench {
         Vec::from_iter(nodes.iter().filter_map(|node| node["state"].as_str())).join(" ")
     }
 
-    /// Powers a node off, and returns the response.
-    fn power_off(&mut self, name: &str) -> String {
+    /// Returns the message of each node of a job.
+    fn node_messages(&mut self, job: &str) -> Vec<String> {
+        let found = self.ask(ADMIN, &format!(r#"jobs {{"job":"{job}","nodes":true}}"#));
+        let nodes = found["jobs"][0]["nodes"].as_array().expect("nodes");
+        nodes.iter().map(|node| node["message"].as_str().unwrap_or_default().to_owned()).collect()
+    }
+
+    /// Returns the first result that the attached client of a job gets.
+    fn first_result(&mut self, job: &str) -> Value {
+        self.ask(ADMIN, &format!(r#"job-output {{"job":"{job}"}}"#))["results"][0].take()
+    }
+
+    /// Sends a request without waiting for its response.
+    fn send_in_background(&mut self, line: &str) {
         self.requests += 1;
-        let request = request(&format!("run {name} power off"));
+        let request = request(line);
         let id = RequestId(self.requests);
         self.handle(Event::Request { id, request, requester: None, within_ms: 10_000, entropy: Box::new([0; 40]) });
+    }
+
+    /// Powers a node off, and returns the response.
+    fn power_off(&mut self, name: &str) -> String {
+        self.send_in_background(&format!("run {name} power off"));
         self.work();
         format!("{:?}", self.replies.remove(0))
     }
@@ -90,6 +128,23 @@ impl Bench {
 
 fn control(job: &str, order: &str) -> String {
     format!("control-job {}", json!({"job": job, "order": order}))
+}
+
+/// Parses an action with its arguments. `-` stands for an empty one.
+fn call(line: &str) -> Value {
+    let words: Vec<_> = line.split(' ').map(|word| if word == "-" { "" } else { word }).collect();
+    json!({"action": words[0], "arguments": words[1..]})
+}
+
+/// Returns the submission of a job as the daemon passes it on, with these actions described as built-in.
+fn described(job: Value, built_in: &[&str]) -> Request {
+    let job: Box<JobSpec> = serde_json::from_value(job).expect("a job");
+    let describe = |line: &&str| ActionDescription {
+        call: serde_json::from_value(call(line)).expect("an action"),
+        is_built_in: true,
+        ..ActionDescription::default()
+    };
+    Request::SubmitDescribedJob { job, idempotency_key: None, actions: built_in.iter().map(describe).collect() }
 }
 
 #[test]

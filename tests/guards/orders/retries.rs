@@ -1,0 +1,83 @@
+//! What `resume`, `retry` and `continue` change on the nodes that have not succeeded.
+
+use collective_db::internal_keys::REJECTED_REVISIONS;
+use collective_planner::jobs::record::CANCELLED_JOBS;
+
+use super::*;
+
+/// Rolls the overlay 2 out until the canary n1 has failed its check. Returns the ID of the job too.
+fn failed_check(operation: &str) -> (Bench, String) {
+    let mut bench = running();
+    bench.prepare(&[&image(STAGE, 1, 2)]);
+    let mut job = json!({"nodes": "n[1-2]", "check": call("probe"), "canary": 1});
+    match operation {
+        "os-sync" => job["run"] = call(operation),
+        profile => job["deploy"] = json!({"profile": profile}),
+    }
+    let job = bench.submit(job);
+    bench.work_with(&[("n1 probe", QUEUED)]);
+    match operation {
+        "os" => bench.prepare(&["start n1 t1", "report n1 t1 done"]),
+        _ => bench.boot("n1", ""),
+    }
+    assert_eq!(bench.work_with(&[("n1 probe", Ok(1))]), ["n1 probe"]);
+    (bench, job)
+}
+
+fn has_rejection(bench: &Bench) -> bool {
+    bench.value("n1", REJECTED_REVISIONS).is_some_and(|revisions| revisions.contains("compute"))
+}
+
+#[test]
+fn a_retry_with_a_new_revision_starts_over_but_never_installs_twice() {
+    for (operation, first) in [("compute", "n1 setboot network"), ("os-sync", "n1 os-sync"), ("os", "n1 probe")] {
+        let (mut bench, job) = failed_check(operation);
+        bench.prepare(&[&image(STAGE, 1, 3), "add-profile os install CORRECTED"]);
+        assert_eq!(bench.control(&job, "retry")[0], first);
+    }
+}
+
+#[test]
+fn a_revision_stays_rejected_unless_its_own_check_is_retried() {
+    for (overlay, order, expected) in [(2, "resume", true), (2, "retry", false), (3, "retry", true)] {
+        let (mut bench, job) = failed_check("compute");
+        bench.prepare(&[&image(STAGE, 1, overlay), &control(&job, order)]);
+        assert_eq!(has_rejection(&bench), expected, "{overlay} {order}");
+    }
+}
+
+#[test]
+fn the_retry_of_an_unrelated_job_leaves_a_revision_rejected() {
+    let (mut bench, _) = failed_check("compute");
+    let other = bench.submit(json!({"nodes": "n1", "run": call("repair")}));
+    bench.work_with(&[("n1", Ok(1))]);
+    bench.prepare(&[&control(&other, "retry")]);
+    assert!(has_rejection(&bench));
+}
+
+#[test]
+fn continuing_after_an_unknown_reset_leaves_the_node_armed() {
+    let mut bench = deployable();
+    let job = bench.submit(json!({"nodes": "n1", "deploy": {"profile": "os"}}));
+    bench.work_with(&[("n1 power boot", Err(ErrorCode::Indeterminate))]);
+    bench.prepare(&[&format!(r#"retry-job-nodes {{"job":"{job}","skip_step":true}}"#)]);
+    bench.expect(ADMIN, &[("start n1 t1", OK)]);
+}
+
+#[test]
+fn cancelling_a_sync_does_not_take_back_the_revision_that_its_failed_canary_runs() {
+    let (mut bench, job) = failed_check("os-sync");
+    bench.control(&job, "cancel");
+    assert_eq!(bench.all_served(), ["121", "111", "111"]);
+}
+
+#[test]
+fn a_plain_retry_overrules_the_power_off_of_a_node_that_the_job_has_worked_on() {
+    let mut bench = deployable();
+    let job = bench.submit(json!({"nodes": "n[1-2]", "run": call("power on"), "canary": 1}));
+    bench.work_with(&[("n1", Ok(1))]);
+    bench.power_off("n1");
+    assert_eq!(bench.control(&job, "resume"), ["n2 power on"]);
+    assert!(bench.value("n1", CANCELLED_JOBS).is_some(), "only a retry gives the node back");
+    assert_eq!(bench.control(&job, "retry"), ["n1 power on"]);
+}

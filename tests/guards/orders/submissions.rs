@@ -1,0 +1,159 @@
+//! What the submission of a job refuses, which steps it chooses, and what its preview warns of.
+
+use collective_db::internal_keys::{DEPLOYMENT, ERASE_CONSENT};
+use collective_protocols::facts::Facts;
+use collective_types::roster::testing::site;
+
+use super::*;
+
+const UPDATE: &str = "firmware-install http://a/b - BIOS";
+
+/// Returns a job for n1 with an operation and further options.
+fn job(operation: &str, mut options: Value) -> Value {
+    options["nodes"] = json!("n1");
+    options["run"] = call(operation);
+    options
+}
+
+/// Returns the preview of a job as text, with its steps and warnings.
+fn preview(bench: &mut Bench, job: Value, built_in: &[&str]) -> String {
+    let question = Box::new(described(job, built_in));
+    json!(bench.send(ADMIN, Request::Preview { question }).expect("the job is valid")).to_string()
+}
+
+fn with_release_0_6() -> Bench {
+    let mut bench = deployable();
+    bench.restart_with_m2(Role::Nonvoting);
+    let facts = Facts { setup: [("can-rollouts".to_owned(), true)].into(), ..Facts::default() };
+    bench.handle(Event::Gossip { peer: member(2, Role::Nonvoting).fingerprints[0], facts });
+    bench
+}
+
+#[test]
+fn only_a_shell_job_takes_arguments_per_node_and_refuses_to_pace_a_reboot() {
+    let mut bench = deployable();
+    for (operation, options, outcome) in [
+        ("shell - reboot", json!({"at_once": 1}), USAGE),
+        ("shell - reboot", json!({"at_once": 1, "anyway": true}), OK),
+        ("shell - reboot", json!({}), OK),
+        ("shell", json!({"canary": 1, "node_arguments": {"n1": ["", "reboot"]}}), USAGE),
+        ("shell", json!({"canary": 1, "node_arguments": {"n1": ["", "uptime"]}}), OK),
+        ("repair - reboot", json!({"at_once": 1}), OK),
+        ("power status", json!({"node_arguments": {"n1": ["off"]}}), USAGE),
+    ] {
+        bench.expect(ADMIN, &[(&format!("preview submit-job {}", json!({"job": job(operation, options)})), outcome)]);
+    }
+}
+
+#[test]
+fn the_refusal_of_a_reboot_or_update_around_the_operation_names_it() {
+    let mut bench = deployable();
+    for action in ["power reboot", "firmware-install"] {
+        let refusal = bench.send(ADMIN, described(job("repair", json!({"after": call(action)})), &[]));
+        assert!(refusal.expect_err("it is invalid").message.contains(&format!("`{action}`")));
+    }
+}
+
+#[test]
+fn a_preview_recognizes_an_idempotency_key_that_is_in_use() {
+    let submit = |action| format!("submit-job {}", json!({"job": job(action, json!({})), "idempotency_key": "k"}));
+    let mut bench = deployable();
+    bench.prepare(&[&submit("repair")]);
+    assert_eq!(bench.ask(ADMIN, &format!("preview {}", submit("repair")))["changed"], false);
+    bench.expect(ADMIN, &[(&format!("preview {}", submit("other")), EXISTS)]);
+}
+
+#[test]
+fn only_built_in_actions_get_further_steps() {
+    let mut bench = deployable();
+    for (operation, built_in, steps) in [
+        ("power cycle", "power", "n1: power status, power off, power on"),
+        ("power cycle", "identify on", "n1: power cycle"),
+        (UPDATE, UPDATE, "n1: read the BMC, compare, firmware-install"),
+        (UPDATE, "power", "n1: firmware-install"),
+        ("identify on", "identify on", "n1: identify on"),
+    ] {
+        let shown = preview(&mut bench, job(operation, json!({"at_once": 1})), &[built_in]);
+        assert!(shown.contains(steps), "{shown}");
+    }
+}
+
+#[test]
+fn a_job_gets_no_steps_that_a_member_of_release_0_6_lacks() {
+    for (mut bench, is_mixed) in [(deployable(), false), (with_release_0_6(), true)] {
+        let update = preview(&mut bench, job(UPDATE, json!({})), &[UPDATE]);
+        assert_eq!((update.contains("read the BMC"), update.contains("release 0.6")), (!is_mixed, is_mixed));
+        let sync = preview(&mut bench, job("os-sync", json!({"canary": 1})), &[]);
+        assert_eq!((sync.contains("assign"), sync.contains("release 0.6")), (!is_mixed, false));
+    }
+}
+
+#[test]
+fn a_preview_warns_of_host_firmware_that_no_reboot_tries() {
+    let mut bench = deployable();
+    for (operation, boot, warns) in [
+        (UPDATE, false, true),
+        (UPDATE, true, false),
+        ("firmware-install http://a/b - BIOS - reboot", false, false),
+        ("firmware-install http://a/b - bmc", false, false),
+        ("repair", false, false),
+        ("bios-apply reboot", true, false),
+    ] {
+        let shown = preview(&mut bench, job(operation, json!({"boot": boot})), &[operation]);
+        assert_eq!(shown.contains("without --reboot"), warns, "{shown}");
+    }
+}
+
+#[test]
+fn a_preview_says_when_a_job_continues_without_evidence_of_a_boot() {
+    let mut bench = deployable();
+    for (operation, options, when) in [
+        ("power reset", json!({"max_failures": 1}), "after 20 s"),
+        ("power reboot", json!({"canary": 1}), "once they are powered on"),
+    ] {
+        let shown = preview(&mut bench, job(operation, options), &["power"]);
+        assert!(shown.contains(when), "{shown}");
+    }
+}
+
+#[test]
+fn a_preview_names_an_older_job_on_the_same_node_once() {
+    for (older, warning) in [("power on", "this withdraws n1"), ("repair", "has not finished 1 node")] {
+        let mut bench = deployable();
+        let older = bench.submit(job(older, json!({})));
+        let shown = preview(&mut bench, job("power off", json!({})), &[]);
+        assert!(shown.contains(warning) && shown.matches(&older).count() == 1, "{shown}");
+    }
+}
+
+#[test]
+fn only_a_deployment_cancels_older_installers_and_spares_those_in_progress() {
+    let mut bench = deployable();
+    bench.prepare(&["deploy n[1-2] os", "start n2 t2"]);
+    bench.submit(json!({"nodes": "n3", "deploy": {"profile": "os"}, "canary": 1}));
+    bench.work();
+    for (name, cancels) in [("n1", true), ("n2", false), ("n3", false), ("n4", false)] {
+        let job = json!({"nodes": name, "deploy": {"profile": "live"}, "canary": 1, "anyway": true});
+        assert_eq!(preview(&mut bench, job, &[]).contains("this cancels"), cancels, "{name}");
+    }
+    bench.submit(job("repair", json!({})));
+    bench.expect(ADMIN, &[("start n1 t1", OK)]);
+}
+
+#[test]
+fn neither_a_submission_nor_an_order_writes_to_the_nodes_of_a_partitioned_site() {
+    let mut bench = deployable();
+    let older = bench.submit(json!({"nodes": "n[1-2]", "deploy": {"profile": "os"}}));
+    bench.work_with(&[("n2 power boot", Err(ErrorCode::Indeterminate))]);
+    bench.restart_with_m2(Role::Nonvoting);
+    let north = site("north", &[2], &["n2", "n4"]);
+    let changes = [Change::AddSite { site: north.clone() }, Change::CompleteSite { name: north.name }];
+    let next = |roster: Roster, change| roster.next(change, WallTime(0)).expect("the site can be added");
+    bench.restart_in(changes.iter().fold(bench.core.view().roster().clone(), next));
+
+    let armed = bench.value("n2", DEPLOYMENT).map(str::to_owned);
+    bench.prepare(&[&control(&older, "cancel")]);
+    assert_eq!(bench.value("n2", DEPLOYMENT), armed.as_deref());
+    bench.submit(json!({"nodes": "n[3-4]", "deploy": {"profile": "os"}}));
+    assert_eq!(["n3", "n4"].map(|name| bench.value(name, ERASE_CONSENT).is_some()), [true, false]);
+}
