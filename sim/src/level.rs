@@ -148,6 +148,7 @@ mod tests {
             let cells: Vec<_> = ALL.iter().map(|level| if levels.contains(level) { "Yes" } else { "No" }).collect();
             let row = format!("| `{}` | {} |", keys.join("`, `"), cells.join(" | "));
             assert!(manual.contains(&row), "docs/scenarios.md lacks {row}");
+            assert!(ALL.iter().all(|level| level.supports(keys[0]) == levels.contains(level)), "{row}");
         }
     }
 
@@ -163,7 +164,9 @@ mod tests {
             ("[clock]\ndrift-ppm = [1]", 2, VIRTUAL),
             ("[workload]\nchurn = true", 2, VIRTUAL),
             ("[workload]\nrollouts-every = '1s'", 2, CORE),
+            ("[mesh]\nlease = '2s'", 2, ALL),
             ("[random]", 1, ALL),
+            ("[random]\nchurn = false", 2, ALL),
             ("[random]\nchurn = true", 2, VIRTUAL),
             ("[random]\nkinds = ['crash', 'stall']", 2, VIRTUAL),
             ("[expect]\nevent-budget = 9", 2, CORE),

@@ -217,6 +217,12 @@ mod tests {
         assert!(!bridge.passes(0, 2, 5) && bridge.passes(0, 1, 5) && bridge.passes(2, 1, 5));
         let flap = active(Kind::Flap { member: Some(0), period_ms: 10 });
         assert!(!flap.passes(0, 1, 5 * MS) && flap.passes(0, 1, 15 * MS) && !flap.passes(1, 0, 25 * MS));
+        assert!(flap.passes(1, 2, 5 * MS));
+    }
+
+    #[test]
+    fn an_mtu_drops_only_larger_datagrams() {
+        assert_eq!([200, 201].map(|bytes| active(Kind::Mtu(200)).is_too_large((0, 1), bytes)), [false, true]);
     }
 
     #[test]

@@ -119,6 +119,7 @@ fn outages_before_an_endless_one_have_a_duration() {
 #[test]
 fn only_a_list_of_many_names_is_cut() {
     let names = ["a.ams.example.com", "b.ams.example.com", "c.ams.example.com", "d.ams.example.com", "e"];
+    assert_eq!(list(&["a", "b", "c", "d", "e"], "node"), "a,b,c,d,e");
     assert_eq!(list(&names[..4], "node"), names[..4].join(","));
     assert_eq!(list(&names, "node"), "5 nodes (a.ams.example.com,b.ams.example.com,...)");
 }

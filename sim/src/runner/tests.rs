@@ -51,6 +51,16 @@ fn expectations_check_what_a_user_would_see() {
 }
 
 #[test]
+fn the_clock_starts_when_roles_and_votes_are_as_described() {
+    check("Setup");
+}
+
+#[test]
+fn conditions_see_the_effects_of_earlier_requests() {
+    check("Requests");
+}
+
+#[test]
 fn steps_use_and_change_the_real_names() {
     check("Names");
 }

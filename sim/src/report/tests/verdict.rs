@@ -1,4 +1,4 @@
-//! Tests when a report may call a run safe.
+//! Tests when a report may call a run safe, and that it states its limits.
 
 use super::*;
 use crate::fault::Fault;
@@ -45,4 +45,10 @@ fn a_violation_in_the_run_that_measures_the_outages_is_not_hidden() {
         checked.add_probed(report(Run::default(), probed));
         assert_eq!(labels(&checked), [label, Label::Note], "{probed:?}");
     }
+}
+
+#[test]
+fn the_text_says_when_it_omits_rows_of_the_timeline() {
+    let availability = Some(observed("", &[&"w.".repeat(21)], &[&"00".repeat(21)]));
+    assert!(text::render(&Report { availability, ..report(Run::default(), None) }).contains("and 3 more rows"));
 }

@@ -1,7 +1,12 @@
 //! Tests which members must recover at the end of a run, as "Recovery under permanent faults" in the manual says.
 
+use collective_api::ErrorCode;
+
 use super::stub::{Stub, stub, under};
+use crate::check::Rule;
+use crate::outcome::Outcome;
 use crate::runner::Platform as _;
+use crate::workload::Write;
 
 /// Plays the recovery phase, and checks its violation, or else the reason why none is reported.
 async fn assert_recovery(mut state: Stub, expected: &str) {
@@ -86,4 +91,34 @@ async fn while_probes_write_quorum_is_required_but_equal_data_is_not() {
         runner.check_recovery_while_probing(&scenario).await;
         assert_eq!(runner.is_over(), fails);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_have_the_whole_time_limit_to_recover() {
+    let (runner, scenario) = Stub { diverged: vec![1], ..stub("") }.into_runner();
+    let recover = async {
+        runner.wait(29, |_| false).await;
+        runner.lock().diverged.clear();
+    };
+    assert_eq!(tokio::join!(runner.converge(&scenario), recover).0.map(|took| took / crate::fault::SECOND), Some(29));
+}
+
+#[tokio::test(start_paused = true)]
+async fn giving_the_votes_to_a_lost_member_does_not_excuse_the_others() {
+    let state = stub("fault = [{ at = '0s', forever = true, crash = 'm0' }, { at = '2s', for = '1s', loss = '1%' }]");
+    let (runner, scenario) = Stub { locked: vec![1, 2], ..state }.into_runner();
+    let faults = runner.schedule(scenario.faults.clone());
+    runner.wait(1, |_| false).await;
+    runner.lock().watched = stub("mesh.nonvoting = ['m1', 'm2']").run.watched;
+    faults.await.expect("the faults are played");
+    runner.converge(&scenario).await;
+    assert!(runner.is_over());
+}
+
+#[test]
+fn a_refused_write_must_be_absent_at_the_end() {
+    let mut write = Write::new("n0".parse().expect("a name"), "custom.w0".to_owned(), "1".to_owned());
+    write.outcome = Some(Outcome::Refused(ErrorCode::NoQuorum));
+    let violated = |found| write.check_final_value(&Default::default(), 0, found).map(|(rule, _)| rule);
+    assert_eq!([None, Some("1")].map(violated), [None, Some(Rule::RefusedStaysOut)]);
 }

@@ -7,6 +7,7 @@ use crate::check::Rule;
 use crate::report::text::render;
 use crate::run::Report;
 use crate::runner::{Options, Platform as _, View as _};
+use crate::scenario::Scenario;
 
 /// Plays a scenario, in which a guarantee may be violated after some seconds.
 async fn play(mut state: Stub, options: Options, violation_s: Option<u64>) -> Report {
@@ -137,5 +138,23 @@ async fn a_fault_whose_request_certainly_failed_does_not_count_as_played() {
 async fn a_collective_that_cannot_be_set_up_gets_no_verdict() {
     for state in [Stub { acting: vec![], ..stub("") }, Stub { locked: vec![0], ..stub("") }] {
         assert_reports(&play(state, without_recovery(), None).await, 4, &["could not be set up"], &["SAFE"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_placement_of_the_nodes_is_requested_during_the_setup() {
+    for (keys, pool, request) in [
+        ("mesh.ordered = true", "", "managerpolicy=ordered"),
+        ("", "ordered = true,", "managerpolicy=ordered"),
+        ("", "manager = 'm1', pinned = true,", "collective.manager=m1"),
+        ("", "manager = 'm1',", "managercandidates=m1"),
+        ("", "manager = 'm1',", "managercandidates=m0,m1"),
+        ("mesh.sites = [{ name = 'north', members = 'm1', nodes = 'n0' }]", "", "north"),
+    ] {
+        let text = format!("{keys}\nmesh.pools = [{{ {pool} nodes = 'n0', candidates = ['m0', 'm1'] }}]");
+        let (runner, _) = stub("").into_runner();
+        assert_eq!(runner.define_nodes(&Scenario::parse(&text).expect("valid")).await, Ok(()));
+        let requests = serde_json::to_string(&runner.lock().requests).expect("JSON");
+        assert!(requests.contains(request), "{text}: {requests}");
     }
 }

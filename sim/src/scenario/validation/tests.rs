@@ -115,3 +115,19 @@ fn a_file_names_its_scenario_and_what_if_warns_if_nothing_happens_in_it() {
         assert_eq!([find(&path).expect(text).name, what_if.name], names);
     }
 }
+
+#[test]
+fn the_workload_lasts_until_the_last_step_unless_it_has_a_duration() {
+    for (workload, window_ms) in [("", 60_000), ("workload.for = '1s'", 1_000)] {
+        let scenario = Scenario::parse(&format!("{workload}\n[[step]]\nat = '60s'\nidle = 'm0'")).expect("valid");
+        assert_eq!((scenario.workload.window_ms, scenario.length_ms()), (window_ms, 60_000));
+    }
+}
+
+#[test]
+fn renumbered_members_use_dns_names_unless_addresses_are_given() {
+    for (told, has_names) in [("[]", true), ("'m1'", false)] {
+        let text = format!("[[step]]\nat = '1s'\nrenumber = {{ via = 'm0', told = {told} }}");
+        assert_eq!(Scenario::parse(&text).expect("valid").has_names(), has_names);
+    }
+}
