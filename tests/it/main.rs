@@ -53,6 +53,7 @@ mod restoring;
 mod rights;
 mod rolling;
 mod rollouts;
+mod scripted;
 mod search;
 mod second_opinion;
 mod secret_leaks;

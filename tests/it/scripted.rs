@@ -1,0 +1,125 @@
+//! Tests the real client against a member with scripted responses, for states that are slow to bring about with real
+//! members: older releases, partitions and large collectives.
+
+mod deployments;
+mod membership;
+mod simulations;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use collective_api::{
+    Attributes, Done, ErrorCode, MemberStatus, Members, Refusal, Request, Response, Standing, Status, Votes,
+};
+use collective_core::core::Answer;
+use collective_daemon::admin::{AdminSockets, Handler, RequestOrigin, serve};
+use serde_json::{from_value, json};
+use tempfile::TempDir;
+use tokio::runtime::{Builder, Runtime};
+
+use crate::test_member::{COLLECTIVE, Output, clean, run};
+
+/// A member whose responses come from a function. If that returns none, the member does not know the request.
+struct ScriptedMember {
+    home: TempDir,
+    requests: Arc<Mutex<Vec<Request>>>,
+    _runtime: Runtime,
+}
+
+struct Script<F> {
+    respond: F,
+    requests: Arc<Mutex<Vec<Request>>>,
+}
+
+#[async_trait]
+impl<F: Fn(&Request) -> Option<Response> + Send + Sync + 'static> Handler for Script<F> {
+    async fn request(&self, request: Request, _: RequestOrigin, _: Duration) -> Answer {
+        let unknown = format!("invalid request: there is none named `{}`", request.kind());
+        let response = (self.respond)(&request).unwrap_or_else(|| Refusal::new(ErrorCode::Usage, unknown, "").into());
+        self.requests.lock().expect("no panic before").push(request);
+        response.into()
+    }
+}
+
+impl ScriptedMember {
+    fn start(respond: impl Fn(&Request) -> Option<Response> + Send + Sync + 'static) -> Self {
+        let home = tempfile::tempdir().expect("a directory");
+        let requests = Arc::default();
+        let script = Script { respond, requests: Arc::clone(&requests) };
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("threads");
+        runtime.spawn(serve(AdminSockets::bind(home.path()).expect("fresh paths"), Arc::new(script)));
+        Self { home, requests, _runtime: runtime }
+    }
+
+    fn run(&self, line: &str) -> Output {
+        self.run_program(COLLECTIVE, line)
+    }
+
+    fn run_program(&self, program: &str, line: &str) -> Output {
+        let home = self.home.path();
+        run(clean(program).args(line.split(' ')).current_dir(home).env("COLLECTIVE_SOCKET", home.join("admin.sock")))
+    }
+
+    /// Returns the requests of one kind that it has received.
+    fn received(&self, kind: &str) -> Vec<Request> {
+        self.requests.lock().expect("no panic before").iter().filter(|it| it.kind() == kind).cloned().collect()
+    }
+}
+
+fn refusal(code: ErrorCode) -> Response {
+    Refusal::new(code, "refused by the script", "").into()
+}
+
+/// Returns the status of a healthy collective of voters, from mgt1 on.
+fn healthy(count: usize) -> Status {
+    let voter = |number| {
+        let member = json!({ "name": format!("mgt{number}"), "state": "alive", "role": "voter", "votes": true,
+            "learner": false, "draining": false, "manages": 0, "fingerprint": "" });
+        from_value(member).expect("a member")
+    };
+    let quorum = Votes { quorate: true, votes: count, expected: count, ..Votes::default() };
+    Status {
+        me: "mgt1".parse().ok(),
+        standing: Standing::Seated,
+        quorum,
+        members: (1..=count).map(voter).collect(),
+        ..Status::default()
+    }
+}
+
+/// Responds to the requests for the status and for members.
+fn describe(status: &Status, request: &Request) -> Option<Response> {
+    match request {
+        Request::Status => Some(Response::Status(Box::new(status.clone()))),
+        Request::Members { expression } => {
+            let mut members = status.members.clone();
+            members.retain(|member| expression.as_ref().is_none_or(|name| name == member.name.as_str()));
+            if members.is_empty() {
+                return Some(refusal(ErrorCode::NotFound));
+            }
+            let health = status.health.clone();
+            Some(Response::Members(Members { quorum: status.quorum.quorate, members, health, ..Members::default() }))
+        }
+        _ => None,
+    }
+}
+
+/// Returns the attributes of one node, given as `NAME=VALUE` with blanks between them.
+fn attributes(node: &str, assignments: &str) -> Response {
+    let mut entry = json!({ "node": node, "attributes": {} });
+    for (name, value) in assignments.split(' ').filter_map(|word| word.split_once('=')) {
+        entry["attributes"][name] = json!({ "value": value });
+    }
+    Response::Attributes(Attributes { nodes: vec![from_value(entry).expect("attributes")], ..Attributes::default() })
+}
+
+#[track_caller]
+fn assert_shows(text: &str, shown: &[&str], absent: &[&str]) {
+    for part in shown {
+        assert!(text.contains(part), "{part:?} is missing in:\n{text}");
+    }
+    for part in absent {
+        assert!(!text.contains(part), "{part:?} is in:\n{text}");
+    }
+}

@@ -1,0 +1,202 @@
+//! Tests the commands that roll back, show and update what nodes run.
+
+use std::os::unix::fs::symlink;
+
+use collective_api::{
+    ActionResult, Deployments, IMAGE_FILE, Nodes, OsProfile, ProfileSettings, ProfileVersion, Profiles, Ran,
+    VersionRole,
+};
+
+use super::*;
+
+fn deployment(state: &str, phase: &str, diskless: bool) -> Response {
+    let node = json!({ "node": "n1", "profile": "compute", "state": state, "phase": phase, "diskless": diskless,
+        "since_ms": 0, "detail": "" });
+    Response::Deployments(Deployments {
+        nodes: vec![from_value(node).expect("a deployment")],
+        ..Deployments::default()
+    })
+}
+
+#[test]
+fn a_rollback_suggests_the_mildest_command_that_repairs_each_node() {
+    for (revisions, phase, diskless, advice) in [
+        ("assigned=compute@a.1 running=compute@a.1", "running", false, None),
+        ("assigned=other@a.1 running=other@b.1", "running", false, None),
+        ("assigned=compute@a.1 running=compute@a.2", "running", false, Some("os sync n1")),
+        ("assigned=compute@a.1 running=compute@b.1", "running", true, Some("deploy n1 compute")),
+        ("assigned=compute@a.1 running=compute@b.1", "running", false, Some("deploy n1 compute --disk")),
+        ("assigned=compute@a.1 running=compute@a.1", "failed", false, Some("deploy n1 compute --disk")),
+    ] {
+        let member = ScriptedMember::start(move |request| match request {
+            Request::Revisions { .. } => Some(attributes("n1", revisions)),
+            Request::Deployments { .. } => Some(deployment("done", phase, diskless)),
+            _ => Some(Response::done("rolled back")),
+        });
+        let notes = member.run("os rollback compute").stderr;
+        assert_eq!(notes.split_once("version: collective ").map(|(_, command)| command.trim()), advice, "{revisions}");
+    }
+}
+
+/// Starts a member of release 0.6 without a boot service. The previous version of its profile differs only in the
+/// overlay, and the version `older` also in the system. Those two have files only if `needs_files` is set.
+fn older_member(is_image: bool, needs_files: bool) -> ScriptedMember {
+    let profile = |has_files: bool| -> OsProfile {
+        let files = if has_files { json!({ IMAGE_FILE: { "sha256": "", "bytes": 1 } }) } else { json!({}) };
+        from_value(json!({ "name": "compute", "kind": "diskless", "files": files })).expect("a profile")
+    };
+    let previous = format!("{}.previous", profile(is_image).version());
+    let versions = [("staged", VersionRole::Staged), (&previous, VersionRole::Previous), ("older", VersionRole::Older)]
+        .map(|(version, role)| ProfileVersion { version: version.to_owned(), role, profile: profile(needs_files) });
+    ScriptedMember::start(move |request| match request {
+        Request::Profiles => Some(Response::Profiles(Profiles { versions: versions.to_vec(), ..Profiles::default() })),
+        Request::ProfileSettings { version, .. } => Some(Response::ProfileSettings(ProfileSettings {
+            profile: Some(profile(if version.is_some() { needs_files } else { is_image })),
+            ..ProfileSettings::default()
+        })),
+        Request::AddProfile { .. } => Some(Response::done("added")),
+        Request::Deployments { .. } => Some(Response::Deployments(Deployments::default())),
+        _ => None,
+    })
+}
+
+#[test]
+fn a_rollback_through_an_older_member_returns_an_image_to_its_last_other_system() {
+    for (is_image, version) in [(true, " older\n"), (false, ".previous\n")] {
+        let member = older_member(is_image, false);
+        assert_shows(&member.run("os rollback compute").good(), &[version], &[]);
+        assert_eq!(member.received("add-profile").len(), 1);
+    }
+}
+
+#[test]
+fn the_client_does_not_roll_back_by_itself_without_the_files_or_after_a_refusal() {
+    let member = older_member(true, true);
+    member.run("os rollback compute").refused(ErrorCode::TryAgain.exit().into());
+    assert_eq!(member.received("add-profile"), []);
+    let member = ScriptedMember::start(|_| Some(refusal(ErrorCode::BadData)));
+    member.run("os rollback compute").refused(65);
+    assert_eq!(member.received("profile-settings"), []);
+}
+
+#[test]
+fn nodedeploy_shows_a_diskless_profile_as_pending_until_the_node_has_booted() {
+    for (state, diskless, word) in [
+        ("waiting", true, "pending"),
+        ("done", true, "completed"),
+        ("cancelled", true, "completed"),
+        ("failed", false, "completed"),
+    ] {
+        let member = ScriptedMember::start(move |request| match request {
+            Request::Deployments { .. } => Some(deployment(state, state, diskless)),
+            _ => Some(attributes("n1", "deployment.profile=compute")),
+        });
+        let alias = member.home.path().join("nodedeploy");
+        symlink(COLLECTIVE, &alias).expect("our directory");
+        assert_eq!(member.run_program(&alias.to_string_lossy(), "n1").good(), format!("n1: {word}: compute\n"));
+    }
+}
+
+/// Starts a member with the node n1, which refuses to store jobs.
+fn refusing_jobs(capabilities: Option<Response>) -> ScriptedMember {
+    ScriptedMember::start(move |request| match request {
+        Request::Capabilities => capabilities.clone(),
+        Request::May { .. } => Some(Response::done("allowed")),
+        Request::Expand { .. } => Some(Response::Nodes(Nodes {
+            nodes: vec!["n1".parse().expect("a name")],
+            folded: "n1".to_owned(),
+            ..Nodes::default()
+        })),
+        Request::SubmitJob { .. } => Some(refusal(ErrorCode::NoQuorum)),
+        _ => None,
+    })
+}
+
+/// Runs a command, and returns the arguments of the job that it has submitted.
+fn submitted(member: &ScriptedMember, line: &str) -> Option<Vec<String>> {
+    member.run(line);
+    let Request::SubmitJob { job, .. } = member.received("submit-job").pop()? else { return None };
+    Some(job.run?.arguments)
+}
+
+const UPDATE: &str = "firmware n1 update http://127.0.0.1/bios.bin --yes";
+
+#[test]
+fn a_firmware_update_reboots_or_stages_only_on_request() {
+    for (options, expected) in [
+        ("", Some("")),
+        (" --allow-staged", Some("allow-staged")),
+        (" --reboot --force", Some("reboot force")),
+        (" --force", None),
+    ] {
+        let arguments = submitted(&refusing_jobs(Some(Response::done(""))), &format!("{UPDATE}{options}"));
+        assert_eq!(arguments.map(|all| all[1..].join(" ")).as_deref().map(str::trim), expected, "{options}");
+    }
+    assert_shows(&refusing_jobs(None).run("firmware n1 --reboot").refused(64), &["expected only a noderange"], &[]);
+}
+
+#[test]
+fn a_firmware_update_with_a_reboot_is_not_sent_to_an_older_member() {
+    let line = format!("{UPDATE} --reboot");
+    assert_eq!(submitted(&refusing_jobs(None), &line), None);
+    assert!(submitted(&refusing_jobs(Some(refusal(ErrorCode::Permission))), &line).is_some());
+}
+
+#[test]
+fn a_power_cycle_falls_back_to_a_direct_call_but_a_reboot_needs_its_job() {
+    for (word, calls_directly) in [("cycle", true), ("reboot", false)] {
+        let member = refusing_jobs(None);
+        assert_eq!(submitted(&member, &format!("power n1 {word}")).expect("a job"), [word]);
+        assert_eq!(!member.received("run").is_empty(), calls_directly, "{word}");
+    }
+}
+
+#[test]
+fn only_a_change_of_power_looks_for_armed_installers() {
+    for (word, looks) in [("status", false), ("on", true)] {
+        let member = refusing_jobs(None);
+        member.run(&format!("power n1 {word}"));
+        assert_eq!(!member.received("deployments").is_empty(), looks, "{word}");
+    }
+}
+
+#[test]
+fn the_previous_power_state_is_read_only_before_a_change() {
+    for (word, calls) in [("status", 1), ("on", 2)] {
+        let member = ScriptedMember::start(|request| matches!(request, Request::Run { .. }).then(|| printed("off")));
+        member.run(&format!("power n1 {word} --showprevious --yes")).good();
+        assert_eq!(member.received("run").len(), calls, "{word}");
+    }
+}
+
+/// Returns the response to an action that has printed one line for n1.
+fn printed(line: &str) -> Response {
+    let result = ActionResult::new("n1".parse().expect("a name"), None);
+    Response::Ran(Ran {
+        results: vec![ActionResult { status: Some(0), output: vec![line.to_owned()], ..result }],
+        ..Ran::default()
+    })
+}
+
+#[test]
+fn a_replaced_node_keeps_only_a_mac_address_that_its_new_bmc_reports() {
+    const OLD: &str = "net.data.hwaddr=02:00:00:00:00:01";
+    for (inventory, is_kept) in [("mac: 02:00:00:00:00:01", true), ("mac: 02:00:00:00:00:02", false)] {
+        let member = ScriptedMember::start(move |request| match request {
+            Request::Attributes { .. } => {
+                Some(attributes("n1", &format!("{OLD} hardwaremanagement.manager=127.0.0.1")))
+            }
+            Request::Run { .. } => Some(printed(inventory)),
+            _ => Some(Response::done("written")),
+        });
+        assert_eq!(member.run("node replace n1").stderr.contains("kept, because"), is_kept);
+        assert_eq!(json!(member.received("set-attributes")).to_string().contains(OLD), is_kept);
+    }
+}
+
+#[test]
+fn a_user_who_may_not_deploy_is_refused_before_any_check() {
+    let member =
+        ScriptedMember::start(|request| matches!(request, Request::May { .. }).then(|| refusal(ErrorCode::Permission)));
+    member.run("deploy n1 compute").refused(ErrorCode::Permission.exit().into());
+}
