@@ -23,6 +23,8 @@ pub(crate) const COLLECTIVED: &str = env!("CARGO_BIN_EXE_collectived");
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// How often a condition is checked.
 const POLL: Duration = Duration::from_millis(20);
+/// The interval that a long wait backs off to, because most checks start a client.
+const POLL_MAX: Duration = Duration::from_millis(150);
 
 /// The output of a command.
 #[derive(Clone, Debug)]
@@ -114,7 +116,7 @@ pub(crate) fn wait_for<T>(what: &str, within: Duration, mut condition: impl FnMu
             return value;
         }
         assert!(start.elapsed() < within, "timed out after {within:?}: {what}");
-        sleep(POLL);
+        sleep((start.elapsed() / 4).clamp(POLL, POLL_MAX));
     }
 }
 
