@@ -40,19 +40,24 @@ impl Lone {
     }
 }
 
-/// Starts a member with the nodes n1 to n200, which no member may manage.
-fn with_unmanaged_nodes() -> Lone {
+/// Starts a member with the nodes n1 to n200.
+fn with_nodes() -> Lone {
     let mut lone = Lone::start();
-    let assignments = vec!["collective.managercandidates=mgt9".to_owned()];
+    let assignments = vec!["collective.managercandidates=mgt1".to_owned()];
     let defined = lone.response_to(Request::DefineNodes { nodes: "n[1-200]".to_owned(), assignments });
     assert!(matches!(defined, Response::Done(_)), "{defined:?}");
     lone
 }
 
+/// Lets every action fail, until no job is left running.
 fn wait_until_all_have_failed(lone: &mut Lone) {
     for _ in 0..500 {
         if lone.listed_jobs().iter().all(|state| *state == JobState::Failed) {
             return;
+        }
+        for (id, node) in std::mem::take(&mut lone.jobs).into_iter().zip(std::mem::take(&mut lone.ran)) {
+            let result = ActionResult { status: Some(1), ..ActionResult::new(node, None) };
+            lone.handle(Event::JobDone { id, result });
         }
         lone.wake_after(Duration::from_millis(100));
         lone.finish_saves();
@@ -62,7 +67,7 @@ fn wait_until_all_have_failed(lone: &mut Lone) {
 
 #[test]
 fn a_finished_job_expires_after_a_week_and_the_next_submission_deletes_it() {
-    let mut lone = with_unmanaged_nodes();
+    let mut lone = with_nodes();
     lone.submit("n1");
     wait_until_all_have_failed(&mut lone);
     lone.wall.0 += 6 * DAY_MS;
@@ -75,7 +80,7 @@ fn a_finished_job_expires_after_a_week_and_the_next_submission_deletes_it() {
 
 #[test]
 fn unfinished_jobs_are_limited_and_the_oldest_finished_ones_are_deleted() {
-    let mut lone = with_unmanaged_nodes();
+    let mut lone = with_nodes();
     for number in 1..=200 {
         assert!(matches!(lone.submit(&format!("n{number}")), Response::Jobs(_)));
     }
@@ -94,9 +99,10 @@ fn unfinished_jobs_are_limited_and_the_oldest_finished_ones_are_deleted() {
 
 #[test]
 fn the_core_runs_no_firmware_update_without_a_job() {
-    let mut lone = with_unmanaged_nodes();
+    let mut lone = with_nodes();
     let refused = lone.response_to(Request::run("n1", "firmware-install", vec!["file".to_owned()]));
     assert!(matches!(&refused, Response::Error(it) if it.error.code == ErrorCode::Usage), "{refused:?}");
-    let ran = lone.response_to(Request::run("n1", "firmware-versions", Vec::new()));
-    assert!(matches!(ran, Response::Ran(_)), "{ran:?}");
+    assert_eq!(lone.ran.len(), 0);
+    lone.request(Request::run("n1", "firmware-versions", Vec::new()));
+    assert_eq!(lone.ran.len(), 1);
 }
