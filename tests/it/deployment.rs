@@ -1,13 +1,16 @@
 //! Tests OS deployment with real members and boot services on loopback, where each node is a source address.
 //! `tests/boot/lab.py` boots virtual machines through DHCP and TFTP.
 
+mod deliveries;
 mod effects;
 mod families;
 mod firmware;
 mod images;
 mod interfaces;
+mod notes;
 mod overlays;
 mod pool;
+mod prerequisites;
 mod readiness;
 mod revisions;
 mod routes;

@@ -21,7 +21,7 @@ use tokio::runtime::{Builder, Runtime};
 use crate::test_member::{COLLECTIVE, Output, clean, run};
 
 /// A member whose responses come from a function. If that returns none, the member does not know the request.
-struct ScriptedMember {
+pub(crate) struct ScriptedMember {
     home: TempDir,
     requests: Arc<Mutex<Vec<Request>>>,
     _runtime: Runtime,
@@ -43,7 +43,7 @@ impl<F: Fn(&Request) -> Option<Response> + Send + Sync + 'static> Handler for Sc
 }
 
 impl ScriptedMember {
-    fn start(respond: impl Fn(&Request) -> Option<Response> + Send + Sync + 'static) -> Self {
+    pub(crate) fn start(respond: impl Fn(&Request) -> Option<Response> + Send + Sync + 'static) -> Self {
         let home = tempfile::tempdir().expect("a directory");
         let requests = Arc::default();
         let script = Script { respond, requests: Arc::clone(&requests) };
@@ -52,7 +52,7 @@ impl ScriptedMember {
         Self { home, requests, _runtime: runtime }
     }
 
-    fn run(&self, line: &str) -> Output {
+    pub(crate) fn run(&self, line: &str) -> Output {
         self.run_program(COLLECTIVE, line)
     }
 
@@ -62,7 +62,7 @@ impl ScriptedMember {
     }
 
     /// Returns the requests of one kind that it has received.
-    fn received(&self, kind: &str) -> Vec<Request> {
+    pub(crate) fn received(&self, kind: &str) -> Vec<Request> {
         self.requests.lock().expect("no panic before").iter().filter(|it| it.kind() == kind).cloned().collect()
     }
 }

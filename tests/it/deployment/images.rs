@@ -171,9 +171,11 @@ fn a_request_for_secrets_is_acknowledged_before_their_delivery() {
         format!("{status} {}", text.trim())
     };
     fs::write(rack.member.home().join("down"), "").expect("our directory");
+    let before = state(&rack.member, "n1");
     assert_eq!(poll(), "200 queued");
     assert_eq!(rack.service.post(&format!("{own}0/sync"), "poll"), 403, "another ticket");
     wait_until("the node hears of the failure", PATIENCE, || poll().starts_with("502"));
+    assert_ne!(state(&rack.member, "n1"), before, "its state shows the cause");
     fs::remove_file(rack.member.home().join("down")).expect("our directory");
     assert_eq!(poll(), "200 queued");
     wait_until("the secrets arrive", PATIENCE, || poll() == "200 synced");

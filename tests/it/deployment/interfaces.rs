@@ -102,3 +102,26 @@ fn adoption_keeps_every_nic_and_tells_sleds_and_switches_apart() {
     ok(&member, "discover adopt 52:54:00:00:03:01 52:54:00:00:03:02 --as n3");
     assert_eq!(member.attribute("n3", "net.hwaddr").as_deref(), Some("52:54:00:00:03:01,52:54:00:00:03:02"));
 }
+
+#[test]
+fn the_url_of_virtual_media_has_the_requested_scheme() {
+    let (member, _service, _machines) = one_member_with_machines();
+    for (options, scheme) in [("n1 tiny --media", "\"http://"), ("n2 tiny --https --media", "\"https://")] {
+        ok(&member, &format!("deploy {options} --detach"));
+        let jobs = member.json(&["jobs", "list"]).to_string();
+        assert!(jobs.contains(scheme), "{jobs}");
+    }
+}
+
+#[test]
+fn virtual_media_configures_the_nic_of_a_boot_interface_without_dhcp() {
+    if !Path::new("/usr/lib/ipxe/ipxe.iso").exists() {
+        return test_support::skip("ipxe is not installed");
+    }
+    let (member, service) = one_member();
+    let wan = "net.wan.hwaddr=02:00:00:00:00:05 net.wan.ipv4_address=127.0.0.105 net.wan.ipv4_method=firmwarenone";
+    ok(&member, &format!("node define n5 net.data.hwaddr=02:00:00:00:01:05 {wan}"));
+    let image = member.home().join("n5.iso");
+    assert_eq!(service.curl("127.0.0.99", "/media/n5.iso", &["-o", &image.to_string_lossy()]).0, 200);
+    run(clean("grep").args(["-qF", "set m 02:00:00:00:00:05 ; iseq ${net0/mac}"]).arg(image)).good();
+}

@@ -77,7 +77,7 @@ fn a_wipe_respects_the_lock_and_records_the_serial_numbers() {
     ok(member, "attrib n2 deployment.wipedisks=sdb");
     let preview = ok(member, "deploy n[1-2] compute --wipe --dry-run");
     assert!(preview.contains("erases all local disks of n1; disk sdb on n2"), "{preview}");
-    ok(member, "deploy n1 compute --wipe");
+    assert!(ok(member, "deploy n1 compute --wipe").contains("will erase disks"));
     let script = wait_for("the wipe is served", PATIENCE, || {
         Some(rack.service.boot(1)).filter(|script| script.contains("collective.target=wipe"))
     });

@@ -38,6 +38,7 @@ fn a_sync_withholds_private_files_even_after_an_undo_or_restore() {
     run(client_of(member, TENANT).args(["attrib", "n1", "deployment.overlays=shared"])).good();
     rack.add_overlay("shared", &[("note", "public"), ("late", "hush-late"), (".permissions", "0600 root:root late")]);
     assert!(syncs(member, "public") && !syncs(member, "hush-late"));
+    assert!(member.run(&["os", "sync", "n1"]).stderr.contains("os allow shared n1"));
 
     let backup = member.home().join("backup.tar");
     ok(member, &format!("backup {}", backup.display()));

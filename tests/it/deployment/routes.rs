@@ -76,12 +76,12 @@ impl Forms {
     }
 }
 
-fn post(mut curl: Command, socket: &Path, path: &str, body: &Value) -> Value {
+pub(super) fn post(mut curl: Command, socket: &Path, path: &str, body: &Value) -> Value {
     curl.args(["-s", "--noproxy", "*", &format!("http://localhost{path}"), "--unix-socket"]).arg(socket);
     serde_json::from_str(&run(curl.args(["--data-binary", &body.to_string()])).good()).expect("JSON")
 }
 
-fn request(member: &TestMember, body: &Value) -> Value {
+pub(super) fn request(member: &TestMember, body: &Value) -> Value {
     post(clean("curl"), &member.socket(), "/v1/requests", body)
 }
 
@@ -148,7 +148,12 @@ fn every_route_stops_bad_firmware_at_a_canary() {
     machines.set("fail n1 update");
     let update = Forms::action("firmware-install", "http://127.0.0.1/bad.bin");
     for route in [Cli, Request, Resource, Direct] {
-        let (id, _) = start_job(&member, &update, route);
+        let (id, text) = start_job(&member, &update, route);
+        match route {
+            Cli => assert!(text.contains(&format!("jobs retry {id}")), "{text}"),
+            Direct => assert!(text.contains(&format!("jobs show {id}")), "{text}"),
+            _ => {}
+        }
         assert_eq!(outcome(&member, &id), "paused: failed waiting", "{route:?}");
         let spec = &member.json(&["jobs", "show", &id])["jobs"][0]["spec"];
         assert_eq!([&spec["canary"], &spec["at_once"], &spec["max_failures"]], [1, 16, 1], "{route:?}");
@@ -419,4 +424,13 @@ fn the_checks_show_a_tenant_nothing_of_private_files_or_other_nodes() {
     ok(member, "attrib n[1-2] -c location.rack");
     assert_eq!(as_tenant("n1")["error"]["exit"], 65);
     assert_eq!(as_tenant("n2")["error"]["exit"], 77);
+}
+
+#[test]
+fn a_power_cycle_that_its_client_follows_by_number_stays_a_direct_call() {
+    let (member, _machines) = crate::jobs::one_member();
+    let mut call = Forms::action("power", "cycle").direct;
+    call["number"] = json!(7);
+    assert_eq!(request(&member, &call)["results"][0]["status"], 0);
+    assert!(job_ids(&member).is_empty());
 }

@@ -1,0 +1,90 @@
+//! Tests what a boot and a sync deliver to a node.
+
+use super::images::Rack;
+use super::states::phase;
+use super::*;
+
+#[test]
+fn a_sync_prunes_only_on_request_and_withdraws_only_a_root_password_that_was_cleared() {
+    let Some(rack) = Rack::start() else { return };
+    ok(&rack.member, "deploy n1 compute");
+    assert!(rack.boot(1));
+    let sync = |line| {
+        assert_eq!(ok(&rack.member, line), "n1: synced\n");
+        let sent = fs::read_to_string(rack.member.home().join("sent")).expect("the manager has logged in");
+        ["\nprunes=true\n", "\nwithdraw_root_password\n"].map(|command| sent.contains(command))
+    };
+    assert_eq!(sync("os sync n1 --prune"), [true, false]);
+    ok(&rack.member, "attrib n1 -c crypted.rootpassword");
+    assert_eq!(sync("os sync n1"), [false, true]);
+}
+
+#[test]
+fn a_sync_names_the_nodes_that_a_template_leaves_out() {
+    let Some(rack) = Rack::start() else { return };
+    rack.add_overlay("racks", &[("list.j2", "{% for it in nodes %}{{ it.location.rack }}{% endfor %}")]);
+    ok(&rack.member, "attrib n1 deployment.overlays=racks");
+    ok(&rack.member, "deploy n1 compute");
+    assert!(rack.boot(1));
+    assert!(rack.member.run(&["os", "sync", "n1"]).stderr.contains("leave out n4"));
+    ok(&rack.member, "attrib n4 location.rack=r8");
+    assert_eq!(rack.member.run(&["os", "sync", "n1"]).stderr, "");
+}
+
+#[test]
+fn an_image_waits_for_no_secrets_while_there_is_no_ssh_authority() {
+    let Some(rack) = Rack::start() else { return };
+    ok(&rack.member, "deploy n1 compute");
+    ok(&rack.member, "attrib --group everything -c secret.sshauthority --yes");
+    let own = rack.begin_boot(1);
+    let (_, answer) = rack.service.curl("127.0.0.99", &format!("{own}/sync"), &["--data-binary", "poll"]);
+    assert_eq!(answer, "synced\n");
+    for report in ["mounting", "running"] {
+        assert_eq!(rack.service.post(&format!("{own}/state"), report), 200);
+    }
+    assert_eq!(phase(&rack.member, "n1"), "running");
+    assert!(!state(&rack.member, "n1").contains("mounting"), "its last note is cleared");
+}
+
+#[test]
+fn the_old_authority_is_retired_despite_booting_and_unreachable_nodes_only_by_force() {
+    let Some(rack) = Rack::start() else { return };
+    ok(&rack.member, "deploy n[1-2] compute");
+    assert!(rack.boot(1));
+    rack.begin_boot(2);
+    ok(&rack.member, "os ca rotate");
+    assert!(refuses(&rack.member, "os ca retire", 107).contains("n2 may be booting"));
+    assert!(!rack.member.home().join("sent").exists(), "no node is synced before that refusal");
+    fs::write(rack.member.home().join("down"), "").expect("our directory");
+    ok(&rack.member, "os ca retire --force");
+    ok(&rack.member, "os ca rotate");
+}
+
+#[test]
+fn a_boot_gets_the_private_files_of_the_version_that_it_has_fetched_and_a_sync_those_of_the_current_one() {
+    let Some(rack) = Rack::start() else { return };
+    let add_key = |text| rack.add_overlay("site", &[("site.key", text), (".permissions", "400 root:root site.key")]);
+    let has_sent = |text: &str| {
+        let sent = fs::read_to_string(rack.member.home().join("sent")).expect("the manager has logged in");
+        sent.contains(&data_encoding::BASE64.encode(text.as_bytes()))
+    };
+    add_key("former key");
+    ok(&rack.member, "attrib n1 deployment.overlays=site");
+    ok(&rack.member, "deploy n1 compute");
+    let own = rack.begin_boot(1);
+    add_key("current key");
+    assert_eq!(rack.service.post(&format!("{own}/hostkey"), &rack.new_host_key()), 200);
+    assert_eq!(rack.service.post(&format!("{own}/state"), "running"), 200);
+    assert!(has_sent("former key"));
+    ok(&rack.member, "os sync n1");
+    assert!(has_sent("current key"));
+}
+
+#[test]
+fn a_profile_that_is_no_image_waits_for_no_secrets() {
+    let (member, service) = one_member();
+    ok(&member, "os ca");
+    ok(&member, "deploy n1 tiny --prepare");
+    let own = service.install(1).remove(0);
+    assert_eq!(service.curl("127.0.0.99", &format!("{own}/sync"), &["--data-binary", "poll"]).1, "synced\n");
+}
