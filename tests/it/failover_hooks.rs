@@ -1,6 +1,7 @@
 //! Tests that hooks which run on a failover get the new manager's lease expiry as their deadline.
 
-use crate::test_member::{PATIENCE, TestMember, clean, run, wait_for};
+use crate::actions::script;
+use crate::test_member::{PATIENCE, TestMember, clean, run, wait_for, wait_until};
 
 #[test]
 fn a_failover_hook_has_the_deadline_of_the_lease() {
@@ -20,4 +21,12 @@ fn a_failover_hook_has_the_deadline_of_the_lease() {
     let (deadline, uptime) = text.trim().split_once(' ').expect("two numbers");
     let left = deadline.parse::<f64>().expect("a number") / 1_000.0 - uptime.parse::<f64>().expect("a number");
     assert!(left < 10.0, "{left} s are left, and a lease takes one");
+}
+
+#[test]
+fn a_hook_that_fails_is_logged_with_its_last_line() {
+    let member = TestMember::on_loopback("mgt1");
+    script(&member.home().join("hooks.d/broken"), "echo out of paper; exit 3");
+    member.ok(&["node", "define", "n1", "collective.managercandidates=mgt1"]);
+    wait_until("the failure is logged", PATIENCE, || member.log().contains("out of paper"));
 }

@@ -90,3 +90,26 @@ fn pruning_stays_within_the_groups_of_the_file() {
     run_named(&member, &done, "to undo the removal");
     assert_eq!(member.ok(&["node", "list"]), all);
 }
+
+#[test]
+fn an_import_prints_each_note_once_and_suggests_strict_only_for_invalid_entries() {
+    let member = TestMember::on_loopback("mgt1");
+    let notes = member.import("vms.csv", GUESTS, &["--column", "Kommentar="]).stderr;
+    let counts = ["Kommentar", "to undo it", "--strict"].map(|part| notes.matches(part).count());
+    assert_eq!(counts, [1, 1, 0], "{notes}");
+    let notes = member.import("hosts.ini", b"[all]\nn1 db_password=hush net.ipv4_method=typo\n", &[]).stderr;
+    assert!(notes.contains("--strict") && notes.contains("db_password: "), "{notes}");
+}
+
+#[test]
+fn pruning_lists_the_removed_nodes_and_has_its_own_undo() {
+    let member = TestMember::on_loopback("mgt1");
+    member.import("racks.csv", b"node,rack\nn1,first\nn2,second\nn3,second\n", &[]).good();
+    let prune = |option| member.import("racks.csv", b"node,rack\nn1,first\n", &["--prune=everything", option]);
+    let preview = prune("--dry-run").good();
+    assert!(preview.contains("n2") && !preview.contains("second"), "{preview}");
+    let pruned = prune("--yes");
+    assert!(!pruned.stderr.contains("to undo it"), "{pruned:?}");
+    run_named(&member, &pruned, "to undo the removal");
+    assert_eq!(member.attribute("n2", "location.rack").as_deref(), Some("second"));
+}

@@ -289,3 +289,14 @@ fn a_risk_to_the_quorum_without_another_cause_keeps_its_own_message() {
     let status = Status { health: vec![check("quorum-at-risk", "warning", "one vote is void")], ..seated() };
     assert_shows(&render(status, Vec::new()), &["vote is void"], &["One more failure stops writes."]);
 }
+
+#[test]
+fn a_missing_link_is_shown_only_between_members_that_are_online() {
+    let row = json!({"member": "mgt1", "age_ms": 0, "hash": "", "sees": [{"member": "mgt2", "state": "down"}]});
+    let view = View { rows: vec![serde_json::from_value(row).expect("a row")], ..View::default() };
+    for (observer, other, is_shown) in [("alive", "alive", true), ("alive", "down", false), ("down", "alive", false)] {
+        let status = Status { members: vec![member("mgt1", observer), member("mgt2", other)], ..seated() };
+        let page = html::page(&Content { status, view: view.clone(), ..Content::default() });
+        assert_eq!(page.contains("Unreachable from mgt1"), is_shown, "{observer} {other}");
+    }
+}
