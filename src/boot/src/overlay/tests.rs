@@ -164,3 +164,12 @@ fn a_delivery_sets_or_withdraws_the_root_password_only_on_request() {
         assert_eq!(text.contains("\nwithdraw_root_password\n"), withdraws_root_password);
     }
 }
+
+#[test]
+fn only_a_delivery_with_credentials_marks_the_secrets_as_present() {
+    let secrets = script::HostCredentials { host_certificate: String::new(), root_password: None };
+    for secrets in [None, Some(&secrets)] {
+        let text = script::for_delivery(script::Delivery::default(), "key", secrets);
+        assert_eq!(text.contains("\nwrite_text /var/lib/collective-node/secrets-arrived "), secrets.is_some());
+    }
+}

@@ -1,9 +1,10 @@
 //! Tests the checks before a deployment.
 
-use collective_api::JobDeployment;
+use collective_api::{JobDeployment, JobSpec};
 
 use super::*;
 use crate::bootable::login_host;
+use crate::fit::PRINTED_MAX;
 
 fn deployment(profile: &str, boot: BootMethod) -> Preflight {
     Preflight::Deployment { nodes: "ant,bee".to_owned(), profile: profile.to_owned(), boot }
@@ -160,4 +161,41 @@ fn another_node_that_breaks_a_list_of_nodes_is_named_but_stops_no_deployment() {
     bench.set("bee", "net.hwaddr=");
     assert_verdict(bench.check(&deployment("compute", BootMethod::Pxe)), Some("for bee"));
     assert!(bench.notes.is_empty(), "{:?}", bench.notes);
+}
+
+#[test]
+fn every_request_that_changes_what_nodes_boot_is_checked_and_so_is_its_preview() {
+    let profile = Bench::new().image().clone();
+    let job = JobSpec { deploy: Some(JobDeployment::default()), ..JobSpec::default() };
+    for request in [
+        Request::Deploy { nodes: "ant".to_owned(), profile: "compute".to_owned(), anyway: false, dry_run: false },
+        Request::SubmitJob { job: Box::new(job), idempotency_key: None },
+        Request::AddProfile { profile: profile.clone() },
+        Request::AddProfileForDeployment { profile },
+    ] {
+        assert!(Preflight::for_request(&request).is_some(), "{request:?}");
+        assert!(Preflight::for_request(&request.to_dry_run()).is_some(), "{request:?}");
+    }
+}
+
+#[test]
+fn files_and_settings_that_would_not_work_as_expected_have_a_warning() {
+    let accounts: Vec<_> = (0..PRINTED_MAX + 3).map(|number| format!("user{number}:x:7:7")).collect();
+    for (files, attributes, warning) in [
+        (&[("/etc/passwd", "a:x:7:7\nb:x:7:7")][..], "", "both have the UID 7"),
+        (&[("/etc/group", "a:x:7:\nb:x:7:")], "", "both have the GID 7"),
+        (&[("/etc/passwd", &accounts.join("\n"))], "", "and 2 more warnings"),
+        (&[("/etc/fstab", "files:/home /home nfs"), ("/home/motd", "")], "", "/home/motd is not written"),
+        (&[], "ntp.servers=10.0.0.1", "bee: ntp.servers"),
+    ] {
+        let notes = deploy(Bench::with_image(&record(), files), "compute", attributes).expect("it passes");
+        assert!(notes.contains(warning), "{notes}");
+    }
+}
+
+#[test]
+fn an_image_whose_record_is_unavailable_is_armed_with_a_warning() {
+    let mut bench = Bench::new();
+    bench.service.files.remove(&bench.profiles["compute"].files[RECORD_FILE].sha256);
+    assert!(bench.check(&deployment("compute", BootMethod::Later)).expect("it passes").contains("is not checked"));
 }

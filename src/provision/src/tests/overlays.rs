@@ -43,3 +43,23 @@ fn a_fetched_file_with_another_hash_is_rejected() {
     assert_eq!(fetch_small(&mut bench, file), Ok(None));
     assert_eq!(fetch_large(&mut bench, &image, IMAGE_FILE, dir.path()).expect_err("damage").code, ErrorCode::TryAgain);
 }
+
+#[test]
+fn a_node_on_an_earlier_revision_gets_the_files_of_that_image() {
+    let mut bench = Bench::with_image(&record(), &[("/new.conf", "")]);
+    let old = bench.upload_image(&record(), &[("/old.conf", "")]);
+    bench.earlier.insert("1".to_owned(), old);
+    let revision = Revision::parse("compute@1").expect("a revision");
+    let (preview, _) = Preview::load_revision(&mut bench, "compute", "ant", &revision, &[]).expect("it loads");
+    assert_eq!(Vec::from_iter(preview.overlay.entries.keys()), ["/old.conf"]);
+}
+
+#[test]
+fn trust_in_an_unknown_group_causes_a_warning_and_no_failure() {
+    let mut bench = Bench::new();
+    bench.set("ant", &format!("ssh.trustnodes={UNKNOWN_GROUP}"));
+    bench.set("bee", "ssh.trustnodes=ant");
+    let mut preview = Preview::without_overlay(&mut bench, "compute", Some("ant,bee")).expect("it loads");
+    assert_eq!(preview.load_other_nodes(&mut bench), Ok(()));
+    assert!(matches!(&bench.notes[..], [note] if note.starts_with("! ant: ssh.trustnodes")), "{:?}", bench.notes);
+}

@@ -117,3 +117,10 @@ fn a_new_overlay_must_render_for_the_nodes_that_already_name_it() {
     let verdict = crate::preview::check_overlay(&mut bench, "site", &overlay(&[("/etc/motd", NEEDS_RACK)]));
     assert_verdict(verdict.map(|()| String::new()), Some("for bee"));
 }
+
+#[test]
+fn an_image_that_cannot_boot_has_only_a_warning_while_no_node_has_it() {
+    let mut bench = Bench::new();
+    assert_eq!(crate::preflight::check_image(&mut bench, "compute", &unbootable_record(), &overlay(&[])), Ok(()));
+    assert!(bench.notes.concat().contains("is masked"), "{:?}", bench.notes);
+}

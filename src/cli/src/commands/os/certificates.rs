@@ -106,3 +106,18 @@ fn take_string<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     *bytes = rest;
     Some(string)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_whole_ed25519_key_is_certified() {
+        let (authority, _) = new_key_pair().expect("a key");
+        let claims = Claims { is_host: true, identity: "n1", principals: &["n1".to_owned()], valid_days: 1 };
+        for (kind, bytes, is_certified) in [(KEY_TYPE, 32, true), (KEY_TYPE, 31, false), ("ssh-rsa", 32, false)] {
+            let key = format!("{KEY_TYPE} {}", BASE64.encode(&strings(&[kind.as_bytes(), &vec![1; bytes]])));
+            assert_eq!(certify(&authority, &key, &claims).is_some(), is_certified, "{kind} with {bytes} bytes");
+        }
+    }
+}
