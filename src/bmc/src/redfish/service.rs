@@ -1,7 +1,7 @@
 //! Sends requests to a Redfish service: authentication and sessions, redirects, ETags, tasks, retries and parallel
 //! reads.
 
-mod brief;
+pub(super) mod brief;
 mod single;
 
 use std::io::ErrorKind;

@@ -13,8 +13,8 @@ const HANGING: &str = "hanging";
 
 /// The time for a series of optional reads.
 pub(in crate::redfish) struct BriefTime {
-    per_request: Duration,
-    until: Instant,
+    pub(in crate::redfish) per_request: Duration,
+    pub(in crate::redfish) until: Instant,
     /// The resource on which an earlier command has timed out.
     hanging: Option<String>,
 }

@@ -61,6 +61,8 @@ pub(super) struct State {
     pub(super) read: Vec<String>,
     /// Whether a second connection waits until the first one has ended.
     pub(super) serves_one: bool,
+    /// Whether new connections are closed at once.
+    pub(super) is_full: bool,
     coming: Option<(&'static str, usize)>,
     /// How a connection ended whose request was not answered.
     pub(super) ended: Option<ErrorKind>,
@@ -151,11 +153,15 @@ impl Fake {
             ended: None,
             read: Vec::new(),
             serves_one: false,
+            is_full: false,
         };
         let state = Arc::new(Mutex::new(state));
         let shared = state.clone();
         std::thread::spawn(move || {
             for socket in listener.incoming() {
+                if shared.lock().is_ok_and(|state| state.is_full) {
+                    continue;
+                }
                 let server = ServerConnection::new(config.clone()).expect("a good configuration");
                 let mut stream = BufReader::new(StreamOwned::new(server, socket.expect("loopback")));
                 let (state, quirk) = (shared.clone(), quirk.clone());

@@ -6,8 +6,11 @@ use std::time::{Instant, SystemTime};
 use super::*;
 use crate::redfish::auth::cache_file;
 use crate::redfish::service::Service;
+use crate::redfish::service::brief::BriefTime;
 
 const CHASSIS: &str = "/redfish/v1/Chassis/1U";
+/// A timeout that not even a busy host reaches. No passing test waits for it.
+const AMPLE: Duration = Duration::from_secs(60);
 
 fn logged_in(access: &Access) -> Service<'_> {
     let mut service = Service::connect(access).expect("connected");
@@ -15,9 +18,17 @@ fn logged_in(access: &Access) -> Service<'_> {
     service
 }
 
+/// Returns the time for a series of reads, in which only the short wait for a resource that has hung can expire.
+fn ample_time(service: &Service<'_>) -> BriefTime {
+    let mut time = service.brief_time();
+    time.per_request = AMPLE;
+    time.until = Instant::now() + AMPLE;
+    time
+}
+
 /// Sends one round of requests. Returns whether each resource that it has dealt with was found.
 fn read_once(service: &mut Service<'_>, paths: &[&str]) -> Vec<bool> {
-    let mut time = service.brief_time();
+    let mut time = ample_time(service);
     service.read_briefly(paths, &mut time).iter().map(|(_, found)| matches!(found, Ok(Some(_)))).collect()
 }
 
@@ -45,7 +56,7 @@ fn a_series_of_reads_ends_at_a_rejected_login_but_not_at_other_errors() {
         let fake = Fake::start(move |request, _| if request.path == "/tasks" { status(code) } else { None });
         let access = access(&fake);
         let mut service = logged_in(&access);
-        let mut time = service.brief_time();
+        let mut time = ample_time(&service);
         for path in ["/tasks", CHASSIS] {
             service.read_briefly(&[path], &mut time);
         }
@@ -64,31 +75,61 @@ fn a_wrong_password_is_not_sent_again() {
 }
 
 #[test]
+fn a_request_gets_at_least_a_second_and_the_series_no_longer_than_one_mandatory_request() {
+    let fake = Fake::good();
+    let access = access(&fake);
+    let service = logged_in(&access);
+    let began = Instant::now();
+    let time = service.brief_time();
+    assert!((Duration::from_secs(1)..=TIMEOUTS.answer / 3).contains(&time.per_request));
+    assert!((began + Duration::from_secs(4)..=Instant::now() + TIMEOUTS.answer).contains(&time.until));
+}
+
+#[test]
 fn a_long_list_is_read_in_parallel_and_loses_nothing_if_the_bmc_serves_one_connection() {
     for serves_one in [false, true] {
         let fake = Fake::good();
-        fake.state().serves_one = serves_one;
-        let found = read_once(&mut logged_in(&access(&fake)), &[CHASSIS; 10]);
-        assert!(!found.contains(&false), "{found:?}");
-        assert_eq!(found.len() == 1, serves_one);
+        let access = access(&fake);
+        let mut service = logged_in(&access);
+        // Further connections are not tried again in the second round.
+        for is_full in [serves_one, false] {
+            fake.state().is_full = is_full;
+            let found = read_once(&mut service, &[CHASSIS; 10]);
+            assert!(!found.contains(&false), "{found:?}");
+            assert_eq!(found.len() == 1, serves_one);
+        }
     }
+}
+
+#[test]
+fn a_resource_counts_as_missing_if_no_connection_is_left() {
+    let fake = Fake::start(|request, state| {
+        state.is_full = true;
+        (request.path == "/tasks").then(|| Reply(404, vec![("Connection", "close".to_owned())], String::new()))
+    });
+    let access = access(&fake);
+    let mut service = logged_in(&access);
+    read_once(&mut service, &["/tasks"]);
+    assert_eq!(read_once(&mut service, &[CHASSIS]), [false]);
 }
 
 #[test]
 fn a_slow_resource_gets_its_full_time_unless_it_has_hung_within_the_hour() {
     for (hung, minutes_ago) in [(CHASSIS, 61), ("/tasks", 1)] {
         let fake = slow_bmc();
-        fake.state().edit(CHASSIS, "/Delay", 300.into());
         let cache = tempfile::tempdir().expect("a directory");
         let access = Access { cache: Some(cache.path().to_owned()), ..access(&fake) };
         record_hang(&access, hung, minutes_ago);
-        assert_eq!(read_once(&mut logged_in(&access), &[CHASSIS]), [true], "{hung}");
+        let mut service = logged_in(&access);
+        // The short wait is 0.1 s more than the login has taken.
+        fake.state().edit(CHASSIS, "/Delay", json!(service.began.elapsed().as_millis() + 300));
+        assert_eq!(read_once(&mut service, &[CHASSIS]), [true], "{hung}");
     }
 }
 
 #[test]
 fn a_resource_that_has_hung_gets_a_short_wait_which_does_not_renew_the_record() {
-    let fake = slow_bmc();
+    let fake = Fake::start(|request, _| if request.path == CHASSIS { status(0) } else { None });
     let cache = tempfile::tempdir().expect("a directory");
     let access = Access { cache: Some(cache.path().to_owned()), ..access(&fake) };
     let record = record_hang(&access, CHASSIS, 50);
@@ -96,9 +137,8 @@ fn a_resource_that_has_hung_gets_a_short_wait_which_does_not_renew_the_record() 
     let recorded_at = modified();
     let began = Instant::now();
     let mut service = logged_in(&access);
-    // The short wait is 0.1 s more than the login has taken, and the full one at least a second more.
-    fake.state().edit(CHASSIS, "/Delay", json!(began.elapsed().as_millis() + 900));
     assert_eq!(read_once(&mut service, &[SYSTEM]), [true]);
     assert_eq!(read_once(&mut service, &[CHASSIS]), [false]);
+    assert!(began.elapsed() < AMPLE, "it got the full time");
     assert_eq!(modified(), recorded_at);
 }
