@@ -385,4 +385,21 @@ mod tests {
         assert_eq!(node.run("cycle"), Ok("on"));
         assert_eq!(node.commands, [Power::On]);
     }
+
+    #[test]
+    fn silence_after_a_power_off_during_a_transition_is_an_unknown_outcome() {
+        let mut node = Node::new([None]);
+        let timeouts = Timeouts { pause: Duration::ZERO, ..crate::TIMEOUTS };
+        let mut control = PowerControl::new(&mut node, timeouts, &|| {});
+        let result = control.reach_despite(|_| false, Power::Off, PoweringOff);
+        assert!(matches!(result, Err(CommandError::Unanswered(_))), "{result:?}");
+        assert_eq!(node.commands, [Power::Off]);
+    }
+
+    #[test]
+    fn naming_the_consequence_of_an_error_does_not_change_whether_a_retry_is_safe() {
+        for error in [CommandError::silent(), CommandError::unanswered(), CommandError::cut_short()] {
+            assert_eq!(error.clone().within(LEFT_OFF).exit_code(), error.exit_code(), "{error}");
+        }
+    }
 }

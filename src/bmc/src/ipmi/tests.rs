@@ -432,3 +432,16 @@ fn sensor_reads_have_a_deadline_but_power_commands_do_not() {
     assert_eq!(crate::perform(&["health"], &access), Ok((late.to_owned(), 3)));
     assert_eq!(crate::perform(&["power"], &access), success("off"));
 }
+
+#[test]
+fn only_consecutive_timeouts_make_a_bmc_unreachable() {
+    let (port, fake) = Fake::default().start();
+    let mut session = open(port);
+    // Four responses are lost. Between them, the BMC reports that it is busy.
+    let mut state = fake.lock().expect("no panic");
+    state.loses = Some(2);
+    state.statuses = vec![0xc0; 8];
+    drop(state);
+    let replies = session.read_all(&[Request::new(0x00, 0x01, &[])]).expect("it answers");
+    assert_eq!(replies.len(), 1);
+}

@@ -91,6 +91,18 @@ fn an_ambiguous_value_is_a_display_name_only_if_the_setting_is_shown_as_one() {
 }
 
 #[test]
+fn a_setting_that_is_shown_by_its_value_name_is_sent_so_whatever_the_others_use() {
+    let values =
+        [("No", "Off"), ("Yes", "On")].map(|(name, shown)| json!({ "ValueName": name, "ValueDisplayName": shown }));
+    let entries = ["Cache", "Turbo", "Video"].map(|name| json!({ "AttributeName": name, "Value": values }));
+    let fake = with_bios(Fake::good());
+    fake.state().edit("/en", "/RegistryEntries/Attributes", json!(entries));
+    fake.state().edit(BIOS, "/Attributes", json!({ "Cache": "Off", "Turbo": "Off", "Video": "No" }));
+    wanting(&fake, &json!({ "Video": "On" }), "bios apply").expect("valid");
+    assert_eq!(fake.state().documents[PENDING]["Attributes"]["Video"], "Yes");
+}
+
+#[test]
 fn a_desired_setting_that_the_bios_lacks_is_shown() {
     let fake = with_bios(Fake::good());
     let (shown, _) = wanting(&fake, &json!({ "Colour": "red", "Delay": "5" }), "bios show").expect("read");

@@ -47,3 +47,48 @@ fn a_task_that_fails_during_the_boot_ends_the_verification_for_good() {
     assert_eq!(exit_code(updater.update(&watch)), 1);
     assert_eq!(exit_code(updater.update(&format!("{watch} verify=1h"))), collective_types::bmc::CHANGE_REJECTED);
 }
+
+#[test]
+fn a_restart_of_the_bmc_does_not_use_up_the_wait_for_the_new_version() {
+    let updater = Updater::doing(install);
+    let since = format!("since={}", comparison_in(updater.ask(&json!({}), "firmware compare")).checkpoint);
+    let minute = Duration::from_millis(700);
+    let access = Access { timeouts: Timeouts { machine: minute, ..TIMEOUTS }, ..access(&updater.fake) };
+    let polls = Cell::new(0);
+    let open = || {
+        polls.set(polls.get() + 1);
+        if polls.get() == 2 {
+            std::thread::sleep(minute * 2);
+            return Err(CommandError::silent());
+        }
+        if polls.get() == 4 {
+            install(&mut updater.fake.state());
+        }
+        Machine::open(&access)
+    };
+    let order = Order::parse(&[&since], &access).expect("a checkpoint");
+    assert_eq!(exit_code(watch(&order, &access, &open)), 0);
+}
+
+#[test]
+fn the_time_in_the_queue_does_not_use_up_the_wait_for_the_new_version() {
+    let updater = Updater::start(
+        |_, _| document(202, &task("New")),
+        |request, state, since| match request.path.as_str() {
+            TASK if request.is_anonymous() => None,
+            TASK if since <= 2 => document(200, &task("New")),
+            TASK => {
+                std::thread::sleep(TIMEOUTS.machine * 2);
+                document(200, &task("Completed"))
+            }
+            // The new version shows from the second read on.
+            BIOS => {
+                let reply = document(200, &state.documents[BIOS]);
+                install(state);
+                reply
+            }
+            _ => None,
+        },
+    );
+    assert_eq!(exit_code(updater.update("")), 0);
+}

@@ -287,3 +287,39 @@ fn a_failed_task_counts_if_it_has_ended_since_the_checkpoint() {
     watcher(FOR_BIOS, &[failed(), failed()]).ends(Unknown, 90);
     watcher(FOR_BIOS, &[bmc(), failed().scheduled("NIC")]).ends(Failed, 0);
 }
+
+#[test]
+fn a_second_task_restarts_the_wait_for_the_new_version() {
+    let access = access();
+    let order = order(FOR_BIOS);
+    let mut watch = Watch::new(&access, &order, bmc().checkpoint(FOR_BIOS));
+    watch.idle_since = Some(Instant::now() - Duration::from_secs(100));
+    for state in ["Running", "Completed"] {
+        assert!(watch.evaluate(&bmc().task("Firmware Update", state).survey()).is_none(), "{state}");
+    }
+}
+
+#[test]
+fn a_flashed_bios_needs_a_reboot_even_if_the_system_spells_its_version_differently() {
+    let before = bmc().set("/system", "BiosVersion", "Granite");
+    let flashed = before.clone().image("BIOS", "2.0");
+    let booted = flashed.clone().set("/system", "BiosVersion", "Marble");
+    sender("", Completed, &[before.clone(), flashed]).mentions(REBOOT_NEEDED);
+    sender("", Completed, &[before, booted]).omits(REBOOT_NEEDED);
+}
+
+#[test]
+fn an_unknown_outcome_says_what_has_become_of_the_task() {
+    sender(FOR_BIOS, Forgotten, &[bmc(), bmc()]).ends(Unknown, 90).mentions("lost its task");
+    sender(FOR_BIOS, Untracked, &[bmc(), bmc().task("Firmware Update", "New")])
+        .ends(Unknown, 300)
+        .mentions("not started");
+}
+
+#[test]
+fn tasks_without_numbers_are_ordered_by_their_start() {
+    let task = |state, start| json!({ "Name": "Firmware Update", "TaskState": state, "StartTime": start });
+    let bmc =
+        bmc().member("/tasks", "new", task("Exception", "11:00")).member("/tasks", "old", task("Completed", "10:00"));
+    assert_eq!(bmc.survey().last_ended_task().expect("a task").path, "/tasks/new");
+}
