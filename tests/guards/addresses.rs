@@ -1,7 +1,6 @@
 //! Tests that a write warns if it costs a node its DHCP lease, or gives it an address that is in use.
 
 use collective_inventory::ImportFormat;
-use collective_nodes::interfaces::login;
 
 use super::*;
 
@@ -162,18 +161,4 @@ fn a_second_address_becomes_a_destination_of_secrets_by_attributes_and_not_by_it
             ("set-group empty net.prov.ipv4_address=10.0.0.{n1} net.prov.bootable=false", OK),
         ],
     );
-}
-
-#[test]
-fn a_host_name_stays_the_login_address_unless_another_interface_is_marked_as_bootable() {
-    for (mark, expected) in [(("net.a.bootable", "false"), "login.example"), (("net.b.bootable", "true"), "10.0.0.1")] {
-        let attributes = [("net.ipv4_address", "login.example"), mark, ("net.b.ipv4_address", "10.0.0.1")];
-        assert_eq!(login::address(BTreeMap::from(attributes)).expect("an address").host, expected);
-    }
-}
-
-#[test]
-fn boot_networks_are_consulted_only_for_a_node_with_another_usable_address() {
-    let attributes = [("net.bmc.ipv4_address", "10.0.0.1"), ("net.ipv4_address", "192.0.2.1")];
-    assert_eq!(login::alternatives(attributes, |address| panic!("{address} was looked up")), []);
 }

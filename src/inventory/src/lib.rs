@@ -35,6 +35,8 @@ mod hierarchy;
 mod ini;
 mod kubernetes;
 mod lists;
+#[cfg(test)]
+mod mapping_tests;
 mod ranges;
 mod record_search;
 mod records;

@@ -152,6 +152,8 @@ fn usable_host(value: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::super::interfaces;
     use super::*;
 
@@ -204,5 +206,33 @@ mod tests {
             let found = in_boot_network(attributes, |address| address.to_string().starts_with("10."));
             assert_eq!(found.map(|it| it.host).as_deref(), is_chosen.then_some("10.0.0.1"), "{others}");
         }
+    }
+
+    #[test]
+    fn a_host_name_stays_the_login_address_unless_another_interface_is_marked_as_bootable() {
+        for (mark, expected) in
+            [(("net.a.bootable", "false"), "login.example"), (("net.b.bootable", "true"), "10.0.0.1")]
+        {
+            let attributes = [("net.ipv4_address", "login.example"), mark, ("net.b.ipv4_address", "10.0.0.1")];
+            assert_eq!(address(BTreeMap::from(attributes)).expect("an address").host, expected);
+        }
+    }
+
+    #[test]
+    fn boot_networks_are_consulted_only_for_a_node_with_another_usable_address() {
+        let attributes = [("net.bmc.ipv4_address", "10.0.0.1"), ("net.ipv4_address", "192.0.2.1")];
+        assert_eq!(alternatives(attributes, |address| panic!("{address} was looked up")), []);
+    }
+
+    #[test]
+    fn an_untagged_interface_is_a_better_alternative_than_a_vlan() {
+        let attributes = [
+            ("net.a.ipv4_address", "10.0.7.1"),
+            ("net.a.vlan_id", "7"),
+            ("net.b.ipv4_address", "10.0.0.1"),
+            ("net.ipv4_address", "192.0.2.1"),
+        ];
+        let hosts: Vec<_> = alternatives(attributes, |_| false).into_iter().map(|it| it.host).collect();
+        assert_eq!(hosts, ["10.0.0.1", "10.0.7.1"]);
     }
 }
