@@ -3,7 +3,7 @@
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::operation::{Artifact, FirmwareArguments};
+use crate::operation::{Artifact, FirmwareArguments, Operation};
 use crate::text::{armed_note, stranded_note};
 use crate::*;
 
@@ -96,5 +96,68 @@ fn the_note_on_stranded_nodes_counts_them() {
     for (nodes, expected) in [(&["n1"][..], "1 node gets no"), (&["n1", "n2"], "2 nodes get no")] {
         let note = stranded_note(&parsed(json!({"nodes": nodes, "folded": "", "allowed": "mgt1"})));
         assert!(note.starts_with(expected), "{note}");
+    }
+}
+
+/// Splits the call of an action into its name and its arguments.
+fn split_call(line: &str) -> (&str, Vec<String>) {
+    let mut words = line.split(' ');
+    (words.next().expect("an action"), words.map(str::to_owned).collect())
+}
+
+#[test]
+fn each_shipped_action_needs_the_right_for_what_it_does() {
+    for (calls, expected) in [
+        ("alive,certificate,health,inventory,sensors,console,boot-id,boot-progress,--list", Some(Right::Look)),
+        ("bios-settings,bios-compare,bios-drift,firmware-versions,firmware-compare,firmware-drift", Some(Right::Look)),
+        ("eventlog,power,power status,setboot,virtual-media,virtual-media list", Some(Right::Look)),
+        ("bmcreset,eventlog clear,identify on,power off,setboot network,virtual-media eject", Some(Right::Switch)),
+        ("os-sync,os-diff", Some(Right::Deploy)),
+        ("bios-apply,firmware-install,shell", None),
+    ] {
+        for (action, arguments) in calls.split(',').map(split_call) {
+            let expected = expected.clone().unwrap_or_else(|| Right::Run(action.to_owned()));
+            assert_eq!(Right::of_action(action, &arguments), expected, "{action} {arguments:?}");
+        }
+    }
+}
+
+#[test]
+fn each_operation_is_classified_by_what_it_does_to_a_node() {
+    for (calls, expected) in [
+        ("power status,power off,power shutdown,setboot network,identify on,sensors,bios-drift", "repeatable"),
+        ("power on", "repeatable boots"),
+        ("power reset,power boot", "boots restart"),
+        ("power cycle", "boots restart prefers-job"),
+        ("power reboot,bios-apply reboot,firmware-install url file bios allow-staged reboot", "boots requires-job"),
+        ("firmware-install url file", "requires-job"),
+        ("power diag,bios-apply,os-sync,shell true,bmcreset", ""),
+    ] {
+        for (action, arguments) in calls.split(',').map(split_call) {
+            let operation = Operation::from_call(action, &arguments);
+            let properties = [
+                ("repeatable", operation.is_repeatable(false)),
+                ("boots", operation.boots()),
+                ("restart", operation.is_restart()),
+                ("prefers-job", operation.prefers_job()),
+                ("requires-job", operation.requires_job()),
+            ];
+            let found: Vec<_> = properties.iter().filter(|(_, applies)| *applies).map(|(name, _)| *name).collect();
+            assert_eq!(found.join(" "), expected, "{action} {arguments:?}");
+            assert_eq!(operation.is_repeatable(true), action != "firmware-install", "{action}");
+        }
+    }
+}
+
+#[test]
+fn each_unhealthy_state_of_a_node_has_a_severity() {
+    for (states, expected) in [
+        ("critical failed", Some("critical")),
+        ("warning no_ping unknown untrusted incomplete", Some("warning")),
+        ("ok on off", None),
+    ] {
+        for state in states.split(' ') {
+            assert_eq!(node_states::severity_of_state(state), expected, "{state}");
+        }
     }
 }
