@@ -24,6 +24,7 @@ use crate::preflight::{BootMethod, Preflight};
 use crate::services::Relay;
 
 const KEY: &str = "the key of overlays";
+const UNKNOWN_GROUP: &str = "@typo";
 /// A template that renders only for a node with `location.rack`.
 const NEEDS_RACK: &str = "{{ node.location.rack }}";
 
@@ -33,6 +34,8 @@ struct Bench {
     /// The attributes of each node.
     nodes: BTreeMap<String, BTreeMap<String, String>>,
     profiles: BTreeMap<String, OsProfile>,
+    /// The profiles that are not the current ones, by their versions.
+    earlier: BTreeMap<String, OsProfile>,
     service: BootService,
     denies_secrets: bool,
     notes: Vec<String>,
@@ -152,6 +155,9 @@ impl Session for Bench {
     fn send(&mut self, request: Request) -> Result<Response, Refusal> {
         let member = "mgt1".parse().expect("a name");
         Ok(match request {
+            Request::Expand { expression, .. } if expression == UNKNOWN_GROUP => {
+                Refusal::new(ErrorCode::NotFound, "no such group", "").into()
+            }
             Request::Expand { expression, .. } => Response::Nodes(Nodes {
                 nodes: self.select(&expression).into_iter().map(|found| found.node).collect(),
                 ..Nodes::default()
@@ -161,6 +167,10 @@ impl Session for Bench {
                 servers: [(member, vec![SocketAddr::from(([127, 0, 0, 1], 0))])].into(),
                 ..Profiles::default()
             }),
+            Request::ProfileSettings { version: Some(version), .. } if self.earlier.contains_key(&version) => {
+                let profile = self.earlier.get(&version).cloned();
+                Response::ProfileSettings(ProfileSettings { profile, ..ProfileSettings::default() })
+            }
             Request::ProfileSettings { profile, nodes, .. } => Response::ProfileSettings(ProfileSettings {
                 profile: profile.map(|name| self.profile(name)).transpose()?,
                 nodes: self.select(&nodes.unwrap_or_default()),
