@@ -65,6 +65,7 @@ fn selecting_a_kernel_or_architecture_succeeds_or_explains_why_not() {
     let image = import_with(&dir, "@root", &Choices { kernel: Some("6.9"), ..Choices::default() })
         .expect("the import succeeds");
     assert_eq!(fs::read_to_string(&image.kernel).expect("a readable file"), "old kernel");
+    assert!(image.record.drivers.contains("loop"), "built-in drivers count too");
     for (choices, cause) in [
         (Choices { kernel: Some("6.8"), ..Choices::default() }, "its kernels: 6.10, 6.9"),
         (Choices { architecture: Some(Architecture::Aarch64), ..Choices::default() }, "for x86_64, not for aarch64"),
