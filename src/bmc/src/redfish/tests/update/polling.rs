@@ -92,3 +92,18 @@ fn the_time_in_the_queue_does_not_use_up_the_wait_for_the_new_version() {
     );
     assert_eq!(exit_code(updater.update("")), 0);
 }
+
+#[test]
+fn a_new_version_is_no_success_while_the_task_can_still_fail() {
+    let updater = Updater::start(
+        |_, state| {
+            install(state);
+            document(202, &task("Running"))
+        },
+        |request, _, since| match request.path.as_str() {
+            TASK => document(200, &task(if since <= 3 { "Running" } else { "Exception" })),
+            _ => None,
+        },
+    );
+    assert_eq!(exit_code(updater.update("")), 1);
+}

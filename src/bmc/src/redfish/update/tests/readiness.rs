@@ -84,3 +84,11 @@ fn a_request_for_a_reset_does_not_hide_that_a_task_has_ended_or_is_flashing() {
         }
     }
 }
+
+#[test]
+fn a_working_job_of_dell_outweighs_the_state_of_its_task() {
+    for state in ["Running", "Downloading", "Scheduling"] {
+        let task = json!({ "TaskState": "Pending", "Oem": { "Dell": { "JobState": state } } });
+        assert_eq!(Activity::from_task(&task), Some(Activity::Working), "{state}");
+    }
+}
