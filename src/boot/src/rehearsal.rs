@@ -236,4 +236,12 @@ mod tests {
         let attributes = [("disk.tmp.device".into(), "sdb".into()), ("disk.tmp.mount".into(), "/tmp".into())];
         assert_eq!(Machine::of("n1", &attributes.into()).untested, ["disk.*"]);
     }
+
+    #[test]
+    fn the_emulated_machine_sets_up_no_scratch_disks() {
+        let paths = ["/etc/site.conf", overlay::disks::ACTIVATION];
+        let files = paths.map(|path| (path.to_owned(), Entry::file(String::new()))).into();
+        let script = Machine::example("n1").overlay_script(files, &Attributes::new(), "a key");
+        assert_eq!(paths.map(|path| script.contains(&format!("put {path} "))), [true, false]);
+    }
 }

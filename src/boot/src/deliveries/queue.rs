@@ -161,4 +161,19 @@ mod tests {
         queue.withdraw(&new);
         assert!(!queue.has_backlog());
     }
+
+    #[test]
+    fn a_waiting_worker_and_a_held_poll_are_woken() {
+        const NODES: usize = 100;
+        let queue = Arc::new(Queue::default());
+        let of_worker = Arc::clone(&queue);
+        std::thread::spawn(move || (0..NODES).for_each(|_| of_worker.serve_next(|_| Outcome::Delivered)));
+        let timeout = Duration::from_secs(30);
+        for number in 0..NODES {
+            let began = std::time::Instant::now();
+            let delivery = queue.add(&node(number), "a").expect("room");
+            assert_eq!(queue.take_outcome(&delivery, timeout), Some(Outcome::Delivered));
+            assert!(began.elapsed() < timeout);
+        }
+    }
 }

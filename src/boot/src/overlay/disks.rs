@@ -186,4 +186,12 @@ mod tests {
             assert_eq!(problems.len(), 1, "{wrong}");
         }
     }
+
+    #[test]
+    fn a_partition_is_mounted_before_those_below_it() {
+        let script = &files(&attributes("a.device=sdb a.mount=/scratch/fast b.device=sdc b.mount=/scratch"))[0].1;
+        let names: Vec<_> =
+            script.lines().filter_map(|line| line.strip_prefix("(activate ")?.split(' ').next()).collect();
+        assert_eq!(names, ["b", "a"]);
+    }
 }

@@ -7,7 +7,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 use tempfile::TempDir;
 
-use super::script::{Delivery, HostCredentials, for_boot, for_delivery, for_dry_run};
+use super::script::{Delivery, HostCredentials, SECRETS_MARK, for_boot, for_delivery, for_dry_run};
 use super::{Content, Entry, Files};
 
 const AUTHORITY: &str = "ssh-ed25519 AUTHORITY";
@@ -67,10 +67,14 @@ impl Node {
         let node = Self::unbooted();
         let mut delivery = delivery(files, false);
         let public = delivery.public.take().expect("it has both parts");
-        // That step needs the units of a real image.
-        node.run(&for_boot(&public, Some(AUTHORITY)).replace("\nprepare_boot BOOT", "\n: "));
+        node.run_first_stage(&public);
         node.deliver(delivery);
         node
+    }
+
+    fn run_first_stage(&self, public: &Files) {
+        // That step needs the units of a real image.
+        self.run(&for_boot(public, Some(AUTHORITY)).replace("\nprepare_boot BOOT", "\n: "));
     }
 
     fn try_run(&self, script: &str) -> Output {
@@ -417,4 +421,49 @@ fn a_lookup_without_keys_reads_all_rows_and_selects_none() {
     let script = format!("{functions}\nseq 100000 | rows_in /dev/null; echo kept | rows_in /dev/null -v");
     let output = Command::new("sh").args(["-c", &script]).env("work", work.path()).output().expect("sh");
     assert!(output.stdout == b"kept\n" && output.stderr.is_empty(), "{output:?}");
+}
+
+#[test]
+fn a_boot_configures_the_services_and_creates_a_private_directory_for_the_keys_of_root() {
+    if !can_run() {
+        return;
+    }
+    let node = Node::unbooted();
+    node.run_first_stage(&files(&[("/etc/chrony.collective.conf", "server a"), ("/root/.ssh/authorized_keys", "key")]));
+    assert!(node.text("etc/chrony.conf").contains("# BEGIN collective"));
+    assert_eq!(node.run("stat -c %a /root/.ssh"), "700\n");
+}
+
+#[test]
+fn only_a_delivery_with_secrets_releases_the_units_that_wait_for_them() {
+    if !can_run() {
+        return;
+    }
+    let node = Node::unbooted();
+    let mark = SECRETS_MARK.trim_start_matches('/');
+    node.run(&for_delivery(delivery(&Files::new(), false), AUTHORITY, None));
+    assert_eq!(node.text(mark), "absent");
+    node.sync(&Files::new());
+    assert_eq!(node.text(mark), "");
+}
+
+#[test]
+fn a_sync_fails_if_it_cannot_install_the_authority() {
+    if !can_run() {
+        return;
+    }
+    let node = Node::unbooted();
+    node.run("rm -r /etc/ssh; touch /etc/ssh");
+    assert!(node.refusal(&Files::new(), false).contains("/etc/ssh"));
+}
+
+#[test]
+fn pruning_removes_the_directories_that_were_created_for_a_file() {
+    if !can_run() {
+        return;
+    }
+    let node = Node::unbooted();
+    node.run_first_stage(&files(&[("/opt/site/etc/conf", "text")]));
+    node.prune(&Files::new());
+    assert_eq!(node.run("ls -A /opt"), "");
 }
