@@ -127,3 +127,24 @@ fn a_job_keeps_running_while_one_of_its_failed_canaries_is_retried() {
     assert_eq!(job.tasks(), NONE);
     assert_eq!(job.status.state(), JobState::Running);
 }
+
+#[test]
+fn no_other_node_replaces_a_canary_whose_check_is_refused() {
+    let mut job = Harness::new(2, with_canary(with_check(flash()))).at("check: probe");
+    job.rollout.refuse(0, job.failure(0, ErrorCode::Permission), job.now);
+    assert_eq!(job.tasks(), NONE);
+    assert_eq!(job.status.state(), JobState::Paused);
+}
+
+#[test]
+fn a_retried_additional_canary_waits_for_the_node_that_has_replaced_it() {
+    let mut job = rolling_reboot(3);
+    job.succeed(0);
+    job.reboot_silently(0);
+    job.identify(1);
+    job.fail(1);
+    job.order(JobOrder::Resume);
+    assert_eq!(job.identify(2), ["2 power shutdown"]);
+    assert_eq!(job.order(JobOrder::Retry), ["1 identify the present boot"]);
+    assert_eq!(job.identify(1), NONE);
+}

@@ -214,3 +214,40 @@ fn a_drained_node_is_still_reported_if_the_drain_of_its_retry_cannot_start() {
         assert_eq!(job.status.left_behind, 0, "the pause has returned it to service");
     }
 }
+
+#[test]
+fn a_node_that_a_pause_has_returned_to_service_is_reported_if_it_ends_after_its_next_drain() {
+    for is_skipped in [false, true] {
+        let mut job = Harness::new(1, with_drain(flash())).at("before: drain");
+        job.order(JobOrder::Pause);
+        assert_eq!(job.succeed(0), ["0 after: undrain"]);
+        job.succeed(0);
+        job.order(JobOrder::Resume);
+        assert_eq!(job.succeed(0), ["0 flash bios"]);
+        if is_skipped {
+            job.skip(false);
+        } else {
+            job.fail(0);
+        }
+        assert_eq!(job.rollout.status().left_behind, 1, "skipped: {is_skipped}");
+    }
+}
+
+#[test]
+fn a_rejection_that_is_refused_is_not_tried_again() {
+    let mut job = Harness::new(1, with_check(deployment(1))).at("check: probe");
+    assert_eq!(job.exit_with(1), ["0 reject"]);
+    job.rollout.on_rejected(0, &Outcome::Failed(job.failure(0, ErrorCode::Permission)), job.now);
+    assert_eq!(job.after(LEASE), NONE);
+    assert_eq!(job.states(), ["failed"]);
+}
+
+#[test]
+fn an_interrupted_after_step_does_not_power_a_skipped_node_on() {
+    let spec = JobSpec { after: Some(JobAction::new("power", &["reset"])), ..with_drain(flash()) };
+    let mut job = Harness::new(1, spec).at("flash bios");
+    job.skip(true);
+    assert_eq!(job.tasks(), ["0 after: power"]);
+    assert_eq!(job.lose(0), NONE);
+    assert_eq!((job.states(), job.status.left_behind), (vec!["failed"], 1));
+}

@@ -73,3 +73,23 @@ fn a_pause_for_changed_bios_values_advises_a_new_job_only_if_resuming_would_not_
         assert_eq!(job.rollout.status().stopped.as_ref().expect("a reason").contains("new job"), has_advice);
     }
 }
+
+#[test]
+fn a_node_on_which_only_a_pending_bios_value_is_reverted_is_no_canary() {
+    let mut job = Harness::screened(APPLY, &[Differs; 3]).at("compare");
+    job.compared(0, Differs);
+    job.succeed(0);
+    job.decided(Activation::Unneeded);
+    assert_eq!(job.succeed(0), ["0 after: undrain"]);
+    assert_eq!(job.succeed(0), ["1 compare"]);
+}
+
+#[test]
+fn a_retry_after_the_canary_accepts_corrected_bios_values_only_for_the_failed_node() {
+    let mut job = Harness::screened(&APPLY[..1], &[Differs; 3]).at("after: undrain");
+    job.succeed(0);
+    job.fail(1);
+    job.order(JobOrder::Retry);
+    assert!(job.rollout.confirm_desired(1, "second", job.now));
+    assert!(!job.rollout.confirm_desired(2, "second", job.now));
+}

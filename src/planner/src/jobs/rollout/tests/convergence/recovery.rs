@@ -93,3 +93,15 @@ fn a_verified_canary_still_counts_after_the_retry_of_its_after_step() {
     assert_eq!(job.order(JobOrder::Retry), ["0 after: undrain"]);
     assert_eq!(job.succeed(0), ["1 compare", "2 compare"]);
 }
+
+#[test]
+fn an_upload_that_times_out_or_is_killed_is_watched_and_not_sent_again_by_a_retry() {
+    for code in [ErrorCode::TimedOut, ErrorCode::Failure] {
+        let mut job = Harness::sending(UPDATE);
+        assert_eq!(job.report(0, Outcome::Failed(job.failure(0, code))), ["0 watch the update"], "{code:?}");
+        job.reboot_until_the_wait(Activation::Reboot);
+        job.fail(0);
+        assert_eq!(job.order(JobOrder::Retry), ["0 before: drain"]);
+        assert_eq!(job.succeed(0), ["0 find pending changes"]);
+    }
+}
