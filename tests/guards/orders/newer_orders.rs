@@ -105,3 +105,45 @@ fn a_power_off_does_not_withdraw_a_node_that_has_taken_the_name_of_its_target() 
     bench.replies.clear();
     assert_eq!(bench.control(&job, "resume"), ["n9 power on", "n2 power on"]);
 }
+
+#[test]
+fn a_shutdown_outlasts_an_older_job_like_a_power_off() {
+    for (command, stays_off) in [("off", true), ("shutdown", true), ("reset", false)] {
+        let (mut bench, job) = paused_power_on();
+        bench.send_in_background(&format!("run n2 power {command}"));
+        bench.work();
+        assert_eq!(json!(bench.replies.remove(0)).to_string().contains(&job), stays_off, "{command}");
+        bench.restart_in(roster_of_one());
+        assert_eq!(bench.control(&job, "resume") == ["n3 power on"], stays_off, "{command}");
+    }
+}
+
+#[test]
+fn a_job_that_powers_off_or_shuts_down_outlasts_an_older_job() {
+    for (operation, stays_off) in [("power off", true), ("power shutdown", true), ("identify on", false)] {
+        let (mut bench, job) = paused_power_on();
+        bench.submit(json!({"nodes": "n2", "run": call(operation)}));
+        bench.work();
+        assert_eq!(bench.control(&job, "resume") == ["n3 power on"], stays_off, "{operation}");
+    }
+}
+
+#[test]
+fn a_power_off_prevents_the_power_on_after_an_interrupted_reset() {
+    for (name, expected) in [("n2", &["n1 power reset", "n1 power on"][..]), ("n1", &["n1 power reset"])] {
+        let mut bench = deployable();
+        bench.submit(json!({"nodes": "n1", "run": call("power reset")}));
+        bench.work_with(&[("n1 power reset", QUEUED)]);
+        bench.send_in_background(&format!("run {name} power off"));
+        bench.work_with(&[("n1 power reset", QUEUED)]);
+        assert_eq!(bench.work_with(&[("n1 power reset", Err(ErrorCode::TimedOut))]), expected);
+    }
+}
+
+#[test]
+fn a_cancellation_or_deployment_names_the_job_that_loses_the_node() {
+    let mut bench = deployable();
+    let job = bench.roll_out("os");
+    assert!(bench.notes("cancel n2").contains(&format!("job {job} no longer deploys 1 node")));
+    assert!(bench.warnings("deploy n3 live").contains(&format!("withdraws n3 from the older job {job}")));
+}

@@ -80,3 +80,23 @@ fn a_job_shows_which_nodes_were_removed_or_wait_after_their_before_step() {
     assert_eq!(bench.node_states(&job), "done waiting done waiting");
     assert_eq!(bench.node_messages(&job), ["", "", "skipped: the node was removed", "--before has run"]);
 }
+
+#[test]
+fn the_client_gets_a_successful_result_for_a_node_that_was_removed() {
+    let mut bench = deployable();
+    let job = bench.submit(json!({"nodes": "n[1-2]", "run": call("repair"), "at_once": 1, "attached": true}));
+    bench.prepare(&["remove n2"]);
+    bench.work();
+    let result = &bench.ask(ADMIN, &format!(r#"job-output {{"job":"{job}"}}"#))["results"][1];
+    assert_eq!((&result["status"], &result["output"]), (&json!(0), &json!(["skipped: the node was removed"])));
+}
+
+#[test]
+fn the_client_learns_which_action_around_the_operation_has_failed() {
+    for step in ["before", "after"] {
+        let mut bench = deployable();
+        let job = bench.submit(json!({"nodes": "n1", "run": call("repair"), step: call("notify"), "attached": true}));
+        bench.work_with(&[("n1 notify", Ok(3))]);
+        assert_eq!(bench.first_result(&job)["error"]["message"], format!("{step}: notify failed: exit status 3"));
+    }
+}

@@ -81,3 +81,15 @@ fn a_plain_retry_overrules_the_power_off_of_a_node_that_the_job_has_worked_on() 
     assert!(bench.value("n1", CANCELLED_JOBS).is_some(), "only a retry gives the node back");
     assert_eq!(bench.control(&job, "retry"), ["n1 power on"]);
 }
+
+#[test]
+fn a_job_whose_profile_was_replaced_during_its_canary_can_be_stopped_but_not_resumed() {
+    let mut bench = deployable();
+    let job = bench.submit(json!({"nodes": "n[1-2]", "deploy": {"profile": "live"}, "canary": 1, "anyway": true}));
+    bench.work_with(&[("n1 power boot", QUEUED)]);
+    bench.prepare(&["add-profile live diskless CORRECTED"]);
+    for (order, outcome) in [("pause", OK), ("resume", Some(ErrorCode::ConditionFailed)), ("cancel", OK)] {
+        bench.expect(ADMIN, &[(&control(&job, order), outcome)]);
+        bench.work_with(&[("n1 power boot", QUEUED)]);
+    }
+}

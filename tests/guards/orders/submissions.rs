@@ -157,3 +157,32 @@ fn neither_a_submission_nor_an_order_writes_to_the_nodes_of_a_partitioned_site()
     bench.submit(json!({"nodes": "n[3-4]", "deploy": {"profile": "os"}}));
     assert_eq!(["n3", "n4"].map(|name| bench.value(name, ERASE_CONSENT).is_some()), [true, false]);
 }
+
+#[test]
+fn a_paced_shell_job_recognizes_the_usual_commands_that_reboot() {
+    let mut bench = deployable();
+    for (command, outcome) in [
+        ("systemctl kexec", USAGE),
+        ("doas systemctl soft-reboot", USAGE),
+        ("nohup setsid shutdown --reboot", USAGE),
+        ("sync\nexec telinit 6", USAGE),
+        ("needs-restarting -r || (reboot)", USAGE),
+        ("if true; then reboot; fi", USAGE),
+        ("if true; then sync; else reboot; fi", USAGE),
+        ("systemctl restart munge", OK),
+        ("telinit 3", OK),
+    ] {
+        let job = json!({"nodes": "n1", "run": {"action": "shell", "arguments": ["", command]}, "at_once": 1});
+        bench.expect(ADMIN, &[(&format!("preview submit-job {}", json!({ "job": job })), outcome)]);
+    }
+}
+
+#[test]
+fn the_preview_of_a_reboot_warns_that_a_member_of_release_0_5_cannot_verify_it() {
+    let mut bench = with_release_0_6();
+    let reboot = job("power reset", json!({"canary": 1}));
+    assert!(!preview(&mut bench, reboot.clone(), &["power"]).contains("release 0.5"));
+    bench.handle(Event::Gossip { peer: member(2, Role::Nonvoting).fingerprints[0], facts: Facts::default() });
+    let shown = preview(&mut bench, reboot, &["power"]);
+    assert!(shown.contains("release 0.5"), "{shown}");
+}

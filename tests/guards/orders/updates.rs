@@ -120,3 +120,13 @@ fn a_node_cannot_be_removed_while_it_is_updated_or_rebooted() {
         assert_eq!(message, reason.map(|reason| format!("nothing was removed: job {job} is {reason} n1")));
     }
 }
+
+#[test]
+fn the_client_learns_that_an_update_has_restarted_the_bmc() {
+    let mut bench = deployable();
+    let job = start(&mut bench, UPDATE);
+    let printed = comparison("differs", "c1").replace("unneeded", "bmc-restart");
+    let actions = bench.work_with_output(&[], &[("n1 firmware-compare", &printed)]);
+    assert!(actions.iter().any(|action| action == "n1 bmcreset"), "{actions:?}");
+    assert_eq!(bench.first_result(&job)["output"], json!(["the BMC restarts"]));
+}
