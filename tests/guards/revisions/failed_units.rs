@@ -154,3 +154,13 @@ fn a_note_that_changes_nothing_is_not_stored() {
         "n1 reports progress idle ~ n1 is running",
     ]);
 }
+
+#[test]
+fn an_installation_on_disk_keeps_the_last_good_revision_until_the_node_comes_up() {
+    play(&["import 21; deploy n1 compute/disk; start n1 t1; report n1 t1 done; good n1 => 111"]);
+}
+
+#[test]
+fn a_booting_node_shows_its_last_note() {
+    play(&["begin-boot n1; n1 reports progress unpacking; deployments n1 ~ unpacking"]);
+}

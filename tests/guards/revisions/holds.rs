@@ -85,3 +85,16 @@ fn a_cancellation_brings_back_the_assignment_that_the_node_last_booted() {
         "deploy n2 compute; roll-out; cancel n2; served n2 => 211",
     ]);
 }
+
+#[test]
+fn an_import_lists_only_the_nodes_that_a_rollout_holds() {
+    play(&["roll-out n[2-3] compute; begin-boot n2; import 21 ~ keeps n3 on an earlier version"]);
+}
+
+#[test]
+fn a_cancelled_installation_takes_its_staged_version_back() {
+    play_each(&[
+        "stage 21; deploy n2 compute/disk; assigned n2 => 211; cancel n2; served n2 => 111",
+        "stage 21; deploy n2 compute/disk; roll-out n[1-2] os; served n2 => 111",
+    ]);
+}

@@ -1,5 +1,6 @@
 //! Which version a rollback returns to, and which named overlays return with it.
 
+use super::ROLL_BACK;
 use super::transcript::{play, play_each, play_each_after};
 
 #[test]
@@ -179,4 +180,41 @@ fn an_overlay_that_another_image_uses_returns_only_if_it_has_failed() {
 #[test]
 fn a_rollback_warns_about_an_overlay_whose_former_version_is_deleted() {
     play(&["import 21; import slurm 2; boot n1,n2,n3; import slurm 3", "rollback ~ is deleted; served n1 => 113"]);
+}
+
+#[test]
+fn a_version_that_was_replaced_while_staged_has_worked_only_if_a_node_has_booted_it() {
+    play_each_after(
+        "stage 12; roll-out n1 os-sync; sync n1; running n1 => 121",
+        &["stage 13; rollback; served => 111 111 111", "boot n1; stage 13; rollback; served => 121 111 111"],
+    );
+}
+
+#[test]
+fn a_version_that_first_comes_up_after_its_replacement_has_worked() {
+    play(&["import 21; begin-boot n1; import 31; n1 reports running; rollback; served => 211 211 211"]);
+}
+
+#[test]
+fn a_rollback_reports_what_has_returned_and_what_stays() {
+    play(&[
+        "import 21; rollback ~ profile compute is back at version",
+        "import slurm 2; fail-boot n1; rollback ~ profile compute stays at version",
+        "import slurm 2; rollback ~ overlay slurm is back at version",
+    ]);
+}
+
+#[test]
+fn the_preview_of_a_rollback_lists_the_image_and_its_overlays_and_changes_nothing() {
+    play(&[
+        "import 21; import slurm 2",
+        &format!("preview {ROLL_BACK} ~ compute@; preview {ROLL_BACK} ~ slurm@; served n1 => 212"),
+    ]);
+}
+
+#[test]
+fn a_synced_version_has_not_worked_if_it_has_failed_the_check_of_one_node() {
+    play(&[
+        "import 12; roll-out n[1-2] os-sync; sync n1; sync n2; fail-check n2; import 13; rollback; served n3 => 111",
+    ]);
 }

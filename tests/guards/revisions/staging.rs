@@ -123,3 +123,29 @@ fn a_group_is_closed_to_tenants_while_a_stored_overlay_reads_it() {
         "import slurm 2; as ann set n1 groups,=web => Permission; as ann set n1 groups,=nfs => Permission",
     ]);
 }
+
+#[test]
+fn the_default_and_the_target_of_a_rollback_stay_stored_although_no_node_has_them() {
+    play_each_after(
+        "import 21; remove n[1-3]",
+        &["import 31; import 41; versions => 11 31 41", "stage 31; stage 41; stage 51; versions => 11 21 41 51"],
+    );
+}
+
+#[test]
+fn a_version_stays_stored_while_it_is_only_assigned_or_only_running() {
+    play_each(&[
+        "stage 21; deploy n1 compute; stage 31; stage 41; served n1 => 211",
+        "import 21; begin-boot n1; import 31; import 41; import 51; versions => 11 21 41 51",
+    ]);
+}
+
+#[test]
+fn an_import_reports_whether_it_has_changed_anything() {
+    play(&["import login 11 ~ login added; import login 11 ~ login is unchanged; import login 21 ~ login replaced"]);
+}
+
+#[test]
+fn the_previous_overlay_stays_stored_although_no_node_was_assigned_it() {
+    play(&["stage 12; stage 13; stage 14; versions => 11 13 14"]);
+}

@@ -51,3 +51,19 @@ fn a_wiped_node_keeps_only_a_diskless_profile() {
         "start n2 t2; report n2 t2 done; value n2 deployment.profile => none",
     ]);
 }
+
+#[test]
+fn a_wipe_that_was_confirmed_for_another_machine_is_no_longer_shown_as_pending() {
+    play(&[
+        "deploy n1 compute/wipe; value n1 deployment.pendingprofile ~ compute",
+        "set n1 net.hwaddr=02:00:00:00:00:99; value n1 deployment.pendingprofile => none",
+    ]);
+}
+
+#[test]
+fn a_wipe_fails_if_a_rename_has_changed_the_mac_address() {
+    play(&[
+        "set n2 net.hwaddr=02:00:00:00:00:22; deploy n[1-2] compute/wipe; rename n1 n8; rename n2 n9",
+        "start n8 t8 ~ failed; boot-settings n8 t8 => ProofFailed; start n9 t9; boot-settings n9 t9",
+    ]);
+}
