@@ -49,3 +49,18 @@ fn only_a_command_on_a_short_noderange_may_share_a_turn() {
         assert_eq!(may_share_turn(&Subject::Request(request(line))), expected, "{line}");
     }
 }
+
+#[test]
+fn a_write_that_waits_for_all_members_has_its_own_turn() {
+    for kind in ["set-attributes", "set-attributes-if"] {
+        for (wait, expected) in [("majority", true), ("all", false)] {
+            let write =
+                json!({"target": {"nodes": "n1"}, "assignments": ["custom.a=1"], "conditions": [], "wait": wait});
+            assert_eq!(
+                may_share_turn(&Subject::Request(request(&format!("{kind} {write}")))),
+                expected,
+                "{kind} {wait}"
+            );
+        }
+    }
+}

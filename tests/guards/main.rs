@@ -4,6 +4,7 @@
 mod addresses;
 mod adoption;
 mod assignments;
+mod audit;
 mod authorities;
 mod deployments;
 mod effects;

@@ -148,3 +148,17 @@ fn a_tenant_may_return_to_a_private_overlay_until_a_trusted_user_repurposes_the_
 fn a_tenant_who_deploys_an_unknown_profile_learns_that_it_does_not_exist() {
     after(&[]).expect("tenant", &[("deploy n1 typo", NOT_FOUND)]);
 }
+
+#[test]
+fn allowing_private_files_needs_the_right_secrets() {
+    let mut bench = after(&[("tenant", GIVE)]);
+    for (user, outcome) in [("tenant", DENIED), ("operator", DENIED), ("trusted", OK)] {
+        bench.expect(user, &[(r#"allow-private-files {"profile":"site","nodes":"n1"}"#, outcome)]);
+    }
+}
+
+#[test]
+fn returning_to_an_overlay_leaves_no_record() {
+    let bench = after(&[(ADMIN, GIVE), ("tenant", TAKE), ("tenant", GIVE)]);
+    assert_eq!(bench.value("n1", PRIVATE_FILES), None);
+}

@@ -266,3 +266,17 @@ fn a_group_that_the_templates_of_another_rack_read_is_foreign_before_it_is_defin
     ]);
     bench.expect("ann", &[("define n5 groups=rack1", OK), ("define-group nfs nodes=n1", DENIED)]);
 }
+
+#[test]
+fn a_removed_node_returns_without_the_right_secrets_only_with_its_former_bmc() {
+    let mut bench = Bench::with_racks();
+    bench.prepare(&["set-group rack1 bmcpass=hush", "set n1 bmc=10.0.0.1", "grant user:ann edit rack1"]);
+    bench.expect(
+        "ann",
+        &[
+            ("remove n1", OK),
+            ("define n1 groups=rack1 bmc=10.0.0.9", DENIED),
+            ("define n1 groups=rack1 bmc=10.0.0.1", OK),
+        ],
+    );
+}

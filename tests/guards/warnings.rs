@@ -63,3 +63,38 @@ fn an_undo_says_that_it_does_not_restart_a_deployment() {
     assert!(notes.contains("the deployment of n1 was not restarted"), "{notes}");
     assert_eq!(bench.value("n1", "deployment.pendingprofile").unwrap_or_default(), "");
 }
+
+#[test]
+fn an_installer_that_never_reports_its_end_gets_a_warning() {
+    for (profile, warns) in [("install SILENT", true), ("install ticket state done", false), ("diskless SILENT", false)]
+    {
+        assert_eq!(
+            Bench::new().warnings(&format!("add-profile os {profile}")).contains("unconfirmed"),
+            warns,
+            "{profile}"
+        );
+    }
+}
+
+#[test]
+fn a_name_that_becomes_free_is_reported_if_a_token_still_refers_to_it() {
+    for (nodes, line, is_reported) in [
+        ("n[1-2]", "rename n3 n9", false),
+        ("n1,n2", "rename n1 n9", true),
+        ("rack1", "rename-group rack1 row1", true),
+        ("spare", "remove-group spare", true),
+    ] {
+        let mut bench = Bench::with_racks();
+        bench.prepare(&["define-group spare", &format!("create-token ci look {nodes}")]);
+        let notes = bench.notes(line).join("\n");
+        assert_eq!(notes.contains("collective token list"), is_reported, "{line}: {notes}");
+    }
+}
+
+#[test]
+fn a_change_of_several_nodes_says_how_to_undo_it() {
+    let mut bench = Bench::with_racks();
+    for (line, has_note) in [("set n1 custom.a=1", false), ("set rack2 custom.a=1", true), ("rename n1 n9", true)] {
+        assert_eq!(bench.notes(line).iter().any(|note| note.contains("undo")), has_note, "{line}");
+    }
+}

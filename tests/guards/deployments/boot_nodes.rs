@@ -50,3 +50,18 @@ fn a_large_inventory_arrives_in_several_responses() {
     assert_eq!((first.more, second.more), (true, false));
     assert_eq!(first.buckets.iter().chain(&second.buckets).map(|bucket| bucket.nodes.len()).sum::<usize>(), 1_040);
 }
+
+#[test]
+fn a_pool_does_not_hand_out_an_address_that_an_attribute_names() {
+    let mut bench = deployable();
+    bench.prepare(&[
+        r#"register-boot-networks {"networks":["10.0.0.0/24"],"pools":[["10.0.0.200","10.0.0.207"]]}"#,
+        r#"register-boot-server {"addresses":["10.0.0.250:7463"]}"#,
+        "set n1 net.ipv4_address=10.0.0.200/24 net.ipv4_gateway=10.0.0.201 bmc=10.0.0.202",
+        "set n2 dns.servers=10.0.0.199,10.0.0.203 net.extra_settings=ipv4.dns=10.0.0.204",
+        r#"set-attributes {"target":{"nodes":"n3"},"assignments":["net.routes=10.8.0.0/16 via 10.0.0.205"]}"#,
+        "set n4 custom.note=10.0.0.206 ntp.servers=10.0.0.207,10.0.0.208",
+    ]);
+    let reserved: Vec<_> = list(&mut bench, &[]).leases.iter().map(|lease| lease.address.octets()[3]).collect();
+    assert_eq!(reserved, [200, 201, 202, 203, 204, 205, 207]);
+}
