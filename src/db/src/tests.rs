@@ -568,3 +568,13 @@ fn a_history_is_whole_until_one_of_its_documents_has_a_gap() {
     documents.record_history_loss(ShardId::SETTINGS, 1);
     assert!(!documents.history(ShardId::all()).is_whole());
 }
+
+#[test]
+fn the_last_put_of_an_attribute_in_one_write_wins() {
+    let n1 = node("n1");
+    for (last, expected) in [(put(&n1, "custom.a", "last"), &["last"][..]), (delete(&n1, "custom.a"), &[])] {
+        let mut documents = Documents::new();
+        write(&mut documents, &[put(&n1, "custom.a", "first"), put(&n1, PRESENT, "1"), last], actor(1));
+        assert_eq!(documents.all(&n1, "custom.a"), expected);
+    }
+}
