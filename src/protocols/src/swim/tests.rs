@@ -619,3 +619,10 @@ fn each_suspect_gets_its_full_time_to_refute() {
     swim.expire_suspicions(at(2_000), &mut out);
     assert_eq!([state(&swim, 1), state(&swim, 2)], [Liveness::Down, Liveness::Suspect]);
 }
+
+#[test]
+fn a_member_starts_alive_in_its_own_view_with_its_stored_incarnation() {
+    let swim = prober(0);
+    let own = swim.view().get(ME).expect("on the roster");
+    assert_eq!((own.state, own.incarnation), (Liveness::Alive, 5));
+}
