@@ -135,3 +135,30 @@ fn any_trace_of_a_token_identifies_it_as_one_of_the_own_collective() {
         assert!(lone.core.view().knows_token(&token), "{trace}");
     }
 }
+
+#[test]
+fn a_joiner_is_refused_for_a_wrong_secret_or_a_name_that_differs_from_a_members_only_in_case() {
+    for (name, is_forged, expected) in [("mgt2", true, 104), ("MGT1", false, 108)] {
+        let mut lone = Lone::start();
+        lone.request(invitation("rack", Role::Voter, 2));
+        let mut token = lone.last_token().expect("an invitation");
+        token.name = name.parse().expect("a name");
+        if is_forged {
+            token.seed = Seed::new([7; 32]);
+        }
+        assert_eq!(lone.admit_with(&token), None);
+        let [JoinAnswer::Refused { code, .. }] = lone.join_answers[..] else { panic!("{:?}", lone.join_answers) };
+        assert_eq!(code, expected);
+    }
+}
+
+#[test]
+fn a_member_with_quorum_is_told_to_use_its_invitation_on_the_other_server() {
+    let (mut lone, _) = with_nonvoter();
+    let own = lone.try_invite("mgt3", Role::Voter).expect("an invitation");
+    for standing in [Standing::Seated, Standing::Rejoining] {
+        lone.core.leases.standing = standing;
+        let refusal = lone.core.view().check_join(&own, true).expect_err("its own token");
+        assert!(refusal.hint.contains("the server that is to join"), "{refusal:?}");
+    }
+}

@@ -1,6 +1,6 @@
 //! Tests of which members an invitation replaces, and of what becomes of their settings and invitations.
 
-use collective_db::internal_keys::{ORDERED_VOTER_PREFIX, REPLACES_PREFIX, STANDBY_PREFIX};
+use collective_db::internal_keys::{INVITE_PREFIX, ORDERED_VOTER_PREFIX, REPLACES_PREFIX, STANDBY_PREFIX};
 use collective_protocols::invite::InviteTerms;
 use collective_types::identity::SessionId;
 
@@ -135,4 +135,33 @@ fn a_replacement_names_the_open_invitations_of_its_predecessor() {
         let (core, _) = Core::start(InitialState { me, ..stored }, Now { boot: predecessor.now, wall });
         assert_eq!(core.view().invitations_of_predecessor(), expected, "{name} {invite} {wall:?}");
     }
+}
+
+#[test]
+fn a_member_that_has_only_just_joined_gets_time_to_start_before_it_is_replaced() {
+    let (mut lone, _) = with_nonvoter();
+    let token = lone.try_invite("m2", Role::Voter).expect("the member is down");
+    lone.core.membership.newcomers.insert(OTHER, lone.now);
+    assert_eq!(lone.admit_with(&token), None);
+    assert!(matches!(lone.join_answers[..], [JoinAnswer::Refused { code: 75, .. }]), "{:?}", lone.join_answers);
+    lone.pass_seconds(4);
+    assert!(lone.admit_with(&token).is_some());
+}
+
+#[test]
+fn a_replacement_gets_no_vote_if_its_predecessor_was_made_nonvoting_after_the_invitation() {
+    let (mut lone, other) = with_nonvoter();
+    lone.store_unchecked(flag(STANDBY_PREFIX));
+    let token = lone.try_invite("m2", Role::Voter).expect("the member is down");
+    assert!(lone.does(Request::SetRole { member: other.name, role: Role::Nonvoting }));
+    assert_eq!(lone.admit_with(&token).expect("admitted").role, Role::Nonvoting);
+}
+
+#[test]
+fn a_revoked_invitation_is_no_longer_shared_with_the_other_members() {
+    let (mut lone, other) = with_nonvoter();
+    let shared = format!("{INVITE_PREFIX}{}", lone.try_invite("m2", Role::Voter).expect("an invitation").id);
+    assert!(lone.has_setting(&shared));
+    assert!(lone.does(Request::RevokeInvite { name: other.name }));
+    assert!(!lone.has_setting(&shared));
 }

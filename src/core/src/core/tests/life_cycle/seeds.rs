@@ -128,3 +128,28 @@ fn init_is_recommended_only_without_a_sign_of_an_existing_collective() {
         }
     }
 }
+
+#[test]
+fn a_new_server_with_seeds_refuses_reads_and_writes_from_its_start() {
+    for (seeds, expected) in [(SeedIntent::Stay, None), (SeedIntent::AwaitToken, Some(ErrorCode::TryAgain))] {
+        let life = LifeCycle::new(Milestone::Created, seeds, &[5; 32]);
+        let now = Now { boot: Instant::ZERO + Duration::from_secs(100), wall: WallTime(0) };
+        let (core, _) = Core::start_with(initial_state(roster_of_one(), Documents::new(), 1), life, now);
+        for needs in [Needs::Quorum, Needs::Seat] {
+            assert_eq!(core.view().check_stage(needs).err().map(|refusal| refusal.code), expected);
+        }
+    }
+}
+
+#[test]
+fn a_founder_saves_and_publishes_its_new_stage_even_if_the_invitation_fails() {
+    let mut lone = Lone::start().with_seeds(SeedIntent::AwaitToken);
+    lone.pass_seconds(3);
+    lone.sent.clear();
+    lone.request(invitation("mgt1", Role::Voter, 1));
+    assert_eq!(lone.core.view().milestone(), Milestone::Founded);
+    assert!(!lone.saves.is_empty(), "the daemon stores the milestone with the next save");
+    assert_eq!(lone.last_outcome(), Err(ErrorCode::Exists));
+    let is_seated = |effect: &Effect| matches!(effect, Effect::Publish(facts) if facts.standing == Standing::Seated);
+    assert!(lone.sent.iter().any(is_seated));
+}
