@@ -7,6 +7,7 @@ mod batches;
 mod compaction;
 mod conflicting_actions;
 mod hand_over;
+mod history;
 mod jobs;
 mod life_cycle;
 mod maintenance;
@@ -60,6 +61,8 @@ struct Lone {
     ended: Vec<InvocationId>,
     /// Invocations that must not start any more.
     withdrawn: Vec<InvocationId>,
+    /// How many services were started.
+    services: usize,
     /// Additional classes that the daemon reports for actions, such as [`Work::LIGHT`].
     class: Vec<String>,
     /// The work that the member has run for itself rather than for a node.
@@ -127,6 +130,7 @@ impl Lone {
             may_fence: false,
             ended: Vec::new(),
             withdrawn: Vec::new(),
+            services: 0,
             class: Vec::new(),
             duties: Vec::new(),
             needs_audit_records: false,
@@ -172,6 +176,7 @@ impl Lone {
                     self.jobs.push(id);
                 }
                 Effect::Extend { id, until } if until <= self.now => self.ended.push(id),
+                Effect::Serve { .. } => self.services += 1,
                 Effect::Withdraw { id } => self.withdrawn.push(id),
                 Effect::Send { .. } | Effect::Publish(_) => self.sent.push(effect),
                 Effect::Plan { job, .. } if self.is_planner_stalled => self.unplanned.push(job),
@@ -197,15 +202,27 @@ impl Lone {
         while self.finish_save() {}
     }
 
+    /// Lets a save fail, and never repeats it.
+    fn fill_disk(&mut self) {
+        self.core.cx.save(Vec::new(), Vec::new());
+        self.handle(Event::Wake);
+        let (ticket, _) = self.saves.pop_front().expect("a save");
+        self.handle(Event::NotSaved { ticket, reason: "no space left on device".to_owned() });
+    }
+
     fn wake_after(&mut self, wait: Duration) {
         self.now = self.now + wait;
         self.handle(Event::Wake);
     }
 
     fn request(&mut self, request: Request) {
+        self.request_within(request, 10_000);
+    }
+
+    fn request_within(&mut self, request: Request, within_ms: u64) {
         self.requests += 1;
         let (id, entropy) = (RequestId(self.requests), Box::new([0; 40]));
-        self.handle(Event::Request { id, request, requester: None, within_ms: 10_000, entropy });
+        self.handle(Event::Request { id, request, requester: None, within_ms, entropy });
     }
 
     fn set(&mut self, nodes: &str, assignment: &str) {

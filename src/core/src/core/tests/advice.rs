@@ -40,7 +40,7 @@ impl Lone {
     }
 
     /// Returns why the action on n1 failed.
-    fn failure(&mut self) -> (ErrorCode, String) {
+    pub(super) fn failure(&mut self) -> (ErrorCode, String) {
         let Some(Response::Ran(ran)) = self.replies.pop() else { panic!("{:?}", self.replies) };
         let error = ran.results[0].error.clone().expect("it did not end by itself");
         (error.code, error.message)

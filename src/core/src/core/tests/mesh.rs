@@ -1,10 +1,15 @@
 //! Test harness for several members, `m1`, `m2` and so on, whose messages arrive at once unless the test blocks them.
 
+mod actions;
+mod data_keys;
+mod failback;
 mod failover;
 mod key_mismatches;
 mod links;
 mod lock_queue;
+mod old_disks;
 mod promotions;
+mod read_barrier;
 mod restore_proofs;
 mod roles;
 
@@ -37,6 +42,10 @@ fn address(number: u8) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, number], 1_000))
 }
 
+fn n1() -> Entity {
+    Entity::Node("n1".parse().expect("a name"))
+}
+
 /// Makes a roster from one letter for each member: first `v` for the voters, then `l` for a learner, `w` for a witness
 /// that has no vote yet, and any other letter for a nonvoting member.
 fn roster_of(roles: &str) -> Roster {
@@ -62,6 +71,9 @@ struct Mesh {
     stopped: BTreeMap<u8, Lone>,
     /// The senders and receivers between which messages are lost. Gossip finds another path.
     blocked: BTreeSet<(u8, u8)>,
+    /// Selects messages that go to `intercepted` instead of their receiver.
+    intercepts: Option<fn(&Message) -> bool>,
+    intercepted: Vec<Message>,
     /// The members whose gossip is lost.
     muted: BTreeSet<u8>,
     /// Whether the disk of m1 stops when it is to store a new roster.
@@ -173,7 +185,9 @@ impl Mesh {
         if matches!(&message, Message::Epoch(message) if matches!(**message, EpochMessage::Prepare { .. })) {
             self.proposers.insert(from);
         }
-        if !self.blocked.contains(&(from, to))
+        if self.intercepts.is_some_and(|intercepts| intercepts(&message)) {
+            self.intercepted.push(message);
+        } else if !self.blocked.contains(&(from, to))
             && let Some(receiver) = self.running.get_mut(&to)
         {
             receiver.handle(Event::Received { peer: key(from), message });
@@ -233,6 +247,10 @@ impl Mesh {
 
     fn set_ideal_voters(&mut self, ideal: usize) {
         self.execute(Request::Voters { ideal: Some(ideal), replace_after_ms: None });
+    }
+
+    fn managed_by(&self, number: u8) -> usize {
+        self.view(number).acting().count()
     }
 
     fn has_vote(&self, number: u8) -> bool {

@@ -1,6 +1,7 @@
 //! Tests of actions and assignments during and after a failover.
 
 use super::*;
+use crate::calls::encoding::{RemoteCall, claim_first};
 
 impl Mesh {
     /// Starts with nodes that are assigned to m2, and have m3 as their standby manager.
@@ -9,10 +10,6 @@ impl Mesh {
         mesh.define(&format!("n[1-{count}]"), &["collective.manager=m2", "collective.managercandidates=m2,m3"]);
         mesh.until(|mesh| mesh.managed_by(2) == count);
         mesh
-    }
-
-    fn managed_by(&self, number: u8) -> usize {
-        self.view(number).acting().count()
     }
 
     /// Requests an action on m1, and returns the members that it calls at once.
@@ -83,4 +80,46 @@ fn a_lease_request_causes_new_elections_only_if_its_sender_has_gained_or_lost_it
         assert_eq!(core.on_message(id(2), Message::LeaseRequest(request.clone())), is_change);
         assert_eq!(core.cx.changed.members.remove(&id(2)), is_change);
     }
+}
+
+#[test]
+fn a_new_manager_gives_the_services_of_a_crashed_one_their_time_to_stop() {
+    let mut mesh = Mesh::with_assigned_nodes(1);
+    for assignment in ["collective.servicetimeout=3s", "collective.service.web=on"] {
+        mesh.member(1).set("n1", assignment);
+        mesh.await_reply();
+    }
+    mesh.until(|mesh| mesh.running[&2].services == 1);
+    mesh.crash(2);
+    mesh.until(|mesh| mesh.managed_by(3) == 1);
+    assert_eq!(mesh.until(|mesh| mesh.running[&3].services == 1), Duration::from_secs(3));
+}
+
+#[test]
+fn a_confirmed_claim_is_not_recorded_if_it_was_given_up_meanwhile() {
+    let node = "n1".parse().expect("a name");
+    for is_given_up in [false, true] {
+        let mut mesh = Mesh::start("vn", &[]);
+        mesh.pass(LEASE * 3);
+        mesh.intercepts = Some(|message| matches!(message, Message::LeaseAck(_)));
+        mesh.define("n1", &["collective.managercandidates=m2"]);
+        mesh.until(|mesh| mesh.view(2).ownership.is_about_to_act(&node));
+        mesh.pass(TICK);
+        for ack in std::mem::take(&mut mesh.intercepted) {
+            mesh.member(2).core.on_message(id(1), ack);
+        }
+        let Core { cx, leases, data, ownership, .. } = &mut mesh.member(2).core;
+        if is_given_up {
+            ownership.give_up(cx, leases, &node);
+        }
+        ownership.record_confirmed(cx, leases, data);
+        mesh.pass(TICK);
+        assert_eq!(mesh.view(1).documents().get(&n1(), election::ManagerRecord::ATTRIBUTE).is_none(), is_given_up);
+    }
+}
+
+#[test]
+fn a_request_to_claim_nodes_first_is_not_mistaken_for_an_action() {
+    let nodes = ["n1", "n2"].map(|name| NodeName::new(name).expect("a name"));
+    assert!(matches!(RemoteCall::from(claim_first(&nodes)), RemoteCall::ClaimFirst(decoded) if decoded == nodes));
 }

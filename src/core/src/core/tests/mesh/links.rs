@@ -3,6 +3,7 @@
 use collective_types::roster::testing::site;
 
 use super::*;
+use crate::event::OwnNetworks;
 
 impl Mesh {
     /// Like [`Self::start`], but also waits until the missing links are known.
@@ -195,5 +196,38 @@ fn a_site_member_that_is_joining_accepts_no_write_for_its_site() {
         m2.core.cx.life.is_joining = is_joining;
         m2.set("n1", &format!("custom.a={is_joining}"));
         assert_eq!(m2.last_outcome().err(), expected);
+    }
+}
+
+#[test]
+fn a_forecast_counts_a_voter_that_only_others_reach() {
+    assert_eq!(Mesh::settled("vvv", &[(1, 3)]).votes_without(1, 1), (2, 2));
+}
+
+#[test]
+fn a_voter_with_a_full_disk_cannot_make_up_for_a_lost_one() {
+    let mut mesh = Mesh::settled("vvv", &[]);
+    mesh.member(3).fill_disk();
+    mesh.until(|mesh| mesh.votes_without(1, 2) == (1, 1));
+    assert_eq!(mesh.alert(1, "quorum-at-risk").expect("an alert").message, "one more failure stops writes");
+}
+
+#[test]
+fn only_the_smallest_sets_of_candidates_are_weak_spots() {
+    let mut mesh = Mesh::settled("vvvvv", &[]);
+    mesh.define("n1", &["collective.managercandidates=m1,m2"]);
+    assert_eq!(mesh.tolerance(), (1, vec![vec![name(1), name(2)]]));
+    mesh.define("n2", &["collective.managercandidates=m3"]);
+    assert_eq!(mesh.tolerance(), (0, vec![vec![name(3)]]));
+}
+
+#[test]
+fn links_over_a_bmc_network_raise_an_alert_unless_an_administrator_has_chosen_it() {
+    let mut mesh = Mesh::start("vn", &[]);
+    mesh.define("n1", &["bmc=192.0.2.7"]);
+    for are_chosen in [false, true] {
+        let subnets = ["192.0.2.0/24", "198.51.100.0/24"].map(|subnet| subnet.parse().expect("a subnet")).to_vec();
+        mesh.member(1).handle(Event::Networks(OwnNetworks { subnets, are_chosen }));
+        assert_eq!(mesh.alert(1, "controller-network").is_none(), are_chosen);
     }
 }

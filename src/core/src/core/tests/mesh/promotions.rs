@@ -166,3 +166,9 @@ fn the_leader_takes_and_returns_votes_to_meet_the_ideal_number() {
         mesh.until(|mesh| mesh.view(1).roster().voters().len() == ideal);
     }
 }
+
+#[test]
+fn the_learners_of_two_segments_that_reach_only_the_first_voter_all_get_their_votes() {
+    let mut mesh = Mesh::start("vllll", &[(2, 4), (2, 5), (3, 4), (3, 5)]);
+    mesh.until(|mesh| (1..=5).all(|number| mesh.has_vote(number) && mesh.view(number).standing() == Standing::Seated));
+}

@@ -93,6 +93,18 @@ fn only_current_voters_probe_the_last_address_of_a_deleted_member() {
 }
 
 #[test]
+fn only_the_three_members_that_were_deleted_last_are_probed() {
+    let mut mesh = Mesh::start("vnnnn", &[]);
+    mesh.running.values_mut().for_each(|member| member.core.cx.life = life(Milestone::Founded));
+    mesh.pass(LEASE * 3 / 2);
+    for number in [3, 2, 5, 4] {
+        mesh.stop(number);
+        mesh.execute(Request::Delete { member: name(number), force: true, dry_run: false });
+    }
+    assert_eq!(mesh.probed_by(1), [4, 5, 2].map(address));
+}
+
+#[test]
 fn a_proof_stops_a_restored_server_once_and_durably() {
     let mut mesh = Mesh::with_author("vv", 1, Milestone::Founded);
     mesh.member(2).core.set_key_mismatches(vec![dial(1, 9)]);

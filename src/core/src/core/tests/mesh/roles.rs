@@ -9,7 +9,10 @@ fn flag(prefix: &str, number: u8) -> Put {
 }
 
 fn standbys(view: CoreView<'_>) -> Option<String> {
-    let settings = view.voter_settings().nodes.remove(0).attributes;
+    let Ok(Response::Attributes(mut found)) = view.look_up(&Request::VoterSettings, None) else {
+        panic!("no settings")
+    };
+    let settings = found.nodes.remove(0).attributes;
     settings.into_iter().find(|(name, _)| name.as_str() == "standbys")?.1.value
 }
 

@@ -1,0 +1,50 @@
+//! Tests that secrets are sealed with a new key after a member is deleted.
+
+use collective_db::internal_keys::DATA_KEY_RENEWAL;
+use collective_nodes::secrets::sealed_with;
+
+use super::*;
+
+const PASSWORD: &str = "secret.hardwaremanagementpassword";
+
+impl Mesh {
+    /// Deletes m3 and waits until the password of n1 has another key. Also returns the value that m3 could open.
+    fn after_first_pass() -> (Self, String) {
+        let mut mesh = Self::start("vvn", &[]);
+        mesh.define("n1", &["bmcpass=hush"]);
+        let old = mesh.sealed_password();
+        mesh.stop(3);
+        mesh.execute(Request::Delete { member: name(3), force: true, dry_run: false });
+        mesh.until(|mesh| sealed_with(&mesh.sealed_password()) != sealed_with(&old));
+        (mesh, old)
+    }
+
+    fn sealed_password(&self) -> String {
+        self.view(1).documents().get(&n1(), PASSWORD).expect("a password").to_owned()
+    }
+
+    fn is_renewing(&self) -> bool {
+        self.view(1).documents().get(&Entity::Settings, DATA_KEY_RENEWAL).is_some()
+    }
+}
+
+#[test]
+fn a_secret_that_arrives_late_with_the_old_key_is_sealed_again() {
+    let (mut mesh, old) = Mesh::after_first_pass();
+    mesh.pass(LEASE);
+    mesh.member(2).store_unchecked(vec![Put::new(n1(), PASSWORD, Some(old.clone()))]);
+    mesh.until(|mesh| mesh.sealed_password() == old);
+    mesh.until(|mesh| !mesh.is_renewing());
+    assert_ne!(sealed_with(&mesh.sealed_password()), sealed_with(&old));
+}
+
+#[test]
+fn a_renewal_pauses_without_quorum_and_is_completed_afterwards() {
+    let (mut mesh, _) = Mesh::after_first_pass();
+    mesh.stop(2);
+    mesh.until(|mesh| mesh.view(1).standing() == Standing::Isolated);
+    assert!(mesh.is_renewing());
+    assert_eq!(mesh.view(1).data.renewal_due(), None);
+    mesh.restart(2);
+    mesh.until(|mesh| !mesh.is_renewing());
+}
