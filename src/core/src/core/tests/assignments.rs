@@ -1,6 +1,7 @@
 //! Tests of the records that the manager of an assigned node writes.
 
 use collective_nodes::schema::MANAGER;
+use collective_planner::placement::assignment_records::ASSIGNMENT_MET;
 use collective_planner::placement::manager_records::{put_record, record_of};
 use collective_types::manager_record::{By, ManagerRecord};
 use collective_types::roster::testing::name;
@@ -71,4 +72,14 @@ fn clearing_the_mark_of_a_failover_is_retried_once_in_a_lease() {
     assert!(lone.core.ownership.next_due(&lone.core.cx) > Some(lone.now));
     lone.pass_seconds(3);
     assert_eq!(record(&lone).despite, None);
+}
+
+#[test]
+fn an_assignment_is_marked_as_met_together_with_the_record_of_its_manager() {
+    let mut lone = manager("custom.a=1");
+    lone.set("n1", "collective.manager=mgt1");
+    while record_of(lone.core.view().documents().values(), &n1()).is_none() {
+        assert!(lone.finish_save());
+    }
+    assert!(lone.core.view().documents().get(&Entity::Node(n1()), ASSIGNMENT_MET).is_some());
 }

@@ -124,3 +124,34 @@ fn a_node_that_a_command_waits_for_is_claimed_before_the_others() {
     assert!(lone.core.ownership.is_acting(&awaited));
     assert!(!lone.core.ownership.is_acting(&other));
 }
+
+#[test]
+fn a_power_operation_prevents_a_handover_and_a_console_does_not() {
+    for (action, class, stays) in [
+        ("power", &[Work::URGENT][..], true),
+        ("power", &[Work::URGENT, Work::SHUTDOWN], true),
+        ("console", &[], false),
+    ] {
+        let mut lone = prepared();
+        lone.class = class.iter().map(ToString::to_string).collect();
+        lone.request(Request::run("n1", action, Vec::new()));
+        assert_eq!(lone.ran.len(), 1);
+        assert_eq!(lone.hand_over()[0].is_some(), stays, "{action} {class:?}");
+    }
+}
+
+#[test]
+fn queued_events_delay_each_round_of_elections_for_a_limited_time() {
+    let mut lone = prepared();
+    lone.core.others_wait(true);
+    for node in ["n1", "n2"] {
+        let before = lone.core.ownership.elections();
+        lone.set(node, "collective.managercandidates=everything");
+        lone.finish_saves();
+        // The pause counts from the first event after the last round, however long that round has taken.
+        for (millis, has_elected) in [(200, false), (99, false), (1, true)] {
+            lone.wake_after(Duration::from_millis(millis));
+            assert_eq!(lone.core.ownership.elections() > before, has_elected, "{node} after {millis} ms");
+        }
+    }
+}
