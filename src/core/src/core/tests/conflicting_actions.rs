@@ -115,3 +115,30 @@ fn a_boot_is_expected_only_after_a_successful_power_on_or_restart() {
         assert_eq!(actions.take_powered_on().len(), usize::from(boots), "{command} with status {status}");
     }
 }
+
+#[test]
+fn an_urgent_action_starts_while_ordinary_ones_are_at_their_concurrency_limit() {
+    let mut lone = Lone::start();
+    let assignments = vec!["collective.managercandidates=mgt1".to_owned()];
+    assert!(lone.does(Request::DefineNodes { nodes: "n[1-200]".into(), assignments }));
+    lone.request(Request::run("n[2-200]", "tick", Vec::new()));
+    lone.pass_seconds(5);
+    let limit = lone.ran.len();
+    assert!((1..199).contains(&limit), "{limit}");
+    lone.class.push(Work::URGENT.to_owned());
+    lone.request(power("off", false, None));
+    assert_eq!(lone.ran.len(), limit + 1);
+}
+
+#[test]
+fn a_power_off_reports_that_it_has_withdrawn_its_node_from_a_job() {
+    let mut lone = with_managed_nodes();
+    let job = JobSpec { nodes: "n1".into(), run: Some(JobAction::new("power", &["on"])), ..JobSpec::default() };
+    lone.request(Request::SubmitJob { job: Box::new(job), idempotency_key: None });
+    lone.pass_seconds(2);
+    lone.request(power("off", true, None));
+    lone.pass_seconds(1);
+    lone.end_action();
+    let Ok(Response::Ran(ran)) = lone.last_outcome() else { panic!("no result") };
+    assert!(ran.results[0].output.concat().contains("withdrawn from job"), "{ran:?}");
+}
