@@ -17,8 +17,10 @@ fn start(status: Status, voter_settings: Option<&'static str>) -> ScriptedMember
         ("n2", "mgt1", &["mgt3", "mgt2"]),
         ("n3", "mgt3", &["mgt3"]),
     ]
-    .map(|(node, manager, candidates)| json!({ "node": node, "manager": manager, "candidates": candidates, "reason": "" }))
-    .map(|node| from_value(node).expect("a node"))
+    .map(|(node, manager, candidates)| {
+        let node = json!({ "node": node, "manager": manager, "candidates": candidates, "reason": "" });
+        from_value(node).expect("a node")
+    })
     .into();
     let groups = ["everything", "rack-1", "last", "unused"].map(|group| json!({ "group": group, "nodes": 1 }));
     let groups = Groups { groups: from_value(json!(groups)).expect("groups"), ..Groups::default() };
@@ -46,7 +48,8 @@ fn without_mgt3() -> Status {
 fn the_scenario_gives_each_node_a_live_candidate_or_leaves_it_out() {
     let scenario = start(without_mgt3(), None).run("what-if --print-scenario").good();
     let shown = [
-        "\"n1\"\ncandidates = [\"mgt3\", \"mgt2\", \"mgt1\"]\nmanager = \"mgt2\"\nordered = true\nfailback = \"prefer\"",
+        "\"n1\"\ncandidates = [\"mgt3\", \"mgt2\", \"mgt1\"]\nmanager = \"mgt2\"\n\
+         ordered = true\nfailback = \"prefer\"",
         "\"n2\"\ncandidates = [\"mgt2\", \"mgt3\"]\nmanager = \"mgt2\"\n",
         "forever = true\nstop = \"mgt3\"",
     ];
