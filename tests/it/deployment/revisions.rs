@@ -4,6 +4,7 @@ use data_encoding::BASE64;
 
 use super::images::Rack;
 use super::*;
+use crate::test_member::three;
 
 /// The user ID of a tenant.
 const TENANT: u32 = 61_001;
@@ -94,4 +95,16 @@ fn a_tenant_joins_no_group_that_the_templates_of_others_read() {
     assign("groups,=spare").good();
     ok(member, "attrib n3 deployment.overlays=");
     assign("groups,=gpu").good();
+}
+
+#[test]
+fn revisions_that_are_read_without_quorum_are_marked_as_a_local_copy() {
+    let [member, mut second, mut third] = three();
+    ok(&member, "node define n1");
+    let is_marked = || member.run(&["deploy", "--revisions"]).stderr.contains("local copy");
+    assert!(!is_marked());
+    second.kill();
+    third.kill();
+    wait_until("the member has lost its quorum", PATIENCE, || member.run(&["quorum"]).code == 1);
+    assert!(is_marked());
 }

@@ -4,8 +4,10 @@ use super::*;
 
 #[test]
 fn only_a_short_wait_that_ends_with_a_new_claim_is_a_failover() {
-    for (managers, label) in [("0ff0", Label::Ok), ("0..0", Label::Outage), ("00ff", Label::Outage)] {
-        assert_eq!(observed("", &["wwww"], &[managers]).summary[1].label, label, "{managers}");
+    for (managers, label) in
+        [("0ff0", Label::Ok), ("0..0", Label::Outage), ("00ff", Label::Outage), ("0ff0..0", Label::Outage)]
+    {
+        assert_eq!(observed("", &[&"w".repeat(managers.len())], &[managers]).summary[1].label, label, "{managers}");
     }
     assert!(observed("", &["w"], &["0"]).summary[1].text.starts_with("No node was without a manager"));
 }

@@ -49,6 +49,17 @@ mod tests {
     }
 
     #[test]
+    fn each_step_of_an_update_refreshes_its_drift_monitor() {
+        for action in [FIRMWARE_COMPARE_ACTION, FIRMWARE_INSTALL_ACTION, FIRMWARE_WATCH_ACTION] {
+            assert_eq!(drift_monitor_of(action), Some("firmware-drift"), "{action}");
+        }
+        for action in [BIOS_COMPARE_ACTION, BIOS_APPLY_ACTION] {
+            assert_eq!(drift_monitor_of(action), Some("bios-drift"), "{action}");
+        }
+        assert_eq!(drift_monitor_of(FIRMWARE_DRIFT_ACTION), None, "a monitor must not trigger itself");
+    }
+
+    #[test]
     fn an_earlier_error_is_kept() {
         let error = Refusal::new(ErrorCode::TimedOut, "too late", "");
         let mut result = ActionResult::not_run(NodeName::new("n1").expect("a name"), None, error.clone());
