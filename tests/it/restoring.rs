@@ -86,7 +86,8 @@ fn removing_a_group_with_values_prompts_on_a_terminal() {
 }
 
 #[test]
-fn a_backup_that_is_larger_than_an_import_is_restored_as_one_change() {
+#[ignore = "second tier"]
+fn heavy_a_backup_that_is_larger_than_an_import_is_restored_as_one_change() {
     let [old, new] = ["mgt1", "mgt2"].map(|name| Plan::new(name).wan().start());
     // Quotes take four bytes each in the request, so 18 MB of them exceed the 64 MiB of an import.
     let value = "\"".repeat(60_000);

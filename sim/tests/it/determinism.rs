@@ -9,7 +9,8 @@ fn text(output: &Output) -> String {
 }
 
 #[test]
-fn one_seed_gives_the_same_report_in_two_processes() {
+#[ignore = "second tier"]
+fn heavy_one_seed_gives_the_same_report_in_two_processes() {
     let runs = [(); 2].map(|()| sim(&["run", "random", "--seed", "3", "-o", "json"]));
     let report: serde_json::Value = serde_json::from_slice(&runs[0].stdout).expect("JSON");
     assert_eq!(report["hash"].as_str().map(str::len), Some(32));
@@ -18,11 +19,25 @@ fn one_seed_gives_the_same_report_in_two_processes() {
 }
 
 #[test]
-fn a_sweep_gives_the_same_report_with_any_number_of_jobs() {
+#[ignore = "second tier"]
+fn heavy_a_sweep_gives_the_same_report_with_any_number_of_jobs() {
     let sweep = |jobs| sim(&["sweep", "split-minority", "--seeds", "0..4", "-j", jobs, "-o", "json"]);
     let (alone, together) = (sweep("1"), sweep("3"));
     assert!(!alone.stdout.is_empty());
     assert_eq!(text(&alone), text(&together));
+}
+
+#[test]
+fn probes_change_the_trace_only_on_request() {
+    let [usual, without, with] = [&[][..], &["--no-probe"], &["--probe"]].map(|flags| {
+        let output = sim(&[&["run", "healthy-three", "-o", "json"], flags].concat());
+        serde_json::from_slice::<serde_json::Value>(&output.stdout).expect("JSON")
+    });
+    assert_eq!(usual["hash"], without["hash"]);
+    assert_ne!(usual["hash"], with["hash"]);
+    let reports = [&usual, &without, &with];
+    assert_eq!(reports.map(|report| report["availability"].is_null()), [false, true, false]);
+    assert_eq!(reports.map(|report| report["probes"][0].is_null()), [true, true, false]);
 }
 
 #[test]
