@@ -1,5 +1,7 @@
 //! Tests of a member's life cycle: the table in the manual, and the ways into and out of each stage.
 
+mod first_seed;
+mod join_attempts;
 mod joins;
 
 use std::collections::BTreeMap;
