@@ -88,3 +88,51 @@ fn a_profile_that_is_no_image_waits_for_no_secrets() {
     let own = service.install(1).remove(0);
     assert_eq!(service.curl("127.0.0.99", &format!("{own}/sync"), &["--data-binary", "poll"]).1, "synced\n");
 }
+
+#[test]
+fn a_boot_does_not_get_another_overlay_with_the_version_of_a_removed_one() {
+    let Some(rack) = Rack::start() else { return };
+    for name in ["site", "twin"] {
+        rack.add_overlay(name, &[("role", "the same content")]);
+    }
+    ok(&rack.member, "attrib n1 deployment.overlays=site");
+    ok(&rack.member, "deploy n1 compute");
+    let path = format!("{}/overlay.sh", rack.begin_boot(1));
+    assert_eq!(rack.service.get(1, &path).0, 200);
+    for line in ["attrib n1 -c deployment.overlays", "os remove site", "attrib n1 deployment.overlays=site"] {
+        ok(&rack.member, line);
+    }
+    let (status, text) = rack.service.get(1, &path);
+    assert!(status != 200 && text.contains("site, which is no overlay"), "{status} {text}");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn heavy_a_delivery_is_withdrawn_when_its_node_is_sent_to_the_next_member() {
+    const WORKERS: u8 = 16;
+    let Some(rack) = Rack::start() else { return };
+    let hold = rack.member.home().join("hold");
+    fs::write(&hold, "").expect("our directory");
+    let ssh = format!("cat >/dev/null; while [ -e {} ]; do sleep 1; done", hold.display());
+    script(&rack.member.home().join("bin/ssh"), &ssh);
+    let others = 10..10 + WORKERS;
+    let noderange = format!("n[{}-{}]", others.start, others.end - 1);
+    let attributes = "net.ipv4_address=127.0.0.1{n1} location.rack=r7 custom.nodesecret.token=hush-token";
+    ok(&rack.member, &format!("node define {noderange} {attributes}"));
+    ok(&rack.member, &format!("deploy n1,{noderange} compute --prepare"));
+    let boot = |node| {
+        let own = rack.begin_boot(node);
+        assert_eq!(rack.service.post(&format!("{own}/hostkey"), &rack.new_host_key()), 200);
+        own
+    };
+    let send = |path: String, body| rack.service.curl("127.0.0.99", &path, &["--data-binary", body]);
+    let own = boot(1);
+    // These deliveries occupy all workers, so that the one to n1 begins too late.
+    for other in Vec::from_iter(others.map(boot)) {
+        assert_eq!(send(format!("{other}/sync"), "poll").1, "queued\n");
+    }
+    let (status, text) = send(format!("{own}/state"), "running");
+    assert!(status == 503 && text.contains("busy"), "{status} {text}");
+    fs::remove_file(hold).expect("our directory");
+    assert_eq!(send(format!("{own}/sync"), "poll").1, "queued\n", "it begins a new delivery");
+}

@@ -434,3 +434,13 @@ fn a_power_cycle_that_its_client_follows_by_number_stays_a_direct_call() {
     assert_eq!(request(&member, &call)["results"][0]["status"], 0);
     assert!(job_ids(&member).is_empty());
 }
+
+#[test]
+fn a_repeated_deploy_request_is_checked_again() {
+    let (member, _service) = one_member();
+    add_live(&member);
+    let deploy = || request(&member, &Forms::deployment("live").direct);
+    assert_eq!(deploy()["changed"], true);
+    ok(&member, "attrib n1 -c custom.root");
+    assert_eq!(deploy()["error"]["exit"], 65);
+}
