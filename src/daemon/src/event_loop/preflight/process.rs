@@ -19,7 +19,7 @@ use crate::event_loop::delegate::Delegate;
 const FLAG: &str = "--preflight";
 
 /// Limits the processes, each of which may hold the settings of all nodes.
-static PROCESSES: Semaphore = Semaphore::const_new(4);
+pub(super) static PROCESSES: Semaphore = Semaphore::const_new(4);
 /// Whether the running program knows [`FLAG`]. One that embeds the daemon as a library does not.
 static KNOWS_FLAG: AtomicBool = AtomicBool::new(false);
 

@@ -57,3 +57,20 @@ fn no_check_can_keep_a_job_from_being_paused_or_cancelled() {
     assert_eq!(resumed_job(&control(JobOrder::Pause)), None);
     assert_eq!(resumed_job(&control(JobOrder::Cancel)), None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_repeated_submission_skips_the_checks() {
+    // While no process may start, a request that is checked times out.
+    let all = u32::try_from(process::PROCESSES.available_permits()).expect("a few");
+    let _permits = process::PROCESSES.acquire_many(all).await.expect("it is never closed");
+    let submission = json!({ "request": "submit-job", "job": { "nodes": "n1", "deploy": { "profile": "compute" } } });
+    let deploy = json!({ "request": "deploy", "nodes": "n1", "profile": "compute" });
+    for (body, changed, is_checked) in [(&submission, false, false), (&submission, true, true), (&deploy, false, true)]
+    {
+        let request = Request::from_json(body.to_string().as_bytes()).expect("a request");
+        let delegate =
+            Delegate::answered_by(move |_| Some(Response::Done(Done { changed: Some(changed), ..Done::default() })));
+        let code = serve(&delegate, request).await.err().map(|refusal| refusal.code);
+        assert_eq!(code, is_checked.then_some(ErrorCode::TimedOut), "{body}, changed: {changed}");
+    }
+}
