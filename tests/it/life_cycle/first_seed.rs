@@ -31,5 +31,7 @@ fn a_reinstalled_first_seed_waits_from_the_first_call_of_a_former_peer() {
     wait_until("mgt2 rejects the new key", PATIENCE, || {
         one.log().lines().any(|line| line.contains("connection refused") && line.contains("key"))
     });
+    let refused = one.run(&["invite", "mgt3"]);
+    assert!(refused.code != 0 && refused.stderr.contains("expects a member at this address"), "{refused:?}");
     assert!(one.ok(&["init"]).contains("first member of a new collective"), "init ends a wait");
 }

@@ -101,6 +101,10 @@ impl Core {
             return false;
         }
         let was_waiting = self.view().stage() == Stage::Waiting;
+        // Whoever invites on a reinstalled server means its former collective, so only `init` starts a separate one.
+        if was_waiting && matches!(request, Request::Invite { .. }) && self.view().is_taken_for_a_member() {
+            return false;
+        }
         self.cx.life.milestone = Milestone::Founded;
         self.cx.life.is_waiting = false;
         // The invitation needs the quorum that the server has from now on.
