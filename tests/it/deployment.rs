@@ -175,6 +175,7 @@ fn state(member: &TestMember, node: &str) -> String {
 
 #[test]
 fn a_node_is_installed_through_any_member_and_never_again_by_one_that_is_behind() {
+    test_support::require!("curl");
     let mut members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
     assemble(&members);
     let services = members.each_ref().map(Service::start);
@@ -227,6 +228,7 @@ fn a_node_is_installed_through_any_member_and_never_again_by_one_that_is_behind(
 
 #[test]
 fn no_attribute_undo_or_restore_arms_a_deployment() {
+    test_support::require!("curl");
     let (member, service) = one_member();
     ok(&member, "group define rack1");
     ok(&member, "attrib n1 groups=rack1");
@@ -260,6 +262,7 @@ fn no_attribute_undo_or_restore_arms_a_deployment() {
 
 #[test]
 fn a_deployment_ends_with_its_reason() {
+    test_support::require!("curl");
     let (member, service) = one_member();
     ok(&member, "deploy n[1-3] tiny -p");
     let old = service.install(1).remove(0);
@@ -296,6 +299,7 @@ fn a_deployment_ends_with_its_reason() {
 
 #[test]
 fn deploy_reboots_the_nodes_unless_they_are_locked_or_reserved() {
+    test_support::require!("curl");
     let (member, service) = one_member();
     let bin = member.home().join("bin");
     fs::create_dir(&bin).expect("our directory");
@@ -360,6 +364,7 @@ fn one_member_with_machines() -> (TestMember, Service, Machines) {
 
 #[test]
 fn an_interrupted_deployment_arms_only_the_nodes_that_it_reboots() {
+    test_support::require!("curl");
     let (member, _service, machines) = one_member_with_machines();
     machines.set("hold n1 bootdev network");
     let client = in_background(&member, &["deploy", "n[1-4]", "tiny", "--at-once", "1"]);
@@ -379,6 +384,7 @@ fn an_interrupted_deployment_arms_only_the_nodes_that_it_reboots() {
 
 #[test]
 fn a_cancellation_keeps_a_job_from_deploying_its_waiting_nodes() {
+    test_support::require!("curl");
     let (member, service, machines) = one_member_with_machines();
     machines.set("hold n1 bootdev network");
     let id = detach(&member, "deploy n[1-3] tiny --at-once 1 --max-failures 9");
@@ -393,6 +399,7 @@ fn a_cancellation_keeps_a_job_from_deploying_its_waiting_nodes() {
 
 #[test]
 fn a_paused_job_does_not_deploy_a_node_whose_deployment_was_cancelled() {
+    test_support::require!("curl");
     let (member, service, machines) = one_member_with_machines();
     let id = detach(&member, "deploy n[1-2] tiny --at-once 1");
     assert_eq!(service.post(&format!("{}/state", service.install(1)[0]), "failed no disk"), 200);
@@ -405,6 +412,7 @@ fn a_paused_job_does_not_deploy_a_node_whose_deployment_was_cancelled() {
 
 #[test]
 fn a_failed_installation_stops_a_rollout() {
+    test_support::require!("curl");
     let (member, service, machines) = one_member_with_machines();
     let id = detach(&member, "deploy n[1-3] tiny --at-once 1");
     assert_eq!(service.post(&format!("{}/state", service.install(1)[0]), "done"), 200);
@@ -417,6 +425,7 @@ fn a_failed_installation_stops_a_rollout() {
 
 #[test]
 fn an_installation_prompts_even_for_one_node_and_names_the_disks() {
+    test_support::require!("curl");
     let (member, _service, machines) = one_member_with_machines();
     ok(&member, "attrib n1 deployment.storage=/dev/sdb");
     for (line, disks) in [
@@ -434,6 +443,7 @@ fn an_installation_prompts_even_for_one_node_and_names_the_disks() {
 
 #[test]
 fn a_diskless_profile_boots_every_time_and_only_its_own_files_are_served() {
+    test_support::require!("curl");
     let (member, service) = one_member();
     let dir = write_profile(&member, "live", "diskless", "#!ipxe\nLIVE {{ self_path }} {{ files.linux }}\n");
     member.ok(&["os", "add", &dir]);
@@ -471,6 +481,7 @@ fn a_diskless_profile_boots_every_time_and_only_its_own_files_are_served() {
 
 #[test]
 fn the_shipped_profiles_render() {
+    test_support::require!("curl");
     let (member, service) = one_member();
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/examples/profiles");
     let local = member.home().join("tiny/vmlinuz").display().to_string();
@@ -499,6 +510,7 @@ fn the_shipped_profiles_render() {
 
 #[test]
 fn a_template_that_exceeds_a_limit_is_stopped_and_the_service_continues() {
+    test_support::require!("curl");
     let (member, service) = one_member();
     let greedy = "{% set all = namespace(texts=[]) %}{% for a in range(100000) %}{% for b in range(100000) %}\
                   {% if a == 0 and b < 40 %}{% set all.texts = [all.texts, 'x' * 10000000] %}{% endif %}\
@@ -603,6 +615,7 @@ fn a_member_that_joins_later_logs_in_to_an_installed_node_and_checks_its_host_ke
 
 #[test]
 fn a_site_installs_its_nodes_without_the_collective() {
+    test_support::require!("curl");
     let mut members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
     assemble(&members);
     let service = Service::start(&members[2]);

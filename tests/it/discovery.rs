@@ -160,6 +160,7 @@ fn nodediscover_lists_and_assigns() {
 
 #[test]
 fn a_flood_of_mac_addresses_leaves_the_list_bounded_and_the_database_unchanged() {
+    test_support::require!("curl");
     let member = start();
     member.ok(&words("node define n1 discovery.policy=permissive net.switch=sw1 net.switchport=1"));
     member.ok(&["wait", "--managed"]);

@@ -60,6 +60,7 @@ fn a_duplicate_bmc_address_requires_confirmation_on_a_terminal() {
 
 #[test]
 fn a_malformed_address_is_refused_but_a_stored_one_is_restored_and_reaches_no_action() {
+    test_support::require!("curl");
     let member = rack();
     for value in ["bmc=--version", "net.ipv4_address=a=b", "net.eth0.hwaddr=52:54:00", "ntp.servers=a,-b"] {
         member.refuses(&["attrib", "n1", value], 65);

@@ -278,6 +278,7 @@ fn no_format_stores_a_value_that_attrib_refuses() {
 
 #[test]
 fn restore_and_undo_bring_back_addresses_that_an_earlier_release_accepted() {
+    test_support::require!("curl");
     let old = [("net.hwaddr", "52:54:00:00:0g:11"), ("net.ipv4_gateway", "10.0.0.300")];
     let values: serde_json::Map<_, _> = old.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect();
     let document = serde_json::json!({"nodegroups": {}, "nodes": {"n1": values}, "collective": {}}).to_string();

@@ -263,14 +263,6 @@ impl Drop for Simulator {
     }
 }
 
-pub(crate) fn is_missing(program: &str) -> bool {
-    let is_missing = Command::new(program).arg("--help").stdin(Stdio::null()).output().is_err();
-    if is_missing {
-        test_support::skip(&format!("{program} is not installed"));
-    }
-    is_missing
-}
-
 /// A sensor reading from any of the programs, in the terms of `bmc`.
 #[derive(Debug, Default, PartialEq)]
 struct Said {
@@ -309,9 +301,7 @@ fn by_bmc(simulator: &Simulator) -> BTreeMap<String, Said> {
 
 #[test]
 fn sensor_readings_match_ipmitool() {
-    if is_missing("ipmi_sim") || is_missing("ipmitool") {
-        return;
-    }
+    test_support::require!("ipmi_sim", "ipmitool");
     // `ipmitool` shows only the first sensor of a shared record.
     let sensors: Vec<_> = SENSORS.iter().copied().filter(|sensor| sensor.count == 1).collect();
     let simulator = Simulator::start(&sensors, "");
@@ -335,9 +325,7 @@ fn sensor_readings_match_ipmitool() {
 
 #[test]
 fn sensor_readings_match_freeipmi() {
-    if is_missing("ipmi_sim") || is_missing("ipmi-sensors") {
-        return;
-    }
+    test_support::require!("ipmi_sim", "ipmi-sensors");
     // FreeIPMI aborts at a missing satellite controller, and its cube roots are wrong.
     let sensors: Vec<_> = SENSORS.iter().copied().filter(|it| it.owner != NOBODY && it.name != "Cube root").collect();
     let simulator = Simulator::start(&sensors, "");
@@ -362,9 +350,7 @@ fn sensor_readings_match_freeipmi() {
 
 #[test]
 fn a_ping_needs_no_login() {
-    if is_missing("ipmi_sim") {
-        return;
-    }
+    test_support::require!("ipmi_sim");
     let simulator = Simulator::start(&[], "");
     let mut ping = simulator.bmc("ping");
     assert_eq!(run(ping.env("BMC_PASSWORD", "wrong")).good(), "the BMC answers\n");
@@ -374,9 +360,7 @@ fn a_ping_needs_no_login() {
 
 #[test]
 fn health_names_the_part_that_has_failed_and_what_was_not_read() {
-    if is_missing("ipmi_sim") {
-        return;
-    }
+    test_support::require!("ipmi_sim");
     let supply = |bay, states| Sensor { entity: [10, bay], ..with_states("Status", [0x08, 0x6f], states) };
     let mut sensors = vec![supply(1, &[0]), with_states("Riser", [0x25, 0x6f], &[1])];
     assert_eq!(run(&mut Simulator::start(&sensors, "").bmc("health")).good(), "ok\n");
@@ -388,9 +372,7 @@ fn health_names_the_part_that_has_failed_and_what_was_not_read() {
 
 #[test]
 fn an_event_has_its_sensor_and_its_true_time() {
-    if is_missing("ipmi_sim") || is_missing("ipmitool") {
-        return;
-    }
+    test_support::require!("ipmi_sim", "ipmitool");
     let now = || SystemTime::UNIX_EPOCH.elapsed().expect("the clock is set").as_secs();
     // A record about a sensor that only reports events.
     let events_only =
@@ -414,9 +396,7 @@ fn an_event_has_its_sensor_and_its_true_time() {
 
 #[test]
 fn a_placeholder_product_serial_number_falls_back_to_the_board_serial_number() {
-    if is_missing("ipmi_sim") {
-        return;
-    }
+    test_support::require!("ipmi_sim");
     let area = |head: &[u8], texts: &[&str]| {
         let texts = texts.iter().flat_map(|text| [0xc0 | text.len() as u8].into_iter().chain(text.bytes()));
         let mut area: Vec<_> = head.iter().copied().chain(texts).chain([0xc1]).collect();

@@ -309,6 +309,7 @@ fn a_job_stops_when_its_owner_loses_the_right() {
 
 #[test]
 fn a_repeated_request_with_an_idempotency_key_starts_one_job() {
+    test_support::require!("curl");
     let (members, machines) = three_members();
     let submit = |member: &TestMember, key: &str, job: &Value| {
         let mut curl = clean("curl");

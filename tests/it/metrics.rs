@@ -80,9 +80,7 @@ fn alerts(running: &[&TestMember], silent: &[&str]) -> BTreeSet<String> {
 
 #[test]
 fn alerts_fire_for_the_faults_that_they_name() {
-    if Command::new("promtool").arg("--version").output().is_err() {
-        return test_support::skip("promtool is not installed");
-    }
+    test_support::require!("promtool");
     let mut members = three();
     members[0].ok(&["node", "define", "n[1-4]"]);
     members[0].ok(&["wait", "--managed", "--converged"]);

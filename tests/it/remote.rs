@@ -101,6 +101,7 @@ fn the_table_of_rights_holds_for_tokens() {
 
 #[test]
 fn missing_expired_and_revoked_tokens_get_401_and_are_never_logged() {
+    test_support::require!("curl");
     let cluster = Cluster::start(3, Plan::lan);
     let statuses = |token: &str| [0, 1, 2].map(|member| cluster.http_status(member, token, "/v1/status", &[]));
     let token = cluster.token("ci edit");
@@ -295,6 +296,7 @@ exec sh -c "$3""#;
 
 #[test]
 fn a_configured_certificate_is_trusted_only_by_its_fingerprint_or_ca_file() {
+    test_support::require!("curl", "openssl");
     let dir = tempfile::tempdir().expect("a directory");
     let address = unused_address();
     let request = format!(
@@ -321,6 +323,7 @@ fn a_configured_certificate_is_trusted_only_by_its_fingerprint_or_ca_file() {
 
 #[test]
 fn oversized_requests_and_repeated_failed_logins_are_rejected() {
+    test_support::require!("curl");
     let cluster = Cluster::start(1, Plan::wan);
     let token = cluster.token("ci");
     let post = |padding: usize| {
@@ -338,6 +341,7 @@ fn oversized_requests_and_repeated_failed_logins_are_rejected() {
 
 #[test]
 fn a_slow_request_is_cut_off_and_connections_over_the_limit_are_rejected() {
+    test_support::require!("curl", "openssl");
     let cluster = Cluster::start(1, Plan::wan);
     let token = cluster.token("ci");
     let mut openssl = clean("openssl");

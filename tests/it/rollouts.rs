@@ -182,6 +182,7 @@ fn a_step_waits_for_the_action_of_a_colleague() {
 
 #[test]
 fn a_job_that_cannot_run_is_refused_at_submission() {
+    test_support::require!("curl");
     let (member, machines) = one_member();
     share(&member, "kernel", "command = ['/bin/echo', '{0}', '{custom.kernel}']\nchanges = false\n");
     member.ok(&words("attrib n1 custom.kernel=6.12"));
@@ -224,6 +225,7 @@ fn a_job_pauses_when_its_action_is_replaced() {
 
 #[test]
 fn a_node_that_is_left_drained_shows_everywhere_until_the_job_is_closed() {
+    test_support::require!("curl");
     let (member, machines) = one_member();
     machines.set("fail n1 power off");
     let step = |action| json!({ "action": action });

@@ -11,14 +11,6 @@ fn shipped(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/examples/templates").join(name)
 }
 
-fn is_installed(program: &str) -> bool {
-    let is_there = run(clean("sh").args(["-c", &format!("command -v {program}")])).code == 0;
-    if !is_there {
-        test_support::skip(&format!("{program} is not installed"));
-    }
-    is_there
-}
-
 /// Starts a member with a plain node, and others whose names and values would mean something in a server's file.
 fn member() -> TestMember {
     let member = TestMember::on_loopback("mgt1");
@@ -86,14 +78,14 @@ fn kea_and_conserver_accept_their_files() {
     let (file, text) = export(&member, "kea-dhcp4.conf");
     let reservations: serde_json::Value = serde_json::from_str(&text).expect("JSON");
     assert_eq!(reservations[1]["ip-address"], "10.7.0.1", "{text}");
-    if is_installed("kea-dhcp4") {
+    if !test_support::lacks("kea-dhcp4") {
         let text = format!(r#"{{"Dhcp4": {{"reservations-global": true, "reservations": <?include "{file}"?>}}}}"#);
         std::fs::write(&own, text).expect("our directory");
         run(clean("kea-dhcp4").env("KEA_LOCKFILE_DIR", member.home()).arg("-t").arg(&own)).good();
     }
     let (file, text) = export(&member, "conserver.conf");
     assert!(text.contains("console n1 {") && !text.contains("n2"), "{text}");
-    if is_installed("conserver") {
+    if !test_support::lacks("conserver") {
         std::fs::write(&own, format!("access * {{ trusted 127.0.0.1; }}\n#include {file}\n")).expect("our directory");
         run(clean("conserver").args(["-S", "-p", "7782", "-C"]).arg(&own)).good();
     }
@@ -130,9 +122,7 @@ fn ask_dhcp_server(member: &TestMember, server: &str, more: &str) -> Option<Stri
 
 #[test]
 fn dnsmasq_leads_firmware_to_ipxe_and_ipxe_to_the_boot_service_and_serves_a_bond() {
-    if !["dnsmasq", "busybox", "ip"].into_iter().all(is_installed) {
-        return;
-    }
+    test_support::require!("dnsmasq", "busybox", "ip");
     let member = member();
     member.ok(&["node", "define", "n6", "net.a.hwaddr=02:00:00:00:00:06", "net.b.hwaddr=02:00:00:00:00:16"]);
     member.ok(&["attrib", "n6", "net.a.ipv4_address=10.7.0.6", "net.b.ipv4_address=10.7.0.6"]);
@@ -148,9 +138,7 @@ fn dnsmasq_leads_firmware_to_ipxe_and_ipxe_to_the_boot_service_and_serves_a_bond
 
 #[test]
 fn kea_leads_firmware_to_ipxe_and_ipxe_to_the_boot_service() {
-    if !["kea-dhcp4", "busybox", "ip"].into_iter().all(is_installed) {
-        return;
-    }
+    test_support::require!("kea-dhcp4", "busybox", "ip");
     let member = member();
     export(&member, "kea-dhcp4.conf");
     let template = std::fs::read_to_string(shipped("kea-dhcp4.conf.j2")).expect("the template");
@@ -272,9 +260,7 @@ fn an_export_respects_other_users_and_acls() {
     if !nix::unistd::geteuid().is_root() {
         return test_support::skip("files of other users need root");
     }
-    if !["setpriv", "setfacl"].into_iter().all(is_installed) {
-        return;
-    }
+    test_support::require!("setpriv", "setfacl");
     let member = TestMember::on_loopback("mgt1");
     let file = member.home().join("file");
     let export = |privileges: &str, path: &Path| {

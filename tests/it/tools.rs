@@ -1,16 +1,13 @@
 //! Tests the integrations with other tools, such as ClusterShell, Prometheus and Ansible, using those tools.
 
 use std::path::Path;
-use std::process::Command;
 
 use crate::actions::script;
 use crate::test_member::{COLLECTIVE, TestMember, clean, run, three};
 
 #[test]
 fn clustershell_knows_the_groups() {
-    if Command::new("nodeset").arg("--version").output().is_err() {
-        return test_support::skip("clustershell is not installed");
-    }
+    test_support::require!("nodeset");
     let member = TestMember::on_loopback("mgt1");
     member.ok(&["node", "define", "n[1-4]"]);
     member.ok(&["group", "define", "rack1", "nodes=n[1-3]"]);
@@ -63,9 +60,7 @@ fn ansible_executes_no_value_and_the_export_reads_back() {
     other.ok(&["node", "import", "--yes", &file]);
     assert_eq!(other.ok(&["node", "export"]), member.ok(&["node", "export"]));
 
-    if Command::new("ansible-playbook").arg("--version").output().is_err() {
-        return test_support::skip("ansible-core is not installed");
-    }
+    test_support::require!("ansible-playbook");
     let inventory = member.home().join("collective.sh");
     let export = format!("{COLLECTIVE} --socket {} node export --format ansible", member.socket().display());
     script(&inventory, &format!("exec {export}"));
@@ -88,9 +83,7 @@ fn ansible_executes_no_value_and_the_export_reads_back() {
 
 #[test]
 fn ansible_lets_members_join_changes_nothing_twice_and_brings_back_one_that_left() {
-    if Command::new("ansible-playbook").arg("--version").output().is_err() {
-        return test_support::skip("ansible-core is not installed");
-    }
+    test_support::require!("ansible-playbook");
     let members = ["mgt1", "mgt2", "mgt3"].map(TestMember::on_loopback);
     let host = |member: &TestMember| {
         let command = format!("{COLLECTIVE} --socket {}", member.socket().display());

@@ -8,4 +8,4 @@ mod skipped;
 pub use namespaces::runs_apart;
 pub use pinned::assert_pinned;
 pub use root_file_system::write_root_file_system;
-pub use skipped::{skip, take_skipped};
+pub use skipped::{lacks, skip, take_skipped};

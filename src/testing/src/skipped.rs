@@ -21,6 +21,26 @@ pub fn skip(reason: &str) {
     file.write_all(line.as_bytes()).expect("the target directory is writable");
 }
 
+/// Returns whether a program is not on the `PATH`, and then records that the current test is [skipped](skip).
+pub fn lacks(program: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let is_missing = !std::env::split_paths(&path).any(|directory| directory.join(program).is_file());
+    if is_missing {
+        skip(&format!("{program} is not installed"));
+    }
+    is_missing
+}
+
+/// Skips the rest of the current test unless all of these programs are installed.
+#[macro_export]
+macro_rules! require {
+    ($($program:expr),+) => {
+        if $($crate::lacks($program))||+ {
+            return;
+        }
+    };
+}
+
 /// Returns the tests that this run of `cargo test` has skipped so far, each with its reason, and forgets them.
 pub fn take_skipped() -> Vec<String> {
     let text = fs::read_to_string(list()).unwrap_or_default();

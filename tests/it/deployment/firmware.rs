@@ -251,6 +251,7 @@ fn bios_drift_is_reported_and_apply_reboots_only_the_drifted_node() {
 
 #[test]
 fn a_bad_file_stops_at_the_canary_and_a_good_one_reaches_the_baseline() {
+    test_support::require!("curl");
     let member = &start_member();
     let _service = Service::start(member);
     let servers = rack(member, 3);
@@ -276,6 +277,7 @@ fn a_bad_file_stops_at_the_canary_and_a_good_one_reaches_the_baseline() {
 
 #[test]
 fn the_commands_of_the_firmware_guide_fix_firmware_and_bios_drift() {
+    test_support::require!("curl");
     let member = &start_member();
     let _service = Service::start(member);
     let servers = rack(member, 3);
@@ -413,6 +415,7 @@ fn the_example_action_follows_its_task() {
 
 #[test]
 fn only_fencing_interrupts_an_update_even_if_its_manager_has_died() {
+    test_support::require!("curl");
     let mut member = start_member();
     let _service = Service::start(&member);
     let servers = rack(&member, 1);
@@ -510,6 +513,7 @@ fn retry_interrupted_uploads(member: &TestMember, id: &str, servers: &[Server]) 
 
 #[test]
 fn no_bmc_gets_a_file_twice_when_members_die() {
+    test_support::require!("curl");
     update_with_kills(3, 1, 2);
 }
 

@@ -4,6 +4,7 @@ use super::*;
 
 #[test]
 fn node_show_reports_why_a_node_cannot_boot_and_deploy_refuses_it() {
+    test_support::require!("curl");
     let (member, service) = one_member();
     ok(&member, "attrib n2 net.ipv4_address=10.77.0.2");
     let error = refuses(&member, "deploy n[1-2] tiny -p", 65);
@@ -32,6 +33,7 @@ fn node_show_reports_why_a_node_cannot_boot_and_deploy_refuses_it() {
 
 #[test]
 fn a_change_that_ends_a_lease_warns() {
+    test_support::require!("curl");
     let (member, _service) = one_member();
     let warns = |line: &str| member.run(&line.split(' ').collect::<Vec<_>>()).stderr.contains("ends a DHCP lease of n");
     assert!(!warns("attrib n1 net.ib0.ipv4_address=10.9.0.1") && !warns("attrib n1 net.ipv4_address=127.0.0.111"));
@@ -42,6 +44,7 @@ fn a_change_that_ends_a_lease_warns() {
 
 #[test]
 fn grub_gets_its_script_only_as_a_counted_start() {
+    test_support::require!("curl");
     let (member, service) = one_member();
     let dir = write_profile(&member, "signed", "install", INSTALLER);
     fs::write(format!("{dir}/boot.grub"), "INSTALLER {{ self_path }}\n").expect("our directory");
@@ -58,6 +61,7 @@ fn grub_gets_its_script_only_as_a_counted_start() {
 
 #[test]
 fn https_serves_only_virtual_media() {
+    test_support::require!("curl");
     let (_member, service) = one_member();
     let get = |path: &str| {
         let url = format!("{}{path}", service.url.replace("http:", "https:"));
@@ -68,6 +72,7 @@ fn https_serves_only_virtual_media() {
 
 #[test]
 fn a_temporary_address_is_reserved_for_one_machine() {
+    test_support::require!("curl");
     let (member, service) = one_member();
     service.wait_for_metric("collective_boot_full_pools 0");
     let lease = |last: u8, declined: bool| {
@@ -105,6 +110,7 @@ fn adoption_keeps_every_nic_and_tells_sleds_and_switches_apart() {
 
 #[test]
 fn the_url_of_virtual_media_has_the_requested_scheme() {
+    test_support::require!("curl");
     let (member, _service, _machines) = one_member_with_machines();
     for (options, scheme) in [("n1 tiny --media", "\"http://"), ("n2 tiny --https --media", "\"https://")] {
         ok(&member, &format!("deploy {options} --detach"));

@@ -23,6 +23,7 @@ fn an_image_names_the_disks_that_it_erases_even_without_a_prompt() {
 
 #[test]
 fn every_client_gets_the_warnings_of_the_checks_once() {
+    test_support::require!("curl");
     let (member, _service) = one_member();
     ok(&member, "attrib n[1-2] -c net.hwaddr");
     let response = request(&member, &json!({ "request": "deploy", "nodes": "n1", "profile": "tiny" }));
@@ -33,6 +34,7 @@ fn every_client_gets_the_warnings_of_the_checks_once() {
 
 #[test]
 fn a_power_command_warns_once_of_an_armed_installer_even_in_a_dry_run() {
+    test_support::require!("curl");
     let (member, _service, _machines) = one_member_with_machines();
     ok(&member, "deploy n1 tiny --prepare");
     for line in ["power n1 on --dry-run", "power n[1-2] reset --at-once 1 --dry-run"] {

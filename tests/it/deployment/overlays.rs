@@ -172,6 +172,7 @@ fn a_node_with_a_public_address_is_reached_in_its_boot_network() {
 
 #[test]
 fn a_write_warns_once_if_a_group_hides_the_overlays_of_another() {
+    test_support::require!("curl");
     let (member, _service, _machines) = one_member_with_machines();
     for (line, warns) in [
         ("attrib --group everything deployment.overlays=base", false),

@@ -28,6 +28,7 @@ fn store_overlay(member: &TestMember, template: &str) -> String {
 
 #[test]
 fn an_overlay_is_stored_but_not_staged_through_an_older_member() {
+    test_support::require!("curl");
     let (member, _service) = one_member();
     let older = failing(&member, "revisions", None);
     older.run(&store_overlay(&member, "current")).good();
@@ -37,6 +38,7 @@ fn an_overlay_is_stored_but_not_staged_through_an_older_member() {
 
 #[test]
 fn an_overlay_whose_groups_cannot_be_protected_is_stored_only_on_an_older_member_and_with_a_warning() {
+    test_support::require!("curl");
     let (member, _service) = one_member();
     let broken = failing(&member, "record-overlay-groups", Some(ErrorCode::Failure));
     broken.run(&store_overlay(&member, "plain")).good();
@@ -48,6 +50,7 @@ fn an_overlay_whose_groups_cannot_be_protected_is_stored_only_on_an_older_member
 
 #[test]
 fn a_deployment_needs_its_preview_but_another_job_goes_on_without_one() {
+    test_support::require!("curl");
     let (member, _service, _machines) = one_member_with_machines();
     for kind in ["actions", "preview"] {
         let proxy = failing(&member, kind, Some(ErrorCode::NoQuorum));

@@ -145,6 +145,7 @@ fn only_the_right_for_secrets_moves_the_login_to_another_named_interface() {
 
 #[test]
 fn an_adopted_nic_goes_to_the_interface_in_the_boot_network() {
+    test_support::require!("curl");
     let (member, _service) = one_member();
     ok(&member, "node define m1 net.eth0.ipv4_address=10.0.0.1 net.eth1.ipv4_address=127.0.0.111");
     ok(&member, "discover saw 52:54:00:00:00:09 --pxe");

@@ -138,6 +138,7 @@ fn every_route_refuses_a_deployment_that_a_node_could_not_boot() {
 
 #[test]
 fn every_route_stops_bad_firmware_at_a_canary() {
+    test_support::require!("curl");
     let (member, machines) = crate::jobs::one_member();
     let bin = member.home().join("bin");
     fs::rename(bin.join("bmc"), bin.join("machine")).expect("our directory");
@@ -165,6 +166,7 @@ fn every_route_stops_bad_firmware_at_a_canary() {
 
 #[test]
 fn the_request_run_reboots_cleanly_and_returns_the_results_of_its_job() {
+    test_support::require!("curl");
     let (member, machines) = crate::jobs::one_member();
     let (id, text) = start_job(&member, &Forms::action("power", "reboot"), Direct);
     let ran: Value = serde_json::from_str(&text).expect("JSON");
@@ -176,6 +178,7 @@ fn the_request_run_reboots_cleanly_and_returns_the_results_of_its_job() {
 
 #[test]
 fn every_route_runs_a_power_cycle_as_a_job() {
+    test_support::require!("curl");
     let (member, machines) = crate::jobs::one_member();
     let mut cycle = Forms::action("power", "cycle");
     for route in [Cli, Request, Resource, Direct] {
@@ -192,6 +195,7 @@ fn every_route_runs_a_power_cycle_as_a_job() {
 
 #[test]
 fn every_route_refuses_to_pace_a_reboot_in_the_command_of_one_node() {
+    test_support::require!("curl");
     let (member, _machines) = crate::jobs::one_member();
     ok(&member, "attrib n[1-2] custom.command=true");
     for (command, code) in [("reboot", 64), ("uptime", 0)] {
@@ -233,6 +237,7 @@ fn let_n1_differ(member: &TestMember) {
 
 #[test]
 fn every_route_reboots_only_the_nodes_whose_bios_settings_differ() {
+    test_support::require!("curl");
     let (member, machines) = crate::jobs::one_member();
     let_n1_differ(&member);
     let apply = Forms { command: "bios n[1-2] --apply".to_owned(), ..Forms::action("bios-apply", "reboot") };
@@ -247,6 +252,7 @@ fn every_route_reboots_only_the_nodes_whose_bios_settings_differ() {
 
 #[test]
 fn the_step_of_an_action_passes_a_job_but_not_its_firmware_update() {
+    test_support::require!("curl");
     let (member, machines) = crate::jobs::one_member();
     let_n1_differ(&member);
     machines.set("hold n1 before");
@@ -264,6 +270,7 @@ fn the_step_of_an_action_passes_a_job_but_not_its_firmware_update() {
 
 #[test]
 fn the_command_and_the_request_give_the_same_warnings() {
+    test_support::require!("curl");
     let (member, _service, _machines) = one_member_with_machines();
     ok(&member, "deploy n1 tiny --prepare");
     ok(&member, "reserve n1 --for 1h repair");
@@ -307,6 +314,7 @@ fn the_command_and_the_request_give_the_same_warnings() {
 
 #[test]
 fn every_client_learns_which_nodes_a_drain_leaves_without_a_manager() {
+    test_support::require!("curl");
     let (members, _machines) = crate::jobs::three_members();
     let drain = |name| json!({ "request": "drain", "member": name, "drain": true });
     assert_eq!(request(&members[0], &drain("mgt2"))["notes"], json!([]));
@@ -346,6 +354,7 @@ fn no_client_deletes_the_old_authority_before_all_nodes_have_the_new_one() {
 
 #[test]
 fn the_request_undo_reports_that_it_removes_no_nodes() {
+    test_support::require!("curl");
     let (member, _machines) = crate::jobs::one_member();
     let defined = request(&member, &json!({ "request": "define-nodes", "nodes": "y[1-5]" }));
     let undone = request(&member, &json!({ "request": "undo", "change": defined["change"] }));
@@ -354,6 +363,7 @@ fn the_request_undo_reports_that_it_removes_no_nodes() {
 
 #[test]
 fn a_retry_is_checked_again_and_a_repeated_submission_is_not() {
+    test_support::require!("curl");
     let (member, _service, machines) = one_member_with_machines();
     let member = &member;
     add_live(member);
@@ -428,6 +438,7 @@ fn the_checks_show_a_tenant_nothing_of_private_files_or_other_nodes() {
 
 #[test]
 fn a_power_cycle_that_its_client_follows_by_number_stays_a_direct_call() {
+    test_support::require!("curl");
     let (member, _machines) = crate::jobs::one_member();
     let mut call = Forms::action("power", "cycle").direct;
     call["number"] = json!(7);
@@ -437,6 +448,7 @@ fn a_power_cycle_that_its_client_follows_by_number_stays_a_direct_call() {
 
 #[test]
 fn a_repeated_deploy_request_is_checked_again() {
+    test_support::require!("curl");
     let (member, _service) = one_member();
     add_live(&member);
     let deploy = || request(&member, &Forms::deployment("live").direct);

@@ -18,6 +18,7 @@ fn boot_live(service: &Service, node: u8) -> Vec<String> {
 
 #[test]
 fn a_diskless_node_is_running_only_after_its_own_report() {
+    test_support::require!("curl");
     let (member, service) = one_member();
     member.ok(&["os", "add", &write_profile(&member, "live", "diskless", REPORTING)]);
     ok(&member, "deploy n[1-2] live -p");
@@ -42,6 +43,7 @@ fn a_diskless_node_is_running_only_after_its_own_report() {
 
 #[test]
 fn a_cancelled_diskless_deployment_gives_the_node_its_former_profile() {
+    test_support::require!("curl");
     let (member, service) = one_member();
     member.ok(&["os", "add", &write_profile(&member, "live", "diskless", REPORTING)]);
     ok(&member, "attrib n1 deployment.profile=tiny");
@@ -54,6 +56,7 @@ fn a_cancelled_diskless_deployment_gives_the_node_its_former_profile() {
 
 #[test]
 fn no_installer_is_offered_after_its_deadline_but_a_late_report_counts() {
+    test_support::require!("curl");
     let (member, service) = one_member();
     ok(&member, "deploy n[1-2] tiny -p");
     let own = service.install(1).remove(0);
@@ -72,6 +75,7 @@ fn no_installer_is_offered_after_its_deadline_but_a_late_report_counts() {
 
 #[test]
 fn an_installer_that_never_reports_is_not_started_again_after_it_has_fetched_its_answers() {
+    test_support::require!("curl");
     let (member, service) = one_member();
     assert!(member.run(&["deploy", "n1", "tiny", "-p"]).stderr.contains("unconfirmed"));
     let own = service.install(1).remove(0);
@@ -82,6 +86,7 @@ fn an_installer_that_never_reports_is_not_started_again_after_it_has_fetched_its
 
 #[test]
 fn the_files_of_a_version_stay_while_a_node_runs_it_or_a_rollback_needs_it() {
+    test_support::require!("curl");
     let (member, service) = one_member();
     let dir = write_profile(&member, "live", "diskless", REPORTING);
     let publish = |kernel: &str| {
@@ -105,6 +110,7 @@ fn the_files_of_a_version_stay_while_a_node_runs_it_or_a_rollback_needs_it() {
 
 #[test]
 fn a_version_that_a_member_cannot_store_does_not_become_current() {
+    test_support::require!("curl");
     let members = ["mgt1", "mgt2"].map(|name| Plan::new(name).wan().start());
     members[1].join(&members[0]);
     let services = members.each_ref().map(Service::start);
@@ -122,6 +128,7 @@ fn a_version_that_a_member_cannot_store_does_not_become_current() {
 
 #[test]
 fn boots_are_spread_over_the_members_that_answer() {
+    test_support::require!("curl");
     let members = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).wan().start());
     assemble(&members);
     let mut services = Vec::from(members.each_ref().map(Service::start));

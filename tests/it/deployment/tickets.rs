@@ -4,6 +4,7 @@ use super::*;
 
 #[test]
 fn only_a_get_request_from_the_node_itself_starts_its_installer() {
+    test_support::require!("curl");
     let (member, service) = one_member();
     ok(&member, "attrib n3 net.ipv4_method=dhcp");
     ok(&member, "deploy n[1-4] tiny -p");
@@ -22,6 +23,7 @@ fn only_a_get_request_from_the_node_itself_starts_its_installer() {
 
 #[test]
 fn a_ticket_opens_the_templates_and_reports_of_its_own_installation_until_that_ends() {
+    test_support::require!("curl");
     let (member, service) = one_member();
     ok(&member, "deploy n[1-2] tiny -p");
     let [first, own, other] = [1, 1, 2].map(|node| service.install(node).remove(0));

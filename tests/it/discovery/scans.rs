@@ -5,7 +5,7 @@ use std::net::UdpSocket;
 use serde_json::json;
 
 use super::{mac, rows, start, words};
-use crate::ipmi::{PASSWORD, Simulator, is_missing};
+use crate::ipmi::{PASSWORD, Simulator};
 use crate::redfish::Service;
 use crate::test_member::{TestMember, clean, run};
 
@@ -47,7 +47,8 @@ fn password(member: &TestMember, node: &str) -> String {
 
 #[test]
 fn a_scan_finds_bmcs_without_credentials_and_counts_malformed_responses() {
-    if is_missing("ipmi_sim") || !is_isolated() {
+    test_support::require!("ipmi_sim");
+    if !is_isolated() {
         return;
     }
     let (member, _ipmi) = (start(), Simulator::on_standard_port());
@@ -85,7 +86,8 @@ fn a_scan_finds_bmcs_without_credentials_and_counts_malformed_responses() {
 
 #[test]
 fn adoption_changes_the_password_only_after_a_successful_login() {
-    if is_missing("ipmi_sim") || !is_isolated() {
+    test_support::require!("ipmi_sim");
+    if !is_isolated() {
         return;
     }
     let (member, ipmi) = (start(), Simulator::on_standard_port());

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Stdio;
 
-use super::{BMC, PASSWORD, Simulator, is_missing};
+use super::{BMC, PASSWORD, Simulator};
 use crate::actions::{manager, script};
 use crate::test_member::{PATIENCE, Plan, TestMember, clean, run, three, wait_for, wait_until};
 
@@ -29,9 +29,7 @@ fn logs_in(simulator: &Simulator, password: &str) -> bool {
 
 #[test]
 fn nodes_that_share_a_bmc_get_one_new_password_which_undo_and_restore_keep() {
-    if is_missing("ipmi_sim") || is_missing("ipmitool") {
-        return;
-    }
+    test_support::require!("ipmi_sim", "ipmitool");
     let (simulator, member) = (Simulator::start(&[], ""), Plan::new("mgt1").wan().start());
     define(&member, &simulator, "n[1-3]");
     let directory = tempfile::tempdir().expect("writable");
@@ -97,9 +95,7 @@ fn intercept(member: &TestMember, directory: &Path) {
 
 /// Kills the manager at each of these points of a change, and checks that the next manager completes it.
 fn kill_manager_at(points: &[&str]) {
-    if is_missing("ipmi_sim") || is_missing("ipmitool") {
-        return;
-    }
+    test_support::require!("ipmi_sim", "ipmitool");
     let (simulator, mut members) = (Simulator::start(&[], ""), three());
     let directory = tempfile::tempdir().expect("writable");
     members.iter().for_each(|member| intercept(member, directory.path()));

@@ -84,6 +84,7 @@ fn one_join_waits_for_the_running_one_and_a_further_one_is_refused() {
 
 #[test]
 fn a_queued_join_never_begins_after_the_deadline_of_its_client() {
+    test_support::require!("curl");
     let refusal = refusal_of_queued_join(PATIENCE, Duration::from_millis(200));
     assert!(matches!(refusal["exit"].as_i64(), Some(109 | 124)), "{refusal}");
 }
@@ -91,6 +92,7 @@ fn a_queued_join_never_begins_after_the_deadline_of_its_client() {
 #[test]
 #[ignore = "second tier"]
 fn heavy_a_queued_join_expires_with_its_time_for_admission() {
+    test_support::require!("curl");
     let refusal = refusal_of_queued_join(Duration::ZERO, PATIENCE * 2);
     assert_eq!(refusal["exit"], 75, "{refusal}");
 }

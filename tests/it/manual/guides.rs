@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::Command;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
@@ -82,9 +81,7 @@ fn check_named_test(test: &str, page: &str, block: &Block<'_>) -> Result<(), Str
 
 #[test]
 fn the_examples_of_the_guides_print_what_they_show() {
-    if Command::new("ipmi_sim").arg("--help").output().is_err() {
-        return test_support::skip("ipmi_sim is not installed");
-    }
+    test_support::require!("ipmi_sim");
     if !rustix::process::geteuid().is_root() {
         return test_support::skip("the guides show the output for root");
     }

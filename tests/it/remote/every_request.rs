@@ -157,6 +157,7 @@ fn no_request_with_an_effect_ignores_a_meaningful_key() {
 
 #[test]
 fn unknown_keys_are_found_at_any_depth_and_on_every_route() {
+    test_support::require!("curl");
     let member = Plan::new("mgt1").wan().start();
     define_targets(&member);
     let machine = json!({ "node": "n1", "sighting": { "kind": "pxe", "hwadr": "52:54:00:00:00:01" } });
@@ -261,6 +262,7 @@ fn a_preview_predicts_its_write_or_refuses_it() {
 
 #[test]
 fn a_token_for_one_rack_neither_changes_nor_reveals_another() {
+    test_support::require!("curl");
     let cluster = Cluster::start(1, Plan::wan);
     let member = &cluster.members[0];
     define_targets(member);

@@ -1,7 +1,5 @@
 //! Tests the examples that use the HTTPS API, with the programs that they are for.
 
-use std::process::Stdio;
-
 use super::*;
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/examples");
@@ -21,15 +19,9 @@ fn start(rights: &str) -> (Cluster, String) {
     (cluster, token)
 }
 
-fn is_missing(program: &str) -> bool {
-    Command::new(program).arg("--version").stdin(Stdio::null()).output().is_err()
-}
-
 #[test]
 fn ansible_reads_the_inventory() {
-    if is_missing("ansible-inventory") {
-        return test_support::skip("Ansible is not installed");
-    }
+    test_support::require!("ansible-inventory");
     let (cluster, token) = start("");
     let mut ansible = cluster.command("ansible-inventory", &token);
     ansible.env("LC_ALL", "C.UTF-8").args(["--list", "-i", &format!("{EXAMPLES}/automation/ansible-inventory")]);
@@ -39,9 +31,7 @@ fn ansible_reads_the_inventory() {
 
 #[test]
 fn prometheus_discovers_the_nodes() {
-    if is_missing("promtool") {
-        return test_support::skip("Prometheus is not installed");
-    }
+    test_support::require!("promtool");
     let (cluster, token) = start("");
     let example = std::fs::read_to_string(format!("{EXAMPLES}/prometheus-nodes.yml")).expect("the example");
     std::fs::write(cluster.file("prometheus.yml"), example.replace("mgt1:7464", &cluster.hosts[0])).expect("written");
@@ -176,8 +166,9 @@ fn the_monitor_of_the_fence_agent_fails_if_it_could_not_fence() {
 #[test]
 fn the_metadata_of_the_fence_agent_matches_the_schema_of_fence_agents() {
     const SCHEMA: &str = "/usr/share/cluster/relaxng/metadata.rng";
-    if is_missing("xmllint") || !Path::new(SCHEMA).exists() {
-        return test_support::skip("the packages fence-agents and libxml2-utils are not installed");
+    test_support::require!("xmllint");
+    if !Path::new(SCHEMA).exists() {
+        return test_support::skip("fence-agents is not installed");
     }
     let line = format!("{EXAMPLES}/automation/fence_collective -o metadata | xmllint --noout --relaxng {SCHEMA} -");
     run(clean("sh").args(["-c", &line])).good();

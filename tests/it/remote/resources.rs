@@ -71,6 +71,7 @@ impl Client<'_> {
 
 #[test]
 fn nodes_groups_and_jobs_are_resources_on_every_member() {
+    test_support::require!("curl");
     let cluster = Cluster::start(3, Plan::lan);
     let token = cluster.token("admin edit,secrets,switch");
     let [first, second, third] = [0, 1, 2].map(|member| Client { cluster: &cluster, member, token: &token });

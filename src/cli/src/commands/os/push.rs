@@ -363,6 +363,7 @@ mod tests {
 
     #[test]
     fn certificates_equal_those_of_ssh_keygen_which_signs_with_other_types_of_keys() {
+        test_support::require!("ssh-keygen");
         let keys = Keys::new().expect("a directory");
         let (own, key) = new_key_pair().expect("a key");
         let [usual, other] = ["ed25519", "ecdsa"].map(|kind| {
