@@ -481,7 +481,7 @@ fn a_diskless_profile_boots_every_time_and_only_its_own_files_are_served() {
 
 #[test]
 fn the_shipped_profiles_render() {
-    test_support::require!("curl");
+    test_support::require!("curl", "ssh-keygen");
     let (member, service) = one_member();
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/examples/profiles");
     let local = member.home().join("tiny/vmlinuz").display().to_string();

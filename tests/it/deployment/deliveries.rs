@@ -82,7 +82,7 @@ fn a_boot_gets_the_private_files_of_the_version_that_it_has_fetched_and_a_sync_t
 
 #[test]
 fn a_profile_that_is_no_image_waits_for_no_secrets() {
-    test_support::require!("curl");
+    test_support::require!("curl", "ssh-keygen");
     let (member, service) = one_member();
     ok(&member, "os ca");
     ok(&member, "deploy n1 tiny --prepare");

@@ -17,7 +17,7 @@ pub(super) struct Rack {
 
 impl Rack {
     pub(super) fn start() -> Option<Self> {
-        if test_support::lacks("mksquashfs") || test_support::lacks("curl") {
+        if ["mksquashfs", "curl", "ssh-keygen"].into_iter().any(test_support::lacks) {
             return None;
         }
         let (member, service, machines) = one_member_with_machines();
@@ -228,7 +228,7 @@ fn the_rights_for_one_rack_boot_an_image_but_do_not_decide_what_is_trusted() {
 
 #[test]
 fn a_rotation_keeps_the_old_authority_until_it_is_retired() {
-    test_support::require!("curl");
+    test_support::require!("curl", "ssh-keygen");
     let (member, _service) = one_member();
     let first = ok(&member, "os ca");
     assert!(first.starts_with("ssh-ed25519 "));
