@@ -70,6 +70,15 @@ fn a_state_directory_that_others_can_read_is_refused() {
 }
 
 #[test]
+fn a_file_in_place_of_the_state_directory_names_the_option() {
+    let mut member = TestMember::on_loopback("mgt1");
+    member.stop();
+    std::fs::remove_dir_all(member.state_dir()).expect("our own directory");
+    std::fs::write(member.state_dir(), "").expect("our own directory");
+    assert_startup_error(&member.fails_to_start(), 1, &["is not a directory", "--state-dir"]);
+}
+
+#[test]
 fn a_damaged_key_or_certificate_is_refused_and_left_alone() {
     let mut member = TestMember::on_loopback("mgt1");
     member.stop();

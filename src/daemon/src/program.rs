@@ -82,7 +82,7 @@ pub fn main() -> ExitCode {
         Err(error) => {
             print_error(&error.to_string());
             let file = for_signals.config.map(|file| format!(" {}", file.display())).unwrap_or_default();
-            eprintln!("hint: correct the configuration, then check it: collective config check{file}");
+            eprintln!("hint: correct it or choose another file with --config, then: collective config check{file}");
             return ExitCode::from(78);
         }
     };

@@ -45,7 +45,7 @@ pub enum DirError {
         uid: u32,
     },
     /// The path is a symbolic link, a pipe or another unexpected kind of file.
-    #[error("{} is not a {wanted}", path.display())]
+    #[error("{} is not a {wanted}; replace it, or choose another place: collectived --state-dir DIR", path.display())]
     WrongKind {
         /// The path.
         path: PathBuf,
@@ -110,7 +110,7 @@ impl DirError {
             }
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ": free up disk space (check with df -h)",
             io::ErrorKind::PermissionDenied => {
-                "; it must be owned by the user who runs the daemon. To run as an ordinary user: \
+                "; the user who runs the daemon must own it, with read and write access. To run as an ordinary user: \
                  collectived --state-dir DIR --runtime-dir DIR"
             }
             _ => "",
