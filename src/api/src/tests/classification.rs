@@ -157,7 +157,7 @@ fn each_unhealthy_state_of_a_node_has_a_severity() {
         ("ok on off", None),
     ] {
         for state in states.split(' ') {
-            assert_eq!(node_states::severity_of_state(state), expected, "{state}");
+            assert_eq!(severity_of_state(state), expected, "{state}");
         }
     }
 }

@@ -741,8 +741,7 @@ mod tests {
             ("power", &["shutdown"], "reboot", 0),
             ("power", &["shutdown", "reboot"], "restart", 1),
         ] {
-            let mut action =
-                crate::actions::shipped::all().find(|action| action.name == "power").expect("shipped").clone();
+            let mut action = shipped::all().find(|action| action.name == "power").expect("shipped").clone();
             action.name = name.to_owned();
             action.choices = choices.iter().map(|&word| word.to_owned()).collect();
             let error = action.complete(&[typed.to_owned()]).expect_err("no such argument").to_string();

@@ -674,9 +674,9 @@ fn a_redundant_snapshot_completes_a_resync_only_once_its_changes_are_durable() {
 
 #[test]
 fn an_idle_member_remembers_its_earlier_roots() {
-    let mut watch = divergence::Watch::default();
+    let mut watch = Watch::default();
     watch.have([1; 8]);
     (0..10_000).for_each(|_| watch.have([2; 8]));
-    watch.on_root(MemberId([2; 16]), [1; 8], collective_types::time::Instant::ZERO);
+    watch.on_root(MemberId([2; 16]), [1; 8], Instant::ZERO);
     assert_eq!(watch.due(), None, "the other member is behind, not ahead");
 }

@@ -529,7 +529,7 @@ fn a_request_never_exceeds_the_decoding_limit() {
     bench.held_by_other(&[2, 3], 1, at(0));
     bench.holder.claim(node("n1"), 2, at(100));
     assert_eq!(bench.round(at(100)).len(), 2, "two voters refuse it");
-    for i in 0..super::super::OPS_MAX {
+    for i in 0..OPS_MAX {
         bench.holder.claim(node(&format!("{i:x}")), 1, at(1_900));
     }
     let mut largest = 0;
@@ -540,7 +540,7 @@ fn a_request_never_exceeds_the_decoding_limit() {
             largest = largest.max(ops.len());
         }
     }
-    assert!((3_900..=super::super::OPS_MAX).contains(&largest), "{largest}");
+    assert!((3_900..=OPS_MAX).contains(&largest), "{largest}");
 }
 
 /// Two members claim a node at the same time and under the same term. Voter 1 hears member 1 first, the others hear

@@ -61,7 +61,7 @@ fn the_order_of_versions_changes_neither_a_checkpoint_nor_a_baseline() {
     let [one, other] = [("2.0", "3.0"), ("3.0", "2.0")].map(|(first, second)| {
         let bmc = bmc().image("NIC1", first).image("NIC2", second);
         let order = order(&format!("firmware.NIC1={first} firmware.NIC2={second}"));
-        let baseline = checkpoint::hash_baseline(&Scope::new(&bmc.survey(), &order)).expect("a baseline");
+        let baseline = hash_baseline(&Scope::new(&bmc.survey(), &order)).expect("a baseline");
         (bmc.checkpoint("component=NIC").to_string(), baseline)
     });
     assert_eq!(one, other);
