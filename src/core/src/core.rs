@@ -1,7 +1,7 @@
 //! The state machine of one member: it consumes events and returns effects for the daemon to perform.
 //!
 //! ```text
-//!   Event ──> take_in: change state ──> end_batch: recompute derived state ──> Vec<Effect>
+//!   Input ──> apply: change state ──> end_batch: recompute derived state ──> Vec<Effect>
 //!     ^──────────────┘ more events in the same batch, if they only concern values
 //! ```
 //!
@@ -32,9 +32,11 @@ mod audit;
 mod batch;
 mod commands;
 mod daemon_events;
+mod input;
 mod jobs;
 mod planted_bugs;
 mod receive;
+mod shorthands;
 mod site_standing;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -89,6 +91,8 @@ use crate::peers::Peers;
 pub use crate::queries::status::duplicate_addresses::AddressScan;
 use crate::view::CoreView;
 
+#[doc(hidden)]
+pub use crate::core::input::{Input, Output};
 #[doc(hidden)]
 pub use crate::membership::restore_proof::RestoreProbe;
 #[doc(hidden)]
@@ -212,11 +216,6 @@ impl Core {
         core.peers.update_links(&mut core.cx);
         let effects = core.finish(Dirty::All);
         (core, effects)
-    }
-
-    /// Records before a batch ends whether other events are queued. Slow work is then deferred until they are handled.
-    pub fn others_wait(&mut self, do_wait: bool) {
-        self.cx.others_wait = do_wait;
     }
 
     /// The name of [`Self::view`] in earlier releases.

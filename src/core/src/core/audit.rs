@@ -16,7 +16,7 @@ use collective_planner::audit_text;
 use collective_planner::jobs::record::{Definition, Status};
 use collective_planner::planning::Audited;
 use collective_types::name::NodeName;
-use collective_types::time::{Instant, Now};
+use collective_types::time::Instant;
 
 use crate::calls;
 use crate::calls::encoding::keep;
@@ -172,26 +172,11 @@ impl ChangeLog {
 }
 
 impl Core {
-    /// Records that a user asks for secrets, and returns the resulting effects; none for other requests.
-    ///
-    /// A noderange that is more than a few names is recorded as typed. [`Self::note_reveal_of`] takes its nodes.
-    pub fn note_reveal(&mut self, request: &Request, by: Option<&Requester>, now: Now) -> Vec<Effect> {
-        let named = |nodes| self.view().named_nodes(nodes);
-        let nodes =
-            if let Request::Reveal { target: Target::Nodes(nodes), .. } = request { named(nodes) } else { None };
-        self.note_reveal_of(nodes.unwrap_or_default(), request, by, now)
-    }
-
-    /// Like [`Self::note_reveal`], with the nodes that the request selects.
-    pub fn note_reveal_of(
-        &mut self,
-        nodes: Vec<NodeName>,
-        request: &Request,
-        by: Option<&Requester>,
-        now: Now,
-    ) -> Vec<Effect> {
-        let (Request::Reveal { .. } | Request::SecretKeys, Some(by)) = (request, by) else { return Vec::new() };
-        self.cx.now = now;
+    /// Writes the audit record of a request if it reads secrets. `nodes` are those that it selects.
+    pub(super) fn on_audit_reveal(&mut self, request: &Request, nodes: Vec<NodeName>, by: &Requester) {
+        if !matches!(request, Request::Reveal { .. } | Request::SecretKeys) {
+            return;
+        }
         let mut line = draft(&self.cx, request, by);
         line.message = "asked for secrets in clear".to_owned();
         match request {
@@ -203,7 +188,6 @@ impl Core {
         line.id = format!("s{}", self.cx.next_number());
         write(&mut self.cx, &line);
         send_lines(&mut self.cx);
-        self.cx.out.take()
     }
 }
 

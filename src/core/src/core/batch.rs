@@ -40,10 +40,8 @@ impl Core {
         self.end_batch(now)
     }
 
-    /// Applies an event to the state. Call [`Self::end_batch`] before and after it, unless it [may share a
-    /// batch](crate::view::CoreView::may_share_batch).
-    pub fn take_in(&mut self, event: Event, now: Now) {
-        self.cx.now = now;
+    /// Applies an event, and records how much of the derived state it may have changed.
+    pub(super) fn on_event(&mut self, event: Event) {
         let event = inject_event_bugs(self.view(), event);
         // A wake-up may come slightly early; due work is checked anyway.
         self.batch.is_woken |= matches!(event, Event::Wake);

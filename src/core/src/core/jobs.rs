@@ -148,8 +148,7 @@ impl Driver {
 
 impl Core {
     /// Records that this member's state directory is a copy, from which it first started at that time.
-    #[doc(hidden)]
-    pub fn note_restored(&mut self, at: WallTime) {
+    pub(super) fn on_restored(&mut self, at: WallTime) {
         self.jobs.restored_at = Some(at);
         // A sole voter resumes its jobs as it starts. No step begins before their first write is stored.
         self.cx.out.changed_jobs.extend(self.jobs.candidacies.keys().map(|name| name.as_claim().clone()));
@@ -158,8 +157,7 @@ impl Core {
 
     /// Starts no further step of a job, because this member is about to stop. Returns whether a stop at this moment
     /// could leave the outcome of a step unknown.
-    #[doc(hidden)]
-    pub fn wind_down_jobs(&mut self) -> bool {
+    pub(super) fn on_wind_down(&mut self) -> bool {
         self.jobs.is_winding_down = true;
         self.actions.hold_steps();
         let mut drivers = self.jobs.candidacies.values().filter_map(|candidacy| candidacy.driver.as_ref());

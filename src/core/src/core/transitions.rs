@@ -1,15 +1,11 @@
 //! The transitions of the [life cycle](crate::life_cycle) that do not follow from a roster.
-//!
-//! The daemon calls the public methods between events, and then sends `Event::Wake` to get their effects.
 
 use std::net::SocketAddr;
 
 use collective_api::{Done, Refusal, Request, Response};
-use collective_protocols::key_mismatch::KeyMismatch;
 use collective_protocols::record::Record;
 use collective_protocols::restore_proof;
 use collective_types::invite_token::InviteToken;
-use collective_types::time::Now;
 
 use crate::context::AfterSave;
 use crate::core::Core;
@@ -20,25 +16,17 @@ use crate::queries::stage::JoinPermit;
 
 impl Core {
     /// Sets what the seeds and the token file ask for at this moment.
-    #[doc(hidden)]
-    pub fn set_seed_intent(&mut self, seeds: SeedIntent) {
+    pub(super) fn on_seed_intent(&mut self, seeds: SeedIntent) {
         self.cx.life.seeds = seeds;
         self.cx.life.is_waiting = self.view().must_wait_to_join();
         self.batch.mark_all_dirty();
-    }
-
-    /// Sets the servers with which handshakes fail because of a key. This has no effects.
-    #[doc(hidden)]
-    pub fn set_key_mismatches(&mut self, mismatches: Vec<KeyMismatch>) {
-        self.cx.life.mismatches = mismatches;
     }
 
     /// Begins a join, and refuses writes until it ends. Returns `None` if another join or a write has to end first.
     ///
     /// # Errors
     /// When this member may not join in its stage, or not without `replace`. Nothing was changed.
-    #[doc(hidden)]
-    pub fn begin_join(&mut self, token: &InviteToken, replace: bool) -> Result<Option<JoinPermit>, Refusal> {
+    pub(super) fn on_begin_join(&mut self, token: &InviteToken, replace: bool) -> Result<Option<JoinPermit>, Refusal> {
         if self.cx.life.is_joining {
             return Ok(None);
         }
@@ -56,15 +44,8 @@ impl Core {
         Ok(Some(permit))
     }
 
-    /// Returns to the stage before a join that has failed.
-    #[doc(hidden)]
-    pub fn abort_join(&mut self) {
-        self.cx.life.is_joining = false;
-    }
-
     /// R21: stops this member permanently if a frame proves that it was restored. Returns whether it did.
-    #[doc(hidden)]
-    pub fn on_restore_proof(&mut self, frame: &[u8], exporter: &[u8; 32], from: SocketAddr, now: Now) -> bool {
+    pub(super) fn stop_if_restored(&mut self, frame: &[u8], exporter: &[u8; 32], from: SocketAddr) -> bool {
         // Any other member needs the votes of others, which detect its old disk (R9).
         if !self.cx.is_sole_voter() || self.cx.removed.is_some() {
             return false;
@@ -79,7 +60,6 @@ impl Core {
              `collective join --replace` here",
             self.cx.name_of(self.cx.me)
         );
-        self.cx.now = now;
         self.cx.life.milestone = Milestone::Superseded;
         self.cx.save(vec![Record::Removed(notice.clone())], Vec::new());
         self.lock(notice);

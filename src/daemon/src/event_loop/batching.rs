@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use collective_core::core::Input;
 use collective_core::event::{Event, Ticket};
 use collective_types::time::Now;
 use tokio::sync::mpsc;
@@ -61,6 +62,12 @@ impl EventLoop {
         if is_alone {
             self.end_batch();
         }
+    }
+
+    /// Passes an input that is no event to the core, and performs its effects at once.
+    pub(super) fn handle_input(&mut self, input: Input) {
+        self.core.apply(input, self.machine.now());
+        self.handle(Event::Wake);
     }
 
     /// Returns whether there are deferred writes that may begin now.

@@ -1,7 +1,7 @@
 //! Handles the requests that restart the member in place: joining another collective, and rotating its key.
 
 use collective_api::{Done, ErrorCode, Refusal, Response, Standing};
-use collective_core::core::{Answer, JoinPermit};
+use collective_core::core::{Answer, Input, JoinPermit};
 use collective_core::event::Event;
 use collective_core::life_cycle::{Milestone, SeedIntent};
 use collective_types::identity::{Fingerprint, MemberId};
@@ -94,8 +94,7 @@ impl EventLoop {
         if intent == SeedIntent::Found {
             self.core.set_key_mismatches(self.net.key_mismatches());
         }
-        self.core.set_seed_intent(intent);
-        self.handle(Event::Wake);
+        self.handle_input(Input::SeedIntent(intent));
         token
     }
 
