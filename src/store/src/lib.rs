@@ -26,6 +26,7 @@ mod mounts;
 mod power_loss;
 mod redb;
 mod salvage;
+mod save_queue;
 mod set_aside;
 mod thread;
 
@@ -44,8 +45,11 @@ pub use history::{History, HistoryLimits};
 pub use identity::{Identity, load_identity, save_identity};
 pub use memory::MemoryStore;
 pub use salvage::Remains;
+pub use save_queue::GROUP_RECORDS_MAX;
+#[doc(hidden)]
+pub use save_queue::SaveQueue;
 pub use set_aside::{Aside, aside_in, drop_aside, set_history_aside};
-pub use thread::{GROUP_RECORDS_MAX, Report, Saver, StoreThread};
+pub use thread::{Report, Saver, StoreThread};
 
 /// Bytes in the largest value of one record.
 pub const VALUE_BYTES_MAX: usize = 64 << 20;

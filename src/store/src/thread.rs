@@ -6,10 +6,9 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
+use super::save_queue::{Group, SaveQueue};
 use super::{Store, StoreError, StoredRecord};
 
-/// The number of records at which a transaction accepts no further groups.
-pub const GROUP_RECORDS_MAX: usize = 1_000;
 /// How long the store must be idle before it performs maintenance.
 const IDLE: Duration = Duration::from_millis(500);
 
@@ -28,11 +27,6 @@ pub enum Report {
         /// Why.
         error: StoreError,
     },
-}
-
-struct Group {
-    ticket: u64,
-    records: Vec<StoredRecord>,
 }
 
 /// Writes to a store asynchronously.
@@ -86,35 +80,17 @@ impl Saver for StoreThread {
 
 /// Commits until nobody can submit any more. Groups that arrive during a commit are committed together next. Higher
 /// load therefore means larger transactions, not longer waits.
-///
-/// Once a full disk refuses a group, later changes of documents are refused until that group comes again: they must not
-/// be durable without the earlier ones. Promises and votes go on, because there is room for them.
-fn serve(store: &mut dyn Store, queue: &Receiver<Group>, report: &mut impl FnMut(Report)) {
-    let mut refused: Option<(u64, StoreError)> = None;
-    while let Some(first) = next_group(store, queue) {
-        let mut records = first.records;
-        let mut ends = vec![(first.ticket, records.len())];
-        while refused.is_none()
-            && records.len() < GROUP_RECORDS_MAX
-            && let Ok(group) = queue.try_recv()
-        {
-            records.extend(group.records);
-            ends.push((group.ticket, records.len()));
+fn serve(store: &mut dyn Store, submitted: &Receiver<Group>, report: &mut impl FnMut(Report)) {
+    let mut queue = SaveQueue::default();
+    loop {
+        if queue.is_empty() {
+            let Some(group) = next_group(store, submitted) else { return };
+            queue.push(group.ticket, group.records);
         }
-        if let Some((ticket, error)) = &refused
-            && first.ticket > *ticket
-            && records.iter().any(StoredRecord::is_of_document)
-        {
-            report(Report::Failed { ticket: first.ticket, error: error.clone() });
-            continue;
+        for group in submitted.try_iter() {
+            queue.push(group.ticket, group.records);
         }
-        refused = refused.filter(|(ticket, _)| first.ticket > *ticket);
-        commit(store, &records, &ends, &mut |save_report| {
-            if let Report::Failed { ticket, error: error @ StoreError::Full { .. } } = &save_report {
-                refused.get_or_insert_with(|| (*ticket, error.clone()));
-            }
-            report(save_report);
-        });
+        queue.commit_next(queue.len(), store, report);
     }
 }
 
@@ -129,34 +105,6 @@ fn next_group(store: &mut dyn Store, queue: &Receiver<Group>) -> Option<Group> {
             queue.recv().ok()
         }
     }
-}
-
-/// Commits groups together, or one by one if that fails, so that a bad group does not affect the others.
-fn commit(store: &mut dyn Store, records: &[StoredRecord], ends: &[(u64, usize)], report: &mut impl FnMut(Report)) {
-    match attempt(store, records) {
-        Ok(()) => report(Report::Saved { tickets: ends.iter().map(|(ticket, _)| *ticket).collect() }),
-        Err(error) if error.is_fatal() || ends.len() == 1 => {
-            ends.iter().for_each(|(ticket, _)| report(Report::Failed { ticket: *ticket, error: error.clone() }));
-        }
-        // A later save must not be durable without an earlier one, so the others would be refused as well.
-        Err(error @ StoreError::Full { .. }) => {
-            ends.iter().for_each(|(ticket, _)| report(Report::Failed { ticket: *ticket, error: error.clone() }));
-        }
-        Err(_) => {
-            let mut start = 0;
-            for &(ticket, end) in ends {
-                commit(store, &records[start..end], &[(ticket, end - start)], report);
-                start = end;
-            }
-        }
-    }
-}
-
-/// Commits, and reports a panic as a fatal error. If the thread died, everybody would wait forever for their saves.
-fn attempt(store: &mut dyn Store, records: &[StoredRecord]) -> Result<(), StoreError> {
-    catch_unwind(AssertUnwindSafe(|| store.commit(records))).unwrap_or_else(|_| {
-        Err(StoreError::Fatal { path: "the database".into(), reason: "the database thread panicked".into() })
-    })
 }
 
 #[cfg(test)]
