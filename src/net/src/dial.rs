@@ -11,7 +11,9 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::endpoint::{Agreed, Inner, canonical};
 use super::frames::FrameError;
-use super::limits::{ADDRESS_STAGGER, ADDRESSES_MAX, CONNECT_TIMEOUT, HELLO_TIMEOUT, LOOK_FIRST, LOOK_MAX};
+use super::limits::{
+    ADDRESS_STAGGER, ADDRESSES_MAX, CONNECT_TIMEOUT, HELLO_TIMEOUT, LOOK_FIRST, LOOK_MAX, RELINK_SILENCE,
+};
 use super::link::{Ending, send_hello};
 use super::mismatches::rejected_key;
 use super::peer_state::Slot;
@@ -199,6 +201,10 @@ async fn reach(inner: &Arc<Inner>, slot: &Arc<Slot>, rejections: &mut Rejections
             Some((address, result)) = calls.next(), if !calls.is_empty() => match result {
                 Ok(connection) => return Ok(connection),
                 Err(CallError { reason, rejected }) => {
+                    // The members may have exchanged their addresses.
+                    if rejected == Some(RejectedKey::Theirs) {
+                        inner.spawn(link_to_any_member(inner.clone(), address));
+                    }
                     rejections.extend(rejected.map(|rejected| (canonical(address), rejected)));
                     problems.push(format!("{address}: {reason}"));
                     last = Some(address);
@@ -233,9 +239,7 @@ pub(crate) async fn dial_seeds_loop(inner: Arc<Inner>, places: Vec<String>) {
         }
         let (addresses, mut problems) = resolve(&inner, &places).await;
         let is_free = |address: &SocketAddr| links.iter().all(|link| link.address != canonical(*address));
-        let keys = slots.iter().flat_map(|slot| slot.lock().peer.fingerprints.clone()).collect();
-        let Ok(crypto) = inner.tls.member_client(keys) else { continue };
-        let client = inner.client(crypto);
+        let Some(client) = client_for_any_member(&inner) else { continue };
         let mut calls: FuturesUnordered<_> = (0u32..)
             .zip(addresses.into_iter().filter(is_free))
             .map(|(place, address)| call_address(&inner, &client, place, address))
@@ -255,6 +259,53 @@ pub(crate) async fn dial_seeds_loop(inner: Arc<Inner>, places: Vec<String>) {
             logged = problems;
         }
     }
+}
+
+/// Returns the configuration of a dial that accepts every key on the roster.
+fn client_for_any_member(inner: &Inner) -> Option<ClientConfig> {
+    let keys = inner.slots().iter().flat_map(|slot| slot.lock().peer.fingerprints.clone()).collect();
+    Some(inner.client(inner.tls.member_client(keys).ok()?))
+}
+
+/// Connects to whichever member has an address, unless a link already uses it.
+async fn call_any_member(inner: &Inner, address: SocketAddr) -> Option<Connection> {
+    if inner.slots().iter().filter_map(|slot| slot.live_link()).any(|link| link.address == canonical(address)) {
+        return None;
+    }
+    call_address(inner, &client_for_any_member(inner)?, 0, address).await.1.ok()
+}
+
+async fn link_to_any_member(inner: Arc<Inner>, address: SocketAddr) {
+    if let Some(connection) = call_any_member(&inner, address).await {
+        offer(&inner, connection).await;
+    }
+}
+
+/// Replaces the links of peers whose packets come from a new port, as they do after a NAT has changed its mapping.
+pub(crate) async fn follow_new_ports(inner: Arc<Inner>) {
+    let mut stopped = inner.stopped.subscribe();
+    loop {
+        let address = tokio::select! {
+            biased;
+            _ = stopped.wait_for(|stopped| *stopped) => return,
+            address = inner.paths.next_new_port() => address,
+        };
+        inner.spawn(relink(inner.clone(), address));
+    }
+}
+
+/// Moves a link to an address at which its peer proves its key, unless the link still works.
+async fn relink(inner: Arc<Inner>, address: SocketAddr) {
+    let Some(connection) = call_any_member(&inner, address).await else { return };
+    if let Some(link) = peer_of(&connection).and_then(|(peer, _)| inner.slot(peer)?.live_link()) {
+        let received = link.connection.stats().udp_rx.datagrams;
+        sleep(RELINK_SILENCE).await;
+        if link.address != address && link.connection.stats().udp_rx.datagrams == received {
+            link.close(CloseCode::Replaced, &[], "the peer's port has changed");
+            link.ended().await;
+        }
+    }
+    offer(&inner, connection).await;
 }
 
 /// Makes a connection the link of the member that answered, if it has none.

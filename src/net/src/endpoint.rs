@@ -16,7 +16,7 @@ use ring::{hkdf, hmac};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::dial::dial;
+use super::dial::{dial, follow_new_ports};
 use super::ids::SeededIds;
 use super::limits::{
     CLOSE_MESSAGE_BYTES_MAX, CONNECT_TIMEOUT, HELLO_TIMEOUT, HOLD_TIMEOUT, JOINS_MAX, KNOWN_HANDSHAKES_MAX,
@@ -179,6 +179,7 @@ impl Inner {
             stopped: watch::Sender::new(false),
         });
         inner.spawn(accept(inner.clone()));
+        inner.spawn(follow_new_ports(inner.clone()));
         Ok(inner)
     }
 

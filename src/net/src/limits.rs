@@ -31,6 +31,8 @@ pub(crate) const LOOKUPS_MAX: usize = 16;
 /// The first and the longest pause between two rounds of looking for missing members.
 pub(crate) const LOOK_FIRST: Duration = Duration::from_millis(500);
 pub(crate) const LOOK_MAX: Duration = Duration::from_secs(5);
+/// How long a link must be silent before it moves to a new port of its peer. Leases are renewed more often than this.
+pub(crate) const RELINK_SILENCE: Duration = Duration::from_millis(400);
 /// How long a shutdown waits for the peers to receive it.
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 

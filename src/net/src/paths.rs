@@ -13,7 +13,7 @@
 //! unchanged, and a peer with one address needs no route. `source.rs` chooses the source address. Nothing here may call
 //! a connection: quinn holds its lock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSliceMut};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
@@ -26,6 +26,7 @@ use collective_types::identity::Fingerprint;
 use collective_types::roster::Timing;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, Runtime, UdpPoller};
+use tokio::sync::Notify;
 
 use super::endpoint::canonical;
 use super::ids::{ID_BYTES, Id, SeededIds};
@@ -39,17 +40,26 @@ const HEARTBEAT_BYTES: usize = 1 + ID_BYTES;
 const LONG_HEADER: u8 = 0x80;
 /// How many connection IDs of a link are remembered. It uses two.
 const IDS_MAX: usize = 8;
+/// The shortest time between two reports of new ports. Each costs a handshake, and a source port can be forged.
+const NEW_PORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The routes of all links, by the numbers of their slots.
 pub(crate) struct Paths {
     table: Mutex<Table>,
+    /// Notified when the table has a new port.
+    has_new_port: Notify,
     runtime: Arc<dyn Runtime>,
     start: Instant,
 }
 
 impl Paths {
     pub(crate) fn new(ids: SeededIds, runtime: Arc<dyn Runtime>) -> Arc<Self> {
-        Arc::new(Self { table: Mutex::new(Table::new(ids)), start: runtime.now(), runtime })
+        Arc::new(Self {
+            table: Mutex::new(Table::new(ids)),
+            has_new_port: Notify::new(),
+            start: runtime.now(),
+            runtime,
+        })
     }
 
     /// Returns a socket whose packets follow these routes.
@@ -95,6 +105,16 @@ impl Paths {
         Routes { sign_interval: table.pace.sign, links: links.map(|link| link.route.report(link.peer, now)).collect() }
     }
 
+    /// Waits until a packet for one of this member's connections comes from a new port of a linked host.
+    pub(crate) async fn next_new_port(&self) -> SocketAddr {
+        loop {
+            self.has_new_port.notified().await;
+            if let Some(address) = self.lock().new_port.take() {
+                return address;
+            }
+        }
+    }
+
     fn lock(&self) -> MutexGuard<'_, Table> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -125,6 +145,11 @@ struct Table {
     calls: BTreeMap<SocketAddr, Duration>,
     /// When expired entries are next removed from `calls`.
     tidy_at: Duration,
+    /// The addresses of all routes.
+    linked: BTreeSet<SocketAddr>,
+    /// The new port that is yet to be dialed, and when the next one may be reported.
+    new_port: Option<SocketAddr>,
+    next_port_at: Duration,
 }
 
 impl Table {
@@ -138,6 +163,9 @@ impl Table {
             sources: SourceAddresses::default(),
             calls: BTreeMap::new(),
             tidy_at: Duration::ZERO,
+            linked: BTreeSet::new(),
+            new_port: None,
+            next_port_at: Duration::ZERO,
         }
     }
 
@@ -174,7 +202,30 @@ impl Table {
                 self.slots.extend(link.route.addresses().map(|address| (address, *slot)));
             }
         }
-        self.sources.set_peers(self.links.values().flat_map(|link| link.route.addresses()));
+        self.linked = self.links.values().flat_map(|link| link.route.addresses()).collect();
+        self.sources.set_peers(self.linked.iter().copied());
+    }
+
+    /// Returns whether QUIC may have a connection to an address that is no link: a second dial, a join, or the next link
+    /// after a restart of the peer.
+    fn was_called(&self, address: SocketAddr, now: Duration) -> bool {
+        self.calls.get(&address).is_some_and(|called| now < *called + NON_LINK_LIFETIME)
+    }
+
+    /// Notes whether a packet comes from a new port of a linked host, and returns that. QUIC discards such a packet.
+    fn note_new_port(&mut self, from: SocketAddr, packet: &[u8], now: Duration) -> bool {
+        if self.linked.contains(&from) || now < self.next_port_at || self.was_called(from, now) {
+            return false;
+        }
+        let is_linked_host =
+            self.linked.range(SocketAddr::new(from.ip(), 0)..).next().is_some_and(|it| it.ip() == from.ip());
+        let is_new =
+            is_linked_host && !is_heartbeat(packet) && short_id(packet).is_some_and(|id| self.own_ids.is_own(id));
+        if is_new {
+            self.new_port = Some(from);
+            self.next_port_at = now + NEW_PORT_INTERVAL;
+        }
+        is_new
     }
 
     /// Returns where a packet goes instead of `to`, and which addresses get a heartbeat; none if it has no route.
@@ -201,7 +252,9 @@ impl Table {
     /// Notes a packet. Returns the address that quinn must see instead of `from`, if there is one.
     fn receive(&mut self, from: SocketAddr, packet: &[u8], now: Duration) -> Option<SocketAddr> {
         let id = short_id(packet)?;
-        let link = self.links.get_mut(self.slots.get(&from)?)?;
+        let slot = self.slots.get(&from)?;
+        let was_called = self.was_called(from, now);
+        let link = self.links.get_mut(slot)?;
         let known_as = link.route.known_as();
         let is_of_link = link.ids.contains(&id);
         let is_own = is_of_link || self.own_ids.is_own(id);
@@ -211,9 +264,7 @@ impl Table {
             }
             return None;
         }
-        // A second dial, a join, or the next link after a restart of the peer.
-        let was_called = || self.calls.get(&from).is_some_and(|called| now < *called + NON_LINK_LIFETIME);
-        if !is_of_link && from != known_as && was_called() {
+        if !is_of_link && from != known_as && was_called {
             return None;
         }
         // A packet without a connection ID of this member changes no route. It may still be the reset of a peer that
@@ -295,6 +346,9 @@ impl AsyncUdpSocket for Routed {
             // The kernel may coalesce several packets from one sender. The first one identifies their link.
             let packet = &buffer[..meta.stride.min(meta.len)];
             table.learn_source(canonical(meta.addr), meta.dst_ip, packet);
+            if table.note_new_port(canonical(meta.addr), packet, now) {
+                self.paths.has_new_port.notify_one();
+            }
             if let Some(known_as) = table.receive(canonical(meta.addr), packet, now) {
                 meta.addr = in_form_of(known_as, meta.addr);
             }

@@ -1,5 +1,6 @@
 //! Shared fixtures for tests of real QUIC endpoints over local UDP.
 
+mod addresses;
 mod joins;
 mod keys;
 mod links;
