@@ -25,7 +25,7 @@ use collective_types::roster::Roster;
 use collective_types::time::{Instant, millis};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 use super::audit_events::AuditBuffer;
 use super::bmc_passwords::{self, PasswordStore};
@@ -44,6 +44,9 @@ use crate::admin::Counts;
 const ACTIONS: (usize, usize) = (32, 4_000);
 /// How long a stopping daemon waits for the processes it killed.
 const STOP_WITHIN: Duration = Duration::from_millis(500);
+
+/// Limits the searches of the audit log that run at a time, each of which a hung disk would block with its thread.
+static AUDIT_READERS: Semaphore = Semaphore::const_new(32);
 
 /// Runs invocations as commands of the operating system.
 #[derive(Debug)]
@@ -134,7 +137,10 @@ impl Commands {
         let action = Actions::find(&self.actions_dir, &self.shared, action);
         let command = action.and_then(|action| action.prepare(&invocation.node, arguments, authority, &attribute));
         let mut result = ActionResult::new(invocation.node.clone(), Some(authority.member.clone()));
-        let Some(ping) = command.ok().and_then(actions::ping_instead_of) else { return done(result) };
+        let Some(ping) = command.ok().and_then(actions::ping_instead_of) else {
+            result.error = Some(Refusal::new(ErrorCode::NotFound, "the action calls no BMC for this node", ""));
+            return done(result);
+        };
         let runner = self.runner.clone();
         tokio::spawn(async move {
             if let Ok(Outcome { status: Status::Exited(status), stopped: None, .. }) = runner.run(ping, |_, _| ()).await
@@ -145,12 +151,24 @@ impl Commands {
         });
     }
 
-    /// Reads or writes this member's audit log outside the event loop.
+    /// Appends records to this member's audit log, and reports when they are durable.
+    fn append_to_audit_log(&self, lines: Vec<String>, result: ActionResult, done: Done) {
+        let written = self.notes.append(lines);
+        tokio::spawn(async move {
+            let status = Some(i32::from(written.await.is_err()));
+            done(ActionResult { status, ..result });
+        });
+    }
+
+    /// Reads this member's audit log outside the event loop.
     fn access_audit_log(&self, invocation: Invocation, member: MemberName, done: Done) {
         let notes = Arc::clone(&self.notes);
+        let Ok(permit) = AUDIT_READERS.try_acquire() else {
+            return done(ActionResult { status: Some(1), ..result_of(invocation, member) });
+        };
         tokio::task::spawn_blocking(move || {
+            let _permit = permit;
             let ended = match &invocation.work {
-                Work::Keep { lines } => notes.audit_log().append(lines).map(|()| Vec::new()),
                 Work::ReadReceipts(query) => {
                     // No action waits for its audit record while somebody reads the log.
                     let reader = notes.audit_log().reader();
@@ -160,7 +178,7 @@ impl Commands {
                 _ => Ok(Vec::new()),
             };
             if let Err(error) = &ended {
-                tracing::error!(%error, "cannot read or write the audit log");
+                tracing::error!(%error, "cannot read the audit log");
             }
             let status = Some(i32::from(ended.is_err()));
             done(ActionResult { status, output: ended.unwrap_or_default(), ..result_of(invocation, member) });
@@ -197,7 +215,10 @@ impl Invoker for Commands {
             Work::PingBmc { action, arguments } => {
                 return self.ping_bmc(&invocation, action, arguments, &authority, done);
             }
-            Work::Answer { .. } | Work::Keep { .. } | Work::ReadReceipts(_) => {
+            Work::Keep { lines } => {
+                return self.append_to_audit_log(lines.clone(), result_of(invocation, member), done);
+            }
+            Work::Answer { .. } | Work::ReadReceipts(_) => {
                 return self.access_audit_log(invocation, member, done);
             }
         };
