@@ -95,7 +95,8 @@ pub fn plan(kept: &Restored, keep: &str, now: WallTime) -> Result<Recovery, Refu
     };
     let (Some(me), Some(roster)) = (kept.me, &kept.roster) else { return Err(missing()) };
     if let Some(notice) = &kept.removed {
-        let hint = "run the recovery on a current member, then invite this one again";
+        let hint = "run the recovery on a current member, then invite this one again; if none is left, start the \
+            daemon and save the nodes for a new collective: collective node export --stale";
         return Err(Refusal::new(ErrorCode::Failure, notice.clone(), hint));
     }
     let keep: BTreeSet<_> =

@@ -153,7 +153,8 @@ impl CoreView<'_> {
             _ if replace => Ok(JoinPermit::default()),
             JoinRule::NeedsReplace => {
                 let message = "this member already belongs to a collective, in which it has no quorum";
-                let hint = "if it cannot reconnect, add --replace; the old database is kept in the state directory";
+                let hint = "if the other members have lost their data: collective recover --help; only if they still \
+                    have it, add --replace; the old database is kept in the state directory";
                 Err(Refusal::new(ErrorCode::Exists, message, hint))
             }
             JoinRule::ProtectData => self.check_empty().map(|()| JoinPermit::default()),

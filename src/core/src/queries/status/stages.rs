@@ -21,7 +21,8 @@ impl CoreView<'_> {
         match self.stage() {
             Stage::Removed => Some(finding("removed", CRITICAL, notice?, format!("{rejoin} -i TOKEN"))),
             Stage::Superseded => {
-                let recovery = "if the others have no quorum, begin on one of them: collective recover --help";
+                let recovery = "if the others have no quorum, begin on one of them: collective recover --help; if they \
+                    are all lost, save the nodes instead: collective node export --stale";
                 Some(finding("superseded", CRITICAL, notice?, format!("{rejoin} --replace -i TOKEN; {recovery}")))
             }
             Stage::Waiting => {
@@ -106,13 +107,31 @@ impl CoreView<'_> {
         if !has_mismatch && self.callers(RejectedKey::Theirs).is_none() {
             return None;
         }
-        Some(format!("{}; if most voters have lost their data: collective recover --help", self.rejoin_hint()))
+        // Only a server that still has its key, or knows this member's, can have the collective's data.
+        let has_survivor = self.callers(RejectedKey::Theirs).is_some()
+            || self
+                .cx
+                .roster
+                .members()
+                .filter_map(|member| self.mismatch_of(member))
+                .any(|it| it.rejected == RejectedKey::Ours);
+        let first = if has_survivor {
+            self.rejoin_hint()
+        } else {
+            "keep this member's data, which may be the only copy; if an address has changed: collective address MEMBER ADDR".to_owned()
+        };
+        Some(format!("{first}; if most voters have lost their data: collective recover --help"))
     }
 
     fn rejoin_hint(&self) -> String {
+        let save = if self.user_data().is_some() {
+            "save the nodes of this server: collective node export --stale; "
+        } else {
+            ""
+        };
         format!(
-            "if the collective continues on the other servers, run on one of them: collective invite {}; then here: \
-             collective join --replace -i TOKEN",
+            "{save}if the collective continues on the other servers, run on one of them: collective invite {}; then \
+             here: collective join --replace -i TOKEN",
             self.cx.name_of(self.cx.me)
         )
     }
