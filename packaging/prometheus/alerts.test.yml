@@ -158,3 +158,17 @@ tests:
         eval_time: 35m
         exp_samples:
           - { labels: "{}", value: 1 }
+  - interval: 1m
+    name: each warning raises exactly one alert, and advice raises none
+    input_series:
+      - { series: 'collective_finding{job="collective", code="old-disk", severity="warning"}', values: "1x20" }
+      - { series: 'collective_finding{job="collective", code="quorum-at-risk", severity="warning"}', values: "1x20" }
+      - { series: 'collective_finding{job="collective", code="boot-pool-full", severity="warning"}', values: "1x20" }
+      - { series: 'collective_finding{job="collective", code="history", severity="info"}', values: "1x20" }
+    promql_expr_test:
+      - expr: count by (alertname, code) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="CollectiveWarning", code="old-disk"}', value: 1 }
+          - { labels: '{alertname="CollectiveWarning", code="quorum-at-risk"}', value: 1 }
+          - { labels: '{alertname="CollectiveAddressPoolFull"}', value: 1 }

@@ -26,6 +26,17 @@ groups:
         annotations:
           summary: A member reports {{ $labels.code }}
           action: Run `collective status`, whose last lines say what to do
+      - alert: CollectiveWarning
+        # The codes that are left out have alerts of their own.
+        expr: >-
+          max by (job, code) (collective_finding{severity="warning",
+          code!~"unmanaged-nodes|token-expiring|token-expired|job-stalled|job-failed|nodes-left-drained|network-down|setup-differs|boot-pool-full"}
+          unless (collective_finding{code="quorum-at-risk"} and on (job, instance) collective_votes > 2)) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A member reports {{ $labels.code }}
+          action: Run `collective status`, whose last lines say what to do
       - alert: CollectiveTwoManagers
         expr: sum by (job) (collective_nodes_managed) > max by (job) (collective_nodes)
         for: 2m
@@ -56,13 +67,13 @@ groups:
           summary: "{{ $labels.monitor }} says {{ $labels.state }} for {{ $value }} machines"
           action: Run `collective node list -l --state {{ $labels.monitor }}={{ $labels.state }}`
       - alert: CollectiveAddressPoolFull
-        expr: max by (job) (collective_boot_full_pools) > 0
+        expr: max by (job) (collective_finding{code="boot-pool-full"} or collective_boot_full_pools) > 0
         labels: { severity: warning }
         annotations:
           summary: A new machine got no temporary address
           action: Run `collective discover`, and enlarge boot_pool
       - alert: CollectiveMachinesInDoubt
-        expr: max by (job, monitor, state) (collective_machines{state=~"warning|unknown|no_ping|untrusted"} and on (job, instance) collective_writable == 1) > 0
+        expr: max by (job, monitor, state) (collective_machines{state=~"warning|unknown|no_ping|untrusted|incomplete"} and on (job, instance) collective_writable == 1) > 0
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -96,7 +96,7 @@ fn alerts_fire_for_the_faults_that_they_name() {
     members[2].kill();
     wait_until("it is missed", PATIENCE, || get(&members[0], "/metrics").contains("collective_failure_tolerance 0"));
     wait_until("the nodes have failed over, and only the member is missed", PATIENCE, || {
-        fired(&[&members[0]], &["mgt3"]) == ["CollectiveMemberSilent", "CollectiveQuorumAtRisk"]
+        fired(&[&members[0]], &["mgt3"]) == ["CollectiveMemberSilent", "CollectiveQuorumAtRisk", "CollectiveWarning"]
     });
     members[1].kill();
     wait_until("quorum is lost", PATIENCE, || get(&members[0], "/metrics").contains("collective_quorum 0"));

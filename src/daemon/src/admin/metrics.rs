@@ -19,9 +19,8 @@ pub use self::counts::Counts;
 /// The content type of the text.
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// The node states that are exported as label values.
-const USUAL_STATES: [&str; 10] =
-    ["on", "off", "ok", "warning", "critical", "ping", "no_ping", "started", "failed", STATE_UNKNOWN];
+/// The node states that are exported as label values, besides those that need attention.
+const USUAL_STATES: [&str; 5] = ["on", "off", "ok", "ping", "started"];
 
 type Value = Gauge<f64, AtomicU64>;
 type Labels = Vec<(&'static str, String)>;
@@ -93,7 +92,7 @@ pub(super) fn text(status: &Status, counts: &Counts) -> String {
     families.one("nodes_stranded", "Number of nodes without a manager and without an available candidate", stranded);
     let states = status.machines.states.iter().map(|found| {
         // Custom monitors may print anything, and each label value creates a series.
-        let is_usual = USUAL_STATES.contains(&&*found.state);
+        let is_usual = USUAL_STATES.contains(&&*found.state) || found.severity().is_some();
         let state = match &found.since {
             Some(_) if found.watched => {
                 if is_usual {
